@@ -93,6 +93,7 @@ fn open(path: &Path) {
         standing: Standing::Member(Role::Member),
         since_change: 0,
         reads_from_ms: 0,
+        retention: None,
         devices: vec![MemberDevice {
             key: keys(device).public().clone(),
             name: String::new(),

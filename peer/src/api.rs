@@ -99,6 +99,8 @@ pub enum Request {
         /// What the person logs in with.
         person: String,
     },
+    /// Reads again from the home how long this device keeps messages: [`Reply::Done`].
+    Reload,
     /// Everything that happens from now on, as [`Event`]s, until the connection closes.
     Subscribe,
     /// Leaves the pool's presence and ends the process: [`Reply::Done`].
@@ -245,6 +247,11 @@ pub enum Event {
     MemberOut(PersonView),
     /// A member has a device that was not known here: the cluster says whose it is.
     NewDevice(DeviceView),
+    /// The pool's owners have changed how long its messages are kept.
+    Retention {
+        /// The age at which every device drops them; none: they are kept.
+        keep_seconds: Option<u64>,
+    },
     /// A device is now present.
     Joined(DeviceView),
     /// A device is no longer present.

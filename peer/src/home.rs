@@ -7,6 +7,7 @@
 //!     session.json           account, device, tokens, 0600
 //!     session.lock           held while tokens are exchanged: a refresh token works once
 //!     pools.json             the pool list as last seen, for when the cluster is out of reach
+//!     retention.json         by pool: for how many seconds this device keeps messages
 //!     store.redb             message log, offers, downloads
 //!     outboards/             hash trees of offered files
 //!     daemon.lock            held by the process that has a pool open
@@ -21,11 +22,14 @@ mod guard;
 
 use crate::api::{ApiError, ErrorCode};
 use crate::private;
+use rockpool_proto::PoolId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
 use guard::{check_folder, refuse};
@@ -238,6 +242,25 @@ impl Home {
     /// Keeps the pool list.
     pub fn save_known_pools(&self, pools: &[KnownPool]) -> Result<(), ApiError> {
         self.write("pools.json", &pools)
+    }
+
+    /// How long this device keeps the messages of a pool, if it has a rule of its own.
+    pub(crate) fn retention(&self, pool: PoolId) -> Result<Option<Duration>, ApiError> {
+        Ok(self.retentions()?.remove(&hex::encode(pool.as_bytes())).map(Duration::from_secs))
+    }
+
+    /// Sets that rule, or lifts it.
+    pub(crate) fn save_retention(&self, pool: PoolId, keep: Option<Duration>) -> Result<(), ApiError> {
+        let (mut seconds, pool) = (self.retentions()?, hex::encode(pool.as_bytes()));
+        match keep {
+            Some(keep) => seconds.insert(pool, keep.as_secs()),
+            None => seconds.remove(&pool),
+        };
+        self.write("retention.json", &seconds)
+    }
+
+    fn retentions(&self) -> Result<BTreeMap<String, u64>, ApiError> {
+        Ok(self.read("retention.json")?.unwrap_or_default())
     }
 
     /// This device's secret keys, made on first use.

@@ -73,6 +73,8 @@ pub const LOG_ENTRY_EXTRA_BYTES: u64 = 512;
 pub const LOG_BYTES_BURST_MAX: u64 = 16 * 1024 * 1024;
 /// Bytes of one account's entries that a device takes in during a second, in the long run.
 pub const LOG_BYTES_PER_SECOND_MAX: u64 = 256 * 1024;
+/// Seconds for which a pool or a device may be set to keep messages: ten years. Without a setting they are kept.
+pub const RETENTION_SECONDS_MAX: u64 = 3_650 * 24 * 60 * 60;
 /// Bytes in one frame between devices (a WebRTC message), whatever the other side would take.
 pub const PEER_FRAME_BYTES_MAX: usize = 64 * 1024;
 /// Bytes in one component of a file name on the wire.

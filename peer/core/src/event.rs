@@ -34,6 +34,8 @@ pub enum Event {
     MemberOut(AccountId),
     /// A member has a device that nobody here knew. The cluster says whose it is.
     NewDevice(DeviceId),
+    /// The pool's messages are dropped at this age from now on; `None`: they are kept.
+    Retention(Option<std::time::Duration>),
     /// A device is present in the pool.
     DeviceJoined {
         /// Which device.

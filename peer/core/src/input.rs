@@ -1,5 +1,7 @@
 //! Everything that can happen to a [`Peer`](crate::Peer).
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use rockpool_proto::{AccountId, DeviceId};
 
@@ -35,6 +37,8 @@ pub enum Command {
     Retract(EntryId),
     /// Put a member out of the pool, where the cluster can't be asked: by an entry. The cluster is told when it is back.
     Remove(AccountId),
+    /// Drop the words of messages on this device once they are so old; `None`: keep them as long as the pool does.
+    Keep(Option<Duration>),
     /// Download a file offer. Answered with [`Reply::Download`](crate::Reply::Download) at once; the rest are events.
     Get {
         /// The file offer.

@@ -72,7 +72,8 @@ pub use output::{Output, Refusal, Reply};
 pub use peer::{Config, Peer, Restored};
 pub use record::{Record, Table, View};
 pub use roster::{
-    DeviceType, Directory, ExchangeKey, Member, MemberDevice, Role, Roster, RosterChange, RosterNode, Standing,
+    DeviceType, Directory, ExchangeKey, Member, MemberDevice, Retention, Role, Roster, RosterChange, RosterNode,
+    Standing,
 };
 pub use signal::{Candidate, Fingerprint, Purpose};
 pub use time::{Now, Time};

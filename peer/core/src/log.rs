@@ -18,12 +18,14 @@
 //! * A checkpoint removes the beginning of its author's chain, here and everywhere.
 //! * What a device leaves with others is bounded (`room`): beyond, its entries are refused, whoever passes them on. An honest
 //!   one drops the oldest of its own before, by a checkpoint.
+//! * A pool and a device may each have the words of old messages dropped (`retention`).
 //! * Own entries count in [`MessageLog::have`] only once durable: what others saw, a crash can't take from us, so no
 //!   counter is ever used twice.
 
 mod chain;
 mod disk;
 mod fork;
+mod retention;
 mod room;
 mod vouch;
 
@@ -36,6 +38,8 @@ use rockpool_proto::{DeviceId, PoolId, limits};
 use self::chain::{Broken, Chain, cost};
 use self::disk::{BodyPlace, Disk};
 pub use self::fork::Fork;
+pub(crate) use self::retention::Scope;
+use self::retention::Sweep;
 pub(crate) use self::room::Room;
 use crate::clock::HybridClock;
 use crate::entry::{Body, EntryHash, EntryId, FileOffer, Header, Kind, LastEntry, OrderKey, Removal, StoredEntry};
@@ -91,6 +95,7 @@ pub struct MessageLog {
     lacking: BTreeSet<EntryId>,
     /// The words of others' entries before this time are not for this device: they are not lacking.
     reads_from_ms: u64,
+    sweeps: BTreeMap<Scope, Sweep>,
     clock: HybridClock,
     /// Own entries up to here survive a crash.
     own_durable: u64,
@@ -123,12 +128,14 @@ impl MessageLog {
             put_out: BTreeMap::new(),
             lacking: BTreeSet::new(),
             reads_from_ms: 0,
+            sweeps: BTreeMap::new(),
             clock: HybridClock::default(),
             own_durable: 0,
             room: Room::default(),
             keep_from: 0,
         };
         log.reads_from_ms = directory.reads_from_ms(me);
+        log.set_retention(Scope::Pool, directory.retention(me));
         log.restore(wall_ms);
         log.drop_late(directory);
         log.drop_retracted(directory);
@@ -212,12 +219,13 @@ impl MessageLog {
         if is_late || self.is_beyond(directory, &entry) {
             return Inserted::TooLate;
         }
+        let brings_words = !entry.is_dropped() && self.lacking.contains(&id) && !self.is_expired(&entry, wall_ms);
         let chain = self.chains.entry(id.device).or_default();
         if id.counter <= chain.gone() {
             return Inserted::Known;
         }
         let known = chain.at(id.counter).map(|known| known.hash);
-        if known == Some(entry.hash()) && (entry.is_dropped() || !self.lacking.contains(&id)) {
+        if known == Some(entry.hash()) && !brings_words {
             return Inserted::Known;
         }
         if entry.verify(&author.key).is_err() {
@@ -292,11 +300,12 @@ impl MessageLog {
 
     fn push(&mut self, directory: &Directory, mut entry: StoredEntry, wall_ms: u64) -> Arc<StoredEntry> {
         let is_retracted = self.is_retracted(directory, entry.id) && !entry.kind.is_act();
-        if is_retracted {
+        let is_unwanted = is_retracted || self.is_expired(&entry, wall_ms);
+        if is_unwanted {
             entry = entry.without_body();
         }
         self.index(&entry, !entry.is_dropped(), cost(entry.wire_bytes()), wall_ms);
-        if is_retracted {
+        if is_unwanted {
             self.lacking.remove(&entry.id);
         }
         let entry = Arc::new(entry);

@@ -77,6 +77,15 @@ pub enum Standing {
     },
 }
 
+/// How long the words of messages are kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// The age at which words are dropped.
+    pub keep_ms: u64,
+    /// What was said before this time stays, in milliseconds since 1970-01-01 UTC.
+    pub since_ms: u64,
+}
+
 /// A person in the pool, or formerly in it, with all devices.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
@@ -92,6 +101,8 @@ pub struct Member {
     pub since_change: u64,
     /// Words written before this time are not for this member, by a setting of the pool. 0: all are.
     pub reads_from_ms: u64,
+    /// How long this member's devices keep messages, by a setting of the pool.
+    pub retention: Option<Retention>,
     /// Devices with usable keys.
     pub devices: Vec<MemberDevice>,
 }
@@ -128,6 +139,10 @@ impl Member {
             standing: Standing::from_wire(member),
             since_change: member.since_change,
             reads_from_ms: u64::try_from(member.reads_from_us / 1000).unwrap_or_default(),
+            retention: member.retention.filter(|rule| rule.keep_seconds > 0).map(|rule| Retention {
+                keep_ms: rule.keep_seconds.saturating_mul(1000),
+                since_ms: u64::try_from(rule.since_us / 1000).unwrap_or_default(),
+            }),
             devices,
         })
     }
@@ -316,6 +331,11 @@ impl Directory {
     pub fn belongs(&self, account: AccountId) -> bool {
         let standing = self.members.get(&account).map(|member| member.standing);
         matches!(standing, Some(Standing::Member(_))) && !self.removed.contains_key(&account)
+    }
+
+    /// How long the pool wants this device to keep messages.
+    pub(crate) fn retention(&self, device: DeviceId) -> Option<Retention> {
+        self.member_of(device)?.retention
     }
 
     /// From when on words are for this device to read.
@@ -528,6 +548,7 @@ mod tests {
                 standing: Standing::Member(Role::Member),
                 since_change: 0,
                 reads_from_ms: 0,
+                retention: None,
                 devices: devices.iter().enumerate().map(device).collect(),
             });
             let id = |at: u8| crate::DeviceKeys::from_secret(&[10 * n + at; 32]).device_id();

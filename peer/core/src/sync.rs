@@ -410,6 +410,7 @@ mod tests {
             standing: Standing::Member(Role::Member),
             since_change: 0,
             reads_from_ms: 0,
+            retention: None,
             devices: vec![device],
         });
         let mut log = MessageLog::open(PoolId([1; 16]), keys.device_id(), Arc::new(Empty), &directory, 0);

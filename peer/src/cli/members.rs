@@ -1,12 +1,14 @@
 //! Who belongs to a pool, who may come in, and what its owners decided.
 
 use clap::ValueEnum;
-use rockpool_proto::meta::v1::{Account, History, Invite, Member, PoolSettings, Role};
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::{Account, History, Invite, Member, PoolSettings, Retention, Role};
 use serde_json::json;
 
 use super::confirm::confirm;
 use super::local::Local;
 use super::pools::{find, id_bytes};
+use super::retention::Keep;
 use super::{Context, print};
 use crate::api::{ApiError, ErrorCode, Reply, Request};
 use crate::client::Cluster;
@@ -85,6 +87,12 @@ pub(super) fn what_newcomers_read(history: History) -> &'static str {
     }
 }
 
+fn say_settings(settings: &PoolSettings) {
+    say!("invite    {}", inviters_word(settings));
+    say!("history   {}. {}", history_word(settings.history()), what_newcomers_read(settings.history()));
+    say!("kept      {}", Keep::of_pool(settings));
+}
+
 pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
     let known = find(context, cluster, pool).await?;
     let id = id_bytes(&known)?;
@@ -92,6 +100,7 @@ pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Re
     let pools = cluster.pools().await?;
     let settings = pools.into_iter().find(|pool| pool.pool_id == id[..]).and_then(|pool| pool.settings);
     let settings = settings.unwrap_or_default();
+    let keep_here = Keep(context.home.retention(PoolId(id))?.map(|keep| keep.as_secs()));
     let people: Vec<_> = members.iter().map(|member| (person(member), member.role())).collect();
     let value = json!({
         "pool_id": known.pool_id,
@@ -99,6 +108,8 @@ pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Re
         "role": known.role,
         "inviters": inviters_word(&settings),
         "history": history_word(settings.history()),
+        "keep_seconds": Keep::of_pool(&settings).0,
+        "keep_here_seconds": keep_here.0,
         "members": people.iter().map(|(person, role)| json!({
             "login_name": person.login_name,
             "display_name": person.display_name,
@@ -108,8 +119,10 @@ pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Re
     context.print(&value, |_| {
         say!("pool      {} ({})", print::clean(&known.name), known.pool_id);
         say!("you are   {}", known.role);
-        say!("invite    {}", inviters_word(&settings));
-        say!("history   {}. {}", history_word(settings.history()), what_newcomers_read(settings.history()));
+        say_settings(&settings);
+        if keep_here.0.is_some() {
+            say!("          on this device {keep_here} at most");
+        }
         for (person, role) in &people {
             say!("{:9} {}", role_word(*role), named(person));
         }
@@ -123,6 +136,7 @@ pub(super) async fn set(
     pool: &str,
     inviters: Option<InviterWord>,
     history: Option<HistoryWord>,
+    keep: Option<Keep>,
 ) -> Result<(), ApiError> {
     let known = find(context, cluster, pool).await?;
     let invites_from = inviters.map_or(Role::Unspecified, |inviters| match inviters {
@@ -134,12 +148,16 @@ pub(super) async fn set(
         HistoryWord::All => History::All,
         HistoryWord::SinceJoining => History::SinceJoining,
     });
-    let wanted = PoolSettings { invites_from: invites_from.into(), history: history.into() };
+    let retention = keep.map(|keep| Retention { keep_seconds: keep.0.unwrap_or_default(), since_us: 0 });
+    let wanted = PoolSettings { invites_from: invites_from.into(), history: history.into(), retention };
     let settings = cluster.change_pool(&id_bytes(&known)?, wanted).await?.settings.unwrap_or_default();
-    let value = json!({ "inviters": inviters_word(&settings), "history": history_word(settings.history()) });
+    let value = json!({
+        "inviters": inviters_word(&settings),
+        "history": history_word(settings.history()),
+        "keep_seconds": Keep::of_pool(&settings).0,
+    });
     context.print(&value, |_| {
-        say!("invite    {}", inviters_word(&settings));
-        say!("history   {}. {}", history_word(settings.history()), what_newcomers_read(settings.history()));
+        say_settings(&settings);
     });
     Ok(())
 }

@@ -34,6 +34,7 @@ mod paths;
 mod pools;
 mod print;
 mod progress;
+mod retention;
 mod secret;
 mod security;
 mod signals;

@@ -1,6 +1,7 @@
 //! Pools: making, listing, inviting, joining, leaving. What concerns others who belong to one is in `members`.
 
 use super::members::{HistoryWord, InviterWord, RoleWord};
+use super::retention::{Keep, keep_here};
 use super::{Context, members, print, secret};
 use crate::api::{ApiError, ErrorCode};
 use crate::client::Cluster;
@@ -58,19 +59,33 @@ pub(super) enum PoolCommand {
         /// The pool's name, or its id or an unambiguous beginning of it
         pool: String,
     },
-    /// Decide who may invite, and what newcomers may read. For owners
+    /// Decide who may invite, what newcomers may read, and how long messages are kept. For owners
     #[command(
-        after_help = "Examples:\n  rockpool pool set reef --inviters admins\n  rockpool pool set reef --history since-joining"
+        after_help = "Examples:\n  rockpool pool set reef --inviters admins\n  rockpool pool set reef --history since-joining\n  rockpool pool set reef --keep 30d"
     )]
     Set {
         /// The pool's name, or its id or an unambiguous beginning of it
         pool: String,
         /// Who may make invites; those of others end
-        #[arg(long, value_enum, required_unless_present = "history")]
+        #[arg(long, value_enum, required_unless_present_any = ["history", "keep"])]
         inviters: Option<InviterWord>,
         /// What those who join from now on may read; "all" holds for everybody who is there, too
         #[arg(long, value_enum)]
         history: Option<HistoryWord>,
+        /// When every device erases a message: 12h, 30d, or "forever". What was said before this was switched on stays
+        #[arg(long, value_name = "AGE")]
+        keep: Option<Keep>,
+    },
+    /// Keep a pool's messages on this device for a shorter time than the pool does
+    #[command(after_help = "Examples:\n  rockpool pool keep reef 7d\n  rockpool pool keep reef forever")]
+    Keep {
+        /// The pool's name, or its id or an unambiguous beginning of it
+        pool: String,
+        /// When this device erases a message: 12h, 30d, or "forever"
+        age: Keep,
+        /// Don't ask
+        #[arg(long)]
+        yes: bool,
     },
     /// Remove somebody from a pool. For admins and owners
     Remove {
@@ -168,8 +183,11 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
             context.print(&pool, |pool| say!("You left {}", print::clean(&pool.name)));
         }
         PoolCommand::Show { pool } => members::show(context, &cluster, &pool).await?,
-        PoolCommand::Set { pool, inviters, history } => {
-            members::set(context, &cluster, &pool, inviters, history).await?;
+        PoolCommand::Set { pool, inviters, history, keep } => {
+            members::set(context, &cluster, &pool, inviters, history, keep).await?;
+        }
+        PoolCommand::Keep { pool, age, yes } => {
+            keep_here(context, &find(context, &cluster, &pool).await?, age, yes).await?;
         }
         PoolCommand::Remove { pool, person, yes } => members::remove(context, &cluster, &pool, &person, yes).await?,
         PoolCommand::Role { pool, person, role } => members::role(context, &cluster, &pool, &person, role).await?,
@@ -181,7 +199,11 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
 
 /// Remembers a pool that was joined, and says what can be read there.
 pub(super) fn joined(context: &Context, pool: &Pool) -> KnownPool {
-    note!("{}", members::what_newcomers_read(pool.settings.unwrap_or_default().history()));
+    let settings = pool.settings.unwrap_or_default();
+    note!("{}", members::what_newcomers_read(settings.history()));
+    if settings.retention.is_some() {
+        note!("Messages are kept {}.", Keep::of_pool(&settings));
+    }
     let pool = known(pool);
     remember(&context.home, pool.clone());
     pool
@@ -278,7 +300,7 @@ pub(super) fn parse_invite(text: &str) -> Result<Vec<u8>, ApiError> {
     })
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
     let split = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
     let (number, unit) = text.split_at(split);
     let number: u64 = number.parse().map_err(|_| "it begins with a number, such as 12h".to_string())?;

@@ -1,6 +1,7 @@
 //! How things look to people. What others chose (names, texts) is cleaned of everything that moves a terminal's cursor.
 
 use super::fold::{INDENT, folded};
+use super::retention::Keep;
 use crate::api::{
     Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, MessageView, OfferView, RenamedWhy, StatusView,
 };
@@ -211,6 +212,7 @@ pub(super) fn event(event: &Event) -> Option<String> {
         Event::MemberOut(person) => {
             format!("* {} does not belong to the pool any more", named(&person.name, &person.login_name))
         }
+        Event::Retention { keep_seconds } => format!("* messages of this pool are kept {}", Keep(*keep_seconds)),
         Event::NewDevice(view) => {
             let (author, device) = (clean(&view.author), clean(&view.device));
             format!("! {author} has a new device, {device}. If that may be somebody else, ask {author} in another way")

@@ -58,6 +58,10 @@ impl Running {
                 Ok(account) => self.command(Command::Remove(account), Pending::Plain(caller)),
                 Err(error) => refused(error),
             },
+            Request::Reload => match self.home.retention(self.pool) {
+                Ok(keep) => self.command(Command::Keep(keep), Pending::Plain(caller)),
+                Err(error) => refused(error),
+            },
             Request::Subscribe => {
                 let mut subscriber = Subscriber::new(caller);
                 if subscriber.tell(&Event::Opened(self.status())) {

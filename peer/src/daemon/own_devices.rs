@@ -66,6 +66,7 @@ mod tests {
             standing: Standing::Member(Role::Member),
             since_change: 0,
             reads_from_ms: 0,
+            retention: None,
             devices: devices.iter().map(device).collect(),
         }
     }

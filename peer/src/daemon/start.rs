@@ -5,13 +5,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rockpool_peer_core::{Config, DeviceKeys, EntryId, Member, Peer, Restored, Root, Seed};
+use rockpool_peer_core::{Command, Config, DeviceKeys, EntryId, Member, Peer, Restored, Root, Seed};
 use rockpool_proto::PoolId;
 use tokio::sync::{mpsc, watch};
 
+use super::caller::Caller;
 use super::downloads::allowed;
 use super::links::Links;
-use super::running::{Clock, OwnOffer, Running};
+use super::running::{Clock, OwnOffer, Pending, Running};
 use super::socket::LocalSocket;
 use super::{Call, DaemonParts, HAPPENINGS_QUEUED_MAX, Happening, offers};
 use crate::api::{Allowed, ApiError, ErrorCode};
@@ -50,6 +51,7 @@ pub(super) async fn start(parts: DaemonParts, calls: mpsc::Sender<Call>) -> Resu
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??
     };
     let Loaded { lock, keys, store, sources, restored, own_offers, interrupted } = loaded;
+    let keep = home.retention(pool)?;
     let written = {
         let happenings = happenings.clone();
         move |written: Written| {
@@ -94,6 +96,7 @@ pub(super) async fn start(parts: DaemonParts, calls: mpsc::Sender<Call>) -> Resu
         stop_serving,
     );
     running.own_offers = own_offers;
+    running.command(Command::Keep(keep), Pending::Plain(Caller::nobody()));
     running.go_on(interrupted);
     running.discard_orphans();
     Ok(running)

@@ -34,6 +34,7 @@ impl Running {
             // Said by `notice_own_devices`, with what to do.
             CoreEvent::NewDevice(device) if self.peer.directory().same_account(device, self.peer.device_id()) => None,
             CoreEvent::NewDevice(device) => Some(Event::NewDevice(view::device(&self.peer, device))),
+            CoreEvent::Retention(keep) => Some(Event::Retention { keep_seconds: keep.map(|keep| keep.as_secs()) }),
             CoreEvent::DeviceJoined { device, .. } => Some(Event::Joined(view::device(&self.peer, device))),
             CoreEvent::DeviceLeft(device) => Some(Event::Left(view::device(&self.peer, device))),
             CoreEvent::LinkUp(device) => {

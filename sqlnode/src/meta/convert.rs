@@ -1,10 +1,11 @@
 //! The one place where generated types are made of the metadata, and read.
 
 use bytes::Bytes;
+use rockpool_proto::limits::RETENTION_SECONDS_MAX;
 use rockpool_proto::meta::v1 as wire;
 
 use super::model::{
-    Account, AccountKind, Device, DeviceKind, History, Invite, KeyRecord, Member, Pool, PoolSettings, Role,
+    Account, AccountKind, Device, DeviceKind, History, Invite, KeyRecord, Member, Pool, PoolSettings, Retention, Role,
 };
 
 /// An identifier as it travels.
@@ -103,13 +104,21 @@ impl Role {
 impl PoolSettings {
     /// These, with what a client wants to be changed.
     #[must_use]
-    pub fn changed(self, wanted: &wire::PoolSettings) -> Self {
+    pub fn changed(self, wanted: &wire::PoolSettings, now_us: i64) -> Self {
         Self {
             invites_from: Role::from_wire(wanted.invites_from()).unwrap_or(self.invites_from),
             history: match wanted.history() {
                 wire::History::Unspecified => self.history,
                 wire::History::All => History::All,
                 wire::History::SinceJoining => History::SinceJoining,
+            },
+            retention: match wanted.retention.map(|wanted| wanted.keep_seconds) {
+                None => self.retention,
+                Some(0) => None,
+                Some(seconds) => Some(Retention {
+                    keep_seconds: seconds.min(RETENTION_SECONDS_MAX),
+                    since_us: self.retention.map_or(now_us, |before| before.since_us),
+                }),
             },
         }
     }
@@ -121,7 +130,17 @@ impl From<PoolSettings> for wire::PoolSettings {
             History::All => wire::History::All,
             History::SinceJoining => wire::History::SinceJoining,
         };
-        Self { invites_from: wire::Role::from(settings.invites_from).into(), history: history.into() }
+        Self {
+            invites_from: wire::Role::from(settings.invites_from).into(),
+            history: history.into(),
+            retention: settings.retention.map(Into::into),
+        }
+    }
+}
+
+impl From<Retention> for wire::Retention {
+    fn from(Retention { keep_seconds, since_us }: Retention) -> Self {
+        Self { keep_seconds, since_us }
     }
 }
 
@@ -148,6 +167,7 @@ impl From<Member> for wire::Member {
             left_at_us: member.left_at_us.unwrap_or_default(),
             since_change: member.since_change,
             reads_from_us: member.reads_from_us.unwrap_or_default(),
+            retention: member.retention.map(Into::into),
         }
     }
 }

@@ -192,6 +192,17 @@ pub struct PoolSettings {
     pub invites_from: Role,
     /// For those who join from now on.
     pub history: History,
+    /// How long devices keep messages; none: for good.
+    pub retention: Option<Retention>,
+}
+
+/// How long a pool's devices keep the words of messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// The age at which words are dropped.
+    pub keep_seconds: u64,
+    /// When it was switched on. What was said before stays.
+    pub since_us: i64,
 }
 
 /// Somebody who belongs to a pool, or did.
@@ -209,6 +220,8 @@ pub struct Member {
     pub since_change: u64,
     /// They may read what was written from then on; none: everything.
     pub reads_from_us: Option<i64>,
+    /// The pool's setting, to which their devices keep.
+    pub retention: Option<Retention>,
     /// All their devices, revoked ones included.
     pub devices: Vec<Device>,
 }

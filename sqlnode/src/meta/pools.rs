@@ -10,8 +10,8 @@ use rockpool_sql::Value;
 
 use super::accounts::{account_columns, account_from_row, device_columns, device_from_row, key_of_device, touch_pool};
 use super::invites;
-use super::model::{Device, History, Member, Pool, PoolSettings, Role};
-use crate::database::{DbError, Refusal, RefusalKind, Tx, uuid};
+use super::model::{Device, History, Member, Pool, PoolSettings, Retention, Role};
+use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
 /// How far the clocks of two nodes may be apart, where the keys of a former member are looked for.
 const CLOCKS_DIFFER_US: i64 = 60 * 1_000_000;
@@ -42,7 +42,17 @@ pub fn member_count(tx: &mut Tx<'_>, pool: PoolId) -> Result<u64, DbError> {
 pub fn settings(tx: &mut Tx<'_>, pool: PoolId) -> Result<PoolSettings, DbError> {
     let sql = "SELECT invites_from, history FROM meta.pools WHERE pool_id = $1";
     let row = tx.query_one(sql, &[uuid(pool.as_bytes())])?;
-    Ok(PoolSettings { invites_from: Role::from_word(row.text(0)?), history: History::from_word(row.text(1)?) })
+    Ok(PoolSettings {
+        invites_from: Role::from_word(row.text(0)?),
+        history: History::from_word(row.text(1)?),
+        retention: retention(tx, pool)?,
+    })
+}
+
+fn retention(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<Retention>, DbError> {
+    let sql = "SELECT keep_seconds, keep_since FROM meta.pools WHERE pool_id = $1 AND keep_seconds IS NOT NULL";
+    let row = tx.query_opt(sql, &[uuid(pool.as_bytes())])?;
+    row.map(|row| Ok(Retention { keep_seconds: row.count(0)?, since_us: row.time_us(1)? })).transpose()
 }
 
 /// Keeps what its owners decide from now on. Who could not read the past can, once everybody may.
@@ -52,6 +62,13 @@ pub fn change_settings(tx: &mut Tx<'_>, pool: PoolId, to: PoolSettings) -> Resul
         "UPDATE meta.pools SET invites_from = $2, history = $3 WHERE pool_id = $1",
         &[key.clone(), Value::text(to.invites_from.as_str()), Value::text(to.history.as_str())],
     )?;
+    if to.retention != retention(tx, pool)? {
+        let (seconds, since) =
+            to.retention.map_or((Value::Null, Value::Null), |to| (count(to.keep_seconds), time(to.since_us)));
+        let sql = "UPDATE meta.pools SET keep_seconds = $2, keep_since = $3 WHERE pool_id = $1";
+        tx.execute(sql, &[key.clone(), seconds, since])?;
+        touch_pool(tx, pool)?;
+    }
     if to.history == History::All {
         let sql = "UPDATE meta.members SET reads_from = NULL WHERE pool_id = $1 AND reads_from IS NOT NULL";
         if tx.execute(sql, &[key])? > 0 {
@@ -103,17 +120,19 @@ macro_rules! people {
 
 /// A pool's members with all their devices.
 pub fn members(tx: &mut Tx<'_>, pool: PoolId) -> Result<BTreeMap<AccountId, Member>, DbError> {
-    read(tx, pool, people!("meta.members", "m.role, m.joined_at, m.since_change, NULL, m.reads_from"))
+    let retention = retention(tx, pool)?;
+    read(tx, pool, retention, people!("meta.members", "m.role, m.joined_at, m.since_change, NULL, m.reads_from"))
 }
 
 /// A pool's former members with the devices that they had.
 pub fn former_members(tx: &mut Tx<'_>, pool: PoolId) -> Result<BTreeMap<AccountId, Member>, DbError> {
-    read(tx, pool, people!("meta.former_members", "'member', m.joined_at, m.since_change, m.left_at, NULL"))
+    read(tx, pool, None, people!("meta.former_members", "'member', m.joined_at, m.since_change, m.left_at, NULL"))
 }
 
 fn read(
     tx: &mut Tx<'_>,
     pool: PoolId,
+    retention: Option<Retention>,
     [people, devices]: [&'static str; 2],
 ) -> Result<BTreeMap<AccountId, Member>, DbError> {
     let key = [uuid(pool.as_bytes())];
@@ -126,6 +145,7 @@ fn read(
             since_change: row.count(7)?,
             left_at_us: row.time_us_opt(8)?,
             reads_from_us: row.time_us_opt(9)?,
+            retention,
             devices: Vec::new(),
         };
         members.insert(member.account.id, member);

@@ -123,7 +123,9 @@ mod tests {
 
     #[test]
     fn the_setting_says_who_invites() {
-        let may = |by, invites_from| invite(by, &PoolSettings { invites_from, history: History::All }).is_ok();
+        let may = |by, invites_from| {
+            invite(by, &PoolSettings { invites_from, history: History::All, retention: None }).is_ok()
+        };
         assert!(may(Member, Member) && may(Admin, Admin) && may(Owner, Admin) && may(Owner, Owner));
         assert!(!may(Member, Admin) && !may(Member, Owner) && !may(Admin, Owner));
     }

@@ -233,6 +233,14 @@ const MIGRATIONS: &[Migration] = &[
             "ALTER TABLE meta.members ADD COLUMN reads_from timestamptz",
         ],
     },
+    Migration {
+        title: "how long devices keep a pool's messages",
+        statements: &[
+            // Both NULL: they are kept.
+            "ALTER TABLE meta.pools ADD COLUMN keep_seconds int8",
+            "ALTER TABLE meta.pools ADD COLUMN keep_since timestamptz",
+        ],
+    },
 ];
 
 /// Brings the tables to this version's shape; does nothing when they have it.

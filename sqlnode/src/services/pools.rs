@@ -175,7 +175,7 @@ impl Pools for Services {
         let (pool, wanted) = (pool_id(&request.pool_id)?, request.settings.unwrap_or_default());
         let changed = self.database().transaction(|tx| {
             rights::change_settings(must_belong(tx, pool, caller.account)?)?;
-            let to = settings(tx, pool)?.changed(&wanted);
+            let to = settings(tx, pool)?.changed(&wanted, tx.now_us());
             change_settings(tx, pool, to)?;
             pool_of(tx, pool, caller.account)
         });

@@ -37,6 +37,7 @@ fn member(n: u8, revoked_at_ms: Option<u64>) -> Member {
         standing: Standing::Member(Role::Member),
         since_change: 0,
         reads_from_ms: 0,
+        retention: None,
         devices: vec![device],
     }
 }

@@ -11,8 +11,10 @@ use super::writing::Draft;
 use crate::entry::{Body, EntryId, FileOffer, Kind, Text};
 use crate::frame::Frame;
 use crate::input::{Command, CommandId};
+use crate::log::Scope;
 use crate::manifest::Manifest;
 use crate::output::{Output, Refusal, Reply};
+use crate::roster::Retention;
 use crate::time::Now;
 use crate::transfer::DownloadJournal;
 
@@ -26,6 +28,11 @@ impl Peer {
             Command::Withdraw(offer) => self.withdraw(now, id, offer).map(|()| None),
             Command::Retract(entry) => self.retract(now, id, entry).map(|()| None),
             Command::Remove(account) => self.remove(id, account).map(|()| None),
+            Command::Keep(age) => {
+                let keep_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+                self.log.set_retention(Scope::Device, keep_ms.map(|keep_ms| Retention { keep_ms, since_ms: 0 }));
+                Ok(Some(Reply::Done))
+            }
             Command::Get { offer, journal } => self.get(now, offer, journal).map(Some),
             Command::Pause(download) => self.files.set_paused(now.time, download, true).map(|()| Some(Reply::Done)),
             Command::Resume(download) => self.files.set_paused(now.time, download, false).map(|()| Some(Reply::Done)),

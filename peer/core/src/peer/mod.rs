@@ -24,6 +24,7 @@ mod writing;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rockpool_proto::limits::{LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
@@ -40,7 +41,7 @@ use crate::entry::{EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::event::{Event, Warning};
 use crate::identity::DeviceKeys;
 use crate::input::Input;
-use crate::log::MessageLog;
+use crate::log::{MessageLog, Scope};
 use crate::manifest::Manifest;
 use crate::negotiation::{ChannelId, Negotiation};
 use crate::output::Output;
@@ -126,6 +127,8 @@ pub struct Peer {
     signals_pace: Pace<DeviceId>,
     /// By device: since when, and how often people were told lately that something of it was refused.
     refusals: BTreeMap<DeviceId, (Time, u32)>,
+    /// When to look for messages that have become too old.
+    expire_at: Option<Time>,
     now: Time,
     outputs: VecDeque<Output>,
 }
@@ -166,6 +169,7 @@ impl Peer {
             entries_pace: Pace::new(LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX),
             signals_pace: Pace::new(SIGNALS_BURST_MAX, SIGNALS_PER_SECOND_MAX),
             refusals: BTreeMap::new(),
+            expire_at: None,
             now: now.time,
             outputs: VecDeque::new(),
             config,
@@ -270,6 +274,7 @@ impl Peer {
             self.removing_timeout(),
             self.unheard.poll_timeout(),
             self.wiring.poll_timeout(),
+            self.expire_at,
         ];
         machines.into_iter().flatten().chain(channels).min()
     }
@@ -314,6 +319,10 @@ impl Peer {
         }
         self.settle_strangers(now);
         self.settle_removing(now);
+        self.expire_at = self.log.expire(now.wall_ms).map(|due_ms| {
+            let wait_ms = due_ms.saturating_sub(now.wall_ms).clamp(1, EXPIRY_WAIT_MS_MAX);
+            now.time.after(Duration::from_millis(wait_ms))
+        });
         self.flush_persist();
         self.tell_presence();
     }
@@ -353,6 +362,10 @@ impl Peer {
             }
         }
         self.log.set_reads_from(self.directory.reads_from_ms(self.device_id()));
+        let retention = self.directory.retention(self.device_id());
+        if self.log.set_retention(Scope::Pool, retention) {
+            self.event(Event::Retention(retention.map(|rule| Duration::from_millis(rule.keep_ms))));
+        }
         self.writing.owes_vouch = true;
         self.log.drop_retracted(&self.directory);
         // They will never say what they have.
@@ -500,5 +513,7 @@ impl Peer {
 /// Entries before a message among which [`Peer::has_gap_before`] looks for another message: somebody may write nothing but
 /// entries that nobody sees.
 const GAP_SEARCH_MAX: usize = 1_000;
+/// The longest wait for a message to become old: the wall clock may be set meanwhile.
+const EXPIRY_WAIT_MS_MAX: u64 = 60_000;
 /// Own presence epochs that signals may have been made for.
 const OWN_EPOCHS_MAX: usize = 8;

@@ -511,6 +511,30 @@ fn who_is_removed_is_cut_everywhere_within_two_seconds_and_has_no_way_back() -> 
 }
 
 #[test]
+fn messages_are_kept_as_long_as_the_pool_and_the_device_say() -> Result<()> {
+    let scene = Scene::new()?;
+    let (mut at_ann, mut at_bob) = scene.open()?;
+    let shows = |device: &Device, words: &str| device.must(&["history"]).unwrap().to_string().contains(words);
+    scene.ann.must(&["say", "from before"])?;
+    at_bob.wait_message("from before")?;
+    assert_refused(scene.bob.run(&["pool", "set", POOL, "--keep", "1s"]), 4, "owner");
+    scene.ann.must(&["pool", "set", POOL, "--keep", "1s"])?;
+    for at in [&mut at_ann, &mut at_bob] {
+        at.wait_for("the rule", DEADLINE, |event| event["event"] == "retention" && event["keep_seconds"] == 1)?;
+    }
+    scene.ann.must(&["say", "soon gone"])?;
+    for device in [&scene.ann, &scene.bob] {
+        wait_until("the words to go", DEADLINE, || (!shows(device, "soon gone")).then_some(()))?;
+        assert!(shows(device, "from before"));
+    }
+    assert_refused(scene.bob.run(&["pool", "keep", POOL, "1s"]), 2, "--yes");
+    scene.bob.must(&["pool", "keep", POOL, "1s", "--yes"])?;
+    assert!(!shows(&scene.bob, "from before") && shows(&scene.ann, "from before"));
+    assert_eq!(scene.bob.must(&["pool", "show", POOL])?["keep_here_seconds"], 1);
+    Ok(())
+}
+
+#[test]
 fn a_session_that_was_ended_is_worth_nothing_to_whoever_copied_it() -> Result<()> {
     let scene = Scene::new()?;
     let thief = Device { home: scene.folder.path().join("thief"), ..scene.ann.clone() };

@@ -61,6 +61,7 @@ impl People {
             standing,
             since_change: 0,
             reads_from_ms: 0,
+            retention: None,
             devices: self.devices_of(account).map(device).collect(),
         }
     }

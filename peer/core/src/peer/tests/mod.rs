@@ -4,6 +4,7 @@ mod campaign;
 mod crowd;
 mod hostile;
 mod recorded;
+mod retention;
 mod talking;
 mod transferring;
 mod world;

@@ -177,6 +177,7 @@ impl World {
                     None => Standing::Member(Role::Member),
                 },
                 since_change: 1,
+                retention: None,
                 reads_from_ms: self
                     .newcomer
                     .filter(|(it, _)| self.nodes[*it].account == node.account)

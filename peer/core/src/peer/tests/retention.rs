@@ -1,0 +1,68 @@
+//! Messages that become too old for a pool, or for one device.
+
+use std::time::Duration;
+
+use super::world::World;
+use crate::*;
+
+const MINUTE_US: u64 = 60_000_000;
+
+fn is_on_disk(world: &World, node: usize, words: &str) -> bool {
+    let mut found = false;
+    world.nodes[node].disk.view().scan(Table::Bodies, &[], &mut |_, body| {
+        found = body.ends_with(words.as_bytes());
+        !found
+    });
+    found
+}
+
+fn talking(devices: &[u8]) -> World {
+    let mut world = World::new(31, devices);
+    (0..2).for_each(|node| world.start(node));
+    world.run_until(MINUTE_US, World::all_linked);
+    world.say(0, "first");
+    world.run_for(MINUTE_US);
+    world
+}
+
+#[test]
+fn a_pools_retention_drops_old_words_from_every_disk_and_does_not_reach_back() {
+    let mut world = talking(&[1, 2]);
+    let retention = Some(Retention { keep_ms: 120_000, since_ms: world.wall_ms() });
+    for (node, member) in world.members().into_iter().enumerate() {
+        world.input(node, Input::MemberChanged(Member { retention, ..member }));
+        assert!(world.nodes[node].events.iter().any(|event| matches!(event, Event::Retention(Some(_)))));
+    }
+    world.say(0, "second");
+    world.run_for(MINUTE_US);
+    world.say(1, "third");
+    assert!(is_on_disk(&world, 1, "second"));
+    world.run_for(MINUTE_US + 1_000_000);
+    for node in 0..2 {
+        assert_eq!(world.texts(node), ["first", "third"]);
+        assert!(!is_on_disk(&world, node, "second"));
+    }
+}
+
+#[test]
+fn a_devices_retention_is_its_own_and_lets_no_old_words_in() {
+    let mut world = talking(&[1, 2, 3]);
+    world.start(2);
+    for node in [1, 2] {
+        world.command(node, Command::Keep(Some(Duration::from_secs(50))));
+    }
+    world.say(0, "second");
+    world.run_for(MINUTE_US / 2);
+    assert_eq!(world.texts(0), ["first", "second"]);
+    for node in [1, 2] {
+        assert_eq!((world.texts(node), world.peer(node).missing_entries()), (vec!["second".to_owned()], 0));
+        assert!(!is_on_disk(&world, node, "first"));
+    }
+    let shown = world.nodes[2].events.iter().filter(|event| matches!(event, Event::Entry(_)));
+    assert_eq!(shown.count(), 1, "what is too old is not shown on its way either");
+
+    // Without the rule, what others still have comes back.
+    world.kill(1);
+    world.start(1);
+    world.run_until(MINUTE_US, |world| world.texts(1) == ["first", "second"]);
+}
