@@ -8,8 +8,10 @@ use rockpool_directory::ownership::Held;
 use rockpool_directory::room::Facts;
 use rockpool_engine::kv::StateStore;
 use rockpool_engine::{NodeId, Transaction};
+use rockpool_overlay::{Seated, Seating};
 use rockpool_peer_core::{Body, Peer, Standing, StoredEntry};
-use rockpool_proto::AccountId;
+use rockpool_proto::limits::FULL_MESH_DEVICES_MAX;
+use rockpool_proto::{AccountId, DeviceId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -78,13 +80,14 @@ impl World {
         present.iter().find_map(|device| {
             let peer = self.peer(*device)?;
             let roster: BTreeSet<_> = peer.roster().nodes().map(|node| node.device).collect();
-            let links = peer.linked().count();
+            let links = peer.linked().collect::<BTreeSet<_>>();
+            let wanted = wanted_links(peer);
             if !peer.is_attached() {
                 Some(format!("d{device} has no stream"))
             } else if roster != ids || peer.roster() != first.roster() {
                 Some(format!("d{device} knows another roster of pool {pool}: {:?}", peer.roster()))
-            } else if links + 1 != present.len() {
-                Some(format!("d{device} has {links} links of {}", present.len() - 1))
+            } else if !links.is_superset(&wanted) || !links.is_subset(&ids) {
+                Some(format!("d{device} is linked with {links:?}, and should be with {wanted:?}"))
             } else if peer.history(None, usize::MAX) != history {
                 let (one, other) = (texts(&history), texts(&peer.history(None, usize::MAX)));
                 Some(format!("d{device} shows another history of pool {pool}: {other:?}, not {one:?}"))
@@ -140,6 +143,18 @@ impl World {
         }
         Ok(())
     }
+}
+
+/// With whom a device has to be linked: everybody in a small pool, in a large one those whom its seat names.
+fn wanted_links(peer: &Peer) -> BTreeSet<DeviceId> {
+    let (me, roster) = (peer.device_id(), peer.roster());
+    if roster.nodes().count() <= FULL_MESH_DEVICES_MAX {
+        return roster.nodes().map(|node| node.device).filter(|device| *device != me).collect();
+    }
+    let seats = roster.nodes().filter_map(|node| {
+        Some((node.device, Seated { address: node.place?, join_number: 0, placement_number: node.placement_number }))
+    });
+    seats.collect::<Seating>().links(me).into_iter().map(|link| link.device).collect()
 }
 
 fn texts(entries: &[Arc<StoredEntry>]) -> Vec<String> {

@@ -23,6 +23,10 @@ const LOOK_EVERY_US: u64 = 250_000;
 /// How often an operator looks whether an order was carried out.
 const ORDER_EVERY_US: u64 = 1_000_000;
 
+/// Whose the devices of a pool are that is too large for a mesh, and the share of runs that have one.
+const CROWD: &[u64] = &[0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 9, 10];
+const CROWDS_PERMILLE: u64 = 100;
+
 /// Something that will happen. What carries a life is dropped when the process has been started anew since.
 pub(super) enum Later {
     AtNode(NodeId, u64, AtNode),
@@ -102,6 +106,8 @@ impl World {
             .pick(&[&[0, 1][..], &[0, 1, 2], &[0, 0, 1, 2], &[0, 1, 2, 3, 3], &[0, 0, 1, 1, 2, 3]])
             .expect("there are some");
         let pools = acts.between(1, 2);
+        let is_crowd = base::Stream::new(seed, "crowd").permille(CROWDS_PERMILLE);
+        let (owners, pools) = if is_crowd { (CROWD, 1) } else { (owners, pools) };
         let devices = owners.iter().map(|_| Device::new(0, acts.below(600) as i64 - 300)).collect();
         let mut world = World {
             mutant: plan.mutant,
