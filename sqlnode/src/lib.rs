@@ -31,6 +31,7 @@ pub mod ice;
 pub mod identity;
 pub mod listen;
 pub mod locks;
+mod memory;
 pub mod meta;
 pub mod metrics;
 pub mod node;

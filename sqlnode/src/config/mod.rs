@@ -11,7 +11,6 @@
 //! Whatever is wrong is refused before anything is opened, naming where it stands: `node.toml, line 3: ...`.
 
 mod file;
-mod memory;
 mod settings;
 mod token;
 
@@ -19,7 +18,6 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use memory::default_sql_memory;
 pub use settings::log_filter;
 pub use settings::{SETTINGS, Setting};
 pub use token::TokenSource;

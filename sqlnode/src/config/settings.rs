@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use rockpool_proto::limits::ICE_SERVER_URLS_MAX;
 use rockpool_session::duration;
 
-use super::memory::size;
 use super::{Config, Plaintext, TokenSource};
 use crate::address::{host, host_and_port};
 use crate::ice::TurnSecret;
 use crate::identity::TokenError;
+use crate::memory::size;
 use crate::meta::model::SignUpRule;
 
 /// One setting.

@@ -28,7 +28,7 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use crate::cluster::{Addresses, AdminService, MemberTable, Members, MembershipService};
-use crate::config::{Config, default_sql_memory};
+use crate::config::Config;
 use crate::database::{Database, SystemEnvironment};
 use crate::door::Shares;
 use crate::error::StartError;
@@ -38,6 +38,7 @@ use crate::identity::{
 };
 use crate::listen::{GrpcServer, LateRoutes, bind, serve_http};
 use crate::locks::LockTimes;
+use crate::memory::default_sql_memory;
 use crate::meta::model::SignUpRule;
 use crate::metrics::Metrics;
 use crate::pg::{PgOptions, PgSecrets, PgServer};

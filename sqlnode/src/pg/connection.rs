@@ -81,7 +81,7 @@ pub(super) async fn serve(logged_in: LoggedIn, shared: &Arc<PgShared>) -> Ended 
     let locks = SessionLocks::new(&shared.locks, registered.process, Arc::clone(&registered.slot));
     let info = session.info_mut();
     info.backend_pid = registered.process;
-    info.limits.memory = shared.memory.of_session(shared.options.sql_memory / SESSION_SHARE);
+    info.limits.memory = open.allowance.memory.of_session(shared.options.sql_memory / SESSION_SHARE);
     let input_memory = info.limits.memory.hold(0).unwrap_or_default();
     info.locks = Some(locks.clone());
     let mut connection = Connection {
@@ -125,7 +125,7 @@ async fn open_session(
 ) -> Result<(OpenSession, Settings), SqlError> {
     let standing = Standing::of(&shared.database, user).await?.ok_or_else(role_lost)?;
     let settings = settings_of(&standing, asked, shared)?;
-    Ok((shared.sessions.open(standing, Arc::clone(&registered.slot))?, settings))
+    Ok((shared.sessions.open(standing, Arc::clone(&registered.slot), &shared.memory)?, settings))
 }
 
 /// The session's settings: the node's, over them the role's, and over those what the client asked for.
@@ -309,7 +309,7 @@ impl Connection {
     fn start(&mut self, timeout: Option<Duration>) {
         self.said_before = self.output.buffer.len();
         self.session.info_mut().limits.cancel = Some(self.registered.slot.arm());
-        self.watch = timeout.map(|limit| {
+        self.watch = timeout.into_iter().chain(self.open.standing.quota.statement_time).min().map(|limit| {
             let slot = Arc::clone(&self.registered.slot);
             Watch(tokio::spawn(async move {
                 tokio::time::sleep(limit).await;

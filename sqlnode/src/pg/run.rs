@@ -142,6 +142,7 @@ impl Connection {
         &mut self,
         mut run: impl FnMut(&mut Connection, &mut Option<Numbers>) -> Result<Attempt<T>, Failed>,
     ) -> Result<T, Failed> {
+        let _turn = self.open.allowance.turn(&self.registered.slot).await?;
         let lock_timeout = self.session.settings().lock_timeout();
         self.locks.begin_attempt(lock_timeout, false).await;
         let mut numbers = None;

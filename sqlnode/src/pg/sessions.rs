@@ -1,4 +1,5 @@
-//! The sessions that are open at this node, by role: how many each may have, and their end when it may not log in any more.
+//! The sessions that are open at this node, by role: how many each may have, what they share of its quota, and their end
+//! when it may not log in any more.
 //!
 //! Whatever a session begins, it begins only if its role still stands (`roles::Standing`). That leaves those that are idle, or
 //! at work in a transaction from before. For them the node looks the roles up every second, and at once after one was changed
@@ -10,8 +11,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use rockpool_sql::{Caches, SqlError, SqlState, Store};
-use tokio::sync::Notify;
+use rockpool_sql::{Caches, Memory, SqlError, SqlState, Store};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::PgShared;
@@ -20,6 +21,30 @@ use crate::roles::Standing;
 
 /// Between two looks at the roles.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// How long a statement waits for others of its role: these may be waiting for a lock that it would release.
+const TURN_WITHIN: Duration = Duration::from_secs(10);
+
+/// What the sessions share that a role opened under one quota.
+#[derive(Clone)]
+pub(super) struct Allowance {
+    pub(super) memory: Memory,
+    turns: Option<Arc<Semaphore>>,
+}
+
+impl Allowance {
+    /// Waits until one more statement may run, which it may until the answer is dropped.
+    pub(super) async fn turn(&self, slot: &CancelSlot) -> Result<Option<OwnedSemaphorePermit>, SqlError> {
+        let Some(turns) = &self.turns else { return Ok(None) };
+        tokio::select! {
+            Ok(turn) = Arc::clone(turns).acquire_owned() => Ok(Some(turn)),
+            () = slot.cancelled() => Err(slot.error()),
+            () = tokio::time::sleep(TURN_WITHIN) => {
+                Err(SqlError::new(SqlState::INSUFFICIENT_RESOURCES, "too many statements of this role run at once")
+                    .with_hint("Try again, or have a superuser raise its quota.statements."))
+            }
+        }
+    }
+}
 
 /// All sessions of this node.
 #[derive(Default)]
@@ -32,6 +57,7 @@ pub(super) struct Sessions {
 
 struct Open {
     standing: Arc<Standing>,
+    allowance: Allowance,
     over: CancellationToken,
     slot: Arc<CancelSlot>,
 }
@@ -40,6 +66,7 @@ struct Open {
 pub(super) struct OpenSession {
     number: u64,
     pub(super) standing: Arc<Standing>,
+    pub(super) allowance: Allowance,
     /// Cancelled when its role may not log in any more.
     pub(super) over: CancellationToken,
     sessions: Arc<Sessions>,
@@ -47,7 +74,12 @@ pub(super) struct OpenSession {
 
 impl Sessions {
     /// Opens a session, unless its role has as many as it may have. A superuser always gets in.
-    pub(super) fn open(self: &Arc<Self>, standing: Standing, slot: Arc<CancelSlot>) -> Result<OpenSession, SqlError> {
+    pub(super) fn open(
+        self: &Arc<Self>,
+        standing: Standing,
+        slot: Arc<CancelSlot>,
+        memory: &Memory,
+    ) -> Result<OpenSession, SqlError> {
         let (standing, over) = (Arc::new(standing), CancellationToken::new());
         let mut open = self.open.lock();
         let of_role = open.values().filter(|open| open.standing.name == standing.name).count();
@@ -57,9 +89,18 @@ impl Sessions {
                 "Close one, connect to another node, or have a superuser ALTER ROLE ... CONNECTION LIMIT.",
             ));
         }
+        let quota = standing.quota;
+        let sibling = open.values().find(|open| open.standing.name == standing.name && open.standing.quota == quota);
+        let allowance = sibling.map(|open| open.allowance.clone()).unwrap_or_else(|| Allowance {
+            memory: quota.memory_bytes.map_or_else(|| memory.clone(), |bytes| memory.of_role(bytes)),
+            turns: quota.statements.map(|count| Arc::new(Semaphore::new(count.get().into()))),
+        });
         let number = self.opened.fetch_add(1, Ordering::Relaxed);
-        open.insert(number, Open { standing: Arc::clone(&standing), over: over.clone(), slot });
-        Ok(OpenSession { number, standing, over, sessions: Arc::clone(self) })
+        open.insert(
+            number,
+            Open { standing: Arc::clone(&standing), allowance: allowance.clone(), over: over.clone(), slot },
+        );
+        Ok(OpenSession { number, standing, allowance, over, sessions: Arc::clone(self) })
     }
 
     /// A role was changed here.

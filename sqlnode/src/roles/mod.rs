@@ -4,6 +4,7 @@
 //! What else only they may do is in `pg::privileges`. A session acts for a role only as long as that is the same one and may
 //! log in: see [`Standing`].
 
+mod quota;
 mod settings;
 mod standing;
 mod verifier;
@@ -161,7 +162,8 @@ fn in_transaction(
         && statement.names == [user]
         && statement.login.is_none()
         && statement.superuser.is_none()
-        && statement.connection_limit.is_none();
+        && statement.connection_limit.is_none()
+        && !statement.setting.as_ref().is_some_and(settings::changes_quota);
     if own != Some(true) && !changes_what_is_its_own {
         let message = "only superusers may make, change and drop roles";
         return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));

@@ -6,6 +6,8 @@
 use rockpool_session::Settings;
 use rockpool_sql::{RoleSetting, SetValue, SqlError, Value};
 
+use super::quota::{Quota, is_quota};
+
 /// The texts of a stored list.
 pub(super) fn listed(stored: &Value) -> Vec<String> {
     match stored {
@@ -22,20 +24,30 @@ pub(super) fn pairs(listed: &[String]) -> Vec<(String, String)> {
     pairs.filter(|pair| Settings::with_initial([pair.clone()]).is_ok()).collect()
 }
 
-/// The list after a change. A value that the setting does not take is refused now rather than at each login.
+/// Whether a change concerns a quota.
+pub(super) fn changes_quota(change: &RoleSetting) -> bool {
+    matches!(change, RoleSetting::Set(name, _) | RoleSetting::Reset(Some(name)) if is_quota(name))
+}
+
+/// The list after a change. A value that the setting does not take is refused now rather than at each login. Quotas are
+/// reset by name only.
 pub(super) fn changed(listed: &[String], change: &RoleSetting) -> Result<Vec<String>, SqlError> {
     let without = |name: &str| {
         let others = listed.iter().filter(|one| one.split_once('=').is_none_or(|(known, _)| known != name));
         others.cloned().collect::<Vec<_>>()
     };
     Ok(match change {
-        RoleSetting::Reset(None) => Vec::new(),
+        RoleSetting::Reset(None) => listed.iter().filter(|one| is_quota(one)).cloned().collect(),
         RoleSetting::Reset(Some(name)) | RoleSetting::Set(name, SetValue::Default) => without(name),
         RoleSetting::Set(name, value) => {
             let mut settings = Settings::default();
             settings.set(name, value, false)?;
+            let value = settings.show(name)?;
+            if is_quota(name) {
+                Quota::default().with(name, &value)?;
+            }
             let mut all = without(name);
-            all.push(format!("{name}={}", settings.show(name)?));
+            all.push(format!("{name}={value}"));
             all
         }
     })

@@ -6,6 +6,7 @@
 
 use rockpool_sql::{Caches, SqlError, Store, Value};
 
+use super::quota::Quota;
 use super::settings;
 use crate::cancel::role_lost;
 use crate::database::{Database, sql_error};
@@ -19,6 +20,7 @@ pub(crate) struct Standing {
     made: Value,
     /// Sessions that it may have at once at a node.
     pub(crate) connection_limit: Option<usize>,
+    pub(crate) quota: Quota,
     /// What its sessions begin with.
     pub(crate) settings: Vec<(String, String)>,
 }
@@ -28,11 +30,13 @@ impl Standing {
     pub(crate) async fn of(database: &Database, name: &str) -> Result<Option<Standing>, SqlError> {
         let view = database.begin().await.map_err(sql_error)?;
         let Some((role, made)) = rockpool_sql::stored_role(name, &view, database.caches())? else { return Ok(None) };
+        let settings = settings::pairs(&role.settings);
         Ok(role.login.then(|| Standing {
             made,
             superuser: role.superuser,
             connection_limit: role.connection_limit.and_then(|limit| usize::try_from(limit).ok()),
-            settings: settings::pairs(&role.settings),
+            quota: Quota::of(&settings),
+            settings,
             name: role.name,
         }))
     }

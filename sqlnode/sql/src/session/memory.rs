@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   node       all sessions together            a setting
+//!    role       the sessions of one role         a quota, where it has one
 //!     session    what it keeps between statements: prepared ones, parameters, rows that wait
 //!       statement  what it holds while it runs (`Runtime`), and its syntax tree and plan
 //! ```
@@ -41,7 +42,16 @@ impl Memory {
             whose: "the SQL sessions of this node",
             hint: "Try again when others have finished, or at another node. The setting sql_memory is what they may hold.",
         };
-        Memory(Some(Arc::new(Account { refusal, bytes_max, bytes: AtomicUsize::new(0), above: Memory::default() })))
+        Memory::default().below(refusal, bytes_max)
+    }
+
+    /// The account of one role's sessions below this one.
+    pub fn of_role(&self, bytes_max: usize) -> Memory {
+        let refusal = Refusal {
+            whose: "the sessions of this role",
+            hint: "Try again when its other sessions have finished, or have a superuser raise its quota.memory.",
+        };
+        self.below(refusal, bytes_max)
     }
 
     /// The account of one session below this one.
@@ -50,6 +60,10 @@ impl Memory {
             whose: "this session",
             hint: "Close portals, cursors and prepared statements that are not needed, or send less at once.",
         };
+        self.below(refusal, bytes_max)
+    }
+
+    fn below(&self, refusal: Refusal, bytes_max: usize) -> Memory {
         Memory(Some(Arc::new(Account { refusal, bytes_max, bytes: AtomicUsize::new(0), above: self.clone() })))
     }
 

@@ -130,6 +130,47 @@ async fn a_role_has_so_many_sessions_and_begins_them_with_its_settings() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_role_can_not_lift_its_quota_of_time() {
+    let server = Server::start().await;
+    let root = server.connect().await;
+    root.batch_execute("CREATE ROLE ann LOGIN PASSWORD 'ann'").await.unwrap();
+    let ann = as_role(&server, "ann").await.unwrap();
+    root.batch_execute("ALTER ROLE ann SET quota.statement_time = '80ms'").await.unwrap();
+    assert_eq!(code(root.batch_execute("ALTER ROLE ann SET quota.statements = 0").await), "22023");
+    assert_eq!(code(root.batch_execute("ALTER ROLE ann SET quota.time = 1").await), "42704");
+    for lift in ["SET quota.statement_time = 0", "RESET Quota.Statement_Time", "SET \"quota.statement_time=\" = 0"] {
+        assert_eq!(code(ann.batch_execute(&format!("ALTER ROLE ann {lift}")).await), "42501", "{lift}");
+    }
+    ann.batch_execute("ALTER ROLE ann RESET ALL").await.unwrap();
+    let ann = as_role(&server, "ann").await.unwrap();
+    ann.batch_execute("SET statement_timeout = 0; SET quota.statement_time = 0").await.unwrap();
+    assert_eq!(code(ann.batch_execute("SELECT count(*) FROM generate_series(1, 100000000)").await), "57014");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sessions_of_a_role_share_its_quotas_of_memory_and_statements() {
+    let server = Server::start().await;
+    let root = server.connect().await;
+    root.batch_execute("CREATE ROLE ann LOGIN PASSWORD 'ann'").await.unwrap();
+    for quota in ["quota.memory = '64MB'", "quota.statements = 1"] {
+        root.batch_execute(&format!("ALTER ROLE ann SET {quota}")).await.unwrap();
+    }
+    let (one, two) = (as_role(&server, "ann").await.unwrap(), as_role(&server, "ann").await.unwrap());
+    let hoard = "DECLARE c CURSOR WITH HOLD FOR SELECT repeat('x', 100000 + n) FROM generate_series(1, 380) n";
+    one.batch_execute(hoard).await.unwrap();
+    assert_eq!(code(two.batch_execute(hoard).await), "53200");
+    root.batch_execute(hoard).await.unwrap();
+
+    root.batch_execute("SELECT pg_advisory_lock(1)").await.unwrap();
+    let waiting = tokio::spawn(async move { one.batch_execute("SELECT pg_advisory_lock(1)").await });
+    two.batch_execute("SET statement_timeout = '1s'").await.unwrap();
+    eventually("a statement without a turn", async || two.batch_execute("SELECT 1").await.is_err()).await;
+    root.batch_execute("SELECT pg_advisory_unlock(1)").await.unwrap();
+    waiting.await.unwrap().unwrap();
+    two.batch_execute("RESET statement_timeout; SELECT 1").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_superusers_get_at_the_tables_of_the_cluster() {
     let server = Server::start().await;
     let root = server.connect().await;

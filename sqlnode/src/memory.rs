@@ -8,7 +8,7 @@ const UNITS: [(&str, usize); 4] = [("kB", 1 << 10), ("MB", 1 << 20), ("GB", 1 <<
 const SQL_MEMORY_BYTES_MIN: usize = 64 << 20;
 
 /// A size with its unit: `512MB`.
-pub(super) fn size(value: &str) -> Result<usize, String> {
+pub(crate) fn size(value: &str) -> Result<usize, String> {
     let expected = || "a size such as 512MB or 2GB, of 64MB at least, is expected".to_owned();
     let digits = value.bytes().take_while(u8::is_ascii_digit).count();
     let number: usize = value[..digits].parse().map_err(|_| expected())?;
@@ -17,7 +17,7 @@ pub(super) fn size(value: &str) -> Result<usize, String> {
 }
 
 /// What SQL sessions may hold unless the settings say otherwise: a quarter of what this process may use.
-pub fn default_sql_memory() -> usize {
+pub(crate) fn default_sql_memory() -> usize {
     let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| total_of(&text));
     // A container has less than its machine.
     let container = fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
