@@ -48,7 +48,7 @@ pub enum Request {
     /// The newest messages, oldest first: [`Reply::History`]. One answer holds as many as fit a line; whoever wants more
     /// asks again for what is before the first of them, until an answer is empty.
     History {
-        /// How many.
+        /// The most messages to return.
         limit: usize,
         /// [`MessageView::id`]: only messages that come before this one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -140,7 +140,7 @@ pub struct ReplyLine {
 pub enum ReplyBody {
     /// Something on the way.
     Event(Event),
-    /// The answer.
+    /// The request succeeded, with this result.
     Ok(Reply),
     /// No answer, and why.
     Error(ApiError),
@@ -150,7 +150,7 @@ pub enum ReplyBody {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reply {
-    /// Carried out.
+    /// The request succeeded and returns no value.
     Done,
     /// To [`Request::Status`].
     Status(StatusView),
@@ -172,7 +172,7 @@ pub enum Reply {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
-    /// For programs.
+    /// The kind of error, for programs to match on.
     pub code: ErrorCode,
     /// For people: what happened, what it means, what to do.
     pub message: String,
@@ -285,31 +285,31 @@ pub enum Event {
     /// Messages of these devices may be missing: they were in the pool while this one was not. It replaces what the event
     /// said before; without devices nothing is missing any more.
     MayHaveMissed {
-        /// Which.
+        /// The devices whose messages may be missing.
         devices: Vec<DeviceView>,
     },
     /// The cluster came into reach or went out of it.
     Cluster {
         /// Whether it is in reach.
         connected: bool,
-        /// For people.
+        /// A sentence to show to the user.
         text: String,
     },
     /// Events that this reader was too slow for are left out here.
     Skipped {
-        /// How many.
+        /// The number of events that the subscriber missed.
         count: u64,
     },
     /// Something went wrong that ends nothing.
     Warning {
-        /// For people.
+        /// A sentence to show to the user.
         text: String,
     },
     /// The pool was closed, by whom the reason says.
     Closed {
         /// For programs: `fenced`, `revoked`, `left`, `expired`, `asked`.
         reason: String,
-        /// For people.
+        /// A sentence to show to the user.
         text: String,
     },
 }
@@ -317,7 +317,7 @@ pub enum Event {
 /// A device as people know it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeviceView {
-    /// Hex.
+    /// The device's id, in hex.
     pub device_id: String,
     /// The device's name.
     pub device: String,
@@ -364,7 +364,7 @@ pub struct OfferView {
     pub name: String,
     /// Files in it.
     pub files: u64,
-    /// Bytes in it.
+    /// The total size of all files.
     pub bytes: u64,
     /// Who offers it.
     #[serde(flatten)]
@@ -378,7 +378,7 @@ pub struct OfferView {
 /// What is in an offer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentsView {
-    /// The offer.
+    /// The offer whose contents are listed.
     #[serde(flatten)]
     pub offer: OfferView,
     /// Names at its top, of folders with a slash at the end.
@@ -394,7 +394,7 @@ pub struct ContentsView {
 /// Names or paths in an offer, fit for a terminal.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListView {
-    /// All there are.
+    /// The length of the whole list.
     pub count: u64,
     /// The first few.
     pub first: Vec<String>,
@@ -416,7 +416,7 @@ pub struct ProgressView {
     pub offer: String,
     /// Bytes verified and written.
     pub done_bytes: u64,
-    /// Bytes in all.
+    /// The size of the whole download.
     pub total_bytes: u64,
     /// Files finished.
     pub done_files: u64,
@@ -457,7 +457,7 @@ pub struct DownloadView {
     pub renamed: Vec<RenamedView>,
     /// Files in all.
     pub files: u64,
-    /// Bytes in all.
+    /// The total size of all files.
     pub bytes: u64,
     /// Of these, how many came over the wire this time.
     pub received_bytes: u64,
@@ -472,7 +472,7 @@ pub struct RenamedView {
     pub path: PathBuf,
     /// Its path in the offer, fit for a terminal.
     pub offered: String,
-    /// Why.
+    /// Why the offered name could not be kept.
     pub why: RenamedWhy,
 }
 
@@ -493,9 +493,9 @@ pub enum RenamedWhy {
 /// How an open pool stands.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StatusView {
-    /// Hex.
+    /// The pool's id, in hex.
     pub pool_id: String,
-    /// Its name.
+    /// The pool's name, as users see it.
     pub pool: String,
     /// This device.
     pub me: DeviceView,

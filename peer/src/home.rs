@@ -60,19 +60,19 @@ pub struct Server {
 /// Who is logged in on this device.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LoginSession {
-    /// Hex.
+    /// The account's id, in hex.
     pub account_id: String,
     /// What one logs in with.
     pub login_name: String,
     /// What others see.
     pub display_name: String,
-    /// Hex.
+    /// The device's id, in hex.
     pub device_id: String,
     /// The device's name.
     pub device_name: String,
-    /// Hex.
+    /// The token that authorizes calls, in hex.
     pub access_token: String,
-    /// Hex.
+    /// The token that renews the access token, in hex.
     pub refresh_token: String,
     /// Microseconds since 1970 UTC, by the cluster's clock.
     pub access_expires_at_us: i64,
@@ -81,9 +81,9 @@ pub struct LoginSession {
 /// A pool as last seen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KnownPool {
-    /// Hex.
+    /// The pool's id, in hex.
     pub pool_id: String,
-    /// Its name.
+    /// The pool's name, as users see it.
     pub name: String,
     /// `owner`, `admin` or `member`.
     pub role: String,

@@ -24,7 +24,7 @@ pub enum StartError {
         path.display(), process.map(|id| format!(" (process {id})")).unwrap_or_default()
     )]
     Locked {
-        /// The folder.
+        /// The data folder that is in use.
         path: PathBuf,
         /// The process that holds it, when it left its number.
         process: Option<u32>,
@@ -34,9 +34,9 @@ pub enum StartError {
     Io {
         /// What was tried: "read", "write".
         action: &'static str,
-        /// The file.
+        /// The path that the operation failed on.
         path: PathBuf,
-        /// Why it failed.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The data folder can't be what it says.
@@ -55,9 +55,9 @@ pub enum StartError {
     Listen {
         /// The flag that chose the address.
         flag: &'static str,
-        /// The address.
+        /// The address that could not be bound.
         address: SocketAddr,
-        /// Why.
+        /// The operating system's error.
         source: io::Error,
     },
     /// Another node can't be reached or answered no.
@@ -143,15 +143,15 @@ pub enum ConfigError {
     /// The file can't be read.
     #[error("can't read the configuration file {}: {source}", path.display())]
     Unreadable {
-        /// The file.
+        /// The settings file that could not be read.
         path: PathBuf,
-        /// Why.
+        /// The operating system's error.
         source: io::Error,
     },
     /// The file isn't TOML.
     #[error("{origin}: {reason}")]
     Syntax {
-        /// The line.
+        /// The file and line of the mistake.
         origin: Origin,
         /// What the parser said.
         reason: String,
@@ -159,9 +159,9 @@ pub enum ConfigError {
     /// A key that nobody knows.
     #[error("{origin}: `{key}` is not a setting{}", hint.map(|hint| format!("; did you mean `{hint}`?")).unwrap_or_default())]
     UnknownKey {
-        /// The line.
+        /// The file and line of the mistake.
         origin: Origin,
-        /// The key.
+        /// The key as it was written.
         key: String,
         /// The setting with the most similar name.
         hint: Option<&'static str>,
@@ -171,7 +171,7 @@ pub enum ConfigError {
     BadValue {
         /// Where it stands.
         origin: Origin,
-        /// The setting.
+        /// The name of the setting.
         key: &'static str,
         /// What was written; a secret is not repeated.
         value: String,

@@ -68,13 +68,13 @@ pub struct Metrics {
 /// One replica, as metrics see it.
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaGauges {
-    /// Which group.
+    /// The Raft group that the replica belongs to.
     pub group: u64,
     /// Whether this node leads it.
     pub leads: bool,
-    /// Raft term.
+    /// The replica's current Raft term.
     pub term: u64,
-    /// Index known committed.
+    /// The highest log index known to be committed.
     pub committed: u64,
     /// Index applied.
     pub applied: u64,

@@ -121,7 +121,7 @@ impl Default for Timing {
 /// A node's settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// This node.
+    /// The id of this node.
     pub node: NodeId,
     /// The groups it hosts. One, for now.
     pub groups: Vec<GroupId>,
@@ -131,7 +131,7 @@ pub struct Config {
     pub seed: u64,
     /// Periods and deadlines.
     pub timing: Timing,
-    /// Bounds.
+    /// Bounds on what the node holds and sends.
     pub limits: NodeLimits,
     /// The cluster versions that this node can run.
     pub versions: VersionRange,

@@ -13,7 +13,7 @@ pub enum Fatal {
     /// The Raft log found at start, or a committed entry, can't be what this code wrote.
     #[error("the Raft log of {group} is damaged: {what}")]
     Log {
-        /// Whose log.
+        /// The group that the log belongs to.
         group: GroupId,
         /// What does not hold.
         what: String,
@@ -21,11 +21,11 @@ pub enum Fatal {
     /// The consensus library refuses to go on.
     #[error("consensus on {node} in {group} failed: {what}")]
     Consensus {
-        /// This node.
+        /// The node that has to stop.
         node: NodeId,
-        /// The group.
+        /// The group whose replica failed.
         group: GroupId,
-        /// What it said.
+        /// The text of the underlying error.
         what: String,
     },
     /// The cluster runs a version that this node does not know.
@@ -48,24 +48,24 @@ pub enum TransactionError {
     /// A key is longer than [`limits::KEY_BYTES_MAX`](rockpool_proto::limits::KEY_BYTES_MAX).
     #[error("a key of {bytes} bytes, more than {max}")]
     KeyTooLong {
-        /// Its length.
+        /// The key's length.
         bytes: usize,
-        /// The limit.
+        /// The longest key allowed, in bytes.
         max: usize,
     },
     /// A value is longer than [`limits::VALUE_BYTES_MAX`](rockpool_proto::limits::VALUE_BYTES_MAX).
     #[error("a value of {bytes} bytes, more than {max}")]
     ValueTooLong {
-        /// Its length.
+        /// The value's length.
         bytes: usize,
-        /// The limit.
+        /// The longest value allowed, in bytes.
         max: usize,
     },
     /// All writes together exceed
     /// [`limits::TRANSACTION_WRITES_BYTES_MAX`](rockpool_proto::limits::TRANSACTION_WRITES_BYTES_MAX).
     #[error("a transaction that writes more than {max} bytes")]
     TooLarge {
-        /// The limit.
+        /// The largest transaction allowed, in bytes.
         max: usize,
     },
     /// The view can't be read at this timestamp: versions may have been collected, or the view lacks commits because it

@@ -17,7 +17,7 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// What happened.
+/// An event that the driver hands to the machine.
 #[derive(Clone, Debug)]
 pub enum Input {
     /// The time that [`Node::poll_timeout`](crate::Node::poll_timeout) named has come. Harmless at any other time.
@@ -31,61 +31,61 @@ pub enum Input {
     },
     /// Messages to this node get lost: no connection, or a queue that is full.
     Unreachable {
-        /// Which.
+        /// The node that could not be reached.
         node: NodeId,
     },
     /// Everything in [`Output::Persist`](crate::Output::Persist) up to this number is durable.
     Persisted {
-        /// The number.
+        /// The `seq` of the last [`Output::Persist`](crate::Output::Persist) that is durable.
         seq: u64,
     },
     /// An [`Output::Apply`](crate::Output::Apply) has run.
     Applied(ApplyDone),
     /// [`Output::Flush`](crate::Output::Flush) was carried out: `StateStore::flush` returned.
     Flushed {
-        /// Whose.
+        /// The group whose state is now durable.
         group: GroupId,
     },
     /// A linearizable read timestamp, please. Answered by [`Reply::Begun`](crate::Reply::Begun), `Retry` or `Refused`.
     Begin {
-        /// The question's number.
+        /// Chosen by the driver; the reply carries it back.
         request: RequestId,
-        /// Of which group.
+        /// The group that the transaction reads from.
         group: GroupId,
     },
     /// Commit this. Answered by `Committed`, `Conflict`, `Retry` or `Unknown`.
     Commit {
-        /// The question's number.
+        /// Chosen by the driver; the reply carries it back.
         request: RequestId,
-        /// The transaction.
+        /// The transaction's id, reads and writes.
         commit: CommitRequest,
     },
     /// What became of a transaction? When it has not committed yet, it never will after the answer: asking settles it.
     /// Answered by `Committed`, `Aborted` or `Unknown`.
     QueryOutcome {
-        /// The question's number.
+        /// Chosen by the driver; the reply carries it back.
         request: RequestId,
-        /// Of which group.
+        /// The group that the commit was sent to.
         group: GroupId,
-        /// The transaction.
+        /// The transaction whose outcome is unknown.
         txn: TxnId,
         /// Its read timestamp. Outcomes are forgotten behind the safe point; then the answer is `Unknown`.
         read_timestamp: Timestamp,
     },
     /// Add or remove a node. Answered by `Done` when the change is applied, or by `Refused`.
     ChangeMembership {
-        /// The question's number.
+        /// Chosen by the driver; the reply carries it back.
         request: RequestId,
-        /// Of which group.
+        /// The group whose members change.
         group: GroupId,
-        /// The change.
+        /// The node to add or remove.
         change: MembershipChange,
     },
     /// Hand leadership over if this node has it. Answered by `Done` when another leads, or by `Refused`.
     TransferLeadership {
-        /// The question's number.
+        /// Chosen by the driver; the reply carries it back.
         request: RequestId,
-        /// Of which group.
+        /// The group that needs a new leader.
         group: GroupId,
         /// To whom; nobody in particular: the voter with the longest log.
         to: Option<NodeId>,
@@ -93,9 +93,9 @@ pub enum Input {
     /// Versions and outcomes that nobody reading at `safe_point` or later can see may go. Answered by `Done` when the
     /// safe point stands; the collection goes on behind.
     Collect {
-        /// The question's number.
+        /// Chosen by the driver; the reply carries it back.
         request: RequestId,
-        /// Of which group.
+        /// The group whose old versions are collected.
         group: GroupId,
         /// The oldest read timestamp still served.
         safe_point: Timestamp,
@@ -103,11 +103,11 @@ pub enum Input {
     /// Raise the cluster's version. Answered by `Done` when it is at least that, or by `Refused`, as while a member does not
     /// know it or is away.
     Upgrade {
-        /// The question's number.
+        /// Chosen by the driver; the reply carries it back.
         request: RequestId,
-        /// Of which group.
+        /// The group to upgrade.
         group: GroupId,
-        /// To which.
+        /// The cluster version to move to.
         version: ClusterVersion,
     },
 }

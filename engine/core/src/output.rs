@@ -37,12 +37,12 @@ pub enum Reply {
     /// Read at this timestamp, in a view of the store taken after this reply: it holds every commit up to the timestamp
     /// (and perhaps later ones, which MVCC hides).
     Begun {
-        /// The read timestamp.
+        /// At or after every commit that was answered before the begin.
         read_timestamp: Timestamp,
     },
     /// The transaction took effect at this timestamp; for one that wrote nothing, its read timestamp.
     Committed {
-        /// The commit timestamp.
+        /// Reads at or after this timestamp see the writes.
         timestamp: Timestamp,
     },
     /// Something that it read or writes was written since its read timestamp. It took no effect; run it again.
@@ -56,7 +56,7 @@ pub enum Reply {
     Aborted,
     /// No answer in time: it may have taken effect, or may yet. `QueryOutcome` settles it.
     Unknown,
-    /// Done.
+    /// The request succeeded and returns no value.
     Done,
     /// Not done, with the reason.
     Refused(Refusal),
@@ -82,18 +82,18 @@ impl fmt::Display for Reply {
 pub enum Notice {
     /// The role or the known leader changed.
     Leader {
-        /// Of which group.
+        /// The group whose leadership changed.
         group: GroupId,
         /// This node's role.
         role: Role,
         /// Who leads, if known.
         leader: Option<NodeId>,
-        /// In which term.
+        /// The replica's current Raft term.
         term: Term,
     },
     /// The membership as applied here changed.
     Membership {
-        /// Of which group.
+        /// The group whose members changed.
         group: GroupId,
         /// Nodes that vote.
         voters: Vec<NodeId>,
@@ -102,46 +102,46 @@ pub enum Notice {
     },
     /// The cluster runs another version, as applied here.
     Version {
-        /// Of which group.
+        /// The group that runs at this version.
         group: GroupId,
-        /// Which.
+        /// The cluster version now in force.
         version: ClusterVersion,
     },
     /// The log was cut.
     Truncated {
-        /// Of which group.
+        /// The group whose log was truncated.
         group: GroupId,
         /// Up to and with this index.
         index: LogIndex,
     },
     /// A snapshot is being sent to a follower.
     SnapshotSending {
-        /// Of which group.
+        /// The group whose state the snapshot holds.
         group: GroupId,
-        /// To whom.
+        /// The follower that receives the snapshot.
         to: NodeId,
         /// State up to this index.
         index: LogIndex,
     },
     /// A snapshot that was being sent ended.
     SnapshotSent {
-        /// Of which group.
+        /// The group whose state the snapshot holds.
         group: GroupId,
-        /// To whom.
+        /// The follower that receives the snapshot.
         to: NodeId,
         /// Whether the follower has it.
         complete: bool,
     },
     /// A snapshot was installed here.
     SnapshotInstalled {
-        /// Of which group.
+        /// The group whose state the snapshot holds.
         group: GroupId,
         /// State up to this index.
         index: LogIndex,
     },
     /// A message was dropped because it can't be read.
     BadMessage {
-        /// From whom.
+        /// The node that sent the message.
         from: NodeId,
         /// What does not hold.
         what: String,
@@ -169,16 +169,16 @@ impl fmt::Display for Notice {
     }
 }
 
-/// What to do.
+/// An action that the machine asks of its driver.
 #[derive(Debug)]
 pub enum Output {
     /// Send to another node. May be lost, delayed, duplicated or reordered; may never block the machine.
     Send {
-        /// To whom.
+        /// The node that receives the message.
         to: NodeId,
-        /// How urgently.
+        /// The traffic class; each has its own queue.
         class: Class,
-        /// What.
+        /// The encoded message.
         bytes: Bytes,
     },
     /// Write to the log store, in order, and answer with [`Input::Persisted`](crate::Input::Persisted). Several may be
@@ -186,7 +186,7 @@ pub enum Output {
     Persist {
         /// Counts up by one.
         seq: u64,
-        /// What.
+        /// The log writes, in order.
         batches: Vec<LogBatch>,
     },
     /// Run this on the state store, in order, and hand what comes out back as [`Input::Applied`](crate::Input::Applied).
@@ -199,9 +199,9 @@ pub enum Output {
     },
     /// The answer to a request.
     Reply {
-        /// Which.
+        /// The id that came with the request.
         request: RequestId,
-        /// The answer.
+        /// The result of the request.
         reply: Reply,
     },
     /// For logs and metrics.

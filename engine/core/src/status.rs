@@ -30,7 +30,7 @@ impl fmt::Display for Role {
 /// What the leader knows of a follower.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FollowerStatus {
-    /// Which.
+    /// The follower's id.
     pub node: NodeId,
     /// Its log is known to agree up to here.
     pub matched: LogIndex,
@@ -42,16 +42,16 @@ pub struct FollowerStatus {
     pub in_snapshot: bool,
 }
 
-/// One replica.
+/// The state of one replica on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupStatus {
-    /// Of which group.
+    /// The Raft group that the replica belongs to.
     pub group: GroupId,
-    /// What it is.
+    /// The replica's current Raft role.
     pub role: Role,
     /// Who leads, if known.
     pub leader: Option<NodeId>,
-    /// Raft term.
+    /// The replica's current Raft term.
     pub term: Term,
     /// Nodes that vote.
     pub voters: Vec<NodeId>,
@@ -63,11 +63,11 @@ pub struct GroupStatus {
     pub first_index: LogIndex,
     /// Last index in the log.
     pub last_index: LogIndex,
-    /// Known committed.
+    /// The highest log index known to be committed.
     pub committed: LogIndex,
     /// Applied to the state.
     pub applied: LogIndex,
-    /// Applied and flushed.
+    /// The highest log index that is applied and flushed.
     pub flushed: LogIndex,
     /// Bytes of log in memory.
     pub log_bytes: usize,
@@ -108,8 +108,8 @@ impl fmt::Display for GroupStatus {
 /// A node and its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Which node.
+    /// The node that reports.
     pub node: NodeId,
-    /// Its replicas.
+    /// One entry for each replica on the node.
     pub groups: Vec<GroupStatus>,
 }

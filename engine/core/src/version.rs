@@ -29,7 +29,7 @@ use std::fmt;
 /// The cluster versions that a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
-    /// The earliest.
+    /// The oldest version in the range, inclusive.
     pub oldest: ClusterVersion,
     /// The latest: that of a cluster which this build founds.
     pub newest: ClusterVersion,
@@ -64,9 +64,9 @@ impl fmt::Display for VersionRange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the cluster runs version {version}, and this node's program knows {known}: {}", self.remedy())]
 pub struct UnknownVersion {
-    /// The cluster's.
+    /// The version that the cluster runs at.
     pub version: ClusterVersion,
-    /// The node's.
+    /// The versions that this node supports.
     pub known: VersionRange,
 }
 

@@ -53,7 +53,7 @@ pub enum EngineError {
     /// The data folder can't be opened.
     #[error("can't open {}: {why}", folder.display())]
     Open {
-        /// Which folder.
+        /// The folder that could not be opened.
         folder: PathBuf,
         /// What stands in the way.
         why: String,
@@ -64,7 +64,7 @@ pub enum EngineError {
     /// An address or a certificate for reaching other nodes can't be used.
     #[error("can't reach {node}: {why}")]
     Address {
-        /// Which node.
+        /// The node whose address is unusable.
         node: NodeId,
         /// What is wrong.
         why: String,

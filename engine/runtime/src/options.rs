@@ -11,7 +11,7 @@ use std::time::Duration;
 pub struct EngineOptions {
     /// The folder that holds everything. Made when it does not exist. Belongs to one process.
     pub data_dir: PathBuf,
-    /// This node.
+    /// The id of this node.
     pub node: NodeId,
     /// Creates a cluster of this node alone when the folder is empty; otherwise an empty folder waits until the leader of
     /// a cluster adds this node. A folder that holds state goes on from it either way.

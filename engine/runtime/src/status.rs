@@ -8,9 +8,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// How the engine is doing. At most a tenth of a second old, and never behind a change of leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EngineStatus {
-    /// This node.
+    /// The node that reports.
     pub node: NodeId,
-    /// Its replicas.
+    /// One entry for each replica on the node.
     pub groups: Vec<GroupStatus>,
     /// The other nodes it knows an address of.
     pub peers: BTreeMap<NodeId, PeerStatus>,
@@ -61,7 +61,7 @@ pub struct WriteCounts {
     pub bytes: u64,
     /// Microseconds spent in them.
     pub total_us: u64,
-    /// The longest.
+    /// The duration of the slowest write.
     pub max_us: u64,
 }
 

@@ -65,7 +65,6 @@ pub(crate) enum StateWork {
     Flush(GroupId),
 }
 
-/// The apply thread.
 pub(crate) fn apply(
     store: Arc<dyn StateStore>,
     work: Receiver<StateWork>,
@@ -88,7 +87,6 @@ pub(crate) fn apply(
     }
 }
 
-/// The flush thread.
 pub(crate) fn flush(store: Arc<dyn StateStore>, work: Receiver<GroupId>, inbox: Arc<Inbox>, failure: Arc<Failure>) {
     while let Ok(group) = work.recv() {
         if let Err(error) = store.flush() {

@@ -33,9 +33,9 @@ impl fmt::Debug for Features {
 /// What one side speaks, or both.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Agreement {
-    /// Of the protocol.
+    /// The version of the peer protocol.
     pub version: u32,
-    /// Beyond that version.
+    /// Optional features beyond that version.
     pub features: Features,
 }
 

@@ -31,7 +31,7 @@ pub enum Call {
     Members,
     /// End somebody's membership: an entry says so already.
     Remove {
-        /// Whose.
+        /// The account that loses its membership.
         account: AccountId,
         /// Since when, in milliseconds since 1970-01-01 UTC.
         since_ms: u64,
@@ -41,9 +41,9 @@ pub enum Call {
 /// What the cluster answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallReply {
-    /// To [`Call::Members`].
+    /// Answers [`Call::Members`].
     Members(Vec<Member>),
-    /// To [`Call::Remove`].
+    /// Answers [`Call::Remove`].
     Removed,
 }
 

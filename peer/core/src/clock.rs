@@ -9,7 +9,7 @@ use std::fmt;
 /// A hybrid timestamp: milliseconds that follow the wall clock where they can, and a counter where they can't.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct HybridTime {
-    /// Since 1970-01-01 UTC.
+    /// Milliseconds since 1970-01-01 UTC.
     pub ms: u64,
     /// Within the same millisecond.
     pub counter: u32,

@@ -7,7 +7,7 @@ use std::fmt;
 pub struct Root(pub [u8; 32]);
 
 impl Root {
-    /// Of these bytes.
+    /// Computes the BLAKE3 root of `bytes`.
     pub fn of(bytes: &[u8]) -> Root {
         Root(*blake3::hash(bytes).as_bytes())
     }
@@ -38,7 +38,7 @@ impl fmt::Debug for Root {
 pub struct GroupRange {
     /// The first group.
     pub first: u64,
-    /// How many.
+    /// The number of groups, from `first` on.
     pub count: u32,
 }
 

@@ -29,9 +29,9 @@ use crate::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningConte
 /// An entry's name in a pool: its author and its place in the author's chain. Also the id of a message or file offer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
-    /// The author.
+    /// The device that wrote the entry.
     pub device: DeviceId,
-    /// From 1.
+    /// The position among its author's entries, from 1.
     pub counter: u64,
 }
 
@@ -80,7 +80,7 @@ pub struct OrderKey {
 pub struct Audience {
     /// All devices of these people.
     pub accounts: Vec<AccountId>,
-    /// These devices.
+    /// Devices that are addressed by id.
     pub devices: Vec<DeviceId>,
 }
 
@@ -143,7 +143,7 @@ pub enum EntryError {
     /// Header or body are longer than `ENTRY_HEADER_BYTES_MAX` and `ENTRY_BODY_BYTES_MAX`.
     #[error("{0} bytes are too long for an entry's header or body")]
     TooLong(usize),
-    /// Of another pool.
+    /// The entry belongs to another pool.
     #[error("it belongs to another pool")]
     OtherPool,
     /// Its author did not sign it.
@@ -176,7 +176,7 @@ pub struct StoredEntry {
     pub header: Header,
     /// Which body it has, also when that was dropped.
     pub kind: Kind,
-    /// What it says.
+    /// The decoded content.
     pub body: Body,
     hash: EntryHash,
     header_bytes: Bytes,

@@ -38,9 +38,9 @@ pub enum Event {
     Retention(Option<std::time::Duration>),
     /// A device is present in the pool.
     DeviceJoined {
-        /// Which device.
+        /// The device that joined.
         device: DeviceId,
-        /// Whose, if known.
+        /// The device's account, if known.
         account: Option<AccountId>,
     },
     /// A device is present no longer.
@@ -56,18 +56,18 @@ pub enum Event {
     ClusterReachable(bool),
     /// The manifest of a download has come and was checked.
     DownloadStarted {
-        /// Which.
+        /// Identifies the download in later events.
         download: DownloadId,
-        /// What it holds.
+        /// The files and folders of the offer.
         manifest: Arc<Manifest>,
     },
     /// Bytes are on disk. Comes at most a few times a second for each download.
     DownloadProgress {
-        /// Which.
+        /// The download that advanced.
         download: DownloadId,
         /// Bytes verified and written, those of earlier runs included.
         done_bytes: u64,
-        /// Of this many.
+        /// The size of the whole download.
         total_bytes: u64,
         /// Files complete.
         done_files: u32,
@@ -78,9 +78,9 @@ pub enum Event {
     DownloadFinished(DownloadId),
     /// Nothing more will come.
     DownloadFailed {
-        /// Which.
+        /// The download that ended.
         download: DownloadId,
-        /// Why.
+        /// What ended the download.
         reason: DownloadFailure,
     },
     /// No device that has the content can be reached at the moment; the download waits.
@@ -92,7 +92,7 @@ pub enum Event {
 /// Why a download ended.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DownloadFailure {
-    /// By command.
+    /// A command cancelled the download.
     #[error("cancelled")]
     Cancelled,
     /// The offer was withdrawn and nobody else has the content.
@@ -112,9 +112,9 @@ pub enum Warning {
     /// Bytes that don't match the root: this seeder isn't asked again in this download.
     #[error("{device} sent wrong bytes for file {file} of {download}")]
     WrongBytes {
-        /// The culprit.
+        /// The device that sent the bytes.
         device: DeviceId,
-        /// The download.
+        /// The download that asked for the bytes.
         download: DownloadId,
         /// Position in the manifest.
         file: u32,
@@ -122,15 +122,15 @@ pub enum Warning {
     /// A seeder says that its source changed since it was offered.
     #[error("the source of the files changed at {device}")]
     SourceChanged {
-        /// Who said so.
+        /// The seeder that reported the change.
         device: DeviceId,
-        /// The download.
+        /// The download that asked for the bytes.
         download: DownloadId,
     },
     /// Our own source of an open offer is gone or changed: withdraw it.
     #[error("the source of our own file offer {offer} changed or is gone")]
     OwnSourceChanged {
-        /// The offer.
+        /// The offer that holds the changed file.
         offer: EntryId,
     },
     /// A device signed two different entries with one counter. The first one known is kept.
@@ -140,9 +140,9 @@ pub enum Warning {
     /// device.
     #[error("{device} wrote something that this version of rockpool doesn't show: {reason}")]
     Unfit {
-        /// The author.
+        /// The device that wrote the entry.
         device: DeviceId,
-        /// Which limit.
+        /// Names the limit that the entry breaks.
         reason: &'static str,
     },
     /// A device has written as much as is kept of one device, or of its owner's devices together. What it writes from there on
@@ -170,9 +170,9 @@ pub enum Warning {
     /// That device's clock, or ours, is wrong by this much.
     #[error("the clock of {device} differs from ours by {ahead_ms} ms")]
     ClockSkew {
-        /// Whose.
+        /// The device whose clock differs.
         device: DeviceId,
-        /// Theirs less ours.
+        /// Its clock minus ours; negative if it is behind.
         ahead_ms: i64,
     },
 }

@@ -41,7 +41,7 @@ pub enum Command {
     Keep(Option<Duration>),
     /// Download a file offer. Answered with [`Reply::Download`](crate::Reply::Download) at once; the rest are events.
     Get {
-        /// The file offer.
+        /// The entry that offers the files.
         offer: EntryId,
         /// What an earlier run has verified and stored already.
         journal: Option<DownloadJournal>,
@@ -93,28 +93,28 @@ pub enum Input {
     /// The local description that [`LinkCommand`](crate::LinkCommand) `CreateOffer` or `AcceptOffer` asked for, set
     /// as the connection's local description.
     LocalDescription {
-        /// Whose.
+        /// The connection that made the description.
         connection: ConnectionId,
         /// Text of the offer or answer.
         sdp: String,
     },
     /// The connection could not be made, or a description or candidate was refused by the WebRTC library.
     ConnectionError {
-        /// Which.
+        /// The connection that failed.
         connection: ConnectionId,
         /// For people and logs.
         reason: String,
     },
     /// A local candidate to send to the other side; `None` when there are no more.
     LocalCandidate {
-        /// Whose.
+        /// The connection that found the candidate.
         connection: ConnectionId,
-        /// The candidate.
+        /// A local ICE candidate; `None` after the last.
         candidate: Option<Candidate>,
     },
     /// DTLS is up. `remote` is the SHA-256 of the certificate that the other side really used.
     Connected {
-        /// Which.
+        /// The connection that is now established.
         connection: ConnectionId,
         /// Compared with the signed description; a difference closes the connection.
         remote: Fingerprint,
@@ -146,7 +146,7 @@ pub enum Input {
     DownloadPrepared(DownloadId, Result<(), String>),
     /// These items are complete, synced and under their names, or can't be.
     FilesFinished {
-        /// Which download.
+        /// The download that the files belong to.
         download: DownloadId,
         /// Positions in the manifest, as they were given.
         items: Vec<u32>,

@@ -27,9 +27,9 @@ pub const MODE_MAX: u32 = 0o777;
 pub enum ItemKind {
     /// A file.
     File {
-        /// Its length.
+        /// The file's length.
         size_bytes: u64,
-        /// Of its content.
+        /// The BLAKE3 root of the file's content.
         root: Root,
         /// Bytes of it in groups that are all zeros, and need no place on a disk: to know how much does. Nothing else
         /// trusts it.
@@ -39,7 +39,7 @@ pub enum ItemKind {
     },
     /// A folder. Those that no item names follow from what lies in them.
     Folder {
-        /// As a file's.
+        /// The folder's permission bits.
         mode: u32,
     },
 }
@@ -112,11 +112,11 @@ pub enum ManifestError {
     /// No component at all, or too many, or too long together.
     #[error("a path with {depth} components and {bytes} bytes ({path:?})")]
     Path {
-        /// Sanitized.
+        /// The path, sanitized for display.
         path: String,
-        /// Components.
+        /// The number of components in the path.
         depth: usize,
-        /// Bytes.
+        /// The path's length.
         bytes: usize,
     },
     /// Two items with one path.
@@ -149,9 +149,9 @@ pub enum ManifestError {
     /// The file offer told people something else.
     #[error("{files} files of {bytes} bytes, and the offer said otherwise")]
     NotAsOffered {
-        /// Files in it.
+        /// The number of files in the manifest.
         files: u32,
-        /// Their bytes.
+        /// The total size of the files in the manifest.
         bytes: u64,
     },
     /// It isn't the manifest that was offered.
@@ -216,7 +216,7 @@ impl Manifest {
         }
     }
 
-    /// Its bytes.
+    /// The manifest in its wire encoding.
     pub fn encoded(&self) -> &Bytes {
         &self.encoded
     }
@@ -226,7 +226,7 @@ impl Manifest {
         self.root
     }
 
-    /// Of all files.
+    /// The total size of all files.
     pub fn size_bytes(&self) -> u64 {
         self.size_bytes
     }

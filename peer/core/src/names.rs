@@ -22,7 +22,7 @@ impl FileName {
         &self.0
     }
 
-    /// The same, shared.
+    /// The name's bytes in a shared buffer.
     pub fn to_bytes(&self) -> Bytes {
         self.0.clone()
     }
@@ -70,7 +70,7 @@ impl fmt::Debug for FileName {
 /// Why a component of a path is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Nothing at all.
+    /// The name has no bytes.
     #[error("an empty name")]
     Empty,
     /// `.` or `..`.
@@ -82,7 +82,7 @@ pub enum NameError {
     /// No system has it in a name.
     #[error("a NUL in a name")]
     Nul,
-    /// `FILE_NAME_BYTES_MAX`.
+    /// The name is longer than `FILE_NAME_BYTES_MAX`.
     #[error("a name of {0} bytes, more than 255")]
     TooLong(usize),
 }
@@ -117,7 +117,7 @@ pub enum NotPortable {
     /// `NUL`, `CON`, `COM1`, with or without an extension.
     #[error("it is a device on Windows")]
     Reserved,
-    /// Windows drops them.
+    /// The name ends in a dot or a space, which Windows drops.
     #[error("it ends with a dot or a space")]
     TrailingDotOrSpace,
 }

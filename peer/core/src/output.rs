@@ -29,20 +29,20 @@ pub enum Output {
     Send(ConnectionId, ChannelId, Vec<Bytes>),
     /// Make durable, all or nothing and in order of `sequence`, then answer `Persisted(sequence)`.
     Persist {
-        /// Grows by one.
+        /// Numbers the writes; grows by one with each.
         sequence: u64,
         /// What is new, changed or gone.
         records: Vec<Record>,
     },
-    /// Something about files.
+    /// Work for the driver on files.
     Files(FileCommand),
     /// A command's answer; each command has exactly one.
     Reply(CommandId, Result<Reply, Refusal>),
-    /// For people.
+    /// An event to show to the user.
     Event(Event),
 }
 
-/// A command done.
+/// The result of a command that succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     /// The message is durable here under this id, and on its way to the others.
@@ -70,9 +70,9 @@ pub enum Refusal {
     /// Too many open file offers, downloads or waiting messages.
     #[error("too many {what}: the limit is {max}")]
     TooMany {
-        /// Of what.
+        /// Names what there are too many of.
         what: &'static str,
-        /// The limit.
+        /// The largest number allowed.
         max: usize,
     },
     /// No such message, file offer or download.

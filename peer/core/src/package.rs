@@ -27,7 +27,7 @@ pub enum PackageError {
     /// More devices than one package may name.
     #[error("a package to {0} devices")]
     Destinations(usize),
-    /// There are three.
+    /// The lane is not one of the three.
     #[error("a package on lane {0}")]
     Lane(u32),
     /// More links than the deepest tree has on any way.
@@ -38,7 +38,7 @@ pub enum PackageError {
 /// One device that a package is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Destination {
-    /// Which.
+    /// The device that the package is for.
     pub device: DeviceId,
     /// It has the payload already.
     pub visited: bool,
@@ -103,7 +103,7 @@ impl Package {
         })
     }
 
-    /// As it travels.
+    /// Converts the package to its wire form.
     pub fn to_wire(&self) -> wire::Package {
         let id = |device: DeviceId| Bytes::copy_from_slice(device.as_bytes());
         let destination = |to: &Destination| wire::Destination { device_id: id(to.device), visited: to.visited };

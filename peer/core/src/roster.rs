@@ -46,7 +46,7 @@ pub struct MemberDevice {
     pub key: DevicePublicKey,
     /// Its name, for people.
     pub name: String,
-    /// What it is.
+    /// The kind of client that the device runs.
     pub device_type: DeviceType,
     /// Its newest one; `None` if it has given none that it signed.
     pub exchange_key: Option<ExchangeKey>,
@@ -68,7 +68,7 @@ pub enum Role {
 /// Whether somebody belongs to the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Yes.
+    /// The account is a member, with this role.
     Member(Role),
     /// Not any more: left or was removed. What it wrote before stays valid and is shown.
     Former {
@@ -89,7 +89,7 @@ pub struct Retention {
 /// A person in the pool, or formerly in it, with all devices.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// The account.
+    /// The account that holds the membership.
     pub account: AccountId,
     /// Name to log in with, unique.
     pub login_name: String,
@@ -188,7 +188,6 @@ impl ExchangeKey {
 pub(crate) struct PutOut {
     /// Whose device wrote it.
     pub(crate) by: DeviceId,
-    /// Whose membership.
     pub(crate) account: AccountId,
     /// Which: see [`Member::since_change`].
     pub(crate) since_change: u64,
@@ -357,7 +356,7 @@ impl Directory {
 /// A device that is present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RosterNode {
-    /// Which.
+    /// The device that holds the seat.
     pub device: DeviceId,
     /// Of its connection to the cluster.
     pub presence_epoch: u64,
@@ -393,13 +392,13 @@ pub enum RosterChange {
     Whole(Roster),
     /// Changes it.
     Step {
-        /// Of the owner.
+        /// The lease epoch of the room's owner.
         lease_epoch: u64,
         /// One more than the table's, or it is not applied.
         sequence: u64,
         /// Seated or moved.
         seated: Vec<RosterNode>,
-        /// Gone.
+        /// The device that left, if any.
         removed: Option<DeviceId>,
     },
 }
@@ -410,7 +409,7 @@ impl Roster {
         Roster { lease_epoch, sequence, nodes: nodes.into_iter().map(|node| (node.device, node)).collect() }
     }
 
-    /// From the cluster.
+    /// Checks and converts a roster that the cluster sent.
     pub fn from_wire(roster: &meta::Roster) -> Result<Roster, MalformedError> {
         let nodes = roster.nodes.iter().map(RosterNode::from_wire).collect::<Result<Vec<_>, _>>()?;
         Ok(Roster::new(roster.lease_epoch, roster.sequence, nodes))
@@ -453,7 +452,7 @@ impl Roster {
 }
 
 impl RosterChange {
-    /// From the cluster.
+    /// Checks and converts a roster event that the cluster sent.
     pub fn from_wire(event: &meta::RosterEvent) -> Result<RosterChange, MalformedError> {
         if let Some(whole) = &event.whole {
             return Ok(RosterChange::Whole(Roster::from_wire(whole)?));

@@ -59,7 +59,7 @@ pub enum SignalKind {
 /// A signal, with all that is signed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Signal {
-    /// The pool.
+    /// The pool that both devices are in.
     pub pool: PoolId,
     /// The sender.
     pub from: DeviceId,
@@ -71,9 +71,9 @@ pub struct Signal {
     pub to_epoch: u64,
     /// Grows with each signal from this sender in this presence.
     pub sequence: u64,
-    /// Of which connection.
+    /// Which of the two devices' connections the signal is for.
     pub purpose: Purpose,
-    /// Of the connection.
+    /// Tells this connection from earlier ones with the same purpose.
     pub generation: u64,
     /// 0, then one more for each ICE restart.
     pub round: u32,
@@ -107,7 +107,7 @@ impl Signal {
         Bytes::from(self.seal_to_wire(keys).encode_to_vec())
     }
 
-    /// Signs.
+    /// Signs the signal and leaves the result unencoded.
     pub fn seal_to_wire(&self, keys: &DeviceKeys) -> wire::SignedSignal {
         let kind = match &self.kind {
             SignalKind::Offer(sdp) => wire::signal_content::Kind::Offer(wire::SdpOffer { sdp: sdp.clone() }),

@@ -17,9 +17,9 @@ use crate::seating::Seating;
 /// Which end of a link sends the SDP offer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// This one.
+    /// This end makes the offer.
     Offers,
-    /// The other one.
+    /// This end answers the other's offer.
     Answers,
 }
 

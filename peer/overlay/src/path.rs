@@ -174,7 +174,7 @@ impl Address {
         Address { path, seat: (seat % SEATS + step % SEATS) % SEATS }
     }
 
-    /// The panel.
+    /// The path of the panel that holds the seat.
     pub fn path(&self) -> Path {
         self.path
     }

@@ -37,9 +37,9 @@ pub(super) type Prove = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 /// What a device says of itself when it signs up or logs in.
 #[derive(Clone)]
 pub struct DeviceIdentity {
-    /// Its name.
+    /// The device's name, as users see it.
     pub name: String,
-    /// What it is.
+    /// The kind of client that the device runs.
     pub kind: DeviceType,
     /// Ed25519 public key.
     pub signing_key: [u8; 32],

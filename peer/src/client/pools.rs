@@ -10,7 +10,7 @@ use super::cluster::REPLY_BYTES_MAX;
 use crate::api::ApiError;
 
 impl Cluster {
-    /// A new pool.
+    /// Creates a pool.
     pub async fn create_pool(&self, name: &str) -> Result<meta::Pool, ApiError> {
         let message = meta::CreatePoolRequest { name: name.into() };
         self.write(|channel, request| {

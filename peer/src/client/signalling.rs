@@ -41,14 +41,14 @@ pub enum ClusterEvent {
     Message(from_cluster::Kind),
     /// The stream broke or could not be made. It is tried again by itself.
     Lost {
-        /// For people.
+        /// A sentence to show to the user.
         text: String,
     },
     /// The presence has ended and must not come back by itself. The last event.
     Ended {
-        /// Why.
+        /// Why the cluster ended the presence.
         reason: Reason,
-        /// For people.
+        /// A sentence to show to the user.
         text: String,
     },
 }

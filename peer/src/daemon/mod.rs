@@ -67,11 +67,11 @@ const CALLS_QUEUED_MAX: usize = 64;
 pub struct DaemonOptions {
     /// The device's folder.
     pub home: Home,
-    /// The cluster.
+    /// The client for calls to the cluster.
     pub cluster: Cluster,
     /// The pool to be present in.
     pub pool: PoolId,
-    /// Its name.
+    /// The pool's name, as users see it.
     pub pool_name: String,
     /// STUN and TURN servers to use instead of those that the cluster names; none for those.
     pub ice_servers: Vec<IceServer>,
@@ -83,7 +83,7 @@ pub struct DaemonParts {
     pub home: Home,
     /// The pool to be present in.
     pub pool: PoolId,
-    /// Its name.
+    /// The pool's name, as users see it.
     pub pool_name: String,
     /// How links are made. If it names servers, those of the cluster are not used.
     pub links: LinkConfig,

@@ -29,9 +29,9 @@ pub trait ClusterPort: Send {
 /// What the cluster answers to a call, as it came.
 #[derive(Debug)]
 pub enum Answer {
-    /// To [`Call::Members`].
+    /// Answers [`Call::Members`].
     Members(Vec<meta::Member>),
-    /// To [`Call::Remove`].
+    /// Answers [`Call::Remove`].
     Removed,
 }
 

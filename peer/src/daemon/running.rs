@@ -51,7 +51,7 @@ pub(super) enum Pending {
     Offer(Caller, Box<(OfferRecord, OwnOffer)>),
     /// Whoever asked is among its waiters.
     Get(Box<downloads::Running>),
-    /// The same.
+    /// A caller that waits for an offer's contents.
     Look(Looking),
 }
 

@@ -16,11 +16,11 @@ pub enum DiskError {
         folder.display()
     )]
     Full {
-        /// Where.
+        /// The folder that lacks space.
         folder: PathBuf,
         /// To finish the download.
         needed_bytes: u64,
-        /// For this user.
+        /// The space available to this user.
         free_bytes: u64,
         /// Of these, left to others.
         reserve_bytes: u64,
@@ -28,15 +28,15 @@ pub enum DiskError {
     /// Something is in the way of a name.
     #[error("{path}: {why}")]
     InTheWay {
-        /// Inside the folder.
+        /// The path, relative to the download's folder.
         path: String,
-        /// What.
+        /// Describes what is in the way.
         why: String,
     },
     /// There was not enough room, though it had looked so: others write to the same disk.
     #[error("the disk is full: {path} could not be written ({error}). {MAKE_ROOM}")]
     Filled {
-        /// Inside the folder.
+        /// The path, relative to the download's folder.
         path: String,
         /// What the system said.
         error: io::Error,
@@ -44,9 +44,9 @@ pub enum DiskError {
     /// The system refused.
     #[error("{path}: {error}")]
     Io {
-        /// Inside the folder.
+        /// The path, relative to the download's folder.
         path: String,
-        /// What it said.
+        /// The operating system's error.
         error: io::Error,
     },
 }

@@ -44,7 +44,7 @@ pub trait RootCache: Sync {
 /// A file with its hash tree.
 #[derive(Debug)]
 pub struct Hashed {
-    /// The file.
+    /// The file as the walk found it.
     pub found: Found,
     /// `None` for a folder.
     pub outboard: Option<Outboard>,

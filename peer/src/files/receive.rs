@@ -54,7 +54,7 @@ use super::walk::FileStamp;
 
 /// Names of files that are on their way.
 pub(super) const PART_PREFIX: &str = ".rockpool-";
-/// See there.
+/// Ends the name of a file that is still being received.
 pub(super) const PART_SUFFIX: &str = ".part";
 /// Large files that are kept open between two writes.
 const OPEN_FILES_MAX: usize = 64;
@@ -124,7 +124,7 @@ impl Download {
         self.state.lock().made.iter().copied().collect()
     }
 
-    /// The manifest.
+    /// The manifest of the offer that is being received.
     pub fn manifest(&self) -> &Arc<Manifest> {
         &self.manifest
     }
@@ -570,7 +570,7 @@ pub enum Audit {
     Finished,
     /// Its `.part` file is there.
     Kept,
-    /// There is nothing.
+    /// Neither the file nor its `.part` file exists.
     Lost,
 }
 

@@ -20,7 +20,7 @@ pub struct SourceFile {
     pub path: PathBuf,
     /// What it looked like when it was hashed.
     pub stamp: FileStamp,
-    /// Its root.
+    /// The BLAKE3 root of the file's content.
     pub root: Root,
     outboard: OnceLock<Outboard>,
 }
@@ -94,7 +94,7 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// Nothing yet.
+    /// Starts with no sources.
     pub fn new(folder: OutboardFolder) -> Sources {
         Sources { folder, known: RwLock::new(HashMap::new()) }
     }

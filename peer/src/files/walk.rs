@@ -27,13 +27,13 @@ const WARNINGS_MAX: usize = 20;
 /// What tells a file from a changed or another one without reading it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FileStamp {
-    /// Length.
+    /// The file's length.
     pub size_bytes: u64,
     /// Last change of the content, nanoseconds since 1970.
     pub mtime_ns: i128,
     /// Inode number.
     pub inode: u64,
-    /// File system.
+    /// The id of the file system that holds the file.
     pub device: u64,
 }
 
@@ -83,15 +83,15 @@ pub enum WalkError {
     /// A path that the person named cannot be offered.
     #[error("{}: {why}", shown_path(path.as_os_str().as_bytes()))]
     Unfit {
-        /// Which.
+        /// The path that cannot be offered.
         path: PathBuf,
-        /// Why.
+        /// The reason, as a user reads it.
         why: String,
     },
     /// More files than an offer may hold.
     #[error("more than {} files: make several offers of it", limits::FILES_PER_OFFER_MAX)]
     TooMany,
-    /// Stopped.
+    /// The caller cancelled the work.
     #[error("cancelled")]
     Cancelled,
 }

@@ -9,7 +9,7 @@
 //!   apply_answer <---- sdp ------
 //!         <-------- candidates, both ways, as they are found -------->
 //!   LinkEvent::Connected           LinkEvent::Connected  with the certificate that the other side showed
-//!   LinkEvent::Open                LinkEvent::Open       a channel takes frames: one event for each of both
+//!   LinkEvent::Open                LinkEvent::Open       a channel takes frames: one event for each channel
 //!   LinkEvent::Frame ...                                 one event for each message
 //!   LinkEvent::Closed                                    last event, once
 //! ```
@@ -18,10 +18,10 @@
 //! and nothing here turns it off). The description is signed by the device; `Connected` carries the SHA-256 of the
 //! certificate that was really used, so that the machine compares it once more with what was signed.
 //!
-//! Nothing outside this folder names a type of `webrtc`. The library's traits are sealed, so whoever wants a link without
-//! a network stands behind [`LinkEvent`] and [`FrameSender`], not behind a double of theirs.
+//! Nothing outside this folder names a type of `webrtc`. The library's traits are sealed, so they cannot be mocked:
+//! a link without a network has to provide [`LinkEvent`] and [`FrameSender`] instead.
 //!
-//! **Channels.** Who offers opens both. Words and files go over the reliable one, and the link ends with it. The unreliable
+//! **Channels.** The offerer opens both. Chat and files use the reliable one; the link ends with it. The unreliable
 //! one never sends anything twice; it is there from the start, because opening it later would take another offer. Channels
 //! with any other label, or a second one with a label of ours, are closed and change nothing.
 //!
@@ -115,9 +115,9 @@ pub enum LinkError {
     /// A message larger than a frame may be.
     #[error("a frame of {found} bytes, where at most {limit} are allowed")]
     Oversized {
-        /// Its size.
+        /// The frame's size in bytes.
         found: usize,
-        /// What is allowed.
+        /// The largest size allowed, in bytes.
         limit: usize,
     },
     /// The link is closed or not open yet.

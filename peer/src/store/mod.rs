@@ -184,7 +184,7 @@ impl Store {
         Ok(unfinished)
     }
 
-    /// One download.
+    /// Reads the record of a download, if there is one.
     pub fn download(&self, pool: PoolId, manifest_root: Root) -> Result<Option<DownloadRecord>> {
         let transaction = self.database.begin_read()?;
         let table = transaction.open_table(DOWNLOADS)?;

@@ -41,10 +41,10 @@ pub struct OfferRecord {
 /// A download that was begun.
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct DownloadRecord {
-    /// The offer's author and counter.
+    /// The device that made the offer.
     #[prost(bytes = "vec", tag = "1")]
     pub offer_device: Vec<u8>,
-    /// See there.
+    /// The counter of the offer's entry.
     #[prost(uint64, tag = "2")]
     pub offer_counter: u64,
     /// The chosen folder: the path's bytes.
@@ -154,7 +154,7 @@ impl RootRecord {
         }
     }
 
-    /// Its root.
+    /// The BLAKE3 root of the file's content.
     pub fn root(&self) -> Option<Root> {
         Root::try_from(self.root.as_slice()).ok()
     }

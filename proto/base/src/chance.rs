@@ -19,7 +19,7 @@ impl Stream {
         Stream { state: label.bytes().fold(mix(seed, label.len() as u64), |state, byte| mix(state, u64::from(byte))) }
     }
 
-    /// Any number.
+    /// Draws a uniformly distributed number.
     pub fn next_u64(&mut self) -> u64 {
         let drawn = mix(self.state, 0);
         self.state = self.state.wrapping_add(STEP);

@@ -55,12 +55,9 @@ pub(crate) enum Step {
     Done(&'static str),
     /// Answer one row with one column.
     Show {
-        /// The column's name.
         name: String,
-        /// The value.
         value: String,
     },
-    /// `SHOW ALL`.
     ShowAll,
     /// Send or pass over rows of a cursor.
     Fetch(FetchCursor),
@@ -88,7 +85,7 @@ pub(crate) enum Step {
 pub(crate) enum Outcome {
     /// Its writes are there.
     Committed,
-    /// They are not.
+    /// The transaction's changes are discarded.
     RolledBack,
 }
 
@@ -116,9 +113,9 @@ impl NoticeLevel {
 pub struct Notice {
     /// How much it matters.
     pub level: NoticeLevel,
-    /// Its code.
+    /// The SQLSTATE code.
     pub state: SqlState,
-    /// The sentence.
+    /// The message that the client sees.
     pub message: String,
 }
 
@@ -642,7 +639,6 @@ impl Block {
         }
     }
 
-    /// The settings.
     pub(crate) fn settings(&self) -> &Settings {
         &self.settings
     }

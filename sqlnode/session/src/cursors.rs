@@ -17,7 +17,6 @@ use rockpool_sql::{DeclareCursor, HeldMemory, Leap, Prepared, Row, SqlError, Sql
 
 use crate::block::Outcome;
 
-/// One cursor.
 #[derive(Debug)]
 pub(crate) struct Cursor {
     declared: DeclareCursor,
@@ -44,7 +43,7 @@ pub struct Fetched {
 }
 
 impl Fetched {
-    /// How many.
+    /// The number of rows fetched.
     pub fn count(&self) -> usize {
         self.passed.len()
     }

@@ -9,7 +9,7 @@ use rockpool_types::{SqlError, SqlState, TextContext, Type, Value, decode_binary
 pub enum Format {
     /// As people read it.
     Text = 0,
-    /// As machines do.
+    /// PostgreSQL's binary format.
     Binary = 1,
 }
 

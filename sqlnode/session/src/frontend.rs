@@ -31,7 +31,7 @@ pub enum Frontend {
     Describe(Target, String),
     /// Runs a portal, or goes on with it.
     Execute {
-        /// Its name.
+        /// The portal's name; empty for the unnamed one.
         portal: String,
         /// Rows to return at most; 0 or less for all.
         rows_max: i32,
@@ -42,7 +42,7 @@ pub enum Frontend {
     Flush,
     /// The end of a pipeline.
     Sync,
-    /// Goodbye.
+    /// The client ends the session.
     Terminate,
     /// Password, SASLInitialResponse or SASLResponse: who waits for one knows which.
     Password(Bytes),

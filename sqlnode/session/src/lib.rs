@@ -29,8 +29,8 @@
 //!   all of it commits at once, and runs again if another transaction was faster, as long as none of its rows has left
 //!   (`retry`).
 //! * **Errors.** The rest of a query is dropped; in the extended protocol everything up to the next Sync is passed over.
-//! * **Portals** end with their transaction. Rows that their client has not fetched wait in them, and those of `cursors` in
-//!   these, within one bound.
+//! * **Portals** end with their transaction. Rows that the client has not fetched wait in their portal or cursor;
+//!   portals and cursors share one bound.
 
 mod bind;
 mod block;

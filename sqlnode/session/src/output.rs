@@ -27,7 +27,7 @@ pub struct Now {
     pub wall_us: i64,
 }
 
-/// What happened.
+/// An event that the driver hands to the machine.
 #[derive(Debug)]
 pub enum Input {
     /// The client sent this.
@@ -77,7 +77,7 @@ impl Ran {
 /// Rows that are kept.
 #[derive(Debug)]
 pub enum Kept {
-    /// None.
+    /// No rows are kept.
     Nothing,
     /// Encoded ones, for a portal.
     Encoded(BytesMut),
@@ -118,9 +118,9 @@ pub enum Output {
     Stop,
     /// It ended well, and took so long. There is nothing to cancel.
     Finished {
-        /// The statement.
+        /// The statement that finished.
         statement: Arc<Statement>,
-        /// How long.
+        /// How long the statement ran.
         took: Duration,
     },
     /// Say whether a Sync is what the client sent next. Answered by [`Input::SyncFollows`].
@@ -129,7 +129,7 @@ pub enum Output {
     Begin,
     /// Bind and plan a statement in the transaction. Answered by [`Input::Prepared`].
     Prepare {
-        /// The statement.
+        /// The parsed statement to plan.
         statement: Arc<Statement>,
         /// The types that the client declared for its parameters.
         hints: Vec<Option<Type>>,
@@ -139,7 +139,7 @@ pub enum Output {
     Run,
     /// Put these rows of a cursor behind the replies. Answered by [`Input::Ran`].
     Fetch {
-        /// The rows.
+        /// The cursor's rows to send to the client.
         rows: Fetched,
         /// The formats of their columns; text where none are given.
         formats: Vec<Format>,
@@ -238,7 +238,7 @@ impl Columns {
         }
     }
 
-    /// All of them.
+    /// The columns, in order.
     pub fn list(&self) -> Cow<'_, [Column]> {
         let text = |name: &String| Column { name: name.clone(), ty: Type::Text, table_oid: 0, column_number: 0 };
         match self {
@@ -251,7 +251,7 @@ impl Columns {
 /// The statement at hand.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
-    /// The statement.
+    /// The parsed statement to run.
     pub statement: &'a Statement,
     /// Bound and planned before, by Parse; otherwise it is to be prepared.
     pub prepared: Option<&'a Arc<Prepared>>,

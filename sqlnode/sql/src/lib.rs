@@ -30,7 +30,7 @@
 //! # Ok::<(), rockpool_sql::SqlError>(())
 //! ```
 //!
-//! Constraints that wait for the transaction's end are checked by [`check_deferred`], which whoever commits calls before.
+//! Call [`check_deferred`] before a commit: it checks the constraints that wait for the transaction's end.
 //!
 //! Numbers of sequences come in as values ([`Numbers`]): [`execute`] takes them in the statement's transaction,
 //! [`execute_with`] from whoever runs many sessions and takes them ahead.

@@ -11,11 +11,11 @@ use crate::identity::ClusterId;
 pub struct Addresses {
     /// Which node; zero for one that has no number yet.
     pub node_id: NodeId,
-    /// Devices and nodes.
+    /// The address for devices and other nodes.
     pub grpc: String,
-    /// PostgreSQL clients.
+    /// The address for PostgreSQL clients.
     pub pg: String,
-    /// Health and metrics.
+    /// The address for health checks and metrics.
     pub http: String,
 }
 
@@ -24,15 +24,15 @@ pub struct Addresses {
 pub struct MemberList {
     /// Grows with every change of the list.
     pub revision: u64,
-    /// By number.
+    /// The members' addresses, ordered by node id.
     pub nodes: Vec<Addresses>,
 }
 
 /// What a node is given when it joins.
 pub struct Joined {
-    /// The cluster.
+    /// The cluster that the node joined.
     pub cluster_id: ClusterId,
-    /// Its number.
+    /// The id that the cluster gave the node.
     pub node_id: NodeId,
     /// The authority's certificate, DER.
     pub authority_certificate: Vec<u8>,
@@ -65,11 +65,11 @@ pub enum ReplicaRole {
 /// One replica of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplicaReport {
-    /// Which group.
+    /// The Raft group that the replica belongs to.
     pub group_id: u64,
     /// What it is doing.
     pub role: ReplicaRole,
-    /// Raft term.
+    /// The replica's current Raft term.
     pub term: u64,
     /// Who leads, if known.
     pub leader: Option<NodeId>,
@@ -90,7 +90,7 @@ pub struct ReplicaReport {
 pub struct NodeReport {
     /// Where it listens.
     pub addresses: Addresses,
-    /// Of the program.
+    /// The version of the node's program.
     pub version: String,
     /// What its data folder takes.
     pub disk_bytes: u64,
@@ -98,7 +98,7 @@ pub struct NodeReport {
     pub disk_free_bytes: u64,
     /// When it started, in microseconds since 1970.
     pub started_at_us: i64,
-    /// Its replicas.
+    /// One entry for each replica on the node.
     pub replicas: Vec<ReplicaReport>,
     /// PostgreSQL connections.
     pub sql_connections: u64,
@@ -120,7 +120,7 @@ pub struct NodeStatus {
 /// The whole cluster, as one node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StatusReport {
-    /// The cluster.
+    /// The cluster that the report describes.
     pub cluster_id: ClusterId,
     /// The node that answered.
     pub answered_by: NodeId,

@@ -97,7 +97,7 @@ impl Members {
         Members { database, cluster_id }
     }
 
-    /// Which cluster.
+    /// The cluster that this node belongs to.
     pub fn cluster_id(&self) -> ClusterId {
         self.cluster_id
     }

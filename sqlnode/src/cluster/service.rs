@@ -26,7 +26,7 @@ const ADDRESS_BYTES_MAX: usize = 300;
 /// What the services need to know of the node they run on.
 #[tonic::async_trait]
 pub trait LocalNode: Send + Sync + 'static {
-    /// Who it is.
+    /// The ids of the node and its cluster.
     fn identity(&self) -> Identity;
 
     /// What it says of itself.

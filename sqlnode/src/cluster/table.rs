@@ -137,7 +137,7 @@ impl MemberTable {
         self.former.read().contains(&node)
     }
 
-    /// Everybody.
+    /// The addresses of all known members.
     pub fn all(&self) -> Arc<Vec<Addresses>> {
         Arc::clone(&self.members.read())
     }

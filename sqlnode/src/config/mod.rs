@@ -69,7 +69,7 @@ pub struct Config {
 /// Whether a listener takes connections without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Plaintext {
-    /// Refused.
+    /// Connections without TLS are refused.
     Refused,
     /// Taken from loopback addresses.
     Loopback,

@@ -108,7 +108,7 @@ pub enum RefusalKind {
 pub struct Refusal {
     /// What kind of no it is.
     pub kind: RefusalKind,
-    /// The sentence.
+    /// The message that the client sees.
     pub text: String,
     /// When asking again makes sense.
     pub retry_after: Option<Duration>,

@@ -35,7 +35,7 @@ const NODE_SUBJECT_PREFIX: &str = "rockpool node ";
 pub struct Fingerprint(pub [u8; 32]);
 
 impl Fingerprint {
-    /// Of a certificate.
+    /// Computes a certificate's fingerprint.
     pub fn of(certificate: &[u8]) -> Self {
         Fingerprint(Sha256::digest(certificate).into())
     }

@@ -10,8 +10,9 @@
 //!   DIR/store/          the engine's
 //! ```
 //!
-//! A folder that others can write into is refused (`guard`). A folder belongs to one node of one cluster. Starting an old identity on an empty store is refused, always: such a
-//! node has forgotten whom it voted for and what it acknowledged, and Raft's promises rest on it remembering.
+//! A folder that others can write into is refused (`guard`). A folder belongs to one node of one cluster.
+//! Starting an old identity on an empty store is refused, always: such a node has forgotten whom it voted for
+//! and what it acknowledged, and Raft's promises rest on it remembering.
 
 mod authority;
 mod folder;
@@ -57,8 +58,8 @@ impl TryFrom<&[u8]> for ClusterId {
 /// One node of one cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster.
+    /// The cluster that this node belongs to.
     pub cluster_id: ClusterId,
-    /// The node.
+    /// The node's id, unique in its cluster.
     pub node_id: NodeId,
 }

@@ -8,7 +8,7 @@
 //!   table      rows in the store: the queue of each key, the runs that live
 //! ```
 //!
-//! What holds is decided by rows, so it does not depend on who leads. A node that can't move its beat on for
+//! Rows decide who holds a lock, whichever node leads. A node that can't move its beat on for
 //! [`LockTimes::lease`] gives its locks up and ends their sessions; others declare it over when its beat stood still for
 //! longer than that ([`LockTimes::stopped_after`]), each by its own clock. A node that slept through both finds its row
 //! gone, and no transaction of such a session commits, because each of them has read that row.

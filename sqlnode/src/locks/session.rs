@@ -66,7 +66,6 @@ impl State {
     }
 }
 
-/// A session's locks.
 pub(crate) struct SessionLocks {
     locks: Locks,
     process: i32,

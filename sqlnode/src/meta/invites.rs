@@ -24,11 +24,11 @@ const CLEARED_MAX: usize = 64;
 pub struct NewInvite {
     /// The part that is no secret.
     pub id: [u8; 16],
-    /// The other one.
+    /// The secret part, which proves that its holder was invited.
     pub secret: [u8; 16],
     /// How many may use it.
     pub uses: u32,
-    /// How long.
+    /// How long the invite is valid.
     pub ttl_us: i64,
 }
 

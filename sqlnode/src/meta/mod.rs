@@ -3,7 +3,7 @@
 //! ```text
 //!   schema                        the tables
 //!   accounts, exchange_keys       people and their devices          sessions    logins and their tokens
-//!   pools, membership, invites    who belongs to what, and may      presence    who is where, and was
+//!   pools, membership, invites    members and their rights          presence    who is where, and was
 //!   leases                        which node owns a pool's room
 //!   model, convert                the rows as values, and as they travel
 //!   rights, secrets, validate     no database: who may do what, proofs and hashes, names and ids as clients send them

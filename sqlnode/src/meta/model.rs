@@ -5,11 +5,11 @@ use rockpool_proto::{AccountId, DeviceId, PoolId};
 /// Who may make an account at a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SignUpRule {
-    /// Nobody.
+    /// Nobody may sign up.
     Closed,
     /// Who brings an invite to a pool, and joins it.
     Invited,
-    /// Everybody.
+    /// Anybody may sign up.
     #[default]
     Open,
 }
@@ -33,7 +33,7 @@ impl AccountKind {
 /// An account, as its owner and those who share a pool with it see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// Who.
+    /// Identifies the account; never changes.
     pub id: AccountId,
     /// Unique, case-insensitively.
     pub login_name: String,
@@ -97,11 +97,11 @@ pub struct KeyRecord {
 pub struct Device {
     /// Who; follows from the signing key.
     pub id: DeviceId,
-    /// Whose.
+    /// The account that the device belongs to.
     pub account: AccountId,
     /// What its owner calls it.
     pub name: String,
-    /// What it is.
+    /// The kind of client that the device runs.
     pub kind: DeviceKind,
     /// Ed25519 public key.
     pub signing_key: [u8; 32],
@@ -122,9 +122,9 @@ pub struct SessionId(pub [u8; 16]);
 /// Who calls, as their access token shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Caller {
-    /// The account.
+    /// The account that the device belongs to.
     pub account: AccountId,
-    /// The device.
+    /// The authenticated device.
     pub device: DeviceId,
     /// The login session.
     pub session: SessionId,
@@ -208,7 +208,7 @@ pub struct Retention {
 /// Somebody who belongs to a pool, or did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Who.
+    /// The account that holds the membership.
     pub account: Account,
     /// What they may do. Nothing, for a former member.
     pub role: Role,
@@ -229,7 +229,7 @@ pub struct Member {
 /// A pool as one of its members sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pool {
-    /// Which.
+    /// Identifies the pool; never changes.
     pub id: PoolId,
     /// What its members call it.
     pub name: String,
@@ -250,7 +250,7 @@ pub struct Invite {
     pub id: [u8; 16],
     /// Who made it.
     pub made_by: Account,
-    /// When.
+    /// When the invite was made, in microseconds since 1970.
     pub created_at_us: i64,
     /// Until when it can be used.
     pub expires_at_us: i64,

@@ -21,22 +21,22 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 /// A device's present presence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Present {
-    /// In which pool.
+    /// The pool that the presence belongs to.
     pub pool: PoolId,
     /// Under which login session.
     pub session: SessionId,
-    /// Which.
+    /// Orders the device's presences; the higher one wins.
     pub presence_epoch: PresenceEpoch,
 }
 
 /// A presence that has ended in the tables, and now has to end in its room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Withdrawn {
-    /// Whose.
+    /// The device that the presence belongs to.
     pub device: DeviceId,
-    /// In which pool.
+    /// The pool that the presence belongs to.
     pub pool: PoolId,
-    /// Which.
+    /// The epoch of the presence that ended.
     pub presence_epoch: PresenceEpoch,
 }
 
@@ -47,7 +47,7 @@ pub struct Opened {
     pub presence_epoch: PresenceEpoch,
     /// The presence that this one ended, if it was in another pool.
     pub elsewhere: Option<Withdrawn>,
-    /// When it began.
+    /// When the presence began, in microseconds since 1970.
     pub joined_at_us: i64,
     /// The device's presence in this pool before; none when it was never here.
     pub before: Option<Before>,
@@ -58,7 +58,7 @@ pub struct Opened {
 /// A device's last presence in a pool, as the device's own absence after it is judged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Before {
-    /// When it began.
+    /// When the presence began, in microseconds since 1970.
     pub joined_at_us: i64,
     /// Its last sign of life, where a room noted one.
     pub heard_at_us: Option<i64>,
@@ -80,7 +80,7 @@ pub struct Absence {
 /// A device that was in a pool while another was not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meanwhile {
-    /// Which.
+    /// The device that was present.
     pub device: DeviceId,
     /// When it came first.
     pub from_us: i64,

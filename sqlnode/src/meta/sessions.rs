@@ -246,7 +246,7 @@ pub fn refresh(tx: &mut Tx<'_>, refresh: &[u8], next: &Tokens) -> Result<Refresh
 
 /// What is known of a refresh token that is not a session's current one.
 enum Spent {
-    /// Nothing.
+    /// There is no record of the token.
     Unknown,
     /// It was traded, and its successor was used or traded in turn.
     Replayed(SessionId),
@@ -298,9 +298,7 @@ pub(crate) fn end_others(tx: &mut Tx<'_>, caller: &Caller, reason: &str) -> Resu
 /// One login of one device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PastLogin {
-    /// Which.
     pub(crate) device: DeviceId,
-    /// When.
     pub(crate) at_us: i64,
     /// From where; not known of old ones.
     pub(crate) network: Option<String>,

@@ -240,7 +240,7 @@ impl Node {
         self.stage.clone()
     }
 
-    /// Who it is.
+    /// The ids of the node and its cluster.
     pub fn identity(&self) -> Identity {
         self.identity
     }

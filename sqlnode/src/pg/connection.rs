@@ -35,7 +35,6 @@ const SYNC_WAIT: Duration = Duration::from_millis(50);
 /// How long a block may go on while the node stops.
 const STOPPING_GRACE: Duration = Duration::from_secs(3);
 
-/// One connection.
 pub(super) struct Connection {
     pub(super) stream: Box<dyn Stream>,
     input: BytesMut,

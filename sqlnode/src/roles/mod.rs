@@ -1,8 +1,8 @@
 //! Login roles: who may open a SQL session, kept in `system.roles` with SCRAM verifiers instead of passwords.
 //!
 //! The first node makes `root`. Only superusers make, change and drop roles. Such a statement is a transaction by itself.
-//! What else only they may do is in `pg::privileges`. A session acts for a role only as long as that is the same one and may
-//! log in: see [`Standing`].
+//! `pg::privileges` lists what else needs a superuser. A session acts for a role only while that same role exists and
+//! may log in: see [`Standing`].
 
 mod quota;
 mod settings;

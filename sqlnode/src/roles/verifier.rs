@@ -33,7 +33,7 @@ impl std::fmt::Debug for Verifier {
 }
 
 impl Verifier {
-    /// Of a password.
+    /// Derives the verifier from a password and a salt.
     pub fn of_password(password: &str, salt: [u8; 16]) -> Verifier {
         // As clients prepare what is typed; what can't be prepared is taken as it is, there and here.
         let prepared = stringprep::saslprep(password).unwrap_or(password.into());

@@ -8,7 +8,7 @@
 //!
 //! The room is a machine of `rockpool-directory`, which decides. Everything here drives it: `host` runs one room,
 //! `signalling` and `between` carry streams to it, `facts` reads what it is told of its pool, `keeper` keeps what this node
-//! owns. Whose it is, and who is present, stand in the tables of `meta`.
+//! owns. The tables of `meta` record who owns a room and who is present.
 //!
 //! What a service has committed reaches a live stream twice: at once, by [`Rooms::evict_withdrawn`] and
 //! [`Rooms::refresh`], which may fail; and by the pool's change number, which the owner reads with every beat.

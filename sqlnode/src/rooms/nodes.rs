@@ -6,7 +6,7 @@ use tonic::{Request, Status};
 
 /// The cluster as a node sees it.
 pub trait Nodes: Send + Sync + 'static {
-    /// This node.
+    /// The id of this node.
     fn me(&self) -> NodeId;
 
     /// A channel to another node's gRPC listener, on which this node shows its node certificate. May connect lazily, and
@@ -36,7 +36,7 @@ pub trait Nodes: Send + Sync + 'static {
 pub enum Caller {
     /// Showed a certificate that the listener accepted.
     Certified,
-    /// Showed none.
+    /// The caller showed no certificate.
     Anonymous,
 }
 

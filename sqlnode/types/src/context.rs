@@ -246,7 +246,7 @@ pub struct EvalContext<'a> {
     pub settings: &'a dyn Settings,
     /// The catalog.
     pub catalog: &'a dyn CatalogLookup,
-    /// Randomness.
+    /// The only source of randomness for functions.
     pub random: &'a dyn Random,
     /// Advisory locks, where a session keeps some.
     pub locks: Option<&'a dyn AdvisoryLocks>,

@@ -28,7 +28,7 @@ impl LockKey {
 pub enum LockMode {
     /// Those who want it alone.
     Shared,
-    /// All others.
+    /// Conflicts with every other session's lock on the key.
     Exclusive,
 }
 
@@ -54,9 +54,9 @@ pub enum LockScope {
 /// A lock that is held or waited for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockRow {
-    /// Which.
+    /// The key that is locked or waited for.
     pub key: LockKey,
-    /// How.
+    /// Whether the lock is shared or exclusive.
     pub mode: LockMode,
     /// The process number of the session, at its node.
     pub pid: i32,

@@ -28,7 +28,6 @@ pub(crate) enum Phase {
     Unsettled { request: Option<(RequestId, NodeId)>, event: Event },
 }
 
-/// One client.
 pub(crate) struct Client {
     pub(crate) id: u64,
     pub(crate) draw: Stream,

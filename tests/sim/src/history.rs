@@ -29,7 +29,7 @@ pub enum Fate {
 /// One transaction.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// Which client.
+    /// The client that ran the transaction.
     pub client: u64,
     /// What it was for.
     pub what: &'static str,

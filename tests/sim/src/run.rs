@@ -51,7 +51,7 @@ impl Settings {
 /// What came of a run.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// The seed.
+    /// The seed that replays the run.
     pub seed: u64,
     /// What went wrong, if anything did.
     pub failure: Option<String>,

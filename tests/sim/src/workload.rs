@@ -68,7 +68,6 @@ impl Work {
         }
     }
 
-    /// Its name.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Work::Open { .. } => "open",

@@ -159,7 +159,6 @@ enum Asker {
     Outside,
 }
 
-/// Everything.
 pub(crate) struct World {
     pub(crate) plan: Plan,
     pub(crate) now: Time,

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 /// A transaction that passed validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommitCommand {
-    /// Whose.
     pub(crate) txn: TxnId,
     /// When it takes effect.
     pub(crate) timestamp: Timestamp,
@@ -29,7 +28,6 @@ pub(crate) enum Command {
     Commit(CommitCommand),
     /// Ends a transaction that has not committed.
     Resolve {
-        /// Which.
         txn: TxnId,
         /// What it had seen.
         read_timestamp: Timestamp,
@@ -67,12 +65,11 @@ impl Command {
 /// An entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LogRecord {
-    /// In order.
+    /// The commands, in the order in which they apply.
     pub(crate) commands: Vec<Command>,
 }
 
 impl LogRecord {
-    /// Its bytes.
     pub(crate) fn encode(self) -> Bytes {
         let commands = self.commands.into_iter().map(to_wire).collect();
         wire::LogRecord { commands }.encode_to_vec().into()

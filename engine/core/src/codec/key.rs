@@ -77,7 +77,6 @@ pub(crate) fn decode_data_suffix(suffix: &[u8]) -> Result<(Vec<u8>, Timestamp), 
 /// The keys of one generation of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StateKeys {
-    /// The group.
     pub(crate) group: GroupId,
     /// The generation, from 1.
     pub(crate) generation: u64,

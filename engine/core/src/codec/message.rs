@@ -16,7 +16,6 @@ pub(crate) enum Forwarded {
     Commit(CommitRequest),
     /// Settle a transaction.
     Resolve {
-        /// Which.
         txn: TxnId,
         /// What it had seen.
         read_timestamp: Timestamp,
@@ -24,10 +23,7 @@ pub(crate) enum Forwarded {
     /// Change the membership.
     Membership(MembershipChange),
     /// Move the safe point.
-    Collect {
-        /// To where.
-        safe_point: Timestamp,
-    },
+    Collect { safe_point: Timestamp },
     /// Raise the cluster's version.
     Upgrade(ClusterVersion),
 }
@@ -58,9 +54,7 @@ pub(crate) enum Answer {
     TooOld,
     /// Too old for its outcome to be known: it took no effect, unless a copy of the request did.
     Forgotten,
-    /// Done.
     Done,
-    /// Not done.
     Refused(Refusal),
     /// Not decided: ask again.
     Again,
@@ -80,9 +74,8 @@ pub(crate) struct StreamId {
 /// A piece of a snapshot.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SnapshotChunk {
-    /// Of which.
     pub(crate) stream: StreamId,
-    /// From 0.
+    /// The chunk's position in its stream, from 0.
     pub(crate) seq: u64,
     /// Keys behind the generation, and payloads.
     pub(crate) pairs: Vec<(Bytes, Bytes)>,
@@ -95,7 +88,6 @@ pub(crate) struct SnapshotChunk {
 /// How far a snapshot was received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotAck {
-    /// Which.
     pub(crate) stream: StreamId,
     /// All chunks before this are written.
     pub(crate) next: u64,
@@ -106,28 +98,26 @@ pub(crate) struct SnapshotAck {
 /// What one node says to another about one group.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum NodeMessage {
-    /// The consensus library's.
+    /// An encoded message of the Raft library.
     Raft(Bytes),
     /// A request for the leader.
     Forward {
         /// Which life of the sender.
         boot: u64,
-        /// Its number there.
+        /// The request's number at the node that forwards it.
         id: u64,
         /// The leader's term. Another leader, or the same one in another term, does not take it.
         term: Term,
         /// Numbers what that life sends, from 1; zero when the sender knows no numbers.
         sending: u64,
-        /// What is wanted.
         request: Box<Forwarded>,
     },
     /// The leader's answer.
     ForwardReply {
-        /// From the request.
+        /// Copied from the request.
         boot: u64,
-        /// From the request.
+        /// Copied from the request.
         id: u64,
-        /// The answer.
         answer: Answer,
     },
     /// A piece of a snapshot.

@@ -69,7 +69,7 @@ pub(crate) struct StateMeta {
     pub(crate) generation: u64,
     /// Index of the last log entry applied. Raft committed at least that much, whatever the hard state remembers.
     pub(crate) applied_index: LogIndex,
-    /// Its term.
+    /// The term of the last applied entry.
     pub(crate) applied_term: Term,
     /// The membership as of it.
     pub(crate) membership: Membership,
@@ -115,7 +115,6 @@ impl StateMeta {
         Self::from_wire(wire).ok_or_else(|| damaged(&key, "no membership or no generation"))
     }
 
-    /// Its payload.
     pub(crate) fn encode(&self) -> Vec<u8> {
         self.to_wire().encode_to_vec()
     }

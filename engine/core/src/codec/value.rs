@@ -29,7 +29,6 @@ pub(crate) fn damaged(key: &[u8], what: &str) -> StoreError {
 /// One version of a key, as a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version<'a> {
-    /// The value.
     Value(&'a [u8]),
     /// The key was removed.
     Tombstone,
@@ -41,7 +40,6 @@ impl<'a> Version<'a> {
         write.map_or(Version::Tombstone, Version::Value)
     }
 
-    /// Its payload.
     pub(crate) fn encode(self) -> Vec<u8> {
         match self {
             Version::Tombstone => vec![0],

@@ -45,7 +45,7 @@ pub struct HardState {
 /// Changes to one group's log that become durable together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogBatch {
-    /// Whose log.
+    /// The group that the log belongs to.
     pub group: GroupId,
     /// New hard state, if it changed.
     pub hard_state: Option<HardState>,
@@ -72,7 +72,7 @@ impl LogBatch {
 /// One group's log as found at start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogImage {
-    /// Whose log.
+    /// The group that the log belongs to.
     pub group: GroupId,
     /// Last hard state written.
     pub hard_state: HardState,

@@ -11,8 +11,8 @@
 //! covers, [`StateStore::flush`] makes everything so far durable, and after a crash the Raft log is replayed from
 //! [`StateStore::get_durable`] of the applied index. So a commit costs one sync per replica, in the Raft log.
 //!
-//! RocksDB keeps them in `rockpool-rocks`; in tests and the simulator the stores in memory of `rockpool-stores` do, which lose
-//! on purpose what was not flushed or synced.
+//! `rockpool-rocks` implements both on RocksDB. Tests and the simulator use the in-memory stores of `rockpool-stores`,
+//! which lose on purpose what was not flushed or synced.
 
 mod batch;
 mod log;
@@ -48,7 +48,7 @@ pub enum StoreError {
     /// The operating system refused; `full` when for want of space.
     #[error("input/output failed: {text}")]
     Io {
-        /// What it said.
+        /// The text of the underlying error.
         text: String,
         /// Whether the disk is full.
         full: bool,
@@ -56,7 +56,7 @@ pub enum StoreError {
     /// A checksum or a format does not hold. `what` names the key or the file and offset.
     #[error("stored data is damaged: {what}")]
     Corrupt {
-        /// Where.
+        /// Describes the damaged data.
         what: String,
     },
 }

@@ -43,7 +43,6 @@ enum Stage {
     Written(u64),
 }
 
-/// One replica.
 pub(super) struct Group {
     pub(super) id: GroupId,
     pub(super) node: NodeId,

@@ -43,7 +43,6 @@ impl Origin {
 /// What an origin asked about a transaction.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Ask {
-    /// To commit it.
     Commit,
     /// To commit it, but it is too old to validate: it is being ended, so that no copy of the request can commit later.
     CommitTooOld,

@@ -24,7 +24,6 @@ use crate::state::{clear_others, put_meta};
 use rockpool_proto::{GroupId, LogIndex};
 use std::sync::Arc;
 
-/// Opens one group.
 pub(super) fn open_group(
     config: &Config,
     group: GroupId,

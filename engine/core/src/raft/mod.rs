@@ -90,7 +90,6 @@ pub(crate) struct ReplicaReady {
 /// A step of a change of membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MembershipStep {
-    /// Adds a learner.
     AddLearner(NodeId),
     /// Enters a joint state in which the learner votes.
     Promote(NodeId),
@@ -542,12 +541,11 @@ impl Replica {
         }
     }
 
-    /// The term.
     pub(crate) fn term(&self) -> Term {
         Term(self.raw.raft.term)
     }
 
-    /// Known committed.
+    /// The highest log index known to be committed.
     pub(crate) fn committed(&self) -> LogIndex {
         LogIndex(self.raw.raft.raft_log.committed)
     }

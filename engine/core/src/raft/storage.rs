@@ -31,9 +31,7 @@ pub(crate) struct LogStart {
 
 /// A state to be sent to a follower.
 pub(crate) struct SnapshotSource {
-    /// The state.
     pub(crate) view: Arc<dyn View>,
-    /// Its meta.
     pub(crate) meta: StateMeta,
 }
 

@@ -24,9 +24,9 @@ impl fmt::Debug for TxnId {
 /// Keys with `start <= key < end`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Span {
-    /// First key.
+    /// The lower bound, inclusive.
     pub start: Vec<u8>,
-    /// First key after.
+    /// The upper bound, exclusive.
     pub end: Vec<u8>,
 }
 
@@ -42,9 +42,9 @@ pub struct ReadSet {
 /// A transaction to be committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommitRequest {
-    /// Which group's keys.
+    /// The group that holds the transaction's keys.
     pub group: GroupId,
-    /// The transaction.
+    /// Identifies the transaction, so that a repeated request takes effect once.
     pub txn: TxnId,
     /// What it saw: every commit up to this, none after.
     pub read_timestamp: Timestamp,

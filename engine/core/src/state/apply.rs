@@ -17,11 +17,8 @@ use std::collections::BTreeMap;
 /// A committed log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ApplyItem {
-    /// Its index.
     pub(crate) index: LogIndex,
-    /// Its term.
     pub(crate) term: Term,
-    /// What it does.
     pub(crate) kind: ItemKind,
 }
 
@@ -51,26 +48,11 @@ pub(crate) enum ItemKind {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// A transaction's writes took effect.
-    Committed {
-        /// Whose.
-        txn: TxnId,
-        /// When.
-        timestamp: Timestamp,
-        /// Which keys.
-        keys: Vec<Vec<u8>>,
-    },
+    Committed { txn: TxnId, timestamp: Timestamp, keys: Vec<Vec<u8>> },
     /// The transaction had ended before, or was ended by this.
-    Ended {
-        /// Which.
-        txn: TxnId,
-        /// How.
-        outcome: Outcome,
-    },
+    Ended { txn: TxnId, outcome: Outcome },
     /// The transaction lies behind the safe point: nothing happened.
-    TooOld {
-        /// Which.
-        txn: TxnId,
-    },
+    TooOld { txn: TxnId },
     /// A safe point or a version stands.
     Set,
     /// A step of the collection was done.

@@ -18,9 +18,7 @@ const STEPS_PER_SEEK: usize = 16;
 /// What was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Written {
-    /// Nothing.
     Nothing,
-    /// This key.
     Key(Vec<u8>),
     /// It would take too long to find out.
     TooMuch,

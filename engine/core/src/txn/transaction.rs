@@ -31,7 +31,7 @@ type Alarm = Arc<dyn Fn(&StoreError) + Send + Sync>;
 /// Own writes within a scan, in its direction.
 type OwnWrites<'a> = Box<dyn Iterator<Item = (&'a Vec<u8>, &'a Write)> + 'a>;
 
-/// One transaction.
+/// Reads from one snapshot, and buffers writes until the commit.
 pub struct Transaction {
     snapshot: MvccView,
     group: GroupId,

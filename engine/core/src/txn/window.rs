@@ -14,7 +14,7 @@ const KEY_OVERHEAD_BYTES: usize = 64;
 struct Layer {
     /// The last commit of each key.
     by_key: BTreeMap<Vec<u8>, Timestamp>,
-    /// In order.
+    /// The keys that each commit wrote, oldest commit first.
     commits: VecDeque<(Timestamp, Vec<Vec<u8>>)>,
     bytes: usize,
 }

@@ -155,7 +155,7 @@ impl Body {
 /// The last entry of a device that is its owner's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastEntry {
-    /// The device.
+    /// The device that wrote the entry.
     pub device: DeviceId,
     /// Of the entry; 0 if there is none.
     pub counter: u64,
@@ -186,7 +186,7 @@ impl LastEntry {
 /// The end of a membership, by the word of somebody whose role is above.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Removal {
-    /// Whose.
+    /// The account that loses its membership.
     pub account: AccountId,
     /// Which: the cluster's number for its beginning.
     pub since_change: u64,
@@ -202,7 +202,7 @@ impl Removal {
 /// A chat message.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Text {
-    /// The words.
+    /// The message as its author wrote it.
     pub text: String,
     /// The message that it answers.
     pub reply_to: Option<EntryId>,
@@ -252,11 +252,11 @@ impl Text {
 pub struct FileOffer {
     /// BLAKE3 of the encoded manifest.
     pub manifest_root: Root,
-    /// Its length.
+    /// The length of the encoded manifest.
     pub manifest_bytes: u64,
     /// The file, or the folder, or the first of several. Comes from another device: sanitize before showing.
     pub name: String,
-    /// Of all files.
+    /// The total size of all files.
     pub size_bytes: u64,
     /// Number of files.
     pub file_count: u32,

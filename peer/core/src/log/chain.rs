@@ -9,7 +9,7 @@ use crate::entry::{EntryHash, HybridTime, Kind, StoredEntry};
 
 /// Entries of one chain that may wait for an earlier one.
 pub(crate) const EARLY_ENTRIES_MAX: usize = 256;
-/// Bytes of them.
+/// The most bytes that early entries may take.
 const EARLY_BYTES_MAX: usize = 1024 * 1024;
 
 /// An entry that is in the log; the rest of it is on disk.

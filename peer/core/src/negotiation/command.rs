@@ -39,30 +39,30 @@ pub enum LinkCommand {
     /// Make the connection with a data channel for each [`ChannelId`] (unless it exists: then `ice_restart` is set), make
     /// an offer, set it as local description and answer `LocalDescription`.
     CreateOffer {
-        /// Which.
+        /// The connection that makes the offer.
         connection: ConnectionId,
         /// On an existing connection.
         ice_restart: bool,
     },
     /// Make the connection unless it exists, set the remote offer, answer it and give `LocalDescription`.
     AcceptOffer {
-        /// Which.
+        /// The connection that answers the offer.
         connection: ConnectionId,
-        /// The offer.
+        /// The other end's session description.
         sdp: String,
     },
     /// Set the remote answer.
     AcceptAnswer {
-        /// Which.
+        /// The connection that made the offer.
         connection: ConnectionId,
-        /// The answer.
+        /// The other end's session description.
         sdp: String,
     },
     /// Add a remote candidate; `None`: there are no more.
     AddCandidate {
-        /// Which.
+        /// The connection that the candidate belongs to.
         connection: ConnectionId,
-        /// The candidate.
+        /// An ICE candidate of the other end; `None` after the last.
         candidate: Option<Candidate>,
     },
     /// Close and forget it. No event of it is wanted any more.

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! Each input goes to the machines it concerns; then [`Peer::settle`] moves what they want to the outputs until nothing
-//! moves. The cluster may be gone: nothing here waits for it but links that don't stand yet.
+//! moves. The cluster may be gone: only links that are not yet established wait for it.
 
 mod channel;
 mod commands;
@@ -55,9 +55,9 @@ use crate::time::{Now, Time};
 /// What a peer is made of.
 #[derive(Debug)]
 pub struct Config {
-    /// The pool.
+    /// The pool that the peer is present in.
     pub pool: PoolId,
-    /// This device.
+    /// The keys that identify this device.
     pub keys: DeviceKeys,
     /// Where all that is random comes from.
     pub seed: Seed,
@@ -418,7 +418,7 @@ impl Peer {
         format!("{:?} {:?} {:?} {:?}", self.negotiation, self.links, self.exchange, self.writing)
     }
 
-    /// This device.
+    /// The id of this device.
     pub fn device_id(&self) -> DeviceId {
         self.config.keys.device_id()
     }

@@ -153,17 +153,14 @@ fn bare(kind: BulkKind) -> Bytes {
     buffer.freeze()
 }
 
-/// A HELLO frame.
 pub(crate) fn encode_hello() -> Bytes {
     bare(BulkKind::Hello)
 }
 
-/// A HELLO_ACK frame.
 pub(crate) fn encode_hello_ack() -> Bytes {
     bare(BulkKind::HelloAck)
 }
 
-/// A PROOF frame.
 pub(crate) fn encode_proof(request: u32, file: u32, range: GroupRange, proof: &[GroupHash]) -> Bytes {
     let mut buffer = BytesMut::with_capacity(HEADER_BYTES + proof.len() * HASH_BYTES);
     let count = u16::try_from(range.count).expect("a range lies within a block");
@@ -172,7 +169,6 @@ pub(crate) fn encode_proof(request: u32, file: u32, range: GroupRange, proof: &[
     buffer.freeze()
 }
 
-/// A ZEROS frame.
 pub(super) fn encode_zeros(request: u32, file: u32, range: GroupRange) -> Bytes {
     let mut buffer = BytesMut::with_capacity(HEADER_BYTES);
     let count = u16::try_from(range.count).expect("a range lies within a block");

@@ -11,7 +11,7 @@ pub struct GroupSet {
 }
 
 impl GroupSet {
-    /// Nothing.
+    /// Makes an empty set.
     pub fn new() -> GroupSet {
         GroupSet::default()
     }

@@ -30,7 +30,7 @@ pub enum ItemProgress {
 /// What a download has on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DownloadJournal {
-    /// Of which manifest.
+    /// The root of the manifest that is being downloaded.
     pub manifest_root: Root,
     /// Items that are begun, by position.
     pub items: BTreeMap<u32, ItemProgress>,
@@ -74,7 +74,7 @@ impl DownloadJournal {
         out
     }
 
-    /// From disk.
+    /// Decodes a journal that was read from disk.
     pub fn decode(bytes: Bytes) -> Result<DownloadJournal, JournalError> {
         let checked = bytes.len().checked_sub(CHECK_BYTES).ok_or(JournalError)?;
         let (body, check) = bytes.split_at(checked);

@@ -39,7 +39,7 @@ pub enum FileCommand {
     /// Make the folder, keep room and open `.part` files, then answer `DownloadPrepared`. Files that the journal of the
     /// `Get` command calls finished are in place already.
     Prepare {
-        /// For which download.
+        /// The download that the files belong to.
         download: DownloadId,
         /// Checked already: its paths are safe.
         manifest: Arc<Manifest>,
@@ -48,7 +48,7 @@ pub enum FileCommand {
     Store(Ticket, StoreRange),
     /// The file is complete: sync, rename, then answer `FilesFinished`. Empty files and folders come this way only.
     Finish {
-        /// For which download.
+        /// The download that the files belong to.
         download: DownloadId,
         /// Positions in the manifest.
         items: Vec<u32>,
@@ -79,16 +79,16 @@ pub struct ReadPiece {
     pub file: u32,
     /// Which groups; within one block.
     pub range: GroupRange,
-    /// The file's size and root, as offered.
+    /// The file's size, as offered.
     pub size_bytes: u64,
-    /// See there.
+    /// The BLAKE3 root of the file's content.
     pub root: Root,
 }
 
 /// Verified groups to be written.
 #[derive(Clone, Debug)]
 pub struct StoreRange {
-    /// For which download.
+    /// The download that the files belong to.
     pub download: DownloadId,
     /// What to write.
     pub pieces: Vec<StorePiece>,
@@ -99,7 +99,7 @@ pub struct StoreRange {
 pub struct StorePiece {
     /// Position in the manifest.
     pub file: u32,
-    /// Which groups.
+    /// The groups of the file that the piece covers.
     pub range: GroupRange,
     /// The groups' hashes, proven to lead to the root: `range.count` of them. The driver may keep them at `32 *
     /// range.first` as the file's outboard. For a file of one group it is the root itself.
@@ -114,7 +114,7 @@ pub enum ReadFailure {
     /// Size, time, inode or content differ from what was offered, or it is gone.
     #[error("the source changed since it was offered")]
     SourceChanged,
-    /// Anything else.
+    /// Any other failure, with its message.
     #[error("{0}")]
     Failed(String),
 }
@@ -127,7 +127,7 @@ pub enum StoreFailure {
     WrongBytes {
         /// Position in the manifest.
         file: u32,
-        /// Which group.
+        /// The group that does not match its hash.
         group: u64,
     },
     /// The disk is full, or fails: nobody else is to blame.

@@ -20,12 +20,12 @@ pub enum Holder {
     Here,
     /// This node's from now on: host it under this epoch. `succeeds` when the owner before vanished without clearing it.
     Taken {
-        /// The epoch.
+        /// The epoch of the new lease.
         lease_epoch: LeaseEpoch,
         /// Whether devices may come back with claims.
         succeeds: bool,
     },
-    /// Another node's.
+    /// Another node holds the lease; this is its beat.
     There(Beat),
 }
 

@@ -10,7 +10,7 @@ use super::{BEAT_EVERY, LEASE_FOR};
 /// A pool that this node owns, as the database has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
-    /// Under which epoch.
+    /// The epoch of the lease that the room runs under.
     pub lease_epoch: LeaseEpoch,
     /// Where the changes of its members and devices stand.
     pub change_number: ChangeNumber,
@@ -23,25 +23,25 @@ pub enum Input {
     Timeout,
     /// This node hosts a room from now on.
     Opened {
-        /// Whose.
+        /// The pool whose room opened.
         pool: PoolId,
-        /// Under this lease.
+        /// The epoch of the lease that the room runs under.
         lease_epoch: LeaseEpoch,
     },
     /// A room was told of its members as of that change.
     Told {
-        /// Whose.
+        /// The pool whose room was told.
         pool: PoolId,
-        /// Under this lease.
+        /// The epoch of the lease that the room runs under.
         lease_epoch: LeaseEpoch,
         /// The last change in it.
         change_number: ChangeNumber,
     },
     /// A room is over.
     Over {
-        /// Whose.
+        /// The pool whose room ended.
         pool: PoolId,
-        /// Under this lease.
+        /// The epoch of the lease that the room runs under.
         lease_epoch: LeaseEpoch,
         /// It had been empty for a while. Otherwise its lease stays as it is: that tells the next owner to let the devices
         /// return to their seats.
@@ -58,21 +58,21 @@ pub enum Output {
     Beat,
     /// Tell a room of its members anew.
     Refresh {
-        /// Whose.
+        /// The pool whose room needs fresh facts.
         pool: PoolId,
     },
     /// Close a room: it is another node's, or may be by now.
     Close {
-        /// Whose.
+        /// The pool whose room has to close.
         pool: PoolId,
         /// The one under this lease.
         lease_epoch: LeaseEpoch,
     },
     /// Give the lease of an empty room up, unless it is somebody else's already.
     Release {
-        /// Whose.
+        /// The pool whose lease is given up.
         pool: PoolId,
-        /// This lease.
+        /// The epoch of the lease to give up.
         lease_epoch: LeaseEpoch,
     },
 }

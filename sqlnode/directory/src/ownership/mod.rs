@@ -43,16 +43,16 @@ pub struct Incarnation(pub [u8; 16]);
 /// A node in one of its runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Owner {
-    /// The node.
+    /// The node that hosts the room.
     pub node: NodeId,
-    /// The run.
+    /// Tells this run of the node from earlier ones.
     pub incarnation: Incarnation,
 }
 
 /// An owner and where its beat stood.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Beat {
-    /// Whose.
+    /// The run of a node that moves this beat on.
     pub owner: Owner,
     /// Moves on while the owner lives.
     pub beat: u64,

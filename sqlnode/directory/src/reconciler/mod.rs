@@ -41,7 +41,7 @@ pub struct Membership {
 /// A Raft group, as this node's replica sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Which.
+    /// The Raft group that the replica belongs to.
     pub group: GroupId,
     /// Whether this node leads it.
     pub leads: bool,
@@ -54,9 +54,9 @@ pub struct Replica {
 pub enum Change {
     /// A node comes in.
     Add {
-        /// Into this group.
+        /// The group that gains a replica.
         group: GroupId,
-        /// Which.
+        /// The node to add.
         node: NodeId,
         /// Where it listens.
         address: String,
@@ -65,12 +65,12 @@ pub enum Change {
     Remove {
         /// Out of this group.
         group: GroupId,
-        /// Which.
+        /// The node to remove.
         node: NodeId,
     },
     /// Another node is to lead.
     HandOver {
-        /// This group.
+        /// The group that needs a new leader.
         group: GroupId,
     },
 }

@@ -17,20 +17,20 @@ pub struct ConnectionId(pub u64);
 /// Whose connection it is, as the node that accepted it has checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The account.
+    /// The account that the device belongs to.
     pub account: AccountId,
-    /// The device.
+    /// The authenticated device.
     pub device: DeviceId,
 }
 
 /// Where a device says that it sat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// The seat.
+    /// The seat that the device says it had.
     pub address: Address,
     /// Its join number then.
     pub join_number: u64,
-    /// Under which owner.
+    /// The lease epoch under which it had the seat.
     pub lease_epoch: LeaseEpoch,
 }
 
@@ -94,7 +94,7 @@ pub struct Member<C> {
 pub struct Facts<C> {
     /// Grows with every change of members and their devices.
     pub change_number: ChangeNumber,
-    /// The members.
+    /// The pool's members, by account.
     pub members: BTreeMap<AccountId, Member<C>>,
     /// The cards of those who were members.
     pub former: BTreeMap<AccountId, C>,
@@ -123,7 +123,7 @@ pub enum Input<C> {
     Facts(Facts<C>),
     /// What it says of one device, where nothing else has changed.
     Presence {
-        /// Whose.
+        /// The device that the presence belongs to.
         device: DeviceId,
         /// Its presence.
         fact: PresenceFact,
@@ -132,7 +132,7 @@ pub enum Input<C> {
     Attach {
         /// A fresh id.
         connection: ConnectionId,
-        /// Whose.
+        /// The account and device behind the connection.
         identity: Identity,
         /// Given by the database for this connection.
         presence_epoch: PresenceEpoch,
@@ -141,34 +141,34 @@ pub enum Input<C> {
     },
     /// A sign of life.
     Ping {
-        /// From whom.
+        /// The connection that it arrived on.
         connection: ConnectionId,
-        /// To be answered.
+        /// The pong carries it back.
         nonce: u64,
     },
     /// Something for another device.
     Signal {
-        /// From whom.
+        /// The connection that it arrived on.
         connection: ConnectionId,
-        /// For whom.
+        /// The device that receives the signal.
         to: DeviceId,
         /// Signed between the two, opaque here.
         payload: Bytes,
     },
     /// A stream ended.
     Detach {
-        /// Whose.
+        /// The connection that ended.
         connection: ConnectionId,
-        /// How.
+        /// How the stream ended.
         ending: Ending,
     },
     /// A device must go, up to that presence epoch.
     Evict {
-        /// Who.
+        /// The device to put out of the room.
         device: DeviceId,
         /// A newer connection stays.
         presence_epoch_max: PresenceEpoch,
-        /// Why.
+        /// The reason that the device is told.
         reason: EndReason,
     },
     /// Everybody must go: the owner stops, or has lost its lease.
@@ -178,23 +178,23 @@ pub enum Input<C> {
 /// What a room wants done.
 #[derive(Clone, Debug)]
 pub enum Output<C> {
-    /// Send this.
+    /// Send a message to devices.
     Send {
         /// To whom: at least one.
         connections: Vec<ConnectionId>,
-        /// What.
+        /// The message to deliver.
         message: Message<C>,
     },
     /// Close the stream, after what was sent.
     Drop {
-        /// Whose.
+        /// The connection to close.
         connection: ConnectionId,
     },
     /// A presence ended here: let the database know, unless it knows already.
     Departed {
-        /// Whose.
+        /// The device that the presence belongs to.
         device: DeviceId,
-        /// Which.
+        /// The epoch of the presence that ended.
         presence_epoch: PresenceEpoch,
         /// How long ago the device was last heard; none where this owner never heard it.
         silent_for: Option<Duration>,
@@ -219,14 +219,14 @@ pub enum Message<C> {
     Joined {
         /// Which event of the roster this is.
         event: RosterEvent,
-        /// Who.
+        /// The device that joined.
         node: RosterNode,
     },
     /// Somebody left.
     Removed {
         /// Which event of the roster this is.
         event: RosterEvent,
-        /// Who.
+        /// The device that left.
         device: DeviceId,
         /// Those who moved up in the tree.
         moved: Vec<RosterNode>,
@@ -235,16 +235,16 @@ pub enum Message<C> {
     Roster(Roster),
     /// Something from another device.
     Signal {
-        /// From whom.
+        /// The device that sent the signal.
         from: DeviceId,
-        /// For whom.
+        /// The device that receives the signal.
         to: DeviceId,
         /// Opaque here.
         payload: Bytes,
     },
     /// The answer to a ping.
     Pong {
-        /// The ping's.
+        /// Copied from the ping.
         nonce: u64,
     },
     /// A member is new or has changed.
@@ -258,7 +258,7 @@ pub enum Message<C> {
 /// An event of the roster in the order of all of them: that of the higher lease epoch counts, then the higher sequence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RosterEvent {
-    /// The owner's.
+    /// The lease epoch of the room's owner.
     pub lease_epoch: LeaseEpoch,
     /// Grows by one with each event of this owner.
     pub sequence: u64,
@@ -276,7 +276,7 @@ pub struct Roster {
 /// A device that is present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RosterNode {
-    /// Who.
+    /// The device that holds the seat.
     pub device: DeviceId,
     /// The newest connection's epoch.
     pub presence_epoch: PresenceEpoch,

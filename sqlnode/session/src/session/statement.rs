@@ -20,7 +20,7 @@ pub(super) struct Done {
     pub(super) tag: CommandTag,
     /// Rows for its portal or its cursor.
     pub(super) kept: Kept,
-    /// What these take.
+    /// The memory that the kept rows take.
     pub(super) memory: HeldMemory,
 }
 

@@ -45,13 +45,10 @@ const NAME_BYTES_MAX: usize = 63;
 /// A column of a table.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TableColumn {
-    /// Its name.
     pub name: String,
     /// Its type, with the modifier.
     pub ty: Type,
-    /// NOT NULL.
     pub not_null: bool,
-    /// The default.
     pub default: Option<StoredExpr>,
     /// `GENERATED ... AS IDENTITY`.
     pub identity: Option<Identity>,
@@ -70,7 +67,6 @@ pub(crate) enum Identity {
     ByDefault,
 }
 
-/// An index.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Index {
     /// Its oid; also its id in row keys.
@@ -142,18 +138,15 @@ pub(crate) enum ReferentialAction {
     Restrict,
     /// Deleted, or changed alike.
     Cascade,
-    /// Set to NULL.
     SetNull,
     /// Set to the default.
     SetDefault,
 }
 
-/// A foreign key.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ForeignKey {
     /// Its oid.
     pub id: u32,
-    /// Its name.
     pub name: String,
     /// Positions of the referring columns.
     pub columns: Vec<usize>,
@@ -174,28 +167,21 @@ pub(crate) struct ForeignKey {
 pub(crate) struct Check {
     /// Its oid.
     pub id: u32,
-    /// Its name.
     pub name: String,
-    /// The condition.
     pub condition: StoredExpr,
 }
 
-/// A table.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Table {
     /// Its oid; also its id in row keys.
     pub id: u32,
-    /// Its schema.
     pub schema: String,
-    /// Its name.
     pub name: String,
     /// Its columns, dropped and hidden ones too.
     pub columns: Vec<TableColumn>,
     /// Its indexes; the first is the primary one.
     pub indexes: Vec<Index>,
-    /// Its foreign keys.
     pub foreign_keys: Vec<ForeignKey>,
-    /// Its checks.
     pub checks: Vec<Check>,
     /// The role that made it.
     pub owner: String,
@@ -235,15 +221,11 @@ impl Table {
 pub(crate) struct Sequence {
     /// Its oid.
     pub id: u32,
-    /// Its schema.
     pub schema: String,
-    /// Its name.
     pub name: String,
     /// Added at each call.
     pub increment: i64,
-    /// The least value.
     pub min: i64,
-    /// The greatest value.
     pub max: i64,
     /// The first value.
     pub start: i64,
@@ -258,18 +240,15 @@ pub(crate) struct Sequence {
 pub(crate) struct Schema {
     /// Its oid.
     pub id: u32,
-    /// Its name.
     pub name: String,
 }
 
 /// What a qualified name stands for.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Relation {
-    /// A table.
     Table(Arc<Table>),
     /// An index, with its table.
     Index(Arc<Table>, usize),
-    /// A sequence.
     Sequence(Arc<Sequence>),
 }
 

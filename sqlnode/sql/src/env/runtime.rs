@@ -129,7 +129,7 @@ impl<'a> Runtime<'a> {
         self.names.asked.set(true);
     }
 
-    /// Whether it did.
+    /// Whether the statement has asked about the catalog.
     pub(crate) fn asked_about_catalog(&self) -> bool {
         self.names.asked.get()
     }

@@ -42,7 +42,7 @@ pub enum Leap {
 pub struct FetchCursor {
     /// The cursor's name.
     pub name: String,
-    /// Where to.
+    /// How far the cursor moves, and in which direction.
     pub leap: Leap,
     /// `MOVE`: no row is returned.
     pub only_move: bool,

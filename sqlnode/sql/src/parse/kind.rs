@@ -33,7 +33,7 @@ pub enum SetValue {
 /// What a session forgets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Discard {
-    /// Everything.
+    /// `DISCARD ALL`.
     All,
     /// Plans that are kept.
     Plans,
@@ -68,7 +68,7 @@ pub enum RoleSetting {
 pub struct RoleStatement {
     /// What is done.
     pub action: RoleAction,
-    /// To whom.
+    /// The roles that the statement names.
     pub names: Vec<String>,
     /// `IF EXISTS` or `IF NOT EXISTS`
     pub tolerant: bool,
@@ -134,7 +134,7 @@ pub enum StatementKind {
     Set {
         /// The setting, in lower case.
         name: String,
-        /// What to.
+        /// The value to assign.
         value: SetValue,
         /// Until the transaction's end.
         local: bool,

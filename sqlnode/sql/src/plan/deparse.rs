@@ -24,7 +24,6 @@ pub(crate) struct Style<'a> {
 enum Around {
     /// Nothing, or what separates its parts by itself.
     Nothing,
-    /// An operator.
     Operator,
     And,
     Or,

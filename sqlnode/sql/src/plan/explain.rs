@@ -10,7 +10,6 @@ use crate::catalog::Table;
 /// Names of the columns that expressions mention.
 type Names = std::collections::BTreeMap<super::ColumnId, String>;
 
-/// The plan's lines.
 pub(crate) fn explain(plan: &Plan) -> Vec<String> {
     let mut names = Names::new();
     name_columns(plan, &mut names);

@@ -7,7 +7,7 @@ use super::ColumnId;
 /// One column of a result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Column {
-    /// Its name.
+    /// The name that the client sees.
     pub name: String,
     /// Its type, with the modifier.
     pub ty: Type,

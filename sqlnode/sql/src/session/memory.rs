@@ -123,7 +123,7 @@ pub struct HeldMemory {
 }
 
 impl HeldMemory {
-    /// How much.
+    /// The number of bytes held.
     pub fn bytes(&self) -> usize {
         self.bytes
     }

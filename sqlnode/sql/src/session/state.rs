@@ -28,9 +28,9 @@ pub struct SessionState {
 /// A remark for the client that is no error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// Its code.
+    /// The SQLSTATE code.
     pub state: SqlState,
-    /// The sentence.
+    /// The message that the client sees.
     pub message: String,
 }
 

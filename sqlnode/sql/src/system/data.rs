@@ -2,17 +2,11 @@
 
 /// Relations and their columns.
 pub(super) const COLUMNS: &str = include_str!("data/columns");
-/// Types.
 pub(super) const TYPES: &str = include_str!("data/types");
-/// Functions.
 pub(super) const FUNCTIONS: &str = include_str!("data/functions");
-/// Operators.
 pub(super) const OPERATORS: &str = include_str!("data/operators");
-/// Operator classes.
 pub(super) const OPERATOR_CLASSES: &str = include_str!("data/operator_classes");
-/// Casts.
 pub(super) const CASTS: &str = include_str!("data/casts");
-/// Key words.
 pub(super) const KEYWORDS: &str = rockpool_types::KEY_WORDS;
 /// Settings, their words divided by `|`.
 pub(super) const SETTINGS: &str = include_str!("data/settings");

@@ -40,7 +40,6 @@ use crate::session::Row;
 /// What computes a system table's rows.
 pub(crate) type Rows = fn(&Catalog, &EvalContext<'_>) -> Result<Vec<Row>>;
 
-/// One system table.
 #[derive(Debug)]
 pub(crate) struct SystemTable {
     pub(crate) schema: &'static str,
@@ -76,7 +75,6 @@ fn columns(list: &'static str) -> Vec<(&'static str, Type)> {
     list.split(',').map(column).collect()
 }
 
-/// All system tables.
 pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     let ours =
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);

@@ -23,13 +23,11 @@ use queue::{Admitted, Full, Queue, Ticket};
 /// How a password was hashed: stored beside it, so that the cost can be raised later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PasswordHash {
-    /// Memory used.
     pub(crate) memory_kib: u32,
     /// Passes over it.
     pub(crate) passes: u32,
     /// Random, one for each password.
     pub(crate) salt: Vec<u8>,
-    /// The result.
     pub(crate) hash: Vec<u8>,
 }
 

@@ -36,7 +36,7 @@ pub(crate) enum Lane {
     Device,
     /// The account was logged in to from this address before.
     Address,
-    /// Neither.
+    /// The account knows neither the device nor the address.
     Stranger,
 }
 
@@ -47,7 +47,6 @@ pub(super) struct Ticket(u64);
 /// Somebody may wait.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Admitted {
-    /// Their place.
     pub(super) ticket: Ticket,
     /// Who had to make room: they are told to come back.
     pub(super) sent_away: Option<Ticket>,

@@ -241,7 +241,7 @@ pub struct Resolved {
     pub arguments: Vec<Type>,
     /// What a call yields; for [`Kind::Set`] each row's type.
     pub result: Type,
-    /// What is yielded.
+    /// Whether it is a scalar, aggregate or set-returning function.
     pub kind: Kind,
     /// How far results may be reused.
     pub volatility: Volatility,
@@ -321,7 +321,7 @@ pub(super) fn kind_of(body: &Body) -> Kind {
 pub struct Signature {
     /// Its name.
     pub name: &'static str,
-    /// What it gives.
+    /// Whether it is a scalar, aggregate or set-returning function.
     pub kind: Kind,
     /// The types of its arguments.
     pub arguments: Vec<String>,

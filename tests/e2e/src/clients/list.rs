@@ -5,7 +5,6 @@
 pub(crate) struct Client {
     /// What it is called in the table and by `--only`.
     pub name: &'static str,
-    /// Its folder.
     pub folder: &'static str,
     /// What it is written for.
     pub kind: Kind,

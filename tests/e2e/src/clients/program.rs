@@ -26,7 +26,6 @@ const STEPS: [&str; 9] = ["connect", "migrate", "write", "read", "rollback", "ty
 /// Folders that a run uses.
 #[derive(Debug)]
 pub(crate) struct Places {
-    /// The programs.
     pub programs: PathBuf,
     /// Installed packages and logs.
     pub cache: PathBuf,

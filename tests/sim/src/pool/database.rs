@@ -17,7 +17,7 @@ const AGAIN_AFTER_US: u64 = 20_000;
 pub(super) enum NoAnswer {
     /// It took no effect.
     Unavailable,
-    /// It may have.
+    /// The transaction may have committed.
     OutcomeUnknown,
 }
 

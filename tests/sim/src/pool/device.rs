@@ -39,7 +39,6 @@ pub(super) struct Shelf {
     pub(super) wants: BTreeSet<EntryId>,
 }
 
-/// One device.
 pub(super) struct Device {
     pub(super) peer: Option<Peer>,
     /// Counts starts: what was under way for an earlier run is dropped.

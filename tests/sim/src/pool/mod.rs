@@ -7,7 +7,7 @@
 //!                      ▼                              ▼
 //!                    process ──────line──────────► process        Room, Keeper, Watch: rosters, leases, beats
 //!                      │ transactions                 │
-//!                    engine node ═══Raft═══ engine node           Node: the same world as in the other kind of run
+//!                    engine node ═══Raft═══ engine node           Node: the same world as in the store's run
 //! ```
 //!
 //! Every box is the machine that ships, driven as its driver does. A node that crashes, pauses or is cut off takes its process

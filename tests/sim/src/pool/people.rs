@@ -4,11 +4,9 @@
 use rockpool_peer_core::{DeviceKeys, DeviceType, Member, MemberDevice, Role, Standing};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 
-/// One device.
 pub(super) struct Person {
     pub(super) secret: [u8; 32],
     pub(super) id: DeviceId,
-    /// Whose it is.
     pub(super) account: u64,
 }
 

@@ -67,7 +67,6 @@ pub(super) struct Order {
     pub(super) done: bool,
 }
 
-/// Everything.
 pub(super) struct World {
     /// The engine's nodes, their network and the clock.
     pub(super) cluster: crate::world::World,

@@ -92,7 +92,6 @@ enum Asked {
     Fate,
 }
 
-/// Everything.
 pub(super) struct World {
     /// The engine's nodes, their network and the clock.
     pub(super) cluster: crate::world::World,

@@ -66,7 +66,6 @@ impl Sender {
 /// What an ack means for its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::node) enum Acked {
-    /// It goes on.
     Going,
     /// The follower has all of it.
     Complete,

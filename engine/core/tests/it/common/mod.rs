@@ -60,7 +60,6 @@ struct Packet {
     bytes: bytes::Bytes,
 }
 
-/// The cluster.
 pub(crate) struct World {
     pub now_us: u64,
     pub hosts: BTreeMap<NodeId, Host>,

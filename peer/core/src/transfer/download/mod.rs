@@ -124,7 +124,6 @@ struct Storing {
     pieces: Vec<(u32, GroupRange)>,
 }
 
-/// One download.
 #[derive(Debug)]
 pub(crate) struct Download {
     id: DownloadId,
