@@ -149,4 +149,14 @@ mod tests {
         drop(theirs);
         assert!(events.next().await.unwrap().is_none());
     }
+
+    #[tokio::test]
+    async fn a_request_with_a_path_that_is_no_text_is_refused() {
+        use std::os::unix::ffi::OsStrExt;
+        let paths = vec![std::ffi::OsStr::from_bytes(b"/caf\xe9").into()];
+        let (ours, _theirs) = UnixStream::pair().unwrap();
+        let mut requests = LocalRequests { writer: ours.into_split().1, next_id: 1 };
+        let error = requests.send(Request::Send { paths, portable: false }).await.unwrap_err();
+        assert_eq!(error.code, ErrorCode::Invalid, "{error}");
+    }
 }

@@ -476,4 +476,17 @@ mod tests {
         assert!(matches!(typed("/get"), Typed::Help(_)));
         assert!(matches!(typed("/nonsense"), Typed::Help(text) if text.starts_with("/nonsense")));
     }
+
+    #[tokio::test]
+    async fn who_holds_the_home_and_does_not_serve_is_waited_for() {
+        use futures::FutureExt;
+        let folder = tempfile::tempdir().unwrap();
+        let home = Home::open(Some(&folder.path().join("home"))).unwrap();
+        let pool = KnownPool { pool_id: "aa".into(), name: "reef".into(), role: "owner".into(), members: 1 };
+        let held = home.lock_daemon().unwrap();
+        let mut waiting = std::pin::pin!(leave_other(&home, &pool));
+        assert!(waiting.as_mut().now_or_never().is_none(), "it did not wait");
+        drop(held);
+        assert!(waiting.await.unwrap().is_none());
+    }
 }

@@ -160,3 +160,28 @@ async fn serve_one(stream: UnixStream, calls: mpsc::Sender<Call>, mut stop: watc
     };
     tokio::join!(reader, writer);
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_with_a_path_that_is_no_text_becomes_an_error() {
+        use crate::api::{DownloadView, Reply};
+        use std::os::unix::ffi::OsStrExt;
+        let paths = vec![std::ffi::OsStr::from_bytes(b"/caf\xe9").into()];
+        let download = DownloadView {
+            offer: "aa".into(),
+            paths,
+            renamed: Vec::new(),
+            files: 1,
+            bytes: 1,
+            received_bytes: 1,
+            elapsed_ms: 1,
+        };
+        let text = text_of(&ReplyLine { id: 7, body: ReplyBody::Ok(Reply::Downloaded(download)) });
+        let line: ReplyLine = serde_json::from_slice(&text).unwrap();
+        assert_eq!(line.id, 7);
+        assert!(matches!(line.body, ReplyBody::Error(error) if error.message.contains("cannot be written")));
+    }
+}

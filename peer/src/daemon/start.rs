@@ -163,3 +163,18 @@ fn put_seed(sources: &Sources, root: Root, source: Source) {
         sources.share(root, Arc::new(source));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lock_that_is_held_is_not_given_up_at_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let home = Home::open(Some(&folder.path().join("home"))).unwrap();
+        let _held = lock(&home).unwrap();
+        let began = std::time::Instant::now();
+        assert!(lock(&home).is_err());
+        assert!(began.elapsed() >= LOCK_PAUSE * LOCK_ATTEMPTS as u32);
+    }
+}

@@ -60,3 +60,16 @@ impl DiskError {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_without_room_says_what_to_do() {
+        let said = |kind: io::ErrorKind| DiskError::system("a".into(), kind.into()).to_string();
+        assert!(said(io::ErrorKind::StorageFull).contains(MAKE_ROOM));
+        assert!(said(io::ErrorKind::QuotaExceeded).contains(MAKE_ROOM));
+        assert!(!said(io::ErrorKind::PermissionDenied).contains(MAKE_ROOM));
+    }
+}
