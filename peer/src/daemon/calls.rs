@@ -10,7 +10,9 @@ use rockpool_proto::limits;
 use super::caller::{Caller, Subscriber};
 use super::disk::update_record;
 use super::downloads::{self, Audited};
-use super::running::{OwnOffer, Pending, Running};
+use super::machine::Pending;
+use super::pool_daemon::PoolDaemon;
+use super::storage::OwnOffer;
 use super::{Call, Happening, offers, view};
 use crate::api::{Allowed, ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
 use crate::store::DownloadState;
@@ -22,7 +24,7 @@ const OFFERS_MAX: usize = 1_000;
 /// Bytes of messages or offers in one answer, so that it fits a line.
 const LIST_BYTES_MAX: usize = LINE_BYTES_MAX / 2;
 
-impl Running {
+impl PoolDaemon {
     pub(super) fn called(&mut self, Call { request, caller }: Call) {
         let refused = |error| caller.answer(Err(error));
         match request {
@@ -39,14 +41,15 @@ impl Running {
                 Some((text, None)) => refused(not_a_message(text)),
                 before => {
                     let before = before.and_then(|(_, id)| id);
-                    let messages =
-                        view::messages_before(&self.peer, before, self.now_ms()).take(limit.min(HISTORY_MESSAGES_MAX));
+                    let messages = view::messages_before(&self.machine.peer, before, self.machine.now_ms())
+                        .take(limit.min(HISTORY_MESSAGES_MAX));
                     caller.answer(Ok(Reply::History(newest_that_fit(messages))));
                 }
             },
             Request::Offers => {
-                let offers = view::open_offers(&self.peer).into_iter().rev().take(OFFERS_MAX);
-                let offers = offers.map(|(id, offer)| view::offer(&self.peer, id, offer, self.now_ms()));
+                let offers = view::open_offers(&self.machine.peer).into_iter().rev().take(OFFERS_MAX);
+                let offers =
+                    offers.map(|(id, offer)| view::offer(&self.machine.peer, id, offer, self.machine.now_ms()));
                 caller.answer(Ok(Reply::Offers(newest_that_fit(offers))));
             }
             Request::Send { paths, portable } => self.send(paths, portable, caller),
@@ -54,7 +57,7 @@ impl Running {
             Request::Contents { offer } => self.look(&offer, caller),
             Request::Get { offer, to, allow } => self.get(&offer, to, allow, caller),
             Request::Cancel { offer, discard } => self.cancel(&offer, discard, caller),
-            Request::Remove { person } => match view::find_member(&self.peer, &person) {
+            Request::Remove { person } => match view::find_member(&self.machine.peer, &person) {
                 Ok(account) => self.command(Command::Remove(account), Pending::Plain(caller)),
                 Err(error) => refused(error),
             },
@@ -65,11 +68,11 @@ impl Running {
             Request::Subscribe => {
                 let mut subscriber = Subscriber::new(caller);
                 if subscriber.tell(&Event::Opened(self.status())) {
-                    self.subscribers.push(subscriber);
+                    self.audience.subscribers.push(subscriber);
                 }
             }
             Request::Close => {
-                self.closers.push(caller);
+                self.audience.closers.push(caller);
                 self.end("asked", "the pool was closed on this device", Ok(()));
             }
         }
@@ -81,13 +84,13 @@ impl Running {
             let why = relative.map_or("no path is given".into(), |path| format!("{} is not absolute", path.display()));
             return caller.answer(Err(ApiError::new(ErrorCode::Invalid, why)));
         }
-        if self.own_offers.len() >= limits::OFFERS_PER_DEVICE_MAX {
+        if self.storage.own_offers.len() >= limits::OFFERS_PER_DEVICE_MAX {
             let why = format!("{} offers are open: withdraw one first", limits::OFFERS_PER_DEVICE_MAX);
             return caller.answer(Err(ApiError::new(ErrorCode::Limit, why)));
         }
-        let folder = self.sources.folder().clone();
+        let folder = self.storage.sources.folder().clone();
         let home = self.home.root().to_owned();
-        offers::prepare(paths, portable, home, self.store.clone(), folder, caller, self.happenings.clone());
+        offers::prepare(paths, portable, home, self.storage.store.clone(), folder, caller, self.happenings.clone());
     }
 
     pub(super) fn hashed(&mut self, prepared: offers::Prepared) {
@@ -100,27 +103,27 @@ impl Running {
             caller.event(Event::Warning { text: format!("left out: {warning}") });
         }
         let root = content.manifest.root();
-        if let Some(id) = view::own_offers_of(&self.peer, root).first()
-            && let Some(offer) = self.peer.log().offer(*id)
+        if let Some(id) = view::own_offers_of(&self.machine.peer, root).first()
+            && let Some(offer) = self.machine.peer.log().offer(*id)
         {
             // The same content is on offer already: a second entry would say nothing new.
-            let view = view::offer(&self.peer, *id, offer, self.now_ms());
+            let view = view::offer(&self.machine.peer, *id, offer, self.machine.now_ms());
             return caller.answer(Ok(Reply::Offered(view)));
         }
         let source = std::sync::Arc::new(content.source);
         // Before the others hear of it: the first request may come at once.
-        self.sources.share(root, source.clone());
+        self.storage.sources.share(root, source.clone());
         let own = OwnOffer { root, source };
         let command = Command::Offer { manifest: content.manifest, name: content.name };
         self.command(command, Pending::Offer(caller, Box::new((content.record, own))));
     }
 
     fn take_back(&mut self, offer: &str, caller: Caller) {
-        let root = match view::find_offer(&self.peer, offer) {
+        let root = match view::find_offer(&self.machine.peer, offer) {
             Ok((_, offer)) => offer.manifest_root,
             Err(error) => return caller.answer(Err(error)),
         };
-        let own = view::own_offers_of(&self.peer, root);
+        let own = view::own_offers_of(&self.machine.peer, root);
         let Some((last, others)) = own.split_last() else {
             let why = "it is somebody else's offer: only who made it can take it back";
             return caller.answer(Err(ApiError::new(ErrorCode::Denied, why)));
@@ -135,15 +138,15 @@ impl Running {
         if !to.is_absolute() {
             return caller.answer(Err(ApiError::new(ErrorCode::Invalid, format!("{} is not absolute", to.display()))));
         }
-        let (id, root, name) = match view::find_offer(&self.peer, offer) {
+        let (id, root, name) = match view::find_offer(&self.machine.peer, offer) {
             Ok((id, offer)) => (id, offer.manifest_root, offer.name.clone()),
             Err(error) => return caller.answer(Err(error)),
         };
-        if !view::own_offers_of(&self.peer, root).is_empty() {
+        if !view::own_offers_of(&self.machine.peer, root).is_empty() {
             let why = "this device offers it itself: its files are here already";
             return caller.answer(Err(ApiError::new(ErrorCode::Invalid, why)));
         }
-        let known = self.downloads.iter_mut().find(|(_, download)| download.root == root);
+        let known = self.downloads.active.iter_mut().find(|(_, download)| download.root == root);
         match known {
             Some((_, download)) if download.to != to && !download.paused => {
                 let why = format!("it is being downloaded into {}: wait for that, or cancel it", download.to.display());
@@ -168,12 +171,12 @@ impl Running {
             }
             None => {}
         }
-        self.auditing.insert(root, false);
-        let (store, pool, happenings) = (self.store.clone(), self.pool, self.happenings.clone());
-        self.workers.in_order(move || {
+        self.downloads.auditing.insert(root, false);
+        let (store, pool, happenings) = (self.storage.store.clone(), self.pool, self.happenings.clone());
+        self.storage.workers.in_order(move || {
             let mut allow = allow;
             let found = (|| {
-                let known = store.download(pool, root).map_err(super::start::store_error)?;
+                let known = store.download(pool, root).map_err(super::storage::store_error)?;
                 match known.filter(|known| known.to_path() == to && !known.manifest.is_empty()) {
                     Some(mut known) => {
                         if known.state != DownloadState::Finished as i32 {
@@ -186,14 +189,14 @@ impl Running {
                         if known.state != DownloadState::Open as i32 {
                             known.state = DownloadState::Open as i32;
                             (known.hidden, known.executable) = (allow.hidden, allow.executable);
-                            store.put_download(pool, root, Some(&known)).map_err(super::start::store_error)?;
+                            store.put_download(pool, root, Some(&known)).map_err(super::storage::store_error)?;
                         }
                         downloads::audit(&known)
                     }
                     None => {
                         store
                             .put_download(pool, root, Some(&downloads::record(id, &to, allow)))
-                            .map_err(super::start::store_error)?;
+                            .map_err(super::storage::store_error)?;
                         Ok(None)
                     }
                 }
@@ -205,19 +208,19 @@ impl Running {
 
     pub(super) fn audited(&mut self, audited: Audited) {
         let Audited { offer, root, name, to, allow, caller, found } = audited;
-        if self.auditing.remove(&root) == Some(true) {
+        if self.downloads.auditing.remove(&root) == Some(true) {
             return caller.answer(Err(stopped()));
         }
         let found = match found {
             Ok(found) => found,
             Err(error) => return caller.answer(Err(error)),
         };
-        if self.downloads.values().any(|download| download.root == root) {
+        if self.downloads.active.values().any(|download| download.root == root) {
             // Asked for twice at once: the other one was first.
             return self.get(&root.to_string(), to, allow, caller);
         }
         let (disk, journal) = found.map_or((None, None), |(disk, journal)| (Some(disk), Some(journal)));
-        let download = downloads::Running {
+        let download = downloads::ActiveDownload {
             offer,
             root,
             to,
@@ -237,7 +240,7 @@ impl Running {
     /// Goes on with what an earlier run had begun, where it is still on offer.
     pub(super) fn go_on(&mut self, interrupted: Vec<(Root, PathBuf, Allowed)>) {
         for (root, to, allow) in interrupted {
-            if view::open_offers(&self.peer).iter().any(|(_, offer)| offer.manifest_root == root) {
+            if view::open_offers(&self.machine.peer).iter().any(|(_, offer)| offer.manifest_root == root) {
                 self.get(&root.to_string(), to, allow, Caller::nobody());
             }
         }
@@ -245,8 +248,8 @@ impl Running {
 
     /// Remembers whether a download goes on by itself when the pool is opened again.
     fn remember_state(&self, root: Root, state: DownloadState) {
-        let (store, pool) = (self.store.clone(), self.pool);
-        self.workers.in_order(move || {
+        let (store, pool) = (self.storage.store.clone(), self.pool);
+        self.storage.workers.in_order(move || {
             let kept = update_record(&store, pool, root, |record| {
                 if record.state != DownloadState::Finished as i32 {
                     record.state = state as i32;
@@ -260,11 +263,12 @@ impl Running {
 
     fn cancel(&mut self, offer: &str, discard: bool, caller: Caller) {
         let wanted = offer.to_ascii_lowercase();
-        let matching = self.downloads.iter_mut().filter(|(_, download)| download.root.to_string().starts_with(&wanted));
+        let matching =
+            self.downloads.active.iter_mut().filter(|(_, download)| download.root.to_string().starts_with(&wanted));
         let mut matching: Vec<_> = matching.collect();
         let [(id, download)] = matching.as_mut_slice() else {
             let (code, text) = match matching.len() {
-                0 => match self.auditing.iter_mut().find(|(root, _)| root.to_string().starts_with(&wanted)) {
+                0 => match self.downloads.auditing.iter_mut().find(|(root, _)| root.to_string().starts_with(&wanted)) {
                     // It has not begun yet, and never will.
                     Some((root, cancelled)) => {
                         *cancelled = true;
@@ -290,10 +294,10 @@ impl Running {
             let (id, root, asked_once) = (**id, download.root, download.disk.is_none());
             self.command(Command::Cancel(id), Pending::Plain(Caller::nobody()));
             // Answered once the disk is free of it.
-            let (store, pool) = (self.store.clone(), self.pool);
-            return self.workers.in_order(move || {
+            let (store, pool) = (self.storage.store.clone(), self.pool);
+            return self.storage.workers.in_order(move || {
                 let forgotten = if asked_once { store.put_download(pool, root, None) } else { Ok(()) };
-                caller.answer(forgotten.map(|()| Reply::Done).map_err(super::start::store_error));
+                caller.answer(forgotten.map(|()| Reply::Done).map_err(super::storage::store_error));
             });
         }
         let id = **id;
@@ -302,7 +306,7 @@ impl Running {
 
     /// A download rests until somebody asks for it again.
     pub(super) fn stopped(&mut self, id: DownloadId) {
-        let Some(download) = self.downloads.get_mut(&id) else { return };
+        let Some(download) = self.downloads.active.get_mut(&id) else { return };
         download.waiters.drain(..).for_each(|waiter| waiter.answer(Err(stopped())));
         download.paused = true;
         let root = download.root;
@@ -310,16 +314,16 @@ impl Running {
     }
 }
 
-impl Running {
+impl PoolDaemon {
     /// Of downloads that an earlier run left, removes the one whose id begins like this.
     fn discard_unfinished(&self, wanted: String, caller: Caller) {
-        let (store, pool) = (self.store.clone(), self.pool);
-        self.workers.in_order(move || {
-            let answer = store.unfinished(pool).map_err(super::start::store_error).and_then(|mut records| {
+        let (store, pool) = (self.storage.store.clone(), self.pool);
+        self.storage.workers.in_order(move || {
+            let answer = store.unfinished(pool).map_err(super::storage::store_error).and_then(|mut records| {
                 records.retain(|(root, _)| root.to_string().starts_with(&wanted));
                 match records.as_slice() {
                     [(root, record)] if downloads::discard(record) => {
-                        store.put_download(pool, *root, None).map_err(super::start::store_error)?;
+                        store.put_download(pool, *root, None).map_err(super::storage::store_error)?;
                         Ok(Reply::Done)
                     }
                     [(_, record)] => {

@@ -10,29 +10,30 @@ use rockpool_proto::PoolId;
 use super::Happening;
 use super::caller::Caller;
 use super::downloads::{self, Completion, Opened};
-use super::running::{Pending, Running};
+use super::machine::Pending;
+use super::pool_daemon::PoolDaemon;
 use crate::api::{Allowed, ApiError, DownloadView, ErrorCode, RenamedView, Reply};
 use crate::files::{Download, Landing, Source};
 use crate::store::{DownloadRecord, Store};
 
-impl Running {
+impl PoolDaemon {
     pub(super) fn file_command(&mut self, command: FileCommand) {
         let happenings = self.happenings.clone();
         match command {
             FileCommand::Read(ticket, range) => {
-                let sources = self.sources.clone();
-                self.workers.quick(move || {
+                let sources = self.storage.sources.clone();
+                self.storage.workers.quick(move || {
                     let read = sources.read(&range);
                     let _ = happenings.blocking_send(Happening::Input(Input::RangeRead(ticket, read)));
                 });
             }
             FileCommand::Store(ticket, range) => {
-                let Some(download) = self.downloads.get_mut(&range.download) else { return };
+                let Some(download) = self.downloads.active.get_mut(&range.download) else { return };
                 let Some(disk) = download.disk.clone() else { return };
                 let bytes =
                     range.pieces.iter().flat_map(|piece| &piece.data).map(|data| data.len() as u64).sum::<u64>();
                 download.received_bytes += bytes;
-                self.workers.quick(move || {
+                self.storage.workers.quick(move || {
                     let stored = disk.store(&range);
                     // The frames' memory goes before the machine lets more come.
                     drop(range);
@@ -42,7 +43,7 @@ impl Running {
             FileCommand::Prepare { download: id, manifest } => self.prepare(id, manifest),
             FileCommand::Finish { download, items } => {
                 let Some(disk) = self.disk(download) else { return };
-                self.workers.in_order(move || {
+                self.storage.workers.in_order(move || {
                     let failed = disk.finish(&items).into_iter().find_map(|(_, finished)| finished.err());
                     let result = failed.map_or(Ok(()), |error| Err(error.to_string()));
                     let input = Input::FilesFinished { download, items, result };
@@ -51,8 +52,8 @@ impl Running {
             }
             FileCommand::Checkpoint(download, journal) => {
                 let Some(disk) = self.disk(download) else { return };
-                let (store, pool) = (self.store.clone(), self.pool);
-                self.workers.in_order(move || {
+                let (store, pool) = (self.storage.store.clone(), self.pool);
+                self.storage.workers.in_order(move || {
                     let kept = disk.sync().map_err(|error| error.to_string()).and_then(|()| {
                         update_record(&store, pool, journal.manifest_root, |record| record.journal = journal.encode())
                     });
@@ -65,17 +66,20 @@ impl Running {
                 });
             }
             FileCommand::Complete(download) => {
-                let (Some(disk), Some(running)) = (self.disk(download), self.downloads.get(&download)) else { return };
-                let (store, pool, root) = (self.store.clone(), self.pool, running.root);
-                self.workers.in_order(move || {
+                let (Some(disk), Some(running)) = (self.disk(download), self.downloads.active.get(&download)) else {
+                    return;
+                };
+                let (store, pool, root) = (self.storage.store.clone(), self.pool, running.root);
+                self.storage.workers.in_order(move || {
                     let completion = complete(&disk, &store, pool, root);
                     let _ = happenings.blocking_send(Happening::Completed(download, completion));
                 });
             }
             FileCommand::Discard(download) => {
-                let Some(running) = self.downloads.get(&download) else { return };
-                let (disk, store, pool, root) = (running.disk.clone(), self.store.clone(), self.pool, running.root);
-                self.workers.in_order(move || {
+                let Some(running) = self.downloads.active.get(&download) else { return };
+                let (disk, store, pool, root) =
+                    (running.disk.clone(), self.storage.store.clone(), self.pool, running.root);
+                self.storage.workers.in_order(move || {
                     if let Some(disk) = disk {
                         disk.discard();
                     }
@@ -88,18 +92,18 @@ impl Running {
     }
 
     fn disk(&self, id: DownloadId) -> Option<Arc<Download>> {
-        self.downloads.get(&id)?.disk.clone()
+        self.downloads.active.get(&id)?.disk.clone()
     }
 
     fn prepare(&mut self, id: DownloadId, manifest: Arc<Manifest>) {
         if self.looked(id, &manifest) {
             return;
         }
-        let Some(download) = self.downloads.get(&id) else { return };
+        let Some(download) = self.downloads.active.get(&id) else { return };
         let (known, to, happenings) = (download.disk.clone(), download.to.clone(), self.happenings.clone());
         let (name, Allowed { hidden, executable }) = (download.name.clone(), download.allow);
-        let (store, pool) = (self.store.clone(), self.pool);
-        self.workers.in_order(move || {
+        let (store, pool) = (self.storage.store.clone(), self.pool);
+        self.storage.workers.in_order(move || {
             let opened = (|| {
                 let root = manifest.root();
                 let remember = |folder: Option<&OsStr>| {
@@ -142,7 +146,7 @@ impl Running {
         let prepared = match opened {
             Ok(Opened { disk, there: Some(there) }) => return self.begin_anew(id, disk, there),
             Ok(Opened { disk, there: None }) => {
-                if let Some(download) = self.downloads.get_mut(&id) {
+                if let Some(download) = self.downloads.active.get_mut(&id) {
                     download.disk = Some(disk);
                 }
                 Ok(())
@@ -150,7 +154,7 @@ impl Running {
             Err(error) => {
                 // The machine's failure carries a text only; whoever waits gets the code too.
                 let message = error.message.clone();
-                if let Some(download) = self.downloads.get_mut(&id) {
+                if let Some(download) = self.downloads.active.get_mut(&id) {
                     download.waiters.drain(..).for_each(|waiter| waiter.answer(Err(error.clone())));
                 }
                 Err(message)
@@ -168,19 +172,19 @@ impl Running {
     }
 
     /// Ends a download in the machine, and nowhere else: what it has on disk stays.
-    pub(super) fn forget_download(&mut self, id: DownloadId) -> Option<downloads::Running> {
-        let download = self.downloads.remove(&id)?;
+    pub(super) fn forget_download(&mut self, id: DownloadId) -> Option<downloads::ActiveDownload> {
+        let download = self.downloads.active.remove(&id)?;
         self.command(Command::Cancel(id), Pending::Plain(Caller::nobody()));
         Some(download)
     }
 
     /// Removes what is left of downloads whose offers are gone: nothing will ever complete it, and nothing else knows of it.
     pub(super) fn discard_orphans(&self) {
-        let mut kept: BTreeSet<Root> = self.downloads.values().map(|download| download.root).collect();
-        kept.extend(self.auditing.keys());
-        kept.extend(self.peer.offers().into_iter().map(|(_, offer)| offer.manifest_root));
-        let (store, pool) = (self.store.clone(), self.pool);
-        self.workers.in_order(move || {
+        let mut kept: BTreeSet<Root> = self.downloads.active.values().map(|download| download.root).collect();
+        kept.extend(self.downloads.auditing.keys());
+        kept.extend(self.machine.peer.offers().into_iter().map(|(_, offer)| offer.manifest_root));
+        let (store, pool) = (self.storage.store.clone(), self.pool);
+        self.storage.workers.in_order(move || {
             let forgotten = store.unfinished(pool).and_then(|records| {
                 let mut orphans = records.into_iter().filter(|(root, _)| !kept.contains(root));
                 orphans.try_for_each(|(root, record)| match downloads::discard(&record) {
@@ -195,11 +199,11 @@ impl Running {
     }
 
     pub(super) fn completed(&mut self, id: DownloadId, completion: Completion) {
-        let Some(download) = self.downloads.remove(&id) else { return };
+        let Some(download) = self.downloads.active.remove(&id) else { return };
         if let Some(source) = completion.source
-            && !self.sources.contains(download.root)
+            && !self.storage.sources.contains(download.root)
         {
-            self.sources.share(download.root, Arc::new(source));
+            self.storage.sources.share(download.root, Arc::new(source));
         }
         let renamed = download.disk.as_ref().map(|disk| disk.renamed()).unwrap_or_default();
         let answer = completion.result.map(|paths| {

@@ -5,21 +5,49 @@
 //! claims, and a file that was given its name just before the crash counts as finished. The same comparison makes a fresh
 //! download skip what lies in the folder already.
 
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use rockpool_peer_core::transfer::ItemProgress;
-use rockpool_peer_core::{DownloadJournal, EntryId, ItemKind, Manifest, Root};
+use rockpool_peer_core::{DownloadId, DownloadJournal, EntryId, ItemKind, Manifest, Root};
 
 use super::caller::Caller;
 use crate::api::{Allowed, ApiError, ErrorCode, ProgressView};
 use crate::files::{Audit, DiskError, Download, SourceFile};
 use crate::store::{DownloadRecord, DownloadState, RootRecord, SourceRecord};
 
+/// All downloads of an open pool, by how far they are.
+#[derive(Default)]
+pub(super) struct Downloads {
+    /// Offers that are being looked into.
+    pub(super) looking: HashMap<DownloadId, Looking>,
+    /// Those whose place on disk is being looked at before they begin, and whether they were cancelled meanwhile.
+    pub(super) auditing: HashMap<Root, bool>,
+    pub(super) active: HashMap<DownloadId, ActiveDownload>,
+}
+
+impl Downloads {
+    /// Tells everybody who waits that nothing more will come.
+    pub(super) fn close(self, why: &ApiError) {
+        let looking = self.looking.values().flat_map(|looking| &looking.waiters);
+        for waiter in self.active.values().flat_map(|download| &download.waiters).chain(looking) {
+            waiter.answer(Err(why.clone()));
+        }
+    }
+}
+
+/// An offer whose manifest is on its way.
+pub(super) struct Looking {
+    pub(super) root: Root,
+    pub(super) offer: EntryId,
+    pub(super) waiters: Vec<Caller>,
+}
+
 /// A download under way.
-pub(super) struct Running {
+pub(super) struct ActiveDownload {
     pub(super) offer: EntryId,
     pub(super) root: Root,
     pub(super) to: PathBuf,

@@ -7,8 +7,9 @@ use bytes::Bytes;
 use rockpool_peer_core::{Command, DownloadId, EntryId, Item, Manifest, Root};
 
 use super::caller::{Caller, Said};
-use super::downloads::allowed;
-use super::running::{Pending, Running};
+use super::downloads::{Looking, allowed};
+use super::machine::Pending;
+use super::pool_daemon::PoolDaemon;
 use super::view;
 use crate::api::{ApiError, BegunView, ContentsView, ErrorCode, Event, ListView, ProgressView, Reply};
 use crate::store::DownloadState;
@@ -16,24 +17,17 @@ use crate::store::DownloadState;
 /// Names of each kind that an answer has.
 const NAMED_MAX: usize = 10;
 
-/// An offer whose manifest is on its way.
-pub(super) struct Looking {
-    root: Root,
-    offer: EntryId,
-    pub(super) waiters: Vec<Caller>,
-}
-
-impl Running {
+impl PoolDaemon {
     /// Answers what is in an offer.
     pub(super) fn look(&mut self, offer: &str, caller: Caller) {
-        let (id, root) = match view::find_offer(&self.peer, offer) {
+        let (id, root) = match view::find_offer(&self.machine.peer, offer) {
             Ok((id, offer)) => (id, offer.manifest_root),
             Err(error) => return caller.answer(Err(error)),
         };
         if let Some((manifest, begun)) = self.known_manifest(id, root) {
             return self.say_contents(id, &manifest, begun, &[caller]);
         }
-        match self.looking.values_mut().find(|looking| looking.root == root) {
+        match self.downloads.looking.values_mut().find(|looking| looking.root == root) {
             Some(looking) => looking.waiters.push(caller),
             None => {
                 let looking = Looking { root, offer: id, waiters: vec![caller] };
@@ -45,28 +39,28 @@ impl Running {
     /// Of a download that was begun here, or of an own offer.
     fn known_manifest(&self, id: EntryId, root: Root) -> Option<(Manifest, Option<BegunView>)> {
         let decode = |encoded: &[u8]| Manifest::decode(root, Bytes::copy_from_slice(encoded)).ok();
-        if let Some(record) = self.store.download(self.pool, root).ok().flatten()
+        if let Some(record) = self.storage.store.download(self.pool, root).ok().flatten()
             && let Some(manifest) = decode(&record.manifest)
         {
             let is_open = record.state != DownloadState::Finished as i32;
             let begun = is_open.then(|| BegunView { to: record.to_path(), allow: allowed(&record) });
             return Some((manifest, begun));
         }
-        if id.device != self.peer.device_id() {
+        if id.device != self.machine.peer.device_id() {
             return None;
         }
-        let own = self.store.offers(self.pool).ok()?;
+        let own = self.storage.store.offers(self.pool).ok()?;
         let record = own.into_iter().find_map(|(counter, record)| (counter == id.counter).then_some(record))?;
         Some((decode(&record.manifest)?, None))
     }
 
     fn say_contents(&self, id: EntryId, manifest: &Manifest, begun: Option<BegunView>, to: &[Caller]) {
-        let Some(offer) = self.peer.log().offer(id) else {
+        let Some(offer) = self.machine.peer.log().offer(id) else {
             let gone = ApiError::new(ErrorCode::NotFound, "it is not on offer any more");
             return to.iter().for_each(|caller| caller.answer(Err(gone.clone())));
         };
         let contents = ContentsView {
-            offer: view::offer(&self.peer, id, offer, self.now_ms()),
+            offer: view::offer(&self.machine.peer, id, offer, self.machine.now_ms()),
             top: list(manifest.tops().map(top)),
             hidden: list(manifest.tops().filter(|inside| inside[0].path[0].is_hidden()).map(top)),
             executable: list(manifest.items().iter().filter(|item| item.is_executable()).map(Item::display_path)),
@@ -77,7 +71,7 @@ impl Running {
 
     /// A manifest has come. `false` when it is that of a download.
     pub(super) fn looked(&mut self, id: DownloadId, manifest: &Manifest) -> bool {
-        let Some(looking) = self.looking.remove(&id) else { return false };
+        let Some(looking) = self.downloads.looking.remove(&id) else { return false };
         self.say_contents(looking.offer, manifest, None, &looking.waiters);
         self.command(Command::Cancel(id), Pending::Plain(Caller::nobody()));
         true
@@ -85,7 +79,7 @@ impl Running {
 
     /// Tells whoever waits for a manifest why it takes long. `false` when it is a download that waits.
     pub(super) fn look_waits(&mut self, id: DownloadId) -> bool {
-        let Some(looking) = self.looking.get_mut(&id) else { return false };
+        let Some(looking) = self.downloads.looking.get_mut(&id) else { return false };
         let progress = ProgressView::waiting(looking.root.to_string());
         looking.waiters.retain(|waiter| waiter.event(Event::Progress(progress.clone())) != Said::Gone);
         true
@@ -95,9 +89,9 @@ impl Running {
     pub(super) fn forget_looks(&mut self) {
         let is_idle = |looking: &Looking| looking.waiters.iter().all(Caller::is_gone);
         let idle: Vec<DownloadId> =
-            self.looking.iter().filter(|(_, looking)| is_idle(looking)).map(|(id, _)| *id).collect();
+            self.downloads.looking.iter().filter(|(_, looking)| is_idle(looking)).map(|(id, _)| *id).collect();
         for id in idle {
-            self.looking.remove(&id);
+            self.downloads.looking.remove(&id);
             self.command(Command::Cancel(id), Pending::Plain(Caller::nobody()));
         }
     }

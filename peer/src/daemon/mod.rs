@@ -14,34 +14,36 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `running` | the loop: inputs in, outputs out |
+//! | `pool_daemon`, `machine` | the loop: inputs in, outputs out |
+//! | `links`, `port`, `storage`, `audience` | its four ports: WebRTC connections, the cluster, the disk, the local socket |
 //! | `start` | what an earlier run left: entries, members, offers, downloads |
 //! | `calls` | requests of the local socket |
 //! | `offers` | hashing and offering, withdrawing what changed |
 //! | `looking` | what is in an offer, before anything of it comes |
 //! | `downloads` | what is remembered of downloads, and who waits for them |
 //! | `disk` | the machine's file commands |
-//! | `links` | WebRTC connections |
-//! | `port` | the way to the cluster |
-//! | `telling`, `view` | what people are told, and how it looks |
+//! | `events`, `view` | what people are told, and how it looks |
 //! | `own_devices` | a device that is new to one's own account |
 //! | `caller` | whoever is told |
 //!
 //! The cluster is a [`ClusterPort`]: in production the signalling stream, in tests a relay in this process.
 
+mod audience;
 mod caller;
 mod calls;
 mod disk;
 mod downloads;
+mod events;
 mod links;
 mod looking;
+mod machine;
 mod offers;
 mod own_devices;
+mod pool_daemon;
 mod port;
-mod running;
 mod socket;
 mod start;
-mod telling;
+mod storage;
 mod view;
 
 use rockpool_peer_core::{CallError, CallId, DownloadId, Input};
@@ -112,8 +114,8 @@ impl Daemon {
     /// Opens a pool over any way to the others.
     pub async fn start_parts(parts: DaemonParts) -> Result<Daemon, ApiError> {
         let (calls, calls_rx) = mpsc::channel(CALLS_QUEUED_MAX);
-        let running = start::start(parts, calls.clone()).await?;
-        Ok(Daemon { calls, task: tokio::spawn(running.run(calls_rx)) })
+        let (daemon, happenings) = start::start(parts, calls.clone()).await?;
+        Ok(Daemon { calls, task: tokio::spawn(daemon.run(calls_rx, happenings)) })
     }
 
     /// Asks something, as a line on the socket would; what is answered arrives on the queue, `Ok` or `Error` last.

@@ -7,18 +7,18 @@ use rockpool_peer_core::names::sanitize_for_display;
 use rockpool_peer_core::roster::{Directory, Member, MemberDevice};
 use rockpool_proto::DeviceId;
 
-use super::running::Running;
+use super::pool_daemon::PoolDaemon;
 use crate::api::Event;
 
-impl Running {
+impl PoolDaemon {
     /// Looks at members before the machine takes them over.
     pub(super) fn notice_own_devices(&mut self, members: &[Member]) {
-        let own = self.peer.device_id();
-        let new = members.iter().flat_map(|member| new_devices(self.peer.directory(), own, member));
+        let own = self.machine.peer.device_id();
+        let new = members.iter().flat_map(|member| new_devices(self.machine.peer.directory(), own, member));
         let texts: Vec<String> = new.map(sentence).collect();
         for text in texts {
             tracing::warn!("{text}");
-            self.publish(Event::Warning { text });
+            self.audience.publish(Event::Warning { text });
         }
     }
 }

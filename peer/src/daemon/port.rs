@@ -1,14 +1,22 @@
 //! The way to the cluster: what the daemon needs of it, and the one that production has.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use rockpool_peer_core::{Call, CallError, CallId};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
 use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
 
+use super::Happening;
 use crate::api::{ApiError, ErrorCode};
 use crate::client::{Cluster, ClusterEvent, SignallingHandle};
+
+/// How long after a change of addresses a new way to the cluster means that links are to be looked at once more: what was
+/// signalled in between may have been lost.
+const NETWORK_SETTLES: Duration = Duration::from_secs(30);
 
 /// The way to the other devices before a link stands, and to what the cluster knows.
 #[async_trait::async_trait]
@@ -80,5 +88,45 @@ fn failed(error: ApiError) -> CallError {
     match error.code {
         ErrorCode::Unavailable | ErrorCode::Limit | ErrorCode::Internal => CallError::Unavailable,
         _ => CallError::Refused(error.message),
+    }
+}
+
+/// The way to the cluster while a pool is open, and the watch on the network that it goes through.
+pub(super) struct Uplink {
+    pub(super) port: Box<dyn ClusterPort>,
+    pub(super) events: mpsc::Receiver<ClusterEvent>,
+    network_changed_at: Option<Instant>,
+    watching: JoinHandle<()>,
+}
+
+impl Uplink {
+    pub(super) fn new((port, events): ClusterWay, happenings: mpsc::Sender<Happening>) -> Uplink {
+        Uplink { port, events, network_changed_at: None, watching: tokio::spawn(watch_network(happenings)) }
+    }
+
+    pub(super) fn handle_network_changed(&mut self) {
+        self.network_changed_at = Some(Instant::now());
+        self.port.probe();
+    }
+
+    /// Whether the network changed a moment ago; true once for each change.
+    pub(super) fn take_recent_change(&mut self) -> bool {
+        self.network_changed_at.take().is_some_and(|at| at.elapsed() < NETWORK_SETTLES)
+    }
+
+    pub(super) async fn close(self) {
+        self.watching.abort();
+        self.port.close().await;
+    }
+}
+
+/// Tells of changed addresses for as long as anybody listens.
+async fn watch_network(happenings: mpsc::Sender<Happening>) {
+    let mut network = crate::link::Network::new();
+    loop {
+        network.changed().await;
+        if happenings.send(Happening::NetworkChanged).await.is_err() {
+            return;
+        }
     }
 }

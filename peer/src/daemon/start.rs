@@ -5,20 +5,24 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rockpool_peer_core::{Command, Config, DeviceKeys, EntryId, Member, Peer, Restored, Root, Seed};
+use rockpool_peer_core::{Command, Config, DeviceKeys, EntryId, Member, Restored, Root, Seed};
 use rockpool_proto::PoolId;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 
+use super::audience::Audience;
 use super::caller::Caller;
-use super::downloads::allowed;
+use super::downloads::{Downloads, allowed};
 use super::links::Links;
-use super::running::{Clock, OwnOffer, Pending, Running};
+use super::machine::{Machine, Pending};
+use super::pool_daemon::PoolDaemon;
+use super::port::Uplink;
 use super::socket::LocalSocket;
+use super::storage::{OwnOffer, Storage, store_error};
 use super::{Call, DaemonParts, HAPPENINGS_QUEUED_MAX, Happening, offers};
 use crate::api::{Allowed, ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
 use crate::home::{DaemonLock, Home};
-use crate::store::{DownloadState, PoolView, Store, StoreError, Writer, Written};
+use crate::store::{DownloadState, PoolView, Store, Writer, Written};
 
 /// How often the lock is tried for, and how long apart.
 const LOCK_ATTEMPTS: usize = 5;
@@ -36,11 +40,10 @@ struct Loaded {
     interrupted: Vec<(Root, PathBuf, Allowed)>,
 }
 
-pub(super) fn store_error(error: StoreError) -> ApiError {
-    ApiError::new(ErrorCode::Disk, error.to_string())
-}
-
-pub(super) async fn start(parts: DaemonParts, calls: mpsc::Sender<Call>) -> Result<Running, ApiError> {
+pub(super) async fn start(
+    parts: DaemonParts,
+    calls: mpsc::Sender<Call>,
+) -> Result<(PoolDaemon, mpsc::Receiver<Happening>), ApiError> {
     let internal = |error: std::io::Error| ApiError::new(ErrorCode::Internal, format!("starting threads: {error}"));
     let DaemonParts { home, pool, pool_name, links, connect } = parts;
     let (happenings, mut happenings_rx) = mpsc::channel(HAPPENINGS_QUEUED_MAX);
@@ -64,42 +67,31 @@ pub(super) async fn start(parts: DaemonParts, calls: mpsc::Sender<Call>) -> Resu
         let path = home.socket_path();
         ApiError::new(ErrorCode::Disk, format!("cannot listen at {}: {error}", path.display()))
     })?;
-    let clock = Clock::start();
     let mut seed = [0; 32];
     getrandom::fill(&mut seed)
         .map_err(|error| ApiError::new(ErrorCode::Internal, format!("the system gives no random numbers: {error}")))?;
-    let peer = Peer::new(clock.now(), Config { pool, keys, seed: Seed::new(seed) }, restored);
+    let machine = Machine::new(Config { pool, keys, seed: Seed::new(seed) }, restored);
     // Nothing else has happened yet. What can't be read looks like a shorter history, whose counters would be used again.
     if let Ok(Happening::Written(Written::Failed(error))) = happenings_rx.try_recv() {
         return Err(store_error(error));
     }
-    let (port, cluster_events) = connect(peer.device_id());
-    let (stop_serving, stop) = watch::channel(false);
-    let serving = tokio::spawn(socket.serve(calls, stop));
-    let mut running = Running::new(
+    let mut daemon = PoolDaemon {
         home,
         pool,
         pool_name,
-        lock,
-        clock,
-        peer,
-        Links::new(links, happenings.clone()),
-        workers,
-        store,
-        writer,
-        sources,
-        port,
-        cluster_events,
+        links: Links::new(links, happenings.clone()),
+        uplink: Uplink::new(connect(machine.peer.device_id()), happenings.clone()),
+        storage: Storage { pool, workers, writer, sources, own_offers, store, lock },
+        audience: Audience::serve(socket, calls),
+        downloads: Downloads::default(),
+        machine,
         happenings,
-        happenings_rx,
-        serving,
-        stop_serving,
-    );
-    running.own_offers = own_offers;
-    running.command(Command::Keep(keep), Pending::Plain(Caller::nobody()));
-    running.go_on(interrupted);
-    running.discard_orphans();
-    Ok(running)
+        ending: None,
+    };
+    daemon.command(Command::Keep(keep), Pending::Plain(Caller::nobody()));
+    daemon.go_on(interrupted);
+    daemon.discard_orphans();
+    Ok((daemon, happenings_rx))
 }
 
 /// The home's lock. Whoever waits for somebody else's end takes it for a moment, too, to see whether it is free.

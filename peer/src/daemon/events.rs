@@ -7,41 +7,50 @@ use rockpool_peer_core::{Body, DownloadFailure, DownloadId, Event as CoreEvent, 
 use rockpool_proto::DeviceId;
 
 use super::caller::Said;
-use super::running::Running;
+use super::pool_daemon::PoolDaemon;
 use super::view;
 use crate::api::{ApiError, DeviceView, ErrorCode, Event, ProgressView, StatusView};
 
-impl Running {
+impl PoolDaemon {
     /// Tells subscribers, and those who wait for a download, what the machine says.
     pub(super) fn tell(&mut self, event: CoreEvent) {
         let event = match event {
             CoreEvent::Entry(entry) => match &entry.body {
-                Body::Text(_) => view::message(&self.peer, &entry, self.now_ms()).map(Event::Message),
-                Body::FileOffer(offer) => Some(Event::Offer(view::offer(&self.peer, entry.id, offer, self.now_ms()))),
+                Body::Text(_) => view::message(&self.machine.peer, &entry, self.machine.now_ms()).map(Event::Message),
+                Body::FileOffer(offer) => {
+                    Some(Event::Offer(view::offer(&self.machine.peer, entry.id, offer, self.machine.now_ms())))
+                }
                 _ => None,
             },
             CoreEvent::Retracted(id) => Some(Event::Retracted { message: view::message_id(id) }),
             CoreEvent::OfferWithdrawn(id) => {
-                let offer = self.peer.log().offer(id).map(|offer| offer.manifest_root.to_string()).unwrap_or_default();
-                self.withdrawn(id);
+                let offer =
+                    self.machine.peer.log().offer(id).map(|offer| offer.manifest_root.to_string()).unwrap_or_default();
+                if id.device == self.machine.peer.device_id() {
+                    self.storage.withdrawn(id);
+                }
                 self.discard_orphans();
-                let by = view::device(&self.peer, id.device);
+                let by = view::device(&self.machine.peer, id.device);
                 let reason = format!("{} on {} took it back, or its files changed", by.author, by.device);
                 Some(Event::Withdrawn { offer, reason })
             }
-            CoreEvent::MemberIn(account) => Some(Event::MemberIn(view::person(&self.peer, account))),
-            CoreEvent::MemberOut(account) => Some(Event::MemberOut(view::person(&self.peer, account))),
+            CoreEvent::MemberIn(account) => Some(Event::MemberIn(view::person(&self.machine.peer, account))),
+            CoreEvent::MemberOut(account) => Some(Event::MemberOut(view::person(&self.machine.peer, account))),
             // Said by `notice_own_devices`, with what to do.
-            CoreEvent::NewDevice(device) if self.peer.directory().same_account(device, self.peer.device_id()) => None,
-            CoreEvent::NewDevice(device) => Some(Event::NewDevice(view::device(&self.peer, device))),
-            CoreEvent::Retention(keep) => Some(Event::Retention { keep_seconds: keep.map(|keep| keep.as_secs()) }),
-            CoreEvent::DeviceJoined { device, .. } => Some(Event::Joined(view::device(&self.peer, device))),
-            CoreEvent::DeviceLeft(device) => Some(Event::Left(view::device(&self.peer, device))),
-            CoreEvent::LinkUp(device) => {
-                tracing::debug!(%device, spoken = ?self.peer.agreement(device), "linked");
-                Some(Event::Linked(view::device(&self.peer, device)))
+            CoreEvent::NewDevice(device)
+                if self.machine.peer.directory().same_account(device, self.machine.peer.device_id()) =>
+            {
+                None
             }
-            CoreEvent::LinkDown(device) => Some(Event::Unlinked(view::device(&self.peer, device))),
+            CoreEvent::NewDevice(device) => Some(Event::NewDevice(view::device(&self.machine.peer, device))),
+            CoreEvent::Retention(keep) => Some(Event::Retention { keep_seconds: keep.map(|keep| keep.as_secs()) }),
+            CoreEvent::DeviceJoined { device, .. } => Some(Event::Joined(view::device(&self.machine.peer, device))),
+            CoreEvent::DeviceLeft(device) => Some(Event::Left(view::device(&self.machine.peer, device))),
+            CoreEvent::LinkUp(device) => {
+                tracing::debug!(%device, spoken = ?self.machine.peer.agreement(device), "linked");
+                Some(Event::Linked(view::device(&self.machine.peer, device)))
+            }
+            CoreEvent::LinkDown(device) => Some(Event::Unlinked(view::device(&self.machine.peer, device))),
             CoreEvent::MayHaveMissed(devices) => Some(Event::MayHaveMissed { devices: self.devices(&devices) }),
             CoreEvent::ClusterReachable(_) => None,
             CoreEvent::DownloadStarted { .. } => None,
@@ -62,26 +71,26 @@ impl Running {
             CoreEvent::Warning(warning) => Some(Event::Warning { text: self.warning(&warning) }),
         };
         if let Some(event) = event {
-            self.publish(event);
+            self.audience.publish(event);
         }
     }
 
     /// A warning with the names that people know.
     fn warning(&self, warning: &Warning) -> String {
         let named = |id| {
-            let view = view::device(&self.peer, id);
+            let view = view::device(&self.machine.peer, id);
             format!("{} ({})", view.device, view.author)
         };
         match warning {
             Warning::WrongBytes { device, download, file } => {
-                let disk = self.downloads.get(download).and_then(|download| download.disk.as_ref());
+                let disk = self.downloads.active.get(download).and_then(|download| download.disk.as_ref());
                 let item = disk.and_then(|disk| disk.manifest().items().get(*file as usize));
                 let path = item.map_or_else(|| "a file".into(), Item::display_path);
                 format!("{} sent wrong bytes for {path}; it is not asked again in this download", named(*device))
             }
             Warning::SourceChanged { device, .. } => format!("the source of the files changed at {}", named(*device)),
             Warning::OwnSourceChanged { offer } => {
-                let known = self.peer.log().offer(*offer).map(|offer| shown_name(offer.name.as_bytes()));
+                let known = self.machine.peer.log().offer(*offer).map(|offer| shown_name(offer.name.as_bytes()));
                 let name = known.unwrap_or_else(|| offer.to_string());
                 format!("the files of your offer {name} changed or are gone, so it is withdrawn")
             }
@@ -110,7 +119,7 @@ impl Running {
     }
 
     fn progressed(&mut self, id: DownloadId, done_bytes: u64, total_bytes: u64, done_files: u32, seeders: u32) {
-        let Some(download) = self.downloads.get_mut(&id) else { return };
+        let Some(download) = self.downloads.active.get_mut(&id) else { return };
         let total_files = download.disk.as_ref().map_or(0, |disk| u64::from(disk.manifest().file_count()));
         // What was on its way to the disk is still told of when everybody has gone.
         let waiting = download.shown.as_ref().and_then(|shown| shown.waiting.clone()).filter(|_| seeders == 0);
@@ -131,7 +140,7 @@ impl Running {
         if self.look_waits(id) {
             return;
         }
-        let Some(download) = self.downloads.get(&id) else { return };
+        let Some(download) = self.downloads.active.get(&id) else { return };
         let waiting = ProgressView::waiting(download.root.to_string());
         let progress = match download.shown.clone() {
             None => waiting,
@@ -141,14 +150,14 @@ impl Running {
     }
 
     fn show(&mut self, id: DownloadId, progress: ProgressView) {
-        let Some(download) = self.downloads.get_mut(&id) else { return };
+        let Some(download) = self.downloads.active.get_mut(&id) else { return };
         download.shown = Some(progress.clone());
         download.waiters.retain(|waiter| waiter.event(Event::Progress(progress.clone())) != Said::Gone);
-        self.publish(Event::Progress(progress));
+        self.audience.publish(Event::Progress(progress));
     }
 
     fn failed(&mut self, id: DownloadId, reason: &DownloadFailure) {
-        let waiters = match (self.downloads.remove(&id), self.looking.remove(&id)) {
+        let waiters = match (self.downloads.active.remove(&id), self.downloads.looking.remove(&id)) {
             (Some(download), _) => download.waiters,
             (None, Some(looking)) => looking.waiters,
             (None, None) => return,
@@ -164,31 +173,26 @@ impl Running {
     }
 
     fn devices<'a>(&self, devices: impl IntoIterator<Item = &'a DeviceId>) -> Vec<DeviceView> {
-        devices.into_iter().map(|device| view::device(&self.peer, *device)).collect()
-    }
-
-    /// Tells every subscriber.
-    pub(super) fn publish(&mut self, event: Event) {
-        self.subscribers.retain_mut(|subscriber| subscriber.tell(&event));
+        devices.into_iter().map(|device| view::device(&self.machine.peer, *device)).collect()
     }
 
     pub(super) fn status(&self) -> StatusView {
-        let me = self.peer.device_id();
-        let present = self.peer.present().iter().chain([&me]);
+        let me = self.machine.peer.device_id();
+        let present = self.machine.peer.present().iter().chain([&me]);
         StatusView {
             pool_id: self.pool.to_string(),
             pool: self.pool_name.clone(),
-            me: view::device(&self.peer, me),
-            cluster_connected: self.peer.is_attached(),
-            present: present.map(|device| view::device(&self.peer, *device)).collect(),
-            linked: self.peer.linked().map(|device| device.to_string()).collect(),
-            connecting: self.peer.connecting().map(|device| device.to_string()).collect(),
-            messages: self.peer.log().count(Kind::Text) as u64,
-            gaps: self.peer.missing_entries() > 0,
-            unheard: self.devices(self.peer.unheard()),
-            offers: view::open_offers(&self.peer).len() as u64,
+            me: view::device(&self.machine.peer, me),
+            cluster_connected: self.machine.peer.is_attached(),
+            present: present.map(|device| view::device(&self.machine.peer, *device)).collect(),
+            linked: self.machine.peer.linked().map(|device| device.to_string()).collect(),
+            connecting: self.machine.peer.connecting().map(|device| device.to_string()).collect(),
+            messages: self.machine.peer.log().count(Kind::Text) as u64,
+            gaps: self.machine.peer.missing_entries() > 0,
+            unheard: self.devices(self.machine.peer.unheard()),
+            offers: view::open_offers(&self.machine.peer).len() as u64,
             downloads: {
-                let under_way = self.downloads.values().filter(|download| !download.paused);
+                let under_way = self.downloads.active.values().filter(|download| !download.paused);
                 under_way.map(|download| download.root.to_string()).collect()
             },
             pid: std::process::id(),

@@ -1,0 +1,108 @@
+//! The core's machine with its clock, and who waits for the answers to its commands.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use rockpool_peer_core::{CommandId, Config, DownloadId, Input, Now, Peer, Restored, Time};
+
+use super::caller::Caller;
+use super::downloads::{ActiveDownload, Looking};
+use super::storage::OwnOffer;
+use crate::api::ApiError;
+use crate::store::OfferRecord;
+
+pub(super) struct Machine {
+    pub(super) peer: Peer,
+    clock: Clock,
+    pending: BTreeMap<CommandId, Pending>,
+    last_command: u64,
+}
+
+impl Machine {
+    pub(super) fn new(config: Config, restored: Restored) -> Machine {
+        let clock = Clock::start();
+        Machine { peer: Peer::new(clock.now(), config, restored), clock, pending: BTreeMap::new(), last_command: 0 }
+    }
+
+    pub(super) fn handle_input(&mut self, input: Input) {
+        self.peer.handle_input(self.clock.now(), input);
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Instant> {
+        self.peer.poll_timeout().map(|time| self.clock.instant(time))
+    }
+
+    /// What this device's clock shows.
+    pub(super) fn now_ms(&self) -> u64 {
+        self.clock.now().wall_ms
+    }
+
+    /// The id for a new command, whose answer will be for `pending`.
+    pub(super) fn register(&mut self, pending: Pending) -> CommandId {
+        self.last_command += 1;
+        let id = CommandId(self.last_command);
+        self.pending.insert(id, pending);
+        id
+    }
+
+    /// For whom the answer to a command is.
+    pub(super) fn take_pending(&mut self, id: CommandId) -> Option<Pending> {
+        self.pending.remove(&id)
+    }
+
+    /// Refuses the commands that have no answer yet.
+    pub(super) fn close(self, why: &ApiError) {
+        self.pending.into_values().for_each(|pending| pending.refuse(why));
+    }
+}
+
+/// What is done when the machine answers a command.
+pub(super) enum Pending {
+    Say(Caller),
+    /// Answered with `Done`.
+    Plain(Caller),
+    /// To stop a download. Answered with `Done`.
+    Stop(Caller, DownloadId),
+    Offer(Caller, Box<(OfferRecord, OwnOffer)>),
+    /// Whoever asked is among its waiters.
+    Get(Box<ActiveDownload>),
+    /// A caller that waits for an offer's contents.
+    Look(Looking),
+}
+
+impl Pending {
+    pub(super) fn refuse(self, error: &ApiError) {
+        match self {
+            Pending::Say(caller) | Pending::Plain(caller) | Pending::Stop(caller, _) | Pending::Offer(caller, _) => {
+                caller.answer(Err(error.clone()));
+            }
+            Pending::Get(download) => {
+                download.waiters.iter().for_each(|waiter| waiter.answer(Err(error.clone())));
+            }
+            Pending::Look(looking) => {
+                looking.waiters.iter().for_each(|waiter| waiter.answer(Err(error.clone())));
+            }
+        }
+    }
+}
+
+/// The one place that looks at clocks.
+struct Clock {
+    started: Instant,
+}
+
+impl Clock {
+    fn start() -> Clock {
+        Clock { started: Instant::now() }
+    }
+
+    fn now(&self) -> Now {
+        let micros = u64::try_from(self.started.elapsed().as_micros()).expect("half a million years");
+        let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Now { time: Time(micros), wall_ms: u64::try_from(wall.as_millis()).unwrap_or(u64::MAX) }
+    }
+
+    fn instant(&self, Time(micros): Time) -> Instant {
+        self.started + Duration::from_micros(micros)
+    }
+}

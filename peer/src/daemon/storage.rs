@@ -1,0 +1,91 @@
+//! What an open pool has on disk, and the threads that work on it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use rockpool_peer_core::{EntryId, Root};
+use rockpool_proto::meta::v1 as meta;
+use rockpool_proto::{AccountId, PoolId};
+use tokio::sync::mpsc;
+
+use super::{Happening, offers};
+use crate::api::{ApiError, ErrorCode};
+use crate::files::{Source, Sources, Workers};
+use crate::home::DaemonLock;
+use crate::store::{Store, StoreError, Writer};
+
+/// An own offer that can be served.
+pub(super) struct OwnOffer {
+    pub(super) root: Root,
+    pub(super) source: Arc<Source>,
+}
+
+pub(super) struct Storage {
+    pub(super) pool: PoolId,
+    pub(super) workers: Workers,
+    pub(super) writer: Writer,
+    pub(super) sources: Arc<Sources>,
+    pub(super) own_offers: HashMap<EntryId, OwnOffer>,
+    pub(super) store: Store,
+    pub(super) lock: DaemonLock,
+}
+
+impl Storage {
+    pub(super) fn remember_members(&self, members: &[meta::Member]) {
+        let (store, pool) = (self.store.clone(), self.pool);
+        let members: Vec<(AccountId, meta::Member)> = members
+            .iter()
+            .filter_map(|member| {
+                let account = member.account.as_ref()?;
+                Some((AccountId::try_from(account.account_id.as_ref()).ok()?, member.clone()))
+            })
+            .collect();
+        self.workers.in_order(move || {
+            let members = members.iter().map(|(account, member)| (*account, member));
+            if let Err(error) = store.put_members(pool, members) {
+                tracing::warn!(%error, "the members cannot be remembered");
+            }
+        });
+    }
+
+    pub(super) fn withdrawn(&mut self, id: EntryId) {
+        if let Some(own) = self.own_offers.remove(&id) {
+            self.forget_source(own.root);
+        }
+        let (store, pool) = (self.store.clone(), self.pool);
+        self.workers.in_order(move || {
+            if let Err(error) = store.put_offer(pool, id.counter, None) {
+                tracing::warn!(%error, "a withdrawn offer is still remembered");
+            }
+        });
+    }
+
+    pub(super) fn forget_source(&self, root: Root) {
+        if !self.own_offers.values().any(|own| own.root == root) {
+            self.sources.remove(root);
+        }
+    }
+
+    pub(super) fn look_at_sources(&self, happenings: mpsc::Sender<Happening>) {
+        let own: Vec<_> = self.own_offers.iter().map(|(id, own)| (*id, own.source.clone())).collect();
+        if own.is_empty() {
+            return;
+        }
+        self.workers.in_order(move || {
+            let changed = offers::changed(own);
+            if !changed.is_empty() {
+                let _ = happenings.blocking_send(Happening::SourcesChanged(changed));
+            }
+        });
+    }
+
+    /// Waits for the writes that are under way. The lock goes last: whoever gets it must be able to open the store.
+    pub(super) async fn close(self) {
+        let Storage { workers, writer, store, lock, .. } = self;
+        let _ = tokio::task::spawn_blocking(move || drop((workers, writer, store, lock))).await;
+    }
+}
+
+pub(super) fn store_error(error: StoreError) -> ApiError {
+    ApiError::new(ErrorCode::Disk, error.to_string())
+}
