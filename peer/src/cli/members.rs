@@ -1,14 +1,16 @@
 //! Who belongs to a pool, who may come in, and what its owners decided.
 
+use std::time::Duration;
+
 use clap::ValueEnum;
 use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::{Account, History, Invite, Member, PoolSettings, Retention, Role};
 use serde_json::json;
 
+use super::age::Keep;
 use super::confirm::confirm;
+use super::known_pools::{find, id_bytes, role_word};
 use super::local::Local;
-use super::pools::{find, id_bytes};
-use super::retention::Keep;
 use super::{Context, print};
 use crate::api::{ApiError, ErrorCode, Reply, Request};
 use crate::client::Cluster;
@@ -53,15 +55,6 @@ pub(super) enum HistoryWord {
     All,
     /// What is said after they joined
     SinceJoining,
-}
-
-/// A role as it is shown.
-pub(super) fn role_word(role: Role) -> &'static str {
-    match role {
-        Role::Owner => "owner",
-        Role::Admin => "admin",
-        Role::Member | Role::Unspecified => "member",
-    }
 }
 
 fn inviters_word(settings: &PoolSettings) -> &'static str {
@@ -320,6 +313,23 @@ fn find_invite<'a>(invites: &'a [Invite], text: &str) -> Result<&'a Invite, ApiE
         )),
         _ => Err(ApiError::new(ErrorCode::Ambiguous, "several invites begin so; give more of the id")),
     }
+}
+
+/// `pool keep`.
+pub(super) async fn keep_here(context: &Context, pool: &KnownPool, keep: Keep, yes: bool) -> Result<(), ApiError> {
+    let name = print::clean(&pool.name);
+    if keep.0.is_some() {
+        confirm(context, &format!("Keep the messages of {name} on this device {keep}, and erase older ones?"), yes)?;
+    }
+    context.home.save_retention(PoolId(id_bytes(pool)?), keep.0.map(Duration::from_secs))?;
+    if let Some(mut local) = Local::try_connect(&context.home).await? {
+        local.ask(Request::Reload, drop).await?;
+    }
+    context.print(&json!({ "keep_here_seconds": keep.0 }), |_| match keep.0 {
+        Some(_) => say!("This device keeps the messages of {name} {keep}"),
+        None => say!("This device keeps the messages of {name} as long as the pool does"),
+    });
+    Ok(())
 }
 
 #[cfg(test)]

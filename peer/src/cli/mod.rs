@@ -24,9 +24,11 @@ macro_rules! note {
 }
 
 mod account;
+mod age;
 mod confirm;
 mod fold;
 mod get;
+mod known_pools;
 mod local;
 mod members;
 mod open;
@@ -34,7 +36,6 @@ mod paths;
 mod pools;
 mod print;
 mod progress;
-mod retention;
 mod secret;
 mod security;
 mod signals;

@@ -6,7 +6,7 @@
 
 use super::local::{Local, LocalEvents};
 use super::signals::Signals;
-use super::{Context, paths, pools, print};
+use super::{Context, known_pools, paths, print};
 use crate::api::{Allowed, ApiError, ErrorCode, Event, Reply, ReplyBody, Request, StatusView};
 use crate::client::Cluster;
 use crate::daemon::{Daemon, DaemonOptions};
@@ -60,7 +60,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     context.home.must_session()?;
     let ice_servers = ice_servers()?;
     let cluster = Cluster::new(&context.home)?;
-    let pool = pools::find(context, &cluster, &args.pool).await?;
+    let pool = known_pools::find(context, &cluster, &args.pool).await?;
     if let Some(running) = leave_other(&context.home, &pool).await? {
         if args.background {
             return Ok(());
@@ -86,7 +86,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     let options = DaemonOptions {
         home: context.home.clone(),
         cluster,
-        pool: PoolId(pools::id_bytes(&pool)?),
+        pool: PoolId(known_pools::id_bytes(&pool)?),
         pool_name: pool.name.clone(),
         ice_servers,
     };

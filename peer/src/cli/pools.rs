@@ -1,11 +1,12 @@
 //! Pools: making, listing, inviting, joining, leaving. What concerns others who belong to one is in `members`.
 
+use super::age::{Keep, duration};
+use super::known_pools::{find, id_bytes, keep, known, remember};
 use super::members::{HistoryWord, InviterWord, RoleWord};
-use super::retention::{Keep, keep_here};
 use super::{Context, members, print, secret};
 use crate::api::{ApiError, ErrorCode};
 use crate::client::Cluster;
-use crate::home::{Home, KnownPool};
+use crate::home::KnownPool;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Subcommand;
@@ -187,7 +188,7 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
             members::set(context, &cluster, &pool, inviters, history, keep).await?;
         }
         PoolCommand::Keep { pool, age, yes } => {
-            keep_here(context, &find(context, &cluster, &pool).await?, age, yes).await?;
+            members::keep_here(context, &find(context, &cluster, &pool).await?, age, yes).await?;
         }
         PoolCommand::Remove { pool, person, yes } => members::remove(context, &cluster, &pool, &person, yes).await?,
         PoolCommand::Role { pool, person, role } => members::role(context, &cluster, &pool, &person, role).await?,
@@ -213,69 +214,6 @@ pub(super) fn say_joined(pool: &KnownPool) {
     say!("You belong to {} now. Open it with: rockpool open {}", print::clean(&pool.name), &pool.pool_id[..12]);
 }
 
-/// The pool that a name or the beginning of an id means: asked of the cluster, or of the last list when it is out of reach.
-pub(super) async fn find(context: &Context, cluster: &Cluster, text: &str) -> Result<KnownPool, ApiError> {
-    let pools: Vec<KnownPool> = match cluster.pools().await {
-        Ok(pools) => {
-            let pools: Vec<_> = pools.iter().map(known).collect();
-            keep(&context.home, &pools);
-            pools
-        }
-        Err(error) if error.code == ErrorCode::Unavailable => context.home.known_pools()?,
-        Err(error) => return Err(error),
-    };
-    let by_name: Vec<_> = pools.iter().filter(|pool| pool.name == text).collect();
-    let found = if by_name.is_empty() {
-        pools.iter().filter(|pool| !text.is_empty() && pool.pool_id.starts_with(&text.to_ascii_lowercase())).collect()
-    } else {
-        by_name
-    };
-    match found[..] {
-        [pool] => Ok(pool.clone()),
-        [] => Err(ApiError::new(
-            ErrorCode::NotFound,
-            format!("no pool of yours is called {text} (see: rockpool pool ls)"),
-        )),
-        _ => Err(ApiError::new(
-            ErrorCode::Ambiguous,
-            format!("{text} means several pools; give more of the id (rockpool pool ls)"),
-        )),
-    }
-}
-
-/// The bytes of a pool's id.
-pub(super) fn id_bytes(pool: &KnownPool) -> Result<[u8; 16], ApiError> {
-    hex::decode(&pool.pool_id).ok().and_then(|bytes| bytes.try_into().ok()).ok_or_else(|| {
-        ApiError::new(ErrorCode::Internal, format!("{} is not a pool's id", print::clean(&pool.pool_id)))
-    })
-}
-
-fn remember(home: &Home, pool: KnownPool) {
-    let mut pools = home.known_pools().unwrap_or_default();
-    pools.retain(|known| known.pool_id != pool.pool_id);
-    pools.push(pool);
-    keep(home, &pools);
-}
-
-/// Keeps the list for when the cluster is away. That it cannot be kept undoes nothing of what was asked for.
-fn keep(home: &Home, pools: &[KnownPool]) {
-    if home.known_pools().is_ok_and(|known| known == pools) {
-        return;
-    }
-    if let Err(error) = home.save_known_pools(pools) {
-        note!("(the list of pools is not kept for when the cluster is away: {})", print::clean(&error.message));
-    }
-}
-
-fn known(pool: &Pool) -> KnownPool {
-    KnownPool {
-        pool_id: hex::encode(&pool.pool_id),
-        name: pool.name.clone(),
-        role: members::role_word(pool.my_role()).into(),
-        members: pool.member_count,
-    }
-}
-
 fn read_invite(file: Option<&Path>) -> Result<Vec<u8>, ApiError> {
     if file.is_some_and(|file| file.as_os_str().as_encoded_bytes().starts_with(INVITE_PREFIX.as_bytes())) {
         let text = "an invite is a secret, and every process on this host can read arguments. Run: rockpool pool join   and \
@@ -298,23 +236,6 @@ pub(super) fn parse_invite(text: &str) -> Result<Vec<u8>, ApiError> {
             format!("that is not an invite: one is {INVITE_PREFIX} and 43 letters and digits. Was it copied whole?"),
         )
     })
-}
-
-pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let split = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let number: u64 = number.parse().map_err(|_| "it begins with a number, such as 12h".to_string())?;
-    let seconds = match unit {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        "d" => 86400,
-        _ => return Err("its unit is s, m, h or d, such as 12h".into()),
-    };
-    match number.checked_mul(seconds) {
-        Some(1..) => Ok(Duration::from_secs(number * seconds)),
-        _ => Err("it is longer than nothing and shorter than for ever".into()),
-    }
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! How things look to people. What others chose (names, texts) is cleaned of everything that moves a terminal's cursor.
 
+use super::age::Keep;
 use super::fold::{INDENT, folded};
-use super::retention::Keep;
 use crate::api::{
     Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, MessageView, OfferView, RenamedWhy, StatusView,
 };

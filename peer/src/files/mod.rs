@@ -35,6 +35,11 @@ pub use receive::{Audit, Download};
 pub use sources::{Source, SourceFile, Sources};
 pub use walk::{FileStamp, Found, Walk, WalkError, walk};
 
+/// Names of files that are on their way.
+const PART_PREFIX: &str = ".rockpool-";
+/// Ends the name of a file that is still being received.
+const PART_SUFFIX: &str = ".part";
+
 /// Workers that read, hash and write. Two keep disk and network busy; more only compete for the network's core.
 const WORKERS: usize = 2;
 

@@ -47,15 +47,11 @@ use super::error::DiskError;
 use super::hash::hash_open;
 use super::landing::{Landing, open_chosen};
 use super::layout::{Layout, RENAMES_MAX, Renamed, numbered};
-use super::modes;
 use super::probe::Holds;
 use super::sources::SourceFile;
 use super::walk::FileStamp;
+use super::{PART_PREFIX, PART_SUFFIX, modes};
 
-/// Names of files that are on their way.
-pub(super) const PART_PREFIX: &str = ".rockpool-";
-/// Ends the name of a file that is still being received.
-pub(super) const PART_SUFFIX: &str = ".part";
 /// Large files that are kept open between two writes.
 const OPEN_FILES_MAX: usize = 64;
 /// Above this many files one sync of the file system is cheaper than one for each.

@@ -19,7 +19,7 @@ use rockpool_peer_core::names::shown_path;
 use rockpool_proto::limits;
 use rustix::fs::OFlags;
 
-use super::receive::{PART_PREFIX, PART_SUFFIX};
+use super::{PART_PREFIX, PART_SUFFIX};
 
 /// Sentences about what was left out that are kept; the rest is counted.
 const WARNINGS_MAX: usize = 20;

@@ -24,7 +24,7 @@ use rockpool_sql::{
 };
 use rockpool_types::{CatalogLookup, IntervalStyle, TextContext, UNIX_OFFSET_MICROS};
 
-use crate::cursors::Cursors;
+use crate::cursors::{Cursors, Outcome};
 use crate::settings::{Settings, on_off, truth};
 
 /// Where the session stands.
@@ -78,15 +78,6 @@ pub(crate) enum Step {
     Deallocate(Option<String>),
     /// Roll nothing back, drop everything that the session holds.
     DiscardAll,
-}
-
-/// How a transaction ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Outcome {
-    /// Its writes are there.
-    Committed,
-    /// The transaction's changes are discarded.
-    RolledBack,
 }
 
 /// How much a remark matters.

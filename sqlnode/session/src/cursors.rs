@@ -15,7 +15,14 @@ use std::sync::Arc;
 use rockpool_proto::limits::PG_PREPARED_MAX;
 use rockpool_sql::{DeclareCursor, HeldMemory, Leap, Prepared, Row, SqlError, SqlState, row_bytes};
 
-use crate::block::Outcome;
+/// How a transaction ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    /// Its writes are there.
+    Committed,
+    /// The transaction's changes are discarded.
+    RolledBack,
+}
 
 #[derive(Debug)]
 pub(crate) struct Cursor {

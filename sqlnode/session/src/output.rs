@@ -1,21 +1,19 @@
 //! What goes into a session and what comes out of it.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use rockpool_base::Time;
 use rockpool_sql::{
-    Column, CommandTag, CopyStatement, HeldMemory, Prepared, RoleStatement, Row, Savepoint, SqlError, Statement, Type,
-    Value,
+    CommandTag, CopyStatement, HeldMemory, Prepared, RoleStatement, Row, Savepoint, SqlError, Statement, Type, Value,
 };
 
 use crate::block::{Notice, Phase};
 use crate::cursors::Fetched;
 use crate::format::Format;
 use crate::frontend::Frontend;
-use crate::portal::PreparedStatement;
+use crate::portal::{Columns, PreparedStatement};
 use crate::settings::Reported;
 
 /// Both clocks at the moment of an input. SQL tells microseconds, where other machines are content with milliseconds.
@@ -212,40 +210,6 @@ pub enum Reply {
     Setting(Reported),
     /// ReadyForQuery
     Ready(Phase),
-}
-
-/// The columns of a result.
-#[derive(Clone, Debug)]
-pub enum Columns {
-    /// Those of a prepared statement.
-    Of(Arc<Prepared>),
-    /// Texts under these names.
-    Texts(Vec<String>),
-}
-
-impl Columns {
-    /// What SHOW returns.
-    pub(crate) fn shown(name: &str) -> Self {
-        let names: &[&str] = if name == "all" { &["name", "setting", "description"] } else { &[name] };
-        Columns::Texts(names.iter().map(|name| (*name).to_owned()).collect())
-    }
-
-    /// How many there are.
-    pub fn count(&self) -> usize {
-        match self {
-            Columns::Of(prepared) => prepared.columns().map_or(0, <[Column]>::len),
-            Columns::Texts(names) => names.len(),
-        }
-    }
-
-    /// The columns, in order.
-    pub fn list(&self) -> Cow<'_, [Column]> {
-        let text = |name: &String| Column { name: name.clone(), ty: Type::Text, table_oid: 0, column_number: 0 };
-        match self {
-            Columns::Of(prepared) => Cow::Borrowed(prepared.columns().unwrap_or_default()),
-            Columns::Texts(names) => Cow::Owned(names.iter().map(text).collect()),
-        }
-    }
 }
 
 /// The statement at hand.

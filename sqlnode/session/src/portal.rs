@@ -4,13 +4,47 @@
 //! encoded, until they are fetched. So the statement sees one state however long the client takes, and what is kept is
 //! bounded by [`PG_PORTAL_BYTES_MAX`](rockpool_proto::limits::PG_PORTAL_BYTES_MAX).
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::{Buf, BytesMut};
-use rockpool_sql::{CommandTag, HeldMemory, Prepared, Statement, StatementKind, Type, Value};
+use rockpool_sql::{Column, CommandTag, HeldMemory, Prepared, Statement, StatementKind, Type, Value};
 
 use crate::format::Format;
-use crate::output::Columns;
+
+/// The columns of a result.
+#[derive(Clone, Debug)]
+pub enum Columns {
+    /// Those of a prepared statement.
+    Of(Arc<Prepared>),
+    /// Texts under these names.
+    Texts(Vec<String>),
+}
+
+impl Columns {
+    /// What SHOW returns.
+    pub(crate) fn shown(name: &str) -> Self {
+        let names: &[&str] = if name == "all" { &["name", "setting", "description"] } else { &[name] };
+        Columns::Texts(names.iter().map(|name| (*name).to_owned()).collect())
+    }
+
+    /// How many there are.
+    pub fn count(&self) -> usize {
+        match self {
+            Columns::Of(prepared) => prepared.columns().map_or(0, <[Column]>::len),
+            Columns::Texts(names) => names.len(),
+        }
+    }
+
+    /// The columns, in order.
+    pub fn list(&self) -> Cow<'_, [Column]> {
+        let text = |name: &String| Column { name: name.clone(), ty: Type::Text, table_oid: 0, column_number: 0 };
+        match self {
+            Columns::Of(prepared) => Cow::Borrowed(prepared.columns().unwrap_or_default()),
+            Columns::Texts(names) => Cow::Owned(names.iter().map(text).collect()),
+        }
+    }
+}
 
 /// A statement that a session has prepared.
 #[derive(Debug)]

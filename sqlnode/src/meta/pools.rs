@@ -9,7 +9,6 @@ use rockpool_proto::{AccountId, PoolId};
 use rockpool_sql::Value;
 
 use super::accounts::{account_columns, account_from_row, device_columns, device_from_row, key_of_device, touch_pool};
-use super::invites;
 use super::model::{Device, History, Member, Pool, PoolSettings, Retention, Role};
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
@@ -75,7 +74,7 @@ pub fn change_settings(tx: &mut Tx<'_>, pool: PoolId, to: PoolSettings) -> Resul
             touch_pool(tx, pool)?;
         }
     }
-    invites::end_unwarranted(tx, pool)
+    Ok(())
 }
 
 /// A pool as one of its members sees it.

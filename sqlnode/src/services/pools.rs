@@ -177,6 +177,7 @@ impl Pools for Services {
             rights::change_settings(must_belong(tx, pool, caller.account)?)?;
             let to = settings(tx, pool)?.changed(&wanted, tx.now_us());
             change_settings(tx, pool, to)?;
+            invites::end_unwarranted(tx, pool)?;
             pool_of(tx, pool, caller.account)
         });
         let changed = changed.await?;

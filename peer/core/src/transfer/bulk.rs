@@ -23,7 +23,14 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use rockpool_proto::limits;
 
 use super::GroupRange;
-use super::tree::{GROUP_BYTES, GroupHash, HASH_BYTES};
+
+/// Bytes in a chunk group.
+pub const GROUP_BYTES: usize = 16 * 1024;
+/// Bytes in a hash.
+pub(super) const HASH_BYTES: usize = 32;
+
+/// The hash of a subtree that is not the root.
+pub type GroupHash = [u8; HASH_BYTES];
 
 /// Bytes before the payload.
 pub(crate) const HEADER_BYTES: usize = 16;

@@ -76,7 +76,7 @@ impl GroupSet {
 
     /// Bytes of the groups in the set, in a file of that size.
     pub fn bytes(&self, size_bytes: u64) -> u64 {
-        let group = super::tree::GROUP_BYTES as u64;
+        let group = super::GROUP_BYTES as u64;
         self.ranges.iter().map(|(first, end)| (end * group).min(size_bytes).saturating_sub(first * group)).sum()
     }
 }

@@ -142,10 +142,10 @@ mod journal;
 pub(crate) mod seeder;
 mod tree;
 
-pub use bulk::BulkFrame;
+pub use bulk::{BulkFrame, GROUP_BYTES, GroupHash};
 pub use groups::GroupSet;
 pub use journal::{DownloadJournal, ItemProgress, JournalError};
 pub use tree::{
-    BLOCK_GROUPS, BadOutboard, GROUP_BYTES, GroupHash, Outboard, OutboardBuilder, ZERO_GROUP, check_proof,
-    encode_range, group_count, is_zeros, range_bytes, verify_piece,
+    BLOCK_GROUPS, BadOutboard, Outboard, OutboardBuilder, ZERO_GROUP, check_proof, encode_range, group_count, is_zeros,
+    range_bytes, verify_piece,
 };

@@ -15,15 +15,11 @@
 use blake3::hazmat::{HasherExt, Mode, merge_subtrees_non_root, merge_subtrees_root};
 use bytes::{Bytes, BytesMut};
 
-use super::bulk::{self, BulkHeader, BulkKind};
+use super::bulk::{self, BulkHeader, BulkKind, GROUP_BYTES, GroupHash, HASH_BYTES};
 use super::{GroupRange, ReadFailure, ReadRange, Root, StoreFailure, StorePiece};
 
-/// Bytes in a chunk group.
-pub const GROUP_BYTES: usize = 16 * 1024;
 /// Groups in a block, the unit of requests and proofs: 1 MiB.
 pub const BLOCK_GROUPS: u64 = 64;
-/// Bytes in a hash.
-pub(super) const HASH_BYTES: usize = 32;
 
 /// A group of zeros: what holes read as.
 pub static ZERO_GROUP: [u8; GROUP_BYTES] = [0; GROUP_BYTES];
@@ -32,9 +28,6 @@ pub static ZERO_GROUP: [u8; GROUP_BYTES] = [0; GROUP_BYTES];
 pub fn is_zeros(data: &[u8]) -> bool {
     ZERO_GROUP.get(..data.len()).is_some_and(|zeros| zeros == data)
 }
-
-/// The hash of a subtree that is not the root.
-pub type GroupHash = [u8; HASH_BYTES];
 
 /// Groups in a file of that size; an empty file has one, empty group.
 pub fn group_count(size_bytes: u64) -> u64 {

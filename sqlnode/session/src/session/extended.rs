@@ -8,8 +8,8 @@ use rockpool_sql::{CommandTag, Prepared, SqlError, SqlState, Statement, Statemen
 use super::{Executed, SqlSession, Then, no_statement, parse_text};
 use crate::bind;
 use crate::frontend::{Bind, Target};
-use crate::output::{Columns, Output, Reply};
-use crate::portal::{PortalState, PreparedStatement};
+use crate::output::{Output, Reply};
+use crate::portal::{Columns, PortalState, PreparedStatement};
 
 impl SqlSession {
     pub(super) fn parse(&mut self, name: String, sql: &str, types: &[u32]) -> Result<(), SqlError> {

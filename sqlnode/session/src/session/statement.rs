@@ -5,24 +5,15 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use rockpool_sql::{CommandTag, FetchCursor, HeldMemory, SqlError, SqlState, Statement, StatementKind};
 
-use super::transaction::{Ending, Then};
+use super::transaction::{Done, Ending, Then};
 use super::{Message, SqlSession, Waits, no_statement};
-use crate::block::{Outcome, Phase, Step};
+use crate::block::{Phase, Step};
+use crate::cursors::Outcome;
 use crate::format::Format;
 use crate::frontend::Frontend;
-use crate::output::{Columns, Kept, Output, Ran, Reply, RowsTo};
-use crate::portal::{Portal, PortalState, WaitingRows};
+use crate::output::{Kept, Output, Ran, Reply, RowsTo};
+use crate::portal::{Columns, Portal, PortalState, WaitingRows};
 use crate::retry::Attempts;
-
-/// What a statement did.
-#[derive(Debug)]
-pub(super) struct Done {
-    pub(super) tag: CommandTag,
-    /// Rows for its portal or its cursor.
-    pub(super) kept: Kept,
-    /// The memory that the kept rows take.
-    pub(super) memory: HeldMemory,
-}
 
 /// The statement at hand.
 #[derive(Debug)]

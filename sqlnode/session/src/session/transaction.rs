@@ -4,12 +4,21 @@
 use std::sync::Arc;
 
 use rand_chacha::rand_core::Rng;
-use rockpool_sql::{CommandTag, CopyStatement, SqlError, Statement, Type};
+use rockpool_sql::{CommandTag, CopyStatement, HeldMemory, SqlError, Statement, Type};
 
-use super::statement::Done;
 use super::{SqlSession, Waits};
-use crate::block::Outcome;
-use crate::output::Output;
+use crate::cursors::Outcome;
+use crate::output::{Kept, Output};
+
+/// What a statement did.
+#[derive(Debug)]
+pub(super) struct Done {
+    pub(super) tag: CommandTag,
+    /// Rows for its portal or its cursor.
+    pub(super) kept: Kept,
+    /// The memory that the kept rows take.
+    pub(super) memory: HeldMemory,
+}
 
 /// What a transaction is begun for.
 #[derive(Debug)]

@@ -265,3 +265,11 @@ fn create_sequence(parser: &mut Parser<'_>, temporary: bool) -> Result<Statement
     }
     Ok(Statement::CreateSequence { temporary, if_not_exists, name, data_type, sequence_options, owned_by })
 }
+
+/// A word of the statement in capitals; empty for anything else.
+pub(super) fn word(parser: &Parser<'_>, at: usize) -> String {
+    match &parser.peek_nth_token_ref(at).token {
+        Token::Word(word) if word.quote_style.is_none() => word.value.to_uppercase(),
+        _ => String::new(),
+    }
+}

@@ -7,7 +7,7 @@ use sqlparser::parser::{IsOptional, Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use super::cursor;
-use super::dialect::{SequenceOption, sequence_option};
+use super::dialect::{SequenceOption, sequence_option, word};
 use super::kind::StatementKind;
 
 /// A statement as it was understood.
@@ -188,14 +188,6 @@ fn declare(parser: &mut Parser<'_>) -> Result<(Tree, StatementKind), ParserError
         _ => StatementKind::Declare(cursor),
     };
     Ok((Tree::Sql(ast::Statement::Query(query)), kind))
-}
-
-/// A word of the statement in capitals; empty for anything else.
-pub(super) fn word(parser: &Parser<'_>, at: usize) -> String {
-    match &parser.peek_nth_token_ref(at).token {
-        Token::Word(word) if word.quote_style.is_none() => word.value.to_uppercase(),
-        _ => String::new(),
-    }
 }
 
 fn begins(words: &[String], name: &str) -> bool {

@@ -4,7 +4,7 @@ use num_bigint::BigInt;
 
 use super::arithmetic::checked_float;
 use super::convert::{json_key, to_json};
-use super::registry::{Accumulator, Entry};
+use super::entry::{Accumulator, Entry};
 use super::values::{RESULT_BYTES_MAX, boolean, bytes, check_size, float, int, interval, numeric, overflow, text};
 use crate::context::EvalContext;
 use crate::datum::{ARRAY_DIMENSIONS_MAX, Array, Interval, Json, Numeric, Type, Value};

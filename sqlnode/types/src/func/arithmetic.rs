@@ -1,6 +1,6 @@
 //! Arithmetic: an overflow is an error (22003), and so is a division by zero (22012).
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{division_by_zero, float, int, numeric, overflow};
 use crate::datum::Value;
 use crate::error::{Result, SqlError, SqlState};

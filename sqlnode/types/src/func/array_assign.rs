@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{array, check_size, int};
 use crate::datum::{Array, Value};
 use crate::error::{Result, SqlError, SqlState};

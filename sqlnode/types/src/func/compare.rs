@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::registry::{Body, Call, Function, Parameter, ScalarFn, Volatility};
+use super::entry::{Body, Call, Function, Parameter, ScalarFn, Volatility};
 use crate::datum::{Type, Value};
 use crate::error::Result;
 

@@ -1,6 +1,6 @@
 //! Between values and JSON, and text forms of any value.
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{array, json};
 use crate::context::EvalContext;
 use crate::datum::{Array, Json, Numeric, Type, Value, encode_text};

@@ -1,7 +1,7 @@
 //! Dates, times and intervals.
 
-use super::datetime_fields::truncate;
-use super::registry::{Call, Entry};
+use super::datetime_fields::{truncate, zone, zone_named};
+use super::entry::{Call, Entry};
 use super::values::{bad_parameter, division_by_zero, float, int, interval, moment, text};
 use crate::datum::calendar::{
     Civil, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, add_interval, days_of, is_finite, month_days,
@@ -9,14 +9,6 @@ use crate::datum::calendar::{
 };
 use crate::datum::{Interval, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
-
-pub(super) fn zone(call: &Call<'_>) -> Zone {
-    Zone::session(call.context.time_zone)
-}
-
-pub(super) fn zone_named(name: &str) -> Result<Zone> {
-    Zone::posix_by_name(name).ok_or_else(|| bad_parameter(format!("time zone \"{name}\" not recognized")))
-}
 
 /// Part by part, with overflow as an error.
 pub(super) fn interval_sum(a: &Interval, b: &Interval) -> Result<Interval> {

@@ -1,11 +1,20 @@
 //! Fields of dates, times and intervals: EXTRACT, `date_part`, and `date_trunc`, which cuts at one.
 
-use super::datetime::{zone, zone_named};
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{bad_parameter, interval, moment, text};
-use crate::datum::calendar::{Civil, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, date_of, days_of, is_finite};
+use crate::datum::calendar::{
+    Civil, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, date_of, days_of, is_finite,
+};
 use crate::datum::{Interval, Numeric, Type, Value};
 use crate::error::{Result, SqlError};
+
+pub(super) fn zone(call: &Call<'_>) -> Zone {
+    Zone::session(call.context.time_zone)
+}
+
+pub(super) fn zone_named(name: &str) -> Result<Zone> {
+    Zone::posix_by_name(name).ok_or_else(|| bad_parameter(format!("time zone \"{name}\" not recognized")))
+}
 
 /// Monday of the first ISO week of a year.
 fn iso_year_start(year: i64) -> i64 {

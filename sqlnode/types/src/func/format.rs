@@ -1,6 +1,6 @@
 //! `format()`: texts with places for values.
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::string::literal;
 use super::values::{bad_parameter, check_size, int, text};
 use crate::context::TextContext;

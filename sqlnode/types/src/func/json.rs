@@ -1,7 +1,7 @@
 //! JSON operators and functions.
 
 use super::convert::{json_key, json_text, to_json};
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{array, bad_parameter, boolean, int, int4, json, text};
 use crate::datum::{Json, Value};
 use crate::error::{Result, SqlError, SqlState};

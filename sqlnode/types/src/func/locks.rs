@@ -1,6 +1,6 @@
 //! Advisory locks. The functions are those of PostgreSQL; the session that runs them keeps the locks.
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::int;
 use crate::datum::Value;
 use crate::error::{Result, SqlError};

@@ -2,7 +2,7 @@
 
 use super::arithmetic::{checked_float, int2_remainder, int4_remainder, int8_remainder, numeric_remainder};
 use super::decimal;
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{float, int, numeric, overflow};
 use crate::datum::{Numeric, Type, Value};
 use crate::error::{Result, SqlError, SqlState};

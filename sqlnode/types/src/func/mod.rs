@@ -21,6 +21,7 @@ mod convert;
 mod datetime;
 mod datetime_fields;
 mod decimal;
+mod entry;
 mod format;
 mod json;
 mod locks;
@@ -40,8 +41,6 @@ mod time_template;
 mod values;
 
 pub use aggregate::stack;
-pub use registry::{
-    Accumulator, Kind, Resolved, Rows, Signature, Volatility, all_functions, function_exists, function_kind,
-    operator_exists,
-};
+pub use entry::{Accumulator, Kind, Rows, Volatility};
+pub use registry::{Resolved, Signature, all_functions, function_exists, function_kind, operator_exists};
 pub use resolve::{recall, resolve_function, resolve_operator};

@@ -9,8 +9,8 @@
 //! ```
 
 use super::decimal;
+use super::entry::{Call, Entry};
 use super::number_template::{Piece, Sign, Template, read};
-use super::registry::{Call, Entry};
 use super::values::text;
 use crate::datum::{Numeric, Value};
 use crate::error::{Result, SqlError, SqlState};

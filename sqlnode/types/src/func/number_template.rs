@@ -9,7 +9,7 @@
 //!   written                 -1  .   5   0        the sign stands before the first place that isn't blank
 //! ```
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{float, numeric, text};
 use crate::datum::{Numeric, Value};
 use crate::error::{Result, SqlError, SqlState};

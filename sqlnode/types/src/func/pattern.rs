@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use regex::{Regex, RegexBuilder};
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{bad_parameter, bytes, check_size, int, int4, text};
 use crate::datum::{Type, Value};
 use crate::error::{Result, SqlError, SqlState};
@@ -486,7 +486,7 @@ fn groups(captures: &regex::Captures<'_>) -> Value {
     Value::array(Type::Text, captures.iter().skip(skip).map(group).collect())
 }
 
-fn all_matches(a: &[Value], _: &Call<'_>) -> Result<super::registry::Rows> {
+fn all_matches(a: &[Value], _: &Call<'_>) -> Result<super::entry::Rows> {
     let flags = a.get(2).map_or("", text);
     let regex = compile(text(&a[1]), flags)?;
     let limit = if flags.contains('g') { usize::MAX } else { 1 };

@@ -3,7 +3,7 @@
 //! There is no GRANT: every role may do anything with the tables that people make, and only superusers may touch or read
 //! what the cluster itself runs on.
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{int, text};
 use crate::context::{INFORMATION_SCHEMA, PG_CATALOG, RelationKind, Role};
 use crate::datum::{Type, Value};

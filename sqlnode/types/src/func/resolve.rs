@@ -7,7 +7,8 @@
 //! 4. Unknown literals are taken as strings if any candidate takes one there, else as the category that all agree on.
 //! 5. If all known arguments are of one type, unknown ones are taken to be of it too.
 
-use super::registry::{FUNCTIONS, Function, OPERATORS, Parameter, Resolved, kind_of};
+use super::entry::{Function, Parameter};
+use super::registry::{FUNCTIONS, OPERATORS, Resolved, kind_of};
 use crate::datum::{CastContext, Category, Type, can_cast, common_type};
 use crate::error::{Result, SqlError, SqlState};
 

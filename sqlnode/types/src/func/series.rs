@@ -1,8 +1,8 @@
 //! Functions that give rows.
 
 use super::convert::json_text;
+use super::entry::{Call, Entry, Rows};
 use super::pattern::{flags_without_g, split};
-use super::registry::{Call, Entry, Rows};
 use super::values::{array, bad_parameter, int, interval, json, moment, numeric, text};
 use crate::datum::calendar::{Zone, add_interval};
 use crate::datum::{Interval, Json, Numeric, Record, Type, Value};

@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{array, bad_parameter, boolean, bytes, check_size, int, int4, text};
 use crate::datum::{Type, Value, encode_text, quote_identifier};
 use crate::error::{Result, SqlError, SqlState};

@@ -1,6 +1,6 @@
 //! What programs ask about the server, the session and the catalog.
 
-use super::registry::{Call, Entry};
+use super::entry::{Call, Entry};
 use super::values::{boolean, int, numeric, text};
 use crate::context::PG_CATALOG;
 use crate::datum::{Type, Value};

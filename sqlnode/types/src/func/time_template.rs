@@ -3,9 +3,8 @@
 //! A template is read into pieces: the fields of the table below, each with its modifiers (`FM` before, `TH` after), and
 //! literal characters. Both directions go through the same pieces.
 
-use super::datetime::zone;
-use super::datetime_fields::{iso_week, weekday_monday};
-use super::registry::{Call, Entry};
+use super::datetime_fields::{iso_week, weekday_monday, zone};
+use super::entry::{Call, Entry};
 use super::values::{interval, moment, text};
 use crate::datum::calendar::{
     Civil, DAY_MICROS, SECOND_MICROS, Zone, days_of, is_finite, month_days, valid_date, valid_timestamp,

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use crate::circles::circles;
 use crate::folders::{Imports, Order, read};
 
 /// What ARCHITECTURE.md says of a crate.
@@ -116,6 +117,26 @@ fn folders_import_only_what_they_may() -> Result<()> {
     }
     assert!(crates > 0, "ARCHITECTURE.md says nothing about folders");
     assert!(wrong.is_empty(), "otherwise than in ARCHITECTURE.md:\n{}", wrong.join("\n"));
+    Ok(())
+}
+
+#[test]
+fn files_import_each_other_in_the_circles_that_are_listed_and_no_others() -> Result<()> {
+    let text = std::fs::read_to_string(root().join("ARCHITECTURE.md"))?;
+    let first_cells = |title: &str| -> Vec<&str> {
+        let section = text.lines().skip_while(|line| *line != title).skip(1).take_while(|line| !line.starts_with('#'));
+        section.filter_map(|line| line.strip_prefix("| `")?.split(" |").next()).collect()
+    };
+    let mut found = BTreeSet::new();
+    for folder in first_cells("## Crates").into_iter().map(|cell| cell.trim_end_matches('`')) {
+        if !folder.starts_with("tests/") && folder != "bench/" {
+            let sources = read(&root().join(folder).join("src"))?;
+            let named = |circle: BTreeSet<&str>| format!("{folder}`: {}", Vec::from_iter(circle).join(", "));
+            found.extend(circles(&sources).into_iter().map(named));
+        }
+    }
+    assert_eq!(found, first_cells("## Circles").into_iter().map(str::to_owned).collect());
+    assert!(found.len() <= 5);
     Ok(())
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn read(folder: &Path) -> Result<Sources> {
 }
 
 /// A file's place in the tree of modules; the root has none.
-fn module_path(file: &str) -> Vec<&str> {
+pub(crate) fn module_path(file: &str) -> Vec<&str> {
     let mut path: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
     if matches!(path.as_slice(), ["lib" | "main"] | [.., "mod"]) {
         path.pop();
@@ -38,7 +38,7 @@ fn module_path(file: &str) -> Vec<&str> {
 }
 
 /// Words, `::`, and other characters one by one; without comments and the tests at the end.
-fn tokens(text: &str) -> Vec<&str> {
+pub(crate) fn tokens(text: &str) -> Vec<&str> {
     let is_word = |c: char| c.is_alphanumeric() || c == '_';
     let mut tokens = Vec::new();
     let mut lines = text.lines().peekable();

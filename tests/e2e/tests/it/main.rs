@@ -2,6 +2,7 @@
 
 mod abuse;
 mod architecture;
+mod circles;
 mod clients;
 mod documents;
 mod folders;

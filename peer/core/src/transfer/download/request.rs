@@ -7,7 +7,8 @@ use bytes::Bytes;
 
 use crate::manifest::Manifest;
 use crate::time::Time;
-use crate::transfer::tree::{self, GroupHash, check_proof, range_bytes};
+use crate::transfer::GroupHash;
+use crate::transfer::tree::{self, check_proof, range_bytes};
 use crate::transfer::{GroupRange, StorePiece};
 
 const WINDOW_BYTES_START: u64 = 4 << 20;

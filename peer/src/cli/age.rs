@@ -1,20 +1,11 @@
-//! How long messages are kept: as it is typed and shown, and a device's own rule.
+//! Spans of time as they are typed and shown: how long an invite lasts, and how long messages are kept.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use rockpool_proto::PoolId;
 use rockpool_proto::limits::RETENTION_SECONDS_MAX;
 use rockpool_proto::meta::v1::PoolSettings;
-use serde_json::json;
-
-use super::confirm::confirm;
-use super::local::Local;
-use super::pools::{duration, id_bytes};
-use super::{Context, print};
-use crate::api::{ApiError, Request};
-use crate::home::KnownPool;
 
 const DAY_SECONDS: u64 = 86_400;
 
@@ -52,21 +43,21 @@ impl fmt::Display for Keep {
     }
 }
 
-/// `pool keep`.
-pub(super) async fn keep_here(context: &Context, pool: &KnownPool, keep: Keep, yes: bool) -> Result<(), ApiError> {
-    let name = print::clean(&pool.name);
-    if keep.0.is_some() {
-        confirm(context, &format!("Keep the messages of {name} on this device {keep}, and erase older ones?"), yes)?;
+pub(super) fn duration(text: &str) -> Result<Duration, String> {
+    let split = text.find(|character: char| !character.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(split);
+    let number: u64 = number.parse().map_err(|_| "it begins with a number, such as 12h".to_string())?;
+    let seconds = match unit {
+        "s" => 1,
+        "m" => 60,
+        "h" => 3600,
+        "d" => 86400,
+        _ => return Err("its unit is s, m, h or d, such as 12h".into()),
+    };
+    match number.checked_mul(seconds) {
+        Some(1..) => Ok(Duration::from_secs(number * seconds)),
+        _ => Err("it is longer than nothing and shorter than for ever".into()),
     }
-    context.home.save_retention(PoolId(id_bytes(pool)?), keep.0.map(Duration::from_secs))?;
-    if let Some(mut local) = Local::try_connect(&context.home).await? {
-        local.ask(Request::Reload, drop).await?;
-    }
-    context.print(&json!({ "keep_here_seconds": keep.0 }), |_| match keep.0 {
-        Some(_) => say!("This device keeps the messages of {name} {keep}"),
-        None => say!("This device keeps the messages of {name} as long as the pool does"),
-    });
-    Ok(())
 }
 
 #[cfg(test)]
