@@ -3,7 +3,8 @@
 //!     cargo bench -p rockpool-bench --bench sql
 
 use criterion::{Criterion, criterion_group, criterion_main};
-use rockpool_sql::{Caches, MemoryStore, Row, SessionInfo, Store, Value, execute, parse, prepare};
+use rockpool_sql::{Caches, Row, SessionInfo, Store, Value, execute, parse, prepare};
+use rockpool_stores::MemoryStore;
 use std::hint::black_box;
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! This crate knows no rule of the domain: what a message means is decided where it is handled. Fields are added,
-//! never renumbered. Generated types stop at a `convert.rs` in each crate that uses them; domain code uses the ids here.
+//! never renumbered. Machines take values of their own, which a `convert.rs` or their `from_wire` makes of these types.
 //!
 //! Without the feature `rpc` there are messages only, which is all that machines need and all that builds for wasm32.
 

@@ -136,13 +136,13 @@ impl MessageLog {
         };
         log.reads_from_ms = directory.reads_from_ms(me);
         log.set_retention(Scope::Pool, directory.retention(me));
-        log.restore(wall_ms);
+        log.restore(directory, wall_ms);
         log.drop_late(directory);
         log.drop_retracted(directory);
         log
     }
 
-    fn restore(&mut self, wall_ms: u64) {
+    fn restore(&mut self, directory: &Directory, wall_ms: u64) {
         // The disk is read while entries are taken in.
         let disk = Disk::new(self.pool, self.disk.view());
         disk.for_each(|entry, place| {
@@ -164,6 +164,10 @@ impl MessageLog {
         }
         for fork in disk.forks() {
             let device = fork.at().device;
+            if directory.device(device).is_some_and(|author| !fork.is_proof(&author.key)) {
+                // Damaged on disk: it accuses nobody.
+                continue;
+            }
             self.chains.entry(device).or_default().fork = Some(Box::new(fork));
         }
         self.own_durable = self.length_of(self.me);

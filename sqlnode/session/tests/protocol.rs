@@ -21,9 +21,9 @@ use rockpool_base::Time;
 use rockpool_proto::limits::PG_PREPARED_MAX;
 use rockpool_session::{Bind, Frontend, Input, Kept, Now, Output, Ran, Reply, RowsTo, Settings, SqlSession, Target};
 use rockpool_sql::{
-    Caches, Column, CommandTag, Memory, MemoryStore, Row, Savepoint, SqlError, SqlState, Store, execute, prepare,
-    refreshed,
+    Caches, Column, CommandTag, Memory, Row, Savepoint, SqlError, SqlState, Store, execute, prepare, refreshed,
 };
+use rockpool_stores::MemoryStore;
 use rockpool_types::{TextContext, encode_text};
 
 struct Driver {

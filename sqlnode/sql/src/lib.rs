@@ -18,7 +18,8 @@
 //! 5. `exec` pulls rows from the plan, and changes rows after it has read all it needs.
 //!
 //! ```
-//! use rockpool_sql::{Caches, MemoryStore, SessionInfo, Value, execute, parse, prepare};
+//! use rockpool_sql::{Caches, SessionInfo, Value, execute, parse, prepare};
+//! use rockpool_stores::MemoryStore;
 //!
 //! let (mut store, session, caches) = (MemoryStore::new(), SessionInfo::new("root", "rockpool"), Caches::new());
 //! let mut rows = Vec::new();
@@ -68,6 +69,6 @@ pub use session::{
 
 /// What this crate's own signatures are made of. Who reads and prints values takes the rest from `rockpool-types`.
 pub use rockpool_types::{
-    AdvisoryLocks, Class, Direction, ErrorFields, LockKey, LockMode, LockRow, LockScope, MemoryStore, Pair, Result,
-    Role, Savepoint, Scan, SqlError, SqlState, Store, StoreError, Type, Value,
+    AdvisoryLocks, Class, Direction, ErrorFields, LockKey, LockMode, LockRow, LockScope, Pair, Result, Role, Savepoint,
+    Scan, SqlError, SqlState, Store, StoreError, Type, Value,
 };

@@ -9,13 +9,13 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use rockpool_types::{CatalogLookup, MemoryStore, Result, Role, SqlError, SqlState, Store, Type, Value};
+use rockpool_types::{CatalogLookup, Result, Role, SqlError, SqlState, Store, Type, Value};
 use sqlparser::ast::{self, SetExpr, Statement as Ast};
 
 use crate::bind::{Binder, BoundQuery};
 use crate::catalog::{Catalog, CatalogVersion, Relation, Sequence, note_all, note_keys, read_version};
 use crate::ddl;
-use crate::env::{Context, Runtime, names};
+use crate::env::{Context, NoRows, Runtime, names};
 use crate::exec;
 use crate::numbers::{Numbers, Wanted};
 use crate::optimize::{Optimizer, Rules, rules_of};
@@ -343,8 +343,8 @@ fn sequences_of(action: &Action, runtime: &Runtime<'_>) -> Vec<(Arc<Sequence>, u
         Action::Insert(insert) => &insert.source,
         _ => return vec![],
     };
-    let (store, mut counts) = (MemoryStore::new(), BTreeMap::<u32, u32>::new());
-    let ctx = Context::new(&store, runtime);
+    let mut counts = BTreeMap::<u32, u32>::new();
+    let ctx = Context::new(&NoRows, runtime);
     plan.walk_exprs(&mut |expr| {
         if let Expr::Sequence { call: SequenceCall::Next, args, .. } = expr
             && args.iter().all(|arg| !arg.any(&|part| !matches!(part, Expr::Constant(..) | Expr::Cast { .. })))

@@ -37,4 +37,4 @@ pub use datum::{
 };
 pub use error::{Class, ErrorFields, Result, SqlError, SqlState};
 pub use locks::{AdvisoryLocks, LockKey, LockMode, LockRow, LockScope};
-pub use store::{Direction, MemoryStore, Pair, Savepoint, Scan, Store, StoreError};
+pub use store::{Direction, Pair, Savepoint, Scan, Store, StoreError};

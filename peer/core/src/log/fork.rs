@@ -31,7 +31,7 @@ impl Fork {
     }
 
     /// Whether the owner of this key has signed both, and they contradict each other.
-    pub fn is_proof(&self, key: &DevicePublicKey) -> bool {
+    pub(super) fn is_proof(&self, key: &DevicePublicKey) -> bool {
         let (first, second) = (&self.first, &self.second);
         let contradict = match second.id.counter.checked_sub(first.id.counter) {
             Some(0) => first.hash() != second.hash(),

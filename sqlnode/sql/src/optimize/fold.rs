@@ -1,16 +1,15 @@
 //! Constants are computed once.
 
 use rockpool_types::func::Volatility;
-use rockpool_types::{CastContext, MemoryStore, Type, Value};
+use rockpool_types::{CastContext, Type, Value};
 
 use super::each_expr_mut;
-use crate::env::{Context, Runtime};
+use crate::env::{Context, NoRows, Runtime};
 use crate::exec::eval_constant;
 use crate::plan::{CompareOp, Expr, Plan, Position};
 
 pub(super) fn fold(mut plan: Plan, runtime: &Runtime<'_>) -> Plan {
-    let store = MemoryStore::new();
-    let ctx = Context::new(&store, runtime);
+    let ctx = Context::new(&NoRows, runtime);
     each_expr_mut(&mut plan, &mut |expr| fold_one(expr, &ctx));
     super::bottom_up(plan, &mut drop_constant_conditions)
 }

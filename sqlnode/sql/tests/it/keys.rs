@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use rockpool_sql::{
-    Caches, Direction, MemoryStore, Pair, Prepared, Result, Row, Savepoint, Scan, SessionInfo, Store, StoreError, Type,
-    Value, execute, parse, prepare,
+    Caches, Direction, Pair, Prepared, Result, Row, Savepoint, Scan, SessionInfo, Store, StoreError, Type, Value,
+    execute, parse, prepare,
 };
+use rockpool_stores::MemoryStore;
 
 /// A store that notes what is read and written, as the transactions of a cluster do.
 #[derive(Default)]

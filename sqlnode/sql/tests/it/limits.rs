@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use rockpool_sql::{
-    Caches, MemoryStore, Prepared, Result, Row, RowSink, SessionInfo, SqlError, SqlState, Value, execute, parse,
-    prepare,
+    Caches, Prepared, Result, Row, RowSink, SessionInfo, SqlError, SqlState, Value, execute, parse, prepare,
 };
+use rockpool_stores::MemoryStore;
 
 struct Database {
     store: MemoryStore,

@@ -3,7 +3,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
-use rockpool_sql::{Caches, Memory, MemoryStore, SessionInfo, SqlState, parse, parse_within, prepare};
+use rockpool_sql::{Caches, Memory, SessionInfo, SqlState, parse, parse_within, prepare};
+use rockpool_stores::MemoryStore;
 
 /// Counts for each thread what it holds, and the most that it held.
 struct Counting;

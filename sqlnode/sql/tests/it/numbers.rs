@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use rockpool_sql::{
-    Caches, CommandTag, MemoryStore, Numbers, Outcome, Prepared, Row, SessionInfo, Value, allot, execute, execute_with,
-    parse, prepare,
+    Caches, CommandTag, Numbers, Outcome, Prepared, Row, SessionInfo, Value, allot, execute, execute_with, parse,
+    prepare,
 };
+use rockpool_stores::MemoryStore;
 
 struct Database {
     store: MemoryStore,

@@ -14,9 +14,10 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 
 use rockpool_sql::{
-    Caches, Column, MemoryStore, Row, SessionInfo, SqlError, StatementKind, Store, Value, check_deferred, execute,
-    forget_deferred, parse, prepare,
+    Caches, Column, Row, SessionInfo, SqlError, StatementKind, Store, Value, check_deferred, execute, forget_deferred,
+    parse, prepare,
 };
+use rockpool_stores::MemoryStore;
 use rockpool_types::{TextContext, decode_text, encode_text};
 
 /// A store with one session.

@@ -4,7 +4,8 @@
 //! of random rows, NULLs among them, with the optimizer off, which is the plain way, and with what makes joins of them.
 
 use proptest::prelude::*;
-use rockpool_sql::{Caches, MemoryStore, Row, SessionInfo, SqlError, SqlState, execute, parse, prepare};
+use rockpool_sql::{Caches, Row, SessionInfo, SqlError, SqlState, execute, parse, prepare};
+use rockpool_stores::MemoryStore;
 
 const QUERIES: &str = include_str!("../answers/subqueries");
 

@@ -1,6 +1,7 @@
 //! What is no statement is refused in words of the client's, never in those of the parser underneath.
 
-use rockpool_sql::{Caches, MemoryStore, SessionInfo, SqlError, SqlState, execute, parse, prepare};
+use rockpool_sql::{Caches, SessionInfo, SqlError, SqlState, execute, parse, prepare};
+use rockpool_stores::MemoryStore;
 
 /// Statements of all kinds; each of their beginnings is tried, too.
 const GOOD: &[&str] = &[

@@ -32,8 +32,6 @@ pub struct KeyOrder {
 impl KeyOrder {
     /// `ASC NULLS LAST`, the default.
     pub const ASCENDING: KeyOrder = KeyOrder { descending: false, nulls_first: false };
-    /// `DESC NULLS FIRST`, the default of DESC.
-    pub const DESCENDING: KeyOrder = KeyOrder { descending: true, nulls_first: true };
 }
 
 const NULL_FIRST: u8 = 0x01;
@@ -425,7 +423,7 @@ mod tests {
 
         #[test]
         fn keys_sort_as_values_do((ty, a, b) in typed_pair()) {
-            for order in [KeyOrder::ASCENDING, KeyOrder::DESCENDING] {
+            for order in [KeyOrder::ASCENDING, KeyOrder { descending: true, nulls_first: true }] {
                 let expected = if order.descending { b.cmp(&a) } else { a.cmp(&b) };
                 let (left, right) = (key(&a, order), key(&b, order));
                 // A descending NULL comes first, where the order of values has it last: inversion says the same.
@@ -442,7 +440,7 @@ mod tests {
         fn any_bytes_are_decoded_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..40)) {
             for ty in types() {
                 let _ = decode_key(&mut bytes.as_slice(), &ty, KeyOrder::ASCENDING);
-                let _ = decode_key(&mut bytes.as_slice(), &ty, KeyOrder::DESCENDING);
+                let _ = decode_key(&mut bytes.as_slice(), &ty, KeyOrder { descending: true, nulls_first: true });
             }
         }
     }
