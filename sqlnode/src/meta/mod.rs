@@ -4,7 +4,7 @@
 //!   schema                        the tables
 //!   accounts, exchange_keys       people and their devices          sessions    logins and their tokens
 //!   pools, membership, invites    members and their rights          presence    who is where, and was
-//!   leases                        which node owns a pool's room
+//!   leases                        which node owns a pool's room     sweep       what has expired goes
 //!   model, convert                the rows as values, and as they travel
 //!   rights, secrets, validate     no database: who may do what, proofs and hashes, names and ids as clients send them
 //!   passwords                     hashing them, a few at a time, in a fair order
@@ -27,6 +27,7 @@ pub mod rights;
 pub mod schema;
 pub mod secrets;
 pub mod sessions;
+pub mod sweep;
 pub mod validate;
 
 use tonic::metadata::MetadataMap;

@@ -241,6 +241,14 @@ const MIGRATIONS: &[Migration] = &[
             "ALTER TABLE meta.pools ADD COLUMN keep_since timestamptz",
         ],
     },
+    Migration {
+        title: "what has expired is found by its age",
+        statements: &[
+            "CREATE INDEX spent_refresh_tokens_by_age ON meta.spent_refresh_tokens (spent_at)",
+            "CREATE INDEX sessions_by_age ON meta.sessions (refresh_expires_at)",
+            "CREATE INDEX presence_intervals_by_age ON meta.presence_intervals (left_at)",
+        ],
+    },
 ];
 
 /// Brings the tables to this version's shape; does nothing when they have it.

@@ -2,6 +2,7 @@
 //! carries out what the reconciler wants: see `rockpool_directory::reconciler`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -17,6 +18,7 @@ use super::{Parts, Stage, identify};
 use crate::cluster::{MemberList, MemberTable, VOTES_ON, no_member, prepare_database};
 use crate::database::{DbError, RefusalKind};
 use crate::error::StartError;
+use crate::meta::sweep::sweep;
 use crate::roles;
 use crate::rooms::Rooms;
 use crate::services::Services;
@@ -25,6 +27,8 @@ use crate::services::Services;
 const TELL_WITHIN: Duration = Duration::from_secs(3);
 /// Between two tries while there is no majority.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
+/// Between two looks for rows that have expired.
+const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
 
 /// Brings the node up, then keeps it.
 pub(super) async fn run(parts: Arc<Parts>) {
@@ -38,12 +42,25 @@ pub(super) async fn run(parts: Arc<Parts>) {
     }
     parts.ready.store(true, Ordering::SeqCst);
     parts.stage.send_replace(Stage::Ready);
-    let failed = match reconcile(&parts).await {
+    let reconciled = tokio::select! {
+        reconciled = reconcile(&parts) => reconciled,
+        never = keep_sweeping(&parts) => match never {},
+    };
+    let failed = match reconciled {
         Ok(()) => return,
         Err(failed) => failed,
     };
     parts.ready.store(false, Ordering::SeqCst);
     parts.stage.send_replace(Stage::Failed(Arc::new(failed)));
+}
+
+async fn keep_sweeping(parts: &Parts) -> Infallible {
+    loop {
+        tokio::time::sleep(SWEEP_EVERY).await;
+        if let Err(error) = sweep(&parts.database).await {
+            tracing::warn!(%error, "expired sessions could not be removed; it is tried again later");
+        }
+    }
 }
 
 /// Drives the reconciler until the node stops. An error is the end of the node: its store failed, or it was removed.

@@ -1,9 +1,10 @@
 //! One's own account: another password, where it was logged in to, its end.
 
 use rockpool_proto::meta::v1 as wire;
+use rockpool_sqlnode::meta::sweep::sweep;
 use tonic::Code;
 
-use super::support::{Cluster, PASSWORD, TestDevice};
+use super::support::{Cluster, PASSWORD, TestDevice, bearer};
 
 const NEW: &str = "a longer password";
 
@@ -82,4 +83,23 @@ async fn a_deleted_account_is_gone_and_nobody_takes_its_name() {
     let request =
         wire::SignUpRequest { login_name: "Ann".into(), password: PASSWORD.into(), device, ..Default::default() };
     assert_eq!(node.auth().sign_up(request).await.unwrap_err().code(), Code::AlreadyExists);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_an_abandoned_device_leaves_goes_when_it_has_expired() {
+    let (cluster, node) = Cluster::single().await;
+    let ann = node.sign_up("ann").await;
+    let pool = node.pool(&ann, &[]).await;
+    let _stream = ann.open(&node, &pool).await.unwrap();
+    let refresh = wire::RefreshRequest { refresh_token: ann.tokens.refresh_token.clone() };
+    let tokens = node.auth().refresh(refresh).await.unwrap().into_inner();
+    node.auth().logout(bearer(&tokens.access_token, wire::LogoutRequest {})).await.unwrap();
+    let sql = "SELECT (SELECT count(*) FROM meta.spent_refresh_tokens), (SELECT count(*) FROM meta.sessions), \
+               (SELECT count(*) FROM meta.presence_intervals)";
+    for (days_later, expected) in [(29, [1, 1, 1]), (3, [0, 0, 1]), (365, [0, 0, 0])] {
+        cluster.clock.shift_by_us(days_later * 86_400_000_000);
+        sweep(&node.database).await.unwrap();
+        let row = node.database.transaction(|tx| tx.query_one(sql, &[])).await.unwrap();
+        assert_eq!([0, 1, 2].map(|at| row.int(at).unwrap()), expected);
+    }
 }

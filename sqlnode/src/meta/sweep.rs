@@ -1,0 +1,62 @@
+//! Removes what was kept for safety once it is of no use any more.
+//!
+//! A device that stays tidies up behind itself. This is for the rows of those that were revoked, abandoned or deleted.
+
+use rockpool_sql::Value;
+
+use super::sessions::REFRESH_US;
+use crate::database::{Database, DbError, time};
+
+const DAY_US: i64 = 24 * 60 * 60 * 1_000_000;
+
+/// Rows that go at some age.
+struct Expiring {
+    age_us: i64,
+    /// Finds the keys of as many rows from before `$1` as one transaction removes.
+    find: &'static str,
+    key_columns: usize,
+    remove: &'static str,
+}
+
+/// Spent tokens come before the sessions that they refer to.
+const EXPIRING: [Expiring; 3] = [
+    Expiring {
+        age_us: REFRESH_US,
+        find: "SELECT refresh_hash FROM meta.spent_refresh_tokens WHERE spent_at < $1 LIMIT 100",
+        key_columns: 1,
+        remove: "DELETE FROM meta.spent_refresh_tokens WHERE refresh_hash = $1",
+    },
+    Expiring {
+        age_us: DAY_US,
+        find: "SELECT session_id FROM meta.sessions WHERE refresh_expires_at < $1 LIMIT 100",
+        key_columns: 1,
+        remove: "DELETE FROM meta.sessions WHERE session_id = $1",
+    },
+    Expiring {
+        age_us: 365 * DAY_US,
+        find: "SELECT device_id, presence_epoch FROM meta.presence_intervals WHERE left_at < $1 LIMIT 100",
+        key_columns: 2,
+        remove: "DELETE FROM meta.presence_intervals WHERE device_id = $1 AND presence_epoch = $2",
+    },
+];
+
+/// Removes all that has expired, in small transactions. Several nodes may do so at once.
+pub async fn sweep(database: &Database) -> Result<(), DbError> {
+    for expiring in &EXPIRING {
+        while sweep_some(database, expiring).await? > 0 {}
+    }
+    Ok(())
+}
+
+async fn sweep_some(database: &Database, expiring: &Expiring) -> Result<usize, DbError> {
+    let swept = database.transaction(|tx| {
+        let before = time(tx.now_us().saturating_sub(expiring.age_us));
+        let rows = tx.query(expiring.find, &[before])?;
+        for row in &rows {
+            let key: Result<Vec<Value>, _> = (0..expiring.key_columns).map(|at| row.value(at).cloned()).collect();
+            tx.execute(expiring.remove, &key?)?;
+        }
+        Ok(rows.len())
+    });
+    swept.await
+}
