@@ -1,8 +1,11 @@
 //! The floods: many connections from many addresses, each of which does the same again when the node ends it.
 
+use super::device::{NODES_NAME, sign_up_request};
 use super::http2;
 use anyhow::{Context, Result};
+use prost::Message;
 use rockpool_e2e::Node;
+use rockpool_proto::meta::v1::{LoginRequest, SignUpRequest};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::pem::PemObject;
@@ -54,7 +57,13 @@ pub(super) enum Flood {
     /// Ask much and take no answer.
     SlowReading,
     /// Guess a password of SQL.
+    Guesses,
+    /// Send headers that never end (CVE-2024-2653 and its kin).
+    Continuation,
+    /// Log in under invented names, each of which has a password hashed.
     LogIns,
+    /// Make accounts.
+    SignUps,
 }
 
 /// How much, and for how long.
@@ -67,6 +76,7 @@ pub(super) struct Size {
 }
 
 /// The node that is flooded.
+#[derive(Clone)]
 pub(super) struct Target {
     grpc: SocketAddr,
     sql: SocketAddr,
@@ -85,7 +95,7 @@ pub(super) fn allow_descriptors() -> usize {
 
 impl Flood {
     /// All of them, in the order of the report.
-    pub(super) const ALL: [Flood; 9] = [
+    pub(super) const ALL: [Flood; 12] = [
         Flood::Silence,
         Flood::HalfTls,
         Flood::HalfHeads,
@@ -94,7 +104,10 @@ impl Flood {
         Flood::Pings,
         Flood::Settings,
         Flood::SlowReading,
+        Flood::Continuation,
+        Flood::Guesses,
         Flood::LogIns,
+        Flood::SignUps,
     ];
 
     /// As the report calls it.
@@ -108,13 +121,16 @@ impl Flood {
             Flood::Pings => "pings",
             Flood::Settings => "settings",
             Flood::SlowReading => "answers not taken",
-            Flood::LogIns => "guessed passwords",
+            Flood::Continuation => "endless headers",
+            Flood::Guesses => "guessed SQL passwords",
+            Flood::LogIns => "log-ins",
+            Flood::SignUps => "sign-ups",
         }
     }
 }
 
 /// Floods the node, and answers how often somebody connected.
-pub(super) async fn run(flood: Flood, target: &Target, size: Size) -> Result<u64> {
+pub(super) async fn run(flood: Flood, target: &Target, size: Size, challenge: Vec<u8>) -> Result<u64> {
     let many = size.connections;
     let few = many.min(BUSY_CONNECTIONS);
     let Target { grpc, sql, http, .. } = *target;
@@ -190,7 +206,27 @@ pub(super) async fn run(flood: Flood, target: &Target, size: Size) -> Result<u64
             let size = Size { connections: few * 4, ..size };
             speak(target, size, http2::settings(0), calls.collect::<Vec<_>>().concat(), 1).await
         }
-        Flood::LogIns => {
+        Flood::Continuation => {
+            let headers = http2::endless_headers(FRAMES_AT_ONCE);
+            speak(target, Size { connections: few, ..size }, http2::settings(65_535), headers, 1).await
+        }
+        Flood::LogIns | Flood::SignUps => {
+            let (http2, numbers) = (target.http2.clone(), AtomicU64::new(1));
+            storm(size, few * 2, move |who| {
+                let request = sign_up_request(numbers.fetch_add(1, Ordering::Relaxed), &challenge);
+                let (path, message) = match flood {
+                    Flood::SignUps => ("/rockpool.meta.v1.Auth/SignUp", request.encode_to_vec()),
+                    _ => {
+                        let SignUpRequest { login_name, password, device, .. } = request;
+                        ("/rockpool.meta.v1.Auth/Login", LoginRequest { login_name, password, device }.encode_to_vec())
+                    }
+                };
+                let http2 = http2.clone();
+                async move { http2::ask(secure(&http2, connect(who, grpc).await?).await?, path, &message).await }
+            })
+            .await
+        }
+        Flood::Guesses => {
             let tls = Arc::clone(&target.tls);
             storm(size, few * 4, move |who| {
                 let mut tls = MakeRustlsConnect::new((*tls).clone());
@@ -263,7 +299,7 @@ async fn connect(who: usize, to: SocketAddr) -> Result<TcpStream> {
 }
 
 async fn secure(connector: &TlsConnector, stream: TcpStream) -> Result<TlsStream<TcpStream>> {
-    Ok(connector.connect(ServerName::try_from("rockpool.internal")?, stream).await?)
+    Ok(connector.connect(ServerName::try_from(NODES_NAME)?, stream).await?)
 }
 
 /// Says nothing more until the node ends it.

@@ -1,5 +1,8 @@
 //! HTTP/2 by hand: frames that no library would send.
 
+use anyhow::Result;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+
 /// What every connection begins with.
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -8,6 +11,7 @@ const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
+const CONTINUATION: u8 = 9;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 const INITIAL_WINDOW_SIZE: u16 = 4;
@@ -61,4 +65,23 @@ pub(super) fn data(stream: u32, bytes: &[u8], last: bool) -> Vec<u8> {
 /// The call is of no interest any more.
 pub(super) fn reset(stream: u32) -> Vec<u8> {
     frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes())
+}
+
+/// The headers of a call, in so many frames and still without an end.
+pub(super) fn endless_headers(frames: usize) -> Vec<u8> {
+    [frame(HEADERS, 0, 1, &[0x83]), frame(CONTINUATION, 0, 1, b"\0\x01a\x01b").repeat(frames)].concat()
+}
+
+/// Makes one call on a new connection, and waits until its answer begins.
+pub(super) async fn ask(mut stream: impl AsyncRead + AsyncWrite + Unpin, path: &str, message: &[u8]) -> Result<()> {
+    let message = [&[0][..], &(message.len() as u32).to_be_bytes(), message].concat();
+    stream.write_all(&[PREFACE, &empty_settings(), &call(1, path), &data(1, &message, true)].concat()).await?;
+    loop {
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).await?;
+        if head[3] == HEADERS {
+            return Ok(());
+        }
+        stream.read_exact(&mut vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize]).await?;
+    }
 }

@@ -1,5 +1,6 @@
 //! The normal load: clients who were there before anything happened, and go on as they did.
 
+use super::device::Device;
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use rockpool_e2e::{Node, sql};
@@ -8,14 +9,11 @@ use rockpool_proto::meta::v1::cluster_info_client::ClusterInfoClient;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 use tokio::task::JoinSet;
-use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
 /// Between an answer and the next call.
 const PAUSE: Duration = Duration::from_millis(5);
 /// Bytes of a row: so many that the store has to open files while it is flooded.
 const ROW_BYTES: usize = 64 * 1024;
-/// The name that every node's certificate carries.
-const NODES_NAME: &str = "rockpool.internal";
 
 /// What was seen of the load in a while.
 #[derive(Clone, Copy, Debug)]
@@ -41,7 +39,7 @@ pub(super) struct Load {
 
 impl Load {
     /// One client inserts rows, another asks by gRPC.
-    pub(super) async fn start(node: &Node) -> Result<Load> {
+    pub(super) async fn start(node: &Node, device: &Device) -> Result<Load> {
         let calls = Arc::new(Mutex::new(Calls { times: Histogram::new(3)?, refused: 0 }));
         let mut clients = JoinSet::new();
 
@@ -56,10 +54,7 @@ impl Load {
             }
         });
 
-        let authority = std::fs::read_to_string(node.data.join("ca.crt"))?;
-        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(authority)).domain_name(NODES_NAME);
-        let endpoint = Endpoint::from_shared(format!("https://{}", node.grpc))?.tls_config(tls)?;
-        let mut client = ClusterInfoClient::new(endpoint.connect().await?);
+        let mut client = ClusterInfoClient::new(device.connect().await?);
         let counted = Arc::clone(&calls);
         clients.spawn(async move {
             loop {

@@ -3,12 +3,15 @@
 //! ```text
 //!   load     two clients who were there before: one inserts rows, one asks by gRPC        load.rs
 //!   flood    many connections from many addresses that mean no good                       floods.rs, http2.rs
+//!   comeback a device that was there before connects anew in the middle of it          device.rs
 //!   table    the load's p99 before, during and after; the node's memory and descriptors; calls that were refused
 //! ```
 //!
 //! The node is one of its own that may have [`DESCRIPTORS`] descriptors. Everything stays on the loopback, and every flood is
-//! bounded in connections and in time. All of it shares the machine's processors: the flood's own work slows the load, too.
+//! bounded in connections and in time. An attacker has processors of their own; here the flood has a thread of the lowest
+//! priority, so that what is measured is the node's work for it.
 
+mod device;
 mod floods;
 mod http2;
 mod load;
@@ -16,6 +19,7 @@ mod load;
 use crate::idle::resident_mib;
 use crate::report::{Report, Table};
 use anyhow::{Context, Result, ensure};
+use device::Device;
 use floods::{Flood, Size, Target};
 use load::Load;
 use rockpool_e2e::{Node, Process};
@@ -48,7 +52,7 @@ pub(crate) struct Settings {
 impl Settings {
     /// What a measurement takes.
     pub(crate) const FULL: Settings = Settings {
-        calm: Duration::from_secs(3),
+        calm: Duration::from_secs(4),
         recovery: Duration::from_secs(60),
         size: Size { connections: 1_500, time: Duration::from_secs(8) },
     };
@@ -76,6 +80,10 @@ pub(crate) fn run(root: &Path, settings: Settings, report: &mut Report) -> Resul
     node.process = Some(Process::start("node", command, &node.log, false)?);
     node.wait_ready()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let mut flooding = tokio::runtime::Builder::new_multi_thread();
+    // On Linux a thread has a priority of its own. Where it is refused, the figures are worse.
+    flooding.worker_threads(1).enable_all().on_thread_start(|| _ = rustix::process::nice(19));
+    let flooding = flooding.build()?;
     let size = Size { connections: settings.size.connections.min(descriptors * 3 / 4), ..settings.size };
     report.fact(
         "abuse",
@@ -94,13 +102,17 @@ pub(crate) fn run(root: &Path, settings: Settings, report: &mut Report) -> Resul
             "calls",
             "refused",
             "flood's",
+            "comeback, ms",
         ],
     );
     runtime.block_on(async {
         let target = Target::new(&node)?;
-        let load = Load::start(&node).await.context("the normal load")?;
+        let device = Device::sign_up(&node).await.context("an account")?;
+        let load = Load::start(&node, &device).await.context("the normal load")?;
         for flood in Flood::ALL {
-            let row = measure(&mut node, &target, &load, flood, settings, size).await?;
+            let row =
+                measure(&mut node, &target, flooding.handle(), &load, &device, flood, Settings { size, ..settings })
+                    .await?;
             eprintln!("  {}: refused {}", flood.name(), row[8]);
             table.row(flood.name(), row);
         }
@@ -113,19 +125,27 @@ pub(crate) fn run(root: &Path, settings: Settings, report: &mut Report) -> Resul
 async fn measure(
     node: &mut Node,
     target: &Target,
+    flooding: &tokio::runtime::Handle,
     load: &Load,
+    device: &Device,
     flood: Flood,
     settings: Settings,
-    size: Size,
 ) -> Result<Vec<f64>> {
     let pid = node.process.as_ref().context("the node runs")?.pid();
+    let challenge = device::challenge(device.connect().await?).await?;
     load.take();
     tokio::time::sleep(settings.calm).await;
     let (before, memory_before) = (load.take(), resident_mib(pid)?);
 
     let most = Arc::new(Most::default());
     let watching = tokio::spawn(watch(pid, Arc::clone(&most)));
-    let made = floods::run(flood, target, size).await?;
+    let target = target.clone();
+    let flooded = flooding.spawn(async move { floods::run(flood, &target, settings.size, challenge).await });
+    tokio::time::sleep(settings.size.time / 2).await;
+    let came = Instant::now();
+    device.connect().await.with_context(|| format!("a device's way back during a flood: {}", flood.name()))?;
+    let comeback = came.elapsed();
+    let made = flooded.await??;
     let during = load.take();
     watching.abort();
 
@@ -157,6 +177,7 @@ async fn measure(
         during.calls as f64,
         (before.refused + during.refused + after.refused) as f64,
         made as f64,
+        comeback.as_secs_f64() * 1e3,
     ])
 }
 

@@ -17,7 +17,7 @@ fn a_node_lives_through_every_flood_and_refuses_nobody_who_was_there() -> Result
     let columns = table["columns"].as_array().context("columns")?;
     let refused = columns.iter().position(|column| column == "refused").context("a column of refused calls")?;
     let rows = table["rows"].as_array().context("rows")?;
-    ensure!(rows.len() >= 9, "{table}");
+    ensure!(rows.len() >= 12, "{table}");
     for row in rows {
         assert_eq!(row["values"][refused], 0.0, "{row}");
     }
