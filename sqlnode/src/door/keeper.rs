@@ -9,13 +9,14 @@
 //! ```
 //!
 //! A crowd is what comes from one address. So whoever connects again and again from one place only pushes out
-//! themselves, and of the places for those who are admitted one address gets its share and no more.
+//! themselves, and of the places for those who are admitted one address gets its share and no more. An address is *familiar*
+//! once somebody there has shown a token, a password or a node's certificate; a few from there are no crowd.
 //!
 //! Being answered is what counts, not asking: anybody can begin calls and never finish them. A device's signalling is an answer
 //! that lasts, and a client that asks now and then was answered lately.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,10 @@ pub(super) struct Visitor(u64);
 /// Whoever was answered keeps the place for so long, or all who rest between two calls would make room for those who take no
 /// answers and so are never at rest.
 const REST: Duration = Duration::from_secs(30);
+/// Addresses that count as familiar at least; twice as many at most.
+const FAMILIAR_KEPT: usize = 32_768;
+/// So many pending connections from a familiar address are as much of a crowd as one from elsewhere.
+const FAMILIAR_CROWD: usize = 16;
 
 /// How many connections there is room for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -91,6 +96,8 @@ pub(super) struct Doorkeeper {
     unanswered: BTreeSet<(u64, Visitor)>,
     /// The same by address.
     unanswered_from: BTreeSet<(Network, u64, Visitor)>,
+    /// Where people have shown who they are: lately, and before that.
+    familiar: [HashSet<Network>; 2],
 }
 
 impl Doorkeeper {
@@ -104,6 +111,7 @@ impl Doorkeeper {
             admitted_from: HashMap::new(),
             unanswered: BTreeSet::new(),
             unanswered_from: BTreeSet::new(),
+            familiar: Default::default(),
         }
     }
 
@@ -185,6 +193,19 @@ impl Doorkeeper {
         self.unanswered_from.remove(&(network, since, visitor));
     }
 
+    /// It has shown whose it is.
+    pub(super) fn prove(&mut self, visitor: Visitor) {
+        let [lately, before] = &mut self.familiar;
+        if lately.len() >= FAMILIAR_KEPT {
+            *before = std::mem::take(lately);
+        }
+        lately.extend(self.visitors.get(&visitor).map(|stay| stay.network));
+    }
+
+    pub(super) fn is_familiar(&self, network: Network) -> bool {
+        self.familiar.iter().any(|networks| networks.contains(&network))
+    }
+
     /// It is a node of the cluster.
     pub(super) fn recognize_node(&mut self, visitor: Visitor) {
         if let Some(stay) = self.visitors.get_mut(&visitor)
@@ -242,21 +263,20 @@ impl Doorkeeper {
     }
 
     fn make_room(&mut self, now: Instant, network: Network) -> Result<(), Full> {
-        let from_there = self.admitted_from.get(&network).copied().unwrap_or_default();
-        let leaves = if from_there >= self.places.admitted_per_address {
-            let own = self.unanswered_from.range((network, 0, Visitor(0))..).next();
-            own.filter(|(from, ..)| *from == network).map(|(.., visitor)| *visitor)
-        } else if self.admitted >= self.places.admitted {
-            self.unanswered.first().map(|(_, visitor)| *visitor)
-        } else {
-            return Ok(());
-        };
         let rests = |visitor: &Visitor| match self.visitors.get(visitor).map(|stay| &stay.state) {
             Some(State::Admitted { rests_until: Some(until), .. }) => now < *until,
             _ => false,
         };
-        let leaves = leaves.filter(|visitor| !rests(visitor)).ok_or(Full)?;
-        self.send_away(leaves);
+        let from_there = self.admitted_from.get(&network).copied().unwrap_or_default();
+        let leaves = if from_there >= self.places.admitted_per_address {
+            let own = self.unanswered_from.range((network, 0, Visitor(0))..);
+            own.take_while(|(from, ..)| *from == network).map(|(.., visitor)| *visitor).find(|it| !rests(it))
+        } else if self.admitted >= self.places.admitted {
+            self.unanswered.iter().map(|(_, visitor)| *visitor).find(|it| !rests(it))
+        } else {
+            return Ok(());
+        };
+        self.send_away(leaves.ok_or(Full)?);
         Ok(())
     }
 
@@ -265,6 +285,9 @@ impl Doorkeeper {
         let mut crowds: HashMap<Network, usize> = HashMap::new();
         for network in self.pending.values().copied().chain(newcomer) {
             *crowds.entry(network).or_default() += 1;
+        }
+        for (_, crowd) in crowds.iter_mut().filter(|(network, _)| self.is_familiar(**network)) {
+            *crowd /= FAMILIAR_CROWD;
         }
         let largest = self.pending.iter().max_by_key(|(visitor, network)| (crowds[*network], Reverse(**visitor)));
         largest.map(|(visitor, _)| *visitor)
@@ -425,5 +448,25 @@ mod tests {
         let Doorkeeper { visitors, pending, admitted, admitted_from, unanswered, unanswered_from, .. } = day.keeper;
         assert!(visitors.is_empty() && pending.is_empty() && admitted == 0 && admitted_from.is_empty());
         assert!(unanswered.is_empty() && unanswered_from.is_empty());
+    }
+
+    #[test]
+    fn a_flood_from_many_addresses_pushes_out_nobody_from_a_familiar_one() {
+        let mut day = Day::new();
+        let known = day.admit(1).unwrap();
+        day.keeper.prove(known);
+        for from in [1, 1].into_iter().chain(10..100) {
+            day.arrive(from);
+        }
+        assert!(!day.sent_away().contains(&1));
+    }
+
+    #[test]
+    fn one_who_rests_keeps_no_place_for_strangers_behind() {
+        let mut day = Day::new();
+        let resting = day.attach(1);
+        day.keeper.end_answer(day.now, resting);
+        assert!([2, 3, 4].map(|from| day.admit(from)).iter().all(Result::is_ok));
+        assert_eq!(day.sent_away(), [2]);
     }
 }

@@ -10,14 +10,17 @@
 //! A stranger needs neither an account nor a byte to connect, and every connection takes a descriptor, of which the store and
 //! the other nodes need some as well. So there are fewer places than descriptors, and whoever says nothing keeps none that
 //! somebody else needs. How long a connection may say nothing is its listener's to decide: it knows what is expected.
+//! How much processor time it gets until it has shown whose it is, `meter` says.
 
 mod keeper;
 mod ledger;
+mod meter;
 mod patient;
 mod shares;
 
 pub use keeper::Places;
 pub(crate) use ledger::{Ledger, Upload};
+pub(crate) use meter::Stepwise;
 pub(crate) use patient::Patient;
 pub use shares::Shares;
 
@@ -29,12 +32,17 @@ use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 
+use crate::address::Network;
 use keeper::{Doorkeeper, Exit, Full, Visitor};
+use meter::{Meter, Tab};
 
 /// A pause after the system refused to accept a connection.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// How long whoever has to make room may take to be gone: it hears of it at once, and does nothing more.
 const GONE_WITHIN: Duration = Duration::from_secs(1);
+/// So many are sent away in a row, then there is a pause: those who are pending get the time to say something.
+const SENT_AWAY_IN_A_ROW: u64 = 2;
+const SEND_AWAY_PAUSE: Duration = Duration::from_millis(1);
 /// That some had to make room is told once in this time.
 const TELL_EVERY: Duration = Duration::from_secs(10);
 
@@ -43,6 +51,9 @@ pub(crate) struct Door {
     /// What is listened for, as the log says it.
     name: &'static str,
     keeper: Mutex<Doorkeeper>,
+    /// The lanes of familiar addresses and of all others.
+    familiar: Arc<Meter>,
+    strange: Arc<Meter>,
     sent_away: Mutex<SentAway>,
 }
 
@@ -55,7 +66,13 @@ struct SentAway {
 
 impl Door {
     pub(crate) fn new(name: &'static str, places: Places) -> Arc<Door> {
-        Arc::new(Door { name, keeper: Mutex::new(Doorkeeper::new(places)), sent_away: Mutex::default() })
+        Arc::new(Door {
+            name,
+            keeper: Mutex::new(Doorkeeper::new(places)),
+            familiar: Meter::new(),
+            strange: Meter::new(),
+            sent_away: Mutex::default(),
+        })
     }
 
     /// Hands over whoever connects, until `stop`. Of a visit and its socket, the socket has to go first.
@@ -65,6 +82,7 @@ impl Door {
         stop: &CancellationToken,
         mut serve: impl FnMut(Visit, TcpStream, SocketAddr),
     ) {
+        let mut made_room = 0u64;
         loop {
             let accepted = tokio::select! {
                 () = stop.cancelled() => return,
@@ -78,6 +96,10 @@ impl Door {
                         self.count_sent_away();
                         // Its place is free when its descriptor is.
                         let _ = tokio::time::timeout(GONE_WITHIN, exit.gone.cancelled()).await;
+                        made_room += 1;
+                        if made_room.is_multiple_of(SENT_AWAY_IN_A_ROW) {
+                            tokio::time::sleep(SEND_AWAY_PAUSE).await;
+                        }
                     }
                 }
                 // The client was gone before it was accepted.
@@ -94,8 +116,10 @@ impl Door {
     }
 
     fn arrive(self: &Arc<Self>, from: IpAddr) -> (Visit, Option<Exit>) {
-        let (visitor, exit, leaves) = self.keeper.lock().arrive(from);
-        (Visit { door: Arc::clone(self), visitor, exit }, leaves)
+        let mut keeper = self.keeper.lock();
+        let tab = Tab::new(if keeper.is_familiar(Network::of(from)) { &self.familiar } else { &self.strange });
+        let (visitor, exit, leaves) = keeper.arrive(from);
+        (Visit { door: Arc::clone(self), visitor, exit, tab }, leaves)
     }
 
     /// Somebody without a socket.
@@ -130,6 +154,7 @@ pub(crate) struct Visit {
     door: Arc<Door>,
     visitor: Visitor,
     exit: Exit,
+    pub(crate) tab: Arc<Tab>,
 }
 
 impl Visit {
@@ -144,8 +169,17 @@ impl Visit {
         Answering(Arc::clone(self))
     }
 
+    /// It has shown whose it is.
+    pub(crate) fn prove(&self) {
+        if !self.tab.is_proven() {
+            self.tab.prove();
+            self.door.keeper.lock().prove(self.visitor);
+        }
+    }
+
     /// It showed the certificate of a node of this cluster.
     pub(crate) fn recognize_node(&self) {
+        self.prove();
         self.door.keeper.lock().recognize_node(self.visitor);
     }
 

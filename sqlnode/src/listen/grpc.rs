@@ -24,9 +24,9 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rockpool_proto::NodeId;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Status;
@@ -36,7 +36,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
 use super::guest::{Guest, Patience};
 use crate::cluster::{MemberTable, no_member};
-use crate::door::{Door, Ledger, Places, Visit};
+use crate::door::{Door, Ledger, Places, Stepwise, Visit};
 use crate::error::StartError;
 use crate::identity::NodeTls;
 
@@ -159,7 +159,7 @@ impl GrpcServer {
         // Without it answers are as right, and later.
         let _ = socket.set_nodelay(true);
         let handshake = tokio::select! {
-            handshake = tokio::time::timeout(self.patience.first_call, self.tls.accept(socket)) => handshake,
+            handshake = tokio::time::timeout(self.patience.first_call, visit.tab.paced(self.tls.accept(socket))) => handshake,
             () = visit.told_to_leave() => return,
             () = stop.cancelled() => return,
         };
@@ -178,7 +178,7 @@ impl GrpcServer {
             };
             let mut settings = settings();
             settings.max_concurrent_streams(STREAMS_OF_NODE_MAX);
-            drive(&settings, stream, info, answer, visit.told_to_leave(), &stop).await;
+            drive(&settings, &visit, stream, info, answer, visit.told_to_leave(), &stop).await;
         } else {
             let guest = Guest::new(self.router.clone(), Arc::clone(&visit), Arc::clone(&self.ledger), self.patience);
             let guest = Arc::new(guest);
@@ -194,7 +194,7 @@ impl GrpcServer {
                 .initial_stream_window_size(WINDOW_OF_GUEST_BYTES.0)
                 .initial_connection_window_size(WINDOW_OF_GUEST_BYTES.1)
                 .max_send_buf_size(UNSENT_TO_GUEST_BYTES_MAX);
-            drive(&settings, stream, info, answer, overstays, &stop).await;
+            drive(&settings, &visit, Stepwise::new(stream, &visit.tab), info, answer, overstays, &stop).await;
         }
     }
 }
@@ -213,7 +213,8 @@ fn settings() -> http2::Builder<TokioExecutor> {
 /// Speaks HTTP/2 with one client until either side ends it, or `ended` does. After `stop` no new call is taken.
 async fn drive<A: Future<Output = Response> + Send + 'static>(
     settings: &http2::Builder<TokioExecutor>,
-    stream: TlsStream<TcpStream>,
+    visit: &Arc<Visit>,
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     info: Info,
     answer: impl Fn(Request) -> A,
     ended: impl Future<Output = ()>,
@@ -223,15 +224,15 @@ async fn drive<A: Future<Output = Response> + Send + 'static>(
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(info.get_ref().clone());
         request.extensions_mut().insert(info.clone());
-        let answer = answer(request);
-        async move { Ok::<_, Infallible>(answer.await) }
+        let (answer, tab) = (answer(request), Arc::clone(&visit.tab));
+        async move { Ok::<_, Infallible>(tab.charged(answer).await) }
     });
     let mut connection = pin!(settings.serve_connection(TokioIo::new(stream), service));
     let mut ended = pin!(ended);
     let mut stopping = false;
     loop {
         tokio::select! {
-            done = &mut connection => {
+            done = visit.tab.paced(&mut connection) => {
                 if let Err(error) = done {
                     tracing::debug!(%error, "a gRPC connection ended");
                 }

@@ -26,6 +26,10 @@ use tonic::codegen::Service;
 
 use crate::door::{Answering, Ledger, Upload, Visit};
 
+/// The beginnings of the calls that succeed only with a token or a password.
+const PROVING: [&str; 7] =
+    ["Accounts/", "Devices/", "Pools/", "Signalling/", "Auth/Login", "Auth/Refresh", "Auth/WhoAmI"];
+
 /// How long strangers may take for things.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
@@ -65,6 +69,8 @@ impl Guest {
                 "This node has as many connections as it can keep, and all are in use. Try another node, or again soon.",
             ));
         }
+        let call = request.uri().path().strip_prefix("/rockpool.meta.v1.").unwrap_or_default();
+        let proves = PROVING.iter().any(|beginning| call.starts_with(beginning));
         let upload = Arc::new(self.ledger.begin());
         let request =
             request.map(|body| Body::new(Counted { body, prefix: Prefix::default(), upload: Arc::clone(&upload) }));
@@ -79,7 +85,13 @@ impl Guest {
             )),
         };
         upload.finish();
-        answer.map(|body| Body::new(Answer::new(body, Arc::clone(&self.unread), self.visit.answer())))
+        // A call that succeeds has its status at its end.
+        if proves && answer.status().is_success() && !answer.headers().contains_key(Status::GRPC_STATUS) {
+            self.visit.prove();
+        }
+        // Anybody can get answers, and leave them unread: those to a stranger hold no place.
+        let answering = self.visit.tab.is_proven().then(|| self.visit.answer());
+        answer.map(|body| Body::new(Answer::new(body, Arc::clone(&self.unread), answering)))
     }
 
     /// Resolves, with the reason, when the connection should end.
@@ -180,11 +192,11 @@ struct Answer {
     body: Body,
     unread: Arc<Unread>,
     number: u64,
-    _answering: Answering,
+    _answering: Option<Answering>,
 }
 
 impl Answer {
-    fn new(body: Body, unread: Arc<Unread>, answering: Answering) -> Answer {
+    fn new(body: Body, unread: Arc<Unread>, answering: Option<Answering>) -> Answer {
         let number = {
             let mut waiting = unread.waiting.lock();
             waiting.0 += 1;

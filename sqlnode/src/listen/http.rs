@@ -74,7 +74,7 @@ async fn connection(visit: Visit, socket: TcpStream, router: Router) {
     settings.timer(TokioTimer::new()).header_read_timeout(CONNECTION_MAX).keep_alive(false);
     let serving = settings.serve_connection(TokioIo::new(socket), service);
     tokio::select! {
-        served = tokio::time::timeout(CONNECTION_MAX, serving) => match served {
+        served = tokio::time::timeout(CONNECTION_MAX, visit.tab.paced(serving)) => match served {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::debug!(%error, "an HTTP connection ended"),
             Err(_) => tracing::debug!("an HTTP connection took too long"),

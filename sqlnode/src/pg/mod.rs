@@ -190,8 +190,9 @@ impl PgServer {
             if let Err(error) = prepare(&socket) {
                 tracing::debug!(%from, %error, "the options of a connection could not be set");
             }
+            let logging_in = visit.tab.paced(startup::log_in(socket, from, &shared));
             let logged_in = tokio::select! {
-                logged_in = tokio::time::timeout(STARTUP_TIMEOUT, startup::log_in(socket, from, &shared)) => logged_in,
+                logged_in = tokio::time::timeout(STARTUP_TIMEOUT, logging_in) => logged_in,
                 () = shared.stopping.cancelled() => return,
                 () = visit.told_to_leave() => {
                     tracing::debug!(%from, "a PostgreSQL client that was slow to log in made room for others");
@@ -209,6 +210,7 @@ impl PgServer {
                     return;
                 }
             };
+            visit.prove();
             let visit = Arc::new(visit);
             if visit.admit().is_err() {
                 let told = too_many(logged_in.stream, shared.options.connections_max);

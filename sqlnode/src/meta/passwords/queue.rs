@@ -65,7 +65,7 @@ pub(super) struct Queue {
     /// The lane that was served last.
     served_last: usize,
     served_max: usize,
-    being_served: Vec<Ticket>,
+    being_served: Vec<(usize, Ticket)>,
     tickets: u64,
 }
 
@@ -118,16 +118,18 @@ impl Queue {
             return None;
         }
         let turns = (1..=self.lanes.len()).map(|step| (self.served_last + step) % self.lanes.len());
-        let lane = turns.into_iter().find(|lane| !self.lanes[*lane].places.is_empty())?;
+        // Strangers have one hasher at most: the other processors are for those who are there.
+        let is_taken = |lane: usize| lane == Lane::Stranger as usize && self.being_served.iter().any(|it| it.0 == lane);
+        let lane = turns.into_iter().find(|lane| !self.lanes[*lane].places.is_empty() && !is_taken(*lane))?;
         let ticket = self.lanes[lane].next()?;
         self.served_last = lane;
-        self.being_served.push(ticket);
+        self.being_served.push((lane, ticket));
         Some(ticket)
     }
 
     /// Somebody was served, or waits no longer.
     pub(super) fn leave(&mut self, ticket: Ticket) {
-        self.being_served.retain(|served| *served != ticket);
+        self.being_served.retain(|(_, served)| *served != ticket);
         for lane in &mut self.lanes {
             lane.places.retain(|(_, waiting, _)| *waiting != ticket);
         }
@@ -258,7 +260,7 @@ mod tests {
     #[test]
     fn who_gives_up_is_not_served_and_no_more_are_served_than_there_are_hashers() {
         let mut queue = Queue::new(2);
-        let [a, b, c, d] = [0, 1, 2, 3].map(|n| queue.arrive(Lane::Stranger, stranger(n)).unwrap().ticket);
+        let [a, b, c, d] = [0, 1, 2, 3].map(|n| queue.arrive(Lane::Address, stranger(n)).unwrap().ticket);
         assert_eq!([queue.serve(), queue.serve(), queue.serve()], [Some(a), Some(b), None]);
         queue.leave(c);
         queue.leave(a);
