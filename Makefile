@@ -14,7 +14,7 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 
-.PHONY: help setup build demo test lint unit wasm crate simulate campaign upgrade clients fresh bench clean
+.PHONY: help setup build demo test lint unit wasm crate simulate campaign fuzz audit upgrade clients fresh bench clean
 
 help: ## This list
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -34,6 +34,7 @@ test: lint unit wasm simulate ## Everything that CI checks
 lint: setup
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --release --locked --workspace --all-targets -- -D warnings
+	@scripts/audit
 
 # Side by side where cargo-nextest is there; the same tests without.
 unit: build
@@ -56,6 +57,12 @@ simulate: build ## The simulator's smoke seeds, each run twice; SEEDS=200
 
 campaign: build ## A longer simulation; MINUTES=10
 	target/release/rockpool-sim --minutes $(MINUTES)
+
+fuzz: setup ## Fuzz all that reads what others send; MINUTES=10 each, ONLY=sql,frames
+	@scripts/fuzz $(MINUTES) $$(tr , ' ' <<<'$(ONLY)')
+
+audit: ## Licences, sources and advisories of all dependencies; fails for an advisory that deny.toml does not answer
+	@scripts/audit --strict
 
 upgrade: setup ## Run an earlier build and this one beside each other, there and back, then upgrade the cluster
 	@scripts/upgrade

@@ -1,0 +1,197 @@
+//! Ann's device, with a link to Eve, who belongs to the pool and signs whatever she likes.
+
+// The simulator's, which uses more of it.
+#[path = "../../../sim/src/pool/disk.rs"]
+mod disk;
+#[allow(dead_code)]
+#[path = "../../../sim/src/pool/files.rs"]
+mod files;
+mod pair;
+
+use bytes::Bytes;
+use prost::Message;
+use rockpool_peer_core::entry::{EntryHash, Header, HybridTime, LastEntry};
+use rockpool_peer_core::identity::SigningContext;
+use rockpool_peer_core::*;
+use rockpool_proto::AccountId;
+use rockpool_proto::peer::v1::{self as wire, peer_frame::Kind as Frame, signal_content::Kind as Says};
+
+use crate::script::{script, steps};
+use pair::{ANN, Device, EVE, POOL, STORY, WALL_MS, keys};
+
+// The kinds of step. Any other lets so many seconds pass.
+const CONTROL: u8 = 1;
+const BULK: u8 = 2;
+const BY_CLUSTER: u8 = 3;
+
+/// Stands for the hash of the entry before, which changes with each mutation of that.
+const THE_ONE_BEFORE: EntryHash = EntryHash([0xee; 32]);
+
+fn linked() -> Device {
+    let mut ann = Device::start(ANN, Default::default());
+    STORY.linking.iter().for_each(|input| ann.feed(input.clone()));
+    ann.events.clear();
+    ann
+}
+
+fn over(purpose: Purpose, frame: Bytes) -> Input {
+    let connection = STORY.linking.iter().find_map(|input| match input {
+        Input::ChannelOpen(connection, _) if connection.purpose == purpose => Some(*connection),
+        _ => None,
+    });
+    Input::Frame(connection.expect("both connections stand"), ChannelId::Reliable, frame)
+}
+
+fn encoded(kind: Frame) -> Bytes {
+    let asks = matches!(kind, Frame::EntriesRequest(_) | Frame::RangesCancel(_));
+    let requester_device_id = if asks { id_bytes(EVE) } else { Bytes::new() };
+    wire::PeerFrame { kind: Some(kind), requester_device_id }.encode_to_vec().into()
+}
+
+fn id_bytes(who: u8) -> Bytes {
+    Bytes::copy_from_slice(keys(who).device_id().as_bytes())
+}
+
+/// Ann goes on with her day. Returns whether she had nothing to complain of.
+fn goes_on(ann: &mut Device) -> bool {
+    let content = !ann.events.iter().any(|event| matches!(event, Event::Warning(_) | Event::LinkDown(_)));
+    ann.command(Command::Say("still here".into()));
+    for entry in ann.peer.history(None, 100) {
+        let _ = (ann.peer.has_gap_before(&entry), entry.shown_ms(WALL_MS));
+    }
+    let _ = (ann.peer.missing_entries(), ann.peer.offers());
+    [25, 60].into_iter().for_each(|seconds| ann.wait(seconds));
+    content
+}
+
+/// Control and bulk frames, while each downloads a file of the other's.
+pub(crate) fn frames(input: &[u8]) -> bool {
+    let mut ann = linked();
+    STORY.offering.iter().for_each(|input| ann.feed(input.clone()));
+    for (kind, frame) in steps(input) {
+        match kind {
+            CONTROL => ann.feed(over(Purpose::Control, frame)),
+            BULK => ann.feed(over(Purpose::Bulk, frame)),
+            seconds => ann.wait(seconds.into()),
+        }
+    }
+    goes_on(&mut ann)
+}
+
+pub(crate) fn frame_seeds() -> Vec<Vec<u8>> {
+    let heard = |inputs: &[Input]| {
+        script(inputs.iter().filter_map(|input| match input {
+            Input::Frame(on, _, frame) => Some((if on.purpose == Purpose::Bulk { BULK } else { CONTROL }, frame)),
+            _ => None,
+        }))
+    };
+    let destinations = vec![wire::Destination { device_id: id_bytes(ANN), visited: false }];
+    let others = [
+        Frame::Have(wire::Have { heads: vec![wire::ChainHead { device_id: id_bytes(EVE), counter: 3 }] }),
+        Frame::EntriesRequest(wire::EntriesRequest { device_id: id_bytes(ANN), first_counter: 1, last_counter: 9 }),
+        Frame::RangesRefused(wire::RangesRefused { request_id: 1, reason: 3 }),
+        Frame::RangesCancel(wire::RangesCancel { request_id: 1 }),
+        Frame::Ping(wire::Ping { nonce: 1 }),
+        Frame::Package(wire::Package {
+            source_device_id: id_bytes(EVE),
+            destinations,
+            hops_left: 1,
+            ..Default::default()
+        }),
+    ];
+    let others = others.map(|kind| [script([(CONTROL, encoded(kind))]), heard(&STORY.transferring)].concat());
+    others.into_iter().chain([heard(&STORY.linking), heard(&STORY.offering)]).collect()
+}
+
+/// Entries that Eve signs: each step is an `Entry` without its signature, whose body is without its salt. What they leave on
+/// Ann's disk must not keep her device from starting again.
+pub(crate) fn entries(input: &[u8]) -> bool {
+    let (mut ann, eve, mut before) = (linked(), keys(EVE), THE_ONE_BEFORE);
+    for (_, step) in steps(input) {
+        let Ok(mut entry) = wire::Entry::decode(step) else { continue };
+        if !entry.body.is_empty() {
+            entry.body = [&[0; 16][..], &entry.body].concat().into();
+        }
+        if let Ok(mut header) = wire::EntryHeader::decode(entry.header.clone()) {
+            header.body_hash = blake3::derive_key("rockpool 2026 entry body v1", &entry.body).to_vec().into();
+            if header.previous_hash == THE_ONE_BEFORE.0[..] {
+                header.previous_hash = before.0.to_vec().into();
+            }
+            // A checkpoint gets a chain anywhere, but only with two numbers that fit.
+            header.counter = header.counter.max(header.first_kept);
+            entry.header = header.encode_to_vec().into();
+        }
+        entry.signature = eve.sign(SigningContext::LogEntry, &[&entry.header]).to_vec().into();
+        before = StoredEntry::from_wire(POOL, entry.clone()).map_or(before, |entry| entry.hash());
+        let entries = wire::Entries { entries: vec![entry], device_id: Bytes::new() };
+        ann.feed(over(Purpose::Control, encoded(Frame::Entries(entries))));
+    }
+    let all = wire::EntriesRequest { device_id: id_bytes(EVE), first_counter: 1, last_counter: u64::MAX };
+    ann.feed(over(Purpose::Control, encoded(Frame::EntriesRequest(all))));
+    if let Some(offer) = ann.peer.offers().first().map(|(offer, _)| *offer) {
+        ann.command(Command::Get { offer, journal: None });
+    }
+    goes_on(&mut ann);
+    let mut again = Device::start(ANN, ann.disk);
+    goes_on(&mut again) && again.peer.log().have_of(eve.device_id()) > 1
+}
+
+pub(crate) fn entry_seeds() -> Vec<Vec<u8>> {
+    let first = EntryId { device: keys(EVE).device_id(), counter: 1 };
+    let account = AccountId([ANN; 16]);
+    let step = |(counter, body): (u64, Body)| {
+        let time = HybridTime { ms: WALL_MS + counter, counter: 1 };
+        let previous = (counter > 1).then_some(THE_ONE_BEFORE);
+        let header = Header { previous, time, wall_ms: WALL_MS, heard: time, first_kept: 1, ..Header::default() };
+        let entry = StoredEntry::write(&keys(EVE), POOL, counter, header, body).to_wire();
+        (1, wire::Entry { body: entry.body.slice(16..), signature: Bytes::new(), ..entry }.encode_to_vec())
+    };
+    let text = Body::Text(Text { text: "hello".into(), reply_to: Some(first), tagged: vec![account] });
+    let (manifest_root, name) = (Root::of(b"x"), "file".into());
+    let offer = Body::FileOffer(FileOffer { manifest_root, manifest_bytes: 50, name, size_bytes: 9, file_count: 1 });
+    let vouch = Body::Vouch(vec![LastEntry { device: first.device, counter: 1, hash: Some(THE_ONE_BEFORE) }]);
+    let chains = [
+        [text.clone(), Body::Retract(first), offer.clone()],
+        [offer, Body::FileWithdraw { counter: 1 }, text.clone()],
+        [text, vouch, Body::RemoveMember(Removal { account, since_change: 0 })],
+    ];
+    chains.map(|bodies| script((1..).zip(bodies).map(step))).into()
+}
+
+/// Signals that Eve signs, over the link or by the cluster.
+pub(crate) fn signals(input: &[u8]) -> bool {
+    let (mut ann, eve) = (linked(), keys(EVE));
+    for (kind, content) in steps(input) {
+        let signature = eve.sign(SigningContext::Signal, &[&content]).to_vec().into();
+        let signed = wire::SignedSignal { content, signature };
+        match kind {
+            CONTROL => ann.feed(over(Purpose::Control, encoded(Frame::Signal(signed)))),
+            BULK => ann.feed(Input::NetworkChanged),
+            BY_CLUSTER => ann.feed(Input::Signal { from: eve.device_id(), payload: signed.encode_to_vec().into() }),
+            seconds => ann.wait(seconds.into()),
+        }
+    }
+    goes_on(&mut ann)
+}
+
+pub(crate) fn signal_seeds() -> Vec<Vec<u8>> {
+    let offer = STORY.linking.iter().find_map(|input| match input {
+        Input::Signal { payload, .. } => wire::SignedSignal::decode(payload.clone()).ok(),
+        _ => None,
+    });
+    let offer = wire::SignalContent::decode(offer.expect("Eve offers").content).expect("she is honest");
+    let candidate = "candidate:1 1 udp 1 192.0.2.1 5000 typ host".into();
+    let kinds = [
+        offer.kind.clone(),
+        Some(Says::Candidate(wire::IceCandidate { candidate, sdp_mid: "0".into(), sdp_mline_index: 1 })),
+        Some(Says::Answer(wire::SdpAnswer { sdp: crate::formats::description() })),
+        Some(Says::OfferRequest(wire::OfferRequest {})),
+    ];
+    let restart = |(way, purpose): (u8, wire::Purpose)| {
+        script((10..).zip(kinds.clone()).map(|(sequence, kind)| {
+            let signal = wire::SignalContent { sequence, kind, round: 1, purpose: purpose.into(), ..offer.clone() };
+            (way, signal.encode_to_vec())
+        }))
+    };
+    [(BY_CLUSTER, wire::Purpose::Control), (CONTROL, wire::Purpose::Bulk)].map(restart).into()
+}

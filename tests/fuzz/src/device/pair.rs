@@ -1,0 +1,158 @@
+//! Ann's device and Eve's, and what Ann's hears when both are honest.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use rockpool_peer_core::*;
+use rockpool_proto::{AccountId, PoolId};
+
+use super::disk::Disk;
+use super::files::Files;
+use crate::formats::description;
+
+pub(super) const POOL: PoolId = PoolId([1; 16]);
+pub(super) const WALL_MS: u64 = 1_800_000_000_000;
+pub(super) const ANN: u8 = 1;
+pub(super) const EVE: u8 = 2;
+
+pub(super) fn keys(who: u8) -> DeviceKeys {
+    DeviceKeys::from_secret(&[who; 32])
+}
+
+static MEMBERS: LazyLock<[Member; 2]> = LazyLock::new(|| {
+    [(ANN, Role::Member), (EVE, Role::Owner)].map(|(who, role)| Member {
+        account: AccountId([who; 16]),
+        login_name: format!("user{who}"),
+        display_name: "Ann".into(),
+        standing: Standing::Member(role),
+        since_change: 1,
+        reads_from_ms: 0,
+        retention: None,
+        devices: vec![MemberDevice {
+            key: keys(who).public().clone(),
+            name: "laptop".into(),
+            device_type: DeviceType::Desktop,
+            exchange_key: None,
+            revoked_at_ms: None,
+        }],
+    })
+});
+
+/// A peer whose disk and WebRTC library answer at once.
+pub(super) struct Device {
+    pub(super) peer: Peer,
+    pub(super) events: Vec<Event>,
+    pub(super) disk: Disk,
+    files: Files,
+    offered: Manifest,
+    now: Now,
+    /// What it was given, and what the other device is to be given.
+    heard: Vec<Input>,
+    said: VecDeque<Input>,
+}
+
+impl Device {
+    pub(super) fn start(who: u8, disk: Disk) -> Device {
+        let now = Now { time: Time(0), wall_ms: WALL_MS };
+        let restored = Restored { view: Arc::new(disk.clone()), members: MEMBERS.to_vec(), ..Restored::default() };
+        let peer = Peer::new(now, Config { pool: POOL, keys: keys(who), seed: Seed::new([who; 32]) }, restored);
+        let mut files = Files::default();
+        // Three groups, of which two travel as zeros: frames of every kind, and short ones.
+        let offered = files.add([vec![0; 2 * transfer::GROUP_BYTES], vec![who; 20]].concat()).expect("a sound name");
+        let mut device =
+            Device { peer, events: Vec::new(), disk, files, offered, now, heard: Vec::new(), said: VecDeque::new() };
+        let seat = |(member, placement_number): (&Member, u64)| RosterNode {
+            device: member.devices[0].key.device_id(),
+            presence_epoch: 1,
+            placement_number,
+            place: None,
+        };
+        let roster = Roster::new(1, 1, MEMBERS.iter().zip(1..).map(seat));
+        device.feed(Input::Attached { presence_epoch: 1, roster, members: Vec::new(), absence: None });
+        device.heard.clear();
+        device
+    }
+
+    pub(super) fn command(&mut self, command: Command) {
+        self.feed(Input::Command(CommandId(self.heard.len() as u64), command));
+    }
+
+    pub(super) fn wait(&mut self, seconds: u64) {
+        self.now.time = self.now.time.after(Duration::from_secs(seconds));
+        self.now.wall_ms += seconds * 1_000;
+        self.feed(Input::Timeout);
+    }
+
+    pub(super) fn feed(&mut self, input: Input) {
+        self.heard.push(input.clone());
+        let mut inputs = VecDeque::from([input]);
+        while let Some(input) = inputs.pop_front() {
+            self.peer.handle_input(self.now, input);
+            while let Some(output) = self.peer.poll_output() {
+                inputs.extend(self.carry_out(output));
+            }
+        }
+    }
+
+    fn carry_out(&mut self, output: Output) -> Vec<Input> {
+        let me = self.peer.device_id();
+        let opens = |connection| {
+            let connected = Input::Connected { connection, remote: Fingerprint([7; 32]) };
+            [connected, Input::ChannelOpen(connection, ChannelId::Reliable)]
+        };
+        match output {
+            Output::SendSignal { payload, .. } => self.said.push_back(Input::Signal { from: me, payload }),
+            Output::Link(LinkCommand::CreateOffer { connection, .. } | LinkCommand::AcceptOffer { connection, .. }) => {
+                return vec![Input::LocalDescription { connection, sdp: description() }];
+            }
+            Output::Link(LinkCommand::AcceptAnswer { connection, .. }) => {
+                self.said.extend(opens(ConnectionId { device: me, ..connection }));
+                return opens(connection).into();
+            }
+            Output::Send(connection, channel, frames) => {
+                let (there, bytes) = (ConnectionId { device: me, ..connection }, frames.concat().len() as u64);
+                self.said.extend(frames.into_iter().map(|frame| Input::Frame(there, channel, frame)));
+                return vec![Input::Sent(connection, channel, bytes)];
+            }
+            Output::Persist { sequence, records } => {
+                self.disk.write(records);
+                return vec![Input::Persisted(sequence)];
+            }
+            Output::Files(command) => return self.files.carry_out(command).into_iter().collect(),
+            Output::Event(event) => self.events.push(event),
+            Output::Link(_) | Output::Call(..) | Output::Reply(..) => {}
+        }
+        Vec::new()
+    }
+}
+
+/// What Ann's device is given in an honest run.
+pub(super) struct Story {
+    /// Until both connections stand.
+    pub(super) linking: Vec<Input>,
+    /// Until each knows of the other's file, and Ann has asked for Eve's.
+    pub(super) offering: Vec<Input>,
+    /// Until both have both.
+    pub(super) transferring: Vec<Input>,
+}
+
+pub(super) static STORY: LazyLock<Story> = LazyLock::new(|| {
+    let mut pair = [ANN, EVE].map(|who| Device::start(who, Disk::default()));
+    let settle = |pair: &mut [Device; 2]| {
+        while let Some((from, input)) = (0..2).find_map(|from| Some((from, pair[from].said.pop_front()?))) {
+            pair[1 - from].feed(input);
+        }
+        std::mem::take(&mut pair[0].heard)
+    };
+    let linking = settle(&mut pair);
+    for device in &mut pair {
+        device.command(Command::Offer { manifest: device.offered.clone(), name: "file".into() });
+    }
+    let mut offering = settle(&mut pair);
+    for (device, other) in pair.iter_mut().zip([EVE, ANN]) {
+        device.command(Command::Get { offer: EntryId { device: keys(other).device_id(), counter: 1 }, journal: None });
+    }
+    offering.append(&mut pair[0].heard);
+    Story { linking, offering, transferring: settle(&mut pair) }
+});

@@ -1,0 +1,150 @@
+//! A node of the engine, given messages, snapshots and log records with checksums that hold.
+//!
+//! Nodes trust each other, so one that is lied to may stop with a sentence. It may not panic.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use rockpool_engine::kv::{Direction, EntryKind, LogEntry, LogImage, StateStore};
+use rockpool_engine::{
+    Config, Fatal, GroupId, Input, LogIndex, MembershipChange, Node, NodeId, Now, Output, RequestId, Start, Term,
+    Transaction, TxnId, VersionRange,
+};
+use rockpool_stores::MemoryState;
+
+use crate::script::{script, steps};
+
+const GROUP: GroupId = Config::FIRST_GROUP;
+
+// The kinds of step. The first of a script says which of the two nodes it is for.
+const MESSAGE: u8 = 1;
+const TICK: u8 = 2;
+const ADD: u8 = 3;
+const COMMIT: u8 = 4;
+const BEGIN: u8 = 5;
+const RESOLVE: u8 = 6;
+const COLLECT: u8 = 7;
+const UPGRADE: u8 = 8;
+const HAND_OVER: u8 = 9;
+const REMOVE: u8 = 10;
+
+/// One of two nodes, on disks that answer at once.
+struct Host {
+    node: Node,
+    other: NodeId,
+    state: MemoryState,
+    now: Now,
+    /// The steps so far.
+    taken: Vec<(u8, Bytes)>,
+    sent: Vec<Bytes>,
+    written: Vec<LogEntry>,
+}
+
+impl Host {
+    fn open(first: bool, state: MemoryState, logs: Vec<LogImage>) -> Result<Host, Fatal> {
+        let (me, other, start) = if first { (1, 2, Start::Bootstrap) } else { (2, 1, Start::Join) };
+        let mut config = Config::new(NodeId(me), start, 1);
+        config.limits.snapshot_chunk_bytes = 64;
+        let now = Now { time: Default::default(), wall_ms: 1_000_000 };
+        let node = Node::open(config, Arc::new(state.clone()), logs, now)?;
+        let taken = vec![(me as u8, Bytes::new())];
+        Ok(Host { node, other: NodeId(other), state, now, taken, sent: Vec::new(), written: Vec::new() })
+    }
+
+    fn new(first: bool) -> Host {
+        Host::open(first, MemoryState::new(), Vec::new()).expect("a new node opens")
+    }
+
+    fn step(&mut self, kind: u8, bytes: Bytes) -> Result<(), Fatal> {
+        self.taken.push((kind, bytes.clone()));
+        let (request, group) = (RequestId(self.taken.len() as u64), GROUP);
+        let txn = TxnId([(2 * request.0 + self.other.0) as u8; 16]);
+        let newest = self.node.status().groups[0].last_commit;
+        let input = match kind {
+            MESSAGE => Input::Message { from: self.other, bytes: [&checksum(&bytes)[..], &bytes].concat().into() },
+            ADD => Input::ChangeMembership { request, group, change: MembershipChange::Add(self.other) },
+            REMOVE => Input::ChangeMembership { request, group, change: MembershipChange::Remove(self.other) },
+            COMMIT => {
+                let Ok(mut transaction) = Transaction::new(self.state.view()?, group, newest) else { return Ok(()) };
+                transaction.scan(b"a", b"z", Direction::Forward).take_while(Result::is_ok).for_each(drop);
+                let _ = (transaction.get(b"0"), transaction.put(b"key".into(), b"value".into()));
+                Input::Commit { request, commit: transaction.into_commit(txn) }
+            }
+            BEGIN => Input::Begin { request, group },
+            RESOLVE => Input::QueryOutcome { request, group, txn, read_timestamp: newest },
+            COLLECT => Input::Collect { request, group, safe_point: newest },
+            UPGRADE => Input::Upgrade { request, group, version: VersionRange::KNOWN.newest },
+            HAND_OVER => Input::TransferLeadership { request, group, to: None },
+            _ => {
+                self.now.time = self.now.time.plus_us(100_000);
+                Input::Timeout
+            }
+        };
+        let mut inputs = VecDeque::from([input]);
+        while let Some(input) = inputs.pop_front() {
+            self.node.handle_input(self.now, input)?;
+            while let Some(output) = self.node.poll_output() {
+                match output {
+                    Output::Send { bytes, .. } => self.sent.push(bytes.slice(4..)),
+                    Output::Persist { seq, batches } => {
+                        self.written.extend(batches.into_iter().flat_map(|batch| batch.entries));
+                        inputs.push_back(Input::Persisted { seq });
+                    }
+                    Output::Apply(task) => inputs.push_back(Input::Applied(task.run(&self.state)?)),
+                    Output::Flush { group } => inputs.push_back(Input::Flushed { group }),
+                    Output::Reply { .. } | Output::Notice(_) => {}
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn checksum(bytes: &[u8]) -> [u8; 4] {
+    crc32fast::hash(bytes).to_le_bytes()
+}
+
+/// The second node joins by a snapshot, asks the first for all there is, and takes over.
+fn honest_run() -> [Host; 2] {
+    let mut hosts = [true, false].map(Host::new);
+    let at_first = [TICK, COMMIT, COMMIT, ADD, TICK, TICK, BEGIN].map(|kind| (0, kind));
+    let at_second = [COMMIT, BEGIN, RESOLVE, COLLECT, UPGRADE, ADD].map(|kind| (1, kind));
+    for (host, kind) in at_first.into_iter().chain(at_second).chain([(0, TICK), (0, HAND_OVER), (1, REMOVE)]) {
+        hosts[host].step(kind, Bytes::new()).expect("nobody lies");
+        while let Some(from) = hosts.iter().position(|host| !host.sent.is_empty()) {
+            let message = hosts[from].sent.remove(0);
+            hosts[1 - from].step(MESSAGE, message).expect("nobody lies");
+        }
+    }
+    hosts
+}
+
+/// What one node hears of the other: Raft's messages, forwarded requests, a snapshot.
+pub(crate) fn messages(input: &[u8]) -> bool {
+    let mut steps = steps(input);
+    let mut host = Host::new(steps.next().is_some_and(|(node, _)| node == 1));
+    steps.all(|(kind, bytes)| host.step(kind, bytes).is_ok()) && host.node.status().groups[0].term > Term(2)
+}
+
+pub(crate) fn message_seeds() -> Vec<Vec<u8>> {
+    honest_run().map(|host| script(host.taken)).into()
+}
+
+/// Committed entries that a node finds in its log when it starts; a step of kind 1 changes the membership.
+pub(crate) fn log_records(input: &[u8]) -> bool {
+    let mut log = LogImage { truncated_to: (LogIndex(1), Term(1)), ..LogImage::new(GROUP) };
+    for (index, (kind, data)) in (2..).map(LogIndex).zip(steps(input)) {
+        let kind = if kind == 1 { EntryKind::Membership } else { EntryKind::Normal };
+        log.entries.push(LogEntry { index, term: Term(1), kind, context: checksum(&data).to_vec().into(), data });
+        log.hard_state.commit = index;
+    }
+    let Ok(mut host) = Host::open(true, Host::new(true).state, vec![log]) else { return false };
+    [TICK; 10].into_iter().chain([COMMIT, COLLECT, TICK]).all(|kind| host.step(kind, Bytes::new()).is_ok())
+}
+
+pub(crate) fn log_record_seeds() -> Vec<Vec<u8>> {
+    let [first, _] = honest_run();
+    let all = first.written.iter().map(|entry| (u8::from(entry.kind == EntryKind::Membership), &entry.data));
+    vec![script(all.clone().filter(|(kind, _)| *kind == 0)), script(all)]
+}

@@ -1,0 +1,59 @@
+//! What a device reads by itself: manifests with their names, descriptions and candidates.
+
+use std::io::Cursor;
+
+use bytes::Bytes;
+use rockpool_peer_core::names::folder_name;
+use rockpool_peer_core::signal::fingerprint_of_sdp;
+use rockpool_peer_core::{FileName, Item, ItemKind, Manifest, Root};
+
+/// A manifest under its true root. One that is taken has no name that leaves a folder or moves a cursor.
+pub(crate) fn manifests(input: &[u8]) -> bool {
+    let Ok(manifest) = Manifest::decode(Root::of(input), Bytes::copy_from_slice(input)) else { return false };
+    for item in manifest.items() {
+        assert!(item.mode() <= 0o777 && item.stored_bytes() <= item.size_bytes());
+        assert!(!item.display_path().contains(char::is_control));
+        for name in item.path.iter().map(FileName::as_bytes) {
+            assert!(!matches!(name, b"" | b"." | b"..") && !name.contains(&b'/') && !name.contains(&0));
+            assert!(!folder_name(&String::from_utf8_lossy(name)).starts_with(['.', '-']));
+        }
+    }
+    manifest.not_portable();
+    assert_eq!(Manifest::new(manifest.items().to_vec()).expect("it was taken").root(), manifest.root());
+    true
+}
+
+pub(crate) fn manifest_seeds() -> Vec<Vec<u8>> {
+    let item = |path: &str| {
+        let kind = ItemKind::File { size_bytes: 40_000, root: Root::of(b"x"), zero_bytes: 16_384, mode: 0o644 };
+        Item { path: path.split('/').map(FileName::from).collect(), kind }
+    };
+    let offers =
+        [["a", "b/c", "b/d/e"], [".profile", "CON", "caf\u{e9}\u{202e}: "], ["README", "readme", "x\u{200d}y"]];
+    offers.map(|paths| Manifest::new(paths.map(item).into()).expect("sound names").encoded().to_vec()).into()
+}
+
+/// A description, and each of its lines as a candidate: for our own check, and for the parsers of the WebRTC library.
+pub(crate) fn sdp(input: &[u8]) -> bool {
+    let Ok(text) = str::from_utf8(input) else { return false };
+    for line in text.lines().filter_map(|line| line.strip_prefix("a=candidate:")) {
+        let _ = rtc_ice::candidate::unmarshal_candidate(line).map(|candidate| candidate.marshal());
+    }
+    let read = rtc_sdp::SessionDescription::unmarshal(&mut Cursor::new(input)).map(|read| read.marshal());
+    fingerprint_of_sdp(text).is_some() && read.is_ok()
+}
+
+/// A description whose certificate's fingerprint is all sevens.
+pub(crate) fn description() -> String {
+    format!(
+        "v=0\r\no=- 1 2 IN IP4 0.0.0.0\r\ns=-\r\nb=AS:30\r\nt=0 0\r\nr=7d 1h 0 25h\r\nz=2882844526 -1h\r\n\
+         a=fingerprint:sha-256 {}\r\na=group:BUNDLE 0\r\nm=application 9 UDP/DTLS/SCTP webrtc-datachannel\r\n\
+         c=IN IP4 0.0.0.0\r\na=mid:0\r\na=candidate:1 1 udp 2130706431 192.0.2.1 5000 typ host\r\n\
+         a=candidate:2 1 tcp 16 2001:db8::1 9 typ srflx raddr :: rport 1 tcptype active\r\n",
+        ["07"; 32].join(":")
+    )
+}
+
+pub(crate) fn sdp_seeds() -> Vec<Vec<u8>> {
+    vec![description().into_bytes()]
+}

@@ -1,0 +1,110 @@
+//! Fuzz targets: everything that reads what strangers, members and other nodes send.
+//!
+//! A decoder that does not panic is half of it: what it lets through must not bring down what stands behind it. So a target is
+//! the machine or listener that ships, entered where an attacker enters, and the harness does what an attacker can: it signs,
+//! logs in and computes checksums.
+//!
+//! ```text
+//!   seeds (an honest run, recorded anew each time) ─┐
+//!   found/TARGET/* (what once crashed) ─────────────┴─> mutate ─> target ─> no panic, no hang, no memory without end
+//! ```
+//!
+//! `make test` runs the seeds, what was found, and a fixed row of mutations. `make fuzz` lets libFuzzer go on by coverage. See
+//! `docs/fuzzing.md`.
+
+mod device;
+mod engine;
+mod formats;
+mod node;
+mod script;
+mod sql;
+
+pub use script::mutate;
+
+/// One way in.
+pub struct Target {
+    /// As `make fuzz ONLY=` takes it.
+    pub name: &'static str,
+    /// Feeds one input; panics where it finds a fault. Returns whether the input was taken for a sound one, by which a test
+    /// knows that the seeds still get past the door.
+    pub run: fn(&[u8]) -> bool,
+    /// Sound inputs to begin with.
+    pub seeds: fn() -> Vec<Vec<u8>>,
+}
+
+macro_rules! targets {
+    ($($name:ident: $run:path, $seeds:path;)*) => {
+        /// All of them.
+        pub const TARGETS: &[Target] = &[$(Target { name: stringify!($name), run: $run, seeds: $seeds }),*];
+
+        #[cfg(test)]
+        mod short {
+            $(#[test]
+            fn $name() {
+                super::tests::short_run(stringify!($name));
+            })*
+        }
+    };
+}
+
+targets! {
+    pg_login: node::pg::login, node::pg::login_seeds;
+    pg_messages: node::pg::messages, node::pg::message_seeds;
+    grpc: node::grpc::calls, node::grpc::seeds;
+    sql: sql::statements, sql::statement_seeds;
+    values: sql::values, sql::value_seeds;
+    frames: device::frames, device::frame_seeds;
+    entries: device::entries, device::entry_seeds;
+    signals: device::signals, device::signal_seeds;
+    manifests: formats::manifests, formats::manifest_seeds;
+    sdp: formats::sdp, formats::sdp_seeds;
+    node_messages: engine::messages, engine::message_seeds;
+    log_records: engine::log_records, engine::log_record_seeds;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::{fs, panic};
+
+    use rockpool_base::Stream;
+
+    use super::*;
+
+    const MUTATIONS: usize = 500;
+
+    /// A listener survives the panic of one of its tasks, so that is noticed here.
+    static PANICKED: AtomicBool = AtomicBool::new(false);
+
+    pub(super) fn short_run(name: &str) {
+        let before = panic::take_hook();
+        panic::set_hook(Box::new(move |info| {
+            PANICKED.store(true, Ordering::SeqCst);
+            before(info);
+        }));
+        let target = TARGETS.iter().find(|target| target.name == name).unwrap();
+        let run = |input: &[u8]| {
+            let sound = panic::catch_unwind(|| (target.run)(input));
+            assert!(!PANICKED.load(Ordering::SeqCst), "{name} was given {}", input.escape_ascii());
+            sound.unwrap()
+        };
+        let seeds = (target.seeds)();
+        let sound = seeds.iter().filter(|seed| run(seed)).count();
+        assert!(2 * sound > seeds.len(), "only {sound} of {} seeds get in", seeds.len());
+        let found = Path::new(env!("CARGO_MANIFEST_DIR")).join("found").join(name);
+        for file in fs::read_dir(found).into_iter().flatten() {
+            run(&fs::read(file.unwrap().path()).unwrap());
+        }
+        let mut chance = Stream::new(1, name);
+        for _ in 0..MUTATIONS {
+            let seed = chance.pick(&seeds).unwrap();
+            run(&mutate(seed, &mut chance, &|bytes, chance| {
+                let at = chance.below(bytes.len() as u64 + 1) as usize;
+                let end = bytes.len().min(at + chance.below(3) as usize);
+                bytes.splice(at..end, [chance.below(256) as u8]);
+            }));
+        }
+        node::stop();
+    }
+}

@@ -1,0 +1,86 @@
+//! A node's SQL listener and services, on the store that ships. It lives as long as the thread that asks for it, so an input
+//! meets what earlier ones have left.
+
+pub(crate) mod grpc;
+pub(crate) mod pg;
+
+use std::cell::RefCell;
+use std::mem::ManuallyDrop;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use rockpool_proto::NodeId;
+use rockpool_runtime::{Engine, EngineOptions};
+use rockpool_sql::Caches;
+use rockpool_sqlnode::cluster::{Addresses, prepare_database};
+use rockpool_sqlnode::database::{Database, Environment, SystemEnvironment};
+use rockpool_sqlnode::identity::ClusterId;
+use rockpool_sqlnode::roles::Verifier;
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+
+/// The system's clock and chance, but time can be skipped, and SCRAM's nonce is known: so a login can be part of an input.
+#[derive(Default)]
+struct Surroundings {
+    skipped_us: AtomicI64,
+}
+
+impl Environment for Surroundings {
+    fn now_us(&self) -> i64 {
+        SystemEnvironment.now_us() + self.skipped_us.load(Ordering::SeqCst)
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) {
+        match bytes.len() == pg::NONCE.len() {
+            true => bytes.copy_from_slice(&pg::NONCE),
+            false => SystemEnvironment.fill_random(bytes),
+        }
+    }
+}
+
+struct Node {
+    surroundings: Arc<Surroundings>,
+    pg: SocketAddr,
+    services: grpc::Caller,
+    runtime: Runtime,
+    _folder: TempDir,
+}
+
+thread_local! {
+    // A runtime can't be dropped while its thread ends.
+    static NODE: RefCell<Option<ManuallyDrop<Node>>> = const { RefCell::new(None) };
+}
+
+impl Node {
+    fn start() -> Node {
+        let (runtime, folder) = (Runtime::new().expect("threads"), TempDir::new().expect("a temporary folder"));
+        let surroundings = Arc::new(Surroundings::default());
+        let (pg, services) = runtime.block_on(async {
+            let options =
+                EngineOptions { bootstrap: true, ..EngineOptions::new(folder.path().join("store"), NodeId(1)) };
+            let engine = Engine::open(options).await.expect("a new store opens");
+            let database = Database::new(engine, Caches::default(), surroundings.clone());
+            let [grpc, pg, http] = [1, 2, 3].map(|port| format!("127.0.0.1:{port}"));
+            let own = Addresses { node_id: NodeId(1), grpc, pg, http };
+            let root = Verifier::of_password(pg::PASSWORD, pg::SALT);
+            prepare_database(&database, ClusterId([1; 16]), &own, &root).await.expect("the system's tables");
+            (pg::listen(database.clone()).await, grpc::Caller::new(database).await)
+        });
+        Node { surroundings, pg, services, runtime, _folder: folder }
+    }
+
+    fn skip_seconds(&self, seconds: i64) {
+        self.surroundings.skipped_us.fetch_add(seconds * 1_000_000, Ordering::SeqCst);
+    }
+}
+
+fn with_node<T>(work: impl FnOnce(&mut Node) -> T) -> T {
+    NODE.with_borrow_mut(|node| work(node.get_or_insert_with(|| ManuallyDrop::new(Node::start()))))
+}
+
+/// Ends this thread's node, and removes its folder.
+#[cfg(test)]
+pub(crate) fn stop() {
+    drop(NODE.take().map(ManuallyDrop::into_inner));
+}

@@ -1,0 +1,82 @@
+//! Inputs of several steps, and mutations that keep their shape.
+//!
+//! A script is written as a protobuf message: each field is a step, whose number says of what kind. Most steps are protobuf
+//! themselves, so one mutator without a schema reaches every number in them and mends the lengths around it.
+
+use bytes::Bytes;
+use prost::encoding::{decode_varint, encode_varint};
+use rockpool_base::Stream;
+
+#[derive(Clone)]
+enum Field {
+    Number(u64),
+    Bytes(Vec<u8>),
+}
+
+fn read_field(input: &mut &[u8]) -> Option<(u64, Field)> {
+    let (key, number) = (decode_varint(input).ok()?, decode_varint(input).ok()?);
+    let field = match key & 7 {
+        0 => Field::Number(number),
+        2 => Field::Bytes(input.split_off(..usize::try_from(number).ok()?)?.to_vec()),
+        _ => return None,
+    };
+    Some((key >> 3, field))
+}
+
+fn write_fields(fields: impl IntoIterator<Item = (u64, Field)>) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (tag, field) in fields {
+        let (wire_type, number, bytes) = match field {
+            Field::Number(number) => (0, number, Vec::new()),
+            Field::Bytes(bytes) => (2, bytes.len() as u64, bytes),
+        };
+        encode_varint(tag << 3 | wire_type, &mut out);
+        encode_varint(number, &mut out);
+        out.extend(bytes);
+    }
+    out
+}
+
+/// The steps of an input, as far as it is a script.
+pub(crate) fn steps(mut input: &[u8]) -> impl Iterator<Item = (u8, Bytes)> {
+    std::iter::from_fn(move || read_field(&mut input)).filter_map(|(kind, field)| match field {
+        Field::Bytes(bytes) => Some((kind as u8, bytes.into())),
+        Field::Number(_) => None,
+    })
+}
+
+/// The input that has these steps.
+pub(crate) fn script(steps: impl IntoIterator<Item = (u8, impl AsRef<[u8]>)>) -> Vec<u8> {
+    write_fields(steps.into_iter().map(|(kind, bytes)| (kind.into(), Field::Bytes(bytes.as_ref().to_vec()))))
+}
+
+/// A number at which arithmetic goes wrong, or one near `usual`.
+fn edge(usual: u64, chance: &mut Stream) -> u64 {
+    let edges = [usual, usual, 0, 8, 1 << 16, 1 << 31, 1 << 32, 1 << 62, 1 << 63];
+    edges[chance.below(edges.len() as u64) as usize].wrapping_add(chance.below(9)).wrapping_sub(4)
+}
+
+/// Changes one thing in an input. What has no shape that can be seen is left to `plain`.
+pub fn mutate(input: &[u8], chance: &mut Stream, plain: &dyn Fn(&mut Vec<u8>, &mut Stream)) -> Vec<u8> {
+    let mut rest = input;
+    let fields: Option<Vec<_>> = std::iter::from_fn(|| (!rest.is_empty()).then(|| read_field(&mut rest))).collect();
+    let Some(mut fields) = fields.filter(|fields| !fields.is_empty() && !chance.permille(50)) else {
+        let mut bytes = input.to_vec();
+        plain(&mut bytes, chance);
+        return bytes;
+    };
+    let [at, other] = [(); 2].map(|()| chance.below(fields.len() as u64) as usize);
+    match chance.below(24) {
+        0 => drop(fields.remove(at)),
+        1 => fields.insert(other, fields[at].clone()),
+        2 => fields.swap(at, other),
+        3 => fields[at].0 = chance.below(33),
+        4 => fields.push((chance.below(20), Field::Number(edge(1, chance)))),
+        5 => fields.push((chance.below(20), Field::Bytes(Vec::new()))),
+        _ => match &mut fields[at].1 {
+            Field::Number(number) => *number = edge(*number, chance),
+            Field::Bytes(bytes) => *bytes = mutate(bytes, chance, plain),
+        },
+    }
+    write_fields(fields)
+}

@@ -1,0 +1,143 @@
+//! The language, from its text to its rows, and values in their text and binary forms.
+
+use std::cell::RefCell;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{fs, thread};
+
+use rockpool_sql::{Caches, Savepoint, SessionInfo, SqlError, Store, Type, check_deferred, execute, parse, prepare};
+use rockpool_stores::MemoryStore;
+use rockpool_types::codec::{decode_value, encode_value};
+use rockpool_types::{TextContext, decode_binary, decode_text, encode_binary, encode_text};
+
+use crate::script::{script, steps};
+
+/// How often whatever runs is cancelled. A statement that goes on all the same is a finding.
+const CANCEL_EVERY: Duration = Duration::from_millis(100);
+const MEMORY_BYTES_MAX: usize = 16 << 20;
+
+/// The tables that the seeds speak of.
+struct Database {
+    store: MemoryStore,
+    caches: Caches,
+    cancel: Arc<AtomicBool>,
+}
+
+thread_local! {
+    static DATABASE: RefCell<Database> = RefCell::new(Database::new());
+}
+
+impl Database {
+    fn new() -> Database {
+        let mut database = Database { store: MemoryStore::new(), caches: Caches::new(), cancel: Arc::default() };
+        for sql in statements_of_tests() {
+            let lower = sql.to_lowercase();
+            let makes = ["create ", "insert "].iter().any(|word| lower.starts_with(word));
+            if makes && !lower.contains("series") && database.run(&sql).is_ok() {
+                database.store.commit();
+            }
+            database.store.rollback_to(Savepoint(0));
+        }
+        let cancel = Arc::downgrade(&database.cancel);
+        thread::spawn(move || {
+            while cancel.upgrade().map(|cancel| cancel.store(true, Ordering::SeqCst)).is_some() {
+                thread::sleep(CANCEL_EVERY);
+            }
+        });
+        database
+    }
+
+    fn run(&mut self, sql: &str) -> Result<(), SqlError> {
+        let mut session = SessionInfo::new("root", "rockpool");
+        self.cancel.store(false, Ordering::SeqCst);
+        session.limits.cancel = Some(self.cancel.clone());
+        session.limits.memory_bytes_max = MEMORY_BYTES_MAX;
+        for statement in parse(sql)? {
+            // Catalogs are told apart by chance.
+            session.random_seed = blake3::keyed_hash(&session.random_seed, sql.as_bytes()).into();
+            let (prepared, mut rows) = (prepare(&statement, &self.store, &session, &self.caches, &[])?, Vec::new());
+            execute(&prepared, &[], &mut self.store, &session, &mut rows)?;
+            for (value, column) in rows.first().into_iter().flatten().zip(prepared.columns().unwrap_or_default()) {
+                if !value.is_null() {
+                    encode_text(value, &column.ty, &TextContext::utc());
+                    encode_binary(value, &column.ty, &mut Vec::new());
+                }
+            }
+        }
+        check_deferred(&self.store, &session, &self.caches)
+    }
+}
+
+/// Every statement in the scripts and recorded answers of `rockpool-sql`.
+fn statements_of_tests() -> Vec<String> {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sqlnode/sql/tests");
+    let files = ["answers", "scripts"].into_iter().flat_map(|name| fs::read_dir(tests.join(name)).expect("it is ours"));
+    let mut files: Vec<_> = files.flatten().map(|file| file.path()).collect();
+    files.sort();
+    let text: String = files.iter().flat_map(fs::read_to_string).collect();
+    text.lines().filter_map(|line| line.strip_prefix("> ")).map(str::to_owned).collect()
+}
+
+/// Statements: parsed, bound, planned and run.
+pub(crate) fn statements(input: &[u8]) -> bool {
+    let Ok(sql) = str::from_utf8(input) else { return false };
+    DATABASE.with_borrow_mut(|database| {
+        database.store.rollback_to(Savepoint(0));
+        database.run(sql).is_ok()
+    })
+}
+
+pub(crate) fn statement_seeds() -> Vec<Vec<u8>> {
+    statements_of_tests().into_iter().map(String::into_bytes).collect()
+}
+
+fn types() -> impl Iterator<Item = Type> {
+    Type::all().chain(Type::all().filter(|ty| ty.array_oid() != 0).map(Type::array_of))
+}
+
+/// A parameter, as text and as binary; the step's kind is its type. What is taken can be sent back, and stored and read again.
+pub(crate) fn values(input: &[u8]) -> bool {
+    let Some((kind, bytes)) = steps(input).next() else { return false };
+    let Some(ty) = types().nth(kind.into()) else { return false };
+    let of_text = str::from_utf8(&bytes).ok().and_then(|text| decode_text(text, &ty, &TextContext::utc()).ok());
+    let taken: Vec<_> = of_text.into_iter().chain(decode_binary(&bytes, &ty)).collect();
+    for value in &taken {
+        encode_text(value, &ty, &TextContext::utc());
+        encode_binary(value, &ty, &mut Vec::new());
+        let mut stored = Vec::new();
+        if encode_value(value, &mut stored).is_ok() {
+            decode_value(&stored, &ty).expect("what was stored can be read");
+        }
+    }
+    !taken.is_empty()
+}
+
+pub(crate) fn value_seeds() -> Vec<Vec<u8>> {
+    let texts = [
+        "1",
+        "-12.50e3",
+        "infinity",
+        "\\x00ff",
+        "2024-02-29 12:30:15.5+05:30",
+        "January 8, 99 BC 4:05 PM Europe/Berlin",
+        "1 year 2 mons -3 days 04:05:06.7 ago",
+        "P1Y2M3DT4H5M6S",
+        "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11",
+        r#"{"a": [1.5, "\ud83d\ude00", null]}"#,
+        "{{1,NULL},{0,\"1\"}}",
+        "[0:1]={1,0}",
+        "{2024-01-01}",
+    ];
+    let mut seeds = Vec::new();
+    for (kind, ty) in (0..).zip(types()) {
+        for text in texts {
+            let Ok(value) = decode_text(text, &ty, &TextContext::utc()) else { continue };
+            let mut binary = Vec::new();
+            encode_binary(&value, &ty, &mut binary);
+            seeds.extend([script([(kind, text)]), script([(kind, binary)])]);
+        }
+    }
+    seeds
+}
