@@ -24,7 +24,7 @@
 //! | `checks`, `verdict` | what must always hold, and what must in the end |
 //! | `mutant` | the machines, with a mistake around them |
 //!
-//! Left out: what is said on the wire between devices and nodes (`sqlnode/tests` does that), SQL, revoked devices, accounts
+//! Left out: what is said on the wire between devices and nodes (`sqlnode/tests` does that), revoked devices, accounts
 //! that expire, and who was there while somebody was away. Nodes' wall clocks stay within a second of each other here.
 
 mod acts;
@@ -55,11 +55,13 @@ const SPAN: Span = Span { safety_phase_us: 30_000_000, fault_us_max: 8_000_000 }
 const LIVENESS_US: u64 = 150_000_000;
 /// Old versions go as late as in production: nobody reads for so long.
 const COLLECT_AGE_US: u64 = 30_000_000;
+/// Clients that run the workloads of the SQL runs beside the pools.
+const SQL_CLIENTS: u64 = 2;
 
 /// The cluster's plan, made to fit.
 fn plan(seed: u64, settings: Settings) -> Plan {
     let mut plan = Plan::spanning(seed, settings.mutant, SPAN);
-    plan.clients = 0;
+    plan.clients = SQL_CLIENTS;
     plan.faults.retain(|(_, fault)| !matches!(fault, Fault::ClockJump { .. }));
     for (_, fault) in &mut plan.faults {
         if let Fault::Collect { age_us } = fault {
@@ -84,5 +86,6 @@ fn play(world: &mut World) -> Result<(), Failure> {
     if let Some(unsettled) = world.unsettled() {
         return Err(format!("{LIVENESS_US} us after everything was healed, {unsettled}"));
     }
-    world.judge()
+    world.judge()?;
+    crate::sql::judge(&mut world.sessions.on(&mut world.cluster))
 }

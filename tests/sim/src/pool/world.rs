@@ -10,6 +10,7 @@ use super::streams::{Down, Stream, Up};
 use super::tables::Statement;
 use crate::mutant::Mutant;
 use crate::plan::Plan;
+use crate::sql::Sessions;
 use crate::world::Failure;
 use bytes::Bytes;
 use rockpool_base as base;
@@ -70,6 +71,8 @@ pub(super) struct Order {
 pub(super) struct World {
     /// The engine's nodes, their network and the clock.
     pub(super) cluster: crate::world::World,
+    /// SQL clients on the same nodes.
+    pub(super) sessions: Sessions,
     pub(super) mutant: Option<Mutant>,
     pub(super) people: People,
     pub(super) pools: u64,
@@ -98,7 +101,7 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(plan: Plan, print: bool) -> World {
+    pub(super) fn new(mut plan: Plan, print: bool) -> World {
         let seed = plan.seed;
         let mut acts = base::Stream::new(seed, "acts");
         let owners = *acts
@@ -130,6 +133,7 @@ impl World {
             last_stream: 0,
             last_command: 0,
             transactions: 0,
+            sessions: Sessions::new(&mut plan),
             cluster: crate::world::World::new(plan, print),
         };
         world.begin_acting();
@@ -156,8 +160,8 @@ impl World {
         let mut look_at = self.now();
         loop {
             let own = self.later.first_key_value().map(|((at, _), _)| *at);
-            let engine = self.cluster.next_at();
-            let Some(next) = own.into_iter().chain(engine).min().filter(|next| *next <= until) else {
+            let (engine, sql) = (self.cluster.next_at(), self.sessions.next_at());
+            let Some(next) = own.into_iter().chain(engine).chain(sql).min().filter(|next| *next <= until) else {
                 self.cluster.now = self.now().max(until);
                 return Ok(());
             };
@@ -170,7 +174,10 @@ impl World {
             if engine == Some(next) {
                 self.cluster.step()?;
                 self.follow_lives();
+                self.sessions.on(&mut self.cluster).follow_cluster()?;
                 self.take_answers()?;
+            } else if sql == Some(next) {
+                self.sessions.on(&mut self.cluster).step()?;
             } else if let Some(((at, _), later)) = self.later.pop_first() {
                 self.cluster.now = self.now().max(at);
                 self.happen(later)?;

@@ -29,24 +29,35 @@ use crate::plan::{Plan, Span};
 use crate::run::{LIVENESS_US, Outcome, Settings, agrees, guard, must_agree};
 use crate::world::Failure;
 use rockpool_engine::Time;
+pub(crate) use world::Sessions;
 use world::World;
 
 /// Runs a seed.
 pub(crate) fn run(seed: u64, settings: Settings) -> Outcome {
-    let mut world = World::new(Plan::spanning(seed, settings.mutant, Span::OF_STORE), settings.print);
-    let failure = guard(|| play(&mut world));
-    Outcome::new(seed, failure, &world.cluster.trace, world.cluster.history.len())
+    let mut plan = Plan::spanning(seed, settings.mutant, Span::OF_STORE);
+    let mut sessions = Sessions::new(&mut plan);
+    let mut cluster = crate::world::World::new(plan, settings.print);
+    let failure = guard(|| play(&mut sessions.on(&mut cluster)));
+    Outcome::new(seed, failure, &cluster.trace, cluster.history.len())
 }
 
 fn play(world: &mut World) -> Result<(), Failure> {
     world.run_until(Time(world.cluster.plan.safety_phase_us), |_| false)?;
     world.cluster.heal()?;
+    judge(world)
+}
+
+/// Lets the clients of a healed cluster finish, and holds the tables against their history.
+pub(crate) fn judge(world: &mut World) -> Result<(), Failure> {
     let deadline = world.cluster.now.plus_us(LIVENESS_US);
-    world.run_until(deadline, |world| world.busy() == 0 && agrees(&world.cluster))?;
-    if world.busy() > 0 {
-        return Err(format!("{} clients are still busy {LIVENESS_US} us after everything was healed", world.busy()));
+    world.run_until(deadline, |world| world.sessions.busy() == 0 && agrees(world.cluster))?;
+    if world.sessions.busy() > 0 {
+        return Err(format!(
+            "{} clients are still busy {LIVENESS_US} us after everything was healed",
+            world.sessions.busy()
+        ));
     }
-    must_agree(&world.cluster)?;
+    must_agree(world.cluster)?;
     let expected = checker::check(&world.cluster.history).map_err(|violation| violation.0)?;
     for node in world.cluster.members() {
         let holds = world.rows(node)?;

@@ -92,9 +92,15 @@ enum Asked {
     Fate,
 }
 
-pub(super) struct World {
+/// Sessions at work on a cluster, which others may be using as well.
+pub(crate) struct World<'a> {
     /// The engine's nodes, their network and the clock.
-    pub(super) cluster: crate::world::World,
+    pub(super) cluster: &'a mut crate::world::World,
+    pub(super) sessions: &'a mut Sessions,
+}
+
+/// The SQL clients of a run, with their connections.
+pub(crate) struct Sessions {
     clients: Vec<Client>,
     /// What the sessions of a node share, by the node's life.
     caches: BTreeMap<(NodeId, u64), Caches>,
@@ -107,8 +113,9 @@ pub(super) struct World {
     accounts: u64,
 }
 
-impl World {
-    pub(super) fn new(mut plan: Plan, print: bool) -> World {
+impl Sessions {
+    /// Takes over the plan's clients.
+    pub(crate) fn new(plan: &mut Plan) -> Sessions {
         let clients = std::mem::take(&mut plan.clients);
         let (seed, lists, accounts) = (plan.seed, plan.keys, plan.accounts);
         let client = |id| Client {
@@ -119,21 +126,34 @@ impl World {
             step: 0,
             numbers: Numbers { client: id, last: 0 },
         };
-        let mut world = World {
-            cluster: crate::world::World::new(plan, print),
+        Sessions {
             clients: (1..=clients).map(client).collect(),
             caches: BTreeMap::new(),
             asked: BTreeMap::new(),
-            later: BTreeMap::new(),
-            next_number: 0,
+            later: (0..clients).map(|at| ((Time(600_000 + at * 1_000), at), (at as usize, 0, Later::Act))).collect(),
+            next_number: clients,
             opened: false,
             lists,
             accounts,
-        };
-        (0..world.clients.len()).for_each(|client| world.after(client, 600_000 + client as u64 * 1_000, Later::Act));
-        world
+        }
     }
 
+    pub(crate) fn on<'a>(&'a mut self, cluster: &'a mut crate::world::World) -> World<'a> {
+        World { cluster, sessions: self }
+    }
+
+    /// When a client does something next.
+    pub(crate) fn next_at(&self) -> Option<Time> {
+        self.later.first_key_value().map(|((at, _), _)| *at)
+    }
+
+    /// Clients that are in the middle of something.
+    pub(crate) fn busy(&self) -> usize {
+        self.clients.iter().filter(|client| !matches!(client.doing, Doing::Nothing)).count()
+    }
+}
+
+impl World<'_> {
     // ---- Time --------------------------------------------------------------------------------------------------------
 
     fn after(&mut self, client: usize, delay_us: u64, later: Later) {
@@ -141,17 +161,19 @@ impl World {
     }
 
     fn at(&mut self, client: usize, time: Time, later: Later) {
-        self.next_number += 1;
-        self.later.insert((time, self.next_number), (client, self.clients[client].step, later));
+        self.sessions.next_number += 1;
+        self.sessions
+            .later
+            .insert((time, self.sessions.next_number), (client, self.sessions.clients[client].step, later));
     }
 
     /// Lets everything happen up to `until`, or until `enough` says so.
     pub(super) fn run_until(&mut self, until: Time, enough: impl Fn(&World) -> bool) -> Result<(), Failure> {
         let mut look_at = self.cluster.now;
         loop {
-            let own = self.later.first_key_value().map(|((at, _), _)| *at);
             let engine = self.cluster.next_at();
-            let Some(next) = own.into_iter().chain(engine).min().filter(|next| *next <= until) else {
+            let Some(next) = self.sessions.next_at().into_iter().chain(engine).min().filter(|next| *next <= until)
+            else {
                 self.cluster.now = self.cluster.now.max(until);
                 return Ok(());
             };
@@ -163,20 +185,29 @@ impl World {
             }
             if engine == Some(next) {
                 self.cluster.step()?;
-                self.lose_connections()?;
-                self.take_answers()?;
-            } else if let Some(((at, _), (client, step, later))) = self.later.pop_first() {
-                self.cluster.now = self.cluster.now.max(at);
-                if self.clients[client].step == step {
-                    self.happen(client, later)?;
-                }
+                self.follow_cluster()?;
+            } else {
+                self.step()?;
             }
         }
     }
 
+    /// Takes what a step of the engine's world means for the clients. Answers for others stay where they are.
+    pub(crate) fn follow_cluster(&mut self) -> Result<(), Failure> {
+        self.lose_connections()?;
+        self.take_answers()
+    }
+
+    /// The next thing happens that a client has planned.
+    pub(crate) fn step(&mut self) -> Result<(), Failure> {
+        let Some(((at, _), (client, step, later))) = self.sessions.later.pop_first() else { return Ok(()) };
+        self.cluster.now = self.cluster.now.max(at);
+        if self.sessions.clients[client].step == step { self.happen(client, later) } else { Ok(()) }
+    }
+
     fn happen(&mut self, client: usize, later: Later) -> Result<(), Failure> {
         // A node that stands still takes its sessions along.
-        let node = self.clients[client].connection.as_ref().map(|connection| connection.node);
+        let node = self.sessions.clients[client].connection.as_ref().map(|connection| connection.node);
         let paused = node.and_then(|node| self.cluster.hosts.get(&node)).map(|host| host.paused_until);
         if let Some(until) = paused.filter(|until| *until > self.cluster.now) {
             self.at(client, until, later);
@@ -185,14 +216,14 @@ impl World {
         match later {
             Later::Act => self.act(client),
             Later::Arrive(messages) => {
-                if let Some(connection) = &mut self.clients[client].connection {
+                if let Some(connection) = &mut self.sessions.clients[client].connection {
                     connection.receive(messages);
                 }
                 self.go_on(client)
             }
             Later::Resume => {
                 let now = self.now(client);
-                if let Some(connection) = &mut self.clients[client].connection {
+                if let Some(connection) = &mut self.sessions.clients[client].connection {
                     connection.resumed(now);
                 }
                 self.go_on(client)
@@ -203,7 +234,7 @@ impl World {
     /// The clocks of the node that a client is connected to.
     fn now(&self, client: usize) -> Now {
         let time = self.cluster.now;
-        let node = self.clients[client].connection.as_ref().map(|connection| connection.node);
+        let node = self.sessions.clients[client].connection.as_ref().map(|connection| connection.node);
         let host = node.and_then(|node| self.cluster.hosts.get(&node));
         let wall_ms = host.map_or(0, |host| host.now(time).wall_ms);
         Now { time, wall_us: i64::try_from(wall_ms).unwrap_or(i64::MAX).saturating_mul(1_000) }
@@ -211,15 +242,10 @@ impl World {
 
     // ---- Clients -----------------------------------------------------------------------------------------------------
 
-    /// Clients that are in the middle of something.
-    pub(super) fn busy(&self) -> usize {
-        self.clients.iter().filter(|client| !matches!(client.doing, Doing::Nothing)).count()
-    }
-
     /// Lets a client begin something after a while.
     fn rest(&mut self, client: usize, at_most_us: u64) {
         let slow = self.cluster.history.len() > TRANSACTIONS_AT_FULL_SPEED;
-        let it = &mut self.clients[client];
+        let it = &mut self.sessions.clients[client];
         it.step += 1;
         let pause = it.draw.below(at_most_us) + if slow { REST_US } else { 0 };
         self.after(client, pause, Later::Act);
@@ -227,11 +253,11 @@ impl World {
 
     fn act(&mut self, client: usize) -> Result<(), Failure> {
         let running: Vec<(NodeId, u64)> = self.cluster.running().map(|host| (host.id, host.life)).collect();
-        let Some((node, life)) = self.clients[client].draw.pick(&running).copied() else {
+        let Some((node, life)) = self.sessions.clients[client].draw.pick(&running).copied() else {
             self.rest(client, AGAIN_AFTER_US);
             return Ok(());
         };
-        if let Doing::Asking(event) = &self.clients[client].doing {
+        if let Doing::Asking(event) = &self.sessions.clients[client].doing {
             let (group, txn, read_timestamp) = (self.cluster.plan.group(), event.txn, event.read_timestamp);
             self.cluster.trace.mark(mark::FATE_ASKED);
             self.ask(client, node, life, Asked::Fate, |request| Input::QueryOutcome {
@@ -247,12 +273,12 @@ impl World {
         if self.cluster.healed {
             return Ok(());
         }
-        if !self.opened && client > 0 {
+        if !self.sessions.opened && client > 0 {
             self.rest(client, AGAIN_AFTER_US);
             return Ok(());
         }
-        let (lists, accounts, opened) = (self.lists, self.accounts, self.opened);
-        let it = &mut self.clients[client];
+        let (lists, accounts, opened) = (self.sessions.lists, self.sessions.accounts, self.sessions.opened);
+        let it = &mut self.sessions.clients[client];
         if it.connection.is_none() || it.draw.permille(LEAVES_PERMILLE) {
             let mut seed = [0; 32];
             seed.chunks_mut(8).for_each(|part| part.copy_from_slice(&it.draw.next_u64().to_be_bytes()));
@@ -260,7 +286,7 @@ impl World {
             // The session's greeting.
             self.go_on(client)?;
         }
-        let it = &mut self.clients[client];
+        let it = &mut self.sessions.clients[client];
         let program = if opened {
             Program::draw(&mut it.draw, lists, accounts, || it.numbers.next())
         } else {
@@ -277,7 +303,7 @@ impl World {
     /// Sends the batch that a client's transaction has come to.
     fn speak(&mut self, client: usize) {
         let work_us = self.cluster.plan.work_us;
-        let it = &mut self.clients[client];
+        let it = &mut self.sessions.clients[client];
         let Doing::Transaction(work) = &it.doing else { return };
         let lines = match &work.failed {
             Some(_) => vec![Line::Control("ROLLBACK")],
@@ -291,7 +317,7 @@ impl World {
 
     /// A client hears the answer to a batch.
     fn hear(&mut self, client: usize, said: Vec<Said>) -> Result<(), Failure> {
-        let it = &mut self.clients[client];
+        let it = &mut self.sessions.clients[client];
         let Doing::Transaction(work) = &mut it.doing else { return Ok(()) };
         let id = it.id;
         let name = work.program.name;
@@ -325,7 +351,7 @@ impl World {
 
     /// A client's transaction has ended, or its connection.
     fn conclude(&mut self, client: usize) -> Result<(), Failure> {
-        let it = &mut self.clients[client];
+        let it = &mut self.sessions.clients[client];
         let Doing::Transaction(work) = std::mem::replace(&mut it.doing, Doing::Nothing) else { return Ok(()) };
         let witness = it.connection.as_ref().and_then(|connection| connection.witness);
         let Work { program, invoked, notes, committing, failed, .. } = *work;
@@ -372,8 +398,8 @@ impl World {
 
     fn settle(&mut self, client: usize, event: Event, fate: Fate) {
         self.cluster.pinned.remove(&event.txn);
-        self.opened |= event.what == "open" && matches!(fate, Fate::Committed(_));
-        self.clients[client].doing = Doing::Nothing;
+        self.sessions.opened |= event.what == "open" && matches!(fate, Fate::Committed(_));
+        self.sessions.clients[client].doing = Doing::Nothing;
         self.cluster.settle(event, fate);
         self.rest(client, self.cluster.plan.think_us);
     }
@@ -382,19 +408,19 @@ impl World {
 
     /// Ends the connections to nodes that have died.
     fn lose_connections(&mut self) -> Result<(), Failure> {
-        for client in 0..self.clients.len() {
-            let Some(connection) = &self.clients[client].connection else { continue };
+        for client in 0..self.sessions.clients.len() {
+            let Some(connection) = &self.sessions.clients[client].connection else { continue };
             let host = self.cluster.hosts.get(&connection.node);
             if host.is_some_and(|host| host.life == connection.life && host.machine.is_some()) {
                 continue;
             }
             let lost = SqlError::new(SqlState::ADMIN_SHUTDOWN, "the connection was lost");
-            let it = &mut self.clients[client];
+            let it = &mut self.sessions.clients[client];
             if let Doing::Transaction(work) = &mut it.doing {
                 work.failed.get_or_insert(Box::new(lost));
                 self.conclude(client)?;
             }
-            self.clients[client].connection = None;
+            self.sessions.clients[client].connection = None;
         }
         Ok(())
     }
@@ -402,10 +428,10 @@ impl World {
     /// Lets a client's session go on, and asks the engine for what it wants.
     fn go_on(&mut self, client: usize) -> Result<(), Failure> {
         let (now, group) = (self.now(client), self.cluster.plan.group());
-        let it = &mut self.clients[client];
+        let it = &mut self.sessions.clients[client];
         let Some(connection) = &mut it.connection else { return Ok(()) };
         let (node, life) = (connection.node, connection.life);
-        let caches = self.caches.entry((node, life)).or_default();
+        let caches = self.sessions.caches.entry((node, life)).or_default();
         match connection.go_on(now, caches) {
             Wants::Client => {
                 let said = connection.take_said();
@@ -448,14 +474,17 @@ impl World {
 
     fn ask(&mut self, client: usize, node: NodeId, life: u64, what: Asked, input: impl FnOnce(RequestId) -> Input) {
         if let Some(request) = self.cluster.ask(node, life, input) {
-            self.asked.insert(request, (client, self.clients[client].step, what));
+            self.sessions.asked.insert(request, (client, self.sessions.clients[client].step, what));
         }
     }
 
     fn take_answers(&mut self) -> Result<(), Failure> {
-        while let Some((request, reply)) = self.cluster.answers.pop_front() {
-            let Some((client, step, asked)) = self.asked.remove(&request) else { continue };
-            if self.clients[client].step != step {
+        for (request, reply) in std::mem::take(&mut self.cluster.answers) {
+            let Some((client, step, asked)) = self.sessions.asked.remove(&request) else {
+                self.cluster.answers.push_back((request, reply));
+                continue;
+            };
+            if self.sessions.clients[client].step != step {
                 continue;
             }
             match asked {
@@ -469,7 +498,7 @@ impl World {
 
     fn begun(&mut self, client: usize, reply: Reply) -> Result<(), Failure> {
         let now = self.now(client);
-        let it = &mut self.clients[client];
+        let it = &mut self.sessions.clients[client];
         let txn = TxnId(u128::from(it.numbers.next()).to_be_bytes());
         let Some(connection) = &mut it.connection else { return Ok(()) };
         let begun = match reply {
@@ -493,7 +522,7 @@ impl World {
             Reply::Aborted => (Fate::Aborted, Err(lost_race("it took no effect"))),
             Reply::Unknown if asked == Asked::Commit => {
                 let group = self.cluster.plan.group();
-                let Some(connection) = &self.clients[client].connection else { return Ok(()) };
+                let Some(connection) = &self.sessions.clients[client].connection else { return Ok(()) };
                 let Some(Witness { txn, read_timestamp, .. }) = connection.witness else { return Ok(()) };
                 let (node, life) = (connection.node, connection.life);
                 self.ask(client, node, life, Asked::Outcome, |request| Input::QueryOutcome {
@@ -521,7 +550,7 @@ impl World {
 
     fn committed(&mut self, client: usize, fate: Fate, committed: Result<(), SqlError>) -> Result<(), Failure> {
         let now = self.now(client);
-        let Some(connection) = &mut self.clients[client].connection else { return Ok(()) };
+        let Some(connection) = &mut self.sessions.clients[client].connection else { return Ok(()) };
         if let Some(witness) = connection.witness.filter(|_| fate != Fate::Unknown) {
             self.cluster.pinned.remove(&witness.txn);
         }
@@ -531,7 +560,7 @@ impl World {
 
     /// A client learns what became of its transaction, or asks again.
     fn told_fate(&mut self, client: usize, reply: &Reply) {
-        let Doing::Asking(event) = &self.clients[client].doing else { return };
+        let Doing::Asking(event) = &self.sessions.clients[client].doing else { return };
         let (what, fate) = match reply {
             Reply::Committed { timestamp } => (mark::FATE_COMMITTED, Fate::Committed(*timestamp)),
             Reply::Aborted => (mark::FATE_ABORTED, Fate::Aborted),
@@ -548,7 +577,7 @@ impl World {
     pub(super) fn rows(&self, node: NodeId) -> Result<State, Failure> {
         let mut tables = Tables::new(self.cluster.newest(node)?);
         let (info, caches, mut all) = (SessionInfo::new("root", "rockpool"), Caches::new(), State::new());
-        if !self.opened {
+        if !self.sessions.opened {
             return Ok(all);
         }
         for table in Table::ALL {
