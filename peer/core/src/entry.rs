@@ -164,6 +164,8 @@ impl fmt::Debug for EntryHash {
     }
 }
 
+/// Counters are below this: a checkpoint lets a chain go on anywhere, and nothing that is added to a counter may overflow.
+const COUNTER_END: u64 = 1 << 62;
 /// Bytes of salt in front of each body.
 const SALT_BYTES: usize = 16;
 
@@ -239,7 +241,7 @@ impl StoredEntry {
         let device = DeviceId::try_from(header.device_id.as_ref()).map_err(|_| EntryError::Malformed("its device"))?;
         let previous = match (header.counter, header.previous_hash.len()) {
             (0, _) => return Err(EntryError::Malformed("counters begin with 1")),
-            (u64::MAX, _) => return Err(EntryError::Malformed("no counter comes after this one")),
+            (COUNTER_END.., _) => return Err(EntryError::Malformed("a counter that no device reaches")),
             (1, 0) => None,
             (1, _) => return Err(EntryError::Malformed("a first entry has none before it")),
             (_, 32) => Some(EntryHash(header.previous_hash.as_ref().try_into().expect("its length was matched"))),

@@ -550,6 +550,16 @@ fn counters_and_clocks_of_any_size_are_harmless() {
     assert_eq!(ids(&log).iter().filter(|id| id.device == keys(1).device_id()).count(), 1);
 }
 
+#[test]
+fn a_checkpoint_near_the_end_of_all_counters_ends_nobodys_program() {
+    for end in [u64::MAX, 1 << 62] {
+        let header = Header { previous: Some(EntryHash([0; 32])), first_kept: end - 2, ..Header::default() };
+        let sent = StoredEntry::write(&keys(1), POOL, end - 1, header, text("early")).to_wire();
+        let inserted = StoredEntry::from_wire(POOL, sent).map(|entry| empty(2).insert(&directory(&[1, 2]), entry, 0));
+        assert_eq!(matches!(inserted, Ok(Inserted::Early)), end < u64::MAX);
+    }
+}
+
 /// Devices 1 and 2 of one account.
 fn one_account() -> Directory {
     let mut both = member(1, None);
