@@ -7,6 +7,7 @@ use crate::request::Timestamp;
 use prost::Message;
 use rockpool_proto::engine::v1 as wire;
 use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
+use std::collections::BTreeSet;
 
 /// Who belongs to a group: raft's conf state in our words.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +28,19 @@ impl Membership {
     /// Whether a change is half done.
     pub(crate) fn is_joint(&self) -> bool {
         !self.voters_outgoing.is_empty()
+    }
+
+    /// Whether changes of membership can have led to it.
+    pub(crate) fn is_sound(&self) -> bool {
+        let distinct = |lists: &[&Vec<NodeId>]| {
+            let mut seen = BTreeSet::from([NodeId(0)]);
+            lists.iter().copied().flatten().all(|node| seen.insert(*node))
+        };
+        !self.voters.is_empty()
+            && !self.auto_leave
+            && distinct(&[&self.voters, &self.learners, &self.learners_next])
+            && distinct(&[&self.voters_outgoing, &self.learners])
+            && self.learners_next.iter().all(|node| self.voters_outgoing.contains(node))
     }
 
     /// Members of every kind; some may come twice.

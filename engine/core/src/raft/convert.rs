@@ -10,6 +10,11 @@ pub(super) fn entry_checksum(data: &[u8]) -> Vec<u8> {
     checksum(&[data]).to_le_bytes().to_vec()
 }
 
+/// Whether an entry's checksum holds. The library's own empty entries have none.
+pub(super) fn is_intact(entry: &Entry) -> bool {
+    entry.data.is_empty() || entry.context[..] == checksum(&[&entry.data]).to_le_bytes()
+}
+
 pub(super) fn log_entry(entry: &Entry) -> LogEntry {
     LogEntry {
         index: LogIndex(entry.index),

@@ -1,9 +1,13 @@
 //! The library's messages as they arrive: read, and looked over for what the library takes for granted.
 
+use super::convert;
 use crate::output::Class;
 use ::raft::prelude::{Entry, Message, MessageType};
 use protobuf::Message as _;
 use rockpool_proto::NodeId;
+
+/// Terms and indexes are below this, so that counting on from one never overflows.
+const NUMBER_END: u64 = 1 << 62;
 
 /// Reads a message that `from` sent to `to`.
 pub(super) fn read(from: NodeId, to: NodeId, bytes: &[u8]) -> Result<Message, String> {
@@ -12,13 +16,26 @@ pub(super) fn read(from: NodeId, to: NodeId, bytes: &[u8]) -> Result<Message, St
     if message.from != from.0 || message.to != to.0 {
         return Err(format!("a message from n{} to n{}", message.from, message.to));
     }
+    let snapshot = message.get_snapshot().get_metadata();
+    let numbers = [message.term, message.index, message.commit, message.reject_hint, snapshot.index];
+    if numbers.iter().any(|number| *number >= NUMBER_END) || message.request_snapshot != 0 {
+        return Err("a term or an index that no log reaches".to_owned());
+    }
     match message.get_msg_type() {
         MessageType::MsgAppend => {
+            // The library takes term 0 for that of every entry that it lacks.
+            if message.log_term == 0 && message.index != 0 {
+                return Err(format!("entries behind {}, which has no term", message.index));
+            }
             let mut expected = message.index;
             for entry in message.get_entries() {
                 expected = expected.wrapping_add(1);
                 if entry.index != expected || entry.term == 0 || entry.term > message.term {
                     return Err(format!("entry {}@{} where {expected} was expected", entry.index, entry.term));
+                }
+                // Once it is committed, it would stop every replica for good.
+                if !convert::is_intact(entry) {
+                    return Err(format!("entry {}@{}, whose checksum does not hold", entry.index, entry.term));
                 }
             }
         }
@@ -28,8 +45,9 @@ pub(super) fn read(from: NodeId, to: NodeId, bytes: &[u8]) -> Result<Message, St
             }
         }
         MessageType::MsgSnapshot => {
-            if message.get_snapshot().get_metadata().index == 0 {
-                return Err("an empty snapshot".to_owned());
+            let is_placed = snapshot.index > 0 && (1..=message.term).contains(&snapshot.term);
+            if !is_placed || !convert::membership(snapshot.get_conf_state()).is_sound() {
+                return Err("a snapshot of a state that can't be".to_owned());
             }
         }
         MessageType::MsgAppendResponse
@@ -120,5 +138,15 @@ mod tests {
                 before = piece.get_entries().last().map_or(before, |entry| (entry.index, entry.term));
             }
         }
+    }
+
+    #[test]
+    fn an_entry_that_was_damaged_in_the_leaders_memory_gets_into_no_other_log() {
+        let mut message = Message { from: 1, to: 2, ..append(&[9]) };
+        let is_taken = |message: &Message| read(NodeId(1), NodeId(2), &message.write_to_bytes().unwrap()).is_ok();
+        message.mut_entries()[0].context = convert::entry_checksum(&[7; 9]).into();
+        assert!(is_taken(&message));
+        message.mut_entries()[0].data = vec![6; 9].into();
+        assert!(!is_taken(&message));
     }
 }

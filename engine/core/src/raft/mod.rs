@@ -214,6 +214,11 @@ impl Replica {
                 }
             }
             MessageType::MsgSnapshot => return Ok(Err("a snapshot that did not come as a stream".to_owned())),
+            MessageType::MsgAppendResponse
+                if message.term == self.term().0 && !message.reject && message.index > self.last_index().0 =>
+            {
+                return Ok(Err(format!("an acknowledgement of entry {}, which was never sent", message.index)));
+            }
             MessageType::MsgTimeoutNow if self.installing.is_some() => return Ok(Ok(())),
             MessageType::MsgHeartbeat if message.term >= self.term().0 && message.commit > self.last_index().0 => {
                 // The leader has seen this node acknowledge what it no longer has.
@@ -415,6 +420,12 @@ impl Replica {
         self.raw.advance_append_async(ready);
 
         let committed = committed.into_iter().map(|entry| self.apply_item(entry)).collect::<Result<_, _>>()?;
+        let appends = messages.iter().filter(|message| message.get_msg_type() == MessageType::MsgAppend);
+        if let Some(entry) = appends.flat_map(|append| append.get_entries()).find(|entry| !convert::is_intact(entry)) {
+            // Nobody would take it, and the group would stand still under this leader.
+            let what = format!("entry {}@{} has changed in memory", entry.index, entry.term);
+            return Err(Fatal::Log { group: self.group, what });
+        }
         let (messages, waiting, snapshots) = self.sort_messages(messages);
         self.check_desk()?;
         Ok(Some(ReplicaReady { number, messages, waiting, batch, install, committed, reads, snapshots }))
@@ -459,7 +470,7 @@ impl Replica {
     fn apply_item(&mut self, entry: ::raft::prelude::Entry) -> Result<ApplyItem, Fatal> {
         let (index, term) = (LogIndex(entry.index), Term(entry.term));
         let damaged = |what: &str| Fatal::Log { group: self.group, what: format!("entry {index}@{term}: {what}") };
-        if !entry.data.is_empty() && entry.context[..] != convert::entry_checksum(&entry.data)[..] {
+        if !convert::is_intact(&entry) {
             return Err(damaged("the checksum does not hold"));
         }
         let kind = match entry.get_entry_type() {
