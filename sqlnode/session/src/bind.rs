@@ -43,6 +43,7 @@ pub(crate) fn bind(
             Some(names) => block.text_context(&**names),
             None => block.text_context(&NoCatalog),
         };
+        let mut read = 0;
         for (index, (bytes, ty)) in bind.params.iter().zip(types).enumerate() {
             params.push(match bytes {
                 None => Value::Null,
@@ -51,6 +52,9 @@ pub(crate) fn bind(
                     if error.detail.is_some() { error } else { error.with_detail(detail) }
                 })?,
             });
+            // Numbers may be far larger than what was sent of them.
+            read += row_bytes(&params[index..]);
+            memory.resize(memory.bytes().max(read))?;
         }
     }
     memory.resize(row_bytes(&params) + bind.portal.len())?;

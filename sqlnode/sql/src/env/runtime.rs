@@ -272,6 +272,7 @@ pub(crate) fn large_bytes(value: &Value) -> usize {
     let bytes = match value {
         Value::Text(text) => text.len(),
         Value::Bytea(bytes) => bytes.len(),
+        Value::Numeric(number) => number.memory_bytes(),
         Value::Array(array) => array.values.len() * std::mem::size_of::<Value>(),
         _ => 0,
     };
@@ -279,8 +280,8 @@ pub(crate) fn large_bytes(value: &Value) -> usize {
 }
 
 /// What a row takes in memory, in bytes.
-pub fn row_bytes(row: &Row) -> usize {
-    row.iter().map(value_bytes).sum::<usize>() + 24
+pub fn row_bytes(row: &(impl AsRef<[Value]> + ?Sized)) -> usize {
+    row.as_ref().iter().map(value_bytes).sum::<usize>() + 24
 }
 
 pub(crate) fn value_bytes(value: &Value) -> usize {
@@ -290,7 +291,7 @@ pub(crate) fn value_bytes(value: &Value) -> usize {
         Value::Array(array) => array.values.iter().map(value_bytes).sum(),
         Value::Record(fields) => fields.iter().map(|(_, value)| value_bytes(value)).sum(),
         Value::Jsonb(json) => json.memory_bytes(),
-        Value::Numeric(_) => 32,
+        Value::Numeric(number) => number.memory_bytes(),
         _ => 0,
     };
     std::mem::size_of::<Value>() + beside

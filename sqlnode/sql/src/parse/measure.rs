@@ -12,7 +12,7 @@
 //! The first pass must not be fooled about where a literal or a comment ends, or words would hide in what passes for one. Hence
 //! it follows the tokenizer underneath exactly, quirks included, and a test holds it to that with random texts.
 
-use rockpool_types::{Result, SqlError, SqlState};
+use rockpool_types::{NUMERIC_INTEGER_DIGITS_MAX, Result, SqlError, SqlState};
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
@@ -47,7 +47,7 @@ pub(super) fn trees(sql: &str, tokens: &[TokenWithSpan]) -> Result<usize> {
     const WORD: usize = 120;
     // What an item of the list at hand takes, at each level of brackets.
     let mut lists = vec![VALUE];
-    let mut bytes = sql.len() * TEXT_COPIES + STATEMENT;
+    let mut bytes = sql.len() * TEXT_COPIES + STATEMENT + digits_bytes(sql);
     let mut behind_word = false;
     for token in tokens.iter().filter(|token| !matches!(token.token, Token::Whitespace(_))) {
         let item = lists.last_mut().expect("the outermost level is never left");
@@ -97,6 +97,20 @@ pub(super) fn trees(sql: &str, tokens: &[TokenWithSpan]) -> Result<usize> {
         };
     }
     within(bytes)
+}
+
+/// What numbers such as `1e100000` take once they are read, in quotes or not.
+fn digits_bytes(sql: &str) -> usize {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    let exponent = |(at, _): (usize, &str)| {
+        let (before, after) = (&sql[..at], sql[at + 1..].trim_start_matches('+'));
+        let (outside_before, outside_after) = (before.trim_end_matches(is_digit), after.trim_start_matches(is_digit));
+        // Within a word, such as a hash, it is no number.
+        let in_word = outside_before.ends_with(char::is_alphabetic) || outside_after.starts_with(char::is_alphabetic);
+        after[..after.len() - outside_after.len()].parse::<usize>().ok().filter(|_| !in_word)
+    };
+    let exponents = sql.match_indices(['e', 'E']).filter_map(exponent);
+    exponents.filter(|digits| *digits <= NUMERIC_INTEGER_DIGITS_MAX as usize).sum()
 }
 
 fn within(bytes: usize) -> Result<usize> {
@@ -351,5 +365,10 @@ mod tests {
         }
         // Some rows of signs are one operator to the tokenizer, and several to us.
         assert!(counted <= there + there / 100, "{counted} tokens counted where {there} are");
+    }
+
+    #[test]
+    fn numbers_count_by_their_exponents_and_hashes_do_not() {
+        assert_eq!(digits_bytes("SELECT 1e100000, '{2.E+500}', 1e-9, 'ab1e9999', '1e9999f', 1e999999999"), 100_500);
     }
 }

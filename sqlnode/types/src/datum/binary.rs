@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::array_text::ARRAY_DIMENSIONS_MAX;
 use super::calendar::{DAY_MICROS, is_finite, valid_date, valid_timestamp};
+use super::expansion::Expansion;
 use super::text::fit_text;
 use super::{Array, Interval, Json, Numeric, Type, Value, decode_text, encode_text};
 use crate::context::TextContext;
@@ -121,6 +122,7 @@ fn malformed(ty: &Type) -> SqlError {
 struct Reader<'a> {
     bytes: &'a [u8],
     ty: &'a Type,
+    expansion: Expansion,
 }
 
 impl<'a> Reader<'a> {
@@ -164,7 +166,8 @@ impl<'a> Reader<'a> {
             return Ok(Value::Null);
         }
         let length = usize::try_from(length).map_err(|_| malformed(self.ty))?;
-        decode_binary(self.slice(length)?, ty)
+        let value = decode_binary(self.slice(length)?, ty)?;
+        self.expansion.part(value, length)
     }
 }
 
@@ -175,7 +178,7 @@ fn moment(micros: i64) -> Result<i64> {
 
 /// Reads a value of a type from its binary form; every byte must belong to it.
 pub fn decode_binary(bytes: &[u8], ty: &Type) -> Result<Value> {
-    let mut reader = Reader { bytes, ty };
+    let mut reader = Reader { bytes, ty, expansion: Expansion::default() };
     let value = match ty {
         Type::Bool => Value::Bool(reader.take::<1>()?[0] != 0),
         Type::CharByte => Value::CharByte(reader.take::<1>()?[0]),
@@ -230,6 +233,10 @@ pub fn decode_binary(bytes: &[u8], ty: &Type) -> Result<Value> {
             let mut fields = Vec::new();
             for _ in 0..count {
                 let field = Type::from_oid(reader.int4()? as u32, -1).ok_or_else(|| malformed(ty))?;
+                // A client names the types of the fields, and could nest them until the stack is gone.
+                if *field.element().unwrap_or(&field) == Type::Record {
+                    return Err(SqlError::unsupported("a row within a row as a parameter"));
+                }
                 let value = reader.sized(&field)?;
                 fields.push((field, value));
             }
@@ -287,7 +294,9 @@ fn decode_array(reader: &mut Reader<'_>, element: &Type) -> Result<Value> {
     let mut count = usize::from(dimension_count > 0);
     for _ in 0..dimension_count {
         let length = usize::try_from(reader.int4()?).map_err(|_| malformed(reader.ty))?;
-        dimensions.push((length, reader.int4()?));
+        let lower = reader.int4()?;
+        lower.checked_add(length as i32).ok_or_else(|| malformed(reader.ty))?;
+        dimensions.push((length, lower));
         count = count.checked_mul(length).ok_or_else(|| malformed(reader.ty))?;
     }
     // Each element takes at least the four bytes of its length.
@@ -400,5 +409,12 @@ mod tests {
                 let _ = decode_binary(&bytes, &Type::array_of(ty));
             }
         }
+    }
+
+    #[test]
+    fn rows_within_rows_without_end_are_refused() {
+        let levels = (0..200_000).rev().flat_map(|left| [1, Type::Record.oid(), 12 * left + 4]).chain([0]);
+        let bytes: Vec<u8> = levels.flat_map(u32::to_be_bytes).collect();
+        assert_eq!(decode_binary(&bytes, &Type::Record).unwrap_err().state, SqlState::FEATURE_NOT_SUPPORTED);
     }
 }

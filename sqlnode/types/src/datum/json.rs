@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use super::Numeric;
+use super::expansion::Expansion;
 use crate::error::{Result, SqlError, SqlState};
 
 /// Arrays and objects within each other.
@@ -29,7 +30,7 @@ pub enum Json {
 impl Json {
     /// Reads JSON text.
     pub fn parse(text: &str) -> Result<Json> {
-        let mut parser = Parser { text, at: 0 };
+        let mut parser = Parser { text, at: 0, expansion: Expansion::default() };
         let value = parser.value(0)?;
         parser.space();
         if parser.at < text.len() { Err(parser.error()) } else { Ok(value) }
@@ -74,6 +75,7 @@ impl Json {
         std::mem::size_of::<Json>()
             + match self {
                 Json::String(text) => text.len(),
+                Json::Number(number) => number.memory_bytes(),
                 Json::Array(values) => values.iter().map(Json::memory_bytes).sum(),
                 Json::Object(pairs) => pairs.iter().map(|(key, value)| key.len() + 24 + value.memory_bytes()).sum(),
                 _ => 0,
@@ -255,6 +257,7 @@ pub(crate) fn write_string(out: &mut String, text: &str) {
 struct Parser<'a> {
     text: &'a str,
     at: usize,
+    expansion: Expansion,
 }
 
 impl Parser<'_> {
@@ -378,7 +381,8 @@ impl Parser<'_> {
             }
         }
         let number = Numeric::parse(&self.text[start..self.at])?;
-        number.map(Json::Number).ok_or_else(|| self.error())
+        let number = number.ok_or_else(|| self.error())?;
+        self.expansion.number(number).map(Json::Number)
     }
 
     fn hex4(&mut self) -> Result<u32> {

@@ -71,6 +71,14 @@ fn decimal_digits(value: &BigUint) -> i64 {
 }
 
 impl Numeric {
+    /// What its digits take in memory.
+    pub fn memory_bytes(&self) -> usize {
+        match self {
+            Numeric::Finite { digits, .. } => 32 + (digits.bits() / 8) as usize,
+            _ => 0,
+        }
+    }
+
     /// A finite number within bounds.
     pub fn new(digits: BigInt, scale: u32) -> Result<Numeric> {
         if scale > NUMERIC_SCALE_MAX {
@@ -118,7 +126,7 @@ impl Numeric {
                     return Ok(None);
                 }
                 match text.parse::<i32>() {
-                    Ok(exponent) if exponent.abs() <= 200_000 => i64::from(exponent),
+                    Ok(exponent) if exponent.unsigned_abs() <= 200_000 => i64::from(exponent),
                     _ => return Err(overflow()),
                 }
             }

@@ -1,0 +1,61 @@
+//! A bound on what the numbers in one array or document take: `1e131071` is eight bytes to send, and 54 kB to hold.
+
+use super::{Numeric, Value};
+use crate::error::{Result, SqlError, SqlState};
+
+/// What is no larger than this is in proportion to its text.
+const ORDINARY_BYTES: usize = 64;
+/// Bytes of digits beyond that, in one value.
+const EXPANSION_BYTES_MAX: usize = 16 << 20;
+
+/// Counts while one value is read.
+#[derive(Default)]
+pub(super) struct Expansion(usize);
+
+impl Expansion {
+    pub(super) fn number(&mut self, number: Numeric) -> Result<Numeric> {
+        self.add(number.memory_bytes()).map(|()| number)
+    }
+
+    /// An element or field that was read from so many bytes.
+    pub(super) fn part(&mut self, value: Value, read_bytes: usize) -> Result<Value> {
+        self.add(digits_bytes(&value).saturating_sub(read_bytes * ORDINARY_BYTES)).map(|()| value)
+    }
+
+    fn add(&mut self, bytes: usize) -> Result<()> {
+        self.0 += bytes.saturating_sub(ORDINARY_BYTES);
+        if self.0 > EXPANSION_BYTES_MAX {
+            let message = format!("the numbers in one value take more than {EXPANSION_BYTES_MAX} bytes");
+            return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+        }
+        Ok(())
+    }
+}
+
+fn digits_bytes(value: &Value) -> usize {
+    match value {
+        Value::Numeric(number) => number.memory_bytes(),
+        Value::Jsonb(json) => json.memory_bytes(),
+        Value::Array(array) => array.values.iter().map(digits_bytes).sum(),
+        _ => 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::{SqlState, TextContext, Type, decode_binary, decode_text};
+
+    #[test]
+    fn short_texts_do_not_become_huge_values() {
+        let (many, numbers) = (["1e30000"; 2_000].join(","), Type::array_of(Type::Numeric(None)));
+        let text = |text: String, ty| decode_text(&text, ty, &TextContext::utc());
+        let head = [1, 0, 1_700, 2_000, 1].map(i32::to_be_bytes).concat();
+        let binary = [head, [0, 10, 1, 7_500, 0, 0, 1].map(i16::to_be_bytes).concat().repeat(2_000)].concat();
+        let read = [
+            text(format!("{{{many}}}"), &numbers),
+            text(format!("[{many}]"), &Type::Jsonb),
+            decode_binary(&binary, &numbers),
+        ];
+        assert_eq!(read.map(|read| read.err().map(|error| error.state)), [Some(SqlState::PROGRAM_LIMIT_EXCEEDED); 3]);
+    }
+}
