@@ -1,11 +1,12 @@
-//! libFuzzer around the target that `FUZZ_TARGET` names; without it, the targets are listed. The seeds are written into the
-//! folder `FUZZ_SEEDS` first. `scripts/fuzz` builds and runs this.
+//! libFuzzer around the target that `FUZZ_TARGET` names; without it, the targets are listed. `FUZZ_FOLDER` gets the
+//! seeds in `corpus`, and what panics in `crashes`. `scripts/fuzz` builds and runs this.
 
 #![no_main]
 
-use std::path::Path;
-use std::sync::LazyLock;
-use std::{env, fs, process};
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::sync::{LazyLock, Mutex};
+use std::{env, fs, panic, process};
 
 use libfuzzer_sys::{fuzz_mutator, fuzz_target, fuzzer_mutate};
 use rockpool_base::Stream;
@@ -22,16 +23,29 @@ static TARGET: LazyLock<&Target> = LazyLock::new(|| {
     })
 });
 
-fn write_seeds() {
+/// The input at hand, for whichever thread panics over it.
+static INPUT: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+
+fn prepare() {
     let target = *TARGET;
-    let Some(folder) = env::var_os("FUZZ_SEEDS") else { return };
+    let Some(folder) = env::var_os("FUZZ_FOLDER").map(PathBuf::from) else { return };
     for (number, seed) in (target.seeds)().iter().enumerate() {
-        fs::write(Path::new(&folder).join(format!("seed-{number}")), seed).expect("FUZZ_SEEDS can be written to");
+        fs::write(folder.join(format!("corpus/seed-{number}")), seed).expect("the corpus can be written to");
     }
+    // One run finds all that it can: of each place that panics the first input is kept, and the search goes on.
+    panic::set_hook(Box::new(move |info| {
+        let Some(at) = info.location() else { return };
+        let name = format!("crashes/{}-{}", Path::new(at.file()).file_stem().unwrap_or_default().display(), at.line());
+        if let (Ok(mut file), Ok(input)) = (fs::File::create_new(folder.join(name)), INPUT.lock()) {
+            eprintln!("{info}");
+            let _ = file.write_all(&input);
+        }
+    }));
 }
 
-fuzz_target!(init: write_seeds(), |input: &[u8]| {
-    (TARGET.run)(input);
+fuzz_target!(init: prepare(), |input: &[u8]| {
+    input.clone_into(&mut INPUT.lock().expect("nothing panics with it"));
+    let _ = panic::catch_unwind(|| (TARGET.run)(input));
 });
 
 fuzz_mutator!(|data: &mut [u8], size: usize, size_max: usize, seed: u32| {

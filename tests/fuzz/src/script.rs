@@ -56,13 +56,28 @@ fn edge(usual: u64, chance: &mut Stream) -> u64 {
     edges[chance.below(edges.len() as u64) as usize].wrapping_add(chance.below(9)).wrapping_sub(4)
 }
 
+/// Puts an edge in the place of a number that is written in digits, if there is one.
+fn swap_number(text: &mut Vec<u8>, chance: &mut Stream) -> bool {
+    const EDGES: &str = "0 -1 32767 -32768 2147483647 -2147483648 -2147483647 4294967295 9223372036854775807 \
+                         -9223372036854775808 99999999999999999999 294276 5874897 1e308 1e-308 'NaN' 'infinity' NULL";
+    let is_digit = |at: usize| text.get(at).is_some_and(u8::is_ascii_digit);
+    let starts: Vec<usize> = (0..text.len()).filter(|at| is_digit(*at) && !is_digit(at.wrapping_sub(1))).collect();
+    let edges: Vec<&str> = EDGES.split(' ').collect();
+    let (Some(&start), Some(edge)) = (chance.pick(&starts), chance.pick(&edges)) else { return false };
+    let end = start + (start..).take_while(|at| is_digit(*at)).count();
+    text.splice(start..end, edge.bytes());
+    true
+}
+
 /// Changes one thing in an input. What has no shape that can be seen is left to `plain`.
 pub fn mutate(input: &[u8], chance: &mut Stream, plain: &dyn Fn(&mut Vec<u8>, &mut Stream)) -> Vec<u8> {
     let mut rest = input;
     let fields: Option<Vec<_>> = std::iter::from_fn(|| (!rest.is_empty()).then(|| read_field(&mut rest))).collect();
     let Some(mut fields) = fields.filter(|fields| !fields.is_empty() && !chance.permille(50)) else {
         let mut bytes = input.to_vec();
-        plain(&mut bytes, chance);
+        if !(chance.permille(400) && swap_number(&mut bytes, chance)) {
+            plain(&mut bytes, chance);
+        }
         return bytes;
     };
     let [at, other] = [(); 2].map(|()| chance.below(fields.len() as u64) as usize);

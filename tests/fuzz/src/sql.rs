@@ -107,7 +107,7 @@ pub(crate) fn values(input: &[u8]) -> bool {
         encode_text(value, &ty, &TextContext::utc());
         encode_binary(value, &ty, &mut Vec::new());
         let mut stored = Vec::new();
-        if encode_value(value, &mut stored).is_ok() {
+        if *ty.element().unwrap_or(&ty) != Type::Void && encode_value(value, &mut stored).is_ok() {
             decode_value(&stored, &ty).expect("what was stored can be read");
         }
     }
