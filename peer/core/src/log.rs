@@ -413,6 +413,7 @@ impl MessageLog {
             self.put_out.remove(&id);
             self.lacking.remove(&id);
         }
+        self.count_forgotten(device, going.len());
         Some((going.first()?.0, going.last()?.0))
     }
 

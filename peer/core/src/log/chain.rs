@@ -43,6 +43,8 @@ pub(super) struct Chain {
     known: Vec<Known>,
     /// What they count together.
     bytes: u64,
+    /// Entries that went by checkpoints since what they said of others was last cleared away.
+    pub(super) forgotten: usize,
     early: BTreeMap<u64, StoredEntry>,
     /// The author has signed two entries with one counter.
     pub(super) fork: Option<Box<Fork>>,

@@ -19,6 +19,9 @@ use super::chain::{Chain, cost};
 use crate::entry::{Body, EntryId, StoredEntry};
 use crate::roster::Directory;
 
+/// After so many entries of a device have gone, what it has said of nothing goes, too.
+const FORGOTTEN_MAX: usize = 1_024;
+
 /// Bytes of one device's entries, and of one account's.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
@@ -51,6 +54,29 @@ impl MessageLog {
         bytes <= self.room.device_bytes && bytes + self.bytes_beside(directory, device) <= self.room.account_bytes
     }
 
+    /// Entries of a device have gone by a checkpoint. Now and then its word on entries and devices that aren't here goes with
+    /// them: a program could take back what never was, make room, and so fill the memory without ever filling its room.
+    pub(super) fn count_forgotten(&mut self, device: DeviceId, entries: usize) {
+        let Some(chain) = self.chains.get_mut(&device) else { return };
+        chain.forgotten += entries;
+        if chain.forgotten < FORGOTTEN_MAX {
+            return;
+        }
+        chain.forgotten = 0;
+        let chains = &self.chains;
+        let is_here = |id: &EntryId| chains.get(&id.device).is_some_and(|chain| chain.at(id.counter).is_some());
+        self.ahead.retain(|(_, id)| is_here(id));
+        self.withdrawn.retain(|id| id.device != device || is_here(id));
+        self.retractions.retain(|id, by| {
+            by.retain(|by| *by != device || is_here(id));
+            !by.is_empty()
+        });
+        self.vouched.retain(|revoked, by| {
+            by.retain(|by, _| *by != device || chains.contains_key(revoked));
+            !by.is_empty()
+        });
+    }
+
     /// Before an own entry is written: where others would soon refuse it, it is made a checkpoint behind our oldest entries.
     /// Returns what has to be said again, because it is to hold on.
     pub(crate) fn make_room(&mut self, directory: &Directory) -> Vec<Body> {
@@ -68,6 +94,7 @@ impl MessageLog {
         let holds_on = |body: &Body| match body {
             Body::Retract(target) => target.device != self.me,
             Body::Vouch(_) => true,
+            Body::RemoveMember(removal) => directory.removed().any(|(account, _)| account == removal.account),
             _ => false,
         };
         acts.map(|entry| entry.body.clone()).filter(holds_on).collect()

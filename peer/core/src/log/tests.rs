@@ -560,6 +560,19 @@ fn a_checkpoint_near_the_end_of_all_counters_ends_nobodys_program() {
     }
 }
 
+#[test]
+fn taking_back_what_never_was_fills_no_memory() {
+    let (mut log, directory, mut previous) = (empty(2), directory(&[1, 2]), None);
+    for counter in 1..3_000 {
+        let time = HybridTime { ms: counter, counter: 0 };
+        let header = Header { previous, time, first_kept: counter, ..Header::default() };
+        let entry = StoredEntry::write(&keys(1), POOL, counter, header, Body::Retract(id(3, counter)));
+        previous = Some(entry.hash());
+        assert!(matches!(log.insert(&directory, entry, 0), Inserted::Entries(_)));
+    }
+    assert!(log.retractions.len() < 1_500, "{}", log.retractions.len());
+}
+
 /// Devices 1 and 2 of one account.
 fn one_account() -> Directory {
     let mut both = member(1, None);
