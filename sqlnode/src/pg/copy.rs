@@ -288,12 +288,12 @@ impl RowSink for CopySink<'_> {
             let fields: Vec<Option<&[u8]>> = fields.iter().map(Option::as_deref).collect();
             self.copy.format().write_row(&fields, &mut self.line);
             self.send_line();
-        }
-        if self.buffer.len() >= FLUSH_BYTES
-            && let Err(error) = self.handle.block_on(send(&mut **self.stream, self.buffer))
-        {
-            self.broken = Some(error);
-            return Ok(ControlFlow::Break(()));
+            if self.buffer.len() >= FLUSH_BYTES
+                && let Err(error) = self.handle.block_on(send(&mut **self.stream, self.buffer))
+            {
+                self.broken = Some(error);
+                return Ok(ControlFlow::Break(()));
+            }
         }
         Ok(ControlFlow::Continue(()))
     }

@@ -357,7 +357,17 @@ impl RowSink for WireSink<'_> {
         }
         for row in &batch {
             self.output.row(row, self.columns, self.formats, &self.context)?;
+            if self.pass_on()?.is_break() {
+                return Ok(ControlFlow::Break(()));
+            }
         }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+impl WireSink<'_> {
+    /// After each row, because its text may be far longer than the row.
+    fn pass_on(&mut self) -> Result<ControlFlow<()>, SqlError> {
         match &mut self.to {
             To::Stream(stream) if self.output.buffer.len() >= FLUSH_BYTES => {
                 *self.left = true;

@@ -11,14 +11,12 @@ const NUMERIC_PRECISION_MAX: u64 = 1_000;
 /// Characters in a varchar(n).
 const LENGTH_MAX: u64 = 10_485_760;
 
-fn length(given: &Option<CharacterLength>) -> Result<Option<u32>> {
+fn length(given: &Option<CharacterLength>, max: u64) -> Result<Option<u32>> {
     match given {
         None => Ok(None),
-        Some(CharacterLength::IntegerLength { length, .. }) if (1..=LENGTH_MAX).contains(length) => {
-            Ok(Some(*length as u32))
-        }
+        Some(CharacterLength::IntegerLength { length, .. }) if (1..=max).contains(length) => Ok(Some(*length as u32)),
         Some(CharacterLength::IntegerLength { length, .. }) => {
-            let message = format!("length of a character type must be between 1 and {LENGTH_MAX}, not {length}");
+            let message = format!("length of a character type must be between 1 and {max}, not {length}");
             Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
         }
         Some(CharacterLength::Max) => Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"max\"")),
@@ -86,9 +84,11 @@ pub(crate) fn bind_type(ty: &DataType) -> Result<Type> {
         DataType::Numeric(info) | DataType::Decimal(info) | DataType::Dec(info) => numeric(info)?,
         DataType::Text => Type::Text,
         DataType::Varchar(given) | DataType::CharacterVarying(given) | DataType::CharVarying(given) => {
-            Type::Varchar(length(given)?)
+            Type::Varchar(length(given, LENGTH_MAX)?)
         }
-        DataType::Char(given) | DataType::Character(given) => Type::Char(Some(length(given)?.unwrap_or(1))),
+        DataType::Char(given) | DataType::Character(given) => {
+            Type::Char(Some(length(given, Type::PADDED_CHARS_MAX.into())?.unwrap_or(1)))
+        }
         DataType::Bytea => Type::Bytea,
         DataType::Uuid => Type::Uuid,
         DataType::Timestamp(digits, TimezoneInfo::WithTimeZone | TimezoneInfo::Tz) => {

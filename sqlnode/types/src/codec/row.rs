@@ -254,7 +254,7 @@ pub fn decode_value(bytes: &[u8], ty: &Type) -> Result<Value> {
     let mut rest = bytes;
     let text = || std::str::from_utf8(bytes).map_err(|_| corrupted());
     let value = match ty {
-        ty if ty.is_text() => return Ok(Value::text(text()?)),
+        ty if ty.is_text() || *ty == Type::NodeTree => return Ok(Value::text(text()?)),
         Type::Bytea => return Ok(Value::bytes(bytes)),
         Type::Bool => return Ok(Value::Bool(all::<1>(bytes)?[0] != 0)),
         Type::CharByte => return Ok(Value::CharByte(all::<1>(bytes)?[0])),

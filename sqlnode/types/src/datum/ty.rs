@@ -166,6 +166,9 @@ const TABLE: &[Row] = rows! {
 };
 
 impl Type {
+    /// The largest `n` of `char(n)`. Values are padded on their way out, where no account of memory sees it.
+    pub const PADDED_CHARS_MAX: u32 = 8_192;
+
     /// An array of this type; an array's element type is never an array, as in PostgreSQL.
     pub fn array_of(element: Type) -> Type {
         match element {
@@ -228,6 +231,10 @@ impl Type {
 
     /// The type of this name as people write it: `int`, `pg_catalog.int4`, `varchar(20)`, `text[]`.
     pub fn by_name(name: &str) -> Option<Type> {
+        // No type's name is as long, and each `[]` is a level on the stack.
+        if name.trim().len() > 256 {
+            return None;
+        }
         let lower = name.trim().to_ascii_lowercase();
         let lower = lower.strip_prefix("pg_catalog.").unwrap_or(&lower);
         if let Some(element) = lower.strip_suffix("[]") {
@@ -262,7 +269,9 @@ impl Type {
                 Type::Numeric(Some((*precision as u16, *scale as i16)))
             }
             (Type::Varchar(_), [length @ 1..=10_485_760]) => Type::Varchar(Some(*length as u32)),
-            (Type::Char(_), [length @ 1..=10_485_760]) => Type::Char(Some(*length as u32)),
+            (Type::Char(_), [length @ 1..=i32::MAX]) if *length as u32 <= Type::PADDED_CHARS_MAX => {
+                Type::Char(Some(*length as u32))
+            }
             (base, [digits @ 0..=6]) => base.with_fraction(*digits as u8)?,
             _ => return None,
         })
