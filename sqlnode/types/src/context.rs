@@ -1,5 +1,7 @@
 //! What an evaluation may know of the world: all of it handed in, so that the same inputs give the same answer.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use crate::error::{Result, SqlError, SqlState};
 use crate::locks::AdvisoryLocks;
 use crate::store::Store;
@@ -252,9 +254,20 @@ pub struct EvalContext<'a> {
     pub locks: Option<&'a dyn AdvisoryLocks>,
     /// Where the transaction's rows are, for what the catalog itself does not keep.
     pub store: Option<&'a dyn Store>,
+    /// Set when the statement is to stop.
+    pub cancel: Option<&'a AtomicBool>,
 }
 
 impl<'a> EvalContext<'a> {
+    /// Fails with `57014` once the statement is to stop. For loops that run long beside the size of their input.
+    #[inline]
+    pub fn check_cancel(&self) -> Result<()> {
+        if self.cancel.is_some_and(|flag| flag.load(Ordering::Relaxed)) {
+            return Err(SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"));
+        }
+        Ok(())
+    }
+
     /// The part that reading and printing text depends on.
     #[inline]
     pub fn text(&self) -> TextContext<'a> {

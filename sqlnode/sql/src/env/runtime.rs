@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
+use std::sync::Arc;
 
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -154,6 +154,7 @@ impl<'a> Runtime<'a> {
             interval_style: self.interval_style,
             settings: &self.settings,
             catalog: &self.names,
+            cancel: session.limits.cancel.as_deref(),
             random: &self.random,
             locks: session.locks.as_deref(),
             store: None,
@@ -257,13 +258,7 @@ impl<'a> Runtime<'a> {
     pub(crate) fn tick(&self) -> Result<()> {
         let rows = self.rows.get().wrapping_add(1);
         self.rows.set(rows);
-        if rows.is_multiple_of(ROWS_PER_CHECK)
-            && self.session.limits.cancel.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed))
-        {
-            let message = "canceling statement due to user request";
-            return Err(SqlError::new(SqlState::QUERY_CANCELED, message));
-        }
-        Ok(())
+        if rows.is_multiple_of(ROWS_PER_CHECK) { self.context().check_cancel() } else { Ok(()) }
     }
 }
 
@@ -273,6 +268,10 @@ pub(crate) fn large_bytes(value: &Value) -> usize {
         Value::Text(text) => text.len(),
         Value::Bytea(bytes) => bytes.len(),
         Value::Numeric(number) => number.memory_bytes(),
+        // What nobody else holds was just made, which took longer than weighing it.
+        Value::Jsonb(json) if Arc::strong_count(json) == 1 => value_bytes(value),
+        Value::Record(row) if Arc::strong_count(row) == 1 => value_bytes(value),
+        Value::Array(array) if Arc::strong_count(array) == 1 => value_bytes(value),
         Value::Array(array) => array.values.len() * std::mem::size_of::<Value>(),
         _ => 0,
     };

@@ -80,7 +80,7 @@ fn finished<'a>(
             for (_, args) in &state.ordered {
                 state.accumulator.update(args, &ctx.eval)?;
             }
-            row.push(state.accumulator.finish(&ctx.eval)?);
+            row.push(state.accumulator.finish(&ctx.eval)?.bounded()?);
         }
         Ok(row)
     })

@@ -118,10 +118,12 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         }
         Expr::Cast { expr, to, context, position } => {
             let value = eval(expr, env, ctx)?;
-            rockpool_types::cast(&value, &expr.ty(), to, *context, &ctx.eval).map_err(|error| match expr.as_ref() {
-                Expr::Constant(..) => error.at(position.get()),
-                _ => error,
-            })?
+            rockpool_types::cast(&value, &expr.ty(), to, *context, &ctx.eval)
+                .map_err(|error| match expr.as_ref() {
+                    Expr::Constant(..) => error.at(position.get()),
+                    _ => error,
+                })?
+                .bounded()?
         }
         Expr::And(list) => eval_logic(list, false, env, ctx)?,
         Expr::Or(list) => eval_logic(list, true, env, ctx)?,
@@ -197,7 +199,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         Expr::Array(items, ty) => {
             let values = eval_all(items, env, ctx)?;
             let element = ty.element().cloned().unwrap_or(rockpool_types::Type::Text);
-            nest(values, element)?
+            nest(values, element)?.bounded()?
         }
         Expr::Record(fields, names) => {
             let values = eval_all(fields, env, ctx)?;
@@ -206,7 +208,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
                 return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
             }
             let fields = fields.iter().map(|field| field.ty()).zip(values).collect();
-            Value::Record(Arc::new(Record { fields, names: names.clone() }))
+            Value::Record(Arc::new(Record { fields, names: names.clone() })).bounded()?
         }
         Expr::Subscript { array, indexes, .. } => {
             let array = eval(array, env, ctx)?;

@@ -139,8 +139,8 @@ fn run(subquery: &Subquery, env: Env<'_>, frame: &Frame<'_>, ctx: &Context<'_>) 
                 values.extend(row.into_iter().next());
             }
             match element.element() {
-                Some(inner) => stack(inner.clone(), &values),
-                None => Ok(Value::array(element.clone(), values)),
+                Some(inner) => stack(inner.clone(), &values)?.bounded(),
+                None => Value::array(element.clone(), values).bounded(),
             }
         }
     }

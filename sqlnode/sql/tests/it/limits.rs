@@ -273,3 +273,38 @@ fn a_statement_leaves_few_settings_behind() {
     let mut db = Database::new();
     db.run("SELECT count(set_config('my.own', g::text, false)) FROM generate_series(1, 1000) g").unwrap();
 }
+
+#[test]
+fn no_value_is_built_deeper_than_it_could_be_read() {
+    let mut db = Database::new();
+    let mut repeated = |first: &str, next: &str| {
+        let steps = format!("SELECT 1, {first} UNION ALL SELECT n + 1, {next} FROM t WHERE n < 300");
+        state(db.run(&format!("WITH RECURSIVE t (n, v) AS ({steps}) SELECT max(n) FROM t")))
+    };
+    for next in [
+        "jsonb_set(v, array_fill('0'::text, ARRAY[(2 ^ (n - 1))::int]), v)",
+        "jsonb_build_object('a', v)",
+        "to_jsonb(ARRAY[v])",
+        "(SELECT jsonb_agg(x) FROM (SELECT v AS x) one)",
+    ] {
+        assert_eq!(repeated("'[]'::jsonb", next), SqlState::STATEMENT_TOO_COMPLEX, "{next}");
+    }
+    assert_eq!(repeated("ARRAY[1]", "ARRAY[v]"), SqlState::PROGRAM_LIMIT_EXCEEDED);
+}
+
+/// Each of these would take a hundred gigabytes or more.
+#[test]
+fn no_value_is_made_before_it_is_found_too_large() {
+    let mut db = Database::new();
+    for value in [
+        "array_to_string(array_fill(1, ARRAY[100000]), big)",
+        "array_fill(big, ARRAY[100000])::text",
+        "array_fill(to_jsonb(big), ARRAY[100000])::text",
+        "to_jsonb(array_replace(array_fill(''::text, ARRAY[100000]), '', big))",
+        r"regexp_replace(big, '.*', repeat('\&', 100000))",
+        "ROW(ARRAY[ROW(ARRAY[ROW(ARRAY[ROW(ARRAY[ROW(ARRAY[ROW(ARRAY[ROW(ARRAY[ROW(ARRAY[ROW(big)])])])])])])])])::text",
+    ] {
+        let sql = format!("SELECT {value} IS NULL FROM repeat('\"', 1000000) big");
+        assert_eq!(state(db.run(&sql)), SqlState::PROGRAM_LIMIT_EXCEEDED, "{value}");
+    }
+}

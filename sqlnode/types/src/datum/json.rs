@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 
 use super::Numeric;
+use super::bounds::Weight;
 use super::expansion::Expansion;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -30,7 +31,7 @@ pub enum Json {
 impl Json {
     /// Reads JSON text.
     pub fn parse(text: &str) -> Result<Json> {
-        let mut parser = Parser { text, at: 0, expansion: Expansion::default() };
+        let mut parser = Parser { text, at: 0, expansion: Expansion::default(), weight: Weight::default() };
         let value = parser.value(0)?;
         parser.space();
         if parser.at < text.len() { Err(parser.error()) } else { Ok(value) }
@@ -258,6 +259,7 @@ struct Parser<'a> {
     text: &'a str,
     at: usize,
     expansion: Expansion,
+    weight: Weight,
 }
 
 impl Parser<'_> {
@@ -300,6 +302,7 @@ impl Parser<'_> {
         if depth > JSON_DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "JSON is nested too deeply"));
         }
+        self.weight.add(size_of::<Json>().max(4 * depth))?;
         self.space();
         match self.peek() {
             Some(b'n') => self.word("null", Json::Null),

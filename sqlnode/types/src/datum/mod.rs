@@ -15,6 +15,7 @@
 
 mod array_text;
 mod binary;
+pub(crate) mod bounds;
 pub mod calendar;
 mod cast;
 mod datetime;

@@ -5,7 +5,7 @@ use num_bigint::BigInt;
 use super::arithmetic::checked_float;
 use super::convert::{json_key, to_json};
 use super::entry::{Accumulator, Entry};
-use super::values::{RESULT_BYTES_MAX, boolean, bytes, check_size, float, int, interval, numeric, overflow, text};
+use super::values::{boolean, bytes, check_size, float, int, interval, numeric, overflow, text};
 use crate::context::EvalContext;
 use crate::datum::{ARRAY_DIMENSIONS_MAX, Array, Interval, Json, Numeric, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
@@ -324,9 +324,7 @@ impl Accumulator for JsonObject {
         if arguments[0].is_null() {
             return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "field name must not be null"));
         }
-        if self.pairs.len() > RESULT_BYTES_MAX / 64 {
-            return check_size(RESULT_BYTES_MAX + 1);
-        }
+        check_size(self.pairs.len() * 64)?;
         let key = json_key(&arguments[0], &self.types[0], context)?;
         self.pairs.push((key, to_json(&arguments[1], &self.types[1], context)));
         Ok(())

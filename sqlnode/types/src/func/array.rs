@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::entry::{Call, Entry};
-use super::values::{array, check_size, int, int4, text};
+use super::values::{array, check_size, int, int4, joined, text};
 use crate::datum::{Array, Type, Value, encode_text};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -253,21 +253,28 @@ fn replace(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Array(Arc::new(changed)))
 }
 
-fn has_all(whole: &Array, part: &Array) -> bool {
-    part.values.iter().all(|value| !value.is_null() && whole.values.contains(value))
+/// Whether any element of `part` is in `whole`, or (`wanted` false) is not.
+fn any_in(whole: &Value, part: &Value, wanted: bool, call: &Call<'_>) -> Result<bool> {
+    let whole = array(whole);
+    for value in &array(part).values {
+        call.context.check_cancel()?;
+        if (!value.is_null() && whole.values.contains(value)) == wanted {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
-fn contains(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Bool(has_all(&array(&a[0]), &array(&a[1]))))
+fn contains(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(Value::Bool(!any_in(&a[0], &a[1], false, call)?))
 }
 
-fn contained(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Bool(has_all(&array(&a[1]), &array(&a[0]))))
+fn contained(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(Value::Bool(!any_in(&a[1], &a[0], false, call)?))
 }
 
-fn overlaps(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let (left, right) = (array(&a[0]), array(&a[1]));
-    Ok(Value::Bool(left.values.iter().any(|value| !value.is_null() && right.values.contains(value))))
+fn overlaps(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    any_in(&a[1], &a[0], true, call).map(Value::Bool)
 }
 
 fn to_text(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -276,17 +283,11 @@ fn to_text(a: &[Value], call: &Call<'_>) -> Result<Value> {
     }
     let array = array(&a[0]);
     let instead = a.get(2).and_then(Value::as_str);
-    let mut parts = Vec::new();
-    for value in &array.values {
-        match (value, instead) {
-            (Value::Null, None) => {}
-            (Value::Null, Some(instead)) => parts.push(instead.to_string()),
-            (value, _) => parts.push(encode_text(value, &array.element, &call.context.text())),
-        }
-    }
-    let joined = parts.join(text(&a[1]));
-    check_size(joined.len())?;
-    Ok(Value::text(joined))
+    let parts = array.values.iter().filter_map(|value| match value {
+        Value::Null => instead.map(str::to_owned),
+        value => Some(encode_text(value, &array.element, &call.context.text())),
+    });
+    joined(parts, text(&a[1]))
 }
 
 pub(super) const FUNCTIONS: &[Entry] = &[

@@ -3,6 +3,7 @@
 use super::convert::{json_key, json_text, to_json};
 use super::entry::{Call, Entry};
 use super::values::{array, bad_parameter, boolean, int, int4, json, text};
+use crate::datum::bounds::Weight;
 use crate::datum::{Json, Value};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -255,6 +256,7 @@ fn array_length(a: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 fn build_array(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let a = Weight::collect(a.iter().cloned())?;
     Ok(Value::json(Json::Array(a.iter().zip(call.types).map(|(value, ty)| to_json(value, ty, call.context)).collect())))
 }
 
@@ -264,7 +266,7 @@ fn build_object(a: &[Value], call: &Call<'_>) -> Result<Value> {
             .with_hint("The arguments of jsonb_build_object() must consist of alternating keys and values."));
     }
     let mut pairs = Vec::new();
-    for (i, pair) in a.chunks(2).enumerate() {
+    for (i, pair) in Weight::collect(a.iter().cloned())?.chunks(2).enumerate() {
         if pair[0].is_null() {
             return Err(bad_parameter(format!("argument {}: key must not be null", i * 2 + 1)));
         }

@@ -9,6 +9,8 @@ use regex::{Regex, RegexBuilder};
 
 use super::entry::{Call, Entry};
 use super::values::{bad_parameter, bytes, check_size, int, int4, text};
+use crate::context::EvalContext;
+use crate::datum::bounds::Weight;
 use crate::datum::{Type, Value};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -30,13 +32,13 @@ enum Step {
     AnyMany,
 }
 
-fn steps(pattern: &str, escape: Option<char>, fold: bool) -> Result<Vec<Step>> {
+fn steps(pattern: &str, fold: bool) -> Result<Vec<Step>> {
     let mut steps = Vec::new();
     let mut chars = pattern.chars();
     let lower = |c: char| if fold { c.to_lowercase().next().unwrap_or(c) } else { c };
     while let Some(c) = chars.next() {
         steps.push(match c {
-            c if Some(c) == escape => Step::Exactly(lower(chars.next().ok_or_else(|| {
+            '\\' => Step::Exactly(lower(chars.next().ok_or_else(|| {
                 SqlError::new(SqlState::INVALID_ESCAPE_SEQUENCE, "LIKE pattern must not end with escape character")
             })?)),
             '%' => Step::AnyMany,
@@ -48,8 +50,8 @@ fn steps(pattern: &str, escape: Option<char>, fold: bool) -> Result<Vec<Step>> {
 }
 
 /// Greedy matching with one point to return to: the last `%` (linear in text times pattern).
-pub(crate) fn like(subject: &str, pattern: &str, escape: Option<char>, fold: bool) -> Result<bool> {
-    let steps = steps(pattern, escape, fold)?;
+fn like(subject: &str, pattern: &str, fold: bool, context: &EvalContext<'_>) -> Result<bool> {
+    let steps = steps(pattern, fold)?;
     let lower = |c: char| if fold { c.to_lowercase().next().unwrap_or(c) } else { c };
     let subject: Vec<char> = subject.chars().map(lower).collect();
     let (mut at, mut step) = (0, 0);
@@ -64,6 +66,7 @@ pub(crate) fn like(subject: &str, pattern: &str, escape: Option<char>, fold: boo
             Some(Step::Exactly(c)) if *c == subject[at] => (at, step) = (at + 1, step + 1),
             _ => match &mut back {
                 Some((from, many)) => {
+                    context.check_cancel()?;
                     *from += 1;
                     (at, step) = (*from, *many + 1);
                 }
@@ -74,8 +77,8 @@ pub(crate) fn like(subject: &str, pattern: &str, escape: Option<char>, fold: boo
     Ok(steps[step..].iter().all(|step| matches!(step, Step::AnyMany)))
 }
 
-fn matches_like(a: &[Value], fold: bool, wanted: bool) -> Result<Value> {
-    Ok(Value::Bool(like(text(&a[0]), text(&a[1]), Some('\\'), fold)? == wanted))
+fn matches_like(a: &[Value], call: &Call<'_>, fold: bool, wanted: bool) -> Result<Value> {
+    Ok(Value::Bool(like(text(&a[0]), text(&a[1]), fold, call.context)? == wanted))
 }
 
 /// The one character of an escape string; none if it is empty.
@@ -164,9 +167,9 @@ fn similar_to_escape(a: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 /// The same for bytes, in which `%`, `_` and the backslash are what they are in ASCII.
-fn like_bytes(a: &[Value], wanted: bool) -> Result<Value> {
+fn like_bytes(a: &[Value], call: &Call<'_>, wanted: bool) -> Result<Value> {
     let latin = |value: &Value| bytes(value).iter().map(|byte| char::from(*byte)).collect::<String>();
-    Ok(Value::Bool(like(&latin(&a[0]), &latin(&a[1]), Some('\\'), false)? == wanted))
+    Ok(Value::Bool(like(&latin(&a[0]), &latin(&a[1]), false, call.context)? == wanted))
 }
 
 fn invalid(reason: &str) -> SqlError {
@@ -418,7 +421,7 @@ fn matches_regex(a: &[Value], flags: &str, wanted: bool) -> Result<Value> {
 }
 
 /// PostgreSQL's replacement text: `\1` is a group, `\&` the whole match, `\\` a backslash.
-fn replacement(template: &str, captures: &regex::Captures<'_>, out: &mut String) {
+fn replacement(template: &str, captures: &regex::Captures<'_>, out: &mut String) -> Result<()> {
     let mut chars = template.chars();
     while let Some(c) = chars.next() {
         if c != '\\' {
@@ -435,7 +438,9 @@ fn replacement(template: &str, captures: &regex::Captures<'_>, out: &mut String)
             Some(other) => out.extend(['\\', other]),
             None => out.push('\\'),
         }
+        check_size(out.len())?;
     }
+    check_size(out.len())
 }
 
 fn replace(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -463,8 +468,7 @@ fn replaced(a: &[Value], matches: Matches<'_>, which: Option<usize>) -> Result<V
             continue;
         }
         out.push_str(&subject[last..whole.start()]);
-        replacement(text(&a[2]), &captures, &mut out);
-        check_size(out.len())?;
+        replacement(text(&a[2]), &captures, &mut out)?;
         last = whole.end();
         if which.is_some() {
             break;
@@ -477,20 +481,22 @@ fn replaced(a: &[Value], matches: Matches<'_>, which: Option<usize>) -> Result<V
 /// The groups of the first match, or the match itself if there are none.
 fn first_match(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let regex = compile(text(&a[1]), flags_without_g(a, 2, "regexp_match")?)?;
-    Ok(regex.captures(text(&a[0])).map_or(Value::Null, |captures| groups(&captures)))
+    regex.captures(text(&a[0])).map_or(Ok(Value::Null), |captures| groups(&captures))
 }
 
-fn groups(captures: &regex::Captures<'_>) -> Value {
+fn groups(captures: &regex::Captures<'_>) -> Result<Value> {
     let skip = usize::from(captures.len() > 1);
     let group = |group: Option<regex::Match<'_>>| group.map_or(Value::Null, |group| Value::text(group.as_str()));
-    Value::array(Type::Text, captures.iter().skip(skip).map(group).collect())
+    Ok(Value::array(Type::Text, Weight::collect(captures.iter().skip(skip).map(group))?))
 }
 
 fn all_matches(a: &[Value], _: &Call<'_>) -> Result<super::entry::Rows> {
     let flags = a.get(2).map_or("", text);
     let regex = compile(text(&a[1]), flags)?;
     let limit = if flags.contains('g') { usize::MAX } else { 1 };
-    let found: Vec<Value> = matches(&regex, text(&a[0])).take(limit).map(|captures| groups(&captures)).collect();
+    let mut weight = Weight::default();
+    let found = matches(&regex, text(&a[0])).take(limit).map(|captures| weight.part(groups(&captures)?));
+    let found: Vec<Value> = found.collect::<Result<_>>()?;
     Ok(Box::new(found.into_iter().map(Ok)))
 }
 
@@ -502,7 +508,7 @@ fn count(a: &[Value], _: &Call<'_>) -> Result<Value> {
 /// What stands between the matches.
 pub(super) fn split(subject: &str, pattern: &str, flags: &str) -> Result<Vec<Value>> {
     let regex = compile(pattern, flags)?;
-    let mut parts = Vec::new();
+    let (mut parts, mut weight) = (Vec::new(), Weight::default());
     let mut last = 0;
     for captures in matches(&regex, subject) {
         let Some(found) = captures.get(0) else { continue };
@@ -510,7 +516,7 @@ pub(super) fn split(subject: &str, pattern: &str, flags: &str) -> Result<Vec<Val
         if found.start() == subject.len() && found.is_empty() || found.end() == last {
             continue;
         }
-        parts.push(Value::text(&subject[last..found.start()]));
+        parts.push(weight.part(Value::text(&subject[last..found.start()]))?);
         last = found.end();
     }
     parts.push(Value::text(&subject[last..]));
@@ -538,7 +544,7 @@ fn substring_similar(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 pub(super) const FUNCTIONS: &[Entry] = &[
-    Entry::scalar("like", "text text", "bool", |a, _| matches_like(a, false, true)),
+    Entry::scalar("like", "text text", "bool", |a, call| matches_like(a, call, false, true)),
     Entry::scalar("like_escape", "text text", "text", like_escape),
     Entry::scalar("similar_to_escape", "text", "text", similar_to_escape),
     Entry::scalar("similar_to_escape", "text text", "text", similar_to_escape),
@@ -555,9 +561,9 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("regexp_instr", "text text int4 int4 int4", "int4", regexp_instr),
     Entry::scalar("regexp_instr", "text text int4 int4 int4 text", "int4", regexp_instr),
     Entry::scalar("regexp_instr", "text text int4 int4 int4 text int4", "int4", regexp_instr),
-    Entry::scalar("notlike", "text text text", "bool", |a, _| matches_like(a, false, false)),
-    Entry::scalar("ilike", "text text text", "bool", |a, _| matches_like(a, true, true)),
-    Entry::scalar("notilike", "text text text", "bool", |a, _| matches_like(a, true, false)),
+    Entry::scalar("notlike", "text text text", "bool", |a, call| matches_like(a, call, false, false)),
+    Entry::scalar("ilike", "text text text", "bool", |a, call| matches_like(a, call, true, true)),
+    Entry::scalar("notilike", "text text text", "bool", |a, call| matches_like(a, call, true, false)),
     Entry::scalar("regexp_replace", "text text text", "text", replace),
     Entry::scalar("regexp_replace", "text text text text", "text", replace),
     Entry::scalar("regexp_replace", "text text text int4", "text", replace_from),
@@ -577,12 +583,12 @@ pub(super) const FUNCTIONS: &[Entry] = &[
 ];
 
 pub(super) const OPERATORS: &[Entry] = &[
-    Entry::scalar("~~", "text text", "bool", |a, _| matches_like(a, false, true)),
-    Entry::scalar("!~~", "text text", "bool", |a, _| matches_like(a, false, false)),
-    Entry::scalar("~~", "bytea bytea", "bool", |a, _| like_bytes(a, true)),
-    Entry::scalar("!~~", "bytea bytea", "bool", |a, _| like_bytes(a, false)),
-    Entry::scalar("~~*", "text text", "bool", |a, _| matches_like(a, true, true)),
-    Entry::scalar("!~~*", "text text", "bool", |a, _| matches_like(a, true, false)),
+    Entry::scalar("~~", "text text", "bool", |a, call| matches_like(a, call, false, true)),
+    Entry::scalar("!~~", "text text", "bool", |a, call| matches_like(a, call, false, false)),
+    Entry::scalar("~~", "bytea bytea", "bool", |a, call| like_bytes(a, call, true)),
+    Entry::scalar("!~~", "bytea bytea", "bool", |a, call| like_bytes(a, call, false)),
+    Entry::scalar("~~*", "text text", "bool", |a, call| matches_like(a, call, true, true)),
+    Entry::scalar("!~~*", "text text", "bool", |a, call| matches_like(a, call, true, false)),
     Entry::scalar("~", "text text", "bool", |a, _| matches_regex(a, "", true)),
     Entry::scalar("!~", "text text", "bool", |a, _| matches_regex(a, "", false)),
     Entry::scalar("~*", "text text", "bool", |a, _| matches_regex(a, "i", true)),
@@ -592,10 +598,12 @@ pub(super) const OPERATORS: &[Entry] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::func::testing::with_context;
 
     #[test]
     fn like_matches_as_postgresql_does() {
-        let like = |subject: &str, pattern: &str| like(subject, pattern, Some('\\'), false).unwrap();
+        let like =
+            |subject: &str, pattern: &str| with_context(|context| like(subject, pattern, false, context)).unwrap();
         assert!(like("abc", "a%"));
         assert!(like("abc", "_b_"));
         assert!(like("a%c", r"a\%c"));
@@ -603,8 +611,8 @@ mod tests {
         assert!(like("", "%"));
         assert!(like("aaab", "%a%ab"));
         assert!(like("é", "_"));
-        assert!(super::like("x", "\\", Some('\\'), false).is_err());
-        assert!(super::like("ABC", "a%", None, true).unwrap());
+        assert!(with_context(|context| super::like("x", "\\", false, context)).is_err());
+        assert!(with_context(|context| super::like("ABC", "a%", true, context)).unwrap());
     }
 
     #[test]
@@ -630,5 +638,13 @@ mod tests {
         assert_eq!(parts("abc", ""), 3);
         assert_eq!(parts("abcé", "b*"), 3);
         assert_eq!(matches(&compile("b*", "").unwrap(), "foobar").count(), 7);
+    }
+
+    #[test]
+    fn a_pattern_that_goes_back_and_forth_can_be_cancelled() {
+        let set = true.into();
+        let matched =
+            with_context(|context| like("aaa", "%ab", false, &EvalContext { cancel: Some(&set), ..*context }));
+        assert_eq!(matched.unwrap_err().state, SqlState::QUERY_CANCELED);
     }
 }

@@ -96,7 +96,10 @@ impl Resolved {
             return Ok(Value::Null);
         }
         match self.body {
-            Body::Scalar(body) => body(arguments, &self.frame(context)),
+            Body::Scalar(body) => {
+                context.check_cancel()?;
+                body(arguments, &self.frame(context))?.bounded()
+            }
             _ => Err(SqlError::internal(format!("{} does not give one value", self.name))),
         }
     }

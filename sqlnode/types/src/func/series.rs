@@ -130,7 +130,7 @@ fn split_rows(a: &[Value], _: &Call<'_>) -> Result<Rows> {
 }
 
 fn string_rows(a: &[Value], _: &Call<'_>) -> Result<Rows> {
-    rows(super::string::split_string(a))
+    rows(super::string::split_string(a)?)
 }
 
 /// Tables have no partitions here.

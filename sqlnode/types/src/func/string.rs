@@ -5,7 +5,8 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
 
 use super::entry::{Call, Entry};
-use super::values::{array, bad_parameter, boolean, bytes, check_size, int, int4, text};
+use super::values::{array, bad_parameter, boolean, bytes, check_size, int, int4, joined, text};
+use crate::datum::bounds::Weight;
 use crate::datum::{Type, Value, encode_text, quote_identifier};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -127,9 +128,9 @@ fn split_part(a: &[Value], _: &Call<'_>) -> Result<Value> {
     if field == 0 {
         return Err(bad_parameter("field position must not be zero"));
     }
-    let parts: Vec<&str> = if delimiter.is_empty() { vec![subject] } else { subject.split(delimiter).collect() };
-    let at = if field > 0 { field - 1 } else { parts.len() as i64 + field };
-    Ok(Value::text(usize::try_from(at).ok().and_then(|at| parts.get(at)).unwrap_or(&"")))
+    let parts = || subject.splitn(if delimiter.is_empty() { 1 } else { usize::MAX }, delimiter);
+    let at = if field > 0 { field - 1 } else { parts().count() as i64 + field };
+    Ok(Value::text(usize::try_from(at).ok().and_then(|at| parts().nth(at)).unwrap_or("")))
 }
 
 /// A negative count means all but so many.
@@ -184,10 +185,7 @@ fn concat_ws(a: &[Value], call: &Call<'_>) -> Result<Value> {
         return Ok(Value::Null);
     }
     let given = a.iter().zip(call.types).skip(1).filter(|(value, _)| !value.is_null());
-    let parts: Vec<String> = given.map(|(value, ty)| encode_text(value, ty, &call.context.text())).collect();
-    let joined = parts.join(text(&a[0]));
-    check_size(joined.len())?;
-    Ok(Value::text(joined))
+    joined(given.map(|(value, ty)| encode_text(value, ty, &call.context.text())), text(&a[0]))
 }
 
 fn repeat(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -300,22 +298,19 @@ fn translate(a: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 /// The fields of a delimited string; without a delimiter its characters; fields equal to the third argument are NULL.
-pub(super) fn split_string(a: &[Value]) -> Vec<Value> {
-    let Some(subject) = a[0].as_str() else { return Vec::new() };
-    if subject.is_empty() {
-        return Vec::new();
-    }
+pub(super) fn split_string(a: &[Value]) -> Result<Vec<Value>> {
+    let Some(subject) = a[0].as_str().filter(|subject| !subject.is_empty()) else { return Ok(Vec::new()) };
     let null = a.get(2).and_then(Value::as_str);
     let field = |part: &str| if Some(part) == null { Value::Null } else { Value::text(part) };
     match a[1].as_str() {
-        None => subject.chars().map(|c| field(c.encode_utf8(&mut [0; 4]))).collect(),
-        Some("") => vec![field(subject)],
-        Some(delimiter) => subject.split(delimiter).map(field).collect(),
+        None => Weight::collect(subject.chars().map(|c| field(c.encode_utf8(&mut [0; 4])))),
+        Some("") => Ok(vec![field(subject)]),
+        Some(delimiter) => Weight::collect(subject.split(delimiter).map(field)),
     }
 }
 
 fn string_to_array(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(if a[0].is_null() { Value::Null } else { Value::array(Type::Text, split_string(a)) })
+    Ok(if a[0].is_null() { Value::Null } else { Value::array(Type::Text, split_string(a)?) })
 }
 
 fn starts_with(a: &[Value], _: &Call<'_>) -> Result<Value> {

@@ -54,5 +54,6 @@ pub(crate) fn with_context<T>(run: impl FnOnce(&EvalContext<'_>) -> T) -> T {
         random: &Counting(Cell::new(0)),
         locks: None,
         store: None,
+        cancel: None,
     })
 }

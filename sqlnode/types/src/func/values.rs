@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::datum::bounds::Weight;
 use crate::datum::{Array, Interval, Json, Numeric, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -89,13 +90,18 @@ pub(super) fn division_by_zero() -> SqlError {
     SqlError::new(SqlState::DIVISION_BY_ZERO, "division by zero")
 }
 
-/// Bytes that one function call may produce.
-pub(super) const RESULT_BYTES_MAX: usize = 64 * 1024 * 1024;
-
-/// Refuses results that a small statement blew up.
+/// Refuses results that a small statement blew up, before they are made.
 pub(super) fn check_size(bytes: usize) -> Result<()> {
-    if bytes > RESULT_BYTES_MAX {
-        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "requested length too large"));
+    Weight::default().add(bytes)
+}
+
+/// Texts with a separator between them.
+pub(super) fn joined(parts: impl Iterator<Item = String>, separator: &str) -> Result<Value> {
+    let mut all = String::new();
+    for (at, part) in parts.enumerate() {
+        let separator = if at == 0 { "" } else { separator };
+        check_size(all.len() + separator.len() + part.len())?;
+        all.extend([separator, &part]);
     }
-    Ok(())
+    Ok(Value::text(all))
 }
