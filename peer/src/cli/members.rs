@@ -172,13 +172,18 @@ pub(super) async fn remove(
     };
     let person = find_person(&members, name)?;
     let question = format!(
-        "Remove {} from {}? Their devices are cut off at once, and an invite is needed to come back.",
+        "Remove {} from {}? Their devices are cut off at once, and a new invite is needed to come back.",
         named(&person),
         print::clean(&known.name)
     );
     confirm(context, &question, yes)?;
     cluster.remove_member(&id, &person.account_id, None).await?;
     context.print(&json!({ "removed": person.login_name }), |_| say!("{} is out", named(&person)));
+    if !context.json && cluster.invites(&id).await.is_ok_and(|invites| !invites.is_empty()) {
+        note!(
+            "The pool has open invites. Whoever knows one can come in with another account (see: rockpool pool invites)"
+        );
+    }
     Ok(())
 }
 

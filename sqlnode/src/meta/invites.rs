@@ -87,6 +87,7 @@ pub struct Shown {
     id: [u8; 16],
     /// Where it lets them in.
     pub pool: PoolId,
+    created_us: i64,
     expires_us: i64,
     uses_left: u64,
 }
@@ -102,14 +103,20 @@ pub fn find(tx: &mut Tx<'_>, invite: &[u8; 32]) -> Result<Shown, DbError> {
     id.copy_from_slice(&invite[..16]);
     secret.copy_from_slice(&invite[16..]);
     let row = tx.query_opt(
-        "SELECT pool_id, secret_hash, expires_at, uses_left FROM meta.invites WHERE invite_id = $1",
+        "SELECT pool_id, secret_hash, expires_at, uses_left, created_at FROM meta.invites WHERE invite_id = $1",
         &[uuid(&id)],
     )?;
     let row = row.ok_or_else(unknown)?;
     if !secrets::same(row.bytes(1)?, &secrets::invite_hash(&secret)) {
         return Err(unknown());
     }
-    Ok(Shown { id, pool: PoolId(row.uuid(0)?), expires_us: row.time_us(2)?, uses_left: row.count(3)? })
+    Ok(Shown {
+        id,
+        pool: PoolId(row.uuid(0)?),
+        expires_us: row.time_us(2)?,
+        uses_left: row.count(3)?,
+        created_us: row.time_us(4)?,
+    })
 }
 
 /// Refuses one that lets nobody in any more.
@@ -119,6 +126,18 @@ pub fn must_be_open(tx: &Tx<'_>, invite: &Shown) -> Result<(), DbError> {
         return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
     }
     if invite.uses_left == 0 { Err(unknown()) } else { Ok(()) }
+}
+
+/// Refuses one that somebody may have kept from their time in the pool. Also for who left by themselves, or they would leave
+/// just before being removed.
+pub fn must_be_new_to(tx: &mut Tx<'_>, invite: &Shown, account: AccountId) -> Result<(), DbError> {
+    let sql = "SELECT 1 FROM meta.former_members WHERE pool_id = $1 AND account_id = $2 AND left_at > $3";
+    if tx.query_opt(sql, &[uuid(invite.pool.as_bytes()), uuid(account.as_bytes()), time(invite.created_us)])?.is_some()
+    {
+        let text = "This invite is from before you left the pool or were removed. Ask a member for a new one.";
+        return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
+    }
+    Ok(())
 }
 
 /// Somebody has come in by it.

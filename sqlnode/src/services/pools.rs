@@ -265,6 +265,7 @@ pub(super) fn join(tx: &mut Tx<'_>, invite: &[u8; 32], account: AccountId) -> Re
         return pool_of(tx, pool, account);
     }
     invites::must_be_open(tx, &invite)?;
+    invites::must_be_new_to(tx, &invite, account)?;
     must_have_room_for_a_pool(tx, account)?;
     if member_count(tx, pool)? >= POOL_MEMBERS_MAX as u64 {
         let text = format!("This pool has {POOL_MEMBERS_MAX} members, which is the most it can have.");

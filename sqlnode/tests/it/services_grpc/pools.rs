@@ -122,6 +122,7 @@ async fn who_is_removed_is_out_at_once_and_comes_back_by_invitation_only() {
     let pool = one.pool(&ann, &[&bob, &eve]).await;
     // Eve prepares for it.
     let back_door = invite(&one, &eve, &pool, 1_000, 30 * 86_400).await;
+    let shared = invite(&one, &ann, &pool, 5, 600).await;
     let mut at_bob = bob.open(&one, &pool).await.unwrap();
     let mut at_eve = eve.open(&two, &pool).await.unwrap();
     at_bob.until_present(&[&bob, &eve]).await;
@@ -141,6 +142,7 @@ async fn who_is_removed_is_out_at_once_and_comes_back_by_invitation_only() {
     at_bob.until_present(&[&bob]).await;
     assert_eq!(eve.open(&two, &pool).await.err().unwrap().code(), Code::PermissionDenied);
     assert_eq!(join(&two, &eve, &back_door).await, Err(Code::NotFound), "her invites ended with her membership");
+    assert_eq!(join(&two, &eve, &shared).await, Err(Code::FailedPrecondition), "she may have seen it");
     remove(&one, &bob, &pool, &eve).await.expect("asked for twice, because an answer was lost");
     let welcome = invite(&one, &ann, &pool, 1, 60).await;
     assert_eq!(join(&two, &eve, &welcome).await.unwrap().my_role(), wire::Role::Member);
