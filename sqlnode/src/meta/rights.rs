@@ -29,10 +29,10 @@ pub fn remove(by: Role, whom: Role) -> Result<(), Refusal> {
 }
 
 /// Whether somebody may leave. `others` are the other members' roles.
-pub fn leave(own: Role, others: &[Role]) -> Result<(), Refusal> {
+pub fn leave(pool: &str, own: Role, others: &[Role]) -> Result<(), Refusal> {
     if own == Role::Owner && !others.is_empty() && !others.contains(&Role::Owner) {
         let text =
-            "You are the only owner of this pool, and others belong to it. Make one of them an owner, then leave.";
+            format!("You are the only owner of {pool}, and others belong to it. Make one of them an owner first.");
         return Err(Refusal::new(RefusalKind::FailedPrecondition, text));
     }
     Ok(())
@@ -105,10 +105,10 @@ mod tests {
 
     #[test]
     fn a_pool_with_members_keeps_an_owner() {
-        assert!(leave(Owner, &[]).is_ok(), "alone");
-        assert!(leave(Owner, &[Member, Owner]).is_ok());
-        assert!(leave(Admin, &[Owner]).is_ok());
-        assert_eq!(leave(Owner, &[Admin]).unwrap_err().kind, RefusalKind::FailedPrecondition);
+        assert!(leave("reef", Owner, &[]).is_ok(), "alone");
+        assert!(leave("reef", Owner, &[Member, Owner]).is_ok());
+        assert!(leave("reef", Admin, &[Owner]).is_ok());
+        assert_eq!(leave("reef", Owner, &[Admin]).unwrap_err().kind, RefusalKind::FailedPrecondition);
         assert_eq!(change_own_role(Owner, Admin, &[Member]).unwrap_err().kind, RefusalKind::FailedPrecondition);
         assert!(change_own_role(Owner, Owner, &[]).is_ok());
         assert!(change_own_role(Owner, Member, &[Owner]).is_ok());

@@ -65,8 +65,13 @@ impl Accounts for Services {
         let caller = self.caller_for(Call::Password, request.metadata()).await?;
         let (metadata, _, request) = request.into_parts();
         let checked = self.must_know_password(&caller, &request.password).await?;
-        // Each pool as if it were left by hand: what forbids that forbids this.
-        for pool in self.database().transaction(|tx| accounts::pools(tx, caller.account)).await? {
+        // Each pool as if it were left by hand: what forbids that forbids this, before any is left.
+        let pools = self.database().transaction(|tx| {
+            let pools = accounts::pools(tx, caller.account)?;
+            pools.iter().try_for_each(|pool| super::pools::may_leave(tx, *pool, caller.account))?;
+            Ok(pools)
+        });
+        for pool in pools.await? {
             self.leave(leaving(&metadata, pool)).await?;
         }
         let closed = self.database().transaction(|tx| {

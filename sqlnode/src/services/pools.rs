@@ -107,8 +107,7 @@ impl Pools for Services {
         let caller = self.caller_for(Call::Belong, request.metadata()).await?;
         let pool = pool_id(&request.into_inner().pool_id)?;
         let left = self.database().transaction(|tx| {
-            let role = must_belong(tx, pool, caller.account)?;
-            rights::leave(role, &roles_of_others(tx, pool, caller.account)?)?;
+            may_leave(tx, pool, caller.account)?;
             membership::end(tx, pool, caller.account, None)
         });
         self.put_out(pool, left.await?);
@@ -241,6 +240,12 @@ fn pool_id(bytes: &[u8]) -> Result<PoolId, DbError> {
 
 fn account_id(bytes: &[u8]) -> Result<AccountId, DbError> {
     Ok(AccountId(validate::bytes("account's id", bytes)?))
+}
+
+/// Refuses what would leave a pool without an owner.
+pub(super) fn may_leave(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<(), DbError> {
+    let role = must_belong(tx, pool, account)?;
+    Ok(rights::leave(&pool_of(tx, pool, account)?.name, role, &roles_of_others(tx, pool, account)?)?)
 }
 
 fn roles_of_others(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<Vec<Role>, DbError> {
