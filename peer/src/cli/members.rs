@@ -51,7 +51,7 @@ pub(super) enum InviterWord {
 /// What newcomers may read, as it is typed.
 #[derive(Clone, Copy, Debug, ValueEnum)]
 pub(super) enum HistoryWord {
-    /// All that was ever said
+    /// All that is kept of the past
     All,
     /// What is said after they joined
     SinceJoining,
@@ -76,7 +76,7 @@ fn history_word(history: History) -> &'static str {
 pub(super) fn what_newcomers_read(history: History) -> &'static str {
     match history {
         History::SinceJoining => "Who joins reads what is said from then on, and nothing from before.",
-        History::All | History::Unspecified => "Who joins reads all that was ever said there.",
+        History::All | History::Unspecified => "Who joins reads all that is kept of the past.",
     }
 }
 
@@ -86,13 +86,16 @@ fn say_settings(settings: &PoolSettings) {
     say!("kept      {}", Keep::of_pool(settings));
 }
 
+async fn settings_of(cluster: &Cluster, id: &[u8]) -> Result<PoolSettings, ApiError> {
+    let pool = cluster.pools().await?.into_iter().find(|pool| pool.pool_id == id);
+    Ok(pool.and_then(|pool| pool.settings).unwrap_or_default())
+}
+
 pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
     let known = find(context, cluster, pool).await?;
     let id = id_bytes(&known)?;
     let members = cluster.members(&id).await?;
-    let pools = cluster.pools().await?;
-    let settings = pools.into_iter().find(|pool| pool.pool_id == id[..]).and_then(|pool| pool.settings);
-    let settings = settings.unwrap_or_default();
+    let settings = settings_of(cluster, &id).await?;
     let keep_here = Keep(context.home.retention(PoolId(id))?.map(|keep| keep.as_secs()));
     let people: Vec<_> = members.iter().map(|member| (person(member), member.role())).collect();
     let value = json!({
@@ -130,8 +133,19 @@ pub(super) async fn set(
     inviters: Option<InviterWord>,
     history: Option<HistoryWord>,
     keep: Option<Keep>,
+    yes: bool,
 ) -> Result<(), ApiError> {
     let known = find(context, cluster, pool).await?;
+    if let Some(keep @ Keep(Some(seconds))) = keep
+        && Keep::of_pool(&settings_of(cluster, &id_bytes(&known)?).await?).0.is_some_and(|before| seconds < before)
+    {
+        let name = print::clean(&known.name);
+        confirm(
+            context,
+            &format!("Keep the messages of {name} only {keep}, and erase older ones on every device?"),
+            yes,
+        )?;
+    }
     let invites_from = inviters.map_or(Role::Unspecified, |inviters| match inviters {
         InviterWord::Owner => Role::Owner,
         InviterWord::Admins => Role::Admin,

@@ -64,11 +64,12 @@ pub(super) enum PoolCommand {
     #[command(
         after_help = "Examples:\n  rockpool pool set reef --inviters admins\n  rockpool pool set reef --history since-joining\n  rockpool pool set reef --keep 30d"
     )]
+    #[command(group = clap::ArgGroup::new("setting").args(["inviters", "history", "keep"]).required(true).multiple(true))]
     Set {
         /// The pool's name, or its id or an unambiguous beginning of it
         pool: String,
         /// Who may make invites; those of others end
-        #[arg(long, value_enum, required_unless_present_any = ["history", "keep"])]
+        #[arg(long, value_enum)]
         inviters: Option<InviterWord>,
         /// What those who join from now on may read; "all" holds for everybody who is there, too
         #[arg(long, value_enum)]
@@ -76,6 +77,9 @@ pub(super) enum PoolCommand {
         /// When every device erases a message: 12h, 30d, or "forever". What was said before this was switched on stays
         #[arg(long, value_name = "AGE")]
         keep: Option<Keep>,
+        /// Don't ask before a shorter time erases messages
+        #[arg(long, short)]
+        yes: bool,
     },
     /// Keep a pool's messages on this device for a shorter time than the pool does
     #[command(after_help = "Examples:\n  rockpool pool keep reef 7d\n  rockpool pool keep reef forever")]
@@ -184,8 +188,8 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
             context.print(&pool, |pool| say!("You left {}", print::clean(&pool.name)));
         }
         PoolCommand::Show { pool } => members::show(context, &cluster, &pool).await?,
-        PoolCommand::Set { pool, inviters, history, keep } => {
-            members::set(context, &cluster, &pool, inviters, history, keep).await?;
+        PoolCommand::Set { pool, inviters, history, keep, yes } => {
+            members::set(context, &cluster, &pool, inviters, history, keep, yes).await?;
         }
         PoolCommand::Keep { pool, age, yes } => {
             members::keep_here(context, &find(context, &cluster, &pool).await?, age, yes).await?;

@@ -82,7 +82,14 @@ impl Storage {
     /// Waits for the writes that are under way. The lock goes last: whoever gets it must be able to open the store.
     pub(super) async fn close(self) {
         let Storage { workers, writer, store, lock, .. } = self;
-        let _ = tokio::task::spawn_blocking(move || drop((workers, writer, store, lock))).await;
+        let closed = tokio::task::spawn_blocking(move || {
+            drop((workers, writer));
+            if let Err(error) = store.scrub() {
+                tracing::warn!(%error, "erased messages stay in the store's file until it is closed the next time");
+            }
+            drop(lock);
+        });
+        let _ = closed.await;
     }
 }
 

@@ -14,6 +14,7 @@
 //! through a [`PoolView`].
 
 mod record;
+mod scrub;
 mod view;
 mod writer;
 
@@ -73,7 +74,14 @@ macro_rules! database_errors {
         }
     )*};
 }
-database_errors!(redb::DatabaseError, redb::TransactionError, redb::TableError, redb::StorageError, redb::CommitError);
+database_errors!(
+    std::io::Error,
+    redb::DatabaseError,
+    redb::TransactionError,
+    redb::TableError,
+    redb::StorageError,
+    redb::CommitError
+);
 
 type Result<T> = std::result::Result<T, StoreError>;
 
@@ -81,13 +89,14 @@ type Result<T> = std::result::Result<T, StoreError>;
 #[derive(Clone)]
 pub struct Store {
     database: Arc<Database>,
+    path: Arc<Path>,
 }
 
 impl Store {
     /// Opens or makes the file, which is for its owner only.
     pub fn open(path: &Path) -> Result<Store> {
-        let file = private::open(path).map_err(redb::StorageError::Io)?;
-        file.set_permissions(Permissions::from_mode(0o600)).map_err(redb::StorageError::Io)?;
+        let file = private::open(path)?;
+        file.set_permissions(Permissions::from_mode(0o600))?;
         let file = redb::backends::FileBackend::new(file)?;
         let database = Arc::new(Database::builder().set_cache_size(CACHE_BYTES).create_with_backend(file)?);
         let transaction = database.begin_write()?;
@@ -104,12 +113,13 @@ impl Store {
             }
         }
         transaction.commit()?;
-        Ok(Store { database })
+        Ok(Store { database, path: path.into() })
     }
 
     /// Makes records of the core durable, all or none.
     pub fn put_records<'a>(&self, pool: PoolId, records: impl IntoIterator<Item = &'a Record>) -> Result<()> {
         let transaction = self.database.begin_write()?;
+        let mut has_erased = false;
         {
             let mut tables = CoreTable::ALL.map(|table| (table, None));
             for record in records {
@@ -122,9 +132,12 @@ impl Store {
                 let key = joined(pool, &record.key);
                 match &record.value {
                     Some(value) => drop(opened.insert(key.as_slice(), value.as_ref())?),
-                    None => drop(opened.remove(key.as_slice())?),
+                    None => has_erased |= opened.remove(key.as_slice())?.is_some() && *table == CoreTable::Bodies,
                 }
             }
+        }
+        if has_erased {
+            transaction.open_table(FACTS)?.insert(scrub::ERASED_KEY, [].as_slice())?;
         }
         transaction.commit()?;
         Ok(())

@@ -518,7 +518,9 @@ fn messages_are_kept_as_long_as_the_pool_and_the_device_say() -> Result<()> {
     scene.ann.must(&["say", "from before"])?;
     at_bob.wait_message("from before")?;
     assert_refused(scene.bob.run(&["pool", "set", POOL, "--keep", "1s"]), 4, "owner");
-    scene.ann.must(&["pool", "set", POOL, "--keep", "1s"])?;
+    scene.ann.must(&["pool", "set", POOL, "--keep", "1d"])?;
+    assert_refused(scene.ann.run(&["pool", "set", POOL, "--keep", "1s"]), 2, "--yes");
+    scene.ann.must(&["pool", "set", POOL, "--keep", "1s", "--yes"])?;
     for at in [&mut at_ann, &mut at_bob] {
         at.wait_for("the rule", DEADLINE, |event| event["event"] == "retention" && event["keep_seconds"] == 1)?;
     }
@@ -531,6 +533,11 @@ fn messages_are_kept_as_long_as_the_pool_and_the_device_say() -> Result<()> {
     scene.bob.must(&["pool", "keep", POOL, "1s", "--yes"])?;
     assert!(!shows(&scene.bob, "from before") && shows(&scene.ann, "from before"));
     assert_eq!(scene.bob.must(&["pool", "show", POOL])?["keep_here_seconds"], 1);
+    scene.ann.must(&["close"])?;
+    let file = String::from_utf8_lossy(&std::fs::read(scene.ann.home.join("store.redb"))?).into_owned();
+    assert!(file.contains("from before") && !file.contains("soon gone"));
+    let _again = scene.ann.open(POOL)?;
+    assert!(shows(&scene.ann, "from before"));
     Ok(())
 }
 
