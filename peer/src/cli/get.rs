@@ -39,7 +39,7 @@ pub(super) struct GetArgs {
     /// Do not ask
     #[arg(long, short)]
     yes: bool,
-    /// Let names at the top begin with a dot
+    /// Let names at the top begin with a dot, and hidden files into a folder that is there
     #[arg(long)]
     hidden: bool,
     /// Let files be executed that their sender could execute
@@ -128,6 +128,14 @@ async fn agree(
         return Ok(true);
     }
     print::contents(&contents, Some(allow)).iter().for_each(|line| note!("{line}"));
+    if let [folder] = &contents.top.first[..]
+        && folder.ends_with('/')
+        && to.join(folder).is_dir()
+    {
+        let but =
+            if allow.hidden { "" } else { " If any of that is hidden, the offer gets a folder of its own instead." };
+        note!("You have a folder {} there: what it lacks is added to it.{but}", print::clean(folder));
+    }
     if args.yes || !std::io::stdin().is_terminal() || !std::io::stderr().is_terminal() {
         return Ok(true);
     }

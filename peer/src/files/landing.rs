@@ -2,7 +2,8 @@
 //!
 //! What comes may not surprise, whatever its sender chose:
 //!
-//! * An offer with several things at its top lies in a folder of its own, made for it: nothing mixes with what is there.
+//! * An offer with several things at its top lies in a folder of its own, made for it: nothing mixes with what is there. So
+//!   does a folder that would add hidden files to one of its name.
 //! * A name at the top that begins with a dot is stored escaped, `.profile` as `%2Eprofile`: such files are not seen, and
 //!   programs obey them unasked.
 //! * Nobody may execute the files that come.
@@ -11,10 +12,11 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use rockpool_peer_core::Manifest;
-use rockpool_peer_core::names::folder_name;
+use rockpool_peer_core::names::{FileName, folder_name};
 use rockpool_proto::limits::FILE_NAME_BYTES_MAX;
 
 use super::error::DiskError;
@@ -23,7 +25,7 @@ use super::layout::{RENAMES_MAX, numbered};
 /// Where a download lands, and what of it was let in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Landing {
-    /// The offer's own folder inside of the chosen one; none where it has a single thing at its top.
+    /// The offer's own folder inside of the chosen one, where it needs one.
     pub folder: Option<OsString>,
     /// Whether names at the top may begin with a dot.
     pub hidden: bool,
@@ -40,10 +42,8 @@ impl Landing {
         hidden: bool,
         executable: bool,
     ) -> Result<Landing, DiskError> {
-        let folder = match manifest.tops().count() {
-            0 | 1 => None,
-            _ => Some(make_folder(&open_chosen(to)?, &folder_name(name))?),
-        };
+        let is_apart = manifest.tops().count() > 1 || !hidden && hides_in_what_is_there(to, manifest);
+        let folder = if is_apart { Some(make_folder(&open_chosen(to)?, &folder_name(name))?) } else { None };
         Ok(Landing { folder, hidden, executable })
     }
 
@@ -51,6 +51,16 @@ impl Landing {
     pub(super) fn place(&self, to: &Path) -> PathBuf {
         self.folder.as_ref().map_or_else(|| to.to_owned(), |folder| to.join(folder))
     }
+}
+
+/// Whether something hidden would be added to a folder that is there, such as a file in a project's `.git`.
+fn hides_in_what_is_there(to: &Path, manifest: &Manifest) -> bool {
+    let is_there = |path: &[FileName]| {
+        let path: PathBuf = path.iter().map(|name| OsStr::from_bytes(name.as_bytes())).collect();
+        to.join(path).symlink_metadata().is_ok()
+    };
+    let mut hidden = manifest.items().iter().filter(|item| item.path[1..].iter().any(FileName::is_hidden));
+    hidden.any(|item| is_there(&item.path[..1]) && !is_there(&item.path))
 }
 
 fn make_folder(to: &Path, wanted: &str) -> Result<OsString, DiskError> {

@@ -840,3 +840,20 @@ async fn who_was_removed_is_unlinked_and_what_they_write_counts_for_nobody() {
         assert_eq!(texts, ["before", "did you hear that", "neither did I"], "{}", person.name);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_hidden_is_added_to_a_folder_that_is_there() {
+    let hub = Hub::start().await;
+    let (ann, bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    for folder in [&from, &to] {
+        fs::create_dir_all(folder.path().join("work/.git")).unwrap();
+    }
+    fs::write(from.path().join("work/.git/commondir"), "../planted").unwrap();
+    let paths = vec![from.path().join("work")];
+    let Ok(Reply::Offered(offer)) = ann.ask(Request::Send { paths, portable: false }).await else { panic!("no offer") };
+    bob.sees_offer(&offer.id).await;
+    bob.get(&offer.id, to.path()).await.unwrap();
+    assert!(!to.path().join("work/.git/commondir").exists());
+    assert!(to.path().join("work (1)/work/.git/commondir").exists());
+}
