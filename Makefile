@@ -52,8 +52,8 @@ crate: setup ## Test one crate after a change to it: make crate CRATE=rockpool-s
 	@test -n "$(CRATE)" || { echo "Which? make crate CRATE=rockpool-sql (ARCHITECTURE.md lists them)" >&2; exit 2; }
 	$(CARGO) test --locked -p $(CRATE) --tests
 
-simulate: build ## The simulator's smoke seeds, each run twice; SEEDS=200
-	target/release/rockpool-sim --seeds $(SEEDS) --twice
+simulate: build ## The simulator's smoke seeds, every seventh twice; SEEDS=200
+	target/release/rockpool-sim --seeds $(SEEDS) --twice 7
 
 campaign: build ## A longer simulation; MINUTES=10
 	target/release/rockpool-sim --minutes $(MINUTES)

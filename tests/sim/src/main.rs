@@ -3,7 +3,10 @@
 use clap::Parser;
 use rockpool_sim::{Kind, Mutant, Outcome, Settings, run, say};
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// Run a simulated cluster from a seed, or many of them.
@@ -25,9 +28,9 @@ struct Cli {
     /// The first seed of many
     #[arg(long, value_name = "SEED", default_value_t = 1)]
     from: u64,
-    /// Run each seed twice and compare the traces
-    #[arg(long)]
-    twice: bool,
+    /// Run each seed twice and compare the traces; with N, every Nth of many
+    #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1")]
+    twice: Option<NonZeroU64>,
     /// Make this mistake on purpose; then a run that is not convicted is the failure
     #[arg(long, value_enum)]
     mutant: Option<Mutant>,
@@ -41,7 +44,8 @@ fn main() -> ExitCode {
     let settings = Settings { mutant: cli.mutant, kind: cli.kind, print: cli.trace };
     if let Some(seed) = cli.seed {
         let outcome = run(seed, settings);
-        let same = !cli.twice || run(seed, Settings { print: false, ..settings }).trace_hash == outcome.trace_hash;
+        let same =
+            cli.twice.is_none() || run(seed, Settings { print: false, ..settings }).trace_hash == outcome.trace_hash;
         say!(
             "seed {seed}: {} transactions, {} trace lines, hash {}",
             outcome.transactions,
@@ -72,19 +76,21 @@ fn many(cli: &Cli, settings: Settings) -> ExitCode {
     let workers = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let (sender, outcomes) = std::sync::mpsc::channel::<(Outcome, bool)>();
     let (from, twice) = (cli.from, cli.twice);
+    let next = Arc::new(AtomicU64::new(0));
     let threads: Vec<_> = (0..workers)
-        .map(|worker| {
-            let sender = sender.clone();
+        .map(|_| {
+            let (sender, next) = (sender.clone(), Arc::clone(&next));
             std::thread::spawn(move || {
-                let mut at = worker;
+                let mut at = next.fetch_add(1, Ordering::Relaxed);
                 while at < count && budget.is_none_or(|budget| start.elapsed() < budget) {
                     let seed = from + at;
                     let outcome = run(seed, settings);
-                    let same = !twice || run(seed, settings).trace_hash == outcome.trace_hash;
+                    let same = twice.is_none_or(|every| at % every != 0)
+                        || run(seed, settings).trace_hash == outcome.trace_hash;
                     if sender.send((outcome, same)).is_err() {
                         return;
                     }
-                    at += workers;
+                    at = next.fetch_add(1, Ordering::Relaxed);
                 }
             })
         })
