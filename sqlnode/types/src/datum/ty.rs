@@ -168,6 +168,8 @@ const TABLE: &[Row] = rows! {
 impl Type {
     /// The largest `n` of `char(n)`. Values are padded on their way out, where no account of memory sees it.
     pub const PADDED_CHARS_MAX: u32 = 8_192;
+    /// No type's name is as long, and each `[]` is a level on the stack.
+    const NAME_BYTES_MAX: usize = 256;
 
     /// An array of this type; an array's element type is never an array, as in PostgreSQL.
     pub fn array_of(element: Type) -> Type {
@@ -211,7 +213,7 @@ impl Type {
 
     /// The type of a written name, which may be quoted, in `pg_catalog`, and an array's.
     pub fn by_written_name(text: &str) -> Option<Type> {
-        let text = text.trim();
+        let text = Some(text.trim()).filter(|text| text.len() <= Type::NAME_BYTES_MAX)?;
         if let Some(element) = text.strip_suffix("[]") {
             return Type::by_written_name(element).map(Type::array_of);
         }
@@ -231,8 +233,7 @@ impl Type {
 
     /// The type of this name as people write it: `int`, `pg_catalog.int4`, `varchar(20)`, `text[]`.
     pub fn by_name(name: &str) -> Option<Type> {
-        // No type's name is as long, and each `[]` is a level on the stack.
-        if name.trim().len() > 256 {
+        if name.trim().len() > Type::NAME_BYTES_MAX {
             return None;
         }
         let lower = name.trim().to_ascii_lowercase();
