@@ -12,8 +12,6 @@ use tokio::task::JoinSet;
 
 /// Between an answer and the next call.
 const PAUSE: Duration = Duration::from_millis(5);
-/// Bytes of a row: so many that the store has to open files while it is flooded.
-const ROW_BYTES: usize = 64 * 1024;
 
 /// What was seen of the load in a while.
 #[derive(Clone, Copy, Debug)]
@@ -39,13 +37,13 @@ pub(super) struct Load {
 
 impl Load {
     /// One client inserts rows, another asks by gRPC.
-    pub(super) async fn start(node: &Node, device: &Device) -> Result<Load> {
+    pub(super) async fn start(node: &Node, device: &Device, row_bytes: usize) -> Result<Load> {
         let calls = Arc::new(Mutex::new(Calls { times: Histogram::new(3)?, refused: 0 }));
         let mut clients = JoinSet::new();
 
         let client = sql::connect(node).await?;
         client.batch_execute("CREATE TABLE load (id int8 PRIMARY KEY, body text)").await?;
-        let insert = client.prepare(&format!("INSERT INTO load VALUES ($1, repeat('x', {ROW_BYTES}))")).await?;
+        let insert = client.prepare(&format!("INSERT INTO load VALUES ($1, repeat('x', {row_bytes}))")).await?;
         let counted = Arc::clone(&calls);
         clients.spawn(async move {
             for id in 0i64.. {

@@ -45,6 +45,8 @@ pub(crate) struct Settings {
     calm: Duration,
     /// How long the node may take to give its memory back.
     recovery: Duration,
+    /// Bytes of each row that the load inserts.
+    row_bytes: usize,
     /// The floods.
     size: Size,
 }
@@ -54,12 +56,16 @@ impl Settings {
     pub(crate) const FULL: Settings = Settings {
         calm: Duration::from_secs(4),
         recovery: Duration::from_secs(60),
+        // Large rows would hide what a flood costs behind the store's own swings of time and memory.
+        row_bytes: 256,
         size: Size { connections: 1_500, time: Duration::from_secs(8) },
     };
     /// Enough to see whether a node lives through it.
     pub(crate) const SHORT: Settings = Settings {
         calm: Duration::from_millis(300),
         recovery: Duration::ZERO,
+        // So many that the store has to open files while it is flooded.
+        row_bytes: 64 * 1024,
         size: Size { connections: 1_100, time: Duration::from_millis(1_500) },
     };
 }
@@ -108,7 +114,7 @@ pub(crate) fn run(root: &Path, settings: Settings, report: &mut Report) -> Resul
     runtime.block_on(async {
         let target = Target::new(&node)?;
         let device = Device::sign_up(&node).await.context("an account")?;
-        let load = Load::start(&node, &device).await.context("the normal load")?;
+        let load = Load::start(&node, &device, settings.row_bytes).await.context("the normal load")?;
         for flood in Flood::ALL {
             let row =
                 measure(&mut node, &target, flooding.handle(), &load, &device, flood, Settings { size, ..settings })
