@@ -47,6 +47,8 @@ pub(crate) struct Settings {
     recovery: Duration,
     /// Bytes of each row that the load inserts.
     row_bytes: usize,
+    /// Whether the flood gets only the processor time that is left. On a busy machine there would be no flood then.
+    gives_way: bool,
     /// The floods.
     size: Size,
 }
@@ -58,6 +60,7 @@ impl Settings {
         recovery: Duration::from_secs(60),
         // Large rows would hide what a flood costs behind the store's own swings of time and memory.
         row_bytes: 256,
+        gives_way: true,
         size: Size { connections: 1_500, time: Duration::from_secs(8) },
     };
     /// Enough to see whether a node lives through it.
@@ -66,6 +69,7 @@ impl Settings {
         recovery: Duration::ZERO,
         // So many that the store has to open files while it is flooded.
         row_bytes: 64 * 1024,
+        gives_way: false,
         size: Size { connections: 1_100, time: Duration::from_millis(1_500) },
     };
 }
@@ -87,9 +91,10 @@ pub(crate) fn run(root: &Path, settings: Settings, report: &mut Report) -> Resul
     node.wait_ready()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let mut flooding = tokio::runtime::Builder::new_multi_thread();
-    // On Linux a thread has a priority of its own. Where it is refused, the figures are worse.
-    flooding.worker_threads(1).enable_all().on_thread_start(|| _ = rustix::process::nice(19));
-    let flooding = flooding.build()?;
+    if settings.gives_way {
+        flooding.on_thread_start(run_when_idle);
+    }
+    let flooding = flooding.worker_threads(1).enable_all().build()?;
     let size = Size { connections: settings.size.connections.min(descriptors * 3 / 4), ..settings.size };
     report.fact(
         "abuse",
@@ -185,6 +190,17 @@ async fn measure(
         made as f64,
         comeback.as_secs_f64() * 1e3,
     ])
+}
+
+/// Has this thread give way at once to any other; with `nice` it would finish its slice of some milliseconds first.
+fn run_when_idle() {
+    let thread = std::fs::read_link("/proc/thread-self").unwrap_or_default();
+    let set = Command::new("chrt").args(["--idle", "--pid", "0"]).args(thread.file_name()).status();
+    if !set.is_ok_and(|status| status.success()) {
+        eprintln!(
+            "  chrt failed: the flood itself takes processor time from the load, and the figures are worse for it"
+        );
+    }
 }
 
 /// Looks at a process until it is told to stop.
