@@ -3,7 +3,7 @@
 use super::entry::{Call, Entry};
 use super::values::{bad_parameter, interval, moment, text};
 use crate::datum::calendar::{
-    Civil, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, date_of, days_of, is_finite,
+    Civil, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, date_of, days_of, is_finite, out_of_range,
 };
 use crate::datum::{Interval, Numeric, Type, Value};
 use crate::error::{Result, SqlError};
@@ -178,7 +178,9 @@ fn extract_field(a: &[Value], call: &Call<'_>) -> Result<Option<Numeric>> {
         Value::Date(days) if name == "epoch" => Some(Numeric::from((i64::from(*days)) * 86_400 + UNIX_OFFSET_SECONDS)),
         // A date has no clock; date_part goes through a timestamp, which has.
         Value::Date(_) if clock_field(name, 0).is_some() && *call.result != Type::Float8 => None,
-        Value::Date(days) => field(name, i64::from(*days) * DAY_MICROS),
+        Value::Date(days) => {
+            field(name, i64::from(*days).checked_mul(DAY_MICROS).ok_or_else(|| out_of_range("timestamp"))?)
+        }
         _ => None,
     };
     found.map(Some).ok_or_else(|| no_unit(&given, &call.types[1]))

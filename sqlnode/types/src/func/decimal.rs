@@ -185,8 +185,8 @@ pub(super) fn logarithm_base(base: &Numeric, x: &Numeric) -> Result<Numeric> {
     let weight = logarithm_weight(estimate_logarithm(x)) - logarithm_weight(below);
     let scale = scale_for(weight, base.scale().max(x.scale()));
     let digits = scale + GUARD_DIGITS;
-    let quotient = (logarithm_digits(x, digits) * ten(digits)) / logarithm_digits(base, digits);
-    rounded(quotient, digits, scale)
+    let quotient = (logarithm_digits(x, digits) * ten(digits)).checked_div(&logarithm_digits(base, digits));
+    rounded(quotient.ok_or_else(overflow)?, digits, scale)
 }
 
 fn power_error(message: &str) -> SqlError {
@@ -214,6 +214,11 @@ pub(super) fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
     if let (true, Some(count)) = (exponent.truncate(0)? == *exponent, exponent.to_i64()) {
         return whole_power(base, count, 16.max(base.scale()));
     }
+    if base.signum() < 0 {
+        let magnitude = power(&base.abs(), exponent)?;
+        let is_odd = exponent.remainder(&Numeric::from(2))?.signum() != 0;
+        return Ok(if is_odd { magnitude.negate() } else { magnitude });
+    }
     let estimate = exponent.to_f64() * estimate_logarithm(base);
     if estimate.is_nan() || estimate >= EXPONENT_MAX {
         return Err(overflow());
@@ -225,6 +230,10 @@ pub(super) fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
     }
     let digits = scale + GUARD_DIGITS + magnitude.max(0.0) as u32;
     let product = (logarithm_digits(base, digits) * fixed(exponent, digits)) / ten(digits);
+    // For a base that doubles can't tell from one, the estimate says nothing.
+    if product >= ten(digits) * EXPONENT_MAX as u32 {
+        return Err(overflow());
+    }
     rounded(exponential_fixed(&product, digits), digits, scale)
 }
 
@@ -281,5 +290,11 @@ mod tests {
         assert_eq!(power("2", "-2"), "0.2500000000000000");
         assert_eq!(power("-2", "3"), "-8.0000000000000000");
         assert!(super::power(&n("10"), &n("200000")).is_err());
+    }
+
+    #[test]
+    fn a_negative_base_takes_whole_exponents_of_any_size() {
+        assert_eq!(power(&n("-1"), &n("-1e20")).unwrap(), n("1"));
+        assert_eq!(power(&n("-1"), &n("100000000000000000001")).unwrap(), n("-1"));
     }
 }
