@@ -23,9 +23,9 @@ use rustix::time::{ClockId, clock_gettime};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A lane has one part in so many of the machine's processors.
-const SHARE_DIVISOR: u32 = 16;
+const SHARE_DIVISOR: u32 = 32;
 /// For how long a lane can save up its share.
-const SAVED_MAX: Duration = Duration::from_millis(250);
+const SAVED_MAX: Duration = Duration::from_millis(500);
 /// Bytes of a stranger that are looked at in one step.
 const STEP_BYTES: usize = 512;
 
