@@ -847,13 +847,13 @@ async fn nothing_hidden_is_added_to_a_folder_that_is_there() {
     let (ann, bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
     let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     for folder in [&from, &to] {
-        fs::create_dir_all(folder.path().join("work/.git")).unwrap();
+        fs::create_dir_all(folder.path().join("site/.git")).unwrap();
     }
-    fs::write(from.path().join("work/.git/commondir"), "../planted").unwrap();
-    let paths = vec![from.path().join("work")];
+    fs::write(from.path().join("site/.git/commondir"), "../planted").unwrap();
+    let paths = vec![from.path().join("site")];
     let Ok(Reply::Offered(offer)) = ann.ask(Request::Send { paths, portable: false }).await else { panic!("no offer") };
     bob.sees_offer(&offer.id).await;
     bob.get(&offer.id, to.path()).await.unwrap();
-    assert!(!to.path().join("work/.git/commondir").exists());
-    assert!(to.path().join("work (1)/work/.git/commondir").exists());
+    assert!(!to.path().join("site/.git/commondir").exists());
+    assert!(to.path().join("site (1)/site/.git/commondir").exists());
 }
