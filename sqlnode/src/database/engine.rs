@@ -1,30 +1,42 @@
 //! The replicated engine under the database: the one place where the engine's words become the database's.
 
+use std::cell::RefCell;
+
 use rockpool_runtime::{Class, Engine, EngineError, Refusal, RetryReason, TransactionError};
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 
 use super::DbError;
 
 /// A view of the store and what is to be written over it, for SQL to run in. Dropping it rolls it back.
-pub struct Transaction(rockpool_runtime::Transaction);
+pub struct Transaction {
+    inner: rockpool_runtime::Transaction,
+    /// Each step of a statement asks for the catalog's version: the store is asked once.
+    peeked: RefCell<Option<Peeked>>,
+}
+
+/// The last key that was peeked at, until something is written or rolled back.
+struct Peeked {
+    key: Vec<u8>,
+    value: Option<Vec<u8>>,
+}
 
 impl Transaction {
     pub(super) async fn begin(engine: &Engine) -> Result<Transaction, DbError> {
-        engine.begin().await.map(Transaction).map_err(not_begun)
+        engine.begin().await.map(|inner| Transaction { inner, peeked: RefCell::default() }).map_err(not_begun)
     }
 
     pub(super) async fn commit(self, engine: &Engine) -> Result<(), DbError> {
-        engine.commit(self.0).await.map(drop).map_err(database_error)
+        engine.commit(self.inner).await.map(drop).map_err(database_error)
     }
 
     /// How much it has read and written (so far), in keys and spans.
     pub(crate) fn touched(&self) -> usize {
-        self.0.touched()
+        self.inner.touched()
     }
 
     /// Whether it writes nothing (so far).
     pub(crate) fn is_read_only(&self) -> bool {
-        self.0.is_read_only()
+        self.inner.is_read_only()
     }
 }
 
@@ -68,7 +80,7 @@ fn store_error(error: TransactionError) -> StoreError {
 
 impl Store for Transaction {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        self.0.get(key).map_err(store_error)
+        self.inner.get(key).map_err(store_error)
     }
 
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
@@ -76,37 +88,46 @@ impl Store for Transaction {
             Direction::Forward => rockpool_runtime::Direction::Forward,
             Direction::Backward => rockpool_runtime::Direction::Backward,
         };
-        Ok(Box::new(self.0.scan(start, end, direction).map(|pair| pair.map_err(store_error))))
+        Ok(Box::new(self.inner.scan(start, end, direction).map(|pair| pair.map_err(store_error))))
     }
 
     fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        self.0.peek(key).map_err(store_error)
+        let mut peeked = self.peeked.borrow_mut();
+        if let Some(peeked) = peeked.as_ref().filter(|peeked| peeked.key == key) {
+            return Ok(peeked.value.clone());
+        }
+        let value = self.inner.peek(key).map_err(store_error)?;
+        *peeked = Some(Peeked { key: key.to_vec(), value: value.clone() });
+        Ok(value)
     }
 
     fn peek_scan<'a>(&'a self, start: &[u8], end: &[u8]) -> Result<Scan<'a>, StoreError> {
-        let pairs = self.0.peek_scan(start, end, rockpool_runtime::Direction::Forward);
+        let pairs = self.inner.peek_scan(start, end, rockpool_runtime::Direction::Forward);
         Ok(Box::new(pairs.map(|pair| pair.map_err(store_error))))
     }
 
     fn note(&self, key: &[u8]) -> Result<(), StoreError> {
-        self.0.note_read(key);
+        self.inner.note_read(key);
         Ok(())
     }
 
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
-        self.0.put(key, value).map_err(store_error)
+        self.peeked.take();
+        self.inner.put(key, value).map_err(store_error)
     }
 
     fn delete(&mut self, key: Vec<u8>) -> Result<(), StoreError> {
-        self.0.delete(key).map_err(store_error)
+        self.peeked.take();
+        self.inner.delete(key).map_err(store_error)
     }
 
     fn savepoint(&mut self) -> Savepoint {
-        Savepoint(self.0.savepoint().0)
+        Savepoint(self.inner.savepoint().0)
     }
 
     fn rollback_to(&mut self, savepoint: Savepoint) {
-        self.0.rollback_to(rockpool_runtime::Savepoint(savepoint.0));
+        self.peeked.take();
+        self.inner.rollback_to(rockpool_runtime::Savepoint(savepoint.0));
     }
 }
 

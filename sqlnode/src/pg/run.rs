@@ -96,8 +96,8 @@ impl Connection {
             self.locks.lose();
             return Err(locks_lost().into());
         }
-        let caches = self.shared.database.caches();
-        if let Err(error) = tokio::task::block_in_place(|| self.open.standing.check(&begun, caches)) {
+        // Two point reads of hot keys: handing this thread's tasks to another one would cost more than they do.
+        if let Err(error) = self.open.standing.check(&begun, self.shared.database.caches()) {
             return Err(match error.state {
                 SqlState::ADMIN_SHUTDOWN => Failed::Connection(Ended::Refused(error)),
                 _ => error.into(),
