@@ -3,6 +3,7 @@
 //! ```text
 //!   ~/.rockpool              $ROCKPOOL_HOME or --home; mode 0700
 //!     device.key             secret keys of this device, 0600; whoever has it is this device
+//!     account.key            the account's id and secret, 0600; whoever has it makes devices the account's
 //!     server.json            addresses of the cluster's nodes and the certificate authority to trust
 //!     session.json           account, device, tokens, 0600
 //!     session.lock           held while tokens are exchanged: a refresh token works once
@@ -22,7 +23,8 @@ mod guard;
 
 use crate::api::{ApiError, ErrorCode};
 use crate::private;
-use rockpool_proto::PoolId;
+use rockpool_proto::{AccountId, PoolId};
+use rockpool_trust::AccountKeys;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -30,7 +32,7 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use zeroize::{Zeroize, ZeroizeOnDrop};
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 use guard::{check_folder, refuse};
 
@@ -269,10 +271,7 @@ impl Home {
         let bytes = match private::read(&path) {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => {
-                let mut fresh = [0u8; 64];
-                getrandom::fill(&mut fresh).map_err(|error| {
-                    ApiError::new(ErrorCode::Internal, format!("the system gives no random numbers: {error}"))
-                })?;
+                let fresh: [u8; 64] = random()?;
                 self.replace(&path, &fresh)?;
                 fresh.to_vec()
             }
@@ -281,6 +280,38 @@ impl Home {
         let Some((signing, exchange)) = bytes.split_first_chunk::<32>() else { return Err(damaged(&path)) };
         let exchange = exchange.try_into().map_err(|_| damaged(&path))?;
         Ok(DeviceSecret { signing: *signing, exchange })
+    }
+
+    /// The secret of an account, if this device has been given it.
+    pub fn account_secret(&self, account: AccountId) -> Result<Option<Zeroizing<[u8; 32]>>, ApiError> {
+        let path = self.root.join("account.key");
+        let bytes = match private::read(&path) {
+            Ok(bytes) => Zeroizing::new(bytes),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(refuse(&path, "read", error)),
+        };
+        let secret = bytes.strip_prefix(&account.0[..]);
+        secret.map(|secret| secret.try_into().map(Zeroizing::new).map_err(|_| damaged(&path))).transpose()
+    }
+
+    /// Keeps it.
+    pub fn save_account_secret(&self, account: AccountId, secret: &[u8; 32]) -> Result<(), ApiError> {
+        self.replace(&self.root.join("account.key"), &Zeroizing::new([&account.0[..], secret].concat()))
+    }
+
+    /// The account that is logged in here.
+    pub fn account_id(&self) -> Result<AccountId, ApiError> {
+        let id = hex::decode(self.must_session()?.account_id).ok().and_then(|id| id.try_into().ok());
+        id.map(AccountId).ok_or_else(|| damaged(&self.root.join("session.json")))
+    }
+
+    /// Its keys, or the sentence that says how to get them.
+    pub fn must_account_keys(&self) -> Result<AccountKeys, ApiError> {
+        let account = self.account_id()?;
+        let text = "this device lacks your account's key, which a password can't bring: the cluster never has it. Run: rockpool \
+                    device link   (or, with no other device left: rockpool recover)";
+        let secret = self.account_secret(account)?.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
+        Ok(AccountKeys::new(account, &secret))
     }
 
     fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, ApiError> {
@@ -313,6 +344,14 @@ impl Home {
             refuse(path, "write", error)
         })
     }
+}
+
+/// Bytes from the system's generator.
+pub fn random<const N: usize>() -> Result<[u8; N], ApiError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| ApiError::new(ErrorCode::Internal, format!("the system gives no random numbers: {error}")))?;
+    Ok(bytes)
 }
 
 fn default_root() -> Result<PathBuf, ApiError> {

@@ -154,6 +154,10 @@ counter!(
     /// Counts the changes of a pool: of its members, their devices and its name.
     ChangeNumber
 );
+counter!(
+    /// Numbers the commits of a pool's ledger, from 1. A key and a proposal are named by the commit that made them.
+    Epoch
+);
 
 #[cfg(test)]
 mod tests {

@@ -16,7 +16,7 @@ mod id;
 pub mod limits;
 
 pub use id::{
-    AccountId, ChangeNumber, ClusterVersion, DeviceId, GroupId, IdError, LeaseEpoch, LogIndex, NodeId, PoolId,
+    AccountId, ChangeNumber, ClusterVersion, DeviceId, Epoch, GroupId, IdError, LeaseEpoch, LogIndex, NodeId, PoolId,
     PresenceEpoch, Term,
 };
 

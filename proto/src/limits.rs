@@ -93,6 +93,18 @@ pub const FILE_OFFER_NAME_CHARS_MAX: usize = 2_000;
 pub const OFFERS_PER_DEVICE_MAX: usize = 256;
 /// Devices that a full mesh serves at once in one pool.
 pub const FULL_MESH_DEVICES_MAX: usize = 8;
+/// Bytes in the content of a ledger's commit: it fits into a frame.
+pub const COMMIT_BYTES_MAX: usize = 62 * 1024;
+/// Bytes of commits that one account may write into a ledger. Removing and revoking go on beyond.
+pub const LEDGER_BYTES_PER_ACCOUNT_MAX: u64 = 8 * 1024 * 1024;
+/// The same of all accounts together.
+pub const LEDGER_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// Devices in a pool's MLS group. The next one begins a new group, which those enter who want to write.
+pub const KEY_HOLDERS_MAX: usize = 600;
+/// Open proposals of one member.
+pub const PROPOSALS_PER_MEMBER_MAX: usize = 8;
+/// Milliseconds for which a proposal takes votes: a week.
+pub const PROPOSAL_OPEN_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 /// Slots in an overlay path.
 pub const OVERLAY_PATH_SLOTS_MAX: usize = 16;
 /// Devices that one package through the overlay names; more take several.

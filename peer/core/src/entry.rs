@@ -24,7 +24,7 @@ use rockpool_proto::{AccountId, DeviceId, PoolId, limits};
 pub use self::body::{Body, FileOffer, Kind, LastEntry, Removal, Text};
 pub use crate::clock::HybridTime;
 use crate::clock::{Signed, place, shown_ms};
-use crate::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningContext};
+use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningContext};
 
 /// An entry's name in a pool: its author and its place in the author's chain. Also the id of a message or file offer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -198,7 +198,7 @@ impl StoredEntry {
     pub fn write(keys: &DeviceKeys, pool: PoolId, counter: u64, header: Header, body: Body) -> StoredEntry {
         let id = EntryId { device: keys.device_id(), counter };
         let kind = body.kind().unwrap_or(Kind::Later);
-        let mut body_bytes = keys.entry_salt(pool, counter, header.time).to_vec();
+        let mut body_bytes = salt(keys, pool, counter, header.time).to_vec();
         body_bytes.extend_from_slice(&body.encode());
         let header_bytes = wire::EntryHeader {
             pool_id: Bytes::copy_from_slice(pool.as_bytes()),
@@ -330,6 +330,12 @@ impl StoredEntry {
         let Header { time, wall_ms, heard, .. } = self.header;
         place(Signed { time, wall_ms, heard }, now_ms)
     }
+}
+
+/// What stands in front of a body, so that nobody can find one that was dropped by guessing: it looks random to everybody else.
+fn salt(keys: &DeviceKeys, pool: PoolId, counter: u64, time: HybridTime) -> [u8; SALT_BYTES] {
+    let parts: [&[u8]; 4] = [&pool.0, &counter.to_be_bytes(), &time.ms.to_be_bytes(), &time.counter.to_be_bytes()];
+    *keys.derive("rockpool 2026 entry salt v1", &parts).first_chunk().expect("32 bytes have a first 16")
 }
 
 fn hash_of(header: &[u8]) -> EntryHash {

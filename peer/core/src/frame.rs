@@ -41,6 +41,7 @@ pub(crate) enum Frame {
     Signal(wire::SignedSignal),
     Goodbye,
     Package(Package),
+    Ledger(wire::LedgerNews),
 }
 
 /// Why a seeder doesn't serve a request.
@@ -138,6 +139,7 @@ impl Frame {
             Kind::Ping(ping) => Frame::Ping { nonce: ping.nonce },
             Kind::Pong(pong) => Frame::Pong { nonce: pong.nonce },
             Kind::Signal(signal) => Frame::Signal(signal),
+            Kind::Ledger(news) => Frame::Ledger(news),
             Kind::Goodbye(_) => Frame::Goodbye,
             Kind::Package(package) => Frame::Package(Package::from_wire(package)?),
         })
@@ -212,6 +214,7 @@ impl Frame {
             Frame::Ping { nonce } => Kind::Ping(wire::Ping { nonce }),
             Frame::Pong { nonce } => Kind::Pong(wire::Pong { nonce }),
             Frame::Signal(signal) => Kind::Signal(signal),
+            Frame::Ledger(news) => Kind::Ledger(news),
             Frame::Goodbye => Kind::Goodbye(wire::Goodbye {}),
             Frame::Package(package) => Kind::Package(package.to_wire()),
         };

@@ -35,7 +35,6 @@ mod content;
 pub mod entry;
 mod event;
 mod frame;
-pub mod identity;
 mod input;
 pub mod likeness;
 mod log;
@@ -71,6 +70,7 @@ pub use negotiation::{ChannelId, ConnectionId, LinkCommand};
 pub use output::{Output, Refusal, Reply};
 pub use peer::{Config, Peer, Restored};
 pub use record::{Record, Table, View};
+pub use rockpool_trust::identity;
 pub use roster::{
     DeviceType, Directory, ExchangeKey, Member, MemberDevice, Retention, Role, Roster, RosterChange, RosterNode,
     Standing,

@@ -43,9 +43,9 @@ use self::retention::Sweep;
 pub(crate) use self::room::Room;
 use crate::clock::HybridClock;
 use crate::entry::{Body, EntryHash, EntryId, FileOffer, Header, Kind, LastEntry, OrderKey, Removal, StoredEntry};
-use crate::identity::DeviceKeys;
 use crate::record::{Record, View};
 use crate::roster::{Directory, PutOut};
+use rockpool_trust::identity::DeviceKeys;
 
 /// What became of an entry.
 #[derive(Debug)]

@@ -11,8 +11,10 @@ use rockpool_overlay::Address;
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{AccountId, DeviceId};
 
-use crate::identity::DevicePublicKey;
+pub use rockpool_trust::Role;
+
 use crate::likeness::{likeness, shown_person};
+use rockpool_trust::identity::DevicePublicKey;
 
 /// What a device is, as its owner said.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -52,17 +54,6 @@ pub struct MemberDevice {
     pub exchange_key: Option<ExchangeKey>,
     /// When it was revoked, in milliseconds since 1970-01-01 UTC. What it wrote before stays valid.
     pub revoked_at_ms: Option<u64>,
-}
-
-/// What a member may do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Role {
-    /// Talks and shares.
-    Member,
-    /// Also decides who belongs to the pool.
-    Admin,
-    /// Has made the pool, or inherited it.
-    Owner,
 }
 
 /// Whether somebody belongs to the pool.
@@ -472,7 +463,7 @@ impl RosterChange {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::DeviceKeys;
+    use rockpool_trust::identity::DeviceKeys;
 
     /// A member with one device, whose exchange key has this number, as the cluster tells it.
     fn told(keys: &DeviceKeys, role: meta::Role, number: u64) -> meta::Member {

@@ -11,7 +11,7 @@ use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{DeviceId, PoolId, limits};
 
-use crate::identity::{DeviceKeys, DevicePublicKey, SigningContext};
+use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SigningContext};
 
 /// What a connection is for. A link is one of each, so that a transfer never delays a word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

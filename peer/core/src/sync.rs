@@ -387,9 +387,9 @@ mod tests {
 
     use super::*;
     use crate::entry::Body;
-    use crate::identity::DeviceKeys;
     use crate::record::Empty;
     use crate::roster::{Member, MemberDevice, Role, Standing};
+    use rockpool_trust::identity::DeviceKeys;
 
     /// What comes faster than it is written lies in memory.
     #[test]

@@ -91,6 +91,11 @@ impl Cluster {
         Ok(Cluster { shared: Arc::new(Shared { home: home.clone(), tls, state }) })
     }
 
+    /// The folder of the device that calls.
+    pub(super) fn home(&self) -> &Home {
+        &self.shared.home
+    }
+
     /// Asks who the cluster is and where its nodes are, and keeps that for when this node is gone.
     pub async fn describe(&self) -> Result<meta::DescribeReply, ApiError> {
         let reply = self
@@ -139,7 +144,9 @@ impl Cluster {
             })
             .await?;
         let pool = reply.pool.take();
-        Ok((self.keep_login(reply)?, pool))
+        let (session, home) = (self.keep_login(reply)?, self.home());
+        home.save_account_secret(home.account_id()?, &crate::home::random()?)?;
+        Ok((session, pool))
     }
 
     /// Logs this device in, adding it to the account when it is new.

@@ -12,7 +12,7 @@ use crate::api::ApiError;
 impl Cluster {
     /// Creates a pool.
     pub async fn create_pool(&self, name: &str) -> Result<meta::Pool, ApiError> {
-        let message = meta::CreatePoolRequest { name: name.into() };
+        let message = meta::CreatePoolRequest { name: name.into(), ..Default::default() };
         self.write(|channel, request| {
             let message = message.clone();
             async move { PoolsClient::new(channel).create(request.put(message)).await.map(|reply| reply.into_inner()) }

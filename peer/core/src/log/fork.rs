@@ -9,7 +9,7 @@ use rockpool_proto::PoolId;
 use rockpool_proto::peer::v1 as wire;
 
 use crate::entry::{EntryId, StoredEntry};
-use crate::identity::DevicePublicKey;
+use rockpool_trust::identity::DevicePublicKey;
 
 /// Two entries of one device, without what they say, of which only one can be in its chain.
 #[derive(Clone, Debug, PartialEq, Eq)]

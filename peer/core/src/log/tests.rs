@@ -8,9 +8,9 @@ use rockpool_proto::peer::v1 as wire;
 use super::chain::EARLY_ENTRIES_MAX;
 use super::*;
 use crate::entry::{Audience, EntryError, HybridTime, LastEntry, Text};
-use crate::identity::SigningContext;
 use crate::record::memory::Memory;
 use crate::roster::{Member, MemberDevice, Role, Standing};
+use rockpool_trust::identity::SigningContext;
 
 const POOL: PoolId = PoolId([1; 16]);
 

@@ -74,6 +74,7 @@ impl Peer {
             }
             Frame::RangesCancel { request } => self.files.seeder.handle_cancel(device, request),
             Frame::Ping { nonce } => self.send_control(device, Frame::Pong { nonce }),
+            Frame::Ledger(_) => {}
             Frame::Pong { .. } => {}
             Frame::Signal(signed) => self.handle_link_signal(now, device, signed),
             Frame::Goodbye => self.negotiation.drop_device(device),

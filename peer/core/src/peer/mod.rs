@@ -39,7 +39,6 @@ use crate::absence::Unheard;
 use crate::chance::Seed;
 use crate::entry::{EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::event::{Event, Warning};
-use crate::identity::DeviceKeys;
 use crate::input::Input;
 use crate::log::{MessageLog, Scope};
 use crate::manifest::Manifest;
@@ -51,6 +50,7 @@ use crate::roster::{Directory, Member, Roster, RosterChange};
 use crate::signal::ReplayWindow;
 use crate::sync::Exchange;
 use crate::time::{Now, Time};
+use rockpool_trust::identity::DeviceKeys;
 
 /// What a peer is made of.
 #[derive(Debug)]

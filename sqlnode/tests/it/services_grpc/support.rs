@@ -257,7 +257,7 @@ impl Node {
 
     /// A pool made by `owner`, to which `others` belong as well.
     pub(super) async fn pool(&self, owner: &Login, others: &[&Login]) -> Vec<u8> {
-        let request = owner.asks(wire::CreatePoolRequest { name: "Kitchen".into() });
+        let request = owner.asks(wire::CreatePoolRequest { name: "Kitchen".into(), ..Default::default() });
         let pool_id = self.pools().create(request).await.unwrap().into_inner().pool_id;
         for other in others {
             let request = owner.asks(wire::InviteRequest { pool_id: pool_id.clone(), ..Default::default() });

@@ -113,7 +113,8 @@ impl Caller {
         let request = sign_up(self.inputs, [&key, &challenge, &proof, &record]);
         let LoginReply { account, device, tokens, .. } = self.must("Auth/SignUp", request).await;
         self.token = tokens.unwrap_or_default().access_token;
-        let Pool { pool_id, .. } = self.must("Pools/Create", CreatePoolRequest { name: "reef".into() }).await;
+        let Pool { pool_id, .. } =
+            self.must("Pools/Create", CreatePoolRequest { name: "reef".into(), ..Default::default() }).await;
         let invite = InviteRequest { pool_id: pool_id.clone(), uses: 1, ttl_seconds: 0 };
         let InviteReply { invite, .. } = self.must("Pools/Invite", invite).await;
         let (account, device) = (account.unwrap_or_default().account_id, device.unwrap_or_default().device_id);
@@ -178,7 +179,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         Vec::new(),
         Vec::new(),
         RenameDeviceRequest { device_id: device.clone(), name: "phone".into() }.encode_to_vec(),
-        CreatePoolRequest { name: "lagoon".into() }.encode_to_vec(),
+        CreatePoolRequest { name: "lagoon".into(), ..Default::default() }.encode_to_vec(),
         Vec::new(),
         of_pool.clone(),
         InviteRequest { pool_id: pool.clone(), uses: 2, ttl_seconds: 60 }.encode_to_vec(),

@@ -7,9 +7,7 @@
 use std::fmt;
 
 use ed25519_dalek::{Signature, Signer, SigningKey, VerifyingKey};
-use rockpool_proto::{DeviceId, PoolId};
-
-use crate::clock::HybridTime;
+use rockpool_proto::DeviceId;
 
 /// Bytes in a signature.
 pub const SIGNATURE_BYTES: usize = 64;
@@ -25,6 +23,14 @@ pub enum SigningContext {
     LogEntry,
     /// An offer, answer or candidate.
     Signal,
+    /// A device writes a commit of a ledger.
+    Commit,
+    /// An account says that the device which wrote a commit is its own.
+    Introduction,
+    /// An invite's key lets an account in.
+    Admission,
+    /// The cluster gives a commit its epoch.
+    Receipt,
 }
 
 impl SigningContext {
@@ -34,6 +40,10 @@ impl SigningContext {
             SigningContext::ExchangeKey => b"rockpool 2026 exchange key v1\0",
             SigningContext::LogEntry => b"rockpool 2026 log entry v1\0",
             SigningContext::Signal => b"rockpool 2026 signal v1\0",
+            SigningContext::Commit => b"rockpool 2026 commit v1\0",
+            SigningContext::Introduction => b"rockpool 2026 introduction v1\0",
+            SigningContext::Admission => b"rockpool 2026 admission v1\0",
+            SigningContext::Receipt => b"rockpool 2026 receipt v1\0",
         }
     }
 
@@ -87,13 +97,19 @@ impl DeviceKeys {
         self.signing.sign(&context.message(parts)).to_bytes()
     }
 
-    /// What stands in front of an entry's body, so that nobody can find a body that was dropped by guessing: it looks
-    /// random to everybody else.
-    pub(crate) fn entry_salt(&self, pool: PoolId, counter: u64, time: HybridTime) -> [u8; 16] {
-        let mut hasher = blake3::Hasher::new_derive_key("rockpool 2026 entry salt v1");
-        hasher.update(self.signing.as_bytes()).update(pool.as_bytes()).update(&counter.to_be_bytes());
-        hasher.update(&time.ms.to_be_bytes()).update(&time.counter.to_be_bytes());
-        *hasher.finalize().as_bytes().first_chunk().expect("32 bytes have a first 16")
+    /// A secret that follows from this device's, for one purpose and these parts, of which all but one have a fixed length.
+    pub fn derive(&self, purpose: &'static str, parts: &[&[u8]]) -> [u8; 32] {
+        let mut hasher = blake3::Hasher::new_derive_key(purpose);
+        hasher.update(self.signing.as_bytes());
+        for part in parts {
+            hasher.update(part);
+        }
+        hasher.finalize().into()
+    }
+
+    /// The secret itself, for MLS: a device's leaf has the device's key. MLS signs behind prefixes of its own (RFC 9420, 5.1.2).
+    pub fn secret(&self) -> &[u8; 32] {
+        self.signing.as_bytes()
     }
 
     /// `DeviceClaim.proof`: answers the cluster's challenge and binds the X25519 key.

@@ -1,0 +1,102 @@
+//! Sealing bytes under a key, and wrapping a key for one device.
+
+use std::fmt;
+
+use mls_rs_core::crypto::{CipherSuiteProvider, HpkeCiphertext};
+use mls_rs_crypto_traits::AeadType;
+use x25519_dalek::{PublicKey, StaticSecret};
+use zeroize::Zeroizing;
+
+use crate::primitives::ChaCha;
+use crate::suite::Suite;
+
+/// Bytes in a nonce: enough to draw each by chance.
+pub const NONCE_BYTES: usize = 16;
+/// Bytes in a wrapped key: HPKE's encapsulation, the key, a tag.
+pub const WRAPPED_BYTES: usize = 32 + 32 + 16;
+
+/// A secret that seals and opens.
+#[derive(Clone)]
+pub struct Key(Zeroizing<[u8; 32]>);
+
+impl Key {
+    /// From 32 secret random bytes.
+    pub fn new(secret: [u8; 32]) -> Key {
+        Key(Zeroizing::new(secret))
+    }
+
+    /// The secret, to keep it or to hand it over.
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+
+    /// A hash that names the key and gives nothing of it away.
+    pub fn check(&self) -> [u8; 32] {
+        blake3::derive_key("rockpool 2026 key check v1", &*self.0)
+    }
+
+    /// The nonce, the ciphertext and 16 bytes of tag. It opens in the same `context` only. A nonce is never used twice with one key.
+    pub fn seal(&self, nonce: [u8; NONCE_BYTES], context: &[u8], plain: &[u8]) -> Vec<u8> {
+        let sealed = ChaCha.seal(&*self.for_nonce(&nonce), plain, Some(context), &[0; 12]);
+        [&nonce[..], &sealed.expect("key and nonce have their lengths")].concat()
+    }
+
+    /// What was sealed; `None` if key, context or any byte is another.
+    pub fn open(&self, context: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
+        let (nonce, sealed) = sealed.split_first_chunk()?;
+        ChaCha.open(&*self.for_nonce(nonce), sealed, Some(context), &[0; 12]).ok()
+    }
+
+    /// Each message has a key of its own, so the cipher's short nonce is not needed.
+    fn for_nonce(&self, nonce: &[u8; NONCE_BYTES]) -> Zeroizing<[u8; 32]> {
+        Zeroizing::new(blake3::keyed_hash(&self.0, nonce).into())
+    }
+
+    /// This key for the owner of an X25519 key (HPKE's base mode), from a fresh secret `seed`. The result doesn't show for whom it
+    /// is. `None` if that key is unusable.
+    pub fn wrap(&self, to: &[u8; 32], context: &[u8], seed: &[u8; 32]) -> Option<[u8; WRAPPED_BYTES]> {
+        let sealed = Suite::new(seed).hpke_seal(&to.to_vec().into(), context, None, &*self.0).ok()?;
+        [sealed.kem_output, sealed.ciphertext].concat().try_into().ok()
+    }
+}
+
+impl fmt::Debug for Key {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Key(..)")
+    }
+}
+
+/// The secret half of an X25519 key that others wrap keys for.
+#[derive(Clone)]
+pub struct ExchangeSecret {
+    secret: StaticSecret,
+    public: [u8; 32],
+}
+
+impl ExchangeSecret {
+    /// From 32 secret random bytes.
+    pub fn new(secret: [u8; 32]) -> ExchangeSecret {
+        let secret = StaticSecret::from(secret);
+        ExchangeSecret { public: PublicKey::from(&secret).to_bytes(), secret }
+    }
+
+    /// The half that everybody may know.
+    pub fn public(&self) -> [u8; 32] {
+        self.public
+    }
+
+    /// The key, if it was wrapped for this one in this context.
+    pub fn unwrap_key(&self, context: &[u8], wrapped: &[u8; WRAPPED_BYTES]) -> Option<Key> {
+        let sealed = HpkeCiphertext { kem_output: wrapped[..32].to_vec(), ciphertext: wrapped[32..].to_vec() };
+        let (secret, public) = (self.secret.as_bytes().to_vec().into(), self.public.to_vec().into());
+        // Opening draws no chance.
+        let key = Suite::new(&[0; 32]).hpke_open(&sealed, &secret, &public, context, None).ok()?;
+        key[..].try_into().ok().map(Key::new)
+    }
+}
+
+impl fmt::Debug for ExchangeSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ExchangeSecret(..)")
+    }
+}

@@ -1,0 +1,53 @@
+//! Why a commit does not enter a ledger.
+
+/// A rule that a commit breaks. The sentence is for whoever wrote it, and is the variant's documentation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs)]
+pub enum Breach {
+    #[error("it is malformed, or of a later version of rockpool")]
+    Malformed,
+    #[error("it does not follow the commit before it")]
+    OutOfPlace,
+    #[error("a signature on it doesn't fit")]
+    Forged,
+    #[error("its time is not the cluster's")]
+    WrongTime,
+    #[error("its author does not belong to the pool, by its members' signatures")]
+    NotAMember,
+    #[error(
+        "the pool knows another key of this account. Link this device, or have an admin remove the account and invite it anew"
+    )]
+    OtherKey,
+    #[error("this device was revoked")]
+    Revoked,
+    #[error("this account belongs to the pool already")]
+    AlreadyMember,
+    #[error("the invite has ended, or no member has made it. Ask for a new one")]
+    NoInvite,
+    #[error("the members have banned this account")]
+    Banned,
+    #[error("another account has that login name in this pool")]
+    NameTaken,
+    #[error("this pool lets no guests in. Make an account, or ask an owner")]
+    NoGuests,
+    #[error("guests don't invite, vote or hold roles: that takes an account")]
+    Guest,
+    #[error("only somebody whose role is above theirs can do that to a member. The members can, by a vote")]
+    NotAbove,
+    #[error("the pool's rules leave that to a higher role")]
+    RoleTooLow,
+    #[error("you are the pool's only owner. Make somebody else an owner first")]
+    LastOwner,
+    #[error("nobody of that name belongs to the pool")]
+    NoSuchMember,
+    #[error("that is so already")]
+    NothingToDo,
+    #[error("no such proposal is open")]
+    NoSuchProposal,
+    #[error("only those vote who were members when it was proposed")]
+    NoVote,
+    #[error("you have voted on that already, and a vote stays")]
+    VotedAlready,
+    #[error("the pool's ledger has no room for more of that from this account")]
+    Full,
+}

@@ -1,0 +1,147 @@
+//! What an act does, once it is known to be allowed.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use rockpool_proto::AccountId;
+
+use super::{Announcement, Change, Invite, Ledger, Moment, Person};
+use crate::account::AccountKey;
+use crate::act::{Act, EntryPin, Role};
+use crate::commit::Commit;
+
+/// How far back the end of a membership may be dated. What was written since is dropped by everybody.
+const BACKDATED_MS_MAX: u64 = 24 * 60 * 60 * 1_000;
+
+impl Ledger {
+    pub(super) fn carry_out(&mut self, commit: &Commit) -> Vec<Change> {
+        let (me, device, now) = (commit.account, commit.device.device_id(), self.now());
+        let mut changes = Vec::new();
+        match &commit.act {
+            Act::Found { pool_name, sequencer_key, key, login_name } => {
+                (self.name, self.sequencer_key) = (pool_name.clone(), *sequencer_key);
+                changes = self.admit(commit, *key, Some(login_name.clone()), Role::Owner);
+            }
+            Act::Invite { id, key, uses, expires_at_ms } => {
+                self.invites.insert(
+                    *id,
+                    Invite { by: me, made: now.epoch, key: *key, uses_left: *uses, expires_at_ms: *expires_at_ms },
+                );
+            }
+            Act::EndInvite(id) => drop(self.invites.remove(id)),
+            Act::Join { invite, key, login_name, .. } => {
+                self.invites.entry(*invite).and_modify(|invite| invite.uses_left -= 1);
+                changes = self.admit(commit, *key, login_name.clone(), Role::Member);
+            }
+            Act::Name(name) => {
+                let person = self.person_mut(me);
+                (person.login_name, person.votes_since) = (Some(name.clone()), now.epoch);
+            }
+            Act::Remove { account, since_ms } => changes = self.put_out(*account, since_ms.unwrap_or(now.ms)),
+            Act::Revoke(revoked) => {
+                self.person_mut(me).revoked.insert(*revoked, now);
+                if self.owners.get(revoked) == Some(&me) {
+                    self.spoiled = now.epoch;
+                    changes.push(Change::Revoked(*revoked));
+                }
+            }
+            Act::SetRole(account, role) => changes = self.set_role(*account, *role),
+            Act::SetRules(rules) => {
+                self.rules = *rules;
+                if rules.shares_history {
+                    self.people.values_mut().for_each(|person| person.reads_from = Moment::default());
+                }
+            }
+            Act::Announce(entry) => changes = self.announce(me, *entry),
+            Act::Propose(motion) => changes = self.propose(me, *motion),
+            Act::Vote(proposal, yes) => changes = self.vote(me, *proposal, *yes),
+            Act::Rekey(rekey) => {
+                self.holders.retain(|holder| rekey.mls_commit.is_some() && !rekey.dropped.contains(holder));
+                self.holders.insert(device);
+                self.key_checks.insert(now.epoch, rekey.key_check);
+                (self.keyed, self.group_info_hash) = (now, rekey.group_info_hash);
+            }
+        }
+        if self.owners.insert(device, me).is_none() {
+            self.person_mut(me).devices.push(commit.device.clone());
+        }
+        self.person_mut(me).bytes += commit.wire_bytes() as u64;
+        self.bytes += commit.wire_bytes() as u64;
+        let (people, rules) = (&self.people, self.rules);
+        self.invites.retain(|_, invite| {
+            let may_invite = |person: &Person| person.left.is_none() && person.role >= rules.invites_from;
+            invite.uses_left > 0 && now.ms < invite.expires_at_ms && people.get(&invite.by).is_some_and(may_invite)
+        });
+        changes
+    }
+
+    pub(super) fn person_mut(&mut self, account: AccountId) -> &mut Person {
+        self.people.get_mut(&account).expect("whom an act names was checked, and nobody is ever forgotten")
+    }
+
+    fn admit(&mut self, commit: &Commit, key: AccountKey, login_name: Option<String>, role: Role) -> Vec<Change> {
+        let (account, now) = (commit.account, self.now());
+        let mut reads_from = Moment::default();
+        if !self.rules.shares_history {
+            (reads_from, self.spoiled) = (now, now.epoch);
+        }
+        let mut person = Person {
+            key,
+            login_name,
+            role,
+            joined: now,
+            left: None,
+            banned: false,
+            reads_from,
+            devices: Vec::new(),
+            revoked: BTreeMap::new(),
+            votes_since: now.epoch,
+            bytes: 0,
+        };
+        let mut changes = vec![Change::Joined(account)];
+        if let Some(before) = self.people.remove(&account) {
+            (person.devices, person.revoked, person.bytes) = (before.devices, before.revoked, before.bytes);
+            if before.key != key {
+                // The new key has vouched for none of them.
+                for device in person.devices.iter().filter(|device| **device != commit.device) {
+                    person.revoked.entry(device.device_id()).or_insert(before.left.unwrap_or(now));
+                }
+                changes.push(Change::KeyChanged(account));
+            }
+        }
+        self.people.insert(account, person);
+        changes
+    }
+
+    pub(super) fn put_out(&mut self, account: AccountId, since_ms: u64) -> Vec<Change> {
+        let now = self.now();
+        let person = self.person_mut(account);
+        let earliest_ms = person.joined.ms.max(now.ms.saturating_sub(BACKDATED_MS_MAX));
+        person.left = Some(Moment { ms: since_ms.clamp(earliest_ms, now.ms), ..now });
+        self.spoiled = now.epoch;
+        // The heir first: the cluster's tables never lack an owner.
+        self.find_heir(account).into_iter().chain([Change::Left(account)]).collect()
+    }
+
+    pub(super) fn set_role(&mut self, account: AccountId, role: Role) -> Vec<Change> {
+        self.person_mut(account).role = role;
+        let heir = if role == Role::Owner { None } else { self.find_heir(account) };
+        heir.into_iter().chain([Change::Role(account, role)]).collect()
+    }
+
+    /// Where nobody else owns the pool, the first by rank and then by time does.
+    fn find_heir(&mut self, of: AccountId) -> Option<Change> {
+        if self.has_owner_beside(of) {
+            return None;
+        }
+        let others = self.full_members().filter(|(account, _)| *account != of);
+        let (heir, _) = others.min_by_key(|(_, person)| (Reverse(person.role), person.joined))?;
+        self.person_mut(heir).role = Role::Owner;
+        Some(Change::Role(heir, Role::Owner))
+    }
+
+    pub(super) fn announce(&mut self, by: AccountId, entry: EntryPin) -> Vec<Change> {
+        self.announcements.push(Announcement { entry, by, at: self.now() });
+        vec![Change::Announced(entry)]
+    }
+}

@@ -1,0 +1,128 @@
+//! Proposals: decided by more than half of those who were members when they were made.
+//!
+//! Who joins later has no vote, and who leaves makes the majority no smaller. The vote that completes a majority carries the
+//! motion out, so the commits themselves are the proof. Guests neither vote nor count.
+
+use std::collections::BTreeMap;
+
+use rockpool_proto::limits::{PROPOSAL_OPEN_MS, PROPOSALS_PER_MEMBER_MAX};
+use rockpool_proto::{AccountId, Epoch};
+
+use super::rights::require;
+use super::{Change, Ledger, Person};
+use crate::act::Motion;
+use crate::breach::Breach;
+
+/// A motion that the members were asked about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Proposal {
+    /// Who asked.
+    pub by: AccountId,
+    /// What happens if it passes.
+    pub motion: Motion,
+    /// When it takes no more votes, by the cluster's clock.
+    pub closes_at_ms: u64,
+    /// How many were members when it was made.
+    pub electorate: usize,
+    /// Who said yes, and who no.
+    pub votes: BTreeMap<AccountId, bool>,
+}
+
+/// Where a proposal stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It takes votes.
+    Open,
+    /// It was carried out.
+    Passed,
+    /// So many said no that it can't pass.
+    Rejected,
+    /// Its time ran out.
+    Expired,
+}
+
+impl Proposal {
+    /// Those who said yes, or no.
+    pub fn count(&self, yes: bool) -> usize {
+        self.votes.values().filter(|vote| **vote == yes).count()
+    }
+
+    /// How many have to say yes.
+    pub fn majority(&self) -> usize {
+        self.electorate / 2 + 1
+    }
+
+    /// Where it stands at a time.
+    pub fn outcome(&self, now_ms: u64) -> Outcome {
+        if self.count(true) >= self.majority() {
+            Outcome::Passed
+        } else if self.count(false) + self.majority() > self.electorate {
+            Outcome::Rejected
+        } else if now_ms >= self.closes_at_ms {
+            Outcome::Expired
+        } else {
+            Outcome::Open
+        }
+    }
+}
+
+impl Ledger {
+    pub(super) fn check_proposal(&self, by: AccountId, motion: Motion, now_ms: u64) -> Result<(), Breach> {
+        let own = self.proposals.values().filter(|it| it.by == by && it.outcome(now_ms) == Outcome::Open);
+        require(own.clone().all(|it| it.motion != motion), Breach::NothingToDo)?;
+        require(own.count() < PROPOSALS_PER_MEMBER_MAX, Breach::Full)?;
+        self.check_motion(motion)
+    }
+
+    /// Whether a motion would change anything.
+    fn check_motion(&self, motion: Motion) -> Result<(), Breach> {
+        let is_banned = |account| self.people.get(&account).map(|person| person.banned).ok_or(Breach::NoSuchMember);
+        let changes = match motion {
+            Motion::Ban(account) => !is_banned(account)?,
+            Motion::Pardon(account) => is_banned(account)?,
+            Motion::SetRole(account, role) => return self.check_new_role(account, role).map(drop),
+            Motion::Retract(entry) => !self.retracted.contains(&entry),
+            Motion::Announce(entry) => self.announcements.iter().all(|it| it.entry != entry),
+        };
+        require(changes, Breach::NothingToDo)
+    }
+
+    pub(super) fn check_vote(&self, voter: AccountId, person: &Person, on: Epoch, now_ms: u64) -> Result<(), Breach> {
+        let proposal = self.proposals.get(&on).ok_or(Breach::NoSuchProposal)?;
+        require(!proposal.votes.contains_key(&voter), Breach::VotedAlready)?;
+        require(proposal.outcome(now_ms) == Outcome::Open, Breach::NoSuchProposal)?;
+        require(person.votes_since < on, Breach::NoVote)
+    }
+
+    pub(super) fn propose(&mut self, by: AccountId, motion: Motion) -> Vec<Change> {
+        let (closes_at_ms, electorate) = (self.at_ms.saturating_add(PROPOSAL_OPEN_MS), self.full_members().count());
+        self.proposals.insert(self.epoch(), Proposal { by, motion, closes_at_ms, electorate, votes: BTreeMap::new() });
+        self.vote(by, self.epoch(), true)
+    }
+
+    pub(super) fn vote(&mut self, voter: AccountId, on: Epoch, yes: bool) -> Vec<Change> {
+        let proposal = self.proposals.get_mut(&on).expect("it was checked to be open");
+        proposal.votes.insert(voter, yes);
+        let (by, motion, outcome) = (proposal.by, proposal.motion, proposal.outcome(self.at_ms));
+        let mut changes = vec![Change::Proposal(on)];
+        if outcome != Outcome::Passed || self.check_motion(motion).is_err() {
+            return changes;
+        }
+        match motion {
+            Motion::Ban(account) => {
+                self.person_mut(account).banned = true;
+                if self.member(account).is_some() {
+                    changes.extend(self.put_out(account, self.at_ms));
+                }
+            }
+            Motion::Pardon(account) => self.person_mut(account).banned = false,
+            Motion::SetRole(account, role) => changes.extend(self.set_role(account, role)),
+            Motion::Retract(entry) => {
+                self.retracted.insert(entry);
+                changes.push(Change::Retracted(entry));
+            }
+            Motion::Announce(entry) => changes.extend(self.announce(by, entry)),
+        }
+        changes
+    }
+}
