@@ -59,7 +59,7 @@ fn write(path: &Path, entries: usize) {
     for device in 0..DEVICES {
         let mut peer = Peer::new(
             now(0),
-            Config { pool: POOL, keys: keys(device), seed: Seed::new([device; 32]) },
+            Config { pool: POOL, keys: keys(device), seed: Seed::new([device; 32]), secrets: None },
             Restored::default(),
         );
         let mut ms = 20_000; // Alone for long enough to write.
@@ -106,7 +106,8 @@ fn open(path: &Path) {
     let store = Store::open(path).expect("it was written");
     let view = Arc::new(PoolView::new(store, POOL, |error| panic!("{error}")));
     let restored = Restored { view, members: (0..DEVICES).map(member).collect(), ..Restored::default() };
-    let peer = Peer::new(now(0), Config { pool: POOL, keys: keys(0), seed: Seed::new([0; 32]) }, restored);
+    let peer =
+        Peer::new(now(0), Config { pool: POOL, keys: keys(0), seed: Seed::new([0; 32]), secrets: None }, restored);
     let opened = started.elapsed();
     let shown = peer.history(None, SHOWN).len();
     let read = started.elapsed() - opened;

@@ -13,6 +13,10 @@
 //!
 //! Lines are what `--json` prints, too: the events of `open --json` are [`Event`]s.
 
+mod votes;
+
+pub use votes::{MotionText, ProposalView};
+
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -101,6 +105,20 @@ pub enum Request {
     },
     /// Reads again from the home how long this device keeps messages: [`Reply::Done`].
     Reload,
+    /// Ask the members to decide something. Answered with [`Reply::Proposal`].
+    Propose {
+        /// What happens if more than half say yes.
+        motion: MotionText,
+    },
+    /// Vote. Answered with [`Reply::Proposal`].
+    Vote {
+        /// The proposal's number.
+        proposal: u64,
+        /// For it, or against.
+        yes: bool,
+    },
+    /// The newest proposals. Answered with [`Reply::Proposals`].
+    Proposals,
     /// Everything that happens from now on, as [`Event`]s, until the connection closes.
     Subscribe,
     /// Leaves the pool's presence and ends the process: [`Reply::Done`].
@@ -154,6 +172,10 @@ pub enum Reply {
     Done,
     /// To [`Request::Status`].
     Status(StatusView),
+    /// One proposal.
+    Proposal(ProposalView),
+    /// Proposals, the oldest first.
+    Proposals(Vec<ProposalView>),
     /// To [`Request::Say`].
     Message(MessageView),
     /// To [`Request::History`].
@@ -176,6 +198,20 @@ pub struct ApiError {
     pub code: ErrorCode,
     /// For people: what happened, what it means, what to do.
     pub message: String,
+}
+
+impl From<rockpool_trust::Breach> for ApiError {
+    fn from(breach: rockpool_trust::Breach) -> ApiError {
+        use rockpool_trust::Breach;
+        let code = match breach {
+            Breach::Malformed | Breach::OutOfPlace | Breach::Forged => ErrorCode::Damaged,
+            Breach::NoInvite | Breach::NoSuchMember | Breach::NoSuchProposal => ErrorCode::NotFound,
+            Breach::NothingToDo => ErrorCode::Invalid,
+            Breach::Full => ErrorCode::Limit,
+            _ => ErrorCode::Denied,
+        };
+        ApiError::new(code, breach.to_string())
+    }
 }
 
 impl ApiError {
@@ -247,6 +283,10 @@ pub enum Event {
     MemberOut(PersonView),
     /// A member has a device that was not known here: the cluster says whose it is.
     NewDevice(DeviceView),
+    /// Somebody has come back with another account key, and may be another person.
+    KeyChanged(PersonView),
+    /// A proposal was made, voted on or decided.
+    Proposal(ProposalView),
     /// The pool's owners have changed how long its messages are kept.
     Retention {
         /// The age at which every device drops them; none: they are kept.

@@ -9,6 +9,7 @@
 //!     session.lock           held while tokens are exchanged: a refresh token works once
 //!     pools.json             the pool list as last seen, for when the cluster is out of reach
 //!     retention.json         by pool: for how many seconds this device keeps messages
+//!     POOL.commits           a pool's ledger, as far as commands have seen it
 //!     store.redb             message log, offers, downloads
 //!     outboards/             hash trees of offered files
 //!     daemon.lock            held by the process that has a pool open
@@ -19,6 +20,7 @@
 //! Files are replaced by writing a neighbour and renaming it, so that a crash leaves the old or the new one. A home that others
 //! could change is refused (`guard`).
 
+mod commits;
 mod guard;
 
 use crate::api::{ApiError, ErrorCode};

@@ -11,6 +11,7 @@
 use std::fmt;
 
 use rockpool_proto::AccountId;
+use rockpool_trust::{LedgerReply, LedgerRequest};
 
 use crate::roster::Member;
 
@@ -25,8 +26,10 @@ impl fmt::Debug for CallId {
 }
 
 /// A request to the cluster, about this device's pool.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Call {
+    /// Commits that are new, and perhaps the next one.
+    Ledger(Box<LedgerRequest>),
     /// All members with all their devices.
     Members,
     /// End somebody's membership: an entry says so already.
@@ -41,6 +44,8 @@ pub enum Call {
 /// What the cluster answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallReply {
+    /// Answers [`Call::Ledger`].
+    Ledger(LedgerReply),
     /// Answers [`Call::Members`].
     Members(Vec<Member>),
     /// Answers [`Call::Remove`].

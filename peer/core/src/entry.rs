@@ -20,6 +20,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{AccountId, DeviceId, PoolId, limits};
+use rockpool_seal::Key;
+use rockpool_trust::EntryPin;
 
 pub use self::body::{Body, FileOffer, Kind, LastEntry, Removal, Text};
 pub use crate::clock::HybridTime;
@@ -33,6 +35,12 @@ pub struct EntryId {
     pub device: DeviceId,
     /// The position among its author's entries, from 1.
     pub counter: u64,
+}
+
+impl From<EntryPin> for EntryId {
+    fn from(pin: EntryPin) -> EntryId {
+        EntryId { device: pin.device, counter: pin.counter }
+    }
 }
 
 impl fmt::Display for EntryId {
@@ -130,7 +138,7 @@ pub struct Header {
     pub first_kept: u64,
     /// Whom it is for.
     pub audience: Audience,
-    /// The epoch of the pool's key group that the author was in; 0 without one.
+    /// The epoch whose key seals the body, unless that is an act; 0 in a pool without a ledger.
     pub group_epoch: u64,
 }
 
@@ -196,10 +204,29 @@ impl fmt::Debug for StoredEntry {
 impl StoredEntry {
     /// Writes and signs a new entry.
     pub fn write(keys: &DeviceKeys, pool: PoolId, counter: u64, header: Header, body: Body) -> StoredEntry {
+        StoredEntry::write_sealed(keys, pool, counter, header, body, None)
+    }
+
+    /// The same under the key of the header's epoch. Acts stay readable: they hold for who lacks the key, too.
+    pub(crate) fn write_sealed(
+        keys: &DeviceKeys,
+        pool: PoolId,
+        counter: u64,
+        header: Header,
+        body: Body,
+        key: Option<&Key>,
+    ) -> StoredEntry {
         let id = EntryId { device: keys.device_id(), counter };
         let kind = body.kind().unwrap_or(Kind::Later);
-        let mut body_bytes = salt(keys, pool, counter, header.time).to_vec();
-        body_bytes.extend_from_slice(&body.encode());
+        let (salt, message) = (salt(keys, pool, counter, header.time), body.encode());
+        let body_bytes = match key.filter(|_| !kind.is_act()) {
+            Some(key) => {
+                // A store that was set back may use a counter and a time again, so the words go into the nonce.
+                let nonce = keys.derive("rockpool 2026 entry nonce v1", &[&salt, &message]);
+                key.seal(*nonce.first_chunk().expect("32 bytes have a first 16"), &seal_context(id), &message)
+            }
+            None => [&salt[..], &message].concat(),
+        };
         let header_bytes = wire::EntryHeader {
             pool_id: Bytes::copy_from_slice(pool.as_bytes()),
             device_id: Bytes::copy_from_slice(id.device.as_bytes()),
@@ -258,6 +285,7 @@ impl StoredEntry {
             1..SALT_BYTES => Body::Unfit("it has no salt"),
             // Only later versions say something to some alone, sealed so that others can't read it.
             _ if !audience.is_pool() => Body::Later,
+            _ if header.group_epoch > 0 && !kind.is_act() => Body::Sealed,
             _ => Body::decode(kind, entry.body.slice(SALT_BYTES..)),
         };
         Ok(StoredEntry {
@@ -278,6 +306,19 @@ impl StoredEntry {
             signature,
             body_bytes: entry.body,
         })
+    }
+
+    /// Reads a sealed body, with the key of its epoch. The bytes stay as they are.
+    pub(crate) fn unseal(&mut self, key: &Key) {
+        self.body = match key.open(&seal_context(self.id), &self.body_bytes) {
+            Some(message) => Body::decode(self.kind, message.into()),
+            None => Body::Unfit("the key of its epoch doesn't open it"),
+        };
+    }
+
+    /// How a ledger names it.
+    pub fn pin(&self) -> EntryPin {
+        EntryPin { device: self.id.device, counter: self.id.counter, hash: self.hash.0 }
     }
 
     /// For the wire; shares the bytes.
@@ -336,6 +377,11 @@ impl StoredEntry {
 fn salt(keys: &DeviceKeys, pool: PoolId, counter: u64, time: HybridTime) -> [u8; SALT_BYTES] {
     let parts: [&[u8]; 4] = [&pool.0, &counter.to_be_bytes(), &time.ms.to_be_bytes(), &time.counter.to_be_bytes()];
     *keys.derive("rockpool 2026 entry salt v1", &parts).first_chunk().expect("32 bytes have a first 16")
+}
+
+/// Nobody can pass another's sealed words off as their own.
+fn seal_context(id: EntryId) -> Vec<u8> {
+    [&id.device.0[..], &id.counter.to_be_bytes()].concat()
 }
 
 fn hash_of(header: &[u8]) -> EntryHash {

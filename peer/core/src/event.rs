@@ -3,7 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rockpool_proto::{AccountId, DeviceId};
+use rockpool_proto::{AccountId, DeviceId, Epoch};
+use rockpool_trust::Change;
 
 use crate::entry::{EntryId, StoredEntry};
 use crate::manifest::Manifest;
@@ -32,8 +33,10 @@ pub enum Event {
     MemberIn(AccountId),
     /// Somebody doesn't belong to it any more: left, or was removed.
     MemberOut(AccountId),
-    /// A member has a device that nobody here knew. The cluster says whose it is.
+    /// A member has a device that nobody here knew.
     NewDevice(DeviceId),
+    /// A commit of the pool's ledger has done this.
+    Ledger(Change),
     /// The pool's messages are dropped at this age from now on; `None`: they are kept.
     Retention(Option<std::time::Duration>),
     /// A device is present in the pool.
@@ -109,6 +112,24 @@ pub enum DownloadFailure {
 /// Something suspicious or broken, with its culprit.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Warning {
+    /// The cluster names a member or a device that the ledger does not know.
+    #[error(
+        "the cluster says that {0} belongs to this pool, but no member has signed for that. Nothing is shown to them"
+    )]
+    Unadmitted(String),
+    /// The cluster's answer ends before a commit that it has signed itself.
+    #[error(
+        "the cluster holds back change {0} of who belongs to this pool, which it has signed itself. The change holds here all the same. The cluster was set back to an old copy, or it lies: ask its operator"
+    )]
+    Withheld(Epoch),
+    /// The cluster has signed two commits for one epoch. Nobody can tell who belongs, so nothing is said or passed on any more.
+    #[error(
+        "the cluster has signed two different changes {0} of who belongs to this pool: it lies, or was set back to an old copy. Nothing is said or passed on here any more. Make a new pool"
+    )]
+    LedgerForked(Epoch),
+    /// The cluster has sent a commit that doesn't check, or this device can't get into the group.
+    #[error("the pool's ledger does not go on here: {0}")]
+    LedgerStuck(String),
     /// Bytes that don't match the root: this seeder isn't asked again in this download.
     #[error("{device} sent wrong bytes for file {file} of {download}")]
     WrongBytes {

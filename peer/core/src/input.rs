@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rockpool_proto::{AccountId, DeviceId};
+use rockpool_trust::{Act, Commit};
 
 use crate::absence::Absence;
 use crate::call::{CallError, CallId, CallReply};
@@ -37,6 +38,8 @@ pub enum Command {
     Retract(EntryId),
     /// Put a member out of the pool, where the cluster can't be asked: by an entry. The cluster is told when it is back.
     Remove(AccountId),
+    /// Write a commit into the pool's ledger; needs the cluster. Answered with [`Reply::Committed`](crate::Reply::Committed).
+    Act(Act),
     /// Drop the words of messages on this device once they are so old; `None`: keep them as long as the pool does.
     Keep(Option<Duration>),
     /// Download a file offer. Answered with [`Reply::Download`](crate::Reply::Download) at once; the rest are events.
@@ -79,6 +82,8 @@ pub enum Input {
     RosterChanged(RosterChange),
     /// A member or a device of one is new or changed.
     MemberChanged(Member),
+    /// Commits that another program of this device has seen, in order: the cluster can't keep those from the machine.
+    Commits(Vec<Commit>),
     /// A signal relayed by the cluster: an encoded `SignedSignal`.
     Signal {
         /// Who sent it, as the cluster says; must agree with the signature.

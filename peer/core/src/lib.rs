@@ -14,6 +14,7 @@
 //! |---|---|
 //! | [`identity`] | what a device's signature means |
 //! | [`entry`], `log`, `sync` | what was said, in which order, and who lacks what |
+//! | `group` | who belongs by the members' own signatures, and which key seals what is said |
 //! | [`record`] | what survives a crash |
 //! | [`roster`], `overlay` | who is there and who links to whom |
 //! | `absence`, `call` | whose messages may be missing, and what the cluster is asked |
@@ -35,6 +36,7 @@ mod content;
 pub mod entry;
 mod event;
 mod frame;
+mod group;
 mod input;
 pub mod likeness;
 mod log;
@@ -61,6 +63,7 @@ pub use call::{Call, CallError, CallId, CallReply};
 pub use chance::Seed;
 pub use entry::{Body, EntryId, FileOffer, Kind, OrderKey, Removal, StoredEntry, Text};
 pub use event::{DownloadFailure, Event, Warning};
+pub use group::Secrets;
 pub use identity::{DeviceKeys, DevicePublicKey};
 pub use input::{Command, CommandId, Input};
 pub use log::{Fork, MessageLog};

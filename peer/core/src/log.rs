@@ -27,13 +27,15 @@ mod disk;
 mod fork;
 mod retention;
 mod room;
+mod sealed;
 mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
-use rockpool_proto::{DeviceId, PoolId, limits};
+use rockpool_proto::{DeviceId, Epoch, PoolId, limits};
+use rockpool_seal::Key;
 
 use self::chain::{Broken, Chain, cost};
 use self::disk::{BodyPlace, Disk};
@@ -95,6 +97,11 @@ pub struct MessageLog {
     lacking: BTreeSet<EntryId>,
     /// The words of others' entries before this time are not for this device: they are not lacking.
     reads_from_ms: u64,
+    keys: BTreeMap<Epoch, Key>,
+    /// Entries that wait for the key of an epoch.
+    sealed: BTreeMap<EntryId, Epoch>,
+    /// Taken back by a vote.
+    voted_out: BTreeSet<EntryId>,
     sweeps: BTreeMap<Scope, Sweep>,
     clock: HybridClock,
     /// Own entries up to here survive a crash.
@@ -117,6 +124,9 @@ impl MessageLog {
         let mut log = MessageLog {
             pool,
             me,
+            keys: sealed::stored_keys(&*view),
+            sealed: BTreeMap::new(),
+            voted_out: BTreeSet::new(),
             disk: Disk::new(pool, view),
             chains: BTreeMap::new(),
             order: BTreeSet::new(),
@@ -146,6 +156,7 @@ impl MessageLog {
         // The disk is read while entries are taken in.
         let disk = Disk::new(self.pool, self.disk.view());
         disk.for_each(|entry, place| {
+            let entry = self.unseal(entry);
             let chain = self.chains.entry(entry.id.device).or_default();
             if chain.length() == 0 {
                 // Behind a checkpoint, if there is one: seen below.
@@ -190,14 +201,26 @@ impl MessageLog {
         let previous = chain.last().map(|last| last.hash).or(lost);
         let first_kept = std::mem::take(&mut self.keep_from);
         let (time, heard) = (self.clock.tick(wall_ms), self.clock.heard());
-        let header = Header { previous, time, wall_ms, heard, first_kept, ..Header::default() };
-        let entry = StoredEntry::write(keys, self.pool, counter, header, body);
+        let (group_epoch, key) = self.keys.last_key_value().map_or((0, None), |(epoch, key)| (epoch.0, Some(key)));
+        let header = Header { previous, time, wall_ms, heard, first_kept, group_epoch, ..Header::default() };
+        let entry = StoredEntry::write_sealed(keys, self.pool, counter, header, body, key);
         self.push(directory, entry, wall_ms)
     }
 
     /// Own entries up to this counter are durable.
     pub(crate) fn set_durable(&mut self, counter: u64) {
         self.own_durable = self.own_durable.max(counter.min(self.length_of(self.me)));
+    }
+
+    /// Makes a record of another part of the machine durable with the next batch.
+    pub(crate) fn put_record(&mut self, record: Record) {
+        self.disk.put_record(record);
+    }
+
+    /// The members have taken an entry back.
+    pub(crate) fn vote_out(&mut self, id: EntryId) {
+        self.voted_out.insert(id);
+        self.drop_body(id);
     }
 
     /// All that changed since the last batch, and the batch's number: one more than the last.
@@ -236,7 +259,7 @@ impl MessageLog {
             return Inserted::Refused("its signature doesn't fit");
         }
         match known {
-            Some(hash) if hash == entry.hash() => return self.fill(directory, entry),
+            Some(hash) if hash == entry.hash() => return self.fill(directory, self.unseal(entry)),
             Some(_) => return self.forked(id, &entry),
             None => {}
         }
@@ -263,12 +286,12 @@ impl MessageLog {
         if !self.has_room(directory, &entry) {
             return Inserted::Full;
         }
-        let mut entered = vec![self.push(directory, entry, wall_ms)];
+        let mut entered = vec![self.push(directory, self.unseal(entry), wall_ms)];
         while let Some(next) = self.chains.get_mut(&id.device).and_then(Chain::take_early) {
             if !self.has_room(directory, &next) {
                 break;
             }
-            entered.push(self.push(directory, next, wall_ms));
+            entered.push(self.push(directory, self.unseal(next), wall_ms));
         }
         Inserted::Entries(entered)
     }
@@ -280,6 +303,7 @@ impl MessageLog {
             return Inserted::Full;
         }
         self.lacking.remove(&id);
+        self.note_sealed(&entry);
         if let Some(chain) = self.chains.get_mut(&id.device) {
             chain.set_body(id.counter, true, cost(entry.wire_bytes()));
         }
@@ -351,7 +375,10 @@ impl MessageLog {
                 let (account, since_change, since_ms) = (*account, *since_change, entry.header.time.ms);
                 self.put_out.insert(id, PutOut { by: id.device, account, since_change, since_ms });
             }
-            Body::Text(_) | Body::Later | Body::Unfit(_) | Body::Dropped => {}
+            Body::Text(_) | Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => {}
+        }
+        if has_body {
+            self.note_sealed(entry);
         }
         if !has_body && entry.header.time.ms >= self.reads_from_ms {
             self.lacking.insert(id);
@@ -411,6 +438,7 @@ impl MessageLog {
             self.order.remove(&OrderKey { time: known.place, id });
             self.offers.remove(&id);
             self.put_out.remove(&id);
+            self.sealed.remove(&id);
             self.lacking.remove(&id);
         }
         self.count_forgotten(device, going.len());
@@ -503,7 +531,7 @@ impl MessageLog {
 
     /// Drops the bodies of all entries that were taken back, where that was not certain before their authors were known.
     pub(crate) fn drop_retracted(&mut self, directory: &Directory) {
-        let retracted = self.retractions.keys().filter(|id| self.is_retracted(directory, **id));
+        let retracted = self.retractions.keys().chain(&self.voted_out).filter(|id| self.is_retracted(directory, **id));
         for id in retracted.copied().collect::<Vec<_>>() {
             self.drop_body(id);
         }
@@ -595,7 +623,8 @@ impl MessageLog {
     /// One entry.
     pub fn entry(&self, id: EntryId) -> Option<Arc<StoredEntry>> {
         self.kind(id)?;
-        self.disk.entry(id)
+        let entry = self.disk.entry(id)?;
+        Some(if entry.body == Body::Sealed { Arc::new(self.unseal(Arc::unwrap_or_clone(entry))) } else { entry })
     }
 
     /// Which body an entry has, if it is here.
@@ -608,10 +637,11 @@ impl MessageLog {
         self.chains.values().map(|chain| chain.count(kind)).sum()
     }
 
-    /// Whether this entry was taken back by somebody who may: its author's account.
+    /// Whether this entry was taken back by somebody who may: its author's account, or a majority.
     pub fn is_retracted(&self, directory: &Directory, id: EntryId) -> bool {
         let by = self.retractions.get(&id);
-        by.is_some_and(|devices| devices.iter().any(|device| directory.same_account(*device, id.device)))
+        self.voted_out.contains(&id)
+            || by.is_some_and(|devices| devices.iter().any(|device| directory.same_account(*device, id.device)))
     }
 
     /// Whether this file offer holds no longer, also because its entry is gone: by a checkpoint, or written too late.

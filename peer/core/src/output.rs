@@ -1,9 +1,10 @@
 //! Everything that a [`Peer`](crate::Peer) asks of its driver.
 
 use bytes::Bytes;
-use rockpool_proto::DeviceId;
+use rockpool_proto::{DeviceId, Epoch};
+use rockpool_trust::Breach;
 
-use crate::call::{Call, CallId};
+use crate::call::{Call, CallError, CallId};
 use crate::entry::EntryId;
 use crate::event::Event;
 use crate::input::CommandId;
@@ -47,6 +48,8 @@ pub enum Output {
 pub enum Reply {
     /// The message is durable here under this id, and on its way to the others.
     Appended(EntryId),
+    /// The act stands in the ledger at this epoch.
+    Committed(Epoch),
     /// The download has begun.
     Download(DownloadId),
     /// Done, nothing to tell.
@@ -84,6 +87,23 @@ pub enum Refusal {
     /// Only who has a higher role may.
     #[error("only somebody whose role is above theirs can remove a member: an admin, or an owner")]
     NotAbove,
+    /// The act is against the ledger's rules.
+    #[error(transparent)]
+    Breach(#[from] Breach),
+    /// It takes the cluster, which is away or says no.
+    #[error(transparent)]
+    Cluster(#[from] CallError),
+    /// The pool is from before there were ledgers.
+    #[error("this pool has no ledger: it was made by an earlier version. Make a new pool for that")]
+    NoLedger,
+    /// This device has never been given a key to seal with.
+    #[error("this device has no key of the pool yet. It gets one as soon as the cluster is in reach")]
+    NoKey,
+    /// See [`Warning::LedgerForked`](crate::Warning::LedgerForked).
+    #[error(
+        "nothing is said in this pool any more: its cluster has told members different things about who belongs to it"
+    )]
+    LedgerForked,
     /// The file offer was withdrawn.
     #[error("this file offer was withdrawn")]
     Withdrawn,

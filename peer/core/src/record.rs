@@ -23,11 +23,13 @@ pub enum Table {
     Bodies,
     /// Proof that a device has signed two entries with one counter.
     Forks,
+    /// The pool's commits, the keys of its epochs, and this device's state in its MLS group.
+    Ledger,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 3] = [Table::Entries, Table::Bodies, Table::Forks];
+    pub const ALL: [Table; 4] = [Table::Entries, Table::Bodies, Table::Forks, Table::Ledger];
 
     /// Its name in a store.
     pub fn name(self) -> &'static str {
@@ -35,6 +37,7 @@ impl Table {
             Table::Entries => "entries",
             Table::Bodies => "bodies",
             Table::Forks => "forks",
+            Table::Ledger => "ledger",
         }
     }
 }

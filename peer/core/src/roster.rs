@@ -1,8 +1,8 @@
 //! Who belongs to the pool, and who is present just now.
 //!
 //! The *directory* knows every member with all devices, former members and revoked devices too: it answers whose key
-//! verifies an entry, and until when what somebody writes counts. The *roster* says which devices are present. Both come from
-//! the cluster and outlive its absence. While it is absent, owners and admins can put somebody out by an entry of the log:
+//! verifies an entry, and until when what somebody writes counts. The *roster* says which devices are present. The first follows
+//! the pool's ledger, the second the cluster, and both outlive its absence. While it is absent, owners and admins can put somebody out by an entry of the log:
 //! that holds until the cluster tells of another membership.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -234,6 +234,11 @@ impl Directory {
     /// Members in order of their ids.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
         self.members.values()
+    }
+
+    /// A member, or a former one.
+    pub fn member(&self, account: AccountId) -> Option<&Member> {
+        self.members.get(&account)
     }
 
     /// Whose device this is.

@@ -99,13 +99,17 @@ pub(super) async fn signup(context: &Context, args: SignupArgs) -> Result<(), Ap
         ));
     }
     let invite = match &args.invite_file {
-        Some(file) => pools::parse_invite(&secret::line_from(Some(file), "the invite")?)?,
-        None => Vec::new(),
+        Some(file) => Some(crate::client::Invite::parse(&secret::line_from(Some(file), "the invite")?)?),
+        None => None,
     };
     let password = args.password.read(true)?;
     let device = identity(&context.home.device_secret()?, args.device);
     let display = args.display.as_deref().unwrap_or(&args.name);
-    let (session, pool) = cluster.sign_up(&args.name, display, &password, &device, &invite).await?;
+    let ticket = invite.as_ref().map_or(&[][..], |invite| &invite.ticket);
+    let (session, pool) = cluster.sign_up(&args.name, display, &password, &device, ticket).await?;
+    if let Some(invite) = &invite {
+        cluster.accept(invite, Some(session.login_name.clone())).await?;
+    }
     let pool = pool.map(|pool| pools::joined(context, &pool));
     welcome(context, &session, pool.as_ref());
     Ok(())
@@ -192,8 +196,8 @@ pub(super) async fn device(context: &Context, command: DeviceCommand) -> Result<
         DeviceCommand::Revoke { device } => {
             let devices = cluster.devices().await?;
             let device = find(&devices, &device)?;
-            let revoked = cluster.revoke_device(&device.device_id).await?;
             let own = context.home.must_session()?.device_id;
+            let revoked = pools::revoke_device(context, &cluster, &device.device_id).await?;
             context.print(&device_json(&revoked, &own), |_| say!("{} is thrown out", print::clean(&revoked.name)));
         }
     }

@@ -125,6 +125,13 @@ fn gone() -> ApiError {
     ApiError::new(ErrorCode::Unavailable, "the process that had the pool open has ended")
 }
 
+/// Has the pool that is open, if one is, take what a command has left in the home. One that doesn't answer does so when it starts.
+pub(super) async fn reload(home: &Home) {
+    if let Ok(Some(mut local)) = Local::try_connect(home).await {
+        let _ = tokio::time::timeout(std::time::Duration::from_secs(5), local.ask(Request::Reload, drop)).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

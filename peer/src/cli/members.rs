@@ -1,16 +1,18 @@
-//! Who belongs to a pool, who may come in, and what its owners decided.
+//! Who belongs to a pool, and who may come in. The ledger decides; the cluster's tables follow it.
 
 use std::time::Duration;
 
 use clap::ValueEnum;
-use rockpool_proto::PoolId;
-use rockpool_proto::meta::v1::{Account, History, Invite, Member, PoolSettings, Retention, Role};
+use rockpool_proto::meta::v1::{Account, Invite, Member, Role};
+use rockpool_proto::{AccountId, PoolId};
+use rockpool_trust::{self as trust, Act, InviteId, has_ledger};
 use serde_json::json;
 
 use super::age::Keep;
 use super::confirm::confirm;
 use super::known_pools::{find, id_bytes, role_word};
 use super::local::Local;
+use super::settings::Settings;
 use super::{Context, print};
 use crate::api::{ApiError, ErrorCode, Reply, Request};
 use crate::client::Cluster;
@@ -28,6 +30,14 @@ pub(super) enum RoleWord {
 }
 
 impl RoleWord {
+    fn signed(self) -> trust::Role {
+        match self {
+            RoleWord::Owner => trust::Role::Owner,
+            RoleWord::Admin => trust::Role::Admin,
+            RoleWord::Member => trust::Role::Member,
+        }
+    }
+
     fn role(self) -> Role {
         match self {
             RoleWord::Owner => Role::Owner,
@@ -37,134 +47,96 @@ impl RoleWord {
     }
 }
 
-/// Who may invite, as it is typed.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum InviterWord {
-    /// Owners alone
-    Owner,
-    /// Admins and owners
-    Admins,
-    /// Every member
-    Everybody,
+/// Somebody in the list of members.
+#[derive(serde::Serialize)]
+struct Listed {
+    login_name: String,
+    display_name: String,
+    /// Also `guest`, `banned`, and `unsigned` for who is a member by the cluster's word alone.
+    role: &'static str,
+    devices: usize,
+    #[serde(skip)]
+    account: AccountId,
 }
 
-/// What newcomers may read, as it is typed.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum HistoryWord {
-    /// All that is kept of the past
-    All,
-    /// What is said after they joined
-    SinceJoining,
+/// Who belongs by the ledger, then whom only the cluster names.
+async fn people(cluster: &Cluster, pool: PoolId) -> Result<Vec<Listed>, ApiError> {
+    let (mut claimed, ledger) = (cluster.members(&pool.0).await?, cluster.ledger(pool).await?);
+    let mut people = Vec::new();
+    for (account, signed) in ledger.people().iter().filter(|(_, it)| it.left.is_none() || it.banned) {
+        let claim = claimed.extract_if(.., |member| person(member).account_id == account.0[..]).next();
+        let role = match signed.role {
+            _ if signed.banned => "banned",
+            // Their time is over.
+            _ if signed.login_name.is_none() && claim.is_none() => continue,
+            _ if signed.login_name.is_none() => "guest",
+            trust::Role::Owner => "owner",
+            trust::Role::Admin => "admin",
+            trust::Role::Member => "member",
+        };
+        let login_name = signed.name(*account);
+        let display_name = claim.map_or_else(|| login_name.clone(), |claim| person(&claim).display_name);
+        let devices = signed.devices.iter().filter(|device| ledger.admits(device.device_id())).count();
+        people.push(Listed { login_name, display_name, role, devices, account: *account });
+    }
+    for member in claimed {
+        let Account { account_id, login_name, display_name, .. } = person(&member);
+        let Ok(account) = AccountId::try_from(&account_id[..]) else { continue };
+        let role = if has_ledger(pool) { "unsigned" } else { role_word(member.role()) };
+        let devices = member.devices.iter().filter(|device| device.revoked_at_us == 0).count();
+        people.push(Listed { login_name, display_name, role, devices, account });
+    }
+    Ok(people)
 }
 
-fn inviters_word(settings: &PoolSettings) -> &'static str {
-    match settings.invites_from() {
-        Role::Owner => "owner",
-        Role::Admin => "admins",
-        Role::Member | Role::Unspecified => "everybody",
+impl Listed {
+    fn named(&self) -> String {
+        print::named(&self.display_name, &self.login_name)
     }
 }
 
-fn history_word(history: History) -> &'static str {
-    match history {
-        History::SinceJoining => "since-joining",
-        History::All | History::Unspecified => "all",
+fn say_people(people: &[Listed]) {
+    for person in people {
+        say!(
+            "{:9} {}, {} {}",
+            person.role,
+            person.named(),
+            person.devices,
+            print::plural(person.devices, "device", "devices")
+        );
+    }
+    if people.iter().any(|person| person.role == "unsigned") {
+        note!(
+            "Who is unsigned belongs by the cluster's word alone, and is shown nothing. They may not have finished joining"
+        );
     }
 }
 
-/// What somebody is told who joins, or asks.
-pub(super) fn what_newcomers_read(history: History) -> &'static str {
-    match history {
-        History::SinceJoining => "Who joins reads what is said from then on, and nothing from before.",
-        History::All | History::Unspecified => "Who joins reads all that is kept of the past.",
-    }
-}
-
-fn say_settings(settings: &PoolSettings) {
-    say!("invite    {}", inviters_word(settings));
-    say!("history   {}. {}", history_word(settings.history()), what_newcomers_read(settings.history()));
-    say!("kept      {}", Keep::of_pool(settings));
-}
-
-async fn settings_of(cluster: &Cluster, id: &[u8]) -> Result<PoolSettings, ApiError> {
-    let pool = cluster.pools().await?.into_iter().find(|pool| pool.pool_id == id);
-    Ok(pool.and_then(|pool| pool.settings).unwrap_or_default())
+pub(super) async fn list(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
+    let id = PoolId(id_bytes(&find(context, cluster, pool).await?)?);
+    context.print(&people(cluster, id).await?, |people| say_people(people));
+    Ok(())
 }
 
 pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
     let known = find(context, cluster, pool).await?;
-    let id = id_bytes(&known)?;
-    let members = cluster.members(&id).await?;
-    let settings = settings_of(cluster, &id).await?;
-    let keep_here = Keep(context.home.retention(PoolId(id))?.map(|keep| keep.as_secs()));
-    let people: Vec<_> = members.iter().map(|member| (person(member), member.role())).collect();
-    let value = json!({
-        "pool_id": known.pool_id,
-        "name": known.name,
-        "role": known.role,
-        "inviters": inviters_word(&settings),
-        "history": history_word(settings.history()),
-        "keep_seconds": Keep::of_pool(&settings).0,
-        "keep_here_seconds": keep_here.0,
-        "members": people.iter().map(|(person, role)| json!({
-            "login_name": person.login_name,
-            "display_name": person.display_name,
-            "role": role_word(*role),
-        })).collect::<Vec<_>>(),
-    });
+    let id = PoolId(id_bytes(&known)?);
+    let (people, settings) = (people(cluster, id).await?, Settings::of(cluster, id).await?);
+    let keep_here = Keep(context.home.retention(id)?.map(|keep| keep.as_secs()));
+    let mut value = settings.json();
+    value["pool_id"] = json!(known.pool_id);
+    value["name"] = json!(known.name);
+    value["role"] = json!(known.role);
+    value["keep_here_seconds"] = json!(keep_here.0);
+    value["members"] = json!(people);
     context.print(&value, |_| {
         say!("pool      {} ({})", print::clean(&known.name), known.pool_id);
         say!("you are   {}", known.role);
-        say_settings(&settings);
+        settings.say();
         if keep_here.0.is_some() {
             say!("          on this device {keep_here} at most");
         }
-        for (person, role) in &people {
-            say!("{:9} {}", role_word(*role), named(person));
-        }
-    });
-    Ok(())
-}
-
-pub(super) async fn set(
-    context: &Context,
-    cluster: &Cluster,
-    pool: &str,
-    inviters: Option<InviterWord>,
-    history: Option<HistoryWord>,
-    keep: Option<Keep>,
-    yes: bool,
-) -> Result<(), ApiError> {
-    let known = find(context, cluster, pool).await?;
-    if let Some(keep @ Keep(Some(seconds))) = keep
-        && Keep::of_pool(&settings_of(cluster, &id_bytes(&known)?).await?).0.is_some_and(|before| seconds < before)
-    {
-        let name = print::clean(&known.name);
-        confirm(
-            context,
-            &format!("Keep the messages of {name} only {keep}, and erase older ones on every device?"),
-            yes,
-        )?;
-    }
-    let invites_from = inviters.map_or(Role::Unspecified, |inviters| match inviters {
-        InviterWord::Owner => Role::Owner,
-        InviterWord::Admins => Role::Admin,
-        InviterWord::Everybody => Role::Member,
-    });
-    let history = history.map_or(History::Unspecified, |history| match history {
-        HistoryWord::All => History::All,
-        HistoryWord::SinceJoining => History::SinceJoining,
-    });
-    let retention = keep.map(|keep| Retention { keep_seconds: keep.0.unwrap_or_default(), since_us: 0 });
-    let wanted = PoolSettings { invites_from: invites_from.into(), history: history.into(), retention };
-    let settings = cluster.change_pool(&id_bytes(&known)?, wanted).await?.settings.unwrap_or_default();
-    let value = json!({
-        "inviters": inviters_word(&settings),
-        "history": history_word(settings.history()),
-        "keep_seconds": Keep::of_pool(&settings).0,
-    });
-    context.print(&value, |_| {
-        say_settings(&settings);
+        say_people(&people);
     });
     Ok(())
 }
@@ -178,7 +150,7 @@ pub(super) async fn remove(
 ) -> Result<(), ApiError> {
     let known = find(context, cluster, pool).await?;
     let id = id_bytes(&known)?;
-    let members = match cluster.members(&id).await {
+    let members = match people(cluster, PoolId(id)).await {
         Err(error) if error.code == ErrorCode::Unavailable => {
             return remove_without_cluster(context, &known, name, yes, error).await;
         }
@@ -187,12 +159,17 @@ pub(super) async fn remove(
     let person = find_person(&members, name)?;
     let question = format!(
         "Remove {} from {}? Their devices are cut off at once, and a new invite is needed to come back.",
-        named(&person),
+        person.named(),
         print::clean(&known.name)
     );
     confirm(context, &question, yes)?;
-    cluster.remove_member(&id, &person.account_id, None).await?;
-    context.print(&json!({ "removed": person.login_name }), |_| say!("{} is out", named(&person)));
+    if person.account == context.home.account_id()? {
+        return Err(ApiError::new(ErrorCode::Invalid, "that is you. To go, run: rockpool pool leave"));
+    }
+    if !cluster.act(PoolId(id), Act::Remove { account: person.account, since_ms: None }).await? {
+        cluster.remove_member(&id, &person.account.0, None).await?;
+    }
+    context.print(&json!({ "removed": person.login_name }), |_| say!("{} is out", person.named()));
     if !context.json && cluster.invites(&id).await.is_ok_and(|invites| !invites.is_empty()) {
         note!(
             "The pool has open invites. Whoever knows one can come in with another account (see: rockpool pool invites)"
@@ -236,12 +213,14 @@ pub(super) async fn role(
 ) -> Result<(), ApiError> {
     let known = find(context, cluster, pool).await?;
     let id = id_bytes(&known)?;
-    let members = cluster.members(&id).await?;
+    let members = people(cluster, PoolId(id)).await?;
     let person = find_person(&members, name)?;
-    cluster.set_role(&id, &person.account_id, role.role()).await?;
+    if !cluster.act(PoolId(id), Act::SetRole(person.account, role.signed())).await? {
+        cluster.set_role(&id, &person.account.0, role.role()).await?;
+    }
     let word = role_word(role.role());
     let value = json!({ "login_name": person.login_name, "role": word });
-    context.print(&value, |_| say!("{} is {word} of {} now", named(&person), print::clean(&known.name)));
+    context.print(&value, |_| say!("{} is {word} of {} now", person.named(), print::clean(&known.name)));
     Ok(())
 }
 
@@ -285,6 +264,9 @@ pub(super) async fn uninvite(context: &Context, cluster: &Cluster, pool: &str, i
     let id = id_bytes(&known)?;
     let invites = cluster.invites(&id).await?;
     let invite = find_invite(&invites, invite)?;
+    if let Ok(signed) = invite.invite_id[..].try_into() {
+        cluster.act(PoolId(id), Act::EndInvite(InviteId(signed))).await?;
+    }
     cluster.end_invite(&id, &invite.invite_id).await?;
     let ended = hex::encode(&invite.invite_id);
     context.print(&json!({ "ended": ended }), |_| say!("The invite {} lets nobody in any more", &ended[..12]));
@@ -300,15 +282,15 @@ fn named(person: &Account) -> String {
 }
 
 /// The member that a name means: the login name, which is nobody else's, goes first.
-fn find_person(members: &[Member], name: &str) -> Result<Account, ApiError> {
-    let people = || members.iter().map(person);
+fn find_person<'a>(members: &'a [Listed], name: &str) -> Result<&'a Listed, ApiError> {
+    let people = || members.iter();
     let by_login = people().find(|person| person.login_name.to_lowercase() == name.to_lowercase());
     if let Some(person) = by_login {
         return Ok(person);
     }
     let called: Vec<_> = people().filter(|person| person.display_name == name).collect();
     match &called[..] {
-        [person] => Ok(person.clone()),
+        [person] => Ok(person),
         [] => Err(ApiError::new(
             ErrorCode::NotFound,
             format!("nobody called {name} belongs to the pool (see: rockpool pool show)"),
@@ -341,9 +323,6 @@ pub(super) async fn keep_here(context: &Context, pool: &KnownPool, keep: Keep, y
         confirm(context, &format!("Keep the messages of {name} on this device {keep}, and erase older ones?"), yes)?;
     }
     context.home.save_retention(PoolId(id_bytes(pool)?), keep.0.map(Duration::from_secs))?;
-    if let Some(mut local) = Local::try_connect(&context.home).await? {
-        local.ask(Request::Reload, drop).await?;
-    }
     context.print(&json!({ "keep_here_seconds": keep.0 }), |_| match keep.0 {
         Some(_) => say!("This device keeps the messages of {name} {keep}"),
         None => say!("This device keeps the messages of {name} as long as the pool does"),

@@ -7,6 +7,7 @@
 //!   members   pool show|set|remove|role|invites|uninvite                                 cluster
 //!   open      open: presence, interactive chat, detaching                                daemon
 //!   talk      status say retract history send withdraw cancel close                      local socket
+//!   votes     propose vote proposals                                                     local socket
 //!   get       offers get                                                                 local socket
 //! ```
 //!
@@ -38,10 +39,12 @@ mod print;
 mod progress;
 mod secret;
 mod security;
+mod settings;
 mod signals;
 mod talk;
+mod votes;
 
-use crate::api::{ApiError, ErrorCode};
+use crate::api::{ApiError, ErrorCode, MotionText, Request};
 use crate::home::Home;
 use clap::{Args, Parser, Subcommand};
 use std::io::IsTerminal;
@@ -114,6 +117,13 @@ enum Command {
     Open(open::OpenArgs),
     /// How the open pool stands
     Status,
+    /// Ask the members of the open pool to decide: it happens once more than half say yes, within a week
+    #[command(subcommand)]
+    Propose(MotionText),
+    /// Say yes or no to a proposal
+    Vote(votes::VoteArgs),
+    /// What was proposed in the open pool, and how it stands
+    Proposals,
     /// Write a message into the open pool
     Say(talk::SayArgs),
     /// Take back one of your messages
@@ -178,6 +188,9 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Server(command) => account::server(&context, command).await,
         Command::Pool(command) => pools::run(&context, command).await,
         Command::Open(args) => open::run(&context, args).await,
+        Command::Propose(motion) => votes::run(&context, Request::Propose { motion }).await,
+        Command::Vote(args) => votes::run(&context, args.request()).await,
+        Command::Proposals => votes::run(&context, Request::Proposals).await,
         Command::Status => talk::status(&context).await,
         Command::Say(args) => talk::say(&context, args).await,
         Command::Retract(args) => talk::retract(&context, args).await,

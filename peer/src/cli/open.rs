@@ -45,6 +45,9 @@ pub(super) struct OpenArgs {
     /// Stay in the background, and give this terminal back once the pool is open
     #[arg(long)]
     detach: bool,
+    /// Open a pool of an earlier version, whose members are whoever the cluster says
+    #[arg(long)]
+    trust_cluster: bool,
     /// What `--detach` starts: no terminal, nothing printed, errors to the log
     #[arg(long, hide = true)]
     background: bool,
@@ -61,6 +64,8 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     let ice_servers = ice_servers()?;
     let cluster = Cluster::new(&context.home)?;
     let pool = known_pools::find(context, &cluster, &args.pool).await?;
+    // Who starts a process in the background has asked already.
+    super::pools::must_be_trusted(context, &cluster, &pool, args.trust_cluster || args.background).await?;
     if let Some(running) = leave_other(&context.home, &pool).await? {
         if args.background {
             return Ok(());
@@ -438,6 +443,7 @@ async fn converse(mut events: LocalEvents, mut requests: super::local::LocalRequ
 fn answer(reply: &Reply) -> Option<String> {
     let lines = |lines: Vec<String>| Some(lines.join("\n")).filter(|text| !text.is_empty());
     match reply {
+        Reply::Proposal(_) | Reply::Proposals(_) => Default::default(),
         Reply::Done | Reply::Message(_) | Reply::Offered(_) => None,
         Reply::Status(status) => {
             lines(status.present.iter().map(|device| format!("  {}", print::device(device))).collect())

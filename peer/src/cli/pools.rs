@@ -2,22 +2,19 @@
 
 use super::age::{Keep, duration};
 use super::known_pools::{find, id_bytes, keep, known, remember};
-use super::members::{HistoryWord, InviterWord, RoleWord};
-use super::{Context, members, print, secret};
+use super::members::RoleWord;
+use super::{Context, local, members, print, secret, settings};
 use crate::api::{ApiError, ErrorCode};
-use crate::client::Cluster;
+use crate::client::{Cluster, Invite};
 use crate::home::KnownPool;
-use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Subcommand;
-use rockpool_proto::meta::v1::Pool;
+use rockpool_proto::meta::v1::{Device, Pool};
+use rockpool_proto::{DeviceId, PoolId};
+use rockpool_trust::{Act, Commit, has_ledger};
 use serde_json::json;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-
-/// What an invite begins with when people pass it on.
-const INVITE_PREFIX: &str = "rockpool-invite:";
 
 /// `pool`.
 #[derive(Subcommand, Debug)]
@@ -60,27 +57,14 @@ pub(super) enum PoolCommand {
         /// The pool's name, or its id or an unambiguous beginning of it
         pool: String,
     },
-    /// Decide who may invite, what newcomers may read, and how long messages are kept. For owners
-    #[command(
-        after_help = "Examples:\n  rockpool pool set reef --inviters admins\n  rockpool pool set reef --history since-joining\n  rockpool pool set reef --keep 30d"
-    )]
-    #[command(group = clap::ArgGroup::new("setting").args(["inviters", "history", "keep"]).required(true).multiple(true))]
-    Set {
+    /// Who belongs to a pool by its members' own signatures, and who is banned
+    Members {
         /// The pool's name, or its id or an unambiguous beginning of it
         pool: String,
-        /// Who may make invites; those of others end
-        #[arg(long, value_enum)]
-        inviters: Option<InviterWord>,
-        /// What those who join from now on may read; "all" holds for everybody who is there, too
-        #[arg(long, value_enum)]
-        history: Option<HistoryWord>,
-        /// When every device erases a message: 12h, 30d, or "forever". What was said before this was switched on stays
-        #[arg(long, value_name = "AGE")]
-        keep: Option<Keep>,
-        /// Don't ask before a shorter time erases messages
-        #[arg(long, short)]
-        yes: bool,
     },
+    /// Who may invite and announce, guests, what newcomers read, how long messages are kept. Owners change it
+    #[command(alias = "set")]
+    Settings(settings::SettingsArgs),
     /// Keep a pool's messages on this device for a shorter time than the pool does
     #[command(after_help = "Examples:\n  rockpool pool keep reef 7d\n  rockpool pool keep reef forever")]
     Keep {
@@ -165,32 +149,30 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
         }
         PoolCommand::Invite { pool, uses, ttl } => {
             let pool = find(context, &cluster, &pool).await?;
-            let reply = cluster.invite(&id_bytes(&pool)?, uses, ttl).await?;
-            let invite = format!("{INVITE_PREFIX}{}", URL_SAFE_NO_PAD.encode(&reply.invite));
+            let (invite, expires_at_us) = cluster.make_invite(PoolId(id_bytes(&pool)?), uses, ttl).await?;
             let value = json!({
-                "invite": invite,
-                "invite_id": hex::encode(&reply.invite[..reply.invite.len().min(16)]),
-                "uses": reply.uses,
-                "expires_at_us": reply.expires_at_us,
+                "invite": invite.link(),
+                "invite_id": hex::encode(invite.id().0),
+                "uses": uses,
+                "expires_at_us": expires_at_us,
             });
-            context.print(&value, |_| say!("{invite}"));
+            context.print(&value, |_| say!("{}", invite.link()));
         }
         PoolCommand::Join { invite } => {
-            let pool = joined(context, &cluster.join(&read_invite(invite.as_deref())?).await?);
+            let pool = joined(context, &cluster.join_by(&read_invite(invite.as_deref())?).await?);
             context.print(&pool, say_joined);
         }
         PoolCommand::Leave { pool } => {
             let pool = find(context, &cluster, &pool).await?;
-            cluster.leave(&id_bytes(&pool)?).await?;
+            cluster.leave_pool(PoolId(id_bytes(&pool)?)).await?;
             let known = context.home.known_pools().unwrap_or_default();
             let left: Vec<_> = known.into_iter().filter(|known| known.pool_id != pool.pool_id).collect();
             keep(&context.home, &left);
             context.print(&pool, |pool| say!("You left {}", print::clean(&pool.name)));
         }
         PoolCommand::Show { pool } => members::show(context, &cluster, &pool).await?,
-        PoolCommand::Set { pool, inviters, history, keep, yes } => {
-            members::set(context, &cluster, &pool, inviters, history, keep, yes).await?;
-        }
+        PoolCommand::Members { pool } => members::list(context, &cluster, &pool).await?,
+        PoolCommand::Settings(args) => settings::run(context, &cluster, args).await?,
         PoolCommand::Keep { pool, age, yes } => {
             members::keep_here(context, &find(context, &cluster, &pool).await?, age, yes).await?;
         }
@@ -199,13 +181,14 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
         PoolCommand::Invites { pool } => members::invites(context, &cluster, &pool).await?,
         PoolCommand::Uninvite { pool, invite } => members::uninvite(context, &cluster, &pool, &invite).await?,
     }
+    local::reload(&context.home).await;
     Ok(())
 }
 
 /// Remembers a pool that was joined, and says what can be read there.
 pub(super) fn joined(context: &Context, pool: &Pool) -> KnownPool {
     let settings = pool.settings.unwrap_or_default();
-    note!("{}", members::what_newcomers_read(settings.history()));
+    note!("{}", settings::what_newcomers_read(settings.history()));
     if settings.retention.is_some() {
         note!("Messages are kept {}.", Keep::of_pool(&settings));
     }
@@ -218,8 +201,8 @@ pub(super) fn say_joined(pool: &KnownPool) {
     say!("You belong to {} now. Open it with: rockpool open {}", print::clean(&pool.name), &pool.pool_id[..12]);
 }
 
-fn read_invite(file: Option<&Path>) -> Result<Vec<u8>, ApiError> {
-    if file.is_some_and(|file| file.as_os_str().as_encoded_bytes().starts_with(INVITE_PREFIX.as_bytes())) {
+fn read_invite(file: Option<&Path>) -> Result<Invite, ApiError> {
+    if file.is_some_and(|file| file.as_os_str().as_encoded_bytes().starts_with(b"rockpool://")) {
         let text = "an invite is a secret, and every process on this host can read arguments. Run: rockpool pool join   and \
                     paste it when asked";
         return Err(ApiError::new(ErrorCode::Invalid, text));
@@ -228,18 +211,50 @@ fn read_invite(file: Option<&Path>) -> Result<Vec<u8>, ApiError> {
     if asks {
         note!("Paste the invite:");
     }
-    parse_invite(&secret::line_from(file, "the invite")?)
+    Invite::parse(&secret::line_from(file, "the invite")?)
 }
 
-pub(super) fn parse_invite(text: &str) -> Result<Vec<u8>, ApiError> {
-    let code = text.trim();
-    let code = code.strip_prefix(INVITE_PREFIX).unwrap_or(code);
-    URL_SAFE_NO_PAD.decode(code).ok().filter(|bytes| bytes.len() == 32).ok_or_else(|| {
-        ApiError::new(
-            ErrorCode::Invalid,
-            format!("that is not an invite: one is {INVITE_PREFIX} and 43 letters and digits. Was it copied whole?"),
-        )
-    })
+/// Revokes a device at the cluster, which is fast, and in every pool's ledger, which the cluster can't undo.
+pub(super) async fn revoke_device(context: &Context, cluster: &Cluster, id: &[u8]) -> Result<Device, ApiError> {
+    let device = DeviceId::try_from(id).map_err(|error| ApiError::new(ErrorCode::Damaged, error.to_string()))?;
+    // This device needs its session until it has told the pools.
+    if context.home.must_session()?.device_id != device.to_string() {
+        cluster.revoke_device(id).await?;
+    }
+    for (pool, error) in cluster.revoke_in_pools(device).await? {
+        let (pool, why) = (print::clean(&pool), print::clean(&error.message));
+        note!("Only the cluster keeps it out of {pool} so far ({why}). Revoke it again to tell the members");
+    }
+    local::reload(&context.home).await;
+    cluster.revoke_device(id).await
+}
+
+/// Refuses to open a pool that is not what the cluster's list says, or whose members nobody could check.
+pub(super) async fn must_be_trusted(
+    context: &Context,
+    cluster: &Cluster,
+    pool: &KnownPool,
+    unsigned: bool,
+) -> Result<(), ApiError> {
+    let (id, name) = (PoolId(id_bytes(pool)?), print::clean(&pool.name));
+    if !has_ledger(id) {
+        let text = format!(
+            "{name} was made by an earlier version, or made up by the cluster: nobody signs for its members, so the cluster's \
+             operator could join and read. Make a new pool, or add --trust-cluster"
+        );
+        return unsigned.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Denied, text));
+    }
+    context.home.must_account_keys()?;
+    if context.home.commits(id)?.is_empty() {
+        cluster.found(id, &pool.name).await?;
+    }
+    match context.home.commits(id)?.first().map(Commit::act) {
+        Some(Act::Found { pool_name, .. }) if *pool_name == pool.name => Ok(()),
+        _ => Err(ApiError::new(
+            ErrorCode::Damaged,
+            format!("the cluster lists another pool under the name {name}. Ask its operator"),
+        )),
+    }
 }
 
 #[cfg(test)]
@@ -247,30 +262,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invites_are_read_with_and_without_their_prefix() {
-        let code = URL_SAFE_NO_PAD.encode([7u8; 32]);
-        assert_eq!(parse_invite(&format!("{INVITE_PREFIX}{code}\n")).unwrap(), [7; 32]);
-        assert_eq!(parse_invite(&code).unwrap(), [7; 32]);
-        for bad in ["", "rockpool-invite:", &code[1..], "rockpool-invite:***"] {
-            assert_eq!(parse_invite(bad).unwrap_err().code, ErrorCode::Invalid, "{bad}");
-        }
-    }
-
-    #[test]
     fn an_invite_is_read_from_a_file_and_is_no_argument() {
         let folder = tempfile::tempdir().unwrap();
-        let (file, code) = (folder.path().join("invite"), URL_SAFE_NO_PAD.encode([7u8; 32]));
-        std::fs::write(&file, format!("{INVITE_PREFIX}{code}\n")).unwrap();
-        assert_eq!(read_invite(Some(&file)).unwrap(), [7; 32]);
-        let error = read_invite(Some(Path::new(&format!("{INVITE_PREFIX}{code}")))).unwrap_err();
-        assert!(error.message.contains("is a secret") && !error.message.contains(&code), "{error}");
-    }
-
-    #[test]
-    fn durations_need_a_unit() {
-        assert_eq!(duration("7d"), Ok(Duration::from_secs(604_800)));
-        for bad in ["", "7", "d", "0s", "1w", "99999999999999999999d"] {
-            assert!(duration(bad).is_err(), "{bad}");
-        }
+        let (file, link) = (folder.path().join("invite"), format!("rockpool://host/#ab/invite/{}", "A".repeat(86)));
+        std::fs::write(&file, format!("{link}\n")).unwrap();
+        assert_eq!(read_invite(Some(&file)).unwrap().link(), link);
+        assert!(read_invite(Some(Path::new(&link))).unwrap_err().message.contains("secret"));
     }
 }

@@ -217,6 +217,11 @@ pub(super) fn event(event: &Event) -> Option<String> {
             let (author, device) = (clean(&view.author), clean(&view.device));
             format!("! {author} has a new device, {device}. If that may be somebody else, ask {author} in another way")
         }
+        Event::KeyChanged(person) => format!(
+            "! THE KEY OF {} HAS CHANGED. This may be another person. Before you trust them, compare: rockpool contact verify",
+            named(&person.name, &person.login_name)
+        ),
+        Event::Proposal(proposal) => format!("* {}", clean(&proposal.to_string())),
         Event::Joined(view) => format!("* {} is here", device(view)),
         Event::Left(view) => format!("* {} left", device(view)),
         Event::Linked(_) | Event::Unlinked(_) | Event::Hashing { .. } | Event::Progress(_) => return None,

@@ -4,6 +4,7 @@
 //!   authority   server add: fetches the certificate authority whose fingerprint the address names
 //!   cluster     calls: finds a node that answers, keeps tokens fresh, turns statuses into sentences
 //!   pools       the calls about pools
+//!   ledgers     reading a pool's ledger and writing commits; `invite`: the link that people pass on
 //!   signalling  one stream for as long as a pool is open, on whatever node can be reached
 //! ```
 //!
@@ -11,9 +12,12 @@
 
 mod authority;
 mod cluster;
+mod invite;
+mod ledgers;
 mod pools;
 mod signalling;
 
 pub use authority::{ServerAddress, fetch_authority};
 pub use cluster::{Cluster, DeviceIdentity};
+pub use invite::Invite;
 pub use signalling::{ClusterEvent, Signalling, SignallingHandle};

@@ -10,9 +10,9 @@ use super::cluster::REPLY_BYTES_MAX;
 use crate::api::ApiError;
 
 impl Cluster {
-    /// Creates a pool.
-    pub async fn create_pool(&self, name: &str) -> Result<meta::Pool, ApiError> {
-        let message = meta::CreatePoolRequest { name: name.into(), ..Default::default() };
+    /// Makes a pool's place in the cluster.
+    pub(super) async fn register_pool(&self, pool_id: &[u8], name: &str) -> Result<meta::Pool, ApiError> {
+        let message = meta::CreatePoolRequest { name: name.into(), pool_id: pool_id.to_vec().into() };
         self.write(|channel, request| {
             let message = message.clone();
             async move { PoolsClient::new(channel).create(request.put(message)).await.map(|reply| reply.into_inner()) }

@@ -4,8 +4,9 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use rockpool_peer_core::names::unix_lines;
-use rockpool_peer_core::{Command, DownloadId, Root};
-use rockpool_proto::limits;
+use rockpool_peer_core::{Command, DownloadId, Input, Root};
+use rockpool_proto::{Epoch, limits};
+use rockpool_trust::Act;
 
 use super::caller::{Caller, Subscriber};
 use super::disk::update_record;
@@ -13,7 +14,7 @@ use super::downloads::{self, Audited};
 use super::machine::Pending;
 use super::pool_daemon::PoolDaemon;
 use super::storage::OwnOffer;
-use super::{Call, Happening, offers, view};
+use super::{Call, Happening, offers, view, votes};
 use crate::api::{Allowed, ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
 use crate::store::DownloadState;
 
@@ -61,10 +62,26 @@ impl PoolDaemon {
                 Ok(account) => self.command(Command::Remove(account), Pending::Plain(caller)),
                 Err(error) => refused(error),
             },
-            Request::Reload => match self.home.retention(self.pool) {
-                Ok(keep) => self.command(Command::Keep(keep), Pending::Plain(caller)),
+            Request::Propose { motion } => match votes::motion(&self.machine.peer, &motion) {
+                Ok(motion) => self.command(Command::Act(Act::Propose(motion)), Pending::Proposal(caller, None)),
                 Err(error) => refused(error),
             },
+            Request::Vote { proposal, yes } => {
+                let proposal = Epoch(proposal);
+                self.command(Command::Act(Act::Vote(proposal, yes)), Pending::Proposal(caller, Some(proposal)));
+            }
+            Request::Proposals => {
+                caller.answer(Ok(Reply::Proposals(votes::proposals(&self.machine.peer, self.machine.now_ms()))))
+            }
+            Request::Reload => {
+                match self.home.retention(self.pool).and_then(|keep| Ok((keep, self.home.commits(self.pool)?))) {
+                    Ok((keep, commits)) => {
+                        self.input(Input::Commits(commits));
+                        self.command(Command::Keep(keep), Pending::Plain(caller));
+                    }
+                    Err(error) => refused(error),
+                }
+            }
             Request::Subscribe => {
                 let mut subscriber = Subscriber::new(caller);
                 if subscriber.tell(&Event::Opened(self.status())) {

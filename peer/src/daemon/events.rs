@@ -5,10 +5,11 @@ use std::time::Instant;
 use rockpool_peer_core::names::shown_name;
 use rockpool_peer_core::{Body, DownloadFailure, DownloadId, Event as CoreEvent, Item, Kind, Warning};
 use rockpool_proto::DeviceId;
+use rockpool_trust::Change;
 
 use super::caller::Said;
 use super::pool_daemon::PoolDaemon;
-use super::view;
+use super::{view, votes};
 use crate::api::{ApiError, DeviceView, ErrorCode, Event, ProgressView, StatusView};
 
 impl PoolDaemon {
@@ -43,6 +44,13 @@ impl PoolDaemon {
                 None
             }
             CoreEvent::NewDevice(device) => Some(Event::NewDevice(view::device(&self.machine.peer, device))),
+            CoreEvent::Ledger(Change::KeyChanged(account)) => {
+                Some(Event::KeyChanged(view::person(&self.machine.peer, account)))
+            }
+            CoreEvent::Ledger(Change::Proposal(number)) => {
+                votes::proposal(&self.machine.peer, number, self.machine.now_ms()).map(Event::Proposal)
+            }
+            CoreEvent::Ledger(_) => None,
             CoreEvent::Retention(keep) => Some(Event::Retention { keep_seconds: keep.map(|keep| keep.as_secs()) }),
             CoreEvent::DeviceJoined { device, .. } => Some(Event::Joined(view::device(&self.machine.peer, device))),
             CoreEvent::DeviceLeft(device) => Some(Event::Left(view::device(&self.machine.peer, device))),
@@ -114,7 +122,11 @@ impl PoolDaemon {
                 let (much, way) = (about(ahead_ms.unsigned_abs()), if *ahead_ms > 0 { "ahead of" } else { "behind" });
                 format!("the clock of {} is {much} {way} this device's: set the wrong one right", named(*device))
             }
-            Warning::OwnChainForked(_) => warning.to_string(),
+            Warning::OwnChainForked(_)
+            | Warning::Unadmitted(_)
+            | Warning::Withheld(_)
+            | Warning::LedgerForked(_)
+            | Warning::LedgerStuck(_) => warning.to_string(),
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use rockpool_peer_core::{CommandId, Config, DownloadId, Input, Now, Peer, Restored, Time};
+use rockpool_proto::Epoch;
 
 use super::caller::Caller;
 use super::downloads::{ActiveDownload, Looking};
@@ -59,6 +60,8 @@ impl Machine {
 /// What is done when the machine answers a command.
 pub(super) enum Pending {
     Say(Caller),
+    /// Answered with a proposal: this one, or the one that the commit makes.
+    Proposal(Caller, Option<Epoch>),
     /// Answered with `Done`.
     Plain(Caller),
     /// To stop a download. Answered with `Done`.
@@ -73,7 +76,11 @@ pub(super) enum Pending {
 impl Pending {
     pub(super) fn refuse(self, error: &ApiError) {
         match self {
-            Pending::Say(caller) | Pending::Plain(caller) | Pending::Stop(caller, _) | Pending::Offer(caller, _) => {
+            Pending::Say(caller)
+            | Pending::Proposal(caller, _)
+            | Pending::Plain(caller)
+            | Pending::Stop(caller, _)
+            | Pending::Offer(caller, _) => {
                 caller.answer(Err(error.clone()));
             }
             Pending::Get(download) => {

@@ -45,6 +45,7 @@ mod socket;
 mod start;
 mod storage;
 mod view;
+mod votes;
 
 use rockpool_peer_core::{CallError, CallId, DownloadId, Input};
 use rockpool_proto::{DeviceId, PoolId};

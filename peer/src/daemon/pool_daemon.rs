@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use rockpool_peer_core::{
-    Absence, CallId, CallReply, Command, CommandId, EntryId, Input, Member, Output, Refusal, Reply as CoreReply,
-    Roster, RosterChange,
+    Absence, CallError, CallId, CallReply, Command, CommandId, EntryId, Input, Member, Output, Refusal,
+    Reply as CoreReply, Roster, RosterChange,
 };
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster};
 use rockpool_proto::{DeviceId, PoolId};
@@ -17,7 +17,7 @@ use super::links::Links;
 use super::machine::{Machine, Pending};
 use super::port::Uplink;
 use super::storage::{OwnOffer, Storage, store_error};
-use super::{Answer, Call, Happening, view};
+use super::{Answer, Call, Happening, view, votes};
 use crate::api::{ApiError, ErrorCode, Event, Reply};
 use crate::client::ClusterEvent;
 use crate::home::Home;
@@ -175,6 +175,7 @@ impl PoolDaemon {
             Happening::Called(id, answer) => {
                 let reply = answer.map(|answer| match answer {
                     Answer::Members(members) => CallReply::Members(self.take_members(&members)),
+                    Answer::Ledger(reply) => CallReply::Ledger(reply),
                     Answer::Removed => CallReply::Removed,
                 });
                 self.input(Input::Called(id, reply));
@@ -288,6 +289,10 @@ impl PoolDaemon {
                 }
             }
             (Pending::Look(looking), Ok(CoreReply::Download(id))) => drop(self.downloads.looking.insert(id, looking)),
+            (Pending::Proposal(caller, number), Ok(CoreReply::Committed(epoch))) => {
+                let proposal = votes::proposal(&self.machine.peer, number.unwrap_or(epoch), self.machine.now_ms());
+                caller.answer(Ok(proposal.map_or(Reply::Done, Reply::Proposal)));
+            }
             (Pending::Plain(caller), Ok(_)) => caller.answer(Ok(Reply::Done)),
             (Pending::Stop(caller, id), Ok(_)) => {
                 self.stopped(id);
@@ -334,7 +339,9 @@ fn refused(refusal: &Refusal) -> ApiError {
         Refusal::TooMany { .. } => ErrorCode::Limit,
         Refusal::NotFound(_) | Refusal::Withdrawn => ErrorCode::NotFound,
         Refusal::NotYours | Refusal::NotAbove | Refusal::Forked(_) => ErrorCode::Denied,
-        Refusal::Left => ErrorCode::Unavailable,
+        Refusal::Breach(breach) => return (*breach).into(),
+        Refusal::Cluster(CallError::Refused(_)) | Refusal::NoLedger | Refusal::LedgerForked => ErrorCode::Denied,
+        Refusal::Left | Refusal::NoKey | Refusal::Cluster(CallError::Unavailable) => ErrorCode::Unavailable,
     };
     ApiError::new(code, refusal.to_string())
 }

@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 use rockpool_peer_core::{Call, CallError, CallId};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
+use rockpool_trust::LedgerReply;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -37,6 +38,8 @@ pub trait ClusterPort: Send {
 /// What the cluster answers to a call, as it came.
 #[derive(Debug)]
 pub enum Answer {
+    /// Answers [`Call::Ledger`].
+    Ledger(LedgerReply),
     /// Answers [`Call::Members`].
     Members(Vec<meta::Member>),
     /// Answers [`Call::Remove`].
@@ -64,6 +67,7 @@ impl ClusterPort for ClusterLine {
         let (cluster, pool) = (self.cluster.clone(), self.pool);
         Box::pin(async move {
             match call {
+                Call::Ledger(request) => cluster.exchange(pool, &request).await.map(Answer::Ledger).map_err(failed),
                 Call::Members => cluster.members(pool.as_bytes()).await.map(Answer::Members).map_err(failed),
                 Call::Remove { account, since_ms } => {
                     let left_at_us = i64::try_from(since_ms.saturating_mul(1_000)).ok();

@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rockpool_peer_core::{Command, Config, DeviceKeys, EntryId, Member, Restored, Root, Seed};
+use rockpool_peer_core::{Command, Config, DeviceKeys, EntryId, Input, Member, Restored, Root, Secrets, Seed};
 use rockpool_proto::PoolId;
+use rockpool_seal::ExchangeSecret;
+use rockpool_trust::has_ledger;
 use tokio::sync::mpsc;
 
 use super::audience::Audience;
@@ -21,7 +23,7 @@ use super::storage::{OwnOffer, Storage, store_error};
 use super::{Call, DaemonParts, HAPPENINGS_QUEUED_MAX, Happening, offers};
 use crate::api::{Allowed, ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
-use crate::home::{DaemonLock, Home};
+use crate::home::{DaemonLock, Home, random};
 use crate::store::{DownloadState, PoolView, Store, Writer, Written};
 
 /// How often the lock is tried for, and how long apart.
@@ -54,7 +56,10 @@ pub(super) async fn start(
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??
     };
     let Loaded { lock, keys, store, sources, restored, own_offers, interrupted } = loaded;
-    let keep = home.retention(pool)?;
+    let (keep, commits) = (home.retention(pool)?, home.commits(pool)?);
+    let exchange = ExchangeSecret::new(home.device_secret()?.exchange);
+    let account = has_ledger(pool).then(|| home.must_account_keys()).transpose()?;
+    let secrets = account.map(|account| Secrets { account, exchange });
     let written = {
         let happenings = happenings.clone();
         move |written: Written| {
@@ -67,10 +72,7 @@ pub(super) async fn start(
         let path = home.socket_path();
         ApiError::new(ErrorCode::Disk, format!("cannot listen at {}: {error}", path.display()))
     })?;
-    let mut seed = [0; 32];
-    getrandom::fill(&mut seed)
-        .map_err(|error| ApiError::new(ErrorCode::Internal, format!("the system gives no random numbers: {error}")))?;
-    let machine = Machine::new(Config { pool, keys, seed: Seed::new(seed) }, restored);
+    let machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
     // Nothing else has happened yet. What can't be read looks like a shorter history, whose counters would be used again.
     if let Ok(Happening::Written(Written::Failed(error))) = happenings_rx.try_recv() {
         return Err(store_error(error));
@@ -88,6 +90,7 @@ pub(super) async fn start(
         happenings,
         ending: None,
     };
+    daemon.input(Input::Commits(commits));
     daemon.command(Command::Keep(keep), Pending::Plain(Caller::nobody()));
     daemon.go_on(interrupted);
     daemon.discard_orphans();

@@ -176,7 +176,7 @@ mod tests {
         };
         let view = Arc::new(Records(entries.iter().map(record).collect()));
         let keys = DeviceKeys::from_secret(&[2; 32]);
-        let config = Config { pool: PoolId([1; 16]), keys, seed: Seed::new([3; 32]) };
+        let config = Config { pool: PoolId([1; 16]), keys, seed: Seed::new([3; 32]), secrets: None };
         Peer::new(Now { time: Time(0), wall_ms: 9 }, config, Restored { view, ..Restored::default() })
     }
 

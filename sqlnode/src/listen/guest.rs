@@ -27,8 +27,8 @@ use tonic::codegen::Service;
 use crate::door::{Answering, Ledger, Upload, Visit};
 
 /// The beginnings of the calls that succeed only with a token or a password.
-const PROVING: [&str; 7] =
-    ["Accounts/", "Devices/", "Pools/", "Signalling/", "Auth/Login", "Auth/Refresh", "Auth/WhoAmI"];
+const PROVING: [&str; 8] =
+    ["Accounts/", "Devices/", "Ledgers/", "Pools/", "Signalling/", "Auth/Login", "Auth/Refresh", "Auth/WhoAmI"];
 
 /// How long strangers may take for things.
 #[derive(Clone, Copy, Debug)]

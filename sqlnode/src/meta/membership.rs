@@ -115,6 +115,8 @@ pub fn is_former(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<bo
 
 fn delete(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
     for sql in [
+        "DELETE FROM meta.commits WHERE pool_id = $1",
+        "DELETE FROM meta.group_infos WHERE pool_id = $1",
         "DELETE FROM meta.invites WHERE pool_id = $1",
         "DELETE FROM meta.presence_intervals WHERE pool_id = $1",
         "DELETE FROM meta.coordinator_leases WHERE pool_id = $1",

@@ -5,6 +5,7 @@
 //!   accounts, exchange_keys       people and their devices          sessions    logins and their tokens
 //!   pools, membership, invites    members and their rights          presence    who is where, and was
 //!   leases                        which node owns a pool's room     sweep       what has expired goes
+//!   ledgers                       the members' own signed word on who belongs
 //!   model, convert                the rows as values, and as they travel
 //!   rights, secrets, validate     no database: who may do what, proofs and hashes, names and ids as clients send them
 //!   passwords                     hashing them, a few at a time, in a fair order
@@ -18,6 +19,7 @@ pub mod convert;
 mod exchange_keys;
 pub mod invites;
 pub mod leases;
+pub mod ledgers;
 pub mod membership;
 pub mod model;
 pub(crate) mod passwords;

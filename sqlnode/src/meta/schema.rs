@@ -249,6 +249,22 @@ const MIGRATIONS: &[Migration] = &[
             "CREATE INDEX presence_intervals_by_age ON meta.presence_intervals (left_at)",
         ],
     },
+    Migration {
+        title: "the ledgers of pools",
+        statements: &[
+            "CREATE TABLE meta.commits (
+                pool_id uuid NOT NULL,
+                epoch bigint NOT NULL,
+                signed bytea NOT NULL,
+                PRIMARY KEY (pool_id, epoch)
+            )",
+            // Of the newest epoch of each pool's MLS group: public keys only.
+            "CREATE TABLE meta.group_infos (
+                pool_id uuid PRIMARY KEY,
+                group_info bytea NOT NULL
+            )",
+        ],
+    },
 ];
 
 /// Brings the tables to this version's shape; does nothing when they have it.

@@ -13,6 +13,7 @@ mod accounts;
 mod auth;
 mod devices;
 mod info;
+mod ledgers;
 mod pools;
 mod sign_ups;
 mod throttle;
@@ -24,13 +25,16 @@ use rockpool_proto::meta::v1::accounts_server::AccountsServer;
 use rockpool_proto::meta::v1::auth_server::AuthServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
+use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::meta::v1::pools_server::PoolsServer;
 use rockpool_proto::{AccountId, DeviceId};
+use rockpool_trust::Sequencer;
 use tonic::metadata::MetadataMap;
 use tonic::service::Routes;
 
 use crate::budgets::Call;
 use crate::database::{Database, DbError};
+use crate::meta::ledgers::Ledgers;
 use crate::meta::model::{Caller, SignUpRule};
 use crate::meta::passwords::PasswordHasher;
 use crate::meta::schema;
@@ -48,6 +52,8 @@ struct Shared {
     database: Database,
     challenger: Challenger,
     hasher: PasswordHasher,
+    sequencer: Sequencer,
+    ledgers: Ledgers,
     sign_ups: SignUps,
     rooms: Rooms,
 }
@@ -63,9 +69,11 @@ impl Services {
     ) -> Result<Self, DbError> {
         schema::migrate(&database).await?;
         let challenger = auth::challenger(&database).await?;
+        let sequencer = Sequencer::new(&schema::cluster_secret(&database, "sequencer").await?);
+        let ledgers = Ledgers::default();
         let hasher = PasswordHasher::new(&**database.environment());
         let sign_ups = SignUps::new(sign_ups, sign_ups_per_hour);
-        Ok(Self { shared: Arc::new(Shared { database, challenger, hasher, sign_ups, rooms }) })
+        Ok(Self { shared: Arc::new(Shared { database, challenger, hasher, sequencer, ledgers, sign_ups, rooms }) })
     }
 
     /// All services that clients call, signalling included, and the one for other nodes, which asks for their certificate:
@@ -75,6 +83,7 @@ impl Services {
         Routes::new(AuthServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(AccountsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PoolsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ClusterInfoServer::new(this).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(self.rooms().signalling_server())

@@ -8,6 +8,7 @@ use rockpool_proto::limits::{INVITE_TTL_SECONDS_MAX, INVITE_USES_MAX, POOL_MEMBE
 use rockpool_proto::meta::v1::{self as wire, pools_server::Pools};
 use rockpool_proto::{AccountId, PoolId};
 use rockpool_sql::Value;
+use rockpool_trust::has_ledger;
 use tonic::{Request, Response, Status};
 
 use super::Services;
@@ -28,10 +29,20 @@ const INVITE_TTL_SECONDS: u64 = 24 * 60 * 60;
 impl Pools for Services {
     async fn create(&self, request: Request<wire::CreatePoolRequest>) -> Result<Response<wire::Pool>, Status> {
         let caller = self.caller_for(Call::MakePool, request.metadata()).await?;
-        let name = validate::display_name("pool's name", &request.into_inner().name).map_err(DbError::from)?;
-        let id = PoolId(self.database().environment().random());
+        let request = request.into_inner();
+        let name = validate::display_name("pool's name", &request.name).map_err(DbError::from)?;
+        let id = match &request.pool_id[..] {
+            [] => {
+                let mut ids = std::iter::repeat_with(|| PoolId(self.database().environment().random()));
+                ids.find(|id| !has_ledger(*id)).expect("they never end")
+            }
+            chosen => pool_id(chosen)?,
+        };
         let made = self.database().transaction(|tx| {
             must_have_room_for_a_pool(tx, caller.account)?;
+if tx.query_opt("SELECT name FROM meta.pools WHERE pool_id = $1", &[uuid(id.as_bytes())])?.is_some() {
+return Err(Refusal::new(RefusalKind::AlreadyExists, "Another pool has that id. Try again.").into());
+}
             let now_us = tx.now_us();
             tx.execute(
                 "INSERT INTO meta.pools (pool_id, name, created_by, created_at, change_number) VALUES ($1, $2, $3, $4, 1)",
@@ -98,7 +109,15 @@ impl Pools for Services {
     async fn join(&self, request: Request<wire::JoinRequest>) -> Result<Response<wire::Pool>, Status> {
         let caller = self.caller_for(Call::Belong, request.metadata()).await?;
         let invite: [u8; 32] = validate::bytes("invite", &request.into_inner().invite).map_err(DbError::from)?;
-        let joined = self.database().transaction(|tx| join(tx, &invite, caller.account)).await?;
+        let joined = self.database().transaction(|tx| {
+            let pool = join(tx, &invite, caller.account)?;
+            if self.ledger(tx, pool.id)?.people().get(&caller.account).is_some_and(|person| person.banned) {
+                let text = "The members of this pool have banned you. Only another vote of theirs ends that.";
+                return Err(Refusal::new(RefusalKind::Forbidden, text).into());
+            }
+            Ok(pool)
+        });
+        let joined = joined.await?;
         self.rooms().refresh(vec![joined.id]);
         Ok(Response::new(joined.into()))
     }
@@ -218,7 +237,7 @@ impl Pools for Services {
 
 impl Services {
     /// Ends in its room what has ended in the tables, and has the others told.
-    fn put_out(&self, pool: PoolId, withdrawn: Vec<Withdrawn>) {
+    pub(super) fn put_out(&self, pool: PoolId, withdrawn: Vec<Withdrawn>) {
         for withdrawn in withdrawn {
             self.rooms().evict_withdrawn(Some(withdrawn), EndReason::Left);
         }

@@ -86,6 +86,8 @@ pub enum Body {
     Unfit(&'static str),
     /// Dropped, because the entry was taken back.
     Dropped,
+    /// Kept and passed on; shown once the key of its epoch is here.
+    Sealed,
 }
 
 impl Body {
@@ -98,7 +100,7 @@ impl Body {
             Body::Retract(_) => Some(Kind::Retract),
             Body::Vouch(_) => Some(Kind::Vouch),
             Body::RemoveMember(_) => Some(Kind::RemoveMember),
-            Body::Later | Body::Unfit(_) | Body::Dropped => None,
+            Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => None,
         }
     }
 
@@ -116,7 +118,7 @@ impl Body {
                 let account_id = Bytes::copy_from_slice(account.as_bytes());
                 wire::RemoveMember { account_id, since_change: *since_change }.encode_to_vec()
             }
-            Body::Later | Body::Unfit(_) | Body::Dropped => Vec::new(),
+            Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => Vec::new(),
         }
     }
 

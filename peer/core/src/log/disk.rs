@@ -118,6 +118,11 @@ impl Disk {
         self.unwritten.insert(entry.id, (self.number, entry));
     }
 
+    /// Adds somebody else's record to the batch.
+    pub(super) fn put_record(&mut self, record: Record) {
+        self.batch.push(record);
+    }
+
     /// Keeps the proof of a fork.
     pub(super) fn put_fork(&mut self, fork: &Fork) {
         let key = fork.at().device.as_bytes().to_vec();

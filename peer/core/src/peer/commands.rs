@@ -28,6 +28,7 @@ impl Peer {
             Command::Withdraw(offer) => self.withdraw(now, id, offer).map(|()| None),
             Command::Retract(entry) => self.retract(now, id, entry).map(|()| None),
             Command::Remove(account) => self.remove(id, account).map(|()| None),
+            Command::Act(act) => self.act(Some(id), act).map(|()| None),
             Command::Keep(age) => {
                 let keep_ms = age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
                 self.log.set_retention(Scope::Device, keep_ms.map(|keep_ms| Retention { keep_ms, since_ms: 0 }));

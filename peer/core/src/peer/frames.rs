@@ -58,6 +58,9 @@ impl Peer {
                 self.exchange.handle_have(now.time, device, heads, &self.log, &self.directory);
                 self.hear_through_neighbours();
             }
+            // Nobody has been told yet what is here.
+            Frame::EntriesRequest { .. } if self.is_wary() => {}
+            Frame::RangesRequest { .. } if self.is_forked() => {}
             Frame::EntriesRequest { device: author, first_counter, last_counter } => {
                 let counters = (first_counter, last_counter);
                 self.exchange.handle_request(device, author, counters, &self.log, &self.directory);
@@ -74,7 +77,7 @@ impl Peer {
             }
             Frame::RangesCancel { request } => self.files.seeder.handle_cancel(device, request),
             Frame::Ping { nonce } => self.send_control(device, Frame::Pong { nonce }),
-            Frame::Ledger(_) => {}
+            Frame::Ledger(news) => self.handle_ledger_news(now, device, news)?,
             Frame::Pong { .. } => {}
             Frame::Signal(signed) => self.handle_link_signal(now, device, signed),
             Frame::Goodbye => self.negotiation.drop_device(device),
@@ -96,6 +99,9 @@ impl Peer {
             };
             let id = entry.id;
             last = last.max(id.counter);
+            if self.is_of_later_epoch(&entry) {
+                continue;
+            }
             if !self.is_in_time(now, id) {
                 self.exchange.handle_early(from, id);
                 continue;
@@ -182,7 +188,7 @@ impl Peer {
                 }
             }
             Body::RemoveMember(_) => self.members.removals_changed = true,
-            Body::Retract(_) | Body::Later | Body::Dropped => {}
+            Body::Retract(_) | Body::Later | Body::Dropped | Body::Sealed => {}
             // Taken back before it came: never shown.
             _ if self.log.is_retracted(&self.directory, id) => {}
             _ => self.event(Event::Entry(entry.clone())),

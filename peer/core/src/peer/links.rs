@@ -137,6 +137,7 @@ impl Peer {
         let opened = match self.directory.device(from) {
             Some(_) if !self.signals_pace.admits(now.time, from) => return,
             Some(device) => Signal::open(payload, &device.key),
+            None if let Some(trust) = &mut self.trust => return trust.hold(from, payload),
             None => return self.refuse(from, "a signal of a device that isn't a member's"),
         };
         self.take_signal(now, opened, from);
@@ -235,6 +236,9 @@ impl Peer {
         }
         *slot = None;
         self.presence_changed = true;
+        if let (Purpose::Control, Some(trust)) = (connection.purpose, &mut self.trust) {
+            trust.gossip.link_down(device);
+        }
         if was_up && connection.purpose == Purpose::Control {
             self.exchange.link_down(now.time, device, &self.log);
             self.event(Event::LinkDown(device));
@@ -329,6 +333,9 @@ impl Peer {
             self.presence_changed = true;
             self.event(Event::LinkUp(device));
             self.negotiation.set_ready(now, device);
+            if let Some(trust) = &mut self.trust {
+                trust.link_up(now.time, device);
+            }
             self.exchange.link_up(now.time, device, &self.log);
             self.send_seeding(device);
         }
@@ -344,6 +351,12 @@ impl Peer {
 
     /// Sends a frame to a device whose control channel is ready.
     pub(super) fn send_control(&mut self, device: DeviceId, frame: Frame) {
+        // After a fork, links stand only to pass its proof on.
+        if self.is_forked()
+            && !matches!(frame, Frame::Ledger(_) | Frame::Ping { .. } | Frame::Pong { .. } | Frame::Goodbye)
+        {
+            return;
+        }
         let channel = self.links.get(&device).and_then(|link| link.control.as_ref());
         if let Some(channel) = channel.filter(|channel| channel.is_ready()) {
             let connection = channel.connection;

@@ -9,12 +9,13 @@
 //! An entry holds while its author's role is above the other's, as the cluster last said, and for the membership that it names:
 //! who was let in again since belongs to the pool.
 //!
-//! Members and their devices come from the cluster, which nobody here can check. So people hear of each that is new.
+//! People hear of each member and each device that is new: an invite, or an account's key, may have been stolen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use rockpool_proto::{AccountId, DeviceId};
+use rockpool_trust::Act;
 
 use super::Peer;
 use super::writing::Draft;
@@ -121,6 +122,11 @@ impl Peer {
         if self.removing_timeout().is_some_and(|at| at <= now.time)
             && let Some((account, since_ms)) = self.untold_removal()
         {
+            if self.trust.is_some() {
+                self.members.ask_at = now.time.after(ASK_AGAIN_AFTER);
+                // Refused or lost, it is tried again until the ledger has it.
+                return drop(self.act(None, Act::Remove { account, since_ms: Some(since_ms) }));
+            }
             let id = CallId(self.members.ids.draw());
             self.members.asked = Some((id, account));
             self.outputs.push_back(Output::Call(id, Call::Remove { account, since_ms }));

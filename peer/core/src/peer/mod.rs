@@ -12,8 +12,10 @@
 
 mod channel;
 mod commands;
+mod commits;
 mod files;
 mod frames;
+mod ledger;
 mod links;
 mod members;
 mod strangers;
@@ -30,6 +32,7 @@ use rockpool_proto::limits::{LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 
 use self::files::Files;
+use self::ledger::Trust;
 use self::links::{Link, SIGNALS_BURST_MAX, SIGNALS_PER_SECOND_MAX};
 use self::members::Members;
 use self::strangers::Strangers;
@@ -39,6 +42,7 @@ use crate::absence::Unheard;
 use crate::chance::Seed;
 use crate::entry::{EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::event::{Event, Warning};
+use crate::group::Secrets;
 use crate::input::Input;
 use crate::log::{MessageLog, Scope};
 use crate::manifest::Manifest;
@@ -61,6 +65,8 @@ pub struct Config {
     pub keys: DeviceKeys,
     /// Where all that is random comes from.
     pub seed: Seed,
+    /// `None` in a pool from before there were ledgers: nothing is sealed, and members are who the cluster says.
+    pub secrets: Option<Secrets>,
 }
 
 /// What an earlier run left in the driver's store.
@@ -88,6 +94,7 @@ impl Default for Restored {
 #[derive(Debug)]
 pub struct Peer {
     config: Config,
+    trust: Option<Trust>,
     directory: Directory,
     roster: Roster,
     wiring: Wiring,
@@ -135,14 +142,15 @@ pub struct Peer {
 
 impl Peer {
     /// A peer that knows what an earlier run knew.
-    pub fn new(now: Now, config: Config, restored: Restored) -> Peer {
+    pub fn new(now: Now, config: Config, mut restored: Restored) -> Peer {
         let me = config.keys.device_id();
         let mut directory = Directory::default();
-        restored.members.into_iter().for_each(|member| directory.put(member));
+        let trust = Trust::open(&config, &mut restored, &mut directory);
         let log = MessageLog::open(config.pool, me, restored.view, &directory, now.wall_ms);
         let writing = Writing::new(now, &log);
         let mut peer = Peer {
             negotiation: Negotiation::new(me),
+            trust,
             directory,
             roster: Roster::default(),
             wiring: Wiring::default(),
@@ -180,6 +188,7 @@ impl Peer {
         }
         peer.apply_removals();
         peer.note_members();
+        peer.restore_ledger(now);
         peer.restore_offers(now, restored.offers, restored.seeds);
         peer.settle(now);
         peer
@@ -200,7 +209,7 @@ impl Peer {
                 if !std::mem::replace(&mut self.attached, true) {
                     self.event(Event::ClusterReachable(true));
                 }
-                members.into_iter().for_each(|member| self.directory.put(member));
+                self.put_members(members);
                 self.knows_absence = absence.is_some();
                 let (me, others) = (self.device_id(), absence.unwrap_or_default().others);
                 // Over a link that stood all the time nothing was missed.
@@ -220,9 +229,10 @@ impl Peer {
             }
             Input::RosterChanged(change) => self.handle_roster(now, change),
             Input::MemberChanged(member) => {
-                self.directory.put(member);
+                self.put_members(vec![member]);
                 self.members_changed(now);
             }
+            Input::Commits(commits) => drop(self.take_commits(now, &commits)),
             Input::Signal { from, payload } => self.handle_signal(now, from, payload),
             Input::Called(id, result) => self.handle_called(now, id, result),
 
@@ -270,6 +280,7 @@ impl Peer {
             self.exchange.poll_timeout(),
             self.writing.poll_timeout(),
             self.files.poll_timeout(),
+            self.ledger_timeout(),
             self.strangers_timeout(),
             self.removing_timeout(),
             self.unheard.poll_timeout(),
@@ -308,7 +319,10 @@ impl Peer {
             self.settle_wiring(now);
             let mut moved = self.settle_links(now);
             moved |= self.settle_writing(now);
-            while let Some((device, frame)) = self.exchange.poll_frame() {
+            self.settle_gossip(now);
+            while (!self.is_wary() || self.is_forked())
+                && let Some((device, frame)) = self.exchange.poll_frame()
+            {
                 self.send_control(device, frame);
                 moved = true;
             }
@@ -319,6 +333,7 @@ impl Peer {
         }
         self.settle_strangers(now);
         self.settle_removing(now);
+        self.settle_commits(now);
         self.expire_at = self.log.expire(now.wall_ms).map(|due_ms| {
             let wait_ms = due_ms.saturating_sub(now.wall_ms).clamp(1, EXPIRY_WAIT_MS_MAX);
             now.time.after(Duration::from_millis(wait_ms))
@@ -349,6 +364,7 @@ impl Peer {
             let known = self.epochs.entry(node.device).or_default();
             *known = (*known).max(node.presence_epoch);
         }
+        self.look_for_strangers();
         self.rewire(now);
         self.forget_absent();
         self.refresh_seeders(now.time);
@@ -384,9 +400,9 @@ impl Peer {
         }
     }
 
-    /// Whether a device was revoked, or its owner is no member any more: there are no links with it.
+    /// Whether a device was revoked, or its owner is no member, or never was: there are no links with it.
     fn is_out(&self, device: DeviceId) -> bool {
-        self.directory.silent_since_ms(device).is_some()
+        self.directory.silent_since_ms(device).is_some() || self.ledger().is_some_and(|ledger| !ledger.admits(device))
     }
 
     /// A device is present if the roster or a standing link says so.
@@ -396,8 +412,14 @@ impl Peer {
         }
         let me = self.device_id();
         let linked = self.links.iter().filter(|(_, link)| link.is_up()).map(|(device, _)| *device);
-        let present: BTreeSet<DeviceId> =
-            self.roster.nodes().map(|node| node.device).chain(linked).filter(|device| *device != me).collect();
+        let is_known = |device| self.ledger().is_none_or(|ledger| ledger.admits(device));
+        let present: BTreeSet<DeviceId> = self
+            .roster
+            .nodes()
+            .map(|node| node.device)
+            .chain(linked)
+            .filter(|device| *device != me && is_known(*device))
+            .collect();
         if present == self.present {
             return;
         }

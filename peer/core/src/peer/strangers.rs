@@ -88,7 +88,7 @@ impl Peer {
     }
 
     pub(super) fn handle_called(&mut self, now: Now, id: CallId, result: Result<CallReply, CallError>) {
-        if self.handle_removed(now, id, &result) {
+        if self.handle_ledger_called(now, id, &result) || self.handle_removed(now, id, &result) {
             return;
         }
         if self.strangers.asked.take_if(|asked| *asked == id).is_none() {
@@ -97,14 +97,14 @@ impl Peer {
         match result {
             Ok(CallReply::Members(members)) => {
                 let claims = self.strangers.claims.len();
-                members.into_iter().for_each(|member| self.directory.put(member));
+                self.put_members(members);
                 self.members_changed(now);
                 if self.strangers.claims.len() < claims {
                     self.strangers.pause = PAUSE_MIN;
                 }
                 self.strangers.claims.clear();
             }
-            Ok(CallReply::Removed) => {}
+            Ok(_) => {}
             Err(CallError::Unavailable) => self.strangers.lost = Some(id),
             Err(CallError::Refused(_)) => self.strangers.claims.clear(),
         }

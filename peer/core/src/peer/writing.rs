@@ -108,7 +108,8 @@ impl Peer {
         if !self.writing.compared {
             // Some may lack the end of our chain, so one is not enough.
             let mut others = self.wiring.overlay.wanted_links(&self.roster, me).into_iter().map(|link| link.device);
-            let all = self.attached && others.all(|device| self.exchange.has_compared(device));
+            let knows_members = self.attached && self.trust.as_ref().is_none_or(|trust| trust.is_current);
+            let all = knows_members && others.all(|device| self.exchange.has_compared(device) || self.is_out(device));
             self.writing.compared = all || self.writing.alone_at <= now.time;
             self.writing.settled |= self.writing.compared;
         }
@@ -120,6 +121,14 @@ impl Peer {
         }
         if !self.writing.settled || behind || self.writing.drafts.is_empty() {
             return false;
+        }
+        match self.may_seal(now.time) {
+            Ok(true) => {}
+            Ok(false) => return false,
+            Err(refusal) => {
+                self.refuse_drafts(&refusal);
+                return false;
+            }
         }
         let drafts = std::mem::take(&mut self.writing.drafts);
         let (ready, later) = drafts.into_iter().partition(|draft| self.writing.compared || draft.command.is_some());
@@ -168,9 +177,13 @@ impl Peer {
         }
         self.writing.forked = Some(id);
         self.warn(Warning::OwnChainForked(id));
+        self.refuse_drafts(&Refusal::Forked(id));
+    }
+
+    fn refuse_drafts(&mut self, refusal: &Refusal) {
         for draft in std::mem::take(&mut self.writing.drafts) {
             if let Some(command) = draft.command {
-                self.outputs.push_back(Output::Reply(command, Err(Refusal::Forked(id))));
+                self.outputs.push_back(Output::Reply(command, Err(refusal.clone())));
             }
         }
     }

@@ -61,6 +61,11 @@ pub struct Person {
 }
 
 impl Person {
+    /// Their login name. A guest's follows from the account's id: the cluster might choose a member's.
+    pub fn name(&self, account: AccountId) -> String {
+        self.login_name.clone().unwrap_or_else(|| format!("guest-{}", &account.to_string()[..8]))
+    }
+
     /// Whether they belong to the pool, and not as a guest.
     pub fn is_full_member(&self) -> bool {
         self.left.is_none() && self.login_name.is_some()

@@ -425,7 +425,7 @@ fn invites_that_are_used_expired_or_invented_let_nobody_in() -> Result<()> {
     let other = if &good[at..=at] == "A" { "B" } else { "A" };
     let invented = format!("{}{other}{}", &good[..at], &good[at + 1..]);
     assert_refused(join(&invented), 3, "not known, or has been used up");
-    assert_eq!(join("rockpool-invite:rubbish")?.code, Some(2));
+    assert_eq!(join("rockpool://rubbish")?.code, Some(2));
     assert_eq!(eve.must(&["pool", "ls"])?.as_array().map(Vec::len), Some(0));
     eve.must_with(&["pool", "join", "-"], &good)?;
     Ok(())

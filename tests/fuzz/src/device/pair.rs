@@ -56,7 +56,8 @@ impl Device {
     pub(super) fn start(who: u8, disk: Disk) -> Device {
         let now = Now { time: Time(0), wall_ms: WALL_MS };
         let restored = Restored { view: Arc::new(disk.clone()), members: MEMBERS.to_vec(), ..Restored::default() };
-        let peer = Peer::new(now, Config { pool: POOL, keys: keys(who), seed: Seed::new([who; 32]) }, restored);
+        let peer =
+            Peer::new(now, Config { pool: POOL, keys: keys(who), seed: Seed::new([who; 32]), secrets: None }, restored);
         let mut files = Files::default();
         // Three groups, of which two travel as zeros: frames of every kind, and short ones.
         let offered = files.add([vec![0; 2 * transfer::GROUP_BYTES], vec![who; 20]].concat()).expect("a sound name");

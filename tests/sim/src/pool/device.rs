@@ -114,7 +114,12 @@ impl World {
         let restored = Restored { view, members: shelf.members.clone(), offers, seeds: Vec::new() };
         let mut seed = [device as u8; 32];
         seed[..8].copy_from_slice(&it.life.to_be_bytes());
-        let config = Config { pool: pool_id(it.pool), keys: DeviceKeys::from_secret(&secret), seed: Seed::new(seed) };
+        let config = Config {
+            pool: pool_id(it.pool),
+            keys: DeviceKeys::from_secret(&secret),
+            seed: Seed::new(seed),
+            secrets: None,
+        };
         it.peer = Some(Peer::new(now, config, restored, self.mutant));
         let (life, pool) = (it.life, it.pool);
         self.line(format_args!("d{device}"), format_args!("starts in pool {pool}"));
@@ -327,7 +332,7 @@ impl World {
                 }
             }
             // Nobody here is removed by an entry.
-            Output::Call(call, Call::Remove { .. }) => {
+            Output::Call(call, Call::Remove { .. } | Call::Ledger(_)) => {
                 let answer = Err(rockpool_peer_core::CallError::Unavailable);
                 self.later_device(20_000, device, Input::Called(call, answer));
             }

@@ -220,8 +220,12 @@ impl World {
         let offers = this.offers.iter();
         let offers = offers.filter_map(|(id, root)| Some((*id, this.sources.get(root)?.manifest.clone()))).collect();
         let restored = Restored { view: this.disk.view(), members, offers, seeds: Vec::new() };
-        let config =
-            Config { pool: POOL, keys: DeviceKeys::from_secret(&this.keys), seed: Seed::new([node as u8; 32]) };
+        let config = Config {
+            pool: POOL,
+            keys: DeviceKeys::from_secret(&this.keys),
+            seed: Seed::new([node as u8; 32]),
+            secrets: None,
+        };
         this.run += 1;
         this.woken = None;
         this.events.clear();
@@ -399,6 +403,7 @@ impl World {
                         self.later_input(delay, other, Input::Signal { from, payload });
                     }
                 }
+                Output::Call(_, Call::Ledger(_)) => unreachable!("this pool has no ledger"),
                 Output::Call(id, Call::Members) => {
                     self.calls.push((node, id));
                     let answer = match self.cluster_up && !self.rng.random_bool(self.signal_loss) {

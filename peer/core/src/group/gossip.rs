@@ -1,0 +1,143 @@
+//! The ledger on links: what the cluster keeps from one device, the next one tells it.
+//!
+//! ```text
+//!   link up       both say their newest head, and which keys they lack
+//!   who is ahead  sends the commits between, and each new one from then on
+//!   who has keys  hands over those that the ledger allows the other
+//! ```
+//!
+//! Commits and heads carry the cluster's receipt, so a member can neither make one up nor feign a fork.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use rockpool_proto::limits::COMMIT_BYTES_MAX;
+use rockpool_proto::peer::v1 as wire;
+use rockpool_proto::{DeviceId, Epoch};
+use rockpool_seal::Key;
+use rockpool_trust::{Breach, Commit, Head};
+
+use super::Group;
+
+/// Keys that are asked for at once, the newest first.
+const WANTED_MAX: usize = 8_192;
+const KEYS_PER_FRAME_MAX: usize = 1_024;
+/// The newest, and two that prove a fork.
+const HEADS_MAX: usize = 3;
+
+#[derive(Debug, Default)]
+struct Side {
+    /// The last commit that they have or were sent; `None` until they have said.
+    has: Option<Epoch>,
+    wants: BTreeSet<Epoch>,
+    /// Our epoch and count of keys when `wants` had nothing more to be given.
+    served: Option<(Epoch, usize)>,
+    /// How many keys we lacked, and whether the ledger had forked, when we told them last.
+    told: Option<(usize, bool)>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Gossip {
+    sides: BTreeMap<DeviceId, Side>,
+}
+
+impl Gossip {
+    pub(crate) fn link_up(&mut self, device: DeviceId) {
+        self.sides.entry(device).or_default();
+    }
+
+    pub(crate) fn link_down(&mut self, device: DeviceId) {
+        self.sides.remove(&device);
+    }
+
+    /// Whether this device has said how far it is, and is not ahead.
+    pub(crate) fn is_level_with(&self, device: DeviceId, group: &Group) -> bool {
+        self.sides.get(&device).and_then(|side| side.has).is_some_and(|has| has <= group.ledger.epoch())
+    }
+
+    /// `Err`: the sender is to blame.
+    pub(crate) fn handle_news(
+        &mut self,
+        from: DeviceId,
+        news: wire::LedgerNews,
+        group: &mut Group,
+        keys: &BTreeMap<Epoch, Key>,
+    ) -> Result<(), Breach> {
+        if news.heads.len() > HEADS_MAX || news.wanted_epochs.len() > WANTED_MAX {
+            return Err(Breach::Malformed);
+        }
+        let side = self.sides.entry(from).or_default();
+        for head in &news.heads {
+            let head = Head::from_wire(head)?;
+            group.compare(head)?;
+            side.has = side.has.max(Some(head.epoch));
+        }
+        if !news.heads.is_empty() {
+            (side.wants, side.served) = (news.wanted_epochs.into_iter().map(Epoch).collect(), None);
+        }
+        for commit in news.commits {
+            let commit = Commit::from_wire(commit)?;
+            match group.take(&commit) {
+                // It follows another branch. The next heads show that to one of us.
+                Err(Breach::OutOfPlace) => side.told = None,
+                taken => taken?,
+            }
+            side.has = side.has.max(Some(commit.epoch()));
+        }
+        for wire::EpochKey { epoch, key } in news.keys {
+            let (epoch, key) = (Epoch(epoch), Key::new(key[..].try_into().map_err(|_| Breach::Malformed)?));
+            if !keys.contains_key(&epoch) && group.ledger.key_checks().get(&epoch) == Some(&key.check()) {
+                group.taken.keys.push((epoch, key));
+            }
+        }
+        Ok(())
+    }
+
+    /// The next frame for a linked device. Keys go only where `gives_keys`.
+    pub(crate) fn poll_news(
+        &mut self,
+        to: DeviceId,
+        group: &Group,
+        keys: &BTreeMap<Epoch, Key>,
+        gives_keys: bool,
+    ) -> Option<wire::LedgerNews> {
+        let (side, ledger) = (self.sides.get_mut(&to)?, &group.ledger);
+        let mut news = wire::LedgerNews::default();
+        let state = (ledger.key_checks().len().saturating_sub(keys.len()), group.is_forked());
+        if side.told.replace(state) != Some(state) {
+            let fork = group.fork.into_iter().flat_map(|theirs| ledger.head(theirs.epoch).into_iter().chain([theirs]));
+            news.heads = fork.chain(ledger.head(ledger.epoch())).map(|head| head.to_wire()).collect();
+            // Also those that we may not have: the rules may change.
+            let lacking = ledger.key_checks().keys().rev().filter(|epoch| !keys.contains_key(epoch));
+            news.wanted_epochs = lacking.take(WANTED_MAX).map(|epoch| epoch.0).collect();
+            return Some(news);
+        }
+        let (has, mut bytes) = (side.has.as_mut()?, 0);
+        while *has < ledger.epoch()
+            && let Some(commit) = group.commit(has.next())
+        {
+            bytes += commit.wire_bytes();
+            if bytes > COMMIT_BYTES_MAX && !news.commits.is_empty() {
+                break;
+            }
+            news.commits.push(commit.to_wire());
+            *has = commit.epoch();
+        }
+        if !news.commits.is_empty() {
+            return Some(news);
+        }
+        let state = Some((ledger.epoch(), keys.len()));
+        if !gives_keys || side.served == state {
+            return None;
+        }
+        let given = side.wants.extract_if(.., |epoch| keys.contains_key(epoch) && ledger.may_read(to, *epoch));
+        let key =
+            |epoch: Epoch| wire::EpochKey { epoch: epoch.0, key: Bytes::copy_from_slice(keys[&epoch].as_bytes()) };
+        news.keys = given.take(KEYS_PER_FRAME_MAX).map(key).collect();
+        if news.keys.is_empty() {
+            side.served = state;
+            return None;
+        }
+        Some(news)
+    }
+}

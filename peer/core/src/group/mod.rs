@@ -1,0 +1,228 @@
+//! This device's copy of the pool's ledger, and its place in the MLS group.
+//!
+//! ```text
+//!   the cluster (`errands`) --.                    .--> who belongs (`people`)
+//!   links (`gossip`) ---------+--> commits, checked +
+//!   this device's commands ---'                    '--> MLS --> the epoch's key --> the message log
+//! ```
+//!
+//! The ledger says who holds the key. An MLS commit that leads to other leaves, or to another key than its author has signed for,
+//! is not followed: this device enters anew, or begins a new group. So no member can lock the others out, or hide a leaf.
+//!
+//! | record in `Table::Ledger` | value |
+//! |---|---|
+//! | `c`, epoch | a commit |
+//! | `f` | a head that contradicts these |
+//! | `k`, epoch | a key; the message log's |
+//! | `m` | the MLS state |
+
+mod errands;
+mod gossip;
+mod people;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_proto::limits::KEY_HOLDERS_MAX;
+use rockpool_proto::peer::v1 as wire;
+use rockpool_proto::{DeviceId, Epoch, PoolId};
+use rockpool_seal::{ExchangeSecret, GroupError, Key, Leaf};
+use rockpool_trust::identity::device_id_of;
+use rockpool_trust::{AccountKeys, Act, Breach, Change, Commit, DeviceKeys, Head, Ledger, Rekey};
+
+pub(crate) use self::errands::Errands;
+pub(crate) use self::gossip::Gossip;
+pub(crate) use self::people::People;
+use crate::record::{Record, Table, View};
+
+const COMMIT: &[u8] = b"c";
+const FORK: &[u8] = b"f";
+const MLS: &[u8] = b"m";
+/// Commits that stay in memory, since they may not be on disk yet.
+const RECENT_MAX: usize = 256;
+
+/// What a device needs beyond its signing key in a pool that has a ledger.
+#[derive(Debug)]
+pub struct Secrets {
+    /// Makes the device its account's.
+    pub account: AccountKeys,
+    /// Opens what is sealed to this device alone.
+    pub exchange: ExchangeSecret,
+}
+
+/// What has become of commits since the peer looked last.
+#[derive(Debug, Default)]
+pub(crate) struct Taken {
+    pub(crate) records: Vec<Record>,
+    pub(crate) keys: Vec<(Epoch, Key)>,
+    /// Each with whether this device was in the pool by then.
+    pub(crate) changes: Vec<(Change, bool)>,
+    /// Those that this device wrote.
+    pub(crate) own: Vec<Commit>,
+    pub(crate) forked: Option<Epoch>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Group {
+    me: DeviceId,
+    ledger: Ledger,
+    view: Arc<dyn View>,
+    recent: BTreeMap<Epoch, Commit>,
+    leaf: Leaf,
+    /// At the ledger's newest key, or none.
+    mls: Option<rockpool_seal::Group>,
+    mls_changed: bool,
+    /// What `mls` becomes if our last rekeying is taken.
+    proposed: Option<rockpool_seal::Group>,
+    fork: Option<Head>,
+    taken: Taken,
+}
+
+impl Group {
+    /// What an earlier run left. Commits behind a damaged one come again.
+    pub(crate) fn open(pool: PoolId, keys: &DeviceKeys, seed: &[u8; 32], view: Arc<dyn View>) -> Group {
+        let (mut ledger, leaf) = (Ledger::new(pool), Leaf::new(pool.0, keys.secret(), seed));
+        let (mut mls, mut fork) = (None, None);
+        view.scan(Table::Ledger, &[], &mut |name, value| {
+            match name {
+                MLS => mls = leaf.load(value).ok(),
+                FORK => fork = wire::LedgerHead::decode(value).ok().and_then(|head| Head::from_wire(&head).ok()),
+                _ if name.starts_with(COMMIT) => drop(Commit::decode(value).and_then(|commit| ledger.restore(&commit))),
+                _ => {}
+            }
+            true
+        });
+        let mls = mls.filter(|mls| newest_key(&ledger, mls).is_some());
+        let taken = Taken { forked: fork.map(|head| head.epoch), ..Taken::default() };
+        Group {
+            me: keys.device_id(),
+            ledger,
+            view,
+            recent: BTreeMap::new(),
+            leaf,
+            mls,
+            mls_changed: false,
+            proposed: None,
+            fork,
+            taken,
+        }
+    }
+
+    pub(crate) fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    pub(crate) fn has_leaf(&self) -> bool {
+        self.mls.is_some()
+    }
+
+    pub(crate) fn is_forked(&self) -> bool {
+        self.fork.is_some()
+    }
+
+    /// Takes a commit from anybody. One that is here already does nothing.
+    pub(crate) fn take(&mut self, commit: &Commit) -> Result<(), Breach> {
+        let epoch = commit.epoch();
+        if epoch <= self.ledger.epoch() {
+            return self.compare(commit.head().ok_or(Breach::Forged)?);
+        }
+        let was_here = self.ledger.owner_of(self.me).is_some();
+        self.taken.changes.extend(self.ledger.append(commit)?.into_iter().map(|change| (change, was_here)));
+        self.keep(commit_name(epoch), Some(commit.encode().into()));
+        self.recent.insert(epoch, commit.clone());
+        if self.recent.len() > RECENT_MAX {
+            self.recent.pop_first();
+        }
+        let is_own = commit.device().device_id() == self.me;
+        if is_own {
+            self.taken.own.push(commit.clone());
+        }
+        if let Act::Rekey(rekey) = commit.act() {
+            let (before, proposed) = (self.mls.take(), self.proposed.take());
+            let followed = || before?.follow(rekey.mls_commit.as_ref()?).ok();
+            let next = if is_own { proposed } else { followed() };
+            if let Some(key) = next.as_ref().and_then(|next| newest_key(&self.ledger, next)) {
+                self.taken.keys.push((epoch, key));
+                self.mls = next;
+            }
+            self.mls_changed = true;
+        }
+        Ok(())
+    }
+
+    /// Holds the cluster's word to somebody else against its word to us.
+    fn compare(&mut self, head: Head) -> Result<(), Breach> {
+        if !self.ledger.is_genuine(&head) {
+            return Err(Breach::Forged);
+        }
+        if self.fork.is_none() && self.ledger.head(head.epoch).is_some_and(|ours| ours.hash != head.hash) {
+            (self.fork, self.taken.forked) = (Some(head), Some(head.epoch));
+            self.keep(FORK.to_vec(), Some(head.to_wire().encode_to_vec().into()));
+        }
+        Ok(())
+    }
+
+    fn keep(&mut self, key: Vec<u8>, value: Option<Bytes>) {
+        self.taken.records.push(Record { table: Table::Ledger, key, value });
+    }
+
+    pub(crate) fn poll_taken(&mut self) -> Taken {
+        if std::mem::take(&mut self.mls_changed) {
+            let state = self.mls.as_mut().and_then(|mls| self.leaf.save(mls).ok());
+            self.keep(MLS.to_vec(), state.map(|state| Bytes::copy_from_slice(&state)));
+        }
+        std::mem::take(&mut self.taken)
+    }
+
+    fn commit(&self, epoch: Epoch) -> Option<Commit> {
+        let mut found = self.recent.get(&epoch).cloned();
+        if found.is_none() && epoch <= self.ledger.epoch() {
+            self.view.scan(Table::Ledger, &commit_name(epoch), &mut |_, value| {
+                found = Commit::decode(value).ok().filter(|commit| commit.epoch() == epoch);
+                false
+            });
+        }
+        found
+    }
+
+    /// An act that gives this device a new key, and the GroupInfo that goes with it. Holders that are `out` are dropped if this
+    /// device has a leaf; one that enters can't drop any.
+    pub(crate) fn rekey(&mut self, info: &[u8], out: &dyn Fn(DeviceId) -> bool) -> Result<(Act, Bytes), GroupError> {
+        let holders = self.ledger.holders();
+        let drops = |device: &DeviceId| self.mls.is_some() && *device != self.me && out(*device);
+        let dropped: Vec<DeviceId> = holders.iter().copied().filter(drops).collect();
+        let staying: BTreeSet<DeviceId> = holders.iter().copied().filter(|it| !drops(it)).chain([self.me]).collect();
+        let next = match &self.mls {
+            Some(mls) => mls.refresh(&|key| dropped.contains(&device_id_of(key))).ok(),
+            None if self.ledger.is_group_info(info) && staying.len() <= KEY_HOLDERS_MAX => self.leaf.enter(info).ok(),
+            None => None,
+        };
+        let (next, mls_commit) = match next.filter(|(next, _)| has_leaves(next, &staying)) {
+            Some((next, commit)) => (next, Some(commit.into())),
+            None => (self.leaf.begin()?, None),
+        };
+        let info = next.info()?;
+        let rekey =
+            Rekey { mls_commit, dropped, group_info_hash: blake3::hash(&info).into(), key_check: next.key()?.check() };
+        self.proposed = Some(next);
+        Ok((Act::Rekey(rekey), info.into()))
+    }
+}
+
+fn commit_name(epoch: Epoch) -> Vec<u8> {
+    [COMMIT, &epoch.0.to_be_bytes()].concat()
+}
+
+fn has_leaves(mls: &rockpool_seal::Group, devices: &BTreeSet<DeviceId>) -> bool {
+    let mut leaves: Vec<DeviceId> = mls.leaves().iter().map(device_id_of).collect();
+    leaves.sort_unstable();
+    leaves.iter().eq(devices)
+}
+
+/// The key of an MLS epoch, if that epoch is what the ledger says of its newest key.
+fn newest_key(ledger: &Ledger, mls: &rockpool_seal::Group) -> Option<Key> {
+    let (key, (_, check)) = (mls.key().ok()?, ledger.key_checks().last_key_value()?);
+    (key.check() == *check && has_leaves(mls, ledger.holders())).then_some(key)
+}

@@ -1,0 +1,104 @@
+//! Who belongs, by the ledger, with what the cluster adds.
+//!
+//! The cluster gives names to show and exchange keys, which devices sign themselves. It may put somebody out, as when a guest's
+//! time is over: it could keep them from connecting anyway. It can't let anybody in, give a role, or take an end back.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use rockpool_proto::{AccountId, DeviceId};
+use rockpool_trust::{DevicePublicKey, Ledger, Person};
+
+use crate::likeness::shown_person;
+use crate::roster::{Member, MemberDevice, Roster, Standing};
+use crate::time::Time;
+
+/// The cluster names a newcomer a moment before the newcomer's commit is there.
+const ADMITTED_WITHIN: Duration = Duration::from_secs(10);
+
+/// Somebody whom the cluster names and the ledger doesn't.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stranger {
+    Member(AccountId),
+    Present(DeviceId),
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct People {
+    claims: BTreeMap<AccountId, Member>,
+    /// When to warn of each; `None` once that is done.
+    strangers: BTreeMap<Stranger, Option<Time>>,
+}
+
+impl People {
+    /// Keeps what the cluster says of somebody.
+    pub(crate) fn claim(&mut self, member: Member) {
+        self.claims.insert(member.account, member);
+    }
+
+    /// Everybody in the ledger.
+    pub(crate) fn members(&self, ledger: &Ledger) -> impl Iterator<Item = Member> {
+        ledger.people().iter().map(|(account, person)| member(*account, person, self.claims.get(account)))
+    }
+
+    /// Compares the cluster's word with the ledger. Returns whether there is a new stranger.
+    pub(crate) fn look(&mut self, now: Time, ledger: &Ledger, roster: &Roster) -> bool {
+        let members = self.claims.values().filter(|claim| matches!(claim.standing, Standing::Member(_)));
+        let members = members.map(|claim| claim.account).filter(|account| ledger.member(*account).is_none());
+        let present = roster.nodes().map(|node| node.device).filter(|device| !ledger.admits(*device));
+        let before = std::mem::take(&mut self.strangers);
+        let due = |it| (it, before.get(&it).copied().unwrap_or(Some(now.after(ADMITTED_WITHIN))));
+        self.strangers = members.map(Stranger::Member).chain(present.map(Stranger::Present)).map(due).collect();
+        self.strangers.keys().any(|it| !before.contains_key(it))
+    }
+
+    /// The cluster has just answered with all its commits: names of those who have had their time to be among them.
+    pub(crate) fn take_overdue(&mut self, now: Time) -> Vec<String> {
+        let due = self.strangers.iter_mut().filter_map(|(it, at)| at.take_if(|at| *at <= now).map(|_| *it));
+        let due: Vec<Stranger> = due.collect();
+        due.into_iter().map(|stranger| self.name(stranger)).collect()
+    }
+
+    fn name(&self, stranger: Stranger) -> String {
+        let owns = |claim: &&Member, id| claim.devices.iter().any(|device| device.key.device_id() == id);
+        let login = |claim: Option<&Member>| claim.map_or("somebody".into(), |claim| shown_person(&claim.login_name));
+        match stranger {
+            Stranger::Member(account) => login(self.claims.get(&account)),
+            Stranger::Present(id) => format!("a device of {}", login(self.claims.values().find(|it| owns(it, id)))),
+        }
+    }
+
+    pub(crate) fn has_strangers(&self) -> bool {
+        !self.strangers.is_empty()
+    }
+}
+
+fn member(account: AccountId, person: &Person, claim: Option<&Member>) -> Member {
+    let claimed_end = claim.and_then(|claim| match claim.standing {
+        Standing::Former { since_ms } => Some(since_ms.max(person.joined.ms)),
+        Standing::Member(_) => None,
+    });
+    let end = person.left.map(|left| left.ms).into_iter().chain(claimed_end).min();
+    let login_name = person.name(account);
+    let device = |key: &DevicePublicKey| {
+        let claim = claim.and_then(|claim| claim.devices.iter().find(|device| device.key == *key));
+        let revoked = person.revoked.get(&key.device_id()).map(|revoked| revoked.ms);
+        MemberDevice {
+            key: key.clone(),
+            name: claim.map_or_else(|| key.device_id().to_string()[..8].into(), |claim| claim.name.clone()),
+            device_type: claim.map(|claim| claim.device_type).unwrap_or_default(),
+            exchange_key: claim.and_then(|claim| claim.exchange_key),
+            revoked_at_ms: revoked.into_iter().chain(claim.and_then(|claim| claim.revoked_at_ms)).min(),
+        }
+    };
+    Member {
+        account,
+        display_name: claim.map_or_else(|| login_name.clone(), |claim| claim.display_name.clone()),
+        login_name,
+        standing: end.map_or(Standing::Member(person.role), |since_ms| Standing::Former { since_ms }),
+        since_change: person.left.unwrap_or(person.joined).epoch.0,
+        reads_from_ms: person.reads_from.ms,
+        retention: claim.and_then(|claim| claim.retention),
+        devices: person.devices.iter().map(device).collect(),
+    }
+}

@@ -1,0 +1,196 @@
+//! Writing commits: the acts that people ask for, and new keys.
+//!
+//! A device enters the MLS group when it comes, so that it can follow every later epoch by itself. A new key is made by whoever
+//! first has something to say after somebody has gone. While the cluster is away nobody can make one, and talking goes on under
+//! the old key: who is out has no links to get it by.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rockpool_trust::{Act, Author, Commit, LedgerReply, LedgerRequest};
+
+use super::Peer;
+use crate::call::{Call, CallError, CallId, CallReply};
+use crate::event::{Event, Warning};
+use crate::input::CommandId;
+use crate::output::{Output, Refusal, Reply};
+use crate::time::{Now, Time};
+
+/// Acts that may wait for the cluster.
+const ACTS_MAX: usize = 64;
+/// How long entries wait for a new key.
+const KEY_PATIENCE: Duration = Duration::from_secs(10);
+/// A key that was stolen opens no more than so much of what is said.
+const KEY_AGE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
+
+impl Peer {
+    /// Queues an act.
+    pub(super) fn act(&mut self, command: Option<CommandId>, act: Act) -> Result<(), Refusal> {
+        let trust = self.trust.as_mut().ok_or(Refusal::NoLedger)?;
+        if trust.group.is_forked() {
+            return Err(Refusal::LedgerForked);
+        }
+        if trust.errands.acts.len() >= ACTS_MAX {
+            return Err(Refusal::TooMany { what: "changes waiting for the cluster", max: ACTS_MAX });
+        }
+        trust.errands.push(self.now, command, act);
+        Ok(())
+    }
+
+    fn finish_act(&mut self, result: Result<Reply, Refusal>) {
+        let waiting = self.trust.as_mut().and_then(|trust| trust.errands.acts.pop_front());
+        self.outputs.extend(waiting.and_then(|waiting| waiting.command).map(|id| Output::Reply(id, result)));
+    }
+
+    /// A commit of this device is in the ledger, whichever way it came back.
+    pub(super) fn handle_own_commit(&mut self, commit: &Commit) {
+        let Some(trust) = &mut self.trust else { return };
+        trust.has_entered |= trust.group.has_leaf();
+        if trust.is_current && trust.errands.acts.front().is_some_and(|waiting| waiting.act == *commit.act()) {
+            self.finish_act(Ok(Reply::Committed(commit.epoch())));
+        }
+    }
+
+    /// Whether the newest key is here, and known to nobody who is out.
+    pub(super) fn has_sound_key(&self) -> bool {
+        self.ledger().is_none_or(|ledger| {
+            ledger.is_key_sound()
+                && self.log.keys().contains_key(&ledger.keyed().epoch)
+                && !ledger.holders().iter().any(|holder| *holder != self.device_id() && self.is_out(*holder))
+        })
+    }
+
+    /// Whether entries are written now; if not, a new key is on its way. `Err`: they won't be.
+    pub(super) fn may_seal(&mut self, now: Time) -> Result<bool, Refusal> {
+        let (is_sound, has_any) = (self.has_sound_key(), !self.log.keys().is_empty());
+        let Some(trust) = &mut self.trust else { return Ok(true) };
+        if trust.group.is_forked() {
+            return Err(Refusal::LedgerForked);
+        }
+        if is_sound && trust.is_current {
+            return Ok(true);
+        }
+        let since = *trust.wants_key_since.get_or_insert_with(|| {
+            trust.errands.hurry(now);
+            now
+        });
+        let is_hopeless = !self.attached || matches!(trust.trouble, Some(Warning::Withheld(_)));
+        match (has_any, since.after(KEY_PATIENCE) <= now) {
+            (false, true) => Err(Refusal::NoKey),
+            (_, is_late) => Ok(has_any && (is_late || is_hopeless)),
+        }
+    }
+
+    fn may_call(&self) -> bool {
+        self.attached && !self.left && !self.is_forked()
+    }
+
+    pub(super) fn ledger_timeout(&self) -> Option<Time> {
+        let trust = self.trust.as_ref()?;
+        let key = trust.wants_key_since.map(|since| since.after(KEY_PATIENCE)).filter(|at| *at > self.now);
+        let call = trust.errands.due().filter(|_| self.may_call());
+        [key, call, trust.errands.deadline(), trust.wary_until()].into_iter().flatten().min()
+    }
+
+    pub(super) fn settle_commits(&mut self, now: Now) {
+        let is_due = |at: Option<Time>| at.is_some_and(|at| at <= now.time);
+        while self.trust.as_ref().is_some_and(|trust| is_due(trust.errands.deadline())) {
+            self.finish_act(Err(CallError::Unavailable.into()));
+        }
+        let has_waited = self.trust.as_ref().is_some_and(|trust| trust.is_current && trust.wants_key_since.is_some());
+        if has_waited
+            && self.has_sound_key()
+            && let Some(trust) = &mut self.trust
+        {
+            trust.wants_key_since = None;
+        }
+        if self.may_call() && self.trust.as_ref().is_some_and(|trust| is_due(trust.errands.due())) {
+            self.ask_ledger(None, Bytes::new());
+        }
+    }
+
+    fn ask_ledger(&mut self, commit: Option<Commit>, group_info: Bytes) {
+        let Some(trust) = &mut self.trust else { return };
+        let (after, wants_group_info) = (trust.group.ledger().epoch(), !trust.group.has_leaf() && commit.is_none());
+        let id = trust.errands.ask(after, commit.as_ref().map(Commit::hash), wants_group_info);
+        self.outputs.push_back(Output::Call(
+            id,
+            Call::Ledger(Box::new(LedgerRequest { after, commit, group_info, wants_group_info })),
+        ));
+    }
+
+    /// Whether it was the answer to [`Call::Ledger`].
+    pub(super) fn handle_ledger_called(&mut self, now: Now, id: CallId, result: &Result<CallReply, CallError>) -> bool {
+        let Some(asked) = self.trust.as_mut().and_then(|trust| trust.errands.take_asked(id)) else { return false };
+        let reply = match result {
+            Ok(CallReply::Ledger(reply)) if reply.epoch < asked.after => {
+                self.trouble(Warning::Withheld(reply.epoch.next()));
+                None
+            }
+            Ok(CallReply::Ledger(reply)) => self.take_commits(now, &reply.commits).then_some(reply),
+            Err(refused @ CallError::Refused(_)) => {
+                self.finish_act(Err(refused.clone().into()));
+                None
+            }
+            Ok(_) | Err(CallError::Unavailable) => None,
+        };
+        let Some(trust) = &mut self.trust else { return true };
+        let ledger = trust.group.ledger();
+        let has_lost = asked.hash.is_some_and(|ours| ledger.head(asked.after.next()).is_none_or(|it| it.hash != ours));
+        match reply {
+            Some(reply) if reply.epoch == ledger.epoch() && !has_lost => {
+                self.write_next(now.time, reply, asked.wants_group_info)
+            }
+            // The next page, or a link was faster than this answer.
+            Some(_) if ledger.epoch() > asked.after && !has_lost => trust.errands.hurry(now.time),
+            _ => trust.errands.back_off(now.time, true),
+        }
+        true
+    }
+
+    /// Our ledger is the cluster's: writes the next commit, if one is due.
+    fn write_next(&mut self, now: Time, reply: &LedgerReply, has_group_info: bool) {
+        let is_sound = self.has_sound_key();
+        let (Some(trust), Some(secrets)) = (&mut self.trust, &self.config.secrets) else { return };
+        trust.is_current = true;
+        trust.trouble.take_if(|trouble| matches!(trouble, Warning::Withheld(_)));
+        let strangers = trust.people.take_overdue(now).into_iter().map(Warning::Unadmitted);
+        self.outputs.extend(strangers.map(|warning| Output::Event(Event::Warning(warning))));
+
+        let author = Author { device: &self.config.keys, account: &secrets.account };
+        if let Some(waiting) = trust.errands.acts.front() {
+            return match trust.group.ledger().draft(author, reply.now_ms, waiting.act.clone()) {
+                Ok(commit) => self.ask_ledger(Some(commit), Bytes::new()),
+                Err(breach) => {
+                    trust.errands.hurry(now);
+                    self.finish_act(Err(breach.into()));
+                }
+            };
+        }
+        let is_old = reply.now_ms.saturating_sub(trust.group.ledger().keyed().ms) > KEY_AGE_MS_MAX;
+        let has_leaf = trust.group.has_leaf();
+        let rekeys = is_old || (!has_leaf && !trust.has_entered) || (!is_sound && trust.wants_key_since.is_some());
+        if !rekeys {
+            return if trust.people.has_strangers() {
+                trust.errands.back_off(now, false)
+            } else {
+                trust.errands.idle(now)
+            };
+        }
+        if !has_leaf && !has_group_info {
+            return trust.errands.hurry(now);
+        }
+        let is_out = |device| self.directory.silent_since_ms(device).is_some();
+        let drafted =
+            trust.group.rekey(&reply.group_info, &is_out).map_err(|error| error.to_string()).and_then(|(act, info)| {
+                Ok((trust.group.ledger().draft(author, reply.now_ms, act).map_err(|breach| breach.to_string())?, info))
+            });
+        match drafted {
+            Ok((commit, info)) => self.ask_ledger(Some(commit), info),
+            Err(why) => {
+                trust.errands.back_off(now, false);
+                self.trouble(Warning::LedgerStuck(format!("this device's key is not taken: {why}")));
+            }
+        }
+    }
+}

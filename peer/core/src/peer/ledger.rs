@@ -1,0 +1,255 @@
+//! What the pool's ledger means for the rest of the peer: who is in the directory, who is linked with, and when to speak.
+//!
+//! A device that starts may have missed a removal, and the cluster may keep it from it. So it is *wary* at first: it passes nothing
+//! on until its neighbours have said how far their ledgers are, or have had their time to.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rockpool_proto::DeviceId;
+use rockpool_proto::peer::v1 as wire;
+use rockpool_trust::{Change, Commit, Ledger};
+
+use super::links::CONTROL_BUSY_BYTES;
+use super::{Config, Peer, Restored};
+use crate::entry::StoredEntry;
+use crate::event::{Event, Warning};
+use crate::frame::Frame;
+use crate::group::{Errands, Gossip, Group, People, Taken};
+use crate::roster::{Directory, Member};
+use crate::time::{Now, Time};
+
+/// How long after the first link the other neighbours are waited for.
+const WARY_FOR: Duration = Duration::from_secs(3);
+/// Signals of devices whose first commit is not here yet.
+const HELD_SIGNALS_MAX: usize = 128;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Wary {
+    Unlinked,
+    Until(Time),
+    NoMore,
+}
+
+/// The parts of a peer that only a pool with a ledger has.
+#[derive(Debug)]
+pub(super) struct Trust {
+    pub(super) group: Group,
+    pub(super) gossip: Gossip,
+    pub(super) errands: Errands,
+    pub(super) people: People,
+    /// In this run, the cluster has given all its commits once.
+    pub(super) is_current: bool,
+    /// In this run, this device has entered the MLS group.
+    pub(super) has_entered: bool,
+    /// Since when an entry waits for a new key.
+    pub(super) wants_key_since: Option<Time>,
+    /// What people were told last of trouble with the cluster.
+    pub(super) trouble: Option<Warning>,
+    wary: Wary,
+    held: VecDeque<(DeviceId, Bytes)>,
+}
+
+impl Trust {
+    /// Fills the directory with who was known last.
+    pub(super) fn open(config: &Config, restored: &mut Restored, directory: &mut Directory) -> Option<Trust> {
+        let members = std::mem::take(&mut restored.members).into_iter();
+        if config.secrets.is_none() {
+            members.for_each(|member| directory.put(member));
+            return None;
+        }
+        let group = Group::open(config.pool, &config.keys, &config.seed.stream("mls").draw(), restored.view.clone());
+        let mut people = People::default();
+        members.for_each(|member| people.claim(member));
+        people.members(group.ledger()).for_each(|member| directory.put(member));
+        Some(Trust {
+            group,
+            gossip: Gossip::default(),
+            errands: Errands::new(config.seed.stream("ledger")),
+            people,
+            is_current: false,
+            has_entered: false,
+            wants_key_since: None,
+            trouble: None,
+            wary: Wary::Unlinked,
+            held: VecDeque::new(),
+        })
+    }
+
+    pub(super) fn link_up(&mut self, now: Time, device: DeviceId) {
+        self.gossip.link_up(device);
+        if self.wary == Wary::Unlinked {
+            self.wary = Wary::Until(now.after(WARY_FOR));
+        }
+    }
+
+    pub(super) fn wary_until(&self) -> Option<Time> {
+        if let Wary::Until(at) = self.wary { Some(at) } else { None }
+    }
+
+    /// Keeps a signal until its sender is known. The oldest go first: signals are repeated.
+    pub(super) fn hold(&mut self, from: DeviceId, payload: Bytes) {
+        if self.held.len() == HELD_SIGNALS_MAX {
+            self.held.pop_front();
+        }
+        self.held.push_back((from, payload));
+    }
+}
+
+impl Peer {
+    /// Who belongs by the members' signatures, and what they have decided; `None` in a pool from before there were ledgers.
+    pub fn ledger(&self) -> Option<&Ledger> {
+        self.trust.as_ref().map(|trust| trust.group.ledger())
+    }
+
+    /// Takes the cluster's word on members for what it is worth. Call [`Peer::members_changed`] afterwards.
+    pub(super) fn put_members(&mut self, members: Vec<Member>) {
+        let Some(trust) = &mut self.trust else {
+            return members.into_iter().for_each(|member| self.directory.put(member));
+        };
+        members.into_iter().for_each(|member| trust.people.claim(member));
+        trust.errands.hurry(self.now);
+        self.update_directory();
+    }
+
+    /// Returns whether anybody has changed.
+    fn update_directory(&mut self) -> bool {
+        let Some(trust) = &self.trust else { return false };
+        let mut changed = false;
+        for member in trust.people.members(trust.group.ledger()) {
+            if self.directory.member(member.account) != Some(&member) {
+                self.directory.put(member);
+                changed = true;
+            }
+        }
+        changed
+    }
+
+    pub(super) fn look_for_strangers(&mut self) {
+        if let Some(trust) = &mut self.trust
+            && trust.people.look(self.now, trust.group.ledger(), &self.roster)
+        {
+            trust.errands.hurry(self.now);
+        }
+    }
+
+    pub(super) fn is_forked(&self) -> bool {
+        self.trust.as_ref().is_some_and(|trust| trust.group.is_forked())
+    }
+
+    /// Whether nothing that was said may leave just now.
+    pub(super) fn is_wary(&self) -> bool {
+        self.trust.as_ref().is_some_and(|trust| trust.wary != Wary::NoMore) || self.is_forked()
+    }
+
+    /// Whether an entry names an epoch from after its device was out, whatever its clock says.
+    pub(super) fn is_of_later_epoch(&self, entry: &StoredEntry) -> bool {
+        let out = self.ledger().and_then(|ledger| ledger.out_since(entry.id.device));
+        out.is_some_and(|out| entry.header.group_epoch > out.epoch.0)
+    }
+
+    /// Commits that did not come over a link. Returns whether all were taken.
+    pub(super) fn take_commits(&mut self, now: Now, commits: &[Commit]) -> bool {
+        let Some(trust) = &mut self.trust else { return false };
+        let taken = commits.iter().try_for_each(|commit| trust.group.take(commit));
+        self.use_taken(now);
+        if let Err(breach) = taken {
+            self.trouble(Warning::LedgerStuck(format!("the cluster has sent a change that is not taken: {breach}")));
+        }
+        taken.is_ok()
+    }
+
+    /// Warns, unless that was the last warning.
+    pub(super) fn trouble(&mut self, warning: Warning) {
+        if self.trust.as_mut().is_some_and(|trust| trust.trouble.replace(warning.clone()).as_ref() != Some(&warning)) {
+            self.warn(warning);
+        }
+    }
+
+    pub(super) fn handle_ledger_news(
+        &mut self,
+        now: Now,
+        from: DeviceId,
+        news: wire::LedgerNews,
+    ) -> Result<(), String> {
+        let Some(trust) = &mut self.trust else { return Ok(()) };
+        let taken = trust.gossip.handle_news(from, news, &mut trust.group, self.log.keys());
+        self.use_taken(now);
+        taken.map_err(|breach| format!("a change of the ledger: {breach}"))
+    }
+
+    /// What the ledger of an earlier run means for the log.
+    pub(super) fn restore_ledger(&mut self, now: Now) {
+        for pin in self.trust.iter().flat_map(|trust| trust.group.ledger().retracted()) {
+            self.log.vote_out((*pin).into());
+        }
+        self.use_taken(now);
+    }
+
+    fn use_taken(&mut self, now: Now) {
+        let Some(trust) = &mut self.trust else { return };
+        let Taken { records, keys, changes, own, forked } = trust.group.poll_taken();
+        if !records.is_empty() {
+            records.into_iter().for_each(|record| self.log.put_record(record));
+            if self.update_directory() {
+                self.members_changed(now);
+                self.release_signals(now);
+            }
+            self.look_for_strangers();
+        }
+        if !keys.is_empty() {
+            for id in self.log.add_keys(keys) {
+                if let Some(entry) = self.log.entry(id) {
+                    self.tell_entry(&entry);
+                }
+            }
+            self.refresh_seeders(now.time);
+        }
+        for (change, is_news) in changes {
+            if let Change::Retracted(pin) = change {
+                self.log.vote_out(pin.into());
+                self.stop_offer(now.time, pin.into());
+                self.event(Event::Retracted(pin.into()));
+            }
+            if is_news {
+                self.event(Event::Ledger(change));
+            }
+        }
+        own.iter().for_each(|commit| self.handle_own_commit(commit));
+        if let Some(epoch) = forked {
+            self.warn(Warning::LedgerForked(epoch));
+        }
+    }
+
+    fn release_signals(&mut self, now: Now) {
+        let held = self.trust.as_mut().map(|trust| std::mem::take(&mut trust.held));
+        for (from, payload) in held.into_iter().flatten() {
+            self.handle_signal(now, from, payload);
+        }
+    }
+
+    /// Tells links what they lack, before any entry that depends on it.
+    pub(super) fn settle_gossip(&mut self, now: Now) {
+        let Some(trust) = &mut self.trust else { return };
+        let is_level = |device| trust.gossip.is_level_with(device, &trust.group);
+        if trust
+            .wary_until()
+            .is_some_and(|at| at <= now.time || (trust.is_current && self.negotiation.wanted().all(is_level)))
+        {
+            trust.wary = Wary::NoMore;
+        }
+        for device in self.linked().collect::<Vec<_>>() {
+            while let Some(news) = self.news_for(device) {
+                self.send_control(device, Frame::Ledger(news));
+            }
+        }
+    }
+
+    fn news_for(&mut self, device: DeviceId) -> Option<wire::LedgerNews> {
+        self.links.get(&device)?.control.as_ref().filter(|channel| channel.unsent_bytes < CONTROL_BUSY_BYTES)?;
+        let gives_keys = !self.is_wary();
+        let trust = self.trust.as_mut()?;
+        trust.gossip.poll_news(device, &trust.group, self.log.keys(), gives_keys)
+    }
+}

@@ -1,0 +1,44 @@
+//! `propose`, `vote` and `proposals`: what the members of the open pool decide together.
+
+use clap::Args;
+
+use super::local::Local;
+use super::{Context, print};
+use crate::api::{ApiError, ErrorCode, Reply, Request};
+
+// `vote`.
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  rockpool vote 17 yes\n\nEverybody can see who voted how, and a vote stays.")]
+pub(super) struct VoteArgs {
+    /// The proposal's number, as "proposals" shows it
+    proposal: u64,
+    /// For it, or against
+    #[arg(value_parser = ["yes", "no"])]
+    answer: String,
+}
+
+impl VoteArgs {
+    pub(super) fn request(self) -> Request {
+        Request::Vote { proposal: self.proposal, yes: self.answer == "yes" }
+    }
+}
+
+/// Asks the open pool, and shows the proposals that it answers with.
+pub(super) async fn run(context: &Context, request: Request) -> Result<(), ApiError> {
+    match Local::connect(&context.home).await?.ask(request, drop).await? {
+        Reply::Proposal(proposal) => context.print(&proposal, |it| say!("{}", print::clean(&it.to_string()))),
+        Reply::Proposals(proposals) => context.print(&proposals, |proposals| {
+            for proposal in proposals {
+                say!("{}", print::clean(&proposal.to_string()));
+                if proposal.outcome == "open" && proposal.my_vote.is_none() {
+                    say!("  until {}: rockpool vote {} yes|no", print::time(proposal.closes_at_ms), proposal.number);
+                }
+            }
+            if proposals.is_empty() {
+                say!("Nothing was proposed yet (see: rockpool propose --help)");
+            }
+        }),
+        _ => return Err(ApiError::new(ErrorCode::Internal, "the open pool answered something else")),
+    }
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! An invite as people pass it on: `rockpool://HOST:PORT/#FINGERPRINT/invite/CODE`.
+//!
+//! The code has the pool's id, a ticket for the cluster, and a secret for the members. The cluster has made the ticket and never
+//! sees the secret, so it can't use the invite itself.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rockpool_proto::PoolId;
+use rockpool_trust::{InviteId, InviteKey};
+
+use crate::api::{ApiError, ErrorCode};
+
+const BEFORE_CODE: &str = "/invite/";
+
+/// Whoever has it can join, as often as it has uses.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Invite {
+    /// The pool that it leads to.
+    pub pool: PoolId,
+    /// What the cluster takes: the invite's id and the cluster's secret.
+    pub ticket: [u8; 32],
+    /// The cluster's `rockpool://` address, unless the code came alone.
+    pub server: Option<String>,
+    pub(super) secret: [u8; 16],
+}
+
+impl Invite {
+    /// Reads a link, or its code alone.
+    pub fn parse(text: &str) -> Result<Invite, ApiError> {
+        let (server, code) = text.trim().rsplit_once(BEFORE_CODE).unzip();
+        let bytes = URL_SAFE_NO_PAD.decode(code.unwrap_or(text.trim())).unwrap_or_default();
+        let read = || {
+            let (pool, rest) = bytes.split_first_chunk()?;
+            let (ticket, secret) = rest.split_first_chunk()?;
+            Some(Invite {
+                pool: PoolId(*pool),
+                ticket: *ticket,
+                server: server.map(String::from),
+                secret: secret.try_into().ok()?,
+            })
+        };
+        let text = "that is not an invite: one begins with rockpool:// and ends with /invite/ and 86 letters and digits. Was it \
+                    copied whole?";
+        read().ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
+    }
+
+    /// The link. It is a secret.
+    pub fn link(&self) -> String {
+        let code = URL_SAFE_NO_PAD.encode([&self.pool.0[..], &self.ticket, &self.secret].concat());
+        self.server.as_ref().map_or(code.clone(), |server| format!("{server}{BEFORE_CODE}{code}"))
+    }
+
+    /// Its name, which is no secret.
+    pub fn id(&self) -> InviteId {
+        InviteId(*self.ticket.first_chunk().expect("32 bytes have a first 16"))
+    }
+
+    pub(super) fn key(&self) -> InviteKey {
+        InviteKey::new(self.id(), &self.secret)
+    }
+}
+
+impl std::fmt::Debug for Invite {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Invite(to {})", self.pool)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invites_are_read_with_and_without_their_server_and_only_whole() {
+        for server in [None, Some("rockpool://[::1]:7400/#ab".to_owned())] {
+            let invite = Invite { pool: PoolId([1; 16]), ticket: [2; 32], server, secret: [3; 16] };
+            let link = invite.link();
+            assert_eq!(Invite::parse(&format!(" {link}\n")), Ok(invite));
+            assert!((0..link.len()).all(|end| Invite::parse(&link[..end]).is_err()));
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! Proposals between the ledger's ids and the names that people use.
+
+use rockpool_peer_core::{Body, Peer};
+use rockpool_proto::Epoch;
+use rockpool_trust::{EntryPin, Motion, Outcome, Role};
+
+use super::view;
+use crate::api::{ApiError, ErrorCode, MotionText, ProposalView};
+
+const ROLES: [(Role, &str); 3] = [(Role::Member, "member"), (Role::Admin, "admin"), (Role::Owner, "owner")];
+/// Proposals in one answer.
+const PROPOSALS_MAX: usize = 200;
+/// Characters of a message that are shown with a proposal about it.
+const WORDS_CHARS_MAX: usize = 200;
+
+/// The motion that somebody means.
+pub(super) fn motion(peer: &Peer, text: &MotionText) -> Result<Motion, ApiError> {
+    // Who has left can be banned, and pardoned.
+    let find = |name: &str| {
+        let known = peer.directory().members().find(|member| member.login_name.to_lowercase() == name.to_lowercase());
+        known.map_or_else(|| view::find_member(peer, name), |member| Ok(member.account))
+    };
+    let pin = |id: &str| {
+        let entry = view::parse_message_id(id).and_then(|id| peer.log().entry(id));
+        let pin = entry.filter(|entry| !entry.kind.is_act() && !entry.is_dropped()).map(|entry| entry.pin());
+        pin.ok_or_else(|| ApiError::new(ErrorCode::NotFound, "there is no such message (see: rockpool history)"))
+    };
+    Ok(match text {
+        MotionText::Ban { person } => Motion::Ban(find(person)?),
+        MotionText::Pardon { person } => Motion::Pardon(find(person)?),
+        MotionText::Role { person, role } => {
+            let unknown = || ApiError::new(ErrorCode::Invalid, "a role is owner, admin or member");
+            Motion::SetRole(find(person)?, ROLES.iter().find(|(_, word)| word == role).ok_or_else(unknown)?.0)
+        }
+        MotionText::Retract { message } => Motion::Retract(pin(message)?),
+        MotionText::Announce { message } => Motion::Announce(pin(message)?),
+    })
+}
+
+pub(super) fn proposal(peer: &Peer, number: Epoch, now_ms: u64) -> Option<ProposalView> {
+    let proposal = peer.ledger()?.proposals().get(&number)?;
+    let name = |account| view::person(peer, account).login_name;
+    let (motion, words) = match proposal.motion {
+        Motion::Ban(account) => (MotionText::Ban { person: name(account) }, None),
+        Motion::Pardon(account) => (MotionText::Pardon { person: name(account) }, None),
+        Motion::SetRole(account, role) => {
+            let role = ROLES.iter().find(|(known, _)| *known == role)?.1.into();
+            (MotionText::Role { person: name(account), role }, None)
+        }
+        Motion::Retract(pin) => (MotionText::Retract { message: view::message_id(pin.into()) }, words(peer, pin)),
+        Motion::Announce(pin) => (MotionText::Announce { message: view::message_id(pin.into()) }, words(peer, pin)),
+    };
+    let outcome = match proposal.outcome(now_ms) {
+        Outcome::Open => "open",
+        Outcome::Passed => "passed",
+        Outcome::Rejected => "rejected",
+        Outcome::Expired => "expired",
+    };
+    let me = peer.directory().member_of(peer.device_id());
+    Some(ProposalView {
+        number: number.0,
+        by: name(proposal.by),
+        motion,
+        words,
+        outcome: outcome.into(),
+        yes: proposal.count(true),
+        no: proposal.count(false),
+        majority: proposal.majority(),
+        electorate: proposal.electorate,
+        my_vote: me.and_then(|me| proposal.votes.get(&me.account).copied()),
+        closes_at_ms: proposal.closes_at_ms,
+    })
+}
+
+fn words(peer: &Peer, pin: EntryPin) -> Option<String> {
+    let entry = peer.log().entry(pin.into()).filter(|entry| entry.pin() == pin)?;
+    let Body::Text(text) = &entry.body else { return None };
+    Some(text.text.chars().take(WORDS_CHARS_MAX).collect())
+}
+
+pub(super) fn proposals(peer: &Peer, now_ms: u64) -> Vec<ProposalView> {
+    let newest = peer.ledger().into_iter().flat_map(|ledger| ledger.proposals().keys().rev().take(PROPOSALS_MAX).rev());
+    newest.filter_map(|number| proposal(peer, *number, now_ms)).collect()
+}

@@ -1,0 +1,99 @@
+//! The commits of pools, and the ledgers that they add up to.
+//!
+//! A node remembers the ledgers that it used last. What it remembers is held against the table in each transaction, so it is never
+//! more than a shortcut.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use rockpool_proto::{Epoch, PoolId};
+use rockpool_sql::Value;
+use rockpool_trust::{Act, Breach, Commit, Ledger};
+
+use crate::database::{DbError, Tx, count, uuid};
+
+/// Ledgers that a node remembers, and commits in all of them.
+const LEDGERS_KEPT_MAX: usize = 256;
+const COMMITS_KEPT_MAX: u64 = 1_000_000;
+/// Bytes of commits after which a page ends.
+const PAGE_BYTES: usize = 512 * 1024;
+
+/// The ledgers that were used last, the newest at the back.
+#[derive(Default)]
+pub struct Ledgers(Mutex<VecDeque<(PoolId, Arc<Ledger>)>>);
+
+impl Ledgers {
+    /// A pool's ledger as this transaction sees it. The transaction fails if another one appends to it.
+    pub fn of(&self, tx: &mut Tx<'_>, pool: PoolId) -> Result<Arc<Ledger>, DbError> {
+        let kept = self.0.lock().iter().find(|(id, _)| *id == pool).map(|(_, ledger)| Arc::clone(ledger));
+        let mut ledger = match kept {
+            Some(kept) if at(tx, pool, kept.epoch())?.is_some_and(|last| kept.contains(&last)) => kept,
+            _ => Arc::new(Ledger::new(pool)),
+        };
+        while let Some(next) = at(tx, pool, ledger.epoch().next())? {
+            Arc::make_mut(&mut ledger).restore(&next).map_err(damaged)?;
+        }
+        let mut kept = self.0.lock();
+        kept.retain(|(id, _)| *id != pool);
+        while kept.len() >= LEDGERS_KEPT_MAX || kept.iter().map(|(_, it)| it.epoch().0).sum::<u64>() > COMMITS_KEPT_MAX
+        {
+            kept.pop_front();
+        }
+        kept.push_back((pool, Arc::clone(&ledger)));
+        Ok(ledger)
+    }
+}
+
+fn damaged(breach: Breach) -> DbError {
+    DbError::Fatal(format!("a row of meta.commits is not what a node wrote: {breach}"))
+}
+
+fn at(tx: &mut Tx<'_>, pool: PoolId, epoch: Epoch) -> Result<Option<Commit>, DbError> {
+    let sql = "SELECT signed FROM meta.commits WHERE pool_id = $1 AND epoch = $2";
+    let row = tx.query_opt(sql, &[uuid(pool.as_bytes()), count(epoch.0)])?;
+    row.map(|row| Commit::decode(row.bytes(0)?).map_err(damaged)).transpose()
+}
+
+/// The epoch of a pool's last commit.
+pub fn last_epoch(tx: &mut Tx<'_>, pool: PoolId) -> Result<Epoch, DbError> {
+    let sql = "SELECT epoch FROM meta.commits WHERE pool_id = $1 ORDER BY epoch DESC LIMIT 1";
+    tx.query_opt(sql, &[uuid(pool.as_bytes())])?.map_or(Ok(0), |row| row.count(0)).map(Epoch)
+}
+
+/// The first commits after an epoch, up to the `last`.
+pub fn page(tx: &mut Tx<'_>, pool: PoolId, mut after: Epoch, last: Epoch) -> Result<Vec<Commit>, DbError> {
+    let (mut page, mut bytes) = (Vec::new(), 0);
+    while after < last
+        && bytes < PAGE_BYTES
+        && let Some(commit) = at(tx, pool, after.next())?
+    {
+        (after, bytes) = (after.next(), bytes + commit.wire_bytes());
+        page.push(commit);
+    }
+    Ok(page)
+}
+
+/// Keeps a commit that was ordered, and the GroupInfo of one that rekeys.
+pub fn append(tx: &mut Tx<'_>, pool: PoolId, commit: &Commit, group_info: &[u8]) -> Result<(), DbError> {
+    let pool = uuid(pool.as_bytes());
+    tx.execute(
+        "INSERT INTO meta.commits (pool_id, epoch, signed) VALUES ($1, $2, $3)",
+        &[pool.clone(), count(commit.epoch().0), Value::bytes(commit.encode())],
+    )?;
+    if matches!(commit.act(), Act::Rekey(_)) {
+        tx.execute(
+            "INSERT INTO meta.group_infos (pool_id, group_info) VALUES ($1, $2) \
+             ON CONFLICT (pool_id) DO UPDATE SET group_info = excluded.group_info",
+            &[pool, Value::bytes(group_info)],
+        )?;
+    }
+    Ok(())
+}
+
+/// What a device needs to enter a pool's MLS group; empty before there is one.
+pub fn group_info(tx: &mut Tx<'_>, pool: PoolId) -> Result<Bytes, DbError> {
+    let row = tx.query_opt("SELECT group_info FROM meta.group_infos WHERE pool_id = $1", &[uuid(pool.as_bytes())])?;
+    row.map_or(Ok(Bytes::new()), |row| row.bytes(0).map(Bytes::copy_from_slice))
+}

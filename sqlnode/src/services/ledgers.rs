@@ -1,0 +1,104 @@
+//! Ordering the commits of pools.
+//!
+//! A node checks a commit by the rules that devices check it by, so a member can't wedge a ledger with a bad one. What the commit
+//! decides about members and roles holds in the tables from the same transaction on: a ban needs no call of its own, and can't be
+//! had without its votes.
+
+use std::sync::Arc;
+
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::{self as wire, ledgers_server::Ledgers};
+use rockpool_trust::{self as trust, Act, Breach, Change, Commit, Ledger, LedgerReply, LedgerRequest};
+use tonic::{Request, Response, Status};
+
+use super::Services;
+use crate::database::{DbError, Refusal, RefusalKind, Tx};
+use crate::meta::model::{AccountKind, Caller, Role};
+use crate::meta::pools::{must_belong, role_of};
+use crate::meta::presence::Withdrawn;
+use crate::meta::{accounts, ledgers, membership};
+
+#[tonic::async_trait]
+impl Ledgers for Services {
+    async fn exchange(&self, request: Request<wire::LedgerRequest>) -> Result<Response<wire::LedgerReply>, Status> {
+        let caller = self.caller(request.metadata()).await?;
+        let (pool, request) = LedgerRequest::from_wire(request.into_inner()).map_err(refused)?;
+        let sequencer = &self.shared.sequencer;
+        let exchanged = self.database().transaction(|tx| {
+            must_belong(tx, pool, caller.account)?;
+            let now_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
+            let (mut epoch, mut changes) = (ledgers::last_epoch(tx, pool)?, Vec::new());
+            if let Some(commit) = request.commit.as_ref().filter(|commit| commit.epoch() == epoch.next()) {
+                must_be_the_callers(tx, &caller, commit)?;
+                let mut ledger = Arc::unwrap_or_clone(self.ledger(tx, pool)?);
+                let ordered;
+                (ordered, changes) =
+                    sequencer.order(&mut ledger, commit, &request.group_info, now_ms).map_err(refused)?;
+                ledgers::append(tx, pool, &ordered, &request.group_info)?;
+                epoch = ordered.epoch();
+            }
+            let reply = LedgerReply {
+                commits: ledgers::page(tx, pool, request.after, epoch)?,
+                epoch,
+                group_info: if request.wants_group_info { ledgers::group_info(tx, pool)? } else { Default::default() },
+                now_ms,
+                sequencer_key: sequencer.key(),
+            };
+            // Last, as the pool goes with its last member.
+            Ok((reply, !changes.is_empty(), carry_out(tx, pool, &changes)?))
+        });
+        let (reply, has_changed, withdrawn) = exchanged.await?;
+        if has_changed {
+            self.put_out(pool, withdrawn);
+        }
+        Ok(Response::new(reply.to_wire()))
+    }
+}
+
+impl Services {
+    /// A pool's ledger as this transaction sees it; an empty one where the pool has none.
+    pub(super) fn ledger(&self, tx: &mut Tx<'_>, pool: PoolId) -> Result<Arc<Ledger>, DbError> {
+        self.shared.ledgers.of(tx, pool)
+    }
+}
+
+fn refused(breach: Breach) -> DbError {
+    let kind = if breach == Breach::Malformed { RefusalKind::Invalid } else { RefusalKind::Forbidden };
+    Refusal::new(kind, format!("The pool's ledger does not take that: {breach}.")).into()
+}
+
+/// What only the cluster can check: that nobody takes another's account id or login name, and that a guest says so.
+fn must_be_the_callers(tx: &mut Tx<'_>, caller: &Caller, commit: &Commit) -> Result<(), DbError> {
+    if (commit.account(), commit.device().device_id()) != (caller.account, caller.device) {
+        return Err(refused(Breach::Forged));
+    }
+    let named = match commit.act() {
+        Act::Found { login_name, .. } | Act::Name(login_name) => Some(login_name),
+        Act::Join { login_name, .. } => login_name.as_ref(),
+        _ => return Ok(()),
+    };
+    let account = accounts::account(tx, caller.account)?;
+    let is_true = named == Some(&account.login_name).filter(|_| account.kind != AccountKind::Guest);
+    is_true.then_some(()).ok_or_else(|| refused(Breach::NameTaken))
+}
+
+fn carry_out(tx: &mut Tx<'_>, pool: PoolId, changes: &[Change]) -> Result<Vec<Withdrawn>, DbError> {
+    let mut withdrawn = Vec::new();
+    for change in changes {
+        match *change {
+            Change::Left(account) if role_of(tx, pool, account)?.is_some() => {
+                withdrawn.extend(membership::end(tx, pool, account, None)?)
+            }
+            Change::Role(account, role) => {
+                let role = match role {
+                    trust::Role::Member => Role::Member,
+                    trust::Role::Admin => Role::Admin,
+                    trust::Role::Owner => Role::Owner,
+                };
+                membership::set_role(tx, pool, account, role)?;
+            }
+            _ => {}
+        }
+    }
+    Ok(withdrawn)
+}
