@@ -351,8 +351,8 @@ impl Peer {
 
     /// Sends a frame to a device whose control channel is ready.
     pub(super) fn send_control(&mut self, device: DeviceId, frame: Frame) {
-        // After a fork, links stand only to pass its proof on.
-        if self.is_forked()
+        // After a fork, links stand only to pass its proof on. One to who is out is about to close.
+        if (self.is_forked() || self.is_out(device))
             && !matches!(frame, Frame::Ledger(_) | Frame::Ping { .. } | Frame::Pong { .. } | Frame::Goodbye)
         {
             return;

@@ -372,7 +372,8 @@ impl Peer {
 
     fn members_changed(&mut self, now: Now) {
         self.drop_late();
-        for device in self.links.keys().copied().collect::<Vec<_>>() {
+        // Connections that are still being made, too: they would come up afterwards.
+        for device in self.links.keys().copied().chain(self.negotiation.open_devices()).collect::<BTreeSet<_>>() {
             if self.is_out(device) {
                 self.negotiation.drop_device(device);
             }

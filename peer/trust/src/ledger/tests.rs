@@ -1,1 +1,242 @@
+//! Each forgery here is signed by the cluster, too: its receipt must be worth nothing but an order.
 
+use rockpool_base::Stream;
+use rockpool_proto::limits::PROPOSAL_OPEN_MS;
+
+use super::*;
+use crate::{AccountKeys, DeviceKeys, InviteKey, Motion, Rekey, Sequencer};
+
+/// A person's number is that of the account, its key and its first device.
+fn id(who: u8) -> AccountId {
+    AccountId([who; 16])
+}
+
+fn account(who: u8, key: u8) -> AccountKeys {
+    AccountKeys::new(id(who), &[key; 32])
+}
+
+fn device(number: u8) -> DeviceKeys {
+    DeviceKeys::from_secret(&[number; 32])
+}
+
+fn remove(who: u8) -> Act {
+    Act::Remove { account: id(who), since_ms: None }
+}
+
+fn rekey(dropped: &[u8]) -> Act {
+    let dropped = dropped.iter().map(|number| device(*number).device_id()).collect();
+    Act::Rekey(Rekey {
+        mls_commit: Some("mls".into()),
+        dropped,
+        group_info_hash: blake3::hash(&[]).into(),
+        key_check: [0; 32],
+    })
+}
+
+struct Pool {
+    ledger: Ledger,
+    sequencer: Sequencer,
+    commits: Vec<Commit>,
+    now_ms: u64,
+}
+
+impl Pool {
+    fn empty() -> Pool {
+        let ledger = Ledger::new(account(1, 1).public().pool_id([7; 3]));
+        Pool { ledger, sequencer: Sequencer::new(&[99; 32]), commits: Vec::new(), now_ms: 1_000 }
+    }
+
+    /// People 1 to `count`; the first owns it.
+    fn of(count: u8) -> Pool {
+        let mut pool = Pool::empty();
+        pool.found(1).unwrap();
+        for who in 2..=count {
+            let invite = pool.invite(1, 1);
+            pool.join(who, who, &invite).unwrap();
+        }
+        pool
+    }
+
+    fn found(&mut self, who: u8) -> Result<Vec<Change>, Breach> {
+        let (sequencer_key, key) = (self.sequencer.key(), account(who, who).public());
+        self.act(who, Act::Found { pool_name: "reef".into(), sequencer_key, key, login_name: format!("p{who}") })
+    }
+
+    /// Without asking whether it may.
+    fn sign(&mut self, device: &DeviceKeys, account: &AccountKeys, act: Act) -> Result<Vec<Change>, Breach> {
+        let commit =
+            Commit::write(self.ledger.pool, self.ledger.last(), self.now_ms, Author { device, account }, true, act)?;
+        let before = self.ledger.clone();
+        let ordered = self.sequencer.order(&mut self.ledger, &commit, &[], self.now_ms);
+        let (commit, changes) = ordered.inspect_err(|_| assert_eq!(self.ledger, before, "a breach changes nothing"))?;
+        self.commits.push(commit);
+        Ok(changes)
+    }
+
+    fn act(&mut self, who: u8, act: Act) -> Result<Vec<Change>, Breach> {
+        self.sign(&device(who), &account(who, who), act)
+    }
+
+    fn invite(&mut self, by: u8, uses: u32) -> InviteKey {
+        let invite = InviteKey::new(InviteId([self.commits.len() as u8; 16]), &[5; 16]);
+        self.act(by, invite.offer(uses, self.now_ms + 500)).unwrap();
+        invite
+    }
+
+    fn join(&mut self, who: u8, key: u8, invite: &InviteKey) -> Result<Vec<Change>, Breach> {
+        let account = account(who, key);
+        self.sign(&device(key), &account, invite.accept(self.ledger.pool, &account, Some(format!("p{who}"))))
+    }
+
+    fn propose(&mut self, by: u8, motion: Motion) -> Epoch {
+        self.act(by, Act::Propose(motion)).unwrap();
+        self.ledger.epoch()
+    }
+}
+
+#[test]
+fn the_cluster_can_found_no_pool_and_add_no_member_device_or_key() {
+    assert_eq!(Pool::empty().found(9), Err(Breach::NotAMember));
+    let mut pool = Pool::of(2);
+    assert_eq!(pool.found(1), Err(Breach::NotAMember));
+    let guessed = InviteKey::new(InviteId([pool.commits.len() as u8; 16]), &[6; 16]);
+    let invite = pool.invite(1, 9);
+    assert_eq!(pool.join(9, 9, &guessed), Err(Breach::NoInvite));
+    assert_eq!(pool.act(9, rekey(&[])), Err(Breach::NotAMember));
+    assert_eq!(pool.sign(&device(9), &account(2, 9), rekey(&[])), Err(Breach::Forged));
+    assert_eq!(pool.sign(&device(2), &account(1, 2), remove(2)), Err(Breach::NotAMember));
+    assert_eq!(pool.join(2, 9, &invite), Err(Breach::AlreadyMember));
+
+    // It sees somebody's proof on its way, and uses it with a device or a key of its own.
+    let mut seen = invite.accept(pool.ledger.pool, &account(3, 3), Some("p3".into()));
+    assert_eq!(pool.sign(&device(9), &account(3, 9), seen.clone()), Err(Breach::Forged));
+    if let Act::Join { key, .. } = &mut seen {
+        *key = account(3, 9).public();
+    }
+    assert_eq!(pool.sign(&device(9), &account(3, 9), seen), Err(Breach::NoInvite));
+
+    pool.sign(&device(9), &account(2, 2), rekey(&[])).unwrap();
+    assert!(pool.ledger.admits(device(9).device_id()));
+}
+
+#[test]
+fn no_byte_of_a_commit_can_change_and_none_can_be_left_out() {
+    let pool = Pool::of(2);
+    let mut ledger = Pool::empty().ledger;
+    ledger.append(&pool.commits[0]).unwrap();
+    assert_eq!(ledger.append(&pool.commits[2]), Err(Breach::OutOfPlace));
+    ledger.append(&pool.commits[1]).unwrap();
+    for at in 0..pool.commits[2].encode().len() {
+        let mut bytes = pool.commits[2].encode();
+        bytes[at] ^= 1;
+        assert!(Commit::decode(&bytes).and_then(|commit| ledger.append(&commit)).is_err(), "byte {at}");
+    }
+    ledger.append(&pool.commits[2]).unwrap();
+    assert_eq!(ledger, pool.ledger);
+}
+
+#[test]
+fn invites_end_by_use_time_word_and_with_their_maker() {
+    let mut pool = Pool::of(2);
+    let ended_id = InviteId([pool.commits.len() as u8; 16]);
+    let [ended, used, orphaned, old] = [1, 1, 2, 1].map(|by| pool.invite(by, 1));
+    assert_eq!(pool.act(2, Act::EndInvite(ended_id)), Err(Breach::RoleTooLow));
+    pool.act(1, Act::EndInvite(ended_id)).unwrap();
+    pool.join(3, 3, &used).unwrap();
+    pool.act(1, remove(2)).unwrap();
+    for invite in [ended, used, orphaned] {
+        assert_eq!(pool.join(4, 4, &invite), Err(Breach::NoInvite));
+    }
+    assert_eq!(pool.join(2, 2, &old), Err(Breach::NoInvite), "who was removed needs a newer one");
+    pool.now_ms += 500;
+    assert_eq!(pool.join(4, 4, &old), Err(Breach::NoInvite));
+}
+
+#[test]
+fn a_key_is_unsound_until_who_is_out_has_no_leaf() {
+    let mut pool = Pool::of(3);
+    pool.act(2, rekey(&[])).unwrap();
+    assert!(pool.ledger.is_key_sound());
+    pool.act(1, remove(2)).unwrap();
+    assert_eq!(pool.act(2, rekey(&[])), Err(Breach::NotAMember));
+    pool.act(1, rekey(&[])).unwrap();
+    assert!(!pool.ledger.is_key_sound());
+    pool.act(1, rekey(&[2])).unwrap();
+    assert!(pool.ledger.is_key_sound());
+
+    // A device without a leaf may have been handed the key.
+    pool.sign(&device(33), &account(3, 3), Act::Revoke(device(3).device_id())).unwrap();
+    assert!(!pool.ledger.is_key_sound());
+    assert_eq!(pool.act(3, rekey(&[])), Err(Breach::Revoked));
+}
+
+#[test]
+fn a_joiner_gets_earlier_keys_only_by_the_owners_choice() {
+    let mut pool = Pool::of(1);
+    pool.act(1, Act::SetRules(Rules { shares_history: false, ..Rules::default() })).unwrap();
+    pool.act(1, rekey(&[])).unwrap();
+    let (earlier, invite) = (pool.ledger.epoch(), pool.invite(1, 1));
+    pool.join(2, 2, &invite).unwrap();
+    assert!(!pool.ledger.may_read(device(2).device_id(), earlier) && !pool.ledger.is_key_sound());
+    assert_eq!(pool.act(2, Act::SetRules(Rules::default())), Err(Breach::RoleTooLow));
+    pool.act(1, Act::SetRules(Rules::default())).unwrap();
+    assert!(pool.ledger.may_read(device(2).device_id(), earlier));
+}
+
+#[test]
+fn who_comes_back_with_another_key_is_announced_and_has_no_old_device() {
+    let mut pool = Pool::of(2);
+    pool.act(1, remove(2)).unwrap();
+    let invite = pool.invite(1, 1);
+    assert_eq!(pool.join(2, 9, &invite), Ok(vec![Change::Joined(id(2)), Change::KeyChanged(id(2))]));
+    assert!(!pool.ledger.admits(device(2).device_id()));
+}
+
+#[test]
+fn a_majority_bans_even_the_owner_and_pardons() {
+    let mut pool = Pool::of(3);
+    assert_eq!(pool.act(2, remove(1)), Err(Breach::NotAbove));
+    assert_eq!(pool.act(1, remove(1)), Err(Breach::LastOwner));
+    let late = pool.propose(2, Motion::Ban(id(1)));
+    pool.now_ms += PROPOSAL_OPEN_MS;
+    assert_eq!(pool.act(3, Act::Vote(late, true)), Err(Breach::NoSuchProposal));
+    let ban = pool.propose(2, Motion::Ban(id(1)));
+    assert_eq!(pool.sign(&device(22), &account(2, 2), Act::Vote(ban, true)), Err(Breach::VotedAlready));
+    let changes = pool.act(3, Act::Vote(ban, true)).unwrap();
+    assert_eq!(changes, [Change::Proposal(ban), Change::Role(id(2), Role::Owner), Change::Left(id(1))]);
+    let invite = pool.invite(2, 1);
+    assert_eq!(pool.join(1, 1, &invite), Err(Breach::Banned));
+    let pardon = pool.propose(2, Motion::Pardon(id(1)));
+    pool.act(3, Act::Vote(pardon, true)).unwrap();
+    pool.join(1, 1, &invite).unwrap();
+}
+
+#[test]
+fn no_interleaving_passes_a_proposal_without_a_majority_of_those_who_were_members() {
+    let mut outcomes = [0, 0];
+    for seed in 0..80 {
+        let mut chance = Stream::new(seed, "votes");
+        let members = chance.between(2, 6) as u8;
+        let (mut pool, entry) = (Pool::of(members), EntryPin { device: DeviceId([1; 16]), counter: 1, hash: [0; 32] });
+        let proposal = pool.propose(1, Motion::Retract(entry));
+        // Who has a vote and has not used it, and how many have said yes.
+        let (mut silent, mut yes): (BTreeSet<u8>, u8) = ((2..=members).collect(), 1);
+        for _ in 0..25 {
+            let who = chance.between(2, 9) as u8;
+            match chance.below(6) {
+                0 => drop((silent.remove(&who), pool.act(who, remove(who)))),
+                1 | 2 => {
+                    let invite = pool.invite(1, 1);
+                    drop(pool.join(who, who, &invite));
+                }
+                answer => {
+                    yes += u8::from(silent.remove(&who) && answer > 3);
+                    drop(pool.act(who, Act::Vote(proposal, answer > 3)));
+                }
+            }
+            assert_eq!(pool.ledger.retracted().contains(&entry), 2 * yes > members, "seed {seed}");
+        }
+        outcomes[usize::from(2 * yes > members)] += 1;
+    }
+    assert!(outcomes.iter().all(|count| *count > 10), "{outcomes:?}");
+}

@@ -6,6 +6,7 @@ mod circles;
 mod clients;
 mod documents;
 mod folders;
+mod ledgers;
 mod operator;
 mod people;
 mod setup;

@@ -1,0 +1,184 @@
+//! Members decide who belongs, over real processes. The hostile cluster is a real node whose operator writes its tables.
+
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rockpool_e2e::{Cluster, Device, OpenPool, sql};
+use serde_json::Value;
+
+const PASSWORD: &str = "correct horse battery";
+const POOL: &str = "reef";
+const SECRET: &str = "the combination is 12-34-56";
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// Ann's pool, with Bob and Cid.
+struct Scene {
+    cluster: Cluster,
+    folder: tempfile::TempDir,
+}
+
+impl Scene {
+    fn new() -> Result<(Scene, [Device; 3])> {
+        let folder = tempfile::tempdir()?;
+        let scene = Scene { cluster: Cluster::start(folder.path(), 1)?, folder };
+        let people = [scene.person("ann")?, scene.person("bob")?, scene.person("cid")?];
+        people[0].must(&["pool", "create", POOL])?;
+        for person in &people[1..] {
+            person.must_with(&["pool", "join", "-"], &invite(&people[0])?)?;
+        }
+        Ok((scene, people))
+    }
+
+    fn device(&self, name: &str) -> Result<Device> {
+        Device::new(self.folder.path(), name, &self.cluster.address()?)
+    }
+
+    fn person(&self, name: &str) -> Result<Device> {
+        let device = self.device(name)?;
+        device.sign_up(name, name, PASSWORD)?;
+        Ok(device)
+    }
+
+    /// Runs statements as the operator, and has the room notice.
+    fn operator(&self, statements: &str) -> Result<()> {
+        let statements = format!("{statements}; UPDATE meta.pools SET change_number = change_number + 1");
+        tokio::runtime::Runtime::new()?
+            .block_on(async { Ok(sql::connect(&self.cluster.nodes[0]).await?.batch_execute(&statements).await?) })
+    }
+
+    fn add_member(&self, name: &str) -> Result<()> {
+        self.operator(&format!(
+            "DELETE FROM meta.former_members; INSERT INTO meta.members (pool_id, account_id, role, joined_at) \
+             SELECT pool_id, account_id, 'owner', now() FROM meta.pools, meta.accounts WHERE login_name = '{name}'"
+        ))
+    }
+
+    /// Ann removes Bob, and the cluster acts as if she hadn't.
+    fn hide_removal(&self, ann: &Device) -> Result<()> {
+        ann.must(&["pool", "remove", POOL, "bob", "--yes"])?;
+        self.operator("DELETE FROM meta.commits WHERE epoch = (SELECT max(epoch) FROM meta.commits)")?;
+        self.add_member("bob")
+    }
+}
+
+fn invite(by: &Device) -> Result<String> {
+    Ok(by.must(&["pool", "invite", POOL])?["invite"].as_str().context("an invite")?.to_owned())
+}
+
+fn warned(open: &mut OpenPool, words: &str) -> Result<()> {
+    let says = |event: &Value| event["text"].as_str().is_some_and(|text| text.contains(words));
+    open.wait_for(words, DEADLINE, |event| event["event"] == "warning" && says(event)).map(drop)
+}
+
+fn knows_the_secret(device: &Device) -> Result<bool> {
+    Ok(device.must(&["history"])?.to_string().contains(SECRET))
+}
+
+/// All have been in the pool, have their leaves, and are gone again.
+fn meet(people: [&Device; 3]) -> Result<()> {
+    let mut open = people.iter().map(|person| person.open(POOL)).collect::<Result<Vec<_>>>()?;
+    for person in people {
+        person.must(&["say", &person.name])?;
+        open.iter_mut().try_for_each(|open| open.wait_message(&person.name).map(drop))?;
+    }
+    open.iter_mut().try_for_each(|open| open.process.terminate(DEADLINE).map(drop))
+}
+
+#[test]
+fn a_member_a_device_or_a_key_that_the_cluster_adds_is_noticed_and_shown_nothing() -> Result<()> {
+    let (scene, [ann, bob, _]) = Scene::new()?;
+    let (mut at_ann, mut at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    ann.must(&["say", SECRET])?;
+    at_bob.wait_message(SECRET)?;
+
+    let spy = scene.person("spy")?;
+    scene.add_member("spy")?;
+    // The cluster sees passwords. It makes a device of Cid's, and gives it an account key of its own choice.
+    let double = scene.device("double")?;
+    double.log_in("cid", PASSWORD)?;
+    assert_eq!(double.run(&["open", POOL, "--detach"])?.code, Some(4));
+    let mut key = std::fs::read(scene.folder.path().join("cid/account.key"))?;
+    key[16..].fill(7);
+    std::fs::File::options()
+        .write(true)
+        .create_new(true)
+        .mode(0o600)
+        .open(double.home.join("account.key"))?
+        .write_all(&key)?;
+
+    let mut intruders = [spy.open(POOL)?, double.open(POOL)?];
+    warned(&mut at_ann, "says that spy belongs")?;
+    warned(&mut at_ann, "says that a device of cid belongs")?;
+    assert!(!knows_the_secret(&spy)? && !knows_the_secret(&double)?);
+    assert!(intruders.iter_mut().flat_map(OpenPool::seen).all(|event| event["event"] != "linked"));
+    let members = ann.must(&["pool", "members", POOL])?;
+    assert_eq!((&members[3]["login_name"], &members[3]["role"]), (&"spy".into(), &"unsigned".into()));
+    Ok(())
+}
+
+#[test]
+fn a_removal_that_the_cluster_hides_is_noticed_and_holds() -> Result<()> {
+    let (scene, [ann, bob, cid]) = Scene::new()?;
+    meet([&ann, &bob, &cid])?;
+    scene.hide_removal(&ann)?;
+
+    let (_at_bob, mut at_ann) = (bob.open(POOL)?, ann.open(POOL)?);
+    warned(&mut at_ann, "holds back")?;
+    ann.must(&["say", SECRET])?;
+    // By all that the cluster tells Cid, Bob belongs.
+    let mut at_cid = cid.open(POOL)?;
+    at_cid.wait_for("the removal", DEADLINE, |event| event["event"] == "member_out" && event["login_name"] == "bob")?;
+    warned(&mut at_cid, "holds back")?;
+    at_cid.wait_message(SECRET)?;
+    cid.must(&["say", &format!("so {SECRET}")])?;
+    at_ann.wait_message(&format!("so {SECRET}"))?;
+    assert!(!knows_the_secret(&bob)?);
+    Ok(())
+}
+
+#[test]
+fn a_cluster_that_forks_a_ledger_is_convicted_and_nothing_more_is_said() -> Result<()> {
+    let (scene, [ann, bob, cid]) = Scene::new()?;
+    meet([&ann, &bob, &cid])?;
+    scene.hide_removal(&ann)?;
+    // Takes the epoch that the removal had.
+    invite(&cid)?;
+
+    let (mut at_ann, mut at_cid) = (ann.open(POOL)?, cid.open(POOL)?);
+    warned(&mut at_ann, "two different changes")?;
+    warned(&mut at_cid, "two different changes")?;
+    assert_eq!(cid.run(&["say", SECRET])?.code, Some(4));
+    at_ann.process.terminate(DEADLINE)?;
+    at_cid.process.terminate(DEADLINE)?;
+    let _again = cid.open(POOL)?;
+    assert_eq!(cid.run(&["say", SECRET])?.code, Some(4), "the proof outlives a restart");
+    Ok(())
+}
+
+#[test]
+fn members_vote_a_message_out_and_their_owner_too() -> Result<()> {
+    let (_scene, [ann, bob, cid]) = Scene::new()?;
+    let (mut at_ann, mut at_bob, mut at_cid) = (ann.open(POOL)?, bob.open(POOL)?, cid.open(POOL)?);
+    ann.must(&["say", SECRET])?;
+    let message = at_bob.wait_message(SECRET)?;
+    let proposal = bob.must(&["propose", "retract", message["id"].as_str().context("an id")?])?["number"].to_string();
+    assert_eq!(bob.run(&["vote", &proposal, "yes"])?.code, Some(4), "who proposes has voted");
+    assert!(knows_the_secret(&ann)?);
+    at_cid.wait_for("the proposal", DEADLINE, |event| event["event"] == "proposal")?;
+    assert_eq!(cid.must(&["vote", &proposal, "yes"])?["outcome"], "passed");
+    at_ann.wait_for("the retraction", DEADLINE, |event| event["event"] == "retracted")?;
+    assert!(!knows_the_secret(&ann)?);
+
+    let ban = cid.must(&["propose", "ban", "ann"])?["number"].to_string();
+    assert_eq!(ann.must(&["vote", &ban, "no"])?["outcome"], "open");
+    assert_eq!(bob.must(&["vote", &ban, "yes"])?["outcome"], "passed");
+    at_ann.wait_for("the end", DEADLINE, |event| event["event"] == "closed")?;
+    assert_eq!(bob.must(&["pool", "show", POOL])?["role"], "owner");
+    assert_eq!(ann.run_with(&["pool", "join", "-"], &invite(&bob)?)?.code, Some(4));
+    bob.must(&["say", "under a new key"])?;
+    at_cid.wait_message("under a new key")?;
+    assert_eq!(cid.must(&["proposals"])?.as_array().map(Vec::len), Some(2));
+    Ok(())
+}
