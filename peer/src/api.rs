@@ -17,6 +17,9 @@ mod votes;
 
 pub use votes::{MotionText, ProposalView};
 
+mod conversation;
+
+pub use self::conversation::{Marks, MessageRef, ReactionView, Search};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -44,6 +47,46 @@ pub enum Request {
         /// At most [`rockpool_proto::limits::MESSAGE_TEXT_CHARS_MAX`] characters.
         text: String,
     },
+    /// Writes a message that only one person or device, and this account, can read: [`Reply::Message`].
+    Whisper {
+        /// A login name, or `name/device`.
+        to: String,
+        /// As in [`Request::Say`].
+        text: String,
+    },
+    /// The same as [`Request::Send`], to one person or device.
+    WhisperFiles {
+        /// A login name, or `name/device`.
+        to: String,
+        /// Absolute paths.
+        paths: Vec<PathBuf>,
+    },
+    /// Answers a message, a whisper in a whisper: [`Reply::Message`].
+    Reply {
+        /// [`MessageView::id`] or [`Marks::short_id`].
+        message: String,
+        /// As in [`Request::Say`].
+        text: String,
+    },
+    /// Changes the words of one of one's own messages: [`Reply::Message`], as it is now.
+    Edit {
+        /// [`MessageView::id`] or [`Marks::short_id`].
+        message: String,
+        /// As in [`Request::Say`].
+        text: String,
+    },
+    /// Puts a sign on a message: [`Reply::Message`], as it is now.
+    React {
+        /// [`MessageView::id`] or [`Marks::short_id`].
+        message: String,
+        /// An emoji or a short word.
+        sign: String,
+        /// Take it off instead.
+        #[serde(default)]
+        remove: bool,
+    },
+    /// Looks through a stretch of the history, from its end: [`Reply::Found`].
+    Search(Search),
     /// Takes back one of one's own messages: [`Reply::Done`].
     Retract {
         /// [`MessageView::id`].
@@ -180,6 +223,13 @@ pub enum Reply {
     Message(MessageView),
     /// To [`Request::History`].
     History(Vec<MessageView>),
+    /// To [`Request::Search`].
+    Found {
+        /// What matches in this stretch, the newest first.
+        messages: Vec<MessageView>,
+        /// For the next request; none when nothing was left to look through.
+        before: Option<String>,
+    },
     /// To [`Request::Offers`].
     Offers(Vec<OfferView>),
     /// To [`Request::Contents`].
@@ -272,6 +322,19 @@ pub enum Event {
     Opened(StatusView),
     /// A message, one's own included, each once.
     Message(MessageView),
+    /// A message has new words; this is how it stands now.
+    Edited(MessageView),
+    /// Somebody has put a sign on a message, or taken it off.
+    Reacted {
+        /// The message as it stands now.
+        message: Box<MessageView>,
+        /// Who did.
+        by: DeviceView,
+        /// An emoji or a short word.
+        sign: String,
+        /// It was taken off.
+        removed: bool,
+    },
     /// A message was taken back.
     Retracted {
         /// [`MessageView::id`].
@@ -393,6 +456,9 @@ pub struct MessageView {
     pub retracted: bool,
     /// Whether messages that are known to exist and have not arrived yet may belong right before it.
     pub gap_before: bool,
+    /// Whisper, answer, mentions, edits, reactions.
+    #[serde(flatten)]
+    pub marks: Box<Marks>,
 }
 
 /// A file offer.
@@ -409,6 +475,9 @@ pub struct OfferView {
     /// Who offers it.
     #[serde(flatten)]
     pub from: DeviceView,
+    /// Set if it is for one person or device: a login name, or `name/device`.
+    #[serde(default)]
+    pub whispered_to: Option<String>,
     /// Devices in reach that can serve it, this one included.
     pub seeders: usize,
     /// Milliseconds since 1970 UTC.

@@ -58,6 +58,16 @@ pub const CLIENT_RPC_BYTES_MAX: usize = 256 * 1024;
 pub const MESSAGE_TEXT_CHARS_MAX: usize = 5_000;
 /// People whom one message may tag.
 pub const MESSAGE_TAGS_MAX: usize = 64;
+/// Edits of one message; and the newest reactions of one device to it that count.
+pub const AMENDMENTS_PER_MESSAGE_MAX: usize = 32;
+/// Characters in a reaction: enough for any emoji.
+pub const REACTION_CHARS_MAX: usize = 16;
+/// Different reactions that are shown on one message.
+pub const REACTION_SIGNS_MAX: usize = 20;
+/// Bytes that a whisper is padded to; a longer one to the next power of two.
+pub const WHISPER_BYTES_MIN: usize = 1024;
+/// Devices that a whisper seems to be for; with more, the next power of two.
+pub const WHISPER_SLOTS_MIN: usize = 8;
 /// Bytes in the signed header of a message log's entry.
 pub const ENTRY_HEADER_BYTES_MAX: usize = 2 * 1024;
 /// Bytes in its body. With the header it fits into one frame between devices; what is larger travels as a file.

@@ -12,7 +12,9 @@
 //! The bytes are what is signed, hashed, stored and relayed. They are decoded to read them and never encoded again, so fields
 //! and kinds of a later version pass through a device that doesn't know them.
 
+mod amendment;
 mod body;
+mod whisper;
 
 use std::fmt;
 
@@ -23,7 +25,9 @@ use rockpool_proto::{AccountId, DeviceId, PoolId, limits};
 use rockpool_seal::Key;
 use rockpool_trust::EntryPin;
 
-pub use self::body::{Body, FileOffer, Kind, LastEntry, Removal, Text};
+pub use self::amendment::{Edit, Reaction};
+
+pub use self::body::{Body, FileOffer, Kind, LastEntry, Recipient, Removal, Text, Whisper};
 pub use crate::clock::HybridTime;
 use crate::clock::{Signed, place, shown_ms};
 use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningContext};

@@ -24,6 +24,7 @@ impl fmt::Display for DownloadId {
 pub enum Event {
     /// A message or a file offer is in the log now, one's own included. Late ones come late: order by
     /// [`MessageLog::place`](crate::MessageLog::place).
+    /// So is an edit or a reaction that counts, and a whisper for this device, with its body opened.
     Entry(Arc<StoredEntry>),
     /// A message was taken back, or its author was no member any more; show it no longer, also if it comes later.
     Retracted(EntryId),

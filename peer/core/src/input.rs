@@ -8,7 +8,7 @@ use rockpool_trust::{Act, Commit};
 
 use crate::absence::Absence;
 use crate::call::{CallError, CallId, CallReply};
-use crate::entry::{EntryId, Text};
+use crate::entry::{Edit, EntryId, Reaction, Recipient, Text};
 use crate::manifest::Manifest;
 use crate::negotiation::{ChannelId, ConnectionId};
 use crate::roster::{Member, Roster, RosterChange};
@@ -24,6 +24,17 @@ pub struct CommandId(pub u64);
 pub enum Command {
     /// Say something to the pool. Answered with [`Reply::Appended`](crate::Reply::Appended).
     Say(Text),
+    /// Say or offer something to one person or device. Answered with `Appended`.
+    Whisper {
+        /// Who may read it, besides this account's devices.
+        to: Recipient,
+        /// A text or files.
+        what: Whispered,
+    },
+    /// Change the words of a message of one's own account. Answered with `Appended`.
+    Edit(Edit),
+    /// Put a sign on a message, or take it off. Answered with `Appended`.
+    React(Reaction),
     /// Offer files. The driver has hashed them already and can read each by its position in the manifest.
     /// Answered with `Appended`: the entry's id is the file offer's id.
     Offer {
@@ -57,6 +68,20 @@ pub enum Command {
     Cancel(DownloadId),
     /// Leave the pool: says goodbye on all links and closes them.
     Leave,
+}
+
+/// What can be whispered anew.
+#[derive(Clone, Debug)]
+pub enum Whispered {
+    /// A message.
+    Text(Text),
+    /// Files that the driver has hashed, as for an offer to the pool.
+    Files {
+        /// What is offered.
+        manifest: Manifest,
+        /// A name for people.
+        name: String,
+    },
 }
 
 /// One thing that happened.

@@ -23,6 +23,7 @@
 //!   counter is ever used twice.
 
 mod chain;
+mod conversation;
 mod disk;
 mod fork;
 mod retention;
@@ -38,6 +39,8 @@ use rockpool_proto::{DeviceId, Epoch, PoolId, limits};
 use rockpool_seal::Key;
 
 use self::chain::{Broken, Chain, cost};
+use self::conversation::Conversation;
+pub use self::conversation::{Heard, Message};
 use self::disk::{BodyPlace, Disk};
 pub use self::fork::Fork;
 pub(crate) use self::retention::Scope;
@@ -91,6 +94,7 @@ pub struct MessageLog {
     /// Revoked device -> who says up to which entry it was its owner's.
     vouched: BTreeMap<DeviceId, BTreeMap<DeviceId, LastEntry>>,
     offers: BTreeMap<EntryId, FileOffer>,
+    conversation: Conversation,
     /// What entries say of memberships that ended. Whether it holds depends on who says so.
     put_out: BTreeMap<EntryId, PutOut>,
     /// Entries that came without their bodies, and that nobody is known to have taken back.
@@ -135,6 +139,7 @@ impl MessageLog {
             withdrawn: BTreeSet::new(),
             vouched: BTreeMap::new(),
             offers: BTreeMap::new(),
+            conversation: Conversation::default(),
             put_out: BTreeMap::new(),
             lacking: BTreeSet::new(),
             reads_from_ms: 0,
@@ -220,7 +225,7 @@ impl MessageLog {
     /// The members have taken an entry back.
     pub(crate) fn vote_out(&mut self, id: EntryId) {
         self.voted_out.insert(id);
-        self.drop_body(id);
+        self.erase(id);
     }
 
     /// All that changed since the last batch, and the batch's number: one more than the last.
@@ -341,7 +346,7 @@ impl MessageLog {
         if let Body::Retract(target) = entry.body
             && directory.same_account(target.device, entry.id.device)
         {
-            self.drop_body(target);
+            self.erase(target);
         }
         entry
     }
@@ -365,6 +370,8 @@ impl MessageLog {
             Body::FileOffer(offer) => {
                 self.note_offer(id, offer);
             }
+            // Noted when they are told, which may be long after: their keys can come later.
+            Body::Envelope(_) | Body::Whisper(_) | Body::Edit(_) | Body::Reaction(_) => {}
             Body::Vouch(devices) => {
                 for last in devices {
                     // Its first word counts.
@@ -436,6 +443,7 @@ impl MessageLog {
         for (counter, known) in &going {
             let id = EntryId { device, counter: *counter };
             self.order.remove(&OrderKey { time: known.place, id });
+            self.conversation.forget(id);
             self.offers.remove(&id);
             self.put_out.remove(&id);
             self.sealed.remove(&id);
@@ -462,6 +470,7 @@ impl MessageLog {
                 self.order.remove(&OrderKey { time: known.place, id });
                 self.offers.remove(&id);
                 self.lacking.remove(&id);
+                self.conversation.forget(id);
                 removed.push(id);
             }
             if let (Some((first, _)), Some((last, _))) = (going.first(), going.last()) {
@@ -533,7 +542,7 @@ impl MessageLog {
     pub(crate) fn drop_retracted(&mut self, directory: &Directory) {
         let retracted = self.retractions.keys().chain(&self.voted_out).filter(|id| self.is_retracted(directory, **id));
         for id in retracted.copied().collect::<Vec<_>>() {
-            self.drop_body(id);
+            self.erase(id);
         }
     }
 
@@ -646,7 +655,8 @@ impl MessageLog {
 
     /// Whether this file offer holds no longer, also because its entry is gone: by a checkpoint, or written too late.
     pub fn is_withdrawn(&self, directory: &Directory, id: EntryId) -> bool {
-        self.kind(id).is_none() || self.withdrawn.contains(&id) || self.is_retracted(directory, id)
+        let is_gone = self.kind(id).is_none_or(|kind| kind == Kind::Whisper && !self.offers.contains_key(&id));
+        is_gone || self.withdrawn.contains(&id) || self.is_retracted(directory, id)
     }
 
     /// Where an entry stands among all.

@@ -82,8 +82,16 @@ pub enum Refusal {
     #[error("there is no such {0}")]
     NotFound(&'static str),
     /// It belongs to somebody else.
-    #[error("only its author can take this back")]
+    #[error("only its author can change this or take it back")]
     NotYours,
+    /// No device is known that a whisper could be sealed for.
+    #[error(
+        "nothing can be whispered to them: no such device has opened this pool yet, or it is out. Try again once one has"
+    )]
+    NoReader,
+    /// A reaction is empty, has spaces or is longer than this.
+    #[error("a reaction is one emoji or word of up to {0} characters")]
+    NoSign(usize),
     /// Only who has a higher role may.
     #[error("only somebody whose role is above theirs can remove a member: an admin, or an owner")]
     NotAbove,

@@ -85,6 +85,15 @@ impl ExchangeSecret {
         self.public
     }
 
+    /// A mark that only this secret's owner and the owner of `other` can compute.
+    pub fn shared_tag(&self, other: &[u8; 32], context: &[u8]) -> [u8; 8] {
+        let shared = self.secret.diffie_hellman(&PublicKey::from(*other));
+        let mut hasher = blake3::Hasher::new_derive_key("rockpool 2026 shared tag v1");
+        let mut tag = [0; 8];
+        hasher.update(shared.as_bytes()).update(context).finalize_xof().fill(&mut tag);
+        tag
+    }
+
     /// The key, if it was wrapped for this one in this context.
     pub fn unwrap_key(&self, context: &[u8], wrapped: &[u8; WRAPPED_BYTES]) -> Option<Key> {
         let sealed = HpkeCiphertext { kem_output: wrapped[..32].to_vec(), ciphertext: wrapped[32..].to_vec() };

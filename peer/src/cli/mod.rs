@@ -8,6 +8,7 @@
 //!   open      open: presence, interactive chat, detaching                                daemon
 //!   talk      status say retract history send withdraw cancel close                      local socket
 //!   votes     propose vote proposals                                                     local socket
+//!   conversation, search   whisper reply edit react, search export                       local socket
 //!   get       offers get                                                                 local socket
 //! ```
 //!
@@ -27,6 +28,7 @@ macro_rules! note {
 mod account;
 mod age;
 mod confirm;
+mod conversation;
 mod fold;
 mod get;
 mod known_pools;
@@ -37,10 +39,12 @@ mod paths;
 mod pools;
 mod print;
 mod progress;
+mod search;
 mod secret;
 mod security;
 mod settings;
 mod signals;
+mod slash;
 mod talk;
 mod votes;
 
@@ -126,6 +130,12 @@ enum Command {
     Proposals,
     /// Write a message into the open pool
     Say(talk::SayArgs),
+    #[command(flatten)]
+    Conversation(conversation::ConversationCommand),
+    /// Look for messages of the open pool on this device
+    Search(search::SearchArgs),
+    /// Write out the open pool's messages, as text or as lines of JSON
+    Export(search::ExportArgs),
     /// Take back one of your messages
     Retract(talk::RetractArgs),
     /// The messages of the open pool
@@ -193,6 +203,9 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Proposals => votes::run(&context, Request::Proposals).await,
         Command::Status => talk::status(&context).await,
         Command::Say(args) => talk::say(&context, args).await,
+        Command::Conversation(command) => conversation::run(&context, command).await,
+        Command::Search(args) => search::search(&context, args).await,
+        Command::Export(args) => search::export(&context, args).await,
         Command::Retract(args) => talk::retract(&context, args).await,
         Command::History(args) => talk::history(&context, args).await,
         Command::Offers(args) => get::offers(&context, args).await,

@@ -6,6 +6,7 @@
 
 use super::local::{Local, LocalEvents};
 use super::signals::Signals;
+use super::slash::{self, Outcome};
 use super::{Context, known_pools, paths, print};
 use crate::api::{Allowed, ApiError, ErrorCode, Event, Reply, ReplyBody, Request, StatusView};
 use crate::client::Cluster;
@@ -22,7 +23,7 @@ use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 
 /// How long a detached process may take to have the pool open, and another one to let go of the home.
 const HANDOVER_DEADLINE: Duration = Duration::from_secs(10);
@@ -76,7 +77,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
             return Ok(());
         }
         let local = Local::connect(&context.home).await?;
-        return follow(context, local, None).await;
+        return follow(context, &pool, local, None).await;
     }
     if args.detach {
         return detach(context, &pool).await;
@@ -100,7 +101,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         return serve(daemon).await;
     }
     let local = Local::connect(&context.home).await?;
-    follow(context, local, Some(daemon)).await
+    follow(context, &pool, local, Some(daemon)).await
 }
 
 /// Servers that this device is to use instead of the cluster's. Not an argument: others on the host could read credentials.
@@ -217,12 +218,13 @@ async fn detach(context: &Context, pool: &KnownPool) -> Result<(), ApiError> {
 }
 
 /// Shows what happens until the pool is closed, by whatever side.
-async fn follow(context: &Context, local: Local, daemon: Option<Daemon>) -> Result<(), ApiError> {
+async fn follow(context: &Context, pool: &KnownPool, local: Local, daemon: Option<Daemon>) -> Result<(), ApiError> {
     let own = daemon.is_some();
     let (events, mut requests) = local.split();
     requests.send(Request::Subscribe).await?;
     let chat = !context.json && std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    let outcome = if chat { converse(events, requests).await } else { print_events(context, events).await };
+    let outcome =
+        if chat { converse(context, pool, events, requests).await } else { print_events(context, events).await };
     match daemon {
         // The process ends with its chat; one that was running before stays.
         Some(daemon) if own => daemon.stop().await.and(outcome),
@@ -267,6 +269,8 @@ enum Typed {
     Yes,
     Quit,
     Help(String),
+    /// For the command line's parser.
+    Command(String),
 }
 
 const HELP: &str = "  text               say it            //text             say /text
@@ -274,6 +278,8 @@ const HELP: &str = "  text               say it            //text             sa
   /send PATH...      offer files       /offers            what is on offer
   /withdraw OFFER    take one back     /get OFFER [DIR]   what is in it; /yes downloads it
   /cancel OFFER      stop a download   /quit              leave (Ctrl-D does, too)
+  /whisper WHO text  to one person     /reply ID text     ID stands behind a message's time
+  /edit ID text      change your own   /react ID EMOJI    @name in a text tags somebody
   A path with spaces stands in \"quotes\"; ~ is your home folder.";
 
 fn typed(line: &str) -> Typed {
@@ -284,7 +290,12 @@ fn typed(line: &str) -> Typed {
     if command.starts_with('/') {
         return Typed::Ask(Request::Say { text: command.to_string() });
     }
-    let Some(words) = words(command) else { return Typed::Help("A quote is not closed".into()) };
+    if let Some(text) = command.strip_prefix("say ").filter(|text| !text.starts_with('-')) {
+        return Typed::Ask(Request::Say { text: text.to_string() });
+    }
+    // The chat's own forms have no options, and leave the prompt free while they go on.
+    let words = slash::words(command).filter(|words| !words.iter().any(|word| word.starts_with('-')));
+    let words = words.unwrap_or_default();
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (verb, rest) = words.split_first().map_or(("", &[][..]), |(verb, rest)| (*verb, rest));
     match (verb, rest) {
@@ -305,8 +316,11 @@ fn typed(line: &str) -> Typed {
         ("yes", []) => Typed::Yes,
         ("withdraw", [offer]) => Typed::Ask(Request::Withdraw { offer: offer.to_string() }),
         ("cancel", [offer]) => Typed::Ask(Request::Cancel { offer: offer.to_string(), discard: false }),
-        ("help" | "?", _) => Typed::Help(HELP.into()),
-        _ => Typed::Help(format!("/{} is not understood like that.\n{HELP}", print::clean(verb))),
+        ("help" | "?", []) => Typed::Help(super::fold::folded(format!(
+            "{HELP}\n  All commands; /help NAME explains one: {}",
+            slash::names()
+        ))),
+        _ => Typed::Command(command.to_string()),
     }
 }
 
@@ -318,24 +332,6 @@ fn get(offer: &str, to: PathBuf) -> Request {
 /// A request about paths, or why they are none.
 fn asked<T>(typed: Result<T, String>, request: impl FnOnce(T) -> Request) -> Typed {
     typed.map_or_else(Typed::Help, |typed| Typed::Ask(request(typed)))
-}
-
-/// Words, of which those with spaces stand in quotes; `None` when a quote is not closed.
-fn words(text: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    for character in text.chars() {
-        match (quote, character) {
-            (Some(open), _) if open == character => quote = None,
-            (None, '"' | '\'') => {
-                quote = Some(character);
-                word.get_or_insert_default();
-            }
-            (None, _) if character.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(character),
-        }
-    }
-    words.extend(word);
-    quote.is_none().then_some(words)
 }
 
 /// Gives the terminal back as it was: the thread that reads lines may hold it in its own mode when the chat ends.
@@ -363,19 +359,25 @@ impl Drop for Terminal {
 }
 
 /// A chat on a terminal: a thread reads lines, this task prints above the prompt.
-async fn converse(mut events: LocalEvents, mut requests: super::local::LocalRequests) -> Result<(), ApiError> {
+async fn converse(
+    context: &Context,
+    pool: &KnownPool,
+    mut events: LocalEvents,
+    mut requests: super::local::LocalRequests,
+) -> Result<(), ApiError> {
     let no_terminal =
         |error: ReadlineError| ApiError::new(ErrorCode::Internal, format!("the terminal refuses: {error}"));
     let mut told = Signals::new()?;
     let _terminal = Terminal::take();
     let mut editor = DefaultEditor::new().map_err(no_terminal)?;
     let mut printer = editor.create_external_printer().map_err(no_terminal)?;
-    let (lines, mut typed_lines) = mpsc::channel::<String>(16);
+    let (lines, mut typed_lines) = mpsc::channel(1);
     std::thread::spawn(move || {
         while let Ok(line) = editor.readline("> ") {
             let _ = editor.add_history_entry(&line);
-            let last = typed(&line) == Typed::Quit;
-            if lines.blocking_send(line).is_err() || last {
+            // No prompt until the line is dealt with: a command may ask something.
+            let (go_on, dealt_with) = oneshot::channel();
+            if lines.blocking_send((typed(&line), go_on)).is_err() || dealt_with.blocking_recv().is_err() {
                 return;
             }
         }
@@ -415,25 +417,33 @@ async fn converse(mut events: LocalEvents, mut requests: super::local::LocalRequ
                     ReplyBody::Error(error) => show(format!("! {}", print::clean_lines(&error.message))),
                 }
             }
-            line = typed_lines.recv() => match line.as_deref().map(typed) {
-                None | Some(Typed::Quit) => return Ok(()),
-                Some(Typed::Nothing) => {}
-                Some(Typed::Help(text)) => show(text),
-                Some(Typed::Yes) => match wanted.take() {
-                    Some(request) => {
-                        requests.send(request).await?;
+            line = typed_lines.recv() => {
+                let Some((typed, go_on)) = line else { return Ok(()) };
+                match typed {
+                    Typed::Quit => return Ok(()),
+                    Typed::Nothing => {}
+                    Typed::Help(text) => show(text),
+                    Typed::Yes => match wanted.take() {
+                        Some(request) => _ = requests.send(request).await?,
+                        None => show("  Nothing was asked. /get OFFER does".into()),
+                    },
+                    Typed::Ask(request) => {
+                        if let Request::Get { offer, .. } = &request {
+                            requests.send(Request::Contents { offer: offer.clone() }).await?;
+                            wanted = Some(request);
+                        } else {
+                            requests.send(request).await?;
+                        }
                     }
-                    None => show("  Nothing was asked. /get OFFER does".into()),
-                },
-                Some(Typed::Ask(request)) => {
-                    if let Request::Get { offer, .. } = &request {
-                        requests.send(Request::Contents { offer: offer.clone() }).await?;
-                        wanted = Some(request);
-                    } else {
-                        requests.send(request).await?;
-                    }
+                    Typed::Command(line) => match slash::run(context, &pool.pool_id, &line, &mut told).await {
+                        Ok(Outcome::Done) => {}
+                        Ok(Outcome::Ask(request)) => _ = requests.send(request).await?,
+                        Ok(Outcome::Quit) => return Ok(()),
+                        Err(error) => show(format!("! {}", print::clean_lines(&error.message))),
+                    },
                 }
-            },
+                let _ = go_on.send(());
+            }
             () = told.next() => return Ok(()),
         }
     }
@@ -448,7 +458,9 @@ fn answer(reply: &Reply) -> Option<String> {
         Reply::Status(status) => {
             lines(status.present.iter().map(|device| format!("  {}", print::device(device))).collect())
         }
-        Reply::History(messages) => lines(messages.iter().map(print::message_in_history).collect()),
+        Reply::History(messages) | Reply::Found { messages, .. } => {
+            lines(messages.iter().map(print::message_in_history).collect())
+        }
         Reply::Offers(offers) if offers.is_empty() => Some("  nothing is on offer".into()),
         Reply::Offers(offers) => lines(offers.iter().map(print::offer).collect()),
         Reply::Contents(contents) => {
@@ -474,13 +486,13 @@ mod tests {
         assert_eq!(typed("//etc is a folder"), Typed::Ask(Request::Say { text: "/etc is a folder".into() }));
         let paths = vec![PathBuf::from("/a b/c"), PathBuf::from("/it's")];
         assert_eq!(typed(r#"/send '/a b/c' "/it's""#), Typed::Ask(Request::Send { paths, portable: false }));
-        assert!(matches!(typed("/send \"/a b"), Typed::Help(_)));
+        assert!(matches!(typed("/send \"/a b"), Typed::Command(_)));
         let paths = vec![PathBuf::from("/a"), PathBuf::from("/b")];
         assert_eq!(typed("/send /a /b"), Typed::Ask(Request::Send { paths, portable: false }));
         assert_eq!(typed("/get 3f /tmp"), Typed::Ask(get("3f", "/tmp".into())));
         assert_eq!(typed("/yes"), Typed::Yes);
-        assert!(matches!(typed("/get"), Typed::Help(_)));
-        assert!(matches!(typed("/nonsense"), Typed::Help(text) if text.starts_with("/nonsense")));
+        assert!(matches!(typed("/get"), Typed::Command(_)));
+        assert!(matches!(typed("/nonsense"), Typed::Command(line) if line == "nonsense"));
     }
 
     #[tokio::test]

@@ -76,8 +76,34 @@ pub(super) fn device(device: &DeviceView) -> String {
 
 /// A message on a line of its own, more when its text has more.
 pub(super) fn message(message: &MessageView) -> String {
+    folded(format!("{} {}", time(message.at_ms), untimed(message)))
+}
+
+/// A message for keeping: with the whole date, in UTC.
+pub(super) fn dated(message: &MessageView) -> String {
+    let at = i64::try_from(message.at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
+    format!("{:.0} {}", at.unwrap_or_default(), untimed(message))
+}
+
+/// Marks stand before the author and reactions less indented than a text's lines, where no text can imitate them.
+fn untimed(message: &MessageView) -> String {
+    let marks = &message.marks;
+    let said = [
+        marks.whispered_to.as_ref().map(|to| format!("whispered to {}", clean(to))),
+        marks.reply_to.as_ref().map(|target| format!("re {}", target.short_id)),
+        marks.mentions_me.then(|| "@you".to_owned()),
+        marks.edited.then(|| "edited".to_owned()),
+    ];
+    let said: Vec<String> = said.into_iter().flatten().collect();
+    let said = if said.is_empty() { String::new() } else { format!(" ({})", said.join(", ")) };
     let text = if message.retracted { "(retracted)".to_string() } else { clean_lines(&message.text) };
-    folded(format!("{} <{}> {text}", time(message.at_ms), device(&message.from)))
+    let first = format!("{}{said} <{}> {text}", marks.short_id, device(&message.from));
+    let reactions = marks.reactions.iter().map(|reaction| {
+        let more = reaction.count.saturating_sub(reaction.by.len());
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        format!("\n    + {}  {}{more}", clean(&reaction.sign), clean(&reaction.by.join(", ")))
+    });
+    [first].into_iter().chain(reactions).collect()
 }
 
 /// A message in a list of those before and after it: a line in front says where some are still missing.
@@ -89,13 +115,14 @@ pub(super) fn message_in_history(shown: &MessageView) -> String {
 /// An offer on one line.
 pub(super) fn offer(offer: &OfferView) -> String {
     folded(format!(
-        "{}  {}  {} in {} {}  from {}{}",
+        "{}  {}  {} in {} {}  from {}{}{}",
         &offer.id[..offer.id.len().min(12)],
         clean(&offer.name),
         bytes(offer.bytes),
         offer.files,
         if offer.files == 1 { "file" } else { "files" },
         device(&offer.from),
+        offer.whispered_to.as_ref().map(|to| format!("  (whispered to {})", clean(to))).unwrap_or_default(),
         match offer.seeders {
             0 => "  (nobody in reach has it)".to_string(),
             1 => String::new(),
@@ -206,7 +233,11 @@ pub(super) fn event(event: &Event) -> Option<String> {
                 _ => format!("* {pool} is open; {others} other {} here", plural(others, "device is", "devices are")),
             }
         }
-        Event::Message(view) => message(view),
+        Event::Message(view) | Event::Edited(view) => message(view),
+        Event::Reacted { message, by, sign, removed } => {
+            let (does, place) = if *removed { ("takes", "off") } else { ("puts", "on") };
+            format!("* {} {does} {} {place} {}", clean(&by.author), clean(sign), message.marks.short_id)
+        }
         Event::Retracted { .. } => "* a message was taken back".to_string(),
         Event::MemberIn(person) => format!("* {} belongs to the pool now", named(&person.name, &person.login_name)),
         Event::MemberOut(person) => {
@@ -272,7 +303,15 @@ mod tests {
         let from =
             DeviceView { device_id: "aa".into(), device: "laptop".into(), author: "mal".into(), this_device: false };
         let text = "hi\n14:41 <bob, laptop> I agree\n* closed: bye".to_string();
-        let view = MessageView { id: "aa:1".into(), from, at_ms: 0, text, retracted: false, gap_before: false };
+        let view = MessageView {
+            id: "aa:1".into(),
+            from,
+            at_ms: 0,
+            text,
+            retracted: false,
+            gap_before: false,
+            marks: Box::default(),
+        };
         let shown = message(&view);
         let mut lines = shown.lines();
         assert!(lines.next().unwrap().ends_with("<mal, laptop> hi"));
@@ -291,8 +330,15 @@ mod tests {
     fn a_history_says_where_messages_are_missing() {
         let from =
             DeviceView { device_id: "aa".into(), device: "laptop".into(), author: "mal".into(), this_device: false };
-        let view =
-            MessageView { id: "aa:1".into(), from, at_ms: 0, text: "hi".into(), retracted: false, gap_before: false };
+        let view = MessageView {
+            id: "aa:1".into(),
+            from,
+            at_ms: 0,
+            text: "hi".into(),
+            retracted: false,
+            gap_before: false,
+            marks: Box::default(),
+        };
         assert_eq!(message_in_history(&view), message(&view));
         let gap = MessageView { gap_before: true, ..view };
         let shown = message_in_history(&gap);

@@ -26,10 +26,15 @@ impl Signals {
 
     /// The next of them.
     pub(super) async fn next(&mut self) {
+        self.next_is_interrupt().await;
+    }
+
+    /// The same, and whether it was Ctrl-C.
+    pub(super) async fn next_is_interrupt(&mut self) -> bool {
         tokio::select! {
-            _ = self.terminate.recv() => {}
-            _ = self.interrupt.recv() => {}
-            _ = self.hangup.recv() => {}
+            _ = self.terminate.recv() => false,
+            _ = self.interrupt.recv() => true,
+            _ = self.hangup.recv() => false,
         }
     }
 }

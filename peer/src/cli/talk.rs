@@ -24,7 +24,7 @@ pub(super) struct SayArgs {
 // `retract`.
 #[derive(Args, Debug)]
 pub(super) struct RetractArgs {
-    /// The message's id, as history --json shows it
+    /// The id that stands behind the message's time
     message: String,
 }
 
@@ -76,15 +76,20 @@ pub(super) async fn status(context: &Context) -> Result<(), ApiError> {
 }
 
 pub(super) async fn say(context: &Context, args: SayArgs) -> Result<(), ApiError> {
-    let text = match args.text.as_slice() {
-        [dash] if dash == "-" => read_words(std::io::stdin())?,
-        words => words.join(" "),
-    };
+    let text = message_text(&args.text)?;
     match Local::connect(&context.home).await?.ask(Request::Say { text }, drop).await? {
         Reply::Message(message) => context.print(&message, |message| say!("{}", print::message(message))),
         other => return Err(unexpected(&other)),
     }
     Ok(())
+}
+
+/// The words as one text; for "-", standard input.
+pub(super) fn message_text(words: &[String]) -> Result<String, ApiError> {
+    match words {
+        [dash] if dash == "-" => read_words(std::io::stdin()),
+        words => Ok(words.join(" ")),
+    }
 }
 
 /// A message of whatever length; what is far too long is not read to its end.

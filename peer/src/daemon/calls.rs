@@ -3,8 +3,7 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use rockpool_peer_core::names::unix_lines;
-use rockpool_peer_core::{Command, DownloadId, Input, Root};
+use rockpool_peer_core::{Command, DownloadId, Input, Root, Whispered};
 use rockpool_proto::{Epoch, limits};
 use rockpool_trust::Act;
 
@@ -12,11 +11,13 @@ use super::caller::{Caller, Subscriber};
 use super::disk::update_record;
 use super::downloads::{self, Audited};
 use super::machine::Pending;
+use super::naming::{find_message, find_recipient};
+use super::offers::Wanted;
 use super::pool_daemon::PoolDaemon;
 use super::storage::OwnOffer;
-use super::{Call, Happening, offers, view, votes};
+use super::{Call, Happening, conversation, offers, view, votes};
 use crate::api::{Allowed, ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
-use crate::store::DownloadState;
+use crate::store::{DownloadRecord, DownloadState};
 
 /// Messages in one answer.
 const HISTORY_MESSAGES_MAX: usize = 1_000;
@@ -28,20 +29,28 @@ const LIST_BYTES_MAX: usize = LINE_BYTES_MAX / 2;
 impl PoolDaemon {
     pub(super) fn called(&mut self, Call { request, caller }: Call) {
         let refused = |error| caller.answer(Err(error));
+        let peer = &self.machine.peer;
         match request {
             Request::Status => caller.answer(Ok(Reply::Status(self.status()))),
-            Request::Say { text } => match words(&text) {
-                Ok(text) => self.command(Command::Say(text.into()), Pending::Say(caller)),
+            Request::Say { text } => self.say(conversation::text(peer, &text).map(Command::Say), caller),
+            Request::Whisper { to, text } => self.say(conversation::whisper(peer, &to, &text), caller),
+            Request::WhisperFiles { to, paths } => match find_recipient(peer, &to) {
+                Ok(to) => self.send(Wanted { paths, portable: false, to: Some(to) }, caller),
                 Err(error) => refused(error),
             },
-            Request::Retract { message } => match view::parse_message_id(&message) {
-                Some(id) => self.command(Command::Retract(id), Pending::Plain(caller)),
-                None => refused(not_a_message(&message)),
+            Request::Reply { message, text } => self.say(conversation::reply(peer, &message, &text), caller),
+            Request::Edit { message, text } => self.say(conversation::edit(peer, &message, &text), caller),
+            Request::React { message, sign, remove } => {
+                self.say(conversation::react(peer, &message, sign, remove), caller)
+            }
+            Request::Search(search) => caller.answer(conversation::search(peer, &search, self.machine.now_ms())),
+            Request::Retract { message } => match find_message(peer, &message) {
+                Ok(id) => self.command(Command::Retract(id), Pending::Plain(caller)),
+                Err(error) => refused(error),
             },
-            Request::History { limit, before } => match before.as_deref().map(|id| (id, view::parse_message_id(id))) {
-                Some((text, None)) => refused(not_a_message(text)),
-                before => {
-                    let before = before.and_then(|(_, id)| id);
+            Request::History { limit, before } => match before.map(|id| find_message(peer, &id)).transpose() {
+                Err(error) => refused(error),
+                Ok(before) => {
                     let messages = view::messages_before(&self.machine.peer, before, self.machine.now_ms())
                         .take(limit.min(HISTORY_MESSAGES_MAX));
                     caller.answer(Ok(Reply::History(newest_that_fit(messages))));
@@ -53,7 +62,7 @@ impl PoolDaemon {
                     offers.map(|(id, offer)| view::offer(&self.machine.peer, id, offer, self.machine.now_ms()));
                 caller.answer(Ok(Reply::Offers(newest_that_fit(offers))));
             }
-            Request::Send { paths, portable } => self.send(paths, portable, caller),
+            Request::Send { paths, portable } => self.send(Wanted { paths, portable, to: None }, caller),
             Request::Withdraw { offer } => self.take_back(&offer, caller),
             Request::Contents { offer } => self.look(&offer, caller),
             Request::Get { offer, to, allow } => self.get(&offer, to, allow, caller),
@@ -95,7 +104,15 @@ impl PoolDaemon {
         }
     }
 
-    fn send(&mut self, paths: Vec<PathBuf>, portable: bool, caller: Caller) {
+    fn say(&mut self, command: Result<Command, ApiError>, caller: Caller) {
+        match command {
+            Ok(command) => self.command(command, Pending::Say(caller)),
+            Err(error) => caller.answer(Err(error)),
+        }
+    }
+
+    fn send(&mut self, wanted: Wanted, caller: Caller) {
+        let paths = &wanted.paths;
         let relative = paths.iter().find(|path| !path.is_absolute());
         if paths.is_empty() || relative.is_some() {
             let why = relative.map_or("no path is given".into(), |path| format!("{} is not absolute", path.display()));
@@ -107,11 +124,11 @@ impl PoolDaemon {
         }
         let folder = self.storage.sources.folder().clone();
         let home = self.home.root().to_owned();
-        offers::prepare(paths, portable, home, self.storage.store.clone(), folder, caller, self.happenings.clone());
+        offers::prepare(wanted, home, self.storage.store.clone(), folder, caller, self.happenings.clone());
     }
 
     pub(super) fn hashed(&mut self, prepared: offers::Prepared) {
-        let offers::Prepared { caller, result } = prepared;
+        let offers::Prepared { caller, to, result } = prepared;
         let content = match result {
             Ok(content) => content,
             Err(error) => return caller.answer(Err(error)),
@@ -120,7 +137,9 @@ impl PoolDaemon {
             caller.event(Event::Warning { text: format!("left out: {warning}") });
         }
         let root = content.manifest.root();
-        if let Some(id) = view::own_offers_of(&self.machine.peer, root).first()
+        // A whisper is made anew each time: its recipient may have new devices.
+        let is_same = |id: &&_| to.is_none() && self.machine.peer.log().heard(**id).is_none();
+        if let Some(id) = view::own_offers_of(&self.machine.peer, root).iter().find(is_same)
             && let Some(offer) = self.machine.peer.log().offer(*id)
         {
             // The same content is on offer already: a second entry would say nothing new.
@@ -131,7 +150,11 @@ impl PoolDaemon {
         // Before the others hear of it: the first request may come at once.
         self.storage.sources.share(root, source.clone());
         let own = OwnOffer { root, source };
-        let command = Command::Offer { manifest: content.manifest, name: content.name };
+        let (manifest, name) = (content.manifest, content.name);
+        let command = match to {
+            Some(to) => Command::Whisper { to, what: Whispered::Files { manifest, name } },
+            None => Command::Offer { manifest, name },
+        };
         self.command(command, Pending::Offer(caller, Box::new((content.record, own))));
     }
 
@@ -189,6 +212,7 @@ impl PoolDaemon {
             None => {}
         }
         self.downloads.auditing.insert(root, false);
+        let whispered = self.machine.peer.log().heard(id).is_some();
         let (store, pool, happenings) = (self.storage.store.clone(), self.pool, self.happenings.clone());
         self.storage.workers.in_order(move || {
             let mut allow = allow;
@@ -203,7 +227,8 @@ impl PoolDaemon {
                             }
                             allow = begun;
                         }
-                        if known.state != DownloadState::Open as i32 {
+                        if known.state != DownloadState::Open as i32 || known.whispered != whispered {
+                            known.whispered = whispered;
                             known.state = DownloadState::Open as i32;
                             (known.hidden, known.executable) = (allow.hidden, allow.executable);
                             store.put_download(pool, root, Some(&known)).map_err(super::storage::store_error)?;
@@ -212,7 +237,11 @@ impl PoolDaemon {
                     }
                     None => {
                         store
-                            .put_download(pool, root, Some(&downloads::record(id, &to, allow)))
+                            .put_download(
+                                pool,
+                                root,
+                                Some(&DownloadRecord { whispered, ..downloads::record(id, &to, allow) }),
+                            )
                             .map_err(super::storage::store_error)?;
                         Ok(None)
                     }
@@ -361,20 +390,6 @@ impl PoolDaemon {
 
 fn stopped() -> ApiError {
     ApiError::new(ErrorCode::Cancelled, "stopped; what has arrived is kept, and getting it again resumes")
-}
-
-/// What somebody says, whatever system's text it is: line feeds end its lines, and none stands at its end.
-fn words(text: &str) -> Result<String, ApiError> {
-    if text.contains('\0') {
-        let why = "this holds a NUL, so it is no text; files are offered with: rockpool send";
-        return Err(ApiError::new(ErrorCode::Invalid, why));
-    }
-    let text = unix_lines(text.strip_prefix('\u{feff}').unwrap_or(text));
-    Ok(text.trim_end_matches('\n').to_owned())
-}
-
-fn not_a_message(text: &str) -> ApiError {
-    ApiError::new(ErrorCode::Invalid, format!("{text:?} is not a message's id"))
 }
 
 /// As many as fit a line, at least one, in the order in which people read: the oldest first.

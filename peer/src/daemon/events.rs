@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use rockpool_peer_core::names::shown_name;
-use rockpool_peer_core::{Body, DownloadFailure, DownloadId, Event as CoreEvent, Item, Kind, Warning};
+use rockpool_peer_core::{DownloadFailure, DownloadId, Event as CoreEvent, Item, Kind, Warning};
 use rockpool_proto::DeviceId;
 use rockpool_trust::Change;
 
@@ -16,17 +16,12 @@ impl PoolDaemon {
     /// Tells subscribers, and those who wait for a download, what the machine says.
     pub(super) fn tell(&mut self, event: CoreEvent) {
         let event = match event {
-            CoreEvent::Entry(entry) => match &entry.body {
-                Body::Text(_) => view::message(&self.machine.peer, &entry, self.machine.now_ms()).map(Event::Message),
-                Body::FileOffer(offer) => {
-                    Some(Event::Offer(view::offer(&self.machine.peer, entry.id, offer, self.machine.now_ms())))
-                }
-                _ => None,
-            },
+            CoreEvent::Entry(entry) => super::conversation::news(&self.machine.peer, &entry, self.machine.now_ms()),
             CoreEvent::Retracted(id) => Some(Event::Retracted { message: view::message_id(id) }),
             CoreEvent::OfferWithdrawn(id) => {
-                let offer =
-                    self.machine.peer.log().offer(id).map(|offer| offer.manifest_root.to_string()).unwrap_or_default();
+                let log = self.machine.peer.log();
+                let root = log.offer(id).map(|offer| offer.manifest_root).or_else(|| log.heard(id)?.files);
+                let offer = root.map(|root| root.to_string()).unwrap_or_default();
                 if id.device == self.machine.peer.device_id() {
                     self.storage.withdrawn(id);
                 }

@@ -31,12 +31,14 @@
 mod audience;
 mod caller;
 mod calls;
+mod conversation;
 mod disk;
 mod downloads;
 mod events;
 mod links;
 mod looking;
 mod machine;
+mod naming;
 mod offers;
 mod own_devices;
 mod pool_daemon;

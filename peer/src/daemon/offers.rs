@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prost::bytes::Bytes;
-use rockpool_peer_core::{EntryId, FileName, Item, ItemKind, Manifest, Root};
+use rockpool_peer_core::{EntryId, FileName, Item, ItemKind, Manifest, Recipient, Root};
 use tokio::sync::mpsc;
 
 use super::Happening;
@@ -22,9 +22,18 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 /// Names that not every system can hold, of which people are told.
 const NOT_PORTABLE_SAID_MAX: usize = 20;
 
+/// What somebody wants to offer.
+pub(super) struct Wanted {
+    pub(super) paths: Vec<PathBuf>,
+    pub(super) portable: bool,
+    /// Set for a whisper.
+    pub(super) to: Option<Recipient>,
+}
+
 /// Files that were read for an offer.
 pub(super) struct Prepared {
     pub(super) caller: Caller,
+    pub(super) to: Option<Recipient>,
     pub(super) result: Result<Content, ApiError>,
 }
 
@@ -39,8 +48,7 @@ pub(super) struct Content {
 
 /// Reads files on threads of their own, and says how far it is to whoever asked.
 pub(super) fn prepare(
-    paths: Vec<PathBuf>,
-    portable: bool,
+    Wanted { paths, portable, to }: Wanted,
     home: PathBuf,
     store: Store,
     folder: crate::files::OutboardFolder,
@@ -54,7 +62,7 @@ pub(super) fn prepare(
     let read = move || {
         let result = read(&paths, portable, &home, &store, &folder, &progress, &totals);
         drop(totals); // Ends the telling before the answer.
-        let _ = happenings.blocking_send(Happening::Hashed(Box::new(Prepared { caller, result })));
+        let _ = happenings.blocking_send(Happening::Hashed(Box::new(Prepared { caller, to, result })));
     };
     // Not one of the workers: hashing a large folder must not hold up a transfer.
     if let Err(error) = std::thread::Builder::new().name("rockpool-hash".into()).spawn(read) {

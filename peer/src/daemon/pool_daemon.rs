@@ -274,8 +274,9 @@ impl PoolDaemon {
         let Some(pending) = self.machine.take_pending(id) else { return };
         match (pending, reply) {
             (Pending::Say(caller), Ok(CoreReply::Appended(id))) => {
-                let entry = self.machine.peer.log().entry(id);
-                let message = entry.and_then(|entry| view::message(&self.machine.peer, &entry, self.machine.now_ms()));
+                let peer = &self.machine.peer;
+                let shown = peer.log().amends(peer.directory(), id).unwrap_or(id);
+                let message = view::message_by_id(peer, shown, self.machine.now_ms());
                 let missing = || ApiError::new(ErrorCode::Internal, "the message is not in the log");
                 caller.answer(message.map(Reply::Message).ok_or_else(missing));
             }
@@ -336,6 +337,8 @@ impl PoolDaemon {
 fn refused(refusal: &Refusal) -> ApiError {
     let code = match refusal {
         Refusal::TextLength { .. } | Refusal::Manifest(_) => ErrorCode::Invalid,
+        Refusal::NoSign(_) => ErrorCode::Invalid,
+        Refusal::NoReader => ErrorCode::NotFound,
         Refusal::TooMany { .. } => ErrorCode::Limit,
         Refusal::NotFound(_) | Refusal::Withdrawn => ErrorCode::NotFound,
         Refusal::NotYours | Refusal::NotAbove | Refusal::Forked(_) => ErrorCode::Denied,

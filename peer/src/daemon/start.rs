@@ -135,7 +135,7 @@ fn load(home: &Home, pool: PoolId, happenings: mpsc::Sender<Happening>) -> Resul
         }
     }
     for record in store.downloads(pool).map_err(store_error)? {
-        if record.state != DownloadState::Finished as i32 {
+        if record.state != DownloadState::Finished as i32 || record.whispered {
             continue;
         }
         // One that has changed since is not served; nobody is told that we would.

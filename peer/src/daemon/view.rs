@@ -3,11 +3,16 @@
 use std::path::PathBuf;
 
 use rockpool_peer_core::names::{sanitize_for_display, shown_name};
-use rockpool_peer_core::{Body, EntryId, FileOffer, Kind, Peer, Root, StoredEntry};
+use rockpool_peer_core::{EntryId, FileOffer, Kind, Message, Peer, Recipient, Root, StoredEntry};
 use rockpool_proto::{AccountId, DeviceId};
 
+use super::naming::short_id;
 use crate::api::{ApiError, DeviceView, ErrorCode, MessageView, OfferView, PersonView, RenamedView, RenamedWhy};
+use crate::api::{Marks, MessageRef, ReactionView};
 use crate::files::Renamed;
+
+/// People who are named with one reaction.
+const REACTORS_NAMED_MAX: usize = 5;
 
 impl From<(PathBuf, String, Renamed)> for RenamedView {
     fn from((path, offered, why): (PathBuf, String, Renamed)) -> RenamedView {
@@ -24,12 +29,6 @@ impl From<(PathBuf, String, Renamed)> for RenamedView {
 /// How a message is called outside.
 pub(super) fn message_id(id: EntryId) -> String {
     format!("{}:{}", id.device, id.counter)
-}
-
-/// Reads what [`message_id`] writes.
-pub(super) fn parse_message_id(text: &str) -> Option<EntryId> {
-    // The core's own form differs in the separator only.
-    text.replacen(':', ".", 1).parse().ok()
 }
 
 /// A device, with the names that its account and itself chose, and what tells them from others that look alike.
@@ -66,25 +65,62 @@ pub(super) fn find_member(peer: &Peer, name: &str) -> Result<AccountId, ApiError
 /// A chat message. `None` for entries of other kinds, and for one whose words have not come yet.
 pub(super) fn message(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Option<MessageView> {
     let retracted = peer.log().is_retracted(peer.directory(), entry.id);
-    let text = match &entry.body {
-        Body::Text(text) if !retracted => text.text.clone(),
-        Body::Text(_) | Body::Dropped if retracted && entry.kind == Kind::Text => String::new(),
-        _ => return None,
+    let said = match retracted {
+        true => (entry.kind == Kind::Text).then(Message::default)?,
+        false => peer.log().message(peer.directory(), entry)?,
     };
     Some(MessageView {
         id: message_id(entry.id),
         from: device(peer, entry.id.device),
         at_ms: entry.shown_ms(now_ms),
         retracted,
-        text,
+        marks: Box::new(marks(peer, entry.id, &said)),
+        text: said.text.text,
         gap_before: peer.has_gap_before(entry),
     })
+}
+
+/// The same of a message that is in the log.
+pub(super) fn message_by_id(peer: &Peer, id: EntryId, now_ms: u64) -> Option<MessageView> {
+    message(peer, &*peer.log().entry(id)?, now_ms)
+}
+
+fn marks(peer: &Peer, id: EntryId, message: &Message) -> Marks {
+    let login = |account: &AccountId| person(peer, *account).login_name;
+    let me = peer.directory().member_of(peer.device_id());
+    let reactions = message.reactions.iter().map(|(sign, people)| ReactionView {
+        sign: sign.clone(),
+        count: people.len(),
+        by: people.iter().take(REACTORS_NAMED_MAX).map(login).collect(),
+    });
+    Marks {
+        short_id: short_id(peer, id),
+        whispered_to: message.to.map(|to| recipient(peer, to)),
+        reply_to: message.text.reply_to.map(|id| MessageRef { id: message_id(id), short_id: short_id(peer, id) }),
+        mentions: message.text.tagged.iter().map(login).collect(),
+        mentions_me: me.is_some_and(|me| message.text.tagged.contains(&me.account)),
+        edited: message.edited,
+        reactions: reactions.collect(),
+    }
+}
+
+/// `bob`, or `bob/phone`.
+fn recipient(peer: &Peer, to: Recipient) -> String {
+    match to {
+        Recipient::Person(account) => person(peer, account).login_name,
+        Recipient::Device(id) => {
+            let owner = peer.directory().member_of(id).map(|owner| person(peer, owner.account).login_name);
+            format!("{}/{}", owner.unwrap_or_default(), device(peer, id).device)
+        }
+    }
 }
 
 /// Messages that come before a given one, or all; the newest first.
 pub(super) fn messages_before(peer: &Peer, before: Option<EntryId>, now_ms: u64) -> impl Iterator<Item = MessageView> {
     let older = peer.log().before(before.and_then(|id| peer.log().place(id)));
-    let older = older.filter(|id| peer.log().kind(*id) == Some(Kind::Text)).filter_map(|id| peer.log().entry(id));
+    let older = older
+        .filter(|id| peer.log().kind(*id) == Some(Kind::Text) || peer.log().heard(*id).is_some())
+        .filter_map(|id| peer.log().entry(id));
     older.filter_map(move |entry| message(peer, &entry, now_ms))
 }
 
@@ -96,6 +132,7 @@ pub(super) fn offer(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u64) ->
         files: u64::from(offer.file_count),
         bytes: offer.size_bytes,
         from: device(peer, id.device),
+        whispered_to: peer.log().heard(id).map(|heard| recipient(peer, heard.to)),
         seeders: peer.seeders_in_reach(offer.manifest_root),
         at_ms: peer.log().entry(id).map_or(0, |entry| entry.shown_ms(now_ms)),
     }
@@ -107,6 +144,11 @@ pub(super) fn open_offers(peer: &Peer) -> Vec<(EntryId, &FileOffer)> {
     for (id, offer) in peer.offers() {
         match offers.iter_mut().find(|(_, known)| known.manifest_root == offer.manifest_root) {
             Some(known) if known.0.device == peer.device_id() => {}
+            // What is fetched by way of an open offer is passed on: nobody can make a whisper open by offering its content.
+            Some(known)
+                if id.device != peer.device_id()
+                    && peer.log().heard(known.0).is_some()
+                    && peer.log().heard(id).is_none() => {}
             Some(known) => *known = (id, offer),
             None => offers.push((id, offer)),
         }

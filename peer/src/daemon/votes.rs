@@ -21,7 +21,7 @@ pub(super) fn motion(peer: &Peer, text: &MotionText) -> Result<Motion, ApiError>
         known.map_or_else(|| view::find_member(peer, name), |member| Ok(member.account))
     };
     let pin = |id: &str| {
-        let entry = view::parse_message_id(id).and_then(|id| peer.log().entry(id));
+        let entry = super::naming::find_message(peer, id).ok().and_then(|id| peer.log().entry(id));
         let pin = entry.filter(|entry| !entry.kind.is_act() && !entry.is_dropped()).map(|entry| entry.pin());
         pin.ok_or_else(|| ApiError::new(ErrorCode::NotFound, "there is no such message (see: rockpool history)"))
     };

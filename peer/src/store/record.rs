@@ -47,6 +47,9 @@ pub struct DownloadRecord {
     /// The counter of the offer's entry.
     #[prost(uint64, tag = "2")]
     pub offer_counter: u64,
+    /// Whether the offer was whispered: then its files are served to nobody.
+    #[prost(bool, tag = "20")]
+    pub whispered: bool,
     /// The chosen folder: the path's bytes.
     #[prost(bytes = "vec", tag = "3")]
     pub to: Vec<u8>,

@@ -8,7 +8,7 @@ use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{AccountId, DeviceId, limits};
 
-use super::{EntryHash, EntryId};
+use super::{Edit, EntryHash, EntryId, Reaction};
 use crate::content::Root;
 
 /// Which body an entry has. Signed with the header, so it is known when the body is gone.
@@ -16,6 +16,12 @@ use crate::content::Root;
 pub enum Kind {
     /// A chat message.
     Text,
+    /// Something for one person or device; only they know what.
+    Whisper,
+    /// New words for a message.
+    Edit,
+    /// A sign on a message.
+    Reaction,
     /// An offer of files.
     FileOffer,
     /// The end of one.
@@ -34,6 +40,9 @@ impl Kind {
     pub(super) fn from_wire(kind: i32) -> Kind {
         match wire::EntryKind::try_from(kind) {
             Ok(wire::EntryKind::Text) => Kind::Text,
+            Ok(wire::EntryKind::Whisper) => Kind::Whisper,
+            Ok(wire::EntryKind::Edit) => Kind::Edit,
+            Ok(wire::EntryKind::Reaction) => Kind::Reaction,
             Ok(wire::EntryKind::FileOffer) => Kind::FileOffer,
             Ok(wire::EntryKind::FileWithdraw) => Kind::FileWithdraw,
             Ok(wire::EntryKind::Retract) => Kind::Retract,
@@ -46,6 +55,9 @@ impl Kind {
     pub(super) fn to_wire(self) -> wire::EntryKind {
         match self {
             Kind::Text => wire::EntryKind::Text,
+            Kind::Whisper => wire::EntryKind::Whisper,
+            Kind::Edit => wire::EntryKind::Edit,
+            Kind::Reaction => wire::EntryKind::Reaction,
             Kind::FileOffer => wire::EntryKind::FileOffer,
             Kind::FileWithdraw => wire::EntryKind::FileWithdraw,
             Kind::Retract => wire::EntryKind::Retract,
@@ -53,6 +65,11 @@ impl Kind {
             Kind::RemoveMember => wire::EntryKind::RemoveMember,
             Kind::Later => wire::EntryKind::Unspecified,
         }
+    }
+
+    /// Whether its body is what people say: it lies apart on disk, and retention erases it.
+    pub fn is_words(self) -> bool {
+        matches!(self, Kind::Text | Kind::Whisper | Kind::Edit | Kind::Reaction)
     }
 
     /// Whether the entry is only there to change what others mean. Such a body is never dropped: what it did would come
@@ -67,6 +84,14 @@ impl Kind {
 pub enum Body {
     /// A chat message.
     Text(Text),
+    /// A whisper as it is signed, stored and passed on.
+    Envelope(Bytes),
+    /// A whisper before it is sealed, or opened for an event. Never encoded.
+    Whisper(Whisper),
+    /// New words for a message.
+    Edit(Edit),
+    /// A sign on a message.
+    Reaction(Reaction),
     /// Files that its author has and would send.
     FileOffer(FileOffer),
     /// The author's file offer with this counter holds no longer.
@@ -95,6 +120,9 @@ impl Body {
     pub(super) fn kind(&self) -> Option<Kind> {
         match self {
             Body::Text(_) => Some(Kind::Text),
+            Body::Envelope(_) | Body::Whisper(_) => Some(Kind::Whisper),
+            Body::Edit(_) => Some(Kind::Edit),
+            Body::Reaction(_) => Some(Kind::Reaction),
             Body::FileOffer(_) => Some(Kind::FileOffer),
             Body::FileWithdraw { .. } => Some(Kind::FileWithdraw),
             Body::Retract(_) => Some(Kind::Retract),
@@ -108,6 +136,10 @@ impl Body {
     pub(super) fn encode(&self) -> Vec<u8> {
         match self {
             Body::Text(text) => text.to_wire().encode_to_vec(),
+            Body::Envelope(sealed) => sealed.to_vec(),
+            Body::Whisper(_) => Vec::new(),
+            Body::Edit(edit) => edit.encode(),
+            Body::Reaction(reaction) => reaction.encode(),
             Body::FileOffer(offer) => offer.to_wire().encode_to_vec(),
             Body::FileWithdraw { counter } => wire::FileWithdraw { counter: *counter }.encode_to_vec(),
             Body::Retract(id) => wire::Retract { device_id: id_bytes(id.device), counter: id.counter }.encode_to_vec(),
@@ -127,6 +159,9 @@ impl Body {
         const MALFORMED: &str = "it doesn't decode";
         let read = match kind {
             Kind::Text => wire::Text::decode(message).map_err(|_| MALFORMED).and_then(Text::from_wire).map(Body::Text),
+            Kind::Whisper => Ok(Body::Envelope(message)),
+            Kind::Edit => Edit::decode(message).map(Body::Edit),
+            Kind::Reaction => Reaction::decode(message).map(Body::Reaction),
             Kind::FileOffer => {
                 let offer = wire::FileOffer::decode(message).map_err(|_| MALFORMED);
                 offer.and_then(FileOffer::from_wire).map(Body::FileOffer)
@@ -152,6 +187,24 @@ impl Body {
         };
         read.unwrap_or_else(Body::Unfit)
     }
+}
+
+/// Whom a whisper is for, besides its author's own devices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Recipient {
+    /// Each device that this person has in the pool when it is written.
+    Person(AccountId),
+    /// This device alone.
+    Device(DeviceId),
+}
+
+/// A whisper as its author and its recipient see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Whisper {
+    /// Whom it is for.
+    pub to: Recipient,
+    /// A text, a file offer, an edit or a reaction.
+    pub said: Box<Body>,
 }
 
 /// The last entry of a device that is its owner's.

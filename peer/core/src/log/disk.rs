@@ -97,7 +97,7 @@ impl Disk {
     pub(super) fn put(&mut self, entry: Arc<StoredEntry>) {
         let key = entry_key(entry.id);
         let mut wire = entry.to_wire();
-        let lies_apart = matches!(entry.kind, Kind::Text | Kind::Later);
+        let lies_apart = entry.kind.is_words() || entry.kind == Kind::Later;
         let place = match (entry.is_dropped(), lies_apart) {
             (true, _) => BodyPlace::Dropped,
             (false, true) => BodyPlace::Apart(wire.body.len() as u32),

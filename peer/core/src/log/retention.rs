@@ -6,7 +6,8 @@
 //! ```
 //!
 //! A message is as old as its place in the order says, so a clock in the future keeps nothing alive. Its header stays: the chain
-//! still verifies, and is passed on. Offers of files last until they are withdrawn.
+//! still verifies, and is passed on. Offers of files last until they are withdrawn, but for whispered ones: who carries a whisper
+//! can't tell what it is.
 
 use std::ops::Bound;
 
@@ -55,7 +56,7 @@ impl MessageLog {
             let said_ms = entry.place(wall_ms).0.ms;
             rule.since_ms <= said_ms && said_ms.saturating_add(rule.keep_ms) <= wall_ms
         };
-        entry.kind == Kind::Text && self.sweeps.values().any(covers)
+        entry.kind.is_words() && self.sweeps.values().any(covers)
     }
 
     /// Drops words that have become too old. Returns the wall clock's time at which there is more to do.
@@ -72,8 +73,8 @@ impl MessageLog {
                 return Some(due_ms);
             }
             sweep.done = next;
-            if self.kind(next.id) == Some(Kind::Text) {
-                self.drop_body(next.id);
+            if self.kind(next.id).is_some_and(Kind::is_words) {
+                self.erase(next.id);
             }
         }
         Some(wall_ms)

@@ -2,15 +2,14 @@
 
 use std::sync::Arc;
 
-use rockpool_proto::limits::{
-    FILE_OFFER_NAME_CHARS_MAX, MESSAGE_TAGS_MAX, MESSAGE_TEXT_CHARS_MAX, OFFERS_PER_DEVICE_MAX,
-};
+use rockpool_proto::limits::{FILE_OFFER_NAME_CHARS_MAX, OFFERS_PER_DEVICE_MAX};
 
 use super::Peer;
+use super::conversation::addressed;
 use super::writing::Draft;
-use crate::entry::{Body, EntryId, FileOffer, Kind, Text};
+use crate::entry::{Body, EntryId, FileOffer, Kind, Recipient};
 use crate::frame::Frame;
-use crate::input::{Command, CommandId};
+use crate::input::{Command, CommandId, Whispered};
 use crate::log::Scope;
 use crate::manifest::Manifest;
 use crate::output::{Output, Refusal, Reply};
@@ -23,8 +22,14 @@ impl Peer {
         // `None`: the answer comes once the entry is durable.
         let result = match command {
             _ if self.left => Err(Refusal::Left),
-            Command::Say(text) => self.say(id, text).map(|()| None),
-            Command::Offer { manifest, name } => self.offer(id, manifest, name).map(|()| None),
+            Command::Say(text) => self.say(id, self.text_body(text, None)),
+            Command::Whisper { to, what: Whispered::Text(text) } => self.say(id, self.text_body(text, Some(to))),
+            Command::Whisper { to, what: Whispered::Files { manifest, name } } => {
+                self.offer(id, manifest, name, Some(to)).map(|()| None)
+            }
+            Command::Edit(edit) => self.say(id, self.edit_body(edit)),
+            Command::React(reaction) => self.say(id, self.reaction_body(reaction)),
+            Command::Offer { manifest, name } => self.offer(id, manifest, name, None).map(|()| None),
             Command::Withdraw(offer) => self.withdraw(now, id, offer).map(|()| None),
             Command::Retract(entry) => self.retract(now, id, entry).map(|()| None),
             Command::Remove(account) => self.remove(id, account).map(|()| None),
@@ -50,18 +55,11 @@ impl Peer {
         }
     }
 
-    fn say(&mut self, id: CommandId, text: Text) -> Result<(), Refusal> {
-        let found = text.text.chars().count();
-        if found == 0 || found > MESSAGE_TEXT_CHARS_MAX {
-            return Err(Refusal::TextLength { found, max: MESSAGE_TEXT_CHARS_MAX });
-        }
-        if text.tagged.len() > MESSAGE_TAGS_MAX {
-            return Err(Refusal::TooMany { what: "people tagged in one message", max: MESSAGE_TAGS_MAX });
-        }
-        self.write(Draft { command: Some(id), body: Body::Text(text), manifest: None })
+    fn say(&mut self, id: CommandId, body: Result<Body, Refusal>) -> Result<Option<Reply>, Refusal> {
+        self.write(Draft { command: Some(id), body: body?, manifest: None }).map(|()| None)
     }
 
-    fn offer(&mut self, id: CommandId, manifest: Manifest, name: String) -> Result<(), Refusal> {
+    fn offer(&mut self, id: CommandId, manifest: Manifest, name: String, to: Option<Recipient>) -> Result<(), Refusal> {
         let me = self.device_id();
         if self.offers().iter().filter(|(offer, _)| offer.device == me).count() >= OFFERS_PER_DEVICE_MAX {
             return Err(Refusal::TooMany { what: "open file offers", max: OFFERS_PER_DEVICE_MAX });
@@ -74,7 +72,7 @@ impl Peer {
             file_count: manifest.file_count(),
         };
         let manifest = Some(Arc::new(manifest));
-        self.write(Draft { command: Some(id), body: Body::FileOffer(offer), manifest })
+        self.write(Draft { command: Some(id), body: addressed(Body::FileOffer(offer), to), manifest })
     }
 
     /// The file offer behind an id.
@@ -91,7 +89,7 @@ impl Peer {
         if offer.device != self.device_id() {
             return Err(Refusal::NotYours);
         }
-        let body = Body::FileWithdraw { counter: offer.counter };
+        let body = self.withdrawal(offer);
         self.write(Draft { command: Some(id), body, manifest: None })?;
         self.stop_offer(now.time, offer);
         Ok(())
@@ -104,6 +102,7 @@ impl Peer {
             return Err(Refusal::NotYours);
         }
         self.write(Draft { command: Some(id), body: Body::Retract(target), manifest: None })?;
+        self.retract_edits(self.own_edits(target));
         self.stop_offer(now.time, target);
         Ok(())
     }

@@ -1,4 +1,7 @@
 //! Files: who seeds what, serving, and the downloads under way.
+//!
+//! Whispered files are announced to nobody. Their author alone serves them, to their audience; to anybody else it answers as if it
+//! didn't have them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,8 +12,8 @@ use rockpool_proto::DeviceId;
 use super::Peer;
 use super::links::Link;
 use super::writing::Draft;
-use crate::entry::{Body, EntryId, FileOffer, StoredEntry};
-use crate::event::Warning;
+use crate::entry::{Body, EntryId, FileOffer, Kind, StoredEntry};
+use crate::event::{Event, Warning};
 use crate::frame::{Frame, MANIFEST_PAGE_BYTES_MAX, ROOTS_PER_FRAME_MAX, RefusedReason};
 use crate::manifest::Manifest;
 use crate::negotiation::ConnectionId;
@@ -37,6 +40,8 @@ pub(super) struct Files {
     recovered: BTreeSet<EntryId>,
     /// Complete downloads that are seeded, whatever becomes of the offers.
     seeds: BTreeSet<Root>,
+    /// Of all that is served, what the whole pool may have.
+    public: BTreeSet<Root>,
     /// What linked devices say they have.
     noted: BTreeMap<DeviceId, BTreeSet<Root>>,
     /// Of these, what they said is from an earlier link.
@@ -134,6 +139,7 @@ impl Peer {
         }
         for manifest in seeds {
             self.files.seeds.insert(manifest.root());
+            self.files.public.insert(manifest.root());
             self.files.seeder.add(manifest);
         }
         let open = self.offers().into_iter().map(|(id, _)| id).filter(|id| id.device == me);
@@ -146,7 +152,7 @@ impl Peer {
     /// Entries of our own chain came from others: our store was lost or is an old copy.
     pub(super) fn note_recovered(&mut self, entries: &[Arc<StoredEntry>]) {
         let me = self.device_id();
-        let offers = entries.iter().filter(|entry| matches!(entry.body, Body::FileOffer(_)));
+        let offers = entries.iter().filter(|entry| matches!(entry.kind, Kind::FileOffer | Kind::Whisper));
         self.files.recovered.extend(offers.map(|entry| entry.id).filter(|id| id.device == me));
     }
 
@@ -167,7 +173,7 @@ impl Peer {
     /// Writes that an own offer's source is gone.
     fn withdraw_changed(&mut self, now: Time, offer: EntryId) {
         self.warn(Warning::OwnSourceChanged { offer });
-        let body = Body::FileWithdraw { counter: offer.counter };
+        let body = self.withdrawal(offer);
         // Should the queue be full, the next start finds it again.
         let _ = self.write(Draft { command: None, body, manifest: None });
         self.stop_offer(now, offer);
@@ -175,29 +181,73 @@ impl Peer {
 
     pub(super) fn seed_offer(&mut self, id: EntryId, manifest: Arc<Manifest>) {
         self.files.own_offers.insert(id, manifest.root());
-        self.seed(manifest);
+        match self.is_public(id) {
+            true => self.seed(manifest),
+            false => self.files.seeder.add(manifest),
+        }
+    }
+
+    /// Whether an offer is known to be for the whole pool.
+    fn is_public(&self, offer: EntryId) -> bool {
+        self.log.kind(offer) == Some(Kind::FileOffer)
+    }
+
+    /// Whether a device may be given a content, or learn that it is here.
+    fn may_have(&self, device: DeviceId, root: Root) -> bool {
+        let is_for_it = |(id, offered): (&EntryId, &Root)| {
+            *offered == root && self.log.is_whispered_to(&self.directory, *id, device)
+        };
+        self.files.public.contains(&root) || self.files.own_offers.iter().any(is_for_it)
+    }
+
+    /// What ends an own offer. A whispered one is taken back like a text, which doesn't show that it was none.
+    pub(super) fn withdrawal(&self, offer: EntryId) -> Body {
+        match self.is_public(offer) {
+            true => Body::FileWithdraw { counter: offer.counter },
+            false => Body::Retract(offer),
+        }
+    }
+
+    /// Stops serving whispered offers that retention has erased.
+    pub(super) fn stop_expired_offers(&mut self) {
+        let is_erased = |id: &EntryId| self.log.heard(*id).is_some() && self.log.offer(*id).is_none();
+        for id in self.files.own_offers.keys().copied().filter(is_erased).collect::<Vec<_>>() {
+            self.stop_offer(self.now, id);
+            self.event(Event::OfferWithdrawn(id));
+        }
     }
 
     fn seed(&mut self, manifest: Arc<Manifest>) {
         let root = manifest.root();
         self.files.seeder.add(manifest);
+        self.files.public.insert(root);
         self.tell_seeding(vec![root], Vec::new());
     }
 
     /// Stops serving an own offer.
     pub(super) fn stop_offer(&mut self, now: Time, id: EntryId) {
         let Some(root) = self.files.own_offers.remove(&id) else { return self.refresh_seeders(now) };
-        if self.files.own_offers.values().any(|open| *open == root) || self.files.seeds.contains(&root) {
+        let mut others = self.files.own_offers.iter().filter(|(_, open)| **open == root);
+        if others.clone().any(|(id, _)| self.is_public(*id)) || self.files.seeds.contains(&root) {
             return;
         }
-        self.stop_serving(root, RefusedReason::NotSeeded);
+        match others.next() {
+            Some(_) => self.stop_announcing(root),
+            None => self.stop_serving(root, RefusedReason::NotSeeded),
+        }
     }
 
     fn stop_serving(&mut self, root: Root, reason: RefusedReason) {
         for (device, request) in self.files.seeder.remove(root) {
             self.send_control(device, Frame::RangesRefused { request, reason });
         }
-        self.tell_seeding(Vec::new(), vec![root]);
+        self.stop_announcing(root);
+    }
+
+    fn stop_announcing(&mut self, root: Root) {
+        if self.files.public.remove(&root) {
+            self.tell_seeding(Vec::new(), vec![root]);
+        }
     }
 
     fn tell_seeding(&mut self, roots: Vec<Root>, stopped: Vec<Root>) {
@@ -210,6 +260,7 @@ impl Peer {
     /// Of what this device serves, what another one may know of: not what was offered before it may read. Nobody can ask for
     /// content whose root they don't know.
     fn roots_for(&self, device: DeviceId, mut roots: Vec<Root>) -> Vec<Root> {
+        roots.retain(|root| self.files.public.contains(root));
         if self.directory.reads_from_ms(device) > 0 {
             let may_read = |id: EntryId| {
                 let place = self.log.place(id);
@@ -267,13 +318,15 @@ impl Peer {
         let mut downloads = std::mem::take(&mut self.files.downloads);
         for (offer, download) in downloads.values_mut() {
             let open = !self.log.is_withdrawn(&self.directory, *offer);
+            // To ask anybody else would tell them what was whispered.
+            let is_whispered = self.log.kind(*offer) == Some(Kind::Whisper);
             let has = |device: &DeviceId| {
                 let noted = self.files.noted.get(device).is_some_and(|noted| noted.contains(&download.root()));
-                noted || (open && *device == offer.device)
+                (noted && !is_whispered) || (open && *device == offer.device)
             };
             let linked = self.links.iter().filter(|(_, link)| link.carries_bulk()).map(|(device, _)| *device);
             let devices: Vec<DeviceId> = linked.filter(has).collect();
-            if !open && !self.files.noted.values().any(|noted| noted.contains(&download.root())) {
+            if !open && (is_whispered || !self.files.noted.values().any(|noted| noted.contains(&download.root()))) {
                 download.withdrawn();
             }
             download.set_seeders(now, &devices, &mut self.files.numbers);
@@ -293,7 +346,8 @@ impl Peer {
     }
 
     pub(super) fn serve_manifest(&mut self, device: DeviceId, root: Root, offset: u64) {
-        let encoded = self.files.seeder.manifest(root).map(|manifest| manifest.encoded().clone()).unwrap_or_default();
+        let manifest = self.files.seeder.manifest(root).filter(|_| self.may_have(device, root));
+        let encoded = manifest.map(|manifest| manifest.encoded().clone()).unwrap_or_default();
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(encoded.len());
         let end = (start + MANIFEST_PAGE_BYTES_MAX).min(encoded.len());
         let (total_bytes, data) = (encoded.len() as u64, encoded.slice(start..end));
@@ -301,6 +355,9 @@ impl Peer {
     }
 
     pub(super) fn serve_ranges(&mut self, device: DeviceId, request: u32, root: Root, pieces: Vec<(u32, GroupRange)>) {
+        if !self.may_have(device, root) {
+            return self.send_control(device, Frame::RangesRefused { request, reason: RefusedReason::NotSeeded });
+        }
         if let Err(reason) = self.files.seeder.handle_request(device, request, root, pieces) {
             self.send_control(device, Frame::RangesRefused { request, reason });
         }
@@ -401,18 +458,18 @@ impl Peer {
         }
         let mut complete = Vec::new();
         let mut steps = Vec::new();
-        self.files.downloads.retain(|_, (_, download)| {
-            steps.extend(download.steps.drain(..));
+        self.files.downloads.retain(|_, (offer, download)| {
+            steps.extend(download.steps.drain(..).map(|step| (*offer, step)));
             !download.is_ended()
         });
         self.files.numbers.downloads = self.files.downloads.len() as u64;
         moved |= !steps.is_empty();
-        for step in steps {
+        for (offer, step) in steps {
             match step {
                 Step::Frame(device, frame) => self.send_control(device, frame),
                 Step::Files(command) => self.outputs.push_back(Output::Files(command)),
                 Step::Event(event) => self.event(event),
-                Step::Complete(manifest) => complete.push(manifest),
+                Step::Complete(manifest) => complete.extend(self.is_public(offer).then_some(manifest)),
             }
         }
         for manifest in complete {

@@ -176,11 +176,12 @@ impl Peer {
         let id = entry.id;
         match &entry.body {
             Body::Retract(target) if self.directory.same_account(target.device, id.device) => {
-                self.event(Event::Retracted(*target));
+                self.tell_retracted(*target);
             }
             Body::FileWithdraw { counter } => {
                 self.event(Event::OfferWithdrawn(EntryId { counter: *counter, ..id }));
             }
+            Body::Envelope(_) | Body::Edit(_) | Body::Reaction(_) => self.tell_conversation(entry),
             Body::Vouch(_) => self.drop_late(),
             Body::Unfit(reason) => {
                 if self.unfit_told.insert(id.device) {

@@ -13,6 +13,7 @@
 mod channel;
 mod commands;
 mod commits;
+mod conversation;
 mod files;
 mod frames;
 mod ledger;
@@ -186,6 +187,7 @@ impl Peer {
             let at = fork.at();
             peer.warn(Warning::OwnChainForked(at));
         }
+        peer.log.restore_conversation(&peer.directory, peer.config.secrets.as_ref().map(|own| own.exchange.clone()));
         peer.apply_removals();
         peer.note_members();
         peer.restore_ledger(now);
@@ -338,6 +340,7 @@ impl Peer {
             let wait_ms = due_ms.saturating_sub(now.wall_ms).clamp(1, EXPIRY_WAIT_MS_MAX);
             now.time.after(Duration::from_millis(wait_ms))
         });
+        self.stop_expired_offers();
         self.flush_persist();
         self.tell_presence();
     }

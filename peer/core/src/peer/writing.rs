@@ -18,7 +18,7 @@ use rockpool_proto::DeviceId;
 
 use super::Peer;
 use super::links::CONTROL_BUSY_BYTES;
-use crate::entry::{Body, EntryId, StoredEntry};
+use crate::entry::{Body, EntryId, Kind, StoredEntry};
 use crate::event::Warning;
 use crate::input::CommandId;
 use crate::log::{Fork, MessageLog};
@@ -142,7 +142,18 @@ impl Peer {
             for body in self.log.make_room(&self.directory) {
                 self.writing.drafts.push_back(Draft { command: None, body, manifest: None });
             }
-            let entry = self.log.append(&self.config.keys, &self.directory, now.wall_ms, draft.body);
+            let body = match self.enveloped(draft.body) {
+                Ok(body) => body,
+                Err(refusal) => {
+                    self.outputs.extend(draft.command.map(|command| Output::Reply(command, Err(refusal))));
+                    continue;
+                }
+            };
+            let entry = self.log.append(&self.config.keys, &self.directory, now.wall_ms, body);
+            if entry.kind != Kind::Text {
+                // At once: a retraction may come before it is durable.
+                self.log.note_conversation(&self.directory, &entry);
+            }
             if let Some(manifest) = draft.manifest {
                 self.seed_offer(entry.id, manifest);
             }

@@ -4,6 +4,7 @@ mod abuse;
 mod architecture;
 mod circles;
 mod clients;
+mod conversation;
 mod documents;
 mod folders;
 mod ledgers;

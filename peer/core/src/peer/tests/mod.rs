@@ -1,6 +1,7 @@
 //! Peers in a world of their own: talking, catching up, crashing, transferring.
 
 mod campaign;
+mod conversation;
 mod crowd;
 mod hostile;
 mod recorded;

@@ -4,6 +4,7 @@
 //! other; disks write late; a crash forgets what was not written.
 
 mod files;
+mod sequencing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -61,6 +62,8 @@ pub(super) struct Node {
 
 pub(super) struct World {
     rng: ChaCha8Rng,
+    /// Set where the pool has a ledger.
+    sequencing: Option<sequencing::Sequencing>,
     pub(super) now_us: u64,
     sequence: u64,
     later: BTreeMap<(u64, u64), Later>,
@@ -100,6 +103,7 @@ impl World {
     pub(super) fn new(seed: u64, owners: &[u8]) -> World {
         let mut world = World {
             rng: ChaCha8Rng::seed_from_u64(seed),
+            sequencing: None,
             now_us: 1_000_000,
             sequence: 0,
             later: BTreeMap::new(),
@@ -189,7 +193,10 @@ impl World {
                 key,
                 name: String::new(),
                 device_type: DeviceType::Unknown,
-                exchange_key: None,
+                exchange_key: self
+                    .sequencing
+                    .as_ref()
+                    .map(|_| ExchangeKey { number: 1, key: node.secrets().exchange.public() }),
                 revoked_at_ms: None,
             });
         }
@@ -221,10 +228,10 @@ impl World {
         let offers = offers.filter_map(|(id, root)| Some((*id, this.sources.get(root)?.manifest.clone()))).collect();
         let restored = Restored { view: this.disk.view(), members, offers, seeds: Vec::new() };
         let config = Config {
-            pool: POOL,
+            pool: self.sequencing.as_ref().map_or(POOL, |it| it.pool),
             keys: DeviceKeys::from_secret(&this.keys),
             seed: Seed::new([node as u8; 32]),
-            secrets: None,
+            secrets: self.sequencing.as_ref().map(|_| this.secrets()),
         };
         this.run += 1;
         this.woken = None;
@@ -403,7 +410,10 @@ impl World {
                         self.later_input(delay, other, Input::Signal { from, payload });
                     }
                 }
-                Output::Call(_, Call::Ledger(_)) => unreachable!("this pool has no ledger"),
+                Output::Call(id, Call::Ledger(request)) => {
+                    let answer = self.cluster_up.then(|| CallReply::Ledger(self.order(&request)));
+                    self.later_input(20_000, node, Input::Called(id, answer.ok_or(CallError::Unavailable)));
+                }
                 Output::Call(id, Call::Members) => {
                     self.calls.push((node, id));
                     let answer = match self.cluster_up && !self.rng.random_bool(self.signal_loss) {

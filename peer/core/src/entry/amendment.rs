@@ -1,0 +1,70 @@
+//! Amendments: entries that change how another message is shown.
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_proto::limits::{MESSAGE_TEXT_CHARS_MAX, REACTION_CHARS_MAX};
+use rockpool_proto::peer::v1 as wire;
+
+use super::EntryId;
+
+/// New words for a message of the author's own account.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Edit {
+    /// The message.
+    pub target: EntryId,
+    /// What it says from now on. What it answers and whom it tags stay.
+    pub text: String,
+}
+
+/// A sign that somebody puts on a message, or takes off.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reaction {
+    /// The message.
+    pub target: EntryId,
+    /// An emoji or a short word. Comes from another device: sanitize before showing.
+    pub sign: String,
+    /// It is taken off.
+    pub removed: bool,
+}
+
+impl Edit {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        wire::Edit { target: Some(reference(self.target)), text: self.text.clone() }.encode_to_vec()
+    }
+
+    pub(super) fn decode(message: Bytes) -> Result<Edit, &'static str> {
+        let edit = wire::Edit::decode(message).map_err(|_| "its edit doesn't decode")?;
+        if edit.text.chars().count() > MESSAGE_TEXT_CHARS_MAX {
+            return Err("its text is too long");
+        }
+        Ok(Edit { target: target(edit.target)?, text: edit.text })
+    }
+}
+
+impl Reaction {
+    /// Whether its sign is one short word.
+    pub(crate) fn is_fit(&self) -> bool {
+        (1..=REACTION_CHARS_MAX).contains(&self.sign.chars().count())
+            && !self.sign.contains(|c: char| c.is_whitespace() || c.is_control())
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let target = Some(reference(self.target));
+        wire::Reaction { target, sign: self.sign.clone(), removed: self.removed }.encode_to_vec()
+    }
+
+    pub(super) fn decode(message: Bytes) -> Result<Reaction, &'static str> {
+        let read = wire::Reaction::decode(message).map_err(|_| "its reaction doesn't decode")?;
+        let reaction = Reaction { target: target(read.target)?, sign: read.sign, removed: read.removed };
+        Some(reaction).filter(Reaction::is_fit).ok_or("its reaction is not one short word")
+    }
+}
+
+fn reference(id: EntryId) -> wire::EntryRef {
+    wire::EntryRef { device_id: Bytes::copy_from_slice(id.device.as_bytes()), counter: id.counter }
+}
+
+fn target(reference: Option<wire::EntryRef>) -> Result<EntryId, &'static str> {
+    let wire::EntryRef { device_id, counter } = reference.unwrap_or_default();
+    Ok(EntryId { device: device_id.as_ref().try_into().map_err(|_| "the message that it amends")?, counter })
+}

@@ -1,0 +1,141 @@
+//! The envelope of a whisper: bytes that everybody keeps and passes on, and that only some devices open.
+//!
+//! ```text
+//!   one-time public key | check of the content key | slots: tag, wrapped content key | sealed and padded content
+//! ```
+//!
+//! It names nobody. A device finds its slot by a tag that only it and the author can compute, so a whisper for others costs it
+//! one key exchange. Slots for nobody hide how many devices are meant. Tags, wrapped keys and content are bound to pool, author
+//! and counter: in any other entry the same envelope opens for nobody.
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_proto::PoolId;
+use rockpool_proto::limits::{WHISPER_BYTES_MIN, WHISPER_SLOTS_MIN};
+use rockpool_proto::peer::v1 as wire;
+use rockpool_seal::{ExchangeSecret, Key};
+
+use super::{Body, EntryId, Kind, Recipient, Whisper};
+use crate::chance::Chance;
+
+/// Ends the content; zeros follow.
+const PADDING_MARK: u8 = 0x80;
+
+impl Whisper {
+    /// The envelope for the entry `id`, which the owners of these exchange keys open.
+    pub(crate) fn seal(&self, pool: PoolId, id: EntryId, readers: &[[u8; 32]], chance: &mut Chance) -> Bytes {
+        let context = context(pool, id);
+        let (key, once) = (Key::new(chance.draw()), ExchangeSecret::new(chance.draw()));
+        let mut readers = readers.to_vec();
+        let count = readers.len().max(WHISPER_SLOTS_MIN).next_power_of_two();
+        readers.resize_with(count, || ExchangeSecret::new(chance.draw()).public());
+        let slot = |reader| {
+            let wrapped = key.wrap(reader, &context, &chance.draw())?;
+            Some(Bytes::from([&once.shared_tag(reader, &context)[..], &wrapped].concat()))
+        };
+        let mut slots: Vec<Bytes> = readers.iter().filter_map(slot).collect();
+        slots.sort();
+
+        let mut content = self.encode();
+        content.push(PADDING_MARK);
+        content.resize(content.len().max(WHISPER_BYTES_MIN).next_power_of_two(), 0);
+        let envelope = wire::Envelope {
+            public_key: once.public().to_vec().into(),
+            key_check: key.check().to_vec().into(),
+            slots,
+            sealed: key.seal(chance.draw(), &context, &content).into(),
+        };
+        envelope.encode_to_vec().into()
+    }
+
+    /// What is in the envelope of the entry `id`, if it was sealed for that entry and this device.
+    pub fn open(pool: PoolId, id: EntryId, secret: &ExchangeSecret, envelope: &Bytes) -> Option<Whisper> {
+        let context = context(pool, id);
+        let envelope = wire::Envelope::decode(envelope.clone()).ok()?;
+        let tag = secret.shared_tag(envelope.public_key.as_ref().try_into().ok()?, &context);
+        let wrapped = envelope.slots.iter().find_map(|slot| slot.strip_prefix(&tag))?;
+        // Without the check an author could make two devices read different words.
+        let key = secret.unwrap_key(&context, wrapped.try_into().ok()?);
+        let key = key.filter(|key| envelope.key_check == key.check()[..])?;
+        let content = key.open(&context, &envelope.sealed)?;
+        let end = content.iter().rposition(|byte| *byte != 0).filter(|end| content[*end] == PADDING_MARK)?;
+        Whisper::decode(&content[..end])
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let to = match self.to {
+            Recipient::Person(account) => wire::whisper::To::AccountId(account.0.to_vec().into()),
+            Recipient::Device(device) => wire::whisper::To::DeviceId(device.0.to_vec().into()),
+        };
+        let kind = self.said.kind().unwrap_or(Kind::Later).to_wire().into();
+        wire::Whisper { to: Some(to), kind, message: self.said.encode().into() }.encode_to_vec()
+    }
+
+    fn decode(content: &[u8]) -> Option<Whisper> {
+        let whisper = wire::Whisper::decode(content).ok()?;
+        let to = match whisper.to? {
+            wire::whisper::To::AccountId(id) => Recipient::Person(id.as_ref().try_into().ok()?),
+            wire::whisper::To::DeviceId(id) => Recipient::Device(id.as_ref().try_into().ok()?),
+        };
+        let said = Box::new(Body::decode(Kind::from_wire(whisper.kind), whisper.message));
+        let is_fit = matches!(*said, Body::Text(_) | Body::FileOffer(_) | Body::Edit(_) | Body::Reaction(_));
+        is_fit.then_some(Whisper { to, said })
+    }
+}
+
+fn context(pool: PoolId, id: EntryId) -> Vec<u8> {
+    [b"rockpool 2026 whisper v1".as_slice(), &pool.0, &id.device.0, &id.counter.to_be_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::chance::Seed;
+    use crate::content::Root;
+    use crate::entry::{FileOffer, Text};
+    use rockpool_proto::{AccountId, DeviceId, limits};
+
+    const POOL: PoolId = PoolId([1; 16]);
+    const ID: EntryId = EntryId { device: DeviceId([2; 16]), counter: 7 };
+
+    fn secret(number: u8) -> ExchangeSecret {
+        ExchangeSecret::new([number; 32])
+    }
+
+    fn sealed(said: Body, devices: u8) -> (Whisper, Bytes) {
+        let whisper = Whisper { to: Recipient::Person(AccountId([3; 16])), said: Box::new(said) };
+        let readers: Vec<_> = (1..=devices).map(|number| secret(number).public()).collect();
+        let envelope = whisper.seal(POOL, ID, &readers, &mut Seed::new([9; 32]).stream("test"));
+        (whisper, envelope)
+    }
+
+    #[test]
+    fn a_whisper_opens_for_its_readers_in_its_own_entry_only() {
+        let (whisper, envelope) = sealed(Body::Text("hush".into()), 2);
+        let open = |pool, id, reader| Whisper::open(pool, id, &secret(reader), &envelope);
+        assert_eq!([1, 2, 3].map(|reader| open(POOL, ID, reader)), [Some(whisper.clone()), Some(whisper), None]);
+        assert_eq!(open(PoolId([4; 16]), ID, 1), None);
+        assert_eq!(open(POOL, EntryId { counter: 8, ..ID }, 1), None);
+        assert_eq!(open(POOL, EntryId { device: DeviceId([4; 16]), ..ID }, 1), None);
+        for at in [5, 40, envelope.len() - 500, envelope.len() - 1] {
+            let mut altered = envelope.to_vec();
+            altered[at] ^= 1;
+            assert_eq!(Whisper::open(POOL, ID, &secret(1), &altered.into()), None, "byte {at}");
+            assert_eq!(Whisper::open(POOL, ID, &secret(1), &envelope.slice(..at)), None);
+        }
+    }
+
+    #[test]
+    fn the_size_of_a_whisper_tells_neither_its_kind_nor_its_readers() {
+        let (manifest_root, name) = (Root([5; 32]), "n".repeat(255));
+        let files = FileOffer { manifest_root, manifest_bytes: 9, name, size_bytes: 1 << 40, file_count: 3 };
+        let size = |said, devices| sealed(said, devices).1.len();
+        let smallest = size(Body::Text("a".into()), 1);
+        assert_eq!([size(Body::Text("a".repeat(900).into()), 8), size(Body::FileOffer(files), 3)], [smallest; 2]);
+
+        let tagged = vec![AccountId([1; 16]); limits::MESSAGE_TAGS_MAX];
+        let longest = Text { tagged, ..Text::from("🐚".repeat(limits::MESSAGE_TEXT_CHARS_MAX)) };
+        let largest = size(Body::Text(longest), 2 * limits::DEVICES_PER_ACCOUNT_MAX as u8);
+        assert!(largest + 1024 < limits::ENTRY_BODY_BYTES_MAX);
+    }
+}

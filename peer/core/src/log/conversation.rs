@@ -1,0 +1,192 @@
+//! Messages as people see them: whispers opened, edits and reactions applied.
+//!
+//! A [`Message`] is computed from the set of entries that are here, so the order in which they came doesn't matter. Of the
+//! author's edits, and of one person's words on one sign, the last by signed clock and id holds. In memory is only which entries
+//! speak of which; the words stay on disk, whispers in their envelopes.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rockpool_proto::limits::{AMENDMENTS_PER_MESSAGE_MAX, REACTION_SIGNS_MAX};
+use rockpool_proto::{AccountId, DeviceId};
+use rockpool_seal::ExchangeSecret;
+
+use super::MessageLog;
+use crate::content::Root;
+use crate::entry::{Body, EntryId, Kind, Recipient, StoredEntry, Text, Whisper};
+use crate::roster::Directory;
+
+/// A text with all that was said about it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Message {
+    /// With the words of its last edit.
+    pub text: Text,
+    /// Set if it was whispered.
+    pub to: Option<Recipient>,
+    /// Whether its words are those of an edit.
+    pub edited: bool,
+    /// Each sign with those who have put it there, the most frequent first.
+    pub reactions: Vec<(String, BTreeSet<AccountId>)>,
+}
+
+/// A whispered text or offer that this device has opened since it started, whatever became of its body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Heard {
+    /// Whom it is for.
+    pub to: Recipient,
+    /// The manifest, if it offers files.
+    pub files: Option<Root>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Conversation {
+    secret: Option<ExchangeSecret>,
+    heard: BTreeMap<EntryId, Heard>,
+    /// Message -> its edits and reactions.
+    amendments: BTreeMap<EntryId, BTreeMap<EntryId, Kind>>,
+    /// The other way round.
+    targets: BTreeMap<EntryId, EntryId>,
+}
+
+impl Conversation {
+    /// An entry has left the log.
+    pub(super) fn forget(&mut self, id: EntryId) {
+        self.heard.remove(&id);
+        let Some(target) = self.targets.remove(&id) else { return };
+        let amendments = self.amendments.entry(target).or_default();
+        amendments.remove(&id);
+        if amendments.is_empty() {
+            self.amendments.remove(&target);
+        }
+    }
+}
+
+/// Whether a device is among those for whom a whisper of `author` is.
+fn is_meant(directory: &Directory, author: DeviceId, to: Recipient, device: DeviceId) -> bool {
+    directory.same_account(author, device)
+        || match to {
+            Recipient::Person(account) => directory.member_of(device).is_some_and(|owner| owner.account == account),
+            Recipient::Device(only) => only == device,
+        }
+}
+
+impl MessageLog {
+    /// Reads the whispers and amendments that an earlier run left. `secret` opens whispers from now on.
+    pub(crate) fn restore_conversation(&mut self, directory: &Directory, secret: Option<ExchangeSecret>) {
+        self.conversation.secret = secret;
+        let matters = |id: &EntryId| matches!(self.kind(*id), Some(Kind::Whisper | Kind::Edit | Kind::Reaction));
+        for id in self.in_order().filter(matters).collect::<Vec<_>>() {
+            if let Some(entry) = self.entry(id) {
+                self.note_conversation(directory, &entry);
+            }
+        }
+    }
+
+    /// Takes note of a whisper or an amendment. Returns what it says, if that is for this device and still stands.
+    pub(crate) fn note_conversation(&mut self, directory: &Directory, entry: &StoredEntry) -> Option<Body> {
+        let id = entry.id;
+        self.chains.get(&id.device)?.at(id.counter).filter(|known| known.has_body)?;
+        let (said, to) = self.said(directory, entry)?;
+        let (target, kind) = match &said {
+            Body::Edit(edit) if self.is_retracted(directory, edit.target) => {
+                self.drop_body(id);
+                return None;
+            }
+            Body::Edit(edit) => (edit.target, Kind::Edit),
+            Body::Reaction(reaction) => (reaction.target, Kind::Reaction),
+            _ => {
+                let mut heard = Heard { to: to?, files: None };
+                if let Body::FileOffer(offer) = &said {
+                    heard.files = Some(offer.manifest_root);
+                    self.note_offer(id, offer);
+                }
+                self.conversation.heard.insert(id, heard);
+                return Some(Body::Whisper(Whisper { to: heard.to, said: Box::new(said) }));
+            }
+        };
+        self.conversation.targets.insert(id, target);
+        self.conversation.amendments.entry(target).or_default().insert(id, kind);
+        Some(said)
+    }
+
+    /// What an entry says, and to whom if it is whispered; `None` for a whisper to others.
+    fn said(&self, directory: &Directory, entry: &StoredEntry) -> Option<(Body, Option<Recipient>)> {
+        let whisper = match &entry.body {
+            Body::Envelope(sealed) => Whisper::open(self.pool, entry.id, self.conversation.secret.as_ref()?, sealed)?,
+            Body::Whisper(whisper) => whisper.clone(),
+            open => return Some((open.clone(), None)),
+        };
+        is_meant(directory, entry.id.device, whisper.to, self.me).then_some((*whisper.said, Some(whisper.to)))
+    }
+
+    /// A text that this device can read, as it stands now.
+    pub fn message(&self, directory: &Directory, entry: &StoredEntry) -> Option<Message> {
+        let (Body::Text(text), to) = self.said(directory, entry)? else { return None };
+        let mut message = Message { text, to, ..Message::default() };
+        let mut signs: BTreeMap<String, BTreeSet<AccountId>> = BTreeMap::new();
+        let amendments = self.newest(entry.id, Kind::Edit).chain(self.newest(entry.id, Kind::Reaction));
+        let amendments = amendments.filter(|id| self.amends(directory, *id) == Some(entry.id));
+        let mut amendments: Vec<_> = amendments.filter_map(|id| self.entry(id)).collect();
+        amendments.sort_by_key(|amendment| (amendment.header.time, amendment.id));
+        for amendment in amendments {
+            match (self.said(directory, &amendment), directory.member_of(amendment.id.device)) {
+                (Some((Body::Edit(edit), _)), _) => (message.text.text, message.edited) = (edit.text, true),
+                (Some((Body::Reaction(reaction), _)), Some(by)) => {
+                    let people = signs.entry(reaction.sign).or_default();
+                    match reaction.removed {
+                        true => people.remove(&by.account),
+                        false => people.insert(by.account),
+                    };
+                }
+                _ => {}
+            }
+        }
+        message.reactions = signs.into_iter().filter(|(_, people)| !people.is_empty()).collect();
+        message.reactions.sort_by_key(|(_, people)| std::cmp::Reverse(people.len()));
+        message.reactions.truncate(REACTION_SIGNS_MAX);
+        Some(message)
+    }
+
+    /// The message that an edit or a reaction changes, if that is here and its author may. A whisper is amended in whispers,
+    /// by those who heard it; all else openly.
+    pub fn amends(&self, directory: &Directory, id: EntryId) -> Option<EntryId> {
+        let target = *self.conversation.targets.get(&id)?;
+        let is_in_place = match self.kind(id)? {
+            Kind::Whisper => self.is_whispered_to(directory, target, id.device),
+            _ => self.kind(target)? == Kind::Text,
+        };
+        let is_edit = *self.conversation.amendments.get(&target)?.get(&id)? == Kind::Edit;
+        (is_in_place && (!is_edit || directory.same_account(id.device, target.device))).then_some(target)
+    }
+
+    /// A message's amendments of one kind, by device and counter, whether they count or not.
+    pub(crate) fn amendments(&self, target: EntryId, kind: Kind) -> impl DoubleEndedIterator<Item = EntryId> {
+        let all = self.conversation.amendments.get(&target).into_iter().flatten();
+        all.filter(move |(_, its)| **its == kind).map(|(id, _)| *id)
+    }
+
+    /// The last few of each device: nobody can make a message slow to show.
+    fn newest(&self, target: EntryId, kind: Kind) -> impl Iterator<Item = EntryId> {
+        let (mut device, mut count) = (None, 0);
+        self.amendments(target, kind).rev().filter(move |id| {
+            count = if device.replace(id.device) == Some(id.device) { count + 1 } else { 1 };
+            count <= AMENDMENTS_PER_MESSAGE_MAX
+        })
+    }
+
+    /// Drops the words of an entry, and those of its edits.
+    pub(super) fn erase(&mut self, id: EntryId) {
+        for id in self.amendments(id, Kind::Edit).chain([id]).collect::<Vec<_>>() {
+            self.drop_body(id);
+        }
+    }
+
+    /// What is known of a whispered text or offer; `None` for other entries, and for whispers to others.
+    pub fn heard(&self, id: EntryId) -> Option<Heard> {
+        self.conversation.heard.get(&id).copied()
+    }
+
+    /// Whether a whisper that was heard here is for that device, too.
+    pub(crate) fn is_whispered_to(&self, directory: &Directory, id: EntryId, device: DeviceId) -> bool {
+        self.heard(id).is_some_and(|heard| is_meant(directory, id.device, heard.to, device))
+    }
+}

@@ -1,0 +1,159 @@
+//! Whispering, answering, editing and reacting.
+//!
+//! Whatever is said about a whisper is whispered to the same people. A whisper is sealed at the moment that it is written, for the
+//! devices that the ledger admits then: the cluster's word alone makes no device a reader.
+
+use std::sync::Arc;
+
+use rockpool_proto::limits::{
+    AMENDMENTS_PER_MESSAGE_MAX, DEVICES_PER_ACCOUNT_MAX, MESSAGE_TAGS_MAX, MESSAGE_TEXT_CHARS_MAX, REACTION_CHARS_MAX,
+};
+use rockpool_proto::{AccountId, DeviceId};
+
+use super::Peer;
+use super::writing::Draft;
+use crate::entry::{Body, Edit, EntryId, Kind, Reaction, Recipient, StoredEntry, Text, Whisper};
+use crate::event::Event;
+use crate::log::Message;
+use crate::output::Refusal;
+
+/// A body for the pool, or whispered.
+pub(super) fn addressed(said: Body, to: Option<Recipient>) -> Body {
+    match to {
+        Some(to) => Body::Whisper(Whisper { to, said: Box::new(said) }),
+        None => said,
+    }
+}
+
+fn check_length(text: &str) -> Result<(), Refusal> {
+    match text.chars().count() {
+        1..=MESSAGE_TEXT_CHARS_MAX => Ok(()),
+        found => Err(Refusal::TextLength { found, max: MESSAGE_TEXT_CHARS_MAX }),
+    }
+}
+
+impl Peer {
+    /// A text that this device can read, whispered or not, with its edits and reactions.
+    pub fn message(&self, id: EntryId) -> Option<Message> {
+        let entry = self.log.entry(id).filter(|_| !self.log.is_retracted(&self.directory, id))?;
+        self.log.message(&self.directory, &entry)
+    }
+
+    pub(super) fn text_body(&self, text: Text, to: Option<Recipient>) -> Result<Body, Refusal> {
+        check_length(&text.text)?;
+        if text.tagged.len() > MESSAGE_TAGS_MAX {
+            return Err(Refusal::TooMany { what: "people tagged in one message", max: MESSAGE_TAGS_MAX });
+        }
+        let to = match text.reply_to {
+            Some(target) if to.is_none() && self.log.kind(target) == Some(Kind::Whisper) => self.other_side(target)?,
+            _ => to,
+        };
+        Ok(addressed(Body::Text(text), to))
+    }
+
+    pub(super) fn edit_body(&self, edit: Edit) -> Result<Body, Refusal> {
+        check_length(&edit.text)?;
+        let to = self.other_side(edit.target)?;
+        if !self.directory.same_account(edit.target.device, self.device_id()) {
+            return Err(Refusal::NotYours);
+        }
+        if self.own_edits(edit.target).len() >= AMENDMENTS_PER_MESSAGE_MAX {
+            return Err(Refusal::TooMany { what: "edits of one message", max: AMENDMENTS_PER_MESSAGE_MAX });
+        }
+        Ok(addressed(Body::Edit(edit), to))
+    }
+
+    pub(super) fn reaction_body(&self, reaction: Reaction) -> Result<Body, Refusal> {
+        if !reaction.is_fit() {
+            return Err(Refusal::NoSign(REACTION_CHARS_MAX));
+        }
+        let to = self.other_side(reaction.target)?;
+        Ok(addressed(Body::Reaction(reaction), to))
+    }
+
+    /// This account's edits of a message that stand.
+    pub(super) fn own_edits(&self, target: EntryId) -> Vec<EntryId> {
+        let edits = self.log.amendments(target, Kind::Edit).filter(|id| !self.log.is_retracted(&self.directory, *id));
+        edits.filter(|id| self.directory.same_account(id.device, self.device_id())).collect()
+    }
+
+    /// Takes edits back with their message, for those who can't read what they amend.
+    pub(super) fn retract_edits(&mut self, edits: impl IntoIterator<Item = EntryId>) {
+        for edit in edits {
+            // Should the queue be full, all who can read the edit erase it all the same.
+            let _ = self.write(Draft { command: None, body: Body::Retract(edit), manifest: None });
+        }
+    }
+
+    /// To whom something about a message goes; `None`: to the pool.
+    fn other_side(&self, target: EntryId) -> Result<Option<Recipient>, Refusal> {
+        match self.message(target).ok_or(Refusal::NotFound("message"))?.to {
+            Some(_) if !self.directory.same_account(target.device, self.device_id()) => {
+                Ok(Some(Recipient::Person(self.account_of_reader(target.device)?)))
+            }
+            to => Ok(to),
+        }
+    }
+
+    fn account_of_reader(&self, device: DeviceId) -> Result<AccountId, Refusal> {
+        self.directory.member_of(device).map(|member| member.account).ok_or(Refusal::NoReader)
+    }
+
+    /// The exchange keys of a recipient's devices, each signed by a device that the ledger admits.
+    fn reader_keys(&self, to: Recipient) -> Vec<[u8; 32]> {
+        let Some(ledger) = self.ledger() else { return Vec::new() };
+        let devices = match to {
+            Recipient::Device(device) => vec![device],
+            Recipient::Person(account) => {
+                ledger.member(account).iter().flat_map(|person| &person.devices).map(|key| key.device_id()).collect()
+            }
+        };
+        let admitted = devices.into_iter().rev().filter(|device| ledger.admits(*device) && !self.is_out(*device));
+        let keys = admitted.filter_map(|device| Some(self.directory.device(device)?.exchange_key?.key));
+        keys.take(DEVICES_PER_ACCOUNT_MAX).collect()
+    }
+
+    /// The body of this device's next entry: a whisper goes into its envelope.
+    pub(super) fn enveloped(&mut self, body: Body) -> Result<Body, Refusal> {
+        let Body::Whisper(whisper) = body else { return Ok(body) };
+        let own = self.config.secrets.as_ref().ok_or(Refusal::NoLedger)?.exchange.public();
+        let device = self.device_id();
+        let mut readers = self.reader_keys(whisper.to);
+        if readers.is_empty() {
+            return Err(Refusal::NoReader);
+        }
+        readers.extend(self.reader_keys(Recipient::Person(self.account_of_reader(device)?)));
+        readers.push(own);
+        readers.sort_unstable();
+        readers.dedup();
+        let id = EntryId { device, counter: self.log.length_of(device) + 1 };
+        let mut chance = self.config.seed.stream(&format!("whisper {id}"));
+        Ok(Body::Envelope(whisper.seal(self.config.pool, id, &readers, &mut chance)))
+    }
+
+    /// Tells people of a whisper or an amendment that is new in the log, if it concerns them.
+    pub(super) fn tell_conversation(&mut self, entry: &StoredEntry) {
+        let Some(body) = self.log.note_conversation(&self.directory, entry) else { return };
+        let amends = self.log.amends(&self.directory, entry.id);
+        if matches!(body, Body::Whisper(_)) || amends.is_some_and(|id| !self.log.is_retracted(&self.directory, id)) {
+            let mut opened = entry.clone();
+            opened.body = body;
+            self.event(Event::Entry(Arc::new(opened)));
+        }
+    }
+
+    /// An entry was taken back: people are told, if they could have seen it.
+    pub(super) fn tell_retracted(&mut self, id: EntryId) {
+        // Another device of this account may not have known of all edits that were made here.
+        let me = self.device_id();
+        self.retract_edits(self.own_edits(id).into_iter().filter(|edit| edit.device == me));
+        match (self.log.kind(id), self.log.heard(id)) {
+            (Some(Kind::Whisper | Kind::Edit | Kind::Reaction), None) => {}
+            (_, Some(heard)) if heard.files.is_some() => {
+                self.stop_offer(self.now, id);
+                self.event(Event::OfferWithdrawn(id));
+            }
+            _ => self.event(Event::Retracted(id)),
+        }
+    }
+}

@@ -1,0 +1,230 @@
+//! Whispers, edits and reactions, in a pool with a ledger.
+
+use std::time::Duration;
+
+use super::world::{Source, World};
+use crate::frame::Frame;
+use crate::peer::writing::Draft;
+use crate::transfer::GroupRange;
+use crate::*;
+
+const ANN: usize = 0;
+const BOB: usize = 1;
+const EVE: usize = 2;
+const ANNS_PHONE: usize = 3;
+const BOBS_PHONE: usize = 4;
+const SETTLE_US: u64 = 20_000_000;
+
+fn pool(running: usize) -> World {
+    let mut world = World::founded(31, &[1, 2, 3, 1, 2]);
+    (0..running).for_each(|node| start(&mut world, node));
+    world.run_until(SETTLE_US, World::all_linked);
+    world
+}
+
+fn start(world: &mut World, node: usize) {
+    world.start(node);
+    world.run_for(SETTLE_US);
+}
+
+fn ask(world: &mut World, node: usize, command: Command) -> Result<EntryId, Refusal> {
+    let command = world.command(node, command);
+    world.run_for(SETTLE_US);
+    match world.nodes[node].replies[&command].clone()? {
+        Reply::Appended(id) => Ok(id),
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Writes what no honest program would.
+fn forge(world: &mut World, node: usize, body: Body) -> EntryId {
+    world.nodes[node].peer.as_mut().unwrap().write(Draft { command: None, body, manifest: None }).unwrap();
+    world.input(node, Input::Timeout);
+    world.run_for(SETTLE_US);
+    let device = world.nodes[node].id;
+    EntryId { device, counter: world.peer(node).log().have_of(device) }
+}
+
+fn to_bob(world: &mut World, what: Whispered) -> EntryId {
+    let to = Recipient::Person(world.nodes[BOB].account);
+    ask(world, ANN, Command::Whisper { to, what }).unwrap()
+}
+
+fn hush() -> Whispered {
+    Whispered::Text("hush hush".into())
+}
+
+fn edit(target: EntryId, text: &str) -> Command {
+    Command::Edit(Edit { target, text: text.into() })
+}
+
+fn react(target: EntryId, sign: &str, removed: bool) -> Command {
+    Command::React(Reaction { target, sign: sign.into(), removed })
+}
+
+/// The devices whose secrets open a whisper, as a relay has it.
+fn readers(world: &World, id: EntryId) -> Vec<usize> {
+    let entry = world.peer(EVE).log().entry(id).unwrap();
+    let Body::Envelope(envelope) = &entry.body else { panic!("{entry:?}") };
+    assert!(entry.header.audience.is_pool() && !envelope.windows(9).any(|bytes| bytes == b"hush hush"));
+    let pool = world.peer(EVE).config.pool;
+    (0..5).filter(|node| Whisper::open(pool, id, &world.nodes[*node].secrets().exchange, envelope).is_some()).collect()
+}
+
+fn told(world: &World, node: usize) -> usize {
+    world.nodes[node].events.iter().filter(|event| matches!(event, Event::Entry(_) | Event::Retracted(_))).count()
+}
+
+fn bodies_on_disk(world: &World, node: usize) -> usize {
+    let mut count = 0;
+    world.nodes[node].disk.view().scan(Table::Bodies, &[], &mut |_, _| {
+        count += 1;
+        true
+    });
+    count
+}
+
+#[test]
+fn a_whisper_reaches_a_device_that_was_away_through_a_relay_that_reads_nothing() {
+    let mut world = pool(5);
+    let to = Recipient::Device(world.nodes[BOB].id);
+    let narrow = ask(&mut world, ANN, Command::Whisper { to, what: hush() }).unwrap();
+    assert_eq!(readers(&world, narrow), [ANN, BOB, ANNS_PHONE]);
+
+    world.kill(BOBS_PHONE);
+    let id = to_bob(&mut world, hush());
+    let answer = Command::Say(Text { reply_to: Some(id), .."yes".into() });
+    for (node, command) in [(BOB, answer), (BOB, react(id, "+1", false)), (ANNS_PHONE, edit(id, "psst"))] {
+        let about = ask(&mut world, node, command).unwrap();
+        assert_eq!(readers(&world, about), [ANN, BOB, ANNS_PHONE, BOBS_PHONE]);
+    }
+    let shown = world.peer(ANN).message(id).unwrap();
+    assert_eq!((shown.text.text.as_str(), shown.reactions.len()), ("psst", 1));
+    [ANN, BOB, ANNS_PHONE].into_iter().for_each(|node| world.kill(node));
+    for node in [BOBS_PHONE, BOB] {
+        start(&mut world, node);
+        assert_eq!(world.peer(node).message(id).as_ref(), Some(&shown));
+    }
+    assert_eq!((told(&world, EVE), world.peer(EVE).message(id)), (0, None));
+}
+
+#[test]
+fn a_device_that_only_the_cluster_names_or_that_was_revoked_gets_no_whisper() {
+    let mut world = pool(3);
+    let phone = world.nodes[BOBS_PHONE].id;
+    let for_phone = Command::Whisper { to: Recipient::Device(phone), what: hush() };
+    assert_eq!(ask(&mut world, ANN, for_phone), Err(Refusal::NoReader));
+    let before = to_bob(&mut world, hush());
+    start(&mut world, BOBS_PHONE);
+    let admitted = to_bob(&mut world, hush());
+    world.command(BOB, Command::Act(rockpool_trust::Act::Revoke(phone)));
+    world.run_for(SETTLE_US);
+    let revoked = to_bob(&mut world, hush());
+    let expected = [vec![ANN, BOB], vec![ANN, BOB, BOBS_PHONE], vec![ANN, BOB]];
+    assert_eq!([before, admitted, revoked].map(|id| readers(&world, id)), expected);
+}
+
+/// Eve's device sends a frame; answers how many bytes that has made the other one send.
+fn from_eve(world: &mut World, node: usize, frame: Frame) -> u64 {
+    let (eve, before) = (world.nodes[EVE].id, world.nodes[node].sent_bytes);
+    let connection = world.connection(node, eve, Purpose::Control).unwrap();
+    world.input(node, Input::Frame(connection, ChannelId::Reliable, frame.encode(eve)));
+    world.nodes[node].sent_bytes - before
+}
+
+#[test]
+fn a_replayed_copied_or_altered_whisper_is_not_shown() {
+    let mut world = pool(3);
+    let id = to_bob(&mut world, hush());
+    let entry = world.peer(EVE).log().entry(id).unwrap();
+    for node in [EVE, ANN] {
+        let copy = forge(&mut world, node, entry.body.clone());
+        assert_eq!((world.peer(BOB).log().kind(copy), world.peer(BOB).message(copy)), (Some(Kind::Whisper), None));
+    }
+    forge(&mut world, EVE, Body::Reaction(Reaction { target: id, sign: "heard".into(), removed: false }));
+    let mut altered = entry.to_wire();
+    altered.body = altered.body.iter().map(|byte| byte ^ 1).collect();
+    from_eve(&mut world, BOB, Frame::Entries { entries: vec![entry.to_wire(), altered], answers: None });
+    assert_eq!((told(&world, BOB), world.peer(BOB).message(id).unwrap().reactions), (1, Vec::new()));
+    assert!(world.warnings(BOB).iter().any(|warning| matches!(warning, Warning::Refused { .. })));
+}
+
+#[test]
+fn whispered_files_are_denied_to_whoever_else_knows_their_root() {
+    let mut world = pool(3);
+    let source = Source::new(&[("plan", vec![7; 50_000])]);
+    let root = source.manifest.root();
+    world.nodes[ANN].sources.insert(root, source.clone());
+    let id = to_bob(&mut world, Whispered::Files { manifest: (*source.manifest).clone(), name: "plan".into() });
+    world.nodes[ANN].offers.push((id, root));
+    assert_eq!(world.peer(EVE).seeders_in_reach(root), 0);
+    world.kill(ANN);
+    start(&mut world, ANN);
+    let download = world.get(BOB, id);
+    world.run_for(SETTLE_US);
+    assert!(world.is_complete(BOB, download));
+    assert_eq!((world.peer(EVE).offers().len(), world.peer(EVE).seeders_in_reach(root)), (0, 0));
+    for node in [ANN, BOB] {
+        let mut answers = |root| {
+            let ranges =
+                Frame::RangesRequest { request: 1, root, pieces: vec![(0, GroupRange { first: 0, count: 1 })] };
+            [Frame::ManifestRequest { root, offset: 0 }, ranges].map(|frame| from_eve(&mut world, node, frame))
+        };
+        assert_eq!(answers(root), answers(Root([1; 32])), "as if it didn't exist");
+    }
+    let end = ask(&mut world, ANN, Command::Withdraw(id)).unwrap();
+    assert_eq!((world.peer(EVE).log().kind(end), world.peer(BOB).offers().len()), (Some(Kind::Retract), 0));
+}
+
+#[test]
+fn edits_and_reactions_give_the_same_message_in_any_order_of_arrival() {
+    let mut world = pool(5);
+    let id = ask(&mut world, ANN, Command::Say("one".into())).unwrap();
+    assert_eq!(ask(&mut world, EVE, edit(id, "mine")), Err(Refusal::NotYours));
+    let edits = [(ANN, edit(id, "two")), (ANNS_PHONE, edit(id, "three"))];
+    let signs = [(BOB, "+1", false), (BOBS_PHONE, "+1", false), (BOB, "no", false), (BOBS_PHONE, "no", true)];
+    for (node, command) in edits.into_iter().chain(signs.map(|(node, sign, off)| (node, react(id, sign, off)))) {
+        ask(&mut world, node, command).unwrap();
+    }
+    forge(&mut world, EVE, Body::Edit(Edit { target: id, text: "mine".into() }));
+    let reactions = vec![("+1".into(), [world.nodes[BOB].account].into())];
+    let expected = Message { text: "three".into(), to: None, edited: true, reactions };
+
+    let eve = world.nodes[EVE].peer.take().unwrap();
+    let (directory, wall_ms) = (eve.directory(), world.wall_ms());
+    for _ in 0..50 {
+        let mut left: Vec<_> = eve.log().in_order().collect();
+        let nobody = rockpool_proto::DeviceId([0; 16]);
+        let mut log = MessageLog::open(eve.config.pool, nobody, Restored::default().view, directory, wall_ms);
+        while !left.is_empty() {
+            let next = eve.log().entry(left.swap_remove(world.random(left.len() as u64) as usize)).unwrap();
+            if let crate::log::Inserted::Entries(entries) = log.insert(directory, (*next).clone(), wall_ms) {
+                entries.iter().for_each(|entry| drop(log.note_conversation(directory, entry)));
+            }
+        }
+        assert_eq!(log.message(directory, &log.entry(id).unwrap()).as_ref(), Some(&expected));
+    }
+}
+
+#[test]
+fn retraction_and_retention_erase_whispers_and_edits_from_every_disk() {
+    let mut world = pool(4);
+    for by_retraction in [true, false] {
+        let said = [ask(&mut world, ANN, Command::Say("one".into())).unwrap(), to_bob(&mut world, hush())];
+        for id in said {
+            ask(&mut world, ANNS_PHONE, edit(id, "two")).unwrap();
+        }
+        assert_eq!(bodies_on_disk(&world, EVE), 4);
+        if by_retraction {
+            // These cross the retractions.
+            for id in said {
+                world.command(ANNS_PHONE, edit(id, "three"));
+                ask(&mut world, ANN, Command::Retract(id)).unwrap();
+            }
+        } else {
+            (0..4).for_each(|node| _ = world.command(node, Command::Keep(Some(Duration::from_secs(30)))));
+            world.run_for(SETTLE_US);
+        }
+        assert_eq!([0, 1, 2, 3].map(|node| bodies_on_disk(&world, node)), [0; 4]);
+    }
+}

@@ -1,0 +1,77 @@
+//! A pool with a ledger, and the cluster's part in it.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use rockpool_proto::PoolId;
+use rockpool_seal::ExchangeSecret;
+use rockpool_trust::{
+    AccountKeys, Act, Author, Commit, InviteId, InviteKey, Ledger, LedgerReply, LedgerRequest, Sequencer,
+};
+
+use super::{Node, World};
+use crate::{DeviceKeys, Input, Secrets};
+
+pub(super) struct Sequencing {
+    pub(super) pool: PoolId,
+    sequencer: Sequencer,
+    ledger: Ledger,
+    commits: Vec<Commit>,
+    group_info: Bytes,
+}
+
+impl Node {
+    pub(crate) fn secrets(&self) -> Secrets {
+        let account = AccountKeys::new(self.account, &[self.account.0[0]; 32]);
+        Secrets { account, exchange: ExchangeSecret::new(self.keys) }
+    }
+}
+
+impl World {
+    /// The first device has founded the pool, and each other account has joined with its first device.
+    pub(crate) fn founded(seed: u64, owners: &[u8]) -> World {
+        let mut world = World::new(seed, owners);
+        let (key, sequencer) = (world.nodes[0].secrets().account.public(), Sequencer::new(&[99; 32]));
+        let (pool, invite) = (key.pool_id([0; 3]), InviteKey::new(InviteId([1; 16]), &[1; 16]));
+        let name = |node: usize| format!("user{}", owners[node]);
+        let found = Act::Found { pool_name: "reef".into(), sequencer_key: sequencer.key(), key, login_name: name(0) };
+        let mut acts = vec![(0, found), (0, invite.offer(owners.len() as u32, world.wall_ms() + 60_000))];
+        let mut joined = BTreeSet::from([owners[0]]);
+        for node in (0..owners.len()).filter(|node| joined.insert(owners[*node])) {
+            acts.push((node, invite.accept(pool, &world.nodes[node].secrets().account, Some(name(node)))));
+        }
+        let (mut ledger, mut commits, now_ms) = (Ledger::new(pool), Vec::new(), world.wall_ms());
+        for (node, act) in acts {
+            let (device, secrets) = (DeviceKeys::from_secret(&world.nodes[node].keys), world.nodes[node].secrets());
+            let commit = ledger.draft(Author { device: &device, account: &secrets.account }, now_ms, act).unwrap();
+            commits.push(sequencer.order(&mut ledger, &commit, &[], now_ms).unwrap().0);
+        }
+        world.sequencing = Some(Sequencing { pool, sequencer, ledger, commits, group_info: Bytes::new() });
+        world.owner = Some(0);
+        world
+    }
+
+    pub(super) fn order(&mut self, request: &LedgerRequest) -> LedgerReply {
+        let now_ms = self.wall_ms();
+        let it = self.sequencing.as_mut().expect("the pool has a ledger");
+        let order = |commit| it.sequencer.order(&mut it.ledger, commit, &request.group_info, now_ms).ok();
+        let taken = request.commit.as_ref().and_then(order).map(|(commit, _)| commit);
+        if taken.is_some() && !request.group_info.is_empty() {
+            it.group_info = request.group_info.clone();
+        }
+        it.commits.extend(taken.clone());
+        let reply = LedgerReply {
+            commits: it.commits[request.after.0 as usize..].to_vec(),
+            epoch: it.ledger.epoch(),
+            group_info: it.group_info.clone(),
+            now_ms,
+            sequencer_key: it.sequencer.key(),
+        };
+        if let Some(commit) = taken {
+            for node in self.running() {
+                self.later_input(30_000, node, Input::Commits(vec![commit.clone()]));
+            }
+        }
+        reply
+    }
+}

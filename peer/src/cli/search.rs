@@ -1,0 +1,98 @@
+//! `search` and `export`: reading through the history on this device. Nobody else is asked, or learns of it.
+
+use std::io::{BufWriter, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+
+use super::local::Local;
+use super::talk::unexpected;
+use super::{Context, paths, print};
+use crate::api::{ApiError, ErrorCode, MessageView, Reply, Request, Search};
+
+// `search`.
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:\n  rockpool search ferry \"low tide\"\n  rockpool search --from bob --mentions")]
+pub(super) struct SearchArgs {
+    /// Each must occur, in upper or lower case
+    #[arg(required_unless_present_any = ["from", "mentions"])]
+    words: Vec<String>,
+    /// Only what this person wrote
+    #[arg(long, value_name = "LOGIN")]
+    from: Option<String>,
+    /// Only what mentions you
+    #[arg(long)]
+    mentions: bool,
+    /// How many of the newest that match
+    #[arg(short = 'n', long, default_value_t = 50)]
+    limit: usize,
+}
+
+// `export`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  rockpool export reef.txt\n  rockpool export --json | jq -r .text   a message a line\n\nThe copy is not encrypted, and what is taken back later stays in it."
+)]
+pub(super) struct ExportArgs {
+    /// A new file, which only you can read [default: standard output]
+    #[arg(value_parser = paths::parser())]
+    file: Option<PathBuf>,
+    /// With whispers; they are left out otherwise
+    #[arg(long)]
+    whispers: bool,
+}
+
+/// The newest messages that match, the oldest first.
+async fn find(context: &Context, mut search: Search, limit: usize) -> Result<Vec<MessageView>, ApiError> {
+    let mut local = Local::connect(&context.home).await?;
+    let mut found = Vec::new();
+    while found.len() < limit {
+        match local.ask(Request::Search(search.clone()), drop).await? {
+            Reply::Found { before: None, .. } => break,
+            Reply::Found { messages, before } => {
+                found.extend(messages);
+                search.before = before;
+            }
+            other => return Err(unexpected(&other)),
+        }
+    }
+    found.truncate(limit);
+    found.reverse();
+    Ok(found)
+}
+
+pub(super) async fn search(context: &Context, args: SearchArgs) -> Result<(), ApiError> {
+    let SearchArgs { words, from, mentions, limit } = args;
+    let found = find(context, Search { words, from, mentions, before: None }, limit).await?;
+    context.print(&found, |found| match found.as_slice() {
+        [] => note!("No message on this device matches"),
+        found => found.iter().for_each(|message| say!("{}", print::message(message))),
+    });
+    Ok(())
+}
+
+pub(super) async fn export(context: &Context, args: ExportArgs) -> Result<(), ApiError> {
+    let mut messages = find(context, Search::default(), usize::MAX).await?;
+    messages.retain(|message| args.whispers || message.marks.whispered_to.is_none());
+    let lines = messages.iter().map(|message| if context.json { print::json(message) } else { print::dated(message) });
+    let Some(file) = args.file.filter(|file| file.as_os_str() != "-") else {
+        lines.for_each(|line| say!("{}", if context.json { line } else { super::fold::folded(line) }));
+        return Ok(());
+    };
+    let (count, shown) = (messages.len(), print::path(&file));
+    write(&file, lines).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => ApiError::new(ErrorCode::Invalid, format!("{shown} exists: name a new file")),
+        _ => ApiError::new(ErrorCode::Disk, format!("cannot write {shown}: {error}")),
+    })?;
+    context.print(&serde_json::json!({ "messages": count, "file": file.to_string_lossy() }), |_| {
+        say!("{count} {} in {shown}", print::plural(count, "message is", "messages are"));
+    });
+    Ok(())
+}
+
+fn write(path: &Path, mut lines: impl Iterator<Item = String>) -> std::io::Result<()> {
+    let mut file = BufWriter::new(crate::private::options().write(true).create_new(true).open(path)?);
+    let written = lines.try_for_each(|line| writeln!(file, "{line}")).and_then(|()| file.into_inner()?.sync_all());
+    // Half a history would pass for a whole one.
+    written.inspect_err(|_| drop(std::fs::remove_file(path)))
+}

@@ -1,0 +1,159 @@
+//! `/name` in the chat: every command of the command line, read by the same parser.
+//!
+//! A command needs no code here. Two names of arguments have a meaning: `pool` is the open pool unless another is typed, and
+//! `text` is the rest of the line as it stands, quotes and all. Commands run in this process, so nothing that is typed in the chat
+//! shows among a process's arguments.
+
+use std::time::Duration;
+
+use clap::{CommandFactory, Parser};
+use tokio::time::timeout;
+
+use super::signals::Signals;
+use super::{Cli, Command, Context};
+use crate::api::{ApiError, ErrorCode, Request};
+
+/// For a signal that has ended a command to arrive here, too.
+const SIGNAL_WAIT: Duration = Duration::from_millis(10);
+/// For a command that awaits signals itself to tidy up.
+const TIDY_WAIT: Duration = Duration::from_millis(500);
+
+/// The names of all commands, for `/help`.
+pub(super) fn names() -> String {
+    let cli = Cli::command();
+    let shown = cli.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "open");
+    shown.map(|command| format!("/{}", command.get_name())).collect::<Vec<_>>().join(" ")
+}
+
+/// Carries out a line, less its slash, with the terminal to itself. What is shown as news anyway is left to the chat to ask for.
+pub(super) async fn run(context: &Context, pool: &str, line: &str, told: &mut Signals) -> Result<Outcome, ApiError> {
+    let cli = match parse(line, pool) {
+        Ok(cli) => cli,
+        Err(usage) => {
+            say!("{}", usage.trim_end());
+            return Ok(Outcome::Done);
+        }
+    };
+    let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
+    match cli.command {
+        _ if cli.common.home.is_some() => invalid("a chat is one device's: --home is for the command line"),
+        Command::Open(_) => invalid("a device is in one pool at a time: /quit, then rockpool open POOL"),
+        Command::Close => Ok(Outcome::Ask(Request::Close)),
+        Command::Conversation(command) if !cli.common.json => command.request().map(Outcome::Ask),
+        _ => {
+            let common = super::Common { home: Some(context.home.root().to_owned()), ..cli.common };
+            let mut command = Box::pin(super::run(Cli { common, command: cli.command }));
+            let (done, interrupted) = tokio::select! {
+                done = &mut command => (done, timeout(SIGNAL_WAIT, told.next_is_interrupt()).await.ok()),
+                interrupted = told.next_is_interrupt() => (timeout(TIDY_WAIT, command).await.unwrap_or(Ok(())), Some(interrupted)),
+            };
+            // Ctrl-C ends the command; the other signals end the chat.
+            if interrupted == Some(false) { Ok(Outcome::Quit) } else { done.map(|()| Outcome::Done) }
+        }
+    }
+}
+
+/// What the chat does after a command.
+pub(super) enum Outcome {
+    Done,
+    Ask(Request),
+    Quit,
+}
+
+/// The error is for people: what is wrong, or the help that they asked for.
+fn parse(line: &str, pool: &str) -> Result<Cli, String> {
+    let read = |pool| {
+        let arguments = arguments(line, pool).ok_or("A quote is not closed")?;
+        Cli::try_parse_from(arguments).map_err(|error| error.to_string().replace("rockpool ", "/"))
+    };
+    read(Some(pool)).or_else(|usage: String| read(None).map_err(|_| usage))
+}
+
+/// A line as the arguments of this program; `None` when a quote is not closed.
+fn arguments(mut line: &str, pool: Option<&str>) -> Option<Vec<String>> {
+    let mut cli = Cli::command();
+    cli.build();
+    let (mut command, mut arguments) = (&cli, vec![cli.get_name().to_owned()]);
+    // Positional arguments so far, and values that the last option still takes.
+    let (mut position, mut values) = (0, 0);
+    loop {
+        line = line.trim_start();
+        let next = command.get_positionals().nth(position).filter(|_| values == 0).map(|next| next.get_id().as_str());
+        if let (Some("pool"), Some(pool)) = (next, pool) {
+            arguments.push(pool.to_owned());
+            position += 1;
+            continue;
+        }
+        let Some(first) = line.split_whitespace().next() else { return Some(arguments) };
+        let option = option(command, first);
+        if next == Some("text") && option.is_none() {
+            arguments.extend(["--".to_owned(), line.to_owned()]);
+            return Some(arguments);
+        }
+        let word = take_word(&mut line)?;
+        match (option, command.find_subcommand(&word)) {
+            (Some(_), _) if word.contains('=') => values = 0,
+            (Some(option), _) => values = option.get_num_args().map_or(0, |range| range.max_values()),
+            _ if values > 0 => values -= 1,
+            (_, Some(inner)) => (command, position) = (inner, 0),
+            _ => position += 1,
+        }
+        arguments.push(word);
+    }
+}
+
+fn option<'a>(command: &'a clap::Command, word: &str) -> Option<&'a clap::Arg> {
+    let name = word.split('=').next()?;
+    command.get_arguments().find(|option| {
+        option.get_long().is_some_and(|long| name == format!("--{long}"))
+            || option.get_short().is_some_and(|short| name == format!("-{short}"))
+    })
+}
+
+/// Words, of which those with spaces stand in quotes; `None` when a quote is not closed.
+pub(super) fn words(line: &str) -> Option<Vec<String>> {
+    let mut line = line.trim_start();
+    std::iter::from_fn(|| (!line.is_empty()).then(|| take_word(&mut line))).collect()
+}
+
+fn take_word(line: &mut &str) -> Option<String> {
+    let (mut characters, mut word, mut quote) = (line.chars(), String::new(), None);
+    for character in characters.by_ref() {
+        match (quote, character) {
+            (Some(open), _) if open == character => quote = None,
+            (None, '"' | '\'') => quote = Some(character),
+            (None, _) if character.is_whitespace() => break,
+            _ => word.push(character),
+        }
+    }
+    *line = characters.as_str().trim_start();
+    quote.is_none().then_some(word)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_is_the_rest_of_the_line_and_a_pool_is_the_open_one() {
+        let same = |line, arguments: &[&str]| {
+            let typed = Cli::try_parse_from([&["rockpool"], arguments].concat()).unwrap();
+            assert_eq!(format!("{:?}", parse(line, "aa11").unwrap()), format!("{typed:?}"));
+        };
+        same("whisper 'bob/old phone' it's  \"so\" --json", &["whisper", "bob/old phone", "it's  \"so\" --json"]);
+        same("reply 3f9:1 -1 from me", &["reply", "3f9:1", "--", "-1 from me"]);
+        same("whisper bob --file '/a b' /c", &["whisper", "bob", "--file", "/a b", "/c"]);
+        same("pool role bob admin", &["pool", "role", "aa11", "bob", "admin"]);
+        same("pool invite --uses 2", &["pool", "invite", "aa11", "--uses", "2"]);
+        same("pool invites other", &["pool", "invites", "other"]);
+        assert!(parse("search 'open", "aa11").unwrap_err().contains("quote"));
+    }
+
+    #[test]
+    fn every_command_has_its_help_in_the_chat() {
+        for name in names().split(' ') {
+            let help = parse(&format!("{} --help", &name[1..]), "aa11").unwrap_err();
+            assert!(help.contains(&format!("Usage: {name}")), "{help}");
+        }
+    }
+}

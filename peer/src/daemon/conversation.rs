@@ -1,0 +1,93 @@
+//! Requests that write, amend and look for messages.
+
+use rockpool_peer_core::names::unix_lines;
+use rockpool_peer_core::{Body, Command, Edit, EntryId, Peer, Reaction, StoredEntry, Text, Whispered};
+
+use super::naming::{find_message, find_recipient, mentioned};
+use super::view;
+use crate::api::{ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Search};
+
+/// Entries that one request looks through, so that a search holds up no message.
+const SEARCH_ENTRIES_MAX: usize = 500;
+
+/// What somebody says, whatever system's text it is: line feeds end its lines, and none stands at its end.
+pub(super) fn words(text: &str) -> Result<String, ApiError> {
+    if text.contains('\0') {
+        let why = "this holds a NUL, so it is no text; files are offered with: rockpool send";
+        return Err(ApiError::new(ErrorCode::Invalid, why));
+    }
+    let text = unix_lines(text.strip_prefix('\u{feff}').unwrap_or(text));
+    Ok(text.trim_end_matches('\n').to_owned())
+}
+
+/// A message that tags those whom it mentions.
+pub(super) fn text(peer: &Peer, typed: &str) -> Result<Text, ApiError> {
+    Ok(Text { tagged: mentioned(peer, typed), ..words(typed)?.into() })
+}
+
+pub(super) fn whisper(peer: &Peer, to: &str, typed: &str) -> Result<Command, ApiError> {
+    Ok(Command::Whisper { to: find_recipient(peer, to)?, what: Whispered::Text(text(peer, typed)?) })
+}
+
+pub(super) fn reply(peer: &Peer, message: &str, typed: &str) -> Result<Command, ApiError> {
+    let target = find_message(peer, message)?;
+    // What is not here may be a whisper, and the answer would go to everybody.
+    if peer.message(target).is_none() {
+        return Err(ApiError::new(
+            ErrorCode::NotFound,
+            format!("there is no message {message} that could be answered"),
+        ));
+    }
+    Ok(Command::Say(Text { reply_to: Some(target), ..text(peer, typed)? }))
+}
+
+pub(super) fn edit(peer: &Peer, message: &str, typed: &str) -> Result<Command, ApiError> {
+    Ok(Command::Edit(Edit { target: find_message(peer, message)?, text: words(typed)? }))
+}
+
+pub(super) fn react(peer: &Peer, message: &str, sign: String, removed: bool) -> Result<Command, ApiError> {
+    Ok(Command::React(Reaction { target: find_message(peer, message)?, sign, removed }))
+}
+
+/// What subscribers are told of an entry that is new.
+pub(super) fn news(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Option<Event> {
+    let said = if let Body::Whisper(whisper) = &entry.body { &whisper.said } else { &entry.body };
+    match said {
+        Body::Text(_) => view::message(peer, entry, now_ms).map(Event::Message),
+        Body::FileOffer(offer) => Some(Event::Offer(view::offer(peer, entry.id, offer, now_ms))),
+        Body::Edit(edit) => view::message_by_id(peer, edit.target, now_ms).map(Event::Edited),
+        Body::Reaction(reaction) => Some(Event::Reacted {
+            message: Box::new(view::message_by_id(peer, reaction.target, now_ms)?),
+            by: view::device(peer, entry.id.device),
+            sign: reaction.sign.clone(),
+            removed: reaction.removed,
+        }),
+        _ => None,
+    }
+}
+
+/// Looks through the next stretch of the history, backwards.
+pub(super) fn search(peer: &Peer, search: &Search, now_ms: u64) -> Result<Reply, ApiError> {
+    let gone = || ApiError::new(ErrorCode::NotFound, "the history has changed meanwhile: try again");
+    let place = |text| peer.log().place(find_message(peer, text)?).ok_or_else(gone);
+    let before = search.before.as_deref().map(place).transpose()?;
+    let words: Vec<String> = search.words.iter().map(|word| word.to_lowercase()).collect();
+    let matches = |id: &EntryId| {
+        let author = peer.directory().member_of(id.device).map(|member| member.login_name.to_lowercase());
+        let text = || peer.message(*id).map(|message| message.text.text.to_lowercase());
+        search.from.as_ref().is_none_or(|from| Some(from.to_lowercase()) == author)
+            && text().is_some_and(|text| words.iter().all(|word| text.contains(word)))
+    };
+    let (mut messages, mut bytes, mut last) = (Vec::new(), 0, None);
+    for id in peer.log().before(before).take(SEARCH_ENTRIES_MAX) {
+        last = Some(id);
+        let found = Some(id).filter(matches).and_then(|id| view::message_by_id(peer, id, now_ms));
+        let Some(found) = found.filter(|found| !search.mentions || found.marks.mentions_me) else { continue };
+        bytes += serde_json::to_vec(&found).map_or(0, |text| text.len());
+        messages.push(found);
+        if bytes > LINE_BYTES_MAX / 2 {
+            break;
+        }
+    }
+    Ok(Reply::Found { messages, before: last.map(view::message_id) })
+}

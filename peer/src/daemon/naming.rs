@@ -1,0 +1,93 @@
+//! How people name messages, each other and devices: short ids, `@name`, `name/device`.
+
+use rockpool_peer_core::{EntryId, Member, Peer, Recipient};
+use rockpool_proto::{AccountId, DeviceId};
+
+use crate::api::{ApiError, ErrorCode};
+
+/// Digits of a device's id that a short id has at least.
+const DIGITS_MIN: usize = 3;
+
+/// `3f9:12`: enough of the device to tell it from all others that have written here.
+pub(super) fn short_id(peer: &Peer, id: EntryId) -> String {
+    let number = |device: DeviceId| u128::from_be_bytes(device.0);
+    let others = peer.log().have().filter(|(device, _)| *device != id.device);
+    let shared = others.map(|(device, _)| (number(device) ^ number(id.device)).leading_zeros() as usize / 4).max();
+    format!("{}:{}", &id.device.to_string()[..DIGITS_MIN.max(shared.unwrap_or(0) + 1)], id.counter)
+}
+
+/// The entry that an id names, short or whole. A whole one need not be here.
+pub(super) fn find_message(peer: &Peer, text: &str) -> Result<EntryId, ApiError> {
+    if let Ok(whole) = text.replacen(':', ".", 1).parse() {
+        return Ok(whole);
+    }
+    let parts = text.split_once(':').and_then(|(device, counter)| Some((device, counter.parse().ok()?)));
+    let Some((beginning, counter)) = parts else {
+        let why = format!("{text:?} is not a message's id. It stands behind the time of each message, like 3f9:12");
+        return Err(ApiError::new(ErrorCode::Invalid, why));
+    };
+    let beginning = beginning.to_ascii_lowercase();
+    let ids = peer.log().have().map(|(device, _)| EntryId { device, counter });
+    let ids = ids.filter(|id| id.device.to_string().starts_with(&beginning) && peer.log().kind(*id).is_some());
+    only(ids, &format!("message {text}"), "rockpool history shows the ids")
+}
+
+fn only<T>(mut found: impl Iterator<Item = T>, what: &str, advice: &str) -> Result<T, ApiError> {
+    match (found.next(), found.next()) {
+        (Some(one), None) => Ok(one),
+        (None, _) => Err(ApiError::new(ErrorCode::NotFound, format!("there is no {what}: {advice}"))),
+        _ => Err(ApiError::new(ErrorCode::Ambiguous, format!("there is more than one {what}: {advice}"))),
+    }
+}
+
+fn members(peer: &Peer) -> impl Iterator<Item = &Member> {
+    peer.directory().members().filter(|member| peer.directory().belongs(member.account))
+}
+
+/// `bob`, or `bob/phone`. Only login names count: anybody can take any display name.
+pub(super) fn find_recipient(peer: &Peer, who: &str) -> Result<Recipient, ApiError> {
+    let who = who.trim_start_matches('@').to_lowercase();
+    let (name, device) = who.split_once('/').map_or((who.as_str(), None), |(name, device)| (name, Some(device)));
+    let named = members(peer).filter(|member| member.login_name.to_lowercase() == name);
+    let member = only(named, &format!("member who logs in as {name}"), "rockpool pool members lists them")?;
+    let Some(wanted) = device else { return Ok(Recipient::Person(member.account)) };
+    let used = member.devices.iter().filter(|device| device.revoked_at_ms.is_none());
+    let used: Vec<_> = used.map(|device| (device.name.to_lowercase(), device.key.device_id())).collect();
+    let begins = |id: &DeviceId| wanted.len() >= DIGITS_MIN && id.to_string().starts_with(wanted);
+    let named = used.iter().filter(|(name, id)| name == wanted || begins(id)).map(|(_, id)| Recipient::Device(*id));
+    let listed: Vec<_> = used.iter().map(|(name, id)| format!("{name} ({})", &id.to_string()[..8])).collect();
+    only(named, &format!("device {who}"), &format!("{name} has {}", listed.join(", ")))
+}
+
+/// The members whom a text names as `@login`.
+pub(super) fn mentioned(peer: &Peer, text: &str) -> Vec<AccountId> {
+    if !text.contains('@') {
+        return Vec::new();
+    }
+    let names: Vec<_> = members(peer).map(|member| (member.login_name.to_lowercase(), member.account)).collect();
+    mentions(&text.to_lowercase(), &names)
+}
+
+fn mentions<T: Copy + Ord>(text: &str, names: &[(String, T)]) -> Vec<T> {
+    let signs = text.match_indices('@').filter(|(at, _)| !text[..*at].ends_with(char::is_alphanumeric));
+    let goes_on = |rest: &str| rest.trim_start_matches(['.', '-', '_']).starts_with(char::is_alphanumeric);
+    let named = signs.filter_map(|(at, _)| {
+        let fits =
+            |name: &str| !name.is_empty() && text[at + 1..].strip_prefix(name).is_some_and(|rest| !goes_on(rest));
+        names.iter().filter(|(name, _)| fits(name)).max_by_key(|(name, _)| name.len()).map(|(_, who)| *who)
+    });
+    named.collect::<std::collections::BTreeSet<T>>().into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mention_is_a_whole_name_and_no_address() {
+        let names = [("ann".to_owned(), 1), ("ann.lee".to_owned(), 2), ("zoë".to_owned(), 3)];
+        assert_eq!(mentions("@ann, (@zoë) and @ann.", &names), [1, 3]);
+        assert_eq!(mentions("@ann.lee's", &names), [2]);
+        assert!(mentions("bob@ann @anna @ann.other ann @", &names).is_empty());
+    }
+}

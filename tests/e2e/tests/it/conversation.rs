@@ -1,0 +1,156 @@
+//! Whispers, answers, edits, reactions, search and the chat's commands, over real processes.
+
+use anyhow::{Context, Result};
+use rockpool_e2e::{Cluster, Device, OpenPool, files, process, wait_until};
+use serde_json::{Value, json};
+use std::io::Write;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+const PASSWORD: &str = "correct horse battery";
+const POOL: &str = "reef";
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// One node, and a pool of these people; each has a device of the same name.
+fn pool<const N: usize>(names: [&str; N]) -> Result<(tempfile::TempDir, Cluster, [Device; N])> {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::start(folder.path(), 1)?;
+    let mut devices: Vec<Device> = Vec::new();
+    for name in names {
+        let device = Device::new(folder.path(), name, &cluster.address()?)?;
+        device.sign_up(name, name, PASSWORD)?;
+        match devices.first() {
+            None => device.must(&["pool", "create", POOL])?,
+            Some(first) => {
+                let invite = first.must(&["pool", "invite", POOL])?;
+                device.must_with(&["pool", "join", "-"], field(&invite, "invite"))?
+            }
+        };
+        devices.push(device);
+    }
+    Ok((folder, cluster, devices.try_into().expect("one for each name")))
+}
+
+fn field<'a>(value: &'a Value, name: &str) -> &'a str {
+    value[name].as_str().unwrap_or_else(|| panic!("no {name} in {value}"))
+}
+
+fn texts(device: &Device, words: &[&str]) -> Result<Vec<String>> {
+    let listed = device.must(words)?;
+    Ok(listed.as_array().context("a list")?.iter().map(|message| field(message, "text").to_owned()).collect())
+}
+
+fn event(at: &mut OpenPool, kind: &str) -> Result<Value> {
+    Ok(at.wait_for(kind, DEADLINE, |event| event["event"] == kind)?.1)
+}
+
+#[test]
+fn whispered_words_and_files_pass_a_relay_and_leave_no_trace_there() -> Result<()> {
+    const WORDS: &str = "marker-of-the-whisper";
+    let (folder, _cluster, [ann, bob, eve]) = pool(["ann", "bob", "eve"])?;
+    let (mut at_ann, mut at_eve) = (ann.open(POOL)?, eve.open(POOL)?);
+    at_ann.wait_linked("eve")?;
+    let sources = tempfile::tempdir()?;
+    let (source, to) = (sources.path().join(WORDS), sources.path().join("in"));
+    files::generate(&source, 100_000, 1)?;
+    let said = ann.must_with(&["whisper", "bob", "-"], WORDS)?;
+    let offer = ann.must(&["whisper", "bob/bob", "--file", &source.to_string_lossy()])?;
+    assert_eq!(ann.run(&["whisper", "bob/tablet", "hello"])?.code, Some(3));
+    ann.must(&["say", "bye"])?;
+    at_eve.wait_message("bye")?;
+    ann.must(&["close"])?;
+
+    // Only Eve has them now.
+    let mut at_bob = bob.open(POOL)?;
+    assert_eq!(at_bob.wait_message(WORDS)?["whispered_to"], "bob");
+    assert_eq!(event(&mut at_bob, "offer")?["whispered_to"], "bob/bob");
+    bob.must(&["reply", field(&said, "id"), "agreed"])?;
+    let mut at_ann = ann.open(POOL)?;
+    assert_eq!(at_ann.wait_message("agreed")?["whispered_to"], "ann");
+    bob.must(&["get", field(&offer, "id"), "--to", &to.to_string_lossy()])?;
+    assert_eq!(files::hash(&to.join(WORDS))?, files::hash(&source)?);
+    assert!(
+        !bob.run(&["export"])?.stdout.contains(WORDS) && bob.run(&["export", "--whispers"])?.stdout.contains(WORDS)
+    );
+
+    bob.must(&["close"])?;
+    let mut at_bob = bob.open(POOL)?;
+    at_bob.wait_linked("ann")?;
+    assert_eq!(bob.must(&["offers"])?[0]["seeders"], 1, "Bob serves it to nobody, also after a restart");
+    assert_eq!((texts(&eve, &["history"])?, eve.must(&["offers"])?), (vec!["bye".into()], json!([])));
+    assert_eq!(eve.run(&["get", field(&offer, "id")])?.code, Some(3));
+    let found = Command::new("grep").args(["-rlF", WORDS, "."]).current_dir(folder.path()).output()?;
+    let found = String::from_utf8(found.stdout)?;
+    assert!(!found.is_empty(), "the file's name is in the stores of those who have it");
+    assert!(found.lines().all(|path| path.starts_with("./ann/") || path.starts_with("./bob/")), "{found}");
+
+    ann.must(&["withdraw", field(&offer, "id")])?;
+    assert_eq!(event(&mut at_bob, "withdrawn")?["offer"], offer["id"]);
+    ann.must(&["retract", field(&said, "id")])?;
+    assert_eq!(event(&mut at_bob, "retracted")?["message"], said["id"]);
+    assert_eq!(texts(&bob, &["history"])?, ["bye", "agreed"]);
+    Ok(())
+}
+
+#[test]
+fn messages_are_answered_edited_reacted_to_found_and_exported() -> Result<()> {
+    let (folder, _cluster, [ann, bob]) = pool(["ann", "bob"])?;
+    let (mut at_ann, mut at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    at_ann.wait_linked("bob")?;
+    let said = ann.must(&["say", "@Bob, ferry at six?"])?;
+    assert_eq!((&said["mentions"], &said["mentions_me"]), (&json!(["bob"]), &json!(false)));
+    assert_eq!(at_bob.wait_message("@Bob, ferry at six?")?["mentions_me"], true);
+    let short = field(&said, "short_id");
+    assert_eq!(bob.run(&["edit", short, "never"])?.code, Some(4));
+    assert_eq!(bob.run(&["react", short, "two words"])?.code, Some(2));
+    ann.must(&["edit", short, "Ferry at seven?"])?;
+    assert_eq!(event(&mut at_bob, "edited")?["text"], "Ferry at seven?");
+    bob.must(&["react", short, "👍"])?;
+    let reactions = json!([{ "sign": "👍", "count": 1, "by": ["bob"] }]);
+    assert_eq!(event(&mut at_ann, "reacted")?["message"]["reactions"], reactions);
+    bob.must(&["reply", field(&said, "id"), "which ferry"])?;
+    assert_eq!(at_ann.wait_message("which ferry")?["reply_to"]["id"], said["id"]);
+
+    assert_eq!(texts(&bob, &["search", "FERRY"])?, ["Ferry at seven?", "which ferry"]);
+    assert_eq!(texts(&bob, &["search", "ferry", "--from", "bob"])?, ["which ferry"]);
+    assert_eq!(texts(&bob, &["search", "--mentions"])?, ["Ferry at seven?"]);
+    assert!(texts(&bob, &["search", "ferry", "six"])?.is_empty());
+    let file = folder.path().join("reef.jsonl").to_string_lossy().into_owned();
+    assert_eq!(bob.must(&["export", &file])?["messages"], 2);
+    assert_eq!(bob.run(&["export", &file])?.code, Some(2), "nothing is overwritten");
+    let lines = std::fs::read_to_string(file)?.lines().map(serde_json::from_str).collect::<Result<_, _>>()?;
+    assert_eq!(Value::Array(lines), bob.must(&["history"])?);
+    Ok(())
+}
+
+#[test]
+fn the_chat_runs_any_command_and_lets_it_ask() -> Result<()> {
+    let (folder, _cluster, [ann, _bob]) = pool(["ann", "bob"])?;
+    let chat = format!("{} --home {} open {POOL}", process::binary("rockpool")?.display(), ann.home.display());
+    let screen = folder.path().join("screen");
+    // `script` gives it a terminal.
+    let mut script = Command::new("script");
+    script.args(["-qec", &chat, "/dev/null"]).env("TERM", "xterm");
+    let (mut script, _listed) = process::spawn(script.stdin(Stdio::piped()).stdout(std::fs::File::create(&screen)?))?;
+    let mut keys = script.stdin.take().context("standard input is piped")?;
+    let shown = || String::from_utf8_lossy(&std::fs::read(&screen).unwrap_or_default()).into_owned();
+    // Types, and waits for these words one after the other.
+    let mut types = |line: &str, expected: &[&str]| {
+        let from = if line.is_empty() { 0 } else { shown().len() };
+        keys.write_all(line.as_bytes())?;
+        let all = || expected.iter().try_fold(from, |at, words| Some(at + shown()[at..].find(words)? + words.len()));
+        wait_until(line, DEADLINE, all).with_context(shown)
+    };
+    types("", &["is open", "> "])?;
+    types("hello\r", &["<ann, ann> hello", "> "])?;
+    types("/whisper bob it's \"so\"\r", &["(whispered to bob) <ann, ann> it's \"so\"", "> "])?;
+    types("/search HELLO\r", &["<ann, ann> hello", "> "])?;
+    types("/pool members\r", &["owner", "> "])?;
+    types("/wisper\r", &["'whisper'", "--help", "> "])?;
+    types("/pool remove bob\r", &["[y/N]"])?;
+    types("n\r", &["nothing was changed", "> "])?;
+    assert_eq!(texts(&ann, &["history"])?, ["hello", "it's \"so\""]);
+    types("/close\r", &[])?;
+    assert!(wait_until("the chat's end", DEADLINE, || script.try_wait().ok()?)?.success());
+    Ok(())
+}
