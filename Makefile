@@ -14,7 +14,7 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 
-.PHONY: help setup build demo test lint unit wasm crate simulate campaign fuzz audit upgrade clients fresh bench clean
+.PHONY: help setup build demo test lint unit wasm crate simulate campaign fuzz audit upgrade clients nat fresh bench clean
 
 help: ## This list
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -27,6 +27,7 @@ build: setup ## Build rockpool-node, rockpool and rockpool-bench into target/rel
 	$(CARGO) build --release --locked --workspace --bins
 
 demo: build ## Show the whole thing working in two minutes; KEEP=1 leaves it running
+	@scripts/lab iproute2 nftables || echo "Going on without them."
 	target/release/rockpool-demo $(if $(KEEP),--keep)
 
 test: lint unit wasm simulate ## Everything that CI checks
@@ -69,6 +70,10 @@ upgrade: setup ## Run an earlier build and this one beside each other, there and
 
 clients: build ## Run the drivers and tools of tests/clients against three nodes; ONLY=psycopg,jdbc
 	target/release/rockpool-clients $(if $(ONLY),--only $(ONLY))
+
+nat: build ## Devices behind every kind of NAT, in network namespaces with coturn; ONLY=matrix,doctor
+	@scripts/lab iproute2 nftables coturn openssl
+	target/release/rockpool-nat $(if $(ONLY),--only $(ONLY))
 
 fresh: ## The README's two commands on a minimal Debian 12 made for it (root, debootstrap; as long as a first build)
 	@scripts/fresh

@@ -363,6 +363,13 @@ pub enum Event {
     Linked(DeviceView),
     /// It no longer does.
     Unlinked(DeviceView),
+    /// The connection to a device has found its way.
+    Path {
+        /// Which.
+        path: PathView,
+        /// Whether it went another way before.
+        changed: bool,
+    },
     /// Something is on offer.
     Offer(OfferView),
     /// An offer is gone.
@@ -428,6 +435,23 @@ pub struct DeviceView {
     pub author: String,
     /// Whether it is this one.
     pub this_device: bool,
+}
+
+/// The way of a connection to another device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathView {
+    /// The other device.
+    pub to: DeviceView,
+    /// Whether it is the connection for files, and not that for messages.
+    pub files: bool,
+    /// `direct`, `reflexive` (device to device through NATs) or `relayed`.
+    pub way: String,
+    /// What leaves this device: `UDP`, or to a relay also `TCP` or `TLS`.
+    pub over: String,
+    /// Of the other device, its router or its relay.
+    pub address: std::net::SocketAddr,
+    /// Why it is no better way, for people.
+    pub why: Option<String>,
 }
 
 /// A person as people know them.
@@ -614,6 +638,9 @@ pub struct StatusView {
     pub present: Vec<DeviceView>,
     /// Device ids with a direct connection.
     pub linked: Vec<String>,
+    /// Which way each connection goes.
+    #[serde(default)]
+    pub paths: Vec<PathView>,
     /// Device ids with which there ought to be one soon. What the others say comes by way of those that are linked.
     #[serde(default)]
     pub connecting: Vec<String>,

@@ -4,6 +4,7 @@
 //!   cli      commands, prompts, printing                    api     lines of the local socket
 //!   home     folder: keys, session, server, caches          client  gRPC to the cluster
 //!   daemon   runs rockpool-peer-core's machine for one open pool, serves the local socket
+//!   doctor   whether this device and its network are fit
 //!   link     WebRTC      files   disk      store   redb       private  files of the home
 //! ```
 //!
@@ -13,6 +14,7 @@ pub mod api;
 pub mod cli;
 pub mod client;
 pub mod daemon;
+pub mod doctor;
 pub mod files;
 pub mod home;
 pub mod link;

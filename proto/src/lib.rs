@@ -14,6 +14,7 @@
 
 mod id;
 pub mod limits;
+pub mod stun;
 
 pub use id::{
     AccountId, ChangeNumber, ClusterVersion, DeviceId, Epoch, GroupId, IdError, LeaseEpoch, LogIndex, NodeId, PoolId,

@@ -54,6 +54,8 @@ pub const SIGNALS_BYTES_BURST_MAX: u32 = 4 * 1024 * 1024;
 pub const SIGNALS_BYTES_PER_SECOND_MAX: u32 = 512 * 1024;
 /// Bytes in a gRPC message from a client.
 pub const CLIENT_RPC_BYTES_MAX: usize = 256 * 1024;
+/// Bytes, each way, in one of the calls by which a device times its line.
+pub const BALLAST_BYTES_MAX: usize = 128 * 1024;
 /// Characters in the text of one message.
 pub const MESSAGE_TEXT_CHARS_MAX: usize = 5_000;
 /// People whom one message may tag.

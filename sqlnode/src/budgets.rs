@@ -23,6 +23,8 @@ pub(crate) enum Call {
     Refresh,
     /// Presence in a pool: each leaves an interval.
     Attach,
+    /// Bytes to time a line with: a checkup takes up to 130 of these.
+    Carry,
     /// A change of what others see in every pool: each of them reads its members again.
     Rename,
     /// A new pool.
@@ -36,11 +38,12 @@ pub(crate) enum Call {
 }
 
 /// Each call with what people are told it is, and what one device has of it.
-const BUDGETS: [(Call, &str, Rate); 9] = [
+const BUDGETS: [(Call, &str, Rate); 10] = [
     (Call::Any, "made so many requests", per(1_000, Duration::from_millis(50))),
     (Call::LogIn, "logged in so often", per(30, Duration::from_secs(60))),
     (Call::Refresh, "renewed its session so often", per(60, Duration::from_secs(120))),
     (Call::Attach, "connected to pools so often", per(200, Duration::from_secs(2))),
+    (Call::Carry, "measured its line so often", per(1_000, Duration::from_secs(2))),
     (Call::Rename, "was given so many names", per(30, Duration::from_secs(30))),
     (Call::MakePool, "made so many pools", per(300, Duration::from_secs(30))),
     (Call::Belong, "joined and left pools so often", per(300, Duration::from_secs(10))),

@@ -29,6 +29,7 @@ mod account;
 mod age;
 mod confirm;
 mod conversation;
+mod doctor;
 mod fold;
 mod get;
 mod known_pools;
@@ -128,6 +129,8 @@ enum Command {
     Vote(votes::VoteArgs),
     /// What was proposed in the open pool, and how it stands
     Proposals,
+    /// Whether this device and its network are fit, and what to do if not
+    Doctor(doctor::DoctorArgs),
     /// Write a message into the open pool
     Say(talk::SayArgs),
     #[command(flatten)]
@@ -201,6 +204,7 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Propose(motion) => votes::run(&context, Request::Propose { motion }).await,
         Command::Vote(args) => votes::run(&context, args.request()).await,
         Command::Proposals => votes::run(&context, Request::Proposals).await,
+        Command::Doctor(_) => doctor::run(&context).await,
         Command::Status => talk::status(&context).await,
         Command::Say(args) => talk::say(&context, args).await,
         Command::Conversation(command) => conversation::run(&context, command).await,

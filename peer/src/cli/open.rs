@@ -12,7 +12,6 @@ use crate::api::{Allowed, ApiError, ErrorCode, Event, Reply, ReplyBody, Request,
 use crate::client::Cluster;
 use crate::daemon::{Daemon, DaemonOptions};
 use crate::home::{Home, KnownPool};
-use crate::link::IceServer;
 use clap::Args;
 use rockpool_proto::PoolId;
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
@@ -30,8 +29,6 @@ const HANDOVER_DEADLINE: Duration = Duration::from_secs(10);
 const HANDOVER_POLL: Duration = Duration::from_millis(25);
 /// The log of detached processes begins anew when it has this size.
 const LOG_BYTES_MAX: u64 = 4 * 1024 * 1024;
-/// Names STUN and TURN servers.
-const ICE_SERVERS: &str = "ROCKPOOL_ICE_SERVERS";
 /// Messages that a chat begins with.
 const FIRST_MESSAGES: usize = 20;
 
@@ -62,7 +59,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         tracing::debug!(%error, "this process stays with its terminal");
     }
     context.home.must_session()?;
-    let ice_servers = ice_servers()?;
+    let ice_servers = super::doctor::ice_servers()?;
     let cluster = Cluster::new(&context.home)?;
     let pool = known_pools::find(context, &cluster, &args.pool).await?;
     // Who starts a process in the background has asked already.
@@ -102,12 +99,6 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     }
     let local = Local::connect(&context.home).await?;
     follow(context, &pool, local, Some(daemon)).await
-}
-
-/// Servers that this device is to use instead of the cluster's. Not an argument: others on the host could read credentials.
-fn ice_servers() -> Result<Vec<IceServer>, ApiError> {
-    let text = std::env::var(ICE_SERVERS).unwrap_or_default();
-    IceServer::parse(&text).map_err(|error| ApiError::new(ErrorCode::Invalid, format!("${ICE_SERVERS}: {error}")))
 }
 
 /// Has the pool open until it is closed or this process is told to end.
@@ -456,7 +447,7 @@ fn answer(reply: &Reply) -> Option<String> {
         Reply::Proposal(_) | Reply::Proposals(_) => Default::default(),
         Reply::Done | Reply::Message(_) | Reply::Offered(_) => None,
         Reply::Status(status) => {
-            lines(status.present.iter().map(|device| format!("  {}", print::device(device))).collect())
+            lines(status.present.iter().map(|device| print::reached(device, &status.paths)).collect())
         }
         Reply::History(messages) | Reply::Found { messages, .. } => {
             lines(messages.iter().map(print::message_in_history).collect())

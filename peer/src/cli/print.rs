@@ -3,7 +3,8 @@
 use super::age::Keep;
 use super::fold::{INDENT, folded};
 use crate::api::{
-    Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, MessageView, OfferView, RenamedWhy, StatusView,
+    Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, MessageView, OfferView, PathView, RenamedWhy,
+    StatusView,
 };
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -202,6 +203,13 @@ pub(super) fn status(status: &StatusView) {
             "by way of others"
         };
         say!("{}", folded(format!("present   {} ({link})", device(present))));
+        let mut said = None;
+        for path in status.paths.iter().filter(|path| path.to.device_id == present.device_id) {
+            // Files have a connection of their own, which nearly always goes the same way.
+            if said.replace(&path.way) != Some(&path.way) {
+                say!("{}", folded(format!("          {}{}", if path.files { "files: " } else { "" }, way(path))));
+            }
+        }
     }
     say!("messages  {}{}", status.messages, if status.gaps { ", some still missing" } else { "" });
     if !status.unheard.is_empty() {
@@ -211,6 +219,18 @@ pub(super) fn status(status: &StatusView) {
     for download in &status.downloads {
         say!("download  {download}");
     }
+}
+
+/// A line of `/who`.
+pub(super) fn reached(present: &DeviceView, paths: &[PathView]) -> String {
+    let path = paths.iter().find(|path| path.to.device_id == present.device_id);
+    format!("  {}{}", device(present), path.map(|path| format!(", {}", way(path))).unwrap_or_default())
+}
+
+/// Which way a link goes, and why not a better one.
+fn way(path: &PathView) -> String {
+    let why = path.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+    format!("{} ({}, {}){why}", path.way, path.over, if path.address.is_ipv6() { "IPv6" } else { "IPv4" })
 }
 
 /// Why a history may lack something that nobody here knows of.
@@ -254,6 +274,8 @@ pub(super) fn event(event: &Event) -> Option<String> {
         ),
         Event::Proposal(proposal) => format!("* {}", clean(&proposal.to_string())),
         Event::Joined(view) => format!("* {} is here", device(view)),
+        Event::Path { path, changed: false } if path.why.is_none() => return None,
+        Event::Path { path, .. } => format!("* the path to {} is {}", device(&path.to), way(path)),
         Event::Left(view) => format!("* {} left", device(view)),
         Event::Linked(_) | Event::Unlinked(_) | Event::Hashing { .. } | Event::Progress(_) => return None,
         Event::Offer(view) => format!("* on offer: {}", offer(view)),

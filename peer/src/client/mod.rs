@@ -11,6 +11,7 @@
 //! What it does not do: hold any state of pools or messages. Losing the cluster costs an event, nothing more.
 
 mod authority;
+mod checkup;
 mod cluster;
 mod invite;
 mod ledgers;

@@ -192,6 +192,7 @@ impl PoolDaemon {
             me: view::device(&self.machine.peer, me),
             cluster_connected: self.machine.peer.is_attached(),
             present: present.map(|device| view::device(&self.machine.peer, *device)).collect(),
+            paths: self.paths(),
             linked: self.machine.peer.linked().map(|device| device.to_string()).collect(),
             connecting: self.machine.peer.connecting().map(|device| device.to_string()).collect(),
             messages: self.machine.peer.log().count(Kind::Text) as u64,

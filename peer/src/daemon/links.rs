@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::Happening;
-use crate::link::{FrameSender, IceServer, Link, LinkCandidate, LinkConfig, LinkError, LinkEvent};
+use crate::link::{FrameSender, IceServer, Link, LinkCandidate, LinkConfig, LinkError, LinkEvent, Path};
 
 /// Commands that wait for one connection. The machine asks for far fewer, whatever the other side sends.
 const COMMANDS_MAX: usize = 256;
@@ -42,6 +42,7 @@ pub(super) struct Links {
 struct Connection {
     commands: mpsc::Sender<LinkCommand>,
     frames: HashMap<ChannelId, mpsc::UnboundedSender<Vec<Bytes>>>,
+    path: Option<Path>,
     task: JoinHandle<()>,
 }
 
@@ -97,12 +98,22 @@ impl Links {
                 happenings: self.happenings.clone(),
                 neighbours: self.neighbours.clone(),
             };
-            Connection { commands, frames, task: tokio::spawn(task.run(commands_rx, waiting)) }
+            Connection { commands, frames, path: None, task: tokio::spawn(task.run(commands_rx, waiting)) }
         });
         // One that is lost ends its attempt by a deadline of the machine's.
         if let Err(mpsc::error::TrySendError::Full(command)) = connection.commands.try_send(command) {
             tracing::warn!(command = %one_line(&command), "too much waits for a connection; left out");
         }
+    }
+
+    /// Where the path of a connection is kept, while it is open.
+    pub(super) fn path_mut(&mut self, id: ConnectionId) -> Option<&mut Option<Path>> {
+        self.open.get_mut(&id).map(|connection| &mut connection.path)
+    }
+
+    /// The connections that have found a path.
+    pub(super) fn paths(&self) -> impl Iterator<Item = (ConnectionId, Path)> {
+        self.open.iter().filter_map(|(id, connection)| Some((*id, connection.path?)))
     }
 
     /// Sends frames. The machine bounds what is not reported as sent.
@@ -163,12 +174,24 @@ impl Task {
             if let Err(error) = self.carry_out(&link, command).await {
                 self.failed(error).await;
             }
-            next = commands.recv().await;
+            next = self.next_command(&link, &mut commands).await;
         }
         // The last words, a goodbye for example, are still on their way.
         let _ = tokio::time::timeout(LAST_WORDS_MAX, drained_rx).await;
         receiving.abort();
         link.close().await;
+    }
+
+    /// Waits for a command, and tells of the paths that are found meanwhile.
+    async fn next_command(&self, link: &Link, commands: &mut mpsc::Receiver<LinkCommand>) -> Option<LinkCommand> {
+        loop {
+            tokio::select! {
+                command = commands.recv() => return command,
+                () = link.path_found() => if let Some(path) = link.path().await {
+                    let _ = self.happenings.send(Happening::Path(self.id, path)).await;
+                },
+            }
+        }
     }
 
     async fn carry_out(&self, link: &Link, command: LinkCommand) -> Result<(), LinkError> {

@@ -41,6 +41,7 @@ mod machine;
 mod naming;
 mod offers;
 mod own_devices;
+mod paths;
 mod pool_daemon;
 mod port;
 mod socket;
@@ -160,6 +161,8 @@ enum Happening {
     Input(Input),
     /// The cluster has answered a call, or has not.
     Called(CallId, Result<Answer, CallError>),
+    /// A connection has found a path.
+    Path(rockpool_peer_core::ConnectionId, crate::link::Path),
     /// From the store's writer.
     Written(Written),
     /// Files were read for an offer, or could not be.

@@ -185,6 +185,7 @@ impl PoolDaemon {
                 let text = format!("nothing can be kept any more: {error}");
                 self.end("disk", &text, Err(ApiError::new(ErrorCode::Disk, text.clone())));
             }
+            Happening::Path(id, path) => self.path_found(id, path),
             Happening::Hashed(prepared) => self.hashed(*prepared),
             Happening::SourcesChanged(ids) => ids.into_iter().for_each(|id| self.withdraw(id, Caller::nobody())),
             Happening::Audited(audited) => self.audited(*audited),

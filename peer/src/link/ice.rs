@@ -2,8 +2,9 @@
 
 use rockpool_proto::limits::{ICE_SERVER_TEXT_BYTES_MAX, ICE_SERVER_URLS_MAX, ICE_SERVERS_MAX};
 use rockpool_proto::meta::v1 as meta;
+use rtc::ice::url::{ProtoType, SchemeType};
 use serde::Deserialize;
-use webrtc::peer_connection::{RTCConfiguration, RTCConfigurationBuilder, RTCIceServer};
+use webrtc::peer_connection::RTCIceServer;
 
 /// One server, known to be usable. Its credential is never printed.
 #[derive(Clone, PartialEq, Eq)]
@@ -87,14 +88,82 @@ impl IceServer {
         Ok(servers)
     }
 
-    fn to_library(&self) -> RTCIceServer {
+    /// Where and how it is reached. DTLS to a server is not spoken, and left out.
+    pub fn endpoints(&self) -> Vec<Endpoint> {
+        let endpoints = self.to_library().urls().unwrap_or_default().into_iter().filter_map(|url| {
+            let carrier = match (url.is_secure(), url.proto == ProtoType::Tcp) {
+                (false, false) => Carrier::Udp,
+                (false, true) => Carrier::Tcp,
+                (true, true) => Carrier::Tls,
+                (true, false) => return None,
+            };
+            let relays = matches!(url.scheme, SchemeType::Turn | SchemeType::Turns);
+            Some(Endpoint { host: url.host, port: url.port, carrier, relays })
+        });
+        endpoints.collect()
+    }
+
+    /// The same server at one of its endpoints.
+    pub(super) fn only(&self, endpoint: &Endpoint) -> IceServer {
+        IceServer { urls: vec![endpoint.url()], ..self.clone() }
+    }
+
+    pub(super) fn to_library(&self) -> RTCIceServer {
         RTCIceServer { urls: self.urls.clone(), username: self.user.clone(), credential: self.credential.clone() }
     }
 }
 
-/// What the library takes.
-pub(super) fn configuration(servers: &[IceServer]) -> RTCConfiguration {
-    RTCConfigurationBuilder::new().with_ice_servers(servers.iter().map(IceServer::to_library).collect()).build()
+/// What carries packets to a server, the best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Carrier {
+    /// Datagrams.
+    Udp,
+    /// A stream.
+    Tcp,
+    /// A stream that firewalls take for the web's.
+    Tls,
+}
+
+impl Carrier {
+    /// As people write it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Carrier::Udp => "UDP",
+            Carrier::Tcp => "TCP",
+            Carrier::Tls => "TLS",
+        }
+    }
+}
+
+/// One address of a server. Prints as `host:port`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Endpoint {
+    /// A name or an address, without brackets.
+    pub host: String,
+    /// Its port.
+    pub port: u16,
+    /// How it is reached.
+    pub carrier: Carrier,
+    /// Whether it speaks TURN, and not only STUN.
+    pub relays: bool,
+}
+
+impl Endpoint {
+    /// As the address of a TURN server (RFC 7065).
+    pub(super) fn url(&self) -> String {
+        match self.carrier {
+            Carrier::Udp => format!("turn:{self}?transport=udp"),
+            Carrier::Tcp => format!("turn:{self}?transport=tcp"),
+            Carrier::Tls => format!("turns:{self}?transport=tcp"),
+        }
+    }
+}
+
+impl std::fmt::Display for Endpoint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Endpoint { host, port, .. } = self;
+        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+    }
 }
 
 /// `RTCIceServer` of the W3C's WebRTC.

@@ -31,11 +31,15 @@
 //! **Cycles.** The library keeps the handler, the handler keeps only a queue's sending end, and the task that reads the
 //! channel ends when the link closes. A link that is dropped closes itself; [`Link::close`] waits for it.
 
+mod bridge;
 mod ice;
 mod machine;
 mod network;
+mod path;
 mod pump;
 mod socket;
+mod stream;
+mod trial;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,9 +55,11 @@ use webrtc::peer_connection::{
 use rockpool_peer_core::ChannelId;
 use rockpool_proto::limits;
 
-pub use ice::{IceServer, IceServerError};
+pub use ice::{Carrier, Endpoint, IceServer, IceServerError};
 pub use machine::is_from_this_machine;
 pub use network::Network;
+pub use path::{Obstacle, Path, Side, Way};
+pub use trial::try_relay;
 
 /// Unsent bytes in a channel above which sending waits.
 pub const SEND_BUFFER_BYTES_MAX: usize = 1024 * 1024;
@@ -73,6 +79,11 @@ const RECEIVE_WINDOW_BYTES_MIN: usize = 2 * limits::PEER_FRAME_BYTES_MAX;
 const ICE_DISCONNECTED: Duration = Duration::from_secs(5);
 const ICE_FAILED: Duration = Duration::from_secs(10);
 const ICE_KEEPALIVE: Duration = Duration::from_secs(1);
+/// Checks of one pair of candidates, 200 ms apart. Two NATs open only while both sides try, and the library's seven can be
+/// over before the other side has heard of ours.
+const ICE_CHECKS_MAX: u16 = 25;
+/// How often a relay is renewed. The library does not repeat a renewal that met a stale nonce, and its next would be too late.
+const RELAY_RENEWAL: Duration = Duration::from_secs(70);
 
 const FLUSH_POLL: Duration = Duration::from_millis(2);
 /// The channels of a connection, with their labels.
@@ -211,6 +222,7 @@ pub struct Link {
     connection: Arc<dyn PeerConnection>,
     remote: tokio::sync::Mutex<Remote>,
     pump: pump::Pump,
+    bridges: parking_lot::Mutex<bridge::Bridges>,
     closed: watch::Sender<bool>,
 }
 
@@ -225,6 +237,8 @@ impl Link {
         });
         let mut settings = SettingEngineBuilder::new()
             .with_ice_timeouts(Some(ICE_DISCONNECTED), Some(ICE_FAILED), Some(ICE_KEEPALIVE))
+            .with_ice_connection_attempts(None, Some(ICE_CHECKS_MAX))
+            .with_turn_allocation_refresh_interval_cap(RELAY_RENEWAL)
             .with_include_loopback_candidate(true)
             // Resolving browsers' `.local` names needs a multicast socket, and a host without one could not connect at all.
             .with_multicast_dns_mode(MulticastDnsMode::Disabled)
@@ -234,9 +248,10 @@ impl Link {
             settings = settings.with_sctp_mtu(mtu_bytes);
         }
         let pump = pump::Pump::new(events_tx, closed_rx);
+        let mut bridges = bridge::Bridges::default();
         let connection: Arc<dyn PeerConnection> = Arc::new(
             PeerConnectionBuilder::new()
-                .with_configuration(ice::configuration(&config.ice_servers))
+                .with_configuration(bridges.configure(&config.ice_servers, &pump))
                 .with_setting_engine(settings.build())
                 .with_handler(Arc::new(pump.handler()))
                 .with_runtime(Arc::new(socket::TunedRuntime))
@@ -247,7 +262,7 @@ impl Link {
         );
         pump.set_connection(Arc::downgrade(&connection));
         let remote = tokio::sync::Mutex::new(Remote::Awaited(Vec::new()));
-        Ok((Self { connection, remote, pump, closed }, events))
+        Ok((Self { connection, remote, pump, bridges: bridges.into(), closed }, events))
     }
 
     /// Opens the channels and returns the offer to sign and send.
@@ -269,7 +284,7 @@ impl Link {
 
     /// Other servers, or other credentials for the same. They count from the next description on.
     pub async fn set_ice_servers(&self, servers: &[IceServer]) -> Result<(), LinkError> {
-        let wanted = ice::configuration(servers);
+        let wanted = self.bridges.lock().configure(servers, &self.pump);
         if wanted.ice_servers() != self.connection.get_configuration().await.ice_servers() {
             self.connection.set_configuration(wanted).await?;
         }
@@ -278,6 +293,7 @@ impl Link {
 
     /// A new offer for a connection that lost its path: other candidates, the same channels and their unsent data.
     pub async fn restart(&self) -> Result<String, LinkError> {
+        self.pump.gathers_anew();
         self.connection.restart_ice().await?;
         let offer = self.connection.create_offer(None).await?;
         let sdp = offer.sdp.clone();
@@ -289,6 +305,7 @@ impl Link {
     /// Takes the other side's offer, a first or a restart's, and returns the answer to sign and send.
     pub async fn accept_offer(&self, sdp: &str) -> Result<String, LinkError> {
         let offer = RTCSessionDescription::offer(checked(sdp)?).map_err(refused)?;
+        self.pump.gathers_anew();
         self.apply_remote(offer).await?;
         let answer = self.connection.create_answer(None).await?;
         let answer_sdp = answer.sdp.clone();
@@ -315,6 +332,26 @@ impl Link {
             }
             Remote::Applied => self.add(candidate).await,
         }
+    }
+
+    /// Waits until a path is chosen: the first, or one after a loss or a restart.
+    pub async fn path_found(&self) {
+        self.pump.path_found().await;
+    }
+
+    /// The path in use, if there is one.
+    pub async fn path(&self) -> Option<Path> {
+        let ice = self.connection.sctp().await?.transport().ice_transport();
+        let pair = ice.get_selected_candidate_pair().await.ok()??;
+        let (ours, theirs) = (ice.get_local_candidates().await.ok()?, ice.get_remote_candidates().await.ok()?);
+        let here = path::End { chosen: pair.local(), found: &ours };
+        let there = path::End { chosen: pair.remote(), found: &theirs };
+        let bridges = self.bridges.lock();
+        Some(Path {
+            way: path::way(&here, &there, bridges.has_stun()),
+            carrier: bridges.carrier(self.pump.server_of(pair.local()).as_deref()),
+            remote: path::address(pair.remote())?,
+        })
     }
 
     /// Closes the link and waits until its sockets are free. `Closed` follows on the events.

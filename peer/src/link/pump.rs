@@ -3,8 +3,9 @@
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use rtc::peer_connection::transport::{RTCIceCandidate, RTCIceCandidateType};
 use sha2::{Digest, Sha256};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use webrtc::data_channel::{DataChannel, DataChannelEvent};
 use webrtc::peer_connection::{
     PeerConnection, PeerConnectionEventHandler, RTCIceGatheringState, RTCPeerConnectionIceEvent, RTCPeerConnectionState,
@@ -13,6 +14,7 @@ use webrtc::peer_connection::{
 use rockpool_peer_core::ChannelId;
 use rockpool_proto::limits;
 
+use super::path::address;
 use super::{CHANNELS, FrameSender, LinkCandidate, LinkEvent};
 
 /// The link's end of the library's callbacks. Clones share everything.
@@ -28,6 +30,10 @@ struct Shared {
     closed: watch::Receiver<bool>,
     /// Channels that were taken: one of each kind.
     reading: Mutex<Vec<ChannelId>>,
+    /// Rung when ICE has chosen a path.
+    path_found: Notify,
+    /// This side's relayed candidates, with their servers: the library says only once which gave which.
+    relays: Mutex<Vec<RTCPeerConnectionIceEvent>>,
 }
 
 /// What the library calls.
@@ -38,7 +44,14 @@ pub(super) struct Handler {
 impl Pump {
     pub(super) fn new(events: mpsc::Sender<LinkEvent>, closed: watch::Receiver<bool>) -> Self {
         let events = Mutex::new(Some(events));
-        let shared = Shared { events, connection: Mutex::new(None), closed, reading: Mutex::default() };
+        let shared = Shared {
+            events,
+            connection: Mutex::new(None),
+            closed,
+            reading: Mutex::default(),
+            path_found: Notify::new(),
+            relays: Mutex::default(),
+        };
         Self { shared: Arc::new(shared) }
     }
 
@@ -125,6 +138,26 @@ impl Pump {
         }
     }
 
+    pub(super) async fn path_found(&self) {
+        self.shared.path_found.notified().await;
+    }
+
+    /// Whether a TURN server has given this link a relay since it last began to gather.
+    pub(super) fn has_relay(&self) -> bool {
+        !self.shared.relays.lock().is_empty()
+    }
+
+    /// The server that gave a candidate of this side, if it is a relayed one.
+    pub(super) fn server_of(&self, candidate: &RTCIceCandidate) -> Option<String> {
+        let relays = self.shared.relays.lock();
+        relays.iter().find(|relay| address(&relay.candidate) == address(candidate)).map(|relay| relay.url.clone())
+    }
+
+    /// A description of this side is about to be set: what was gathered is void.
+    pub(super) fn gathers_anew(&self) {
+        self.shared.relays.lock().clear();
+    }
+
     /// The other side's certificate, DER.
     async fn certificate(&self) -> Result<Vec<u8>, String> {
         let connection = self.shared.connection.lock().as_ref().and_then(Weak::upgrade).ok_or("closed")?;
@@ -153,6 +186,9 @@ impl Pump {
 #[async_trait::async_trait]
 impl PeerConnectionEventHandler for Handler {
     async fn on_ice_candidate(&self, event: RTCPeerConnectionIceEvent) {
+        if event.candidate.typ == RTCIceCandidateType::Relay {
+            self.pump.shared.relays.lock().push(event.clone());
+        }
         match event.candidate.to_json() {
             Ok(init) => {
                 let candidate = LinkCandidate {
@@ -174,6 +210,7 @@ impl PeerConnectionEventHandler for Handler {
 
     async fn on_connection_state_change(&self, state: RTCPeerConnectionState) {
         match state {
+            RTCPeerConnectionState::Connected => self.pump.shared.path_found.notify_one(),
             RTCPeerConnectionState::Disconnected => self.pump.say(LinkEvent::Disconnected).await,
             RTCPeerConnectionState::Failed => self.pump.close("no path to the other device works"),
             RTCPeerConnectionState::Closed => self.pump.close("closed"),

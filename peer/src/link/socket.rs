@@ -31,7 +31,7 @@ type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 pub(super) struct TunedRuntime;
 
 /// Sizes one socket and returns its receive buffer. A refusal is no error: the link is slower, not wrong.
-fn enlarge(socket: &std::net::UdpSocket) -> usize {
+pub(super) fn enlarge(socket: &std::net::UdpSocket) -> usize {
     let _ = sockopt::set_socket_recv_buffer_size_force(socket, SOCKET_BUFFER_BYTES)
         .or_else(|_| sockopt::set_socket_recv_buffer_size(socket, SOCKET_BUFFER_BYTES));
     let _ = sockopt::set_socket_send_buffer_size_force(socket, SOCKET_BUFFER_BYTES)

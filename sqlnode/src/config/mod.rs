@@ -60,6 +60,8 @@ pub struct Config {
     pub sign_ups: SignUpRule,
     /// Accounts that one address may make at once, and then in an hour.
     pub sign_ups_per_hour: u32,
+    /// Where this node answers STUN, if it does.
+    pub stun: Option<SocketAddr>,
     /// STUN and TURN servers that devices are told of.
     pub ice_servers: Vec<String>,
     /// What the TURN servers share with the cluster.
@@ -94,6 +96,7 @@ impl Default for Config {
             idle_in_transaction_timeout: Duration::from_secs(600),
             sign_ups: SignUpRule::default(),
             sign_ups_per_hour: rockpool_proto::limits::SIGN_UPS_PER_HOUR_MAX,
+            stun: None,
             ice_servers: Vec::new(),
             turn_secret: None,
         }
@@ -176,6 +179,9 @@ impl Config {
             }
             (None, Some(_)) => return refuse("a token needs --join HOST:PORT, the gRPC address of a member"),
             _ => {}
+        }
+        if self.stun.is_some() && self.ice_servers.len() >= rockpool_proto::limits::ICE_SERVER_URLS_MAX {
+            return refuse("--stun counts as one of --ice-servers, and there is no room for it: name one less");
         }
         if self.turn_secret.is_none() && self.ice_servers.iter().any(|url| is_relay(url)) {
             return refuse(

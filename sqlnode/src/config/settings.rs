@@ -219,6 +219,16 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "stun",
+        value_name: "ADDR",
+        help: "Answer STUN on this UDP address, as 0.0.0.0:3478, and tell devices so: they get through most NATs with it [default: none]",
+        secret: false,
+        set: |config, value| {
+            config.stun = Some(address(value)?);
+            Ok(())
+        },
+    },
+    Setting {
         key: "ice_servers",
         value_name: "URLS",
         help: "STUN and TURN servers that devices use to reach each other, as \"stun:HOST:PORT turn:HOST:PORT\" [default: none]",

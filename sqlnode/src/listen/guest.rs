@@ -27,8 +27,17 @@ use tonic::codegen::Service;
 use crate::door::{Answering, Ledger, Upload, Visit};
 
 /// The beginnings of the calls that succeed only with a token or a password.
-const PROVING: [&str; 8] =
-    ["Accounts/", "Devices/", "Ledgers/", "Pools/", "Signalling/", "Auth/Login", "Auth/Refresh", "Auth/WhoAmI"];
+const PROVING: [&str; 9] = [
+    "Accounts/",
+    "Checkup/",
+    "Devices/",
+    "Ledgers/",
+    "Pools/",
+    "Signalling/",
+    "Auth/Login",
+    "Auth/Refresh",
+    "Auth/WhoAmI",
+];
 
 /// How long strangers may take for things.
 #[derive(Clone, Copy, Debug)]

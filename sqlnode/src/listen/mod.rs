@@ -1,8 +1,9 @@
-//! The listeners besides PostgreSQL's: gRPC for devices and nodes, HTTP for whoever watches the node.
+//! The listeners besides PostgreSQL's: gRPC for devices and nodes, HTTP for whoever watches the node, STUN.
 
 mod grpc;
 mod guest;
 mod http;
+pub(crate) mod stun;
 
 pub use grpc::{GrpcServer, LateRoutes};
 pub use http::{Probe, ReadyState, serve_http};

@@ -21,7 +21,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rockpool_runtime::{Engine, EngineError, EngineOptions, TlsOptions};
 use rockpool_sql::Caches;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -36,6 +36,7 @@ use crate::ice::{CREDENTIAL_FOR, IceServers};
 use crate::identity::{
     DataFolder, Fingerprint, INTERNAL_NAME, Identity, IdentityRecord, NodeTls, RootPassword, StoreState,
 };
+use crate::listen::stun::serve_stun;
 use crate::listen::{GrpcServer, LateRoutes, bind, serve_http};
 use crate::locks::LockTimes;
 use crate::memory::default_sql_memory;
@@ -116,6 +117,8 @@ impl Node {
     pub async fn start(config: Config) -> Result<Node, StartError> {
         let folder = Arc::new(DataFolder::open(&config.data)?);
         let (listeners, own) = listen(&config).await?;
+        let (stun, stun_url) = listen_stun(&config).await?.unzip();
+        let ice_servers: Vec<_> = stun_url.into_iter().chain(config.ice_servers.iter().cloned()).collect();
         let Identified { record, authority, tls, root_password, addresses, joined } =
             identify::identify(&config, &folder, own).await?;
         let identity = record.identity;
@@ -168,7 +171,7 @@ impl Node {
             root_password,
             sign_ups: config.sign_ups,
             sign_ups_per_hour: config.sign_ups_per_hour,
-            ice: IceServers::new(&config.ice_servers, config.turn_secret.clone(), CREDENTIAL_FOR),
+            ice: IceServers::new(&ice_servers, config.turn_secret.clone(), CREDENTIAL_FOR),
         });
         let probe = Arc::new(NodeProbe::new(&parts, &folder, Arc::clone(&pg), metrics));
 
@@ -200,6 +203,9 @@ impl Node {
             tasks: tasks.clone(),
         };
         tasks.spawn(grpc.serve(listeners.grpc, closing.clone()));
+        if let Some(socket) = stun {
+            tasks.spawn(serve_stun(socket, closing.clone()));
+        }
         tasks.spawn(serve_http(probe, shares.http, listeners.http, closing));
         tasks.spawn(async move { pg.serve(listeners.pg).await });
         tasks.spawn(keeper::run(parts));
@@ -318,6 +324,21 @@ async fn listen(config: &Config) -> Result<(Listeners, Addresses), StartError> {
         http: format!("{host}:{}", http_address.port()),
     };
     Ok((Listeners { grpc, pg, http }, own))
+}
+
+/// The STUN socket, if one is wanted, and its address for devices.
+async fn listen_stun(config: &Config) -> Result<Option<(UdpSocket, String)>, StartError> {
+    let Some(address) = config.stun else { return Ok(None) };
+    let failed = |source| StartError::Listen { flag: "--stun", address, source };
+    let socket = UdpSocket::bind(address).await.map_err(failed)?;
+    let bound = socket.local_addr().map_err(failed)?;
+    let url = match config.advertised_host() {
+        _ if config.advertise.is_none() && !bound.ip().is_unspecified() => format!("stun:{bound}"),
+        host if host.contains(':') => format!("stun:[{host}]:{}", bound.port()),
+        host => format!("stun:{host}:{}", bound.port()),
+    };
+    tracing::info!(url, "answering STUN");
+    Ok(Some((socket, url)))
 }
 
 async fn open_engine(folder: &DataFolder, record: &IdentityRecord, tls: &NodeTls) -> Result<Engine, StartError> {

@@ -163,6 +163,11 @@ impl Rooms {
         &self.shared.budgets
     }
 
+    /// The STUN and TURN servers for a device, with fresh credentials.
+    pub(crate) fn ice_servers(&self, device: rockpool_proto::DeviceId) -> Vec<rockpool_proto::meta::v1::IceServer> {
+        convert::ice_servers(self.shared.ice.for_device(self.shared.database.environment().now_us(), device))
+    }
+
     /// The cluster as this node sees it.
     pub fn nodes(&self) -> &Arc<dyn Nodes> {
         &self.shared.nodes

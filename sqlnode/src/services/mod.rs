@@ -11,6 +11,7 @@
 
 mod accounts;
 mod auth;
+mod checkup;
 mod devices;
 mod info;
 mod ledgers;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::accounts_server::AccountsServer;
 use rockpool_proto::meta::v1::auth_server::AuthServer;
+use rockpool_proto::meta::v1::checkup_server::CheckupServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
 use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
@@ -82,6 +84,7 @@ impl Services {
         let this = self.clone();
         Routes::new(AuthServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(AccountsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(CheckupServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PoolsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

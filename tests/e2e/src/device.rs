@@ -1,5 +1,6 @@
 //! One device: a home folder, and `rockpool` run in it.
 
+use crate::namespace::Namespace;
 use crate::process::{PATIENCE, Process, binary, limited, spawn};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
@@ -31,21 +32,35 @@ pub struct Device {
     pub name: String,
     /// How long a file of its processes may get, when that is bounded.
     pub file_bytes_max: Option<u64>,
+    /// The network that it is in, if not the machine's.
+    pub network: Option<Namespace>,
+    /// The certificates that it trusts at relays, if not the system's.
+    pub authorities: Option<PathBuf>,
 }
 
 impl Device {
     /// A device called `name` with its home below `root`, which knows the cluster at `address`.
     pub fn new(root: &Path, name: &str, address: &str) -> Result<Device> {
-        let device = Device { home: root.join(name), name: name.to_string(), file_bytes_max: None };
+        let device = Device::unconfigured(root, name);
         device.must(&["server", "add", address])?;
         Ok(device)
+    }
+
+    /// The same before it knows any cluster.
+    pub fn unconfigured(root: &Path, name: &str) -> Device {
+        Device { home: root.join(name), name: name.to_string(), file_bytes_max: None, network: None, authorities: None }
     }
 
     /// A command of this device.
     pub fn command(&self, words: &[&str]) -> Result<Command> {
         let mut command = Command::new(binary("rockpool")?);
         command.arg("--home").arg(&self.home).arg("--json").args(words);
-        Ok(limited(command, self.file_bytes_max))
+        let mut command = limited(command, self.file_bytes_max);
+        command.envs(self.authorities.iter().map(|file| ("SSL_CERT_FILE", file)));
+        Ok(match &self.network {
+            Some(network) => network.enter(&command),
+            None => command,
+        })
     }
 
     /// Runs a command to its end, with `input` on its standard input.

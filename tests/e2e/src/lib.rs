@@ -8,6 +8,7 @@
 //!   sql       a PostgreSQL connection with the folder's pgpass and certificate authority
 //!   files     folders to share, and their fingerprints
 //!   disk      a disk that is soon full
+//!   lab       devices behind NATs, in a small internet made of `namespace`s
 //!   machine   what the machine itself can do
 //! ```
 //!
@@ -18,7 +19,9 @@ pub mod cluster;
 pub mod device;
 pub mod disk;
 pub mod files;
+pub mod lab;
 pub mod machine;
+pub mod namespace;
 pub mod node;
 pub mod process;
 pub mod sql;

@@ -138,6 +138,8 @@ impl Story {
         let tables = show_tables(&cluster.nodes[survivor])?;
         let seen = content_in_cluster(&cluster.nodes, &share)?;
 
+        crate::nat::show(data, &mut summary)?;
+
         summary.figure("set-up to summary", seconds(started.elapsed()));
         let gbit = |bytes_per_s: f64| format!("{:.2} Gbit/s", bytes_per_s * 8.0 / 1e9);
         summary.figure("transfer, file to file", gbit(rate));

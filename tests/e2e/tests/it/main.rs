@@ -8,6 +8,7 @@ mod conversation;
 mod documents;
 mod folders;
 mod ledgers;
+mod nat;
 mod operator;
 mod people;
 mod setup;

@@ -1,0 +1,58 @@
+//! `doctor`: prints what [`crate::doctor`] finds.
+
+use clap::Args;
+
+use super::{Context, print};
+use crate::api::{ApiError, ErrorCode};
+use crate::doctor::{Report, Verdict, examine};
+use crate::link::IceServer;
+
+/// Names STUN and TURN servers.
+const ICE_SERVERS: &str = "ROCKPOOL_ICE_SERVERS";
+
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  rockpool doctor          NAT, relay, line, processor, memory, clock, disk, ports
+  rockpool doctor --json   the same as one line; an error follows if something is not met
+
+It takes some seconds and moves up to 8 MiB to the cluster and back. No pool has to be open.
+Exit status: 0 fit (weak, too), 8 a requirement is not met.")]
+pub(super) struct DoctorArgs {}
+
+/// The servers that this device is to use instead of the cluster's.
+pub(super) fn ice_servers() -> Result<Vec<IceServer>, ApiError> {
+    let text = std::env::var(ICE_SERVERS).unwrap_or_default();
+    IceServer::parse(&text).map_err(|error| ApiError::new(ErrorCode::Invalid, format!("${ICE_SERVERS}: {error}")))
+}
+
+pub(super) async fn run(context: &Context) -> Result<(), ApiError> {
+    let report = examine(&context.home, ice_servers()?).await;
+    context.print(&report, show);
+    if report.fit {
+        return Ok(());
+    }
+    let unmet = report.checks.iter().filter(|check| check.verdict == Verdict::NotMet);
+    let names: Vec<_> = unmet.map(|check| check.name).collect();
+    Err(ApiError::new(ErrorCode::Limit, format!("not met: {}. What to do stands above", names.join(", "))))
+}
+
+fn show(report: &Report) {
+    for check in &report.checks {
+        let verdict = match check.verdict {
+            Verdict::Met => "met",
+            Verdict::Weak => "weak",
+            Verdict::NotMet => "NOT MET",
+            Verdict::Unknown => "unknown",
+        };
+        say!("{:<9} {verdict:<8} {}", check.name, print::clean(&check.found));
+        say!("{:18} {}", "", check.means);
+        if let Some(advice) = check.advice {
+            say!("{:18} to do: {advice}", "");
+        }
+    }
+    if report.weak {
+        say!("\nOthers should not depend on this device. Open pools with: rockpool open POOL --weak");
+    } else if report.fit {
+        say!("\nThis device is fit.");
+    }
+}

@@ -1,0 +1,69 @@
+//! What the device itself has and can do.
+
+use std::hint::black_box;
+use std::io::{self, Write};
+use std::net::{Ipv4Addr, UdpSocket};
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rockpool_seal::Key;
+
+/// Sockets that eight links of two connections take on a device with four addresses.
+pub(super) const PORTS_NEEDED: usize = 64;
+const BLOCK_BYTES: usize = 64 << 10;
+const WORK_FOR: Duration = Duration::from_millis(50);
+
+/// `None` where the system does not tell.
+#[derive(Default)]
+pub(super) struct Machine {
+    pub(super) hashing_mb_per_s: f64,
+    pub(super) codec_mb_per_s: f64,
+    pub(super) memory_bytes: Option<u64>,
+    pub(super) disk_bytes: Option<u64>,
+    /// Why nothing can be kept in the home.
+    pub(super) disk_error: Option<String>,
+    pub(super) ports: usize,
+}
+
+pub(super) fn measure(home: &Path) -> Machine {
+    let (block, key) = (vec![1; BLOCK_BYTES], Key::new([0; 32]));
+    let sockets = (0..PORTS_NEEDED).map_while(|_| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok());
+    Machine {
+        hashing_mb_per_s: mb_per_s(|| blake3::hash(black_box(&block))),
+        codec_mb_per_s: mb_per_s(|| key.open(&[], &key.seal(Default::default(), &[], black_box(&block)))),
+        memory_bytes: memory_bytes(),
+        disk_bytes: rustix::fs::statvfs(home).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+        disk_error: write_durably(home, &block).err().map(|error| error.to_string()),
+        // All open at once.
+        ports: Vec::from_iter(sockets).len(),
+    }
+}
+
+/// By the fastest of many runs over a block: what else the machine does at the moment is not its speed.
+fn mb_per_s<T>(work: impl Fn() -> T) -> f64 {
+    let (started, mut fastest) = (Instant::now(), Duration::MAX);
+    loop {
+        let run = Instant::now();
+        black_box(work());
+        fastest = fastest.min(run.elapsed());
+        if started.elapsed() > WORK_FOR {
+            return BLOCK_BYTES as f64 / 1e6 / fastest.as_secs_f64();
+        }
+    }
+}
+
+/// What is available, or the container's limit if that is less.
+fn memory_bytes() -> Option<u64> {
+    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let kib: u64 = info.split_once("MemAvailable:")?.1.split_whitespace().next()?.parse().ok()?;
+    let limit = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
+    Some(kib.saturating_mul(1024).min(limit.unwrap_or(u64::MAX)))
+}
+
+fn write_durably(home: &Path, block: &[u8]) -> io::Result<()> {
+    let path = home.join(format!("doctor-{}", std::process::id()));
+    let mut file = std::fs::File::create_new(&path)?;
+    std::fs::remove_file(&path)?;
+    file.write_all(block)?;
+    file.sync_data()
+}

@@ -1,0 +1,52 @@
+//! `rockpool doctor`: whether this device and its network are fit, and what to do where they are not.
+//!
+//! ```text
+//!   machine   processor, memory, disk, sockets     nat       what the router does to UDP
+//!   line      to the cluster: clock and rates      verdict   the requirements, and the words for each
+//! ```
+//!
+//! The first three measure and judge nothing; the last judges and touches nothing. Only the cluster and the servers that links
+//! would use are talked to, and nothing is kept anywhere.
+
+mod line;
+mod machine;
+mod nat;
+mod verdict;
+
+use futures::future::join_all;
+
+pub use nat::Nat;
+pub use verdict::{Check, Report, Verdict};
+
+use crate::api::ApiError;
+use crate::client::Cluster;
+use crate::home::Home;
+use crate::link::{Carrier, IceServer, try_relay};
+use line::Direction;
+use verdict::Findings;
+
+/// Measures everything, in some seconds. `servers` are tried instead of the cluster's, if there are any.
+pub async fn examine(home: &Home, mut servers: Vec<IceServer>) -> Report {
+    let mut found = Findings { machine: machine::measure(home.root()), ..Findings::default() };
+    found.cluster_error = ask_cluster(home, &mut found, &mut servers).await.err().map(|error| error.message);
+
+    let endpoints = || servers.iter().flat_map(|server| server.endpoints().into_iter().map(move |at| (server, at)));
+    let stun: Vec<_> = endpoints().map(|(_, at)| at).filter(|at| at.carrier == Carrier::Udp).collect();
+    let relays = endpoints().filter(|(_, at)| at.relays);
+    let relays = join_all(relays.map(|(server, at)| async move { (at.carrier, try_relay(server, &at).await) }));
+    ([found.ipv4, found.ipv6], found.relays) = tokio::join!(nat::classify(&stun), relays);
+    verdict::judge(&found)
+}
+
+/// One after the other, so that no measurement is in another's way.
+async fn ask_cluster(home: &Home, found: &mut Findings, servers: &mut Vec<IceServer>) -> Result<(), ApiError> {
+    let cluster = Cluster::new(home)?;
+    let (round_trip, ahead_s) = line::clock(&cluster).await?;
+    (found.round_trip, found.clock_ahead_s) = (round_trip, Some(ahead_s));
+    if servers.is_empty() {
+        *servers = IceServer::from_wire(cluster.ways().await?);
+    }
+    found.upload_mbit_per_s = Some(line::mbit_per_s(&cluster, Direction::Up).await?);
+    found.download_mbit_per_s = Some(line::mbit_per_s(&cluster, Direction::Down).await?);
+    Ok(())
+}

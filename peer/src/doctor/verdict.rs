@@ -1,0 +1,295 @@
+//! The requirements, and what people are told of each. `docs/nat.md` publishes the same figures.
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::machine::{Machine, PORTS_NEEDED};
+use super::nat::Nat;
+use crate::link::Carrier;
+
+/// Seconds by which a clock may be off: sessions are renewed a minute before they end.
+const CLOCK_OFF_S_MAX: f64 = 60.0;
+
+/// All that was measured.
+#[derive(Default)]
+pub(super) struct Findings {
+    pub(super) machine: Machine,
+    pub(super) cluster_error: Option<String>,
+    pub(super) round_trip: Duration,
+    pub(super) clock_ahead_s: Option<f64>,
+    pub(super) upload_mbit_per_s: Option<f64>,
+    pub(super) download_mbit_per_s: Option<f64>,
+    pub(super) ipv4: Option<Nat>,
+    pub(super) ipv6: Option<Nat>,
+    pub(super) relays: Vec<(Carrier, Result<(), String>)>,
+}
+
+/// What `doctor --json` prints.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// No requirement is known to be unmet.
+    pub fit: bool,
+    /// Pools are better opened with `--weak`.
+    pub weak: bool,
+    /// Over IPv4, if it could be tried.
+    pub nat: Option<Nat>,
+    /// The same over IPv6.
+    pub nat_ipv6: Option<Nat>,
+    /// Over what a relay was had: `UDP`, `TCP`, `TLS`.
+    pub relays: Vec<&'static str>,
+    /// Each requirement.
+    pub checks: Vec<Check>,
+}
+
+/// One requirement.
+#[derive(Debug, Serialize)]
+pub struct Check {
+    /// One word.
+    pub name: &'static str,
+    /// Whether it is met.
+    pub verdict: Verdict,
+    /// What was found, and what is needed.
+    pub found: String,
+    /// The figure in `found`, if it has one.
+    pub value: Option<f64>,
+    /// What depends on it.
+    pub means: &'static str,
+    /// What to do, unless it is met.
+    pub advice: Option<&'static str>,
+}
+
+/// How a requirement stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Verdict {
+    /// Met.
+    Met,
+    /// Enough to take part, too little to pass things on for others.
+    Weak,
+    /// Not met.
+    NotMet,
+    /// It could not be measured.
+    Unknown,
+}
+
+impl Check {
+    fn new(name: &'static str, verdict: Verdict, found: String, means: &'static str, advice: &'static str) -> Check {
+        Check { name, verdict, found, value: None, means, advice: (verdict != Verdict::Met).then_some(advice) }
+    }
+}
+
+/// A requirement that is a figure.
+struct Least {
+    name: &'static str,
+    unit: &'static str,
+    needed: f64,
+    /// Below this a device is weak.
+    for_others: f64,
+    means: &'static str,
+    advice: &'static str,
+}
+
+const UPLOAD: Least = Least {
+    name: "upload",
+    unit: "Mbit/s",
+    needed: 0.5,
+    for_others: 5.0,
+    means: "how fast others get your files, and what this device passes on",
+    advice: "stop other uploads, or use a cable or a faster line",
+};
+const DOWNLOAD: Least = Least {
+    name: "download",
+    unit: "Mbit/s",
+    needed: 1.0,
+    for_others: 5.0,
+    means: "how fast files and history arrive",
+    advice: "stop other downloads, or use a cable or a faster line",
+};
+const HASHING: Least = Least {
+    name: "hashing",
+    unit: "MB/s",
+    needed: 10.0,
+    for_others: 50.0,
+    means: "every byte of a file is checked, so no transfer is faster",
+    advice: "turn power saving off, or use another device for large files",
+};
+const CODEC: Least = Least {
+    name: "codec",
+    unit: "MB/s",
+    needed: 2.0,
+    for_others: 10.0,
+    means: "how fast what is said is sealed and opened again",
+    advice: "turn power saving off, or use another device for busy pools",
+};
+const MEMORY: Least = Least {
+    name: "memory",
+    unit: "MiB",
+    needed: 128.0,
+    for_others: 512.0,
+    means: "links and transfers keep what is under way in memory",
+    advice: "close other programs",
+};
+const DISK: Least = Least {
+    name: "disk",
+    unit: "MiB",
+    needed: 256.0,
+    for_others: 0.0,
+    means: "a pool closes when its history can't be written",
+    advice: "make room, or move this device's home and name it with --home",
+};
+const PORTS: Least = Least {
+    name: "ports",
+    unit: "UDP ports",
+    needed: PORTS_NEEDED as f64,
+    for_others: 0.0,
+    means: "each link opens a few; none has to be forwarded at the router",
+    advice: "allow this program UDP sockets, and more open files (ulimit -n)",
+};
+
+impl Least {
+    fn check(&self, value: Option<f64>) -> Check {
+        let Least { name, unit, needed, for_others, means, advice } = *self;
+        let Some(figure) = value else { return unmeasured(name, means) };
+        let (verdict, wanted) = match figure {
+            _ if figure < needed => (Verdict::NotMet, format!("{needed} needed")),
+            _ if figure < for_others => (Verdict::Weak, format!("{needed} needed, {for_others} to serve others")),
+            _ => (Verdict::Met, format!("{needed} needed")),
+        };
+        let digits = if figure < 10.0 { 2 } else { 0 };
+        Check { value, ..Check::new(name, verdict, format!("{figure:.digits$} {unit} ({wanted})"), means, advice) }
+    }
+}
+
+fn unmeasured(name: &'static str, means: &'static str) -> Check {
+    Check { name, verdict: Verdict::Unknown, found: "not measured".into(), value: None, means, advice: None }
+}
+
+pub(super) fn judge(found: &Findings) -> Report {
+    let machine = &found.machine;
+    let mib = |bytes: Option<u64>| bytes.map(|bytes| (bytes >> 20) as f64);
+    let works = |carrier: &Carrier| found.relays.contains(&(*carrier, Ok(())));
+    let relays: Vec<_> =
+        [Carrier::Udp, Carrier::Tcp, Carrier::Tls].into_iter().filter(works).map(Carrier::name).collect();
+    let checks = vec![
+        cluster(found),
+        nat(found, !relays.is_empty()),
+        relay(found, &relays),
+        UPLOAD.check(found.upload_mbit_per_s),
+        DOWNLOAD.check(found.download_mbit_per_s),
+        HASHING.check(Some(machine.hashing_mb_per_s)),
+        CODEC.check(Some(machine.codec_mb_per_s)),
+        MEMORY.check(mib(machine.memory_bytes)),
+        clock(found.clock_ahead_s),
+        match &machine.disk_error {
+            Some(error) => Check { found: format!("can't be written: {error}"), ..DISK.check(Some(0.0)) },
+            None => DISK.check(mib(machine.disk_bytes)),
+        },
+        PORTS.check(Some(machine.ports as f64)),
+    ];
+    let fit = checks.iter().all(|check| check.verdict != Verdict::NotMet);
+    let serves_others = ["nat", UPLOAD.name, DOWNLOAD.name, HASHING.name, CODEC.name, MEMORY.name];
+    let lacks = |check: &Check| matches!(check.verdict, Verdict::Weak | Verdict::NotMet);
+    let weak = checks.iter().any(|check| serves_others.contains(&check.name) && lacks(check));
+    Report { fit, weak, nat: found.ipv4, nat_ipv6: found.ipv6, relays, checks }
+}
+
+fn cluster(found: &Findings) -> Check {
+    let (verdict, text) = match &found.cluster_error {
+        Some(error) => (Verdict::NotMet, error.clone()),
+        None => (Verdict::Met, format!("answers in {} ms", found.round_trip.as_millis())),
+    };
+    let advice = "see to this first: line, clock and NAT are measured with its help";
+    Check::new("cluster", verdict, text, "devices find each other there", advice)
+}
+
+fn clock(ahead_s: Option<f64>) -> Check {
+    let means = "your messages carry this device's time, and things expire by it";
+    let Some(ahead) = ahead_s else { return unmeasured("clock", means) };
+    let verdict = if ahead.abs() > CLOCK_OFF_S_MAX { Verdict::NotMet } else { Verdict::Met };
+    let text = format!("{ahead:+.1} s from the cluster's ({CLOCK_OFF_S_MAX} allowed)");
+    Check {
+        value: ahead_s,
+        ..Check::new("clock", verdict, text, means, "let the system set its time from the network")
+    }
+}
+
+fn nat(found: &Findings, has_relay: bool) -> Check {
+    // IPv4 counts where there is any: many of the others have nothing else.
+    let Some(nat) = found.ipv4.or(found.ipv6) else {
+        let advice = found.cluster_error.is_none().then_some("ask the operator for a STUN server (--stun)");
+        return Check { advice, ..unmeasured("nat", "without a STUN server, devices behind two NATs don't meet") };
+    };
+    let families = [("IPv4", found.ipv4), ("IPv6", found.ipv6)].into_iter();
+    let text: Vec<_> = families.filter_map(|(family, nat)| Some(format!("{family}: {}", words(nat?).0))).collect();
+    let verdict = match nat {
+        Nat::Symmetric | Nat::UdpBlocked if has_relay => Verdict::Weak,
+        Nat::Symmetric | Nat::UdpBlocked => Verdict::NotMet,
+        Nat::Unclassified => Verdict::Unknown,
+        _ => Verdict::Met,
+    };
+    let advice = match nat {
+        Nat::Unclassified => "ask the operator to name a second STUN server",
+        Nat::UdpBlocked => "have outgoing UDP allowed, or use another network",
+        _ => "turn IPv6 on, have the router keep ports (\"cone\" or \"open\" NAT), or use another network",
+    };
+    Check::new("nat", verdict, text.join("; "), words(nat).1, advice)
+}
+
+/// What it is called, and what it means.
+fn words(nat: Nat) -> (&'static str, &'static str) {
+    let all = "needs a relay only to devices that have no UDP";
+    let most = "may need a relay to devices behind symmetric NATs, and to those without UDP";
+    match nat {
+        Nat::None => ("no NAT", "others reach this device at its own address, unless a firewall objects"),
+        Nat::FullCone => ("full cone", all),
+        Nat::AddressRestricted => ("address-restricted", all),
+        Nat::PortRestricted => ("port-restricted", most),
+        Nat::Cone => ("a cone NAT", most),
+        Nat::Symmetric => ("symmetric", "needs a relay to most devices in other networks"),
+        Nat::Unclassified => ("behind a NAT", "one STUN server alone can't tell which kind"),
+        Nat::UdpBlocked => ("UDP blocked, or no STUN server runs", "needs a relay over TCP or TLS to other networks"),
+    }
+}
+
+fn relay(found: &Findings, working: &[&str]) -> Check {
+    let failed = found.relays.iter().filter(|(carrier, _)| !working.contains(&carrier.name()));
+    let failed = failed.filter_map(|(carrier, tried)| Some(format!("{}: {}", carrier.name(), tried.as_ref().err()?)));
+    let works = (!working.is_empty()).then(|| format!("works over {}", working.join(", ")));
+    let mut parts: Vec<_> = works.into_iter().chain(failed).collect();
+    parts.dedup();
+    let (verdict, text) = match (&found.relays[..], working) {
+        ([], _) => (Verdict::Unknown, "none is named".to_owned()),
+        (_, []) => (Verdict::NotMet, parts.join("; ")),
+        _ => (Verdict::Met, parts.join("; ")),
+    };
+    let advice = "ask the operator for a TURN server that this network reaches; TLS on port 443 passes most";
+    Check::new("relay", verdict, text, "carries encrypted packets where there is no other way", advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A good device with one change: whether it is fit, whether weak, and what there is advice for.
+    fn judged(change: impl FnOnce(&mut Findings)) -> (bool, bool, Vec<&'static str>) {
+        let machine = Machine { hashing_mb_per_s: 1e3, codec_mb_per_s: 1e3, ports: PORTS_NEEDED, ..Machine::default() };
+        let relays = vec![(Carrier::Udp, Err("no answer".into())), (Carrier::Tls, Ok(()))];
+        let mut found = Findings { machine, ipv4: Some(Nat::PortRestricted), relays, ..Findings::default() };
+        change(&mut found);
+        let report = judge(&found);
+        (report.fit, report.weak, report.checks.iter().filter_map(|check| check.advice.and(Some(check.name))).collect())
+    }
+
+    #[test]
+    fn each_lack_is_named_and_only_what_burdens_others_makes_a_device_weak() {
+        assert_eq!(judged(|_| {}), (true, false, vec![]));
+        assert_eq!(judged(|found| found.upload_mbit_per_s = Some(2.0)), (true, true, vec!["upload"]));
+        assert_eq!(judged(|found| found.machine.memory_bytes = Some(64 << 20)), (false, true, vec!["memory"]));
+        assert_eq!(judged(|found| found.clock_ahead_s = Some(-90.0)), (false, false, vec!["clock"]));
+        assert_eq!(judged(|found| found.machine.disk_error = Some("full".into())), (false, false, vec!["disk"]));
+        assert_eq!(judged(|found| found.ipv4 = Some(Nat::Symmetric)), (true, true, vec!["nat"]));
+        let shut_in = |found: &mut Findings| (found.ipv4, found.relays) = (Some(Nat::UdpBlocked), Vec::new());
+        assert_eq!(judged(shut_in), (false, true, vec!["nat", "relay"]));
+    }
+}

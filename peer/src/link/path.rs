@@ -1,0 +1,205 @@
+//! Which way a link goes, and why not a better one: read from the pair that ICE chose and from what each side had found.
+//!
+//! It is for people to read, and nothing depends on it. The candidates' own types do not suffice: a device behind a NAT sends
+//! from a host candidate, and an address that is heard from before it is announced counts as reflexive whatever it is.
+
+use std::net::{IpAddr, SocketAddr};
+
+use rtc::peer_connection::transport::{RTCIceCandidate, RTCIceCandidateType as Type};
+
+use super::ice::Carrier;
+
+/// The way of a link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Path {
+    /// How it goes.
+    pub way: Way,
+    /// What leaves this device: UDP, unless it is a stream to a relay.
+    pub carrier: Carrier,
+    /// Where packets go: to the other device, its router or its relay.
+    pub remote: SocketAddr,
+}
+
+/// Ways, the best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// Between the devices' own addresses.
+    Direct,
+    /// From device to device, through the NAT of one or both.
+    Reflexive(Side),
+    /// By a TURN server.
+    Relayed(Obstacle),
+}
+
+/// Of whom something is true.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// This device.
+    Here,
+    /// The other one.
+    There,
+    /// Both.
+    Both,
+}
+
+/// Why it takes a relay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Obstacle {
+    /// Nobody could be asked for the address that others see.
+    NoStun,
+    /// No STUN server was heard.
+    NoUdp(Side),
+    /// One has IPv4 only, the other IPv6.
+    Families,
+    /// Two servers saw one socket under two addresses.
+    Symmetric(Side),
+    /// Nothing shows why no check got through.
+    Filtered,
+}
+
+impl Side {
+    fn of(here: bool, there: bool) -> Option<Side> {
+        match (here, there) {
+            (true, true) => Some(Side::Both),
+            (true, false) => Some(Side::Here),
+            (false, true) => Some(Side::There),
+            (false, false) => None,
+        }
+    }
+
+    fn is(self) -> &'static str {
+        match self {
+            Side::Here => "this device is",
+            Side::There => "the other device is",
+            Side::Both => "both devices are",
+        }
+    }
+}
+
+impl Way {
+    /// One word for it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Way::Direct => "direct",
+            Way::Reflexive(_) => "reflexive",
+            Way::Relayed(_) => "relayed",
+        }
+    }
+
+    /// Why it is no better one, if there is a better one.
+    pub fn why(self) -> Option<String> {
+        Some(match self {
+            Way::Direct => return None,
+            Way::Reflexive(side) => format!("{} behind a NAT; no relay is needed", side.is()),
+            Way::Relayed(Obstacle::NoStun) => "no STUN server is known that could find a way through NATs".into(),
+            Way::Relayed(Obstacle::NoUdp(side)) => format!("{} in a network that seems to block UDP", side.is()),
+            Way::Relayed(Obstacle::Families) => "one device has only IPv4, the other only IPv6".into(),
+            Way::Relayed(Obstacle::Symmetric(side)) => {
+                format!("{} behind a symmetric NAT, and neither router lets the other in", side.is())
+            }
+            Way::Relayed(Obstacle::Filtered) => "neither router lets the other in; rockpool doctor says more".into(),
+        })
+    }
+}
+
+/// One end of a link.
+pub(super) struct End<'a> {
+    pub(super) chosen: &'a RTCIceCandidate,
+    pub(super) found: &'a [RTCIceCandidate],
+}
+
+impl End<'_> {
+    /// Whether the chosen address was announced as one of this type.
+    fn is(&self, typ: Type) -> bool {
+        self.found.iter().any(|found| found.typ == typ && address(found) == address(self.chosen))
+    }
+
+    /// Its addresses as STUN servers saw them.
+    fn seen(&self) -> impl Iterator<Item = &RTCIceCandidate> {
+        self.found.iter().filter(|found| found.typ == Type::Srflx)
+    }
+
+    fn is_private(&self) -> bool {
+        address(self.chosen).is_some_and(|address| match address.ip() {
+            // The last are the addresses that providers use behind their own NATs (RFC 6598).
+            IpAddr::V4(ip) => ip.is_private() || ip.is_loopback() || matches!(ip.octets(), [100, 64..128, ..]),
+            IpAddr::V6(ip) => ip.is_unique_local() || ip.is_loopback(),
+        })
+    }
+
+    fn is_symmetric(&self) -> bool {
+        // Browsers don't say which socket an address belongs to.
+        self.seen().filter(|one| one.related_port != 0).any(|one| {
+            let socket = (&one.related_address, one.related_port);
+            self.seen().any(|other| (&other.related_address, other.related_port) == socket && other.port != one.port)
+        })
+    }
+
+    fn has_family(&self, of: SocketAddr) -> bool {
+        self.seen().filter_map(address).any(|seen| seen.is_ipv4() == of.is_ipv4())
+    }
+}
+
+/// Where a candidate is.
+pub(super) fn address(candidate: &RTCIceCandidate) -> Option<SocketAddr> {
+    Some(SocketAddr::new(candidate.address.parse().ok()?, candidate.port))
+}
+
+/// The way between two ends.
+pub(super) fn way(here: &End<'_>, there: &End<'_>, has_stun: bool) -> Way {
+    if here.is(Type::Relay) || there.is(Type::Relay) {
+        Way::Relayed(if has_stun { obstacle(here, there) } else { Obstacle::NoStun })
+    } else if there.is_private() {
+        Way::Direct
+    } else {
+        Side::of(here.is_private(), !there.is(Type::Host)).map_or(Way::Direct, Way::Reflexive)
+    }
+}
+
+fn obstacle(here: &End<'_>, there: &End<'_>) -> Obstacle {
+    if let Some(side) = Side::of(here.seen().next().is_none(), there.seen().next().is_none()) {
+        Obstacle::NoUdp(side)
+    } else if !here.seen().filter_map(address).any(|seen| there.has_family(seen)) {
+        Obstacle::Families
+    } else {
+        Side::of(here.is_symmetric(), there.is_symmetric()).map_or(Obstacle::Filtered, Obstacle::Symmetric)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Found = (Type, &'static str, u16);
+
+    /// The first of each side is the chosen one.
+    fn between(here: &[Found], there: &[Found]) -> Way {
+        let candidate = |&(typ, address, port): &Found| RTCIceCandidate {
+            typ,
+            address: address.into(),
+            port,
+            related_port: 1,
+            ..RTCIceCandidate::default()
+        };
+        let [here, there] = [here, there].map(|found| found.iter().map(candidate).collect::<Vec<_>>());
+        way(&End { chosen: &here[0], found: &here }, &End { chosen: &there[0], found: &there }, true)
+    }
+
+    #[test]
+    fn a_way_is_named_by_its_addresses_and_a_relay_by_what_was_in_the_way() {
+        let (home, public) = ((Type::Host, "10.0.0.2", 1), (Type::Host, "192.0.2.1", 1));
+        let (seen, relay) = ((Type::Srflx, "192.0.2.2", 1), (Type::Relay, "192.0.2.3", 1));
+        assert_eq!(between(&[home, seen], &[home, seen]), Way::Direct);
+        assert_eq!(between(&[public], &[(Type::Prflx, "192.0.2.1", 1), public]), Way::Direct);
+        assert_eq!(between(&[home], &[public]), Way::Reflexive(Side::Here));
+        assert_eq!(between(&[home], &[seen, home]), Way::Reflexive(Side::Both));
+        for (there, obstacle) in [
+            (&[relay][..], Obstacle::NoUdp(Side::There)),
+            (&[relay, (Type::Srflx, "2001:db8::1", 1)], Obstacle::Families),
+            (&[relay, seen, (Type::Srflx, "192.0.2.2", 2)], Obstacle::Symmetric(Side::There)),
+            (&[relay, seen], Obstacle::Filtered),
+        ] {
+            assert_eq!(between(&[home, seen], there), Way::Relayed(obstacle));
+        }
+    }
+}

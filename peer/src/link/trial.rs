@@ -1,0 +1,31 @@
+//! Tries a TURN server the way that links use it.
+
+use std::time::Duration;
+
+use super::ice::{Carrier, Endpoint, IceServer};
+use super::{Link, LinkConfig, LinkEvent, stream};
+
+const RELAY_MAX: Duration = Duration::from_secs(5);
+
+/// Asks `server` at one of its endpoints for a relay, and gives it back. The error says why there is none.
+pub async fn try_relay(server: &IceServer, endpoint: &Endpoint) -> Result<(), String> {
+    if endpoint.carrier != Carrier::Udp {
+        // A link would keep the reason to itself.
+        stream::connect(endpoint).await.map_err(|error| error.to_string())?;
+    }
+    let config = LinkConfig { ice_servers: vec![server.only(endpoint)], ..LinkConfig::default() };
+    let (link, mut events) = Link::new(&config).await.map_err(|error| error.to_string())?;
+    link.create_offer().await.map_err(|error| error.to_string())?;
+    let gathering = async {
+        while let Some(LinkEvent::Candidate(Some(found))) = events.recv().await {
+            if found.candidate.contains(" typ relay") {
+                return Ok(());
+            }
+        }
+        Err("out of reach, or it refuses the credential")
+    };
+    let outcome = tokio::time::timeout(RELAY_MAX, gathering).await.unwrap_or(Err("no answer"));
+    drop(events);
+    link.close().await;
+    outcome.map_err(str::to_owned)
+}

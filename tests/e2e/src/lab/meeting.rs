@@ -1,0 +1,73 @@
+//! Two people in a pool of their own.
+
+use crate::{Device, OpenPool, files};
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use std::time::Duration;
+
+/// A pool that is open on two devices, which are linked.
+#[derive(Debug)]
+pub struct Meeting {
+    /// Who invited, and who came second and so made the offer.
+    pub devices: [Device; 2],
+    /// Their processes.
+    pub open: [OpenPool; 2],
+    pool: String,
+}
+
+impl Meeting {
+    /// `host` makes a pool and invites `guest`; both open it.
+    pub fn begin(host: &Device, guest: &Device) -> Result<Meeting> {
+        let pool = format!("{}-{}", host.name, guest.name);
+        host.must(&["pool", "create", &pool])?;
+        let invite = host.must(&["pool", "invite", &pool])?;
+        guest.must_with(&["pool", "join", "-"], invite["invite"].as_str().context("an invite")?)?;
+        let mut first = host.open(&pool)?;
+        crate::wait_until("the host's presence", Duration::from_secs(10), || {
+            host.must(&["status"]).ok().filter(|status| status["cluster_connected"] == true)
+        })?;
+        let mut second = guest.open(&pool)?;
+        first.wait_linked(&guest.name)?;
+        second.wait_linked(&host.name)?;
+        Ok(Meeting { devices: [host.clone(), guest.clone()], open: [first, second], pool })
+    }
+
+    /// Each says something that was not said before, and the other hears it.
+    pub fn talk(&mut self, text: &str) -> Result<()> {
+        for (device, hearer) in self.devices.iter().zip(self.open.iter_mut().rev()) {
+            let text = format!("{text}, says {}", device.name);
+            device.must(&["say", &text])?;
+            hearer.wait_message(&text)?;
+        }
+        Ok(())
+    }
+
+    /// The guest gets a file of the host's, and it is the same. Answers what `get` printed.
+    pub fn pass_file(&mut self, bytes: u64) -> Result<Value> {
+        let [host, guest] = &self.devices;
+        let name = format!("{}-{bytes}.bin", self.pool);
+        let (source, to) = (host.home.with_file_name(&name), guest.home.with_extension("downloads"));
+        files::generate(&source, bytes, bytes)?;
+        let offer = host.must(&["send", &source.to_string_lossy()])?;
+        let offered = |event: &Value| event["event"] == "offer" && event["id"] == offer["id"];
+        self.open[1].wait_for("the offer", Duration::from_secs(10), offered)?;
+        let got = guest.must(&["get", offer["id"].as_str().context("an id")?, "--to", &to.to_string_lossy()])?;
+        ensure!(files::hash(&source)? == files::hash(&to.join(&name))?, "{name} arrived changed");
+        Ok(got)
+    }
+
+    /// The path of messages as `status` has it on one of the two, once the chat has been told the same.
+    pub fn path(&mut self, side: usize) -> Result<Value> {
+        let path = crate::wait_until("a path", Duration::from_secs(5), || {
+            self.devices[side].must(&["status"]).ok()?["paths"].get(0).cloned()
+        })?;
+        let told = |event: &Value| event["event"] == "path" && event["path"]["why"] == path["why"];
+        self.open[side].wait_for("the path", Duration::from_secs(5), told)?;
+        Ok(path)
+    }
+
+    /// Both close the pool.
+    pub fn end(self) -> Result<()> {
+        self.devices.iter().try_for_each(|device| device.must(&["close"]).map(drop))
+    }
+}

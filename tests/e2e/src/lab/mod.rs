@@ -1,0 +1,164 @@
+//! A small internet in network namespaces: a node, coturn if wanted, and people behind routers of all kinds.
+//!
+//! ```text
+//!   machine ---- router ------------ internet ------------ router ---- machine
+//!   192.168.1.2  198.18.1.2     node    203.0.113.1      198.18.2.2   192.168.2.2
+//!                               coturn  203.0.113.2, .3
+//! ```
+//!
+//! No packet can leave it, and no rule or address of the machine's own network is touched.
+
+mod meeting;
+mod site;
+
+pub use meeting::Meeting;
+pub use site::{Router, Site};
+
+use crate::namespace::Namespace;
+use crate::process::{Process, binary, wait_until};
+use crate::{Device, Node, node::READY_DEADLINE};
+use anyhow::{Context, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const NODE: &str = "203.0.113.1";
+const NODE_IPV6: &str = "2001:db8::1";
+const TURN: &str = "203.0.113.2";
+/// With a second address coturn can tell the cones apart.
+const TURN_OTHER: &str = "203.0.113.3";
+const TURN_IPV6: &str = "2001:db8::2";
+const TURN_SECRET: &str = "known inside the lab only";
+
+/// Which servers help devices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Servers {
+    /// The node's own STUN.
+    NodeAlone,
+    /// That, and coturn over UDP, TCP, TLS and IPv6.
+    WithCoturn,
+}
+
+/// The internet and its servers.
+#[derive(Debug)]
+pub struct Lab {
+    /// Out of reach from outside the lab; [`Lab::start_node`] starts it again.
+    pub node: Node,
+    coturn: Option<Process>,
+    internet: Namespace,
+    folder: PathBuf,
+    sites: u8,
+}
+
+/// Somebody with an account and one device.
+#[derive(Debug)]
+pub struct Resident {
+    /// The device.
+    pub device: Device,
+    /// Where it is.
+    pub site: Site,
+}
+
+impl Lab {
+    /// Why this machine can't have a lab, in a line, if it can't.
+    pub fn obstacle() -> Option<String> {
+        let tried = Namespace::new().and_then(|net| Site::wire(&net, net.sibling()?, 1, Router::PortRestricted));
+        tried.err().map(|error| format!("{error:#}").lines().next().unwrap_or_default().to_owned())
+    }
+
+    /// Starts the servers. Data, homes and logs go into `folder`.
+    pub fn start(folder: &Path, servers: Servers) -> Result<Lab> {
+        std::fs::create_dir_all(folder)?;
+        let internet = Namespace::new()?;
+        // What is sent to nobody vanishes, as on the real one.
+        internet.run(&format!(
+            "echo 1 >/proc/sys/net/ipv4/ip_forward
+            for address in {NODE} {TURN} {TURN_OTHER}; do ip address add $address dev lo; done
+            ip link add nowhere arp off up type veth peer name void; ip link set void up
+            ip route add default dev nowhere"
+        ))?;
+        let node = Node::new(&folder.join("node"))?;
+        let mut lab = Lab { node, coturn: None, internet, folder: folder.canonicalize()?, sites: 0 };
+        if servers == Servers::WithCoturn {
+            lab.coturn = Some(lab.start_coturn()?);
+        }
+        lab.start_node()?;
+        Ok(lab)
+    }
+
+    fn start_coturn(&self) -> Result<Process> {
+        let folder = self.folder.display();
+        self.internet.run(&format!(
+            "{}; ip address add {NODE_IPV6} dev lo nodad; ip address add {TURN_IPV6} dev lo nodad
+            cd '{folder}'
+            openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout turn.key -out turn.crt \
+                -subj /CN=lab -addext subjectAltName=IP:{TURN} -addext basicConstraints=critical,CA:FALSE",
+            site::ROUTE_IPV6
+        ))?;
+        let settings = format!(
+            "listening-ip={TURN}\nlistening-ip={TURN_OTHER}\nlistening-ip={TURN_IPV6}\nrelay-ip={TURN}\n\
+            tls-listening-port=443\ncert={folder}/turn.crt\npkey={folder}/turn.key\nno-dtls\nno-cli\n\
+            use-auth-secret\nstatic-auth-secret={TURN_SECRET}\nrealm=lab\nstale-nonce=0\n\
+            userdb={folder}/turn.db\npidfile={folder}/turn.pid\nlog-file=stdout\nverbose\n"
+        );
+        let file = self.folder.join("turnserver.conf");
+        std::fs::write(&file, settings)?;
+        let command = self.internet.enter(Command::new("turnserver").arg("-c").arg(file));
+        let coturn = Process::start("coturn", command, &self.folder.join("coturn.log"), false)?;
+        let listens = || self.internet.run(&format!("ss -Hltn | grep -q {TURN}:443")).ok();
+        wait_until("its port", READY_DEADLINE, listens).map_err(|error| coturn.complain(&error.to_string()))?;
+        Ok(coturn)
+    }
+
+    /// Starts the node as an operator would, and waits until it serves.
+    pub fn start_node(&mut self) -> Result<()> {
+        let mut command = self.internet.enter(&Command::new(binary("rockpool-node")?));
+        command.arg("start").arg("--data").arg(&self.node.data);
+        command.args(["--advertise", NODE, "--stun", &format!("{NODE}:3478")]);
+        if self.coturn.is_some() {
+            let urls =
+                format!("turn:{TURN}:3478 turn:{TURN}:3478?transport=tcp turns:{TURN}:443 turn:[{TURN_IPV6}]:3478");
+            command.args(["--grpc", "[::]:7400", "--ice-servers", &urls]).env("ROCKPOOL_TURN_SECRET", TURN_SECRET);
+        } else {
+            command.args(["--grpc", "0.0.0.0:7400"]);
+        }
+        // It prints the address for people each time that it has begun to serve.
+        let printed = || std::fs::read_to_string(&self.node.log).unwrap_or_default().matches("rockpool://").count();
+        let before = printed();
+        let mut process = Process::start("node", command, &self.node.log, false)?;
+        wait_until("the node", READY_DEADLINE, || (printed() > before || !process.is_running()).then_some(()))?;
+        if !process.is_running() {
+            return Err(process.complain("ended before it was ready"));
+        }
+        self.node.process = Some(process);
+        Ok(())
+    }
+
+    /// A new site, at which somebody signs up as `name`.
+    pub fn resident(&mut self, name: &str, router: Router) -> Result<Resident> {
+        let site = self.wire(self.internet.sibling()?, router)?;
+        let mut address = self.node.address()?;
+        if router == Router::Ipv6Only {
+            address = address.replace(NODE, &format!("[{NODE_IPV6}]"));
+        }
+        let device = Device {
+            network: Some(site.machine.clone()),
+            authorities: Some(self.folder.join("turn.crt")),
+            ..Device::unconfigured(&self.folder, name)
+        };
+        device.must(&["server", "add", &address])?;
+        device.sign_up(name, name, "correct horse battery")?;
+        Ok(Resident { device, site })
+    }
+
+    /// Carries a machine to another network, with all that runs on it.
+    pub fn relocate(&mut self, site: &mut Site, router: Router) -> Result<()> {
+        site.machine.run("ip link delete eth0")?;
+        *site = self.wire(site.machine.clone(), router)?;
+        Ok(())
+    }
+
+    fn wire(&mut self, machine: Namespace, router: Router) -> Result<Site> {
+        self.sites = self.sites.checked_add(1).context("the lab has no addresses left")?;
+        Site::wire(&self.internet, machine, self.sites, router)
+    }
+}

@@ -1,0 +1,71 @@
+//! What `rockpool doctor` finds, against what was set up.
+
+use crate::side_by_side;
+use anyhow::{Context, Result, ensure};
+use rockpool_e2e::Device;
+use rockpool_e2e::lab::Lab;
+use rockpool_e2e::lab::Router::*;
+use serde_json::{Value, json};
+
+/// The report, whose verdict the exit status must repeat.
+fn examine(device: &Device) -> Result<Value> {
+    let outcome = device.run(&["doctor"])?;
+    let report: Value = serde_json::from_str(outcome.stdout.lines().next().context(outcome.stderr)?)?;
+    ensure!(outcome.code == Some(if report["fit"] == true { 0 } else { 8 }), "{:?} for {report}", outcome.code);
+    Ok(report)
+}
+
+fn check<'a>(report: &'a Value, name: &str) -> &'a Value {
+    report["checks"].as_array().into_iter().flatten().find(|check| check["name"] == name).unwrap_or(&Value::Null)
+}
+
+pub(crate) fn the_doctor_agrees_with_routers_and_rates(lab: &mut Lab) -> Result<()> {
+    routers(lab)?;
+    rates(lab)
+}
+
+fn routers(lab: &mut Lab) -> Result<()> {
+    let kinds = [NoNat, FullCone, AddressRestricted, PortRestricted, Symmetric, UdpBlocked, WebOnly, Ipv6Only];
+    let people = kinds.iter().map(|kind| lab.resident(kind.name(), *kind)).collect::<Result<Vec<_>>>()?;
+    let mut wary = lab.resident("wary", WebOnly)?;
+    wary.device.authorities = None;
+    let reports = side_by_side(people.iter().chain([&wary]), |resident| examine(&resident.device))?;
+    println!("| router | found | verdict | relay over |\n|---|---|---|---|");
+    for (kind, report) in kinds.into_iter().zip(&reports) {
+        let wanted = match kind {
+            Symmetric => json!([kind.name(), null, "weak", ["UDP", "TCP", "TLS"]]),
+            UdpBlocked => json!([kind.name(), null, "weak", ["TCP", "TLS"]]),
+            WebOnly => json!([UdpBlocked.name(), null, "weak", ["TLS"]]),
+            Ipv6Only => json!([null, NoNat.name(), "met", ["UDP"]]),
+            _ => json!([kind.name(), null, "met", ["UDP", "TCP", "TLS"]]),
+        };
+        let nat = check(report, "nat");
+        let row = format!("| {} | {} | {} | {} |", kind.name(), nat["found"], nat["verdict"], report["relays"]);
+        println!("{}", row.replace(['"', '[', ']'], ""));
+        let found = json!([report["nat"], report["nat_ipv6"], nat["verdict"], report["relays"]]);
+        ensure!(found == wanted, "{kind:?}: not {wanted}: {report}");
+    }
+    let wary = &reports[kinds.len()];
+    let refused = wary["fit"] == false && check(wary, "relay")["found"].to_string().contains("certificate");
+    ensure!(refused, "a relay's certificate that nobody vouches for must be refused: {wary}");
+    Ok(())
+}
+
+fn rates(lab: &mut Lab) -> Result<()> {
+    let mut lines = Vec::new();
+    for (up, down, verdict) in [(300, 2_000, "not_met"), (2_000, 10_000, "weak"), (10_000, 20_000, "met")] {
+        let resident = lab.resident(&format!("line{up}"), FullCone)?;
+        resident.site.limit(up, down)?;
+        lines.push((resident, [up, down].map(|kbit| f64::from(kbit) / 1e3), verdict));
+    }
+    let reports = side_by_side(&lines, |(resident, ..)| examine(&resident.device))?;
+    println!("\n| line, Mbit/s up and down | found | upload is |\n|---|---|---|");
+    for ((_, set, verdict), report) in lines.iter().zip(&reports) {
+        let found = ["upload", "download"].map(|name| check(report, name)["value"].as_f64().unwrap_or(0.0));
+        let near = found.iter().zip(set).all(|(found, set)| (0.7..1.3).contains(&(found / set)));
+        ensure!(near && check(report, "upload")["verdict"] == *verdict, "not {set:?} and {verdict}: {report}");
+        ensure!(*verdict == "met" || report["weak"] == true, "--weak is not advised: {report}");
+        println!("| {}, {} | {:.2}, {:.2} | {verdict} |", set[0], set[1], found[0], found[1]);
+    }
+    Ok(())
+}

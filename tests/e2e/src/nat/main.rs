@@ -1,0 +1,85 @@
+//! `make nat`: real devices behind emulated routers, with a real coturn. Prints the tables of `docs/nat.md`.
+//!
+//! Exit status 0 only if all is as it must be; else the logs are kept.
+
+mod doctor;
+mod pairings;
+mod recovery;
+
+use anyhow::{Result, bail};
+use clap::{Parser, ValueEnum};
+use rockpool_e2e::lab::{Lab, Servers};
+use rockpool_e2e::process;
+use std::time::Instant;
+
+/// Try Rockpool behind every kind of NAT, in network namespaces of its own.
+#[derive(Parser, Debug)]
+#[command(name = "rockpool-nat")]
+struct Args {
+    /// Which parts
+    #[arg(long, value_delimiter = ',', default_value = "matrix,carriers,doctor,recovery")]
+    only: Vec<Part>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Part {
+    /// Every pairing of six kinds of network, in both roles
+    Matrix,
+    /// Relays over UDP, TCP and TLS; IPv6
+    Carriers,
+    /// Whether the doctor finds the routers and rates that were set up
+    Doctor,
+    /// Sleep, another network, a restart of the cluster
+    Recovery,
+    /// Relayed links stand for 16 minutes, longer than anything that a TURN server grants
+    Endurance,
+}
+
+fn main() -> Result<()> {
+    let args = Args::parse();
+    if let Some(obstacle) = Lab::obstacle() {
+        bail!("this takes network namespaces (as root, or by user namespaces), iproute2 and nftables: {obstacle}");
+    }
+    let folder = tempfile::Builder::new().prefix("rockpool-nat-").tempdir()?.keep();
+    let interrupted = folder.clone();
+    process::on_interrupt(move || {
+        process::remove_folder(&interrupted);
+        130
+    })?;
+    let mut failed = Vec::new();
+    for part in args.only {
+        println!("\n── {part:?}\n");
+        let started = Instant::now();
+        let mut lab = Lab::start(&folder.join(format!("{part:?}")), Servers::WithCoturn)?;
+        let outcome = match part {
+            Part::Matrix => pairings::who_can_connect_directly_does_and_the_rest_relay(&mut lab),
+            Part::Carriers => pairings::the_best_carrier_that_passes_is_used(&mut lab),
+            Part::Doctor => doctor::the_doctor_agrees_with_routers_and_rates(&mut lab),
+            Part::Recovery => recovery::devices_are_back_within_ten_seconds(&mut lab),
+            Part::Endurance => pairings::relays_are_renewed_in_time(&mut lab),
+        };
+        match outcome {
+            Ok(()) => println!("\npassed in {:.0?}", started.elapsed()),
+            Err(error) => {
+                println!("\nFAILED: {error:#}");
+                failed.push(part);
+            }
+        }
+    }
+    if !failed.is_empty() {
+        bail!("{failed:?} failed; the logs are in {}", folder.display());
+    }
+    process::remove_folder(&folder);
+    Ok(())
+}
+
+/// Does the same for all at once: most of the time is spent waiting.
+fn side_by_side<T: Send, R: Send>(
+    items: impl IntoIterator<Item = T>,
+    work: impl Fn(T) -> Result<R> + Sync,
+) -> Result<Vec<R>> {
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(items.into_iter().map(|item| scope.spawn(|| work(item))));
+        threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| bail!("a thread panicked"))).collect()
+    })
+}

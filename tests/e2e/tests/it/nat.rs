@@ -1,0 +1,42 @@
+//! What of getting through needs no namespaces. `make nat` has the rest.
+
+use anyhow::Result;
+use rockpool_e2e::lab::Meeting;
+use rockpool_e2e::{Device, Node, Process};
+use serde_json::Value;
+
+#[test]
+fn the_doctor_asks_the_nodes_own_stun_and_status_names_the_path() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut node = Node::new(&folder.path().join("node"))?;
+    let mut command = node.start_command()?;
+    command.args(["--stun", "127.0.0.1:0"]);
+    node.process = Some(Process::start("node", command, &node.log, false)?);
+    let address = rockpool_e2e::wait_until("the node", rockpool_e2e::node::READY_DEADLINE, || node.address().ok())?;
+    let (ann, bob) = (Device::new(folder.path(), "ann", &address)?, Device::new(folder.path(), "bob", &address)?);
+    let examine = || -> Result<(Option<i32>, Value)> {
+        let outcome = ann.run(&["doctor"])?;
+        Ok((outcome.code, serde_json::from_str(outcome.stdout.lines().next().unwrap_or_default())?))
+    };
+    let named = |report: &Value, verdict: &str| -> Vec<Value> {
+        let checks = report["checks"].as_array().into_iter().flatten();
+        checks.filter(|check| check["verdict"] == verdict).map(|check| check["name"].clone()).collect()
+    };
+
+    let (code, stranger) = examine()?;
+    assert_eq!(code, Some(8), "{stranger}");
+    assert_eq!(named(&stranger, "unknown"), ["nat", "relay", "upload", "download"]);
+
+    for device in [&ann, &bob] {
+        device.sign_up(&device.name, &device.name, "correct horse battery")?;
+    }
+    let (code, report) = examine()?;
+    assert_eq!(report["nat"], "none", "{report}");
+    assert_eq!(named(&report, "unknown"), ["relay"]);
+    assert_eq!(code == Some(0), named(&report, "not_met").is_empty(), "{report}");
+
+    let mut meeting = Meeting::begin(&ann, &bob)?;
+    let path = meeting.path(0)?;
+    assert!(path["way"] == "direct" && path["to"]["device"] == "bob" && path["why"].is_null(), "{path}");
+    meeting.end()
+}
