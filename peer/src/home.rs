@@ -8,6 +8,7 @@
 //!     session.json           account, device, tokens, 0600
 //!     session.lock           held while tokens are exchanged: a refresh token works once
 //!     pools.json             the pool list as last seen, for when the cluster is out of reach
+//!     contacts.json, .lock   the keys of people who were met in pools, and which were verified
 //!     retention.json         by pool: for how many seconds this device keeps messages
 //!     POOL.commits           a pool's ledger, as far as commands have seen it
 //!     store.redb             message log, offers, downloads
@@ -21,6 +22,7 @@
 //! could change is refused (`guard`).
 
 mod commits;
+pub(crate) mod contacts;
 mod guard;
 
 use crate::api::{ApiError, ErrorCode};
@@ -311,7 +313,7 @@ impl Home {
     pub fn must_account_keys(&self) -> Result<AccountKeys, ApiError> {
         let account = self.account_id()?;
         let text = "this device lacks your account's key, which a password can't bring: the cluster never has it. Run: rockpool \
-                    device link   (or, with no other device left: rockpool recover)";
+                    device link   (or, with no other device left: rockpool recover; if none ever had one: rockpool account new-key)";
         let secret = self.account_secret(account)?.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
         Ok(AccountKeys::new(account, &secret))
     }

@@ -18,6 +18,20 @@ pub const DEVICES_PER_ACCOUNT_MAX: usize = 32;
 pub const DEVICES_PER_ACCOUNT_EVER_MAX: usize = 256;
 /// Accounts that one address (of IPv6: a /64) may make at one node at once, and in an hour, unless the node is set otherwise.
 pub const SIGN_UPS_PER_HOUR_MAX: u32 = 30;
+/// How long the code of a device that waits to be linked works.
+pub const DEVICE_LINK_SECONDS: u32 = 600;
+/// Devices that wait to be linked, from one address.
+pub const DEVICE_LINKS_PER_ADDRESS_MAX: u64 = 16;
+/// Devices that wait to be linked, in the whole cluster.
+pub const DEVICE_LINKS_MAX: u64 = 4_096;
+/// Bytes in one message between two devices that are being linked.
+pub const DEVICE_LINK_MESSAGE_BYTES_MAX: usize = 512;
+/// How long a guest's account lasts, unless the node is set otherwise.
+pub const GUEST_STAY_SECONDS: u64 = 24 * 60 * 60;
+/// Passkeys of one account.
+pub const PASSKEYS_PER_ACCOUNT_MAX: usize = 16;
+/// People whose keys a device remembers without being asked to.
+pub const CONTACTS_MAX: usize = 10_000;
 /// Pools that an account may belong to.
 pub const POOLS_PER_ACCOUNT_MAX: usize = 256;
 /// Devices that may be present in one pool at once.

@@ -19,6 +19,10 @@ pub(crate) enum Call {
     Any,
     /// A login from a device that is known.
     LogIn,
+    /// A try of a code that links a device.
+    ConfirmLink,
+    /// A login by the recovery key.
+    Recover,
     /// A new pair of tokens: each leaves a row for a month.
     Refresh,
     /// Presence in a pool: each leaves an interval.
@@ -38,9 +42,11 @@ pub(crate) enum Call {
 }
 
 /// Each call with what people are told it is, and what one device has of it.
-const BUDGETS: [(Call, &str, Rate); 10] = [
+const BUDGETS: [(Call, &str, Rate); 12] = [
     (Call::Any, "made so many requests", per(1_000, Duration::from_millis(50))),
     (Call::LogIn, "logged in so often", per(30, Duration::from_secs(60))),
+    (Call::ConfirmLink, "tried so many codes", per(10, Duration::from_secs(60))),
+    (Call::Recover, "was recovered so often", per(5, Duration::from_secs(60))),
     (Call::Refresh, "renewed its session so often", per(60, Duration::from_secs(120))),
     (Call::Attach, "connected to pools so often", per(200, Duration::from_secs(2))),
     (Call::Carry, "measured its line so often", per(1_000, Duration::from_secs(2))),

@@ -6,8 +6,12 @@
 
 mod group;
 mod key;
+mod letters;
+pub mod link;
 mod primitives;
+mod recovery;
 mod suite;
 
 pub use group::{Group, GroupError, Leaf};
 pub use key::{ExchangeSecret, Key, NONCE_BYTES, WRAPPED_BYTES};
+pub use recovery::RecoveryKey;

@@ -1,5 +1,9 @@
 //! Accounts, devices, and the cluster.
 
+pub(super) mod guests;
+mod linking;
+pub(super) mod recovery;
+
 use super::secret::{self, PasswordArgs};
 use super::{Context, pools, print};
 use crate::api::{ApiError, ErrorCode};
@@ -8,6 +12,7 @@ use crate::home::{DeviceSecret, KnownPool, LoginSession, Server};
 use clap::{Args, Subcommand, ValueEnum};
 use rockpool_peer_core::identity::DeviceKeys;
 use rockpool_proto::meta::v1::{Device, DeviceType, KeyRecord};
+use rockpool_seal::RecoveryKey;
 use serde_json::json;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -42,7 +47,7 @@ pub(super) struct LoginArgs {
 }
 
 #[derive(Args, Debug)]
-struct DeviceArgs {
+pub(super) struct DeviceArgs {
     /// What this device is called [default: the host's name]
     #[arg(id = "device_name", long = "device", value_name = "NAME")]
     name: Option<String>,
@@ -63,6 +68,18 @@ enum DeviceKind {
 pub(super) enum DeviceCommand {
     /// List them
     Ls,
+    /// Make this a device of your account: shows a code to confirm on one that you have
+    #[command(after_help = linking::HELP)]
+    Link(DeviceArgs),
+    /// Let in the new device that shows this code
+    #[command(after_help = linking::HELP)]
+    Confirm {
+        /// What "device link" shows; "-" reads standard input [default: ask]
+        code: Option<String>,
+        /// Don't ask whether the device is yours
+        #[arg(long)]
+        yes: bool,
+    },
     /// Give one another name
     Rename {
         /// Its name, or its id or an unambiguous beginning of it
@@ -93,10 +110,7 @@ pub(super) enum ServerCommand {
 pub(super) async fn signup(context: &Context, args: SignupArgs) -> Result<(), ApiError> {
     let cluster = Cluster::new(&context.home)?;
     if let Some(session) = context.home.session()? {
-        return Err(ApiError::new(
-            ErrorCode::Denied,
-            format!("{} is logged in here. Log out first, or give the new account another --home", session.login_name),
-        ));
+        return guests::upgrade(context, &cluster, &session, args).await;
     }
     let invite = match &args.invite_file {
         Some(file) => Some(crate::client::Invite::parse(&secret::line_from(Some(file), "the invite")?)?),
@@ -111,7 +125,7 @@ pub(super) async fn signup(context: &Context, args: SignupArgs) -> Result<(), Ap
         cluster.accept(invite, Some(session.login_name.clone())).await?;
     }
     let pool = pool.map(|pool| pools::joined(context, &pool));
-    welcome(context, &session, pool.as_ref());
+    welcome(context, &session, pool.as_ref(), recovery::first_key(&cluster, &password).await);
     Ok(())
 }
 
@@ -120,7 +134,10 @@ pub(super) async fn login(context: &Context, args: LoginArgs) -> Result<(), ApiE
     let password = args.password.read(false)?;
     let device = identity(&context.home.device_secret()?, args.device);
     let session = cluster.login(&args.name, &password, &device).await?;
-    welcome(context, &session, None);
+    welcome(context, &session, None, None);
+    if let Err(lack) = context.home.must_account_keys() {
+        note!("To open pools, {}", lack.message);
+    }
     Ok(())
 }
 
@@ -165,6 +182,8 @@ pub(super) async fn whoami(context: &Context) -> Result<(), ApiError> {
 pub(super) async fn device(context: &Context, command: DeviceCommand) -> Result<(), ApiError> {
     let cluster = Cluster::new(&context.home)?;
     match command {
+        DeviceCommand::Link(device) => linking::link(context, &cluster, device).await?,
+        DeviceCommand::Confirm { code, yes } => linking::confirm(context, &cluster, code, yes).await?,
         DeviceCommand::Ls => {
             let devices = cluster.devices().await?;
             let own = context.home.must_session()?.device_id;
@@ -206,28 +225,7 @@ pub(super) async fn device(context: &Context, command: DeviceCommand) -> Result<
 
 pub(super) async fn server(context: &Context, command: ServerCommand) -> Result<(), ApiError> {
     match command {
-        ServerCommand::Add { address } => {
-            let address: ServerAddress = address.parse()?;
-            let authority_pem = fetch_authority(&address).await?;
-            if let Some(known) = context.home.server()?
-                && known.fingerprint != address.fingerprint
-                && let Some(session) = context.home.session()?
-            {
-                return Err(ApiError::new(
-                    ErrorCode::Denied,
-                    format!(
-                        "{} is logged in on another cluster here. Log out first, or give this cluster another --home",
-                        session.login_name
-                    ),
-                ));
-            }
-            context.home.save_server(&Server {
-                addresses: vec![address.address.clone()],
-                fingerprint: address.fingerprint.clone(),
-                authority_pem,
-                cluster_id: String::new(),
-            })?;
-        }
+        ServerCommand::Add { address } => add_server(context, &address.parse()?).await?,
         ServerCommand::Show => {}
     }
     let described = Cluster::new(&context.home)?.describe().await?;
@@ -245,7 +243,29 @@ pub(super) async fn server(context: &Context, command: ServerCommand) -> Result<
     Ok(())
 }
 
-fn welcome(context: &Context, session: &LoginSession, pool: Option<&KnownPool>) {
+async fn add_server(context: &Context, address: &ServerAddress) -> Result<(), ApiError> {
+    let authority_pem = fetch_authority(address).await?;
+    if let Some(known) = context.home.server()?
+        && known.fingerprint != address.fingerprint
+        && let Some(session) = context.home.session()?
+    {
+        return Err(ApiError::new(
+            ErrorCode::Denied,
+            format!(
+                "{} is logged in on another cluster here. Log out first, or give this cluster another --home",
+                session.login_name
+            ),
+        ));
+    }
+    context.home.save_server(&Server {
+        addresses: vec![address.address.clone()],
+        fingerprint: address.fingerprint.clone(),
+        authority_pem,
+        cluster_id: String::new(),
+    })
+}
+
+fn welcome(context: &Context, session: &LoginSession, pool: Option<&KnownPool>, key: Option<RecoveryKey>) {
     let mut value = json!({
         "account_id": session.account_id,
         "login_name": session.login_name,
@@ -253,12 +273,16 @@ fn welcome(context: &Context, session: &LoginSession, pool: Option<&KnownPool>) 
         "device_id": session.device_id,
         "device": session.device_name,
     });
+    if let Some(key) = &key {
+        value["recovery_key"] = json!(key.text());
+    }
     if let Some(pool) = pool {
         value["pool"] = json!(pool);
     }
     context.print(&value, |_| {
         say!("Logged in as {} on {}.", print::clean(&session.login_name), print::clean(&session.device_name));
         pool.into_iter().for_each(pools::say_joined);
+        key.iter().for_each(recovery::say_key);
     });
 }
 
@@ -312,7 +336,7 @@ fn find<'a>(devices: &'a [Device], text: &str) -> Result<&'a Device, ApiError> {
     }
 }
 
-fn device_json(device: &Device, own: &str) -> serde_json::Value {
+pub(super) fn device_json(device: &Device, own: &str) -> serde_json::Value {
     let id = hex::encode(&device.device_id);
     json!({
         "this_device": id == own,

@@ -2,6 +2,8 @@
 //!
 //! ```text
 //!   account   signup login logout whoami, device ls|rename|revoke, server add|show       cluster
+//!             device link|confirm, recover, join                                         cluster
+//!   profile   profile, account export            contacts   contact ls|verify            cluster
 //!   security  password logins, account delete                                            cluster
 //!   pools     pool create|ls|invite|join|leave                                           cluster
 //!   members   pool show|set|remove|role|invites|uninvite                                 cluster
@@ -28,6 +30,7 @@ macro_rules! note {
 mod account;
 mod age;
 mod confirm;
+mod contacts;
 mod conversation;
 mod doctor;
 mod fold;
@@ -39,6 +42,7 @@ mod open;
 mod paths;
 mod pools;
 mod print;
+mod profile;
 mod progress;
 mod search;
 mod secret;
@@ -94,10 +98,19 @@ struct Common {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Make an account; this becomes its first device
+    /// Make an account; this becomes its first device. A guest keeps their pools
     Signup(account::SignupArgs),
-    /// Log in on this device, adding it to the account when it is new
+    /// Log in again on this device. A new one needs "device link" to open pools
     Login(account::LoginArgs),
+    /// Join a pool by an invite; without an account, as a guest
+    Join(account::guests::JoinArgs),
+    /// Get back into your account with its recovery key
+    Recover(account::recovery::RecoverArgs),
+    /// Show or change the name that others see
+    Profile(profile::ProfileArgs),
+    /// The people in your pools, and whether their keys are the right ones
+    #[command(subcommand)]
+    Contact(contacts::ContactCommand),
     /// End the login session; keys and history stay
     Logout,
     /// Who is logged in here
@@ -192,6 +205,10 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
     match cli.command {
         Command::Signup(args) => account::signup(&context, args).await,
         Command::Login(args) => account::login(&context, args).await,
+        Command::Join(args) => account::guests::join(&context, args).await,
+        Command::Recover(args) => account::recovery::recover(&context, args).await,
+        Command::Profile(args) => profile::run(&context, args).await,
+        Command::Contact(command) => contacts::run(&context, command).await,
         Command::Logout => account::logout(&context).await,
         Command::Whoami => account::whoami(&context).await,
         Command::Password(args) => security::change_password(&context, args).await,

@@ -64,6 +64,9 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     let pool = known_pools::find(context, &cluster, &args.pool).await?;
     // Who starts a process in the background has asked already.
     super::pools::must_be_trusted(context, &cluster, &pool, args.trust_cluster || args.background).await?;
+    if args.detach {
+        super::contacts::warn_of_changed_keys(context, &cluster, PoolId(known_pools::id_bytes(&pool)?)).await;
+    }
     if let Some(running) = leave_other(&context.home, &pool).await? {
         if args.background {
             return Ok(());

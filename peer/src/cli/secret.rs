@@ -27,12 +27,23 @@ impl PasswordArgs {
     }
 }
 
-/// The password that somebody has and the one that they want: from two lines of a file or of standard input, or asked for.
-pub(super) fn old_and_new(file: Option<&Path>) -> Result<[Zeroizing<String>; 2], ApiError> {
+/// A secret that somebody has and the password that they want: from two lines of a file or of standard input, or asked for.
+pub(super) fn old_and_new(file: Option<&Path>, old: &str) -> Result<[Zeroizing<String>; 2], ApiError> {
     if file.is_none() && std::io::stdin().is_terminal() {
-        return Ok([prompt("Old password: ")?, ask("New password: ", true)?]);
+        return Ok([prompt(old)?, ask("New password: ", true)?]);
     }
     lines_from(file, "the passwords")
+}
+
+/// Something short-lived that may also be an argument: that, or for "-" and none a line of standard input.
+pub(super) fn given_or_asked(given: Option<String>, what: &str) -> Result<Zeroizing<String>, ApiError> {
+    if let Some(given) = given.filter(|given| given != "-") {
+        return Ok(Zeroizing::new(given));
+    }
+    if std::io::stdin().is_terminal() {
+        note!("Enter {what}:");
+    }
+    line_from(None, what)
 }
 
 fn prompt(text: &str) -> Result<Zeroizing<String>, ApiError> {

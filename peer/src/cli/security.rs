@@ -1,7 +1,8 @@
 //! The account itself: another password, where it was logged in to, its end.
 
+use super::account::recovery;
 use super::secret::{self, PasswordArgs};
-use super::{Context, print};
+use super::{Context, print, profile};
 use crate::api::ApiError;
 use crate::client::Cluster;
 use clap::{Args, Subcommand};
@@ -24,6 +25,22 @@ pub(super) struct ChangeArgs {
 /// `account`.
 #[derive(Subcommand, Debug)]
 pub(super) enum AccountCommand {
+    /// Print a new recovery key, after asking for the password; the one before ends
+    RecoveryKey {
+        #[command(flatten)]
+        password: PasswordArgs,
+    },
+    /// Give your account a new key: the last resort, when no device and no recovery key has one
+    #[command(after_help = recovery::NEW_KEY_COSTS)]
+    NewKey {
+        #[command(flatten)]
+        password: PasswordArgs,
+        /// Don't ask
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Print your profile, devices, pools, log-ins and contacts as JSON, without secrets
+    Export,
     /// Delete your account for good, after asking for the password
     #[command(after_help = GONE_AND_KEPT)]
     Delete {
@@ -40,7 +57,7 @@ wrote them. Nobody else can ever have your login name.";
 pub(super) async fn change_password(context: &Context, args: ChangeArgs) -> Result<(), ApiError> {
     let cluster = Cluster::new(&context.home)?;
     context.home.must_session()?;
-    let [old, new] = secret::old_and_new(args.passwords_file.as_deref())?;
+    let [old, new] = secret::old_and_new(args.passwords_file.as_deref(), "Old password: ")?;
     let ended = cluster.change_password(&old, &new, args.end_others).await?;
     context.print(&json!({ "changed": true, "ended_sessions": ended }), |_| {
         say!("The password is changed");
@@ -57,7 +74,15 @@ pub(super) async fn change_password(context: &Context, args: ChangeArgs) -> Resu
 }
 
 pub(super) async fn account(context: &Context, command: AccountCommand) -> Result<(), ApiError> {
-    let AccountCommand::Delete { password } = command;
+    match command {
+        AccountCommand::RecoveryKey { password } => recovery::another_key(context, password).await,
+        AccountCommand::NewKey { password, yes } => recovery::new_account_key(context, password, yes).await,
+        AccountCommand::Export => profile::export(context).await,
+        AccountCommand::Delete { password } => delete(context, password).await,
+    }
+}
+
+async fn delete(context: &Context, password: PasswordArgs) -> Result<(), ApiError> {
     let cluster = Cluster::new(&context.home)?;
     let session = context.home.must_session()?;
     if !context.json {

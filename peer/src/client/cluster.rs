@@ -51,7 +51,7 @@ pub struct DeviceIdentity {
 }
 
 impl DeviceIdentity {
-    fn claim(&self, challenge: Vec<u8>) -> DeviceClaim {
+    pub(super) fn claim(&self, challenge: Vec<u8>) -> DeviceClaim {
         DeviceClaim {
             name: self.name.clone(),
             r#type: self.kind as i32,
@@ -301,7 +301,7 @@ impl Cluster {
         }
     }
 
-    async fn challenge(&self) -> Result<Vec<u8>, ApiError> {
+    pub(super) async fn challenge(&self) -> Result<Vec<u8>, ApiError> {
         self.open(true, |channel| async move {
             let reply = AuthClient::new(channel).challenge(meta::ChallengeRequest {}).await?;
             Ok(reply.into_inner().challenge.to_vec())
@@ -309,7 +309,7 @@ impl Cluster {
         .await
     }
 
-    fn keep_login(&self, reply: meta::LoginReply) -> Result<LoginSession, ApiError> {
+    pub(super) fn keep_login(&self, reply: meta::LoginReply) -> Result<LoginSession, ApiError> {
         let (Some(account), Some(device), Some(tokens)) = (reply.account, reply.device, reply.tokens) else {
             return Err(ApiError::new(
                 ErrorCode::Internal,
@@ -364,7 +364,8 @@ impl Cluster {
         unreachable!("the second round returns")
     }
 
-    async fn open<T, F>(&self, repeatable: bool, call: impl Fn(Channel) -> F) -> Result<T, ApiError>
+    /// A call that needs no login session.
+    pub(super) async fn open<T, F>(&self, repeatable: bool, call: impl Fn(Channel) -> F) -> Result<T, ApiError>
     where
         F: Future<Output = Result<T, Status>>,
     {

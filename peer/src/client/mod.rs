@@ -5,6 +5,7 @@
 //!   cluster     calls: finds a node that answers, keeps tokens fresh, turns statuses into sentences
 //!   pools       the calls about pools
 //!   ledgers     reading a pool's ledger and writing commits; `invite`: the link that people pass on
+//!   linking, recovery, profiles   ways into an account without its password; names and guests
 //!   signalling  one stream for as long as a pool is open, on whatever node can be reached
 //! ```
 //!
@@ -15,7 +16,10 @@ mod checkup;
 mod cluster;
 mod invite;
 mod ledgers;
+mod linking;
 mod pools;
+mod profiles;
+mod recovery;
 mod signalling;
 
 pub use authority::{ServerAddress, fetch_authority};

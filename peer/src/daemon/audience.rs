@@ -1,7 +1,9 @@
 //! The programs at the local socket that stay: subscribers, and those who wait for the pool's end.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rockpool_proto::Epoch;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
@@ -17,6 +19,9 @@ pub(super) struct Audience {
     pub(super) subscribers: Vec<Subscriber>,
     /// Those who asked to close the pool.
     pub(super) closers: Vec<Caller>,
+    /// How far the ledger was compared with the home's contacts, and what was said of that.
+    pub(super) keys_seen: Epoch,
+    pub(super) key_warnings: BTreeSet<String>,
     serving: JoinHandle<()>,
     stop_serving: watch::Sender<bool>,
 }
@@ -26,7 +31,14 @@ impl Audience {
     pub(super) fn serve(socket: LocalSocket, calls: mpsc::Sender<Call>) -> Audience {
         let (stop_serving, stop) = watch::channel(false);
         let serving = tokio::spawn(socket.serve(calls, stop));
-        Audience { subscribers: Vec::new(), closers: Vec::new(), serving, stop_serving }
+        Audience {
+            subscribers: Vec::new(),
+            closers: Vec::new(),
+            keys_seen: Epoch(0),
+            key_warnings: BTreeSet::new(),
+            serving,
+            stop_serving,
+        }
     }
 
     pub(super) fn publish(&mut self, event: Event) {

@@ -93,7 +93,8 @@ impl PoolDaemon {
             }
             Request::Subscribe => {
                 let mut subscriber = Subscriber::new(caller);
-                if subscriber.tell(&Event::Opened(self.status())) {
+                if subscriber.tell(&Event::Opened(self.status())) && self.key_warnings().all(|it| subscriber.tell(&it))
+                {
                     self.audience.subscribers.push(subscriber);
                 }
             }

@@ -15,6 +15,7 @@ use crate::api::{ApiError, DeviceView, ErrorCode, Event, ProgressView, StatusVie
 impl PoolDaemon {
     /// Tells subscribers, and those who wait for a download, what the machine says.
     pub(super) fn tell(&mut self, event: CoreEvent) {
+        self.notice_changed_keys();
         let event = match event {
             CoreEvent::Entry(entry) => super::conversation::news(&self.machine.peer, &entry, self.machine.now_ms()),
             CoreEvent::Retracted(id) => Some(Event::Retracted { message: view::message_id(id) }),

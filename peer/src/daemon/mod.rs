@@ -31,6 +31,7 @@
 mod audience;
 mod caller;
 mod calls;
+mod contacts;
 mod conversation;
 mod disk;
 mod downloads;

@@ -32,6 +32,11 @@ impl AccountKeys {
         self.id
     }
 
+    /// The secret, to keep it or to hand it to another device of the account.
+    pub fn secret(&self) -> &[u8; 32] {
+        &self.secret
+    }
+
     /// The half that everybody may know.
     pub fn public(&self) -> AccountKey {
         AccountKey(*self.signing.public().as_bytes())

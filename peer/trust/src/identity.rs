@@ -19,6 +19,10 @@ pub enum SigningContext {
     Registration,
     /// A device vouches for its X25519 key (`KeyRecord.signature`).
     ExchangeKey,
+    /// An account says which recovery key is its own.
+    RecoveryRecord,
+    /// A recovery key lets a device in.
+    Recovery,
     /// An entry of the message log.
     LogEntry,
     /// An offer, answer or candidate.
@@ -38,6 +42,8 @@ impl SigningContext {
         match self {
             SigningContext::Registration => b"rockpool 2026 device registration v1\0",
             SigningContext::ExchangeKey => b"rockpool 2026 exchange key v1\0",
+            SigningContext::RecoveryRecord => b"rockpool 2026 recovery record v1\0",
+            SigningContext::Recovery => b"rockpool 2026 recovery v1\0",
             SigningContext::LogEntry => b"rockpool 2026 log entry v1\0",
             SigningContext::Signal => b"rockpool 2026 signal v1\0",
             SigningContext::Commit => b"rockpool 2026 commit v1\0",

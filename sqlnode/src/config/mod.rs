@@ -26,6 +26,7 @@ use crate::error::{ConfigError, Origin, StartError};
 use crate::ice::{TurnSecret, is_relay};
 use crate::identity::write_whole;
 use crate::meta::model::SignUpRule;
+use crate::meta::webauthn::RelyingParty;
 
 /// Validated settings of `rockpool-node start`.
 #[derive(Clone, Debug)]
@@ -56,6 +57,10 @@ pub struct Config {
     pub statement_timeout: Duration,
     /// How long an open transaction may wait for its client; zero: no limit.
     pub idle_in_transaction_timeout: Duration,
+    /// How long a guest's account lasts.
+    pub guest_stay: Duration,
+    /// The page on which passkeys are used; none: there are no passkeys.
+    pub passkey_origin: Option<RelyingParty>,
     /// Who may make an account here.
     pub sign_ups: SignUpRule,
     /// Accounts that one address may make at once, and then in an hour.
@@ -94,6 +99,8 @@ impl Default for Config {
             sql_memory: None,
             statement_timeout: Duration::ZERO,
             idle_in_transaction_timeout: Duration::from_secs(600),
+            guest_stay: Duration::from_secs(rockpool_proto::limits::GUEST_STAY_SECONDS),
+            passkey_origin: None,
             sign_ups: SignUpRule::default(),
             sign_ups_per_hour: rockpool_proto::limits::SIGN_UPS_PER_HOUR_MAX,
             stun: None,

@@ -194,6 +194,26 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "guest_stay",
+        value_name: "DURATION",
+        help: "How long a guest's account lasts, as 30min, 12h or 7d [default: 1d]",
+        secret: false,
+        set: |config, value| {
+            config.guest_stay = Some(duration(value)?).filter(|stay| !stay.is_zero()).ok_or("it must be above 0")?;
+            Ok(())
+        },
+    },
+    Setting {
+        key: "passkey_origin",
+        value_name: "URL",
+        help: "The page on which people use passkeys, as https://HOST; the same on all nodes [default: no passkeys]",
+        secret: false,
+        set: |config, value| {
+            config.passkey_origin = Some(value.parse()?);
+            Ok(())
+        },
+    },
+    Setting {
         key: "sign_ups",
         value_name: "WHO",
         help: "Who may make an account at this node: open (everybody), invited (who has an invite to a pool), closed (nobody) [default: open]",

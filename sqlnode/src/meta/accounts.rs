@@ -135,14 +135,8 @@ pub(crate) fn set_password(tx: &mut Tx<'_>, id: AccountId, password: &PasswordHa
     Ok(())
 }
 
-/// Adds an account with its password.
-pub(crate) fn insert_account(
-    tx: &mut Tx<'_>,
-    id: AccountId,
-    login: &LoginName,
-    display_name: &str,
-    password: &PasswordHash,
-) -> Result<(), DbError> {
+/// Refuses a login name that somebody has, or had.
+pub(super) fn must_be_free(tx: &mut Tx<'_>, login: &LoginName) -> Result<(), DbError> {
     let sql = "SELECT account_id FROM meta.accounts WHERE login_key = $1";
     let taken = match tx.query_opt(sql, &[Value::text(&login.key)])? {
         Some(row) => Some(row),
@@ -152,6 +146,18 @@ pub(crate) fn insert_account(
         let text = format!("The login name {} is taken. Choose another, or log in if it is yours.", login.name);
         return Err(Refusal::new(RefusalKind::AlreadyExists, text).into());
     }
+    Ok(())
+}
+
+/// Adds an account with its password.
+pub(crate) fn insert_account(
+    tx: &mut Tx<'_>,
+    id: AccountId,
+    login: &LoginName,
+    display_name: &str,
+    password: &PasswordHash,
+) -> Result<(), DbError> {
+    must_be_free(tx, login)?;
     let now = time(tx.now_us());
     tx.execute(
         "INSERT INTO meta.accounts (account_id, login_name, login_key, display_name, created_at) \
@@ -268,6 +274,8 @@ pub(crate) fn close(tx: &mut Tx<'_>, id: AccountId) -> Result<(), DbError> {
         "UPDATE meta.accounts SET login_name = '(deleted)', login_key = $2, expires_at = $3 WHERE account_id = $1",
         &[account.clone(), Value::text(closed_key(login_key.text(0)?)), time(tx.now_us())],
     )?;
+    tx.execute("DELETE FROM meta.account_keys WHERE account_id = $1", &key)?;
+    tx.execute("DELETE FROM meta.passkeys WHERE account_id = $1", &key)?;
     tx.execute("DELETE FROM meta.credentials WHERE account_id = $1", &key)?;
     let now = time(tx.now_us());
     tx.execute(

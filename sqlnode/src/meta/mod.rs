@@ -6,6 +6,7 @@
 //!   pools, membership, invites    members and their rights          presence    who is where, and was
 //!   leases                        which node owns a pool's room     sweep       what has expired goes
 //!   ledgers                       the members' own signed word on who belongs
+//!   guests, links, webauthn       accounts for a while; mailboxes for linking a device; checking passkeys
 //!   model, convert                the rows as values, and as they travel
 //!   rights, secrets, validate     no database: who may do what, proofs and hashes, names and ids as clients send them
 //!   passwords                     hashing them, a few at a time, in a fair order
@@ -17,9 +18,11 @@
 pub mod accounts;
 pub mod convert;
 mod exchange_keys;
+pub mod guests;
 pub mod invites;
 pub mod leases;
 pub mod ledgers;
+pub(crate) mod links;
 pub mod membership;
 pub mod model;
 pub(crate) mod passwords;
@@ -31,6 +34,7 @@ pub mod secrets;
 pub mod sessions;
 pub mod sweep;
 pub mod validate;
+pub mod webauthn;
 
 use tonic::metadata::MetadataMap;
 

@@ -265,6 +265,52 @@ const MIGRATIONS: &[Migration] = &[
             )",
         ],
     },
+    Migration {
+        title: "ways in without a password: links, recovery keys, guests, passkeys",
+        statements: &[
+            "CREATE TABLE meta.links (
+                slot bytea PRIMARY KEY,
+                token_hash bytea NOT NULL,
+                network text NOT NULL,
+                expires_at timestamptz NOT NULL,
+                steps bigint NOT NULL,
+                commitment bytea NOT NULL,
+                message bytea NOT NULL,
+                sponsor uuid,
+                granted uuid
+            )",
+            "CREATE INDEX links_by_age ON meta.links (expires_at)",
+            "CREATE INDEX links_by_network ON meta.links (network, expires_at)",
+            "CREATE INDEX links_by_sponsor ON meta.links (sponsor)",
+            // Both keys are public halves.
+            "CREATE TABLE meta.account_keys (
+                account_id uuid PRIMARY KEY REFERENCES meta.accounts (account_id),
+                account_key bytea NOT NULL,
+                recovery_key bytea NOT NULL UNIQUE,
+                sealed_secret bytea NOT NULL,
+                changed_at timestamptz NOT NULL
+            )",
+            "CREATE TABLE meta.guests (
+                account_id uuid PRIMARY KEY REFERENCES meta.accounts (account_id),
+                expires_at timestamptz NOT NULL
+            )",
+            "CREATE INDEX guests_by_age ON meta.guests (expires_at)",
+            "CREATE TABLE meta.passkeys (
+                id_hash bytea PRIMARY KEY,
+                credential_id bytea NOT NULL,
+                account_id uuid NOT NULL REFERENCES meta.accounts (account_id),
+                name text NOT NULL,
+                algorithm integer NOT NULL,
+                public_key bytea NOT NULL,
+                counter bigint NOT NULL,
+                created_at timestamptz NOT NULL,
+                used_at timestamptz
+            )",
+            "CREATE INDEX passkeys_by_account ON meta.passkeys (account_id)",
+            "CREATE TABLE meta.spent_challenges (challenge bytea PRIMARY KEY, spent_at timestamptz NOT NULL)",
+            "CREATE INDEX spent_challenges_by_age ON meta.spent_challenges (spent_at)",
+        ],
+    },
 ];
 
 /// Brings the tables to this version's shape; does nothing when they have it.

@@ -85,7 +85,8 @@ impl Challenger {
         mac
     }
 
-    fn check(&self, now_us: i64, challenge: &[u8]) -> Result<(), Refusal> {
+    /// Refuses a challenge that this cluster has not given, or too long ago.
+    pub(crate) fn check(&self, now_us: i64, challenge: &[u8]) -> Result<(), Refusal> {
         let refused = |text: &str| Refusal::new(RefusalKind::Invalid, text);
         let not_ours = || refused("The challenge was not given by this cluster. Ask for a new one and sign that.");
         if challenge.len() != CHALLENGE_BYTES {

@@ -19,7 +19,19 @@ struct Expiring {
 }
 
 /// Spent tokens come before the sessions that they refer to.
-const EXPIRING: [Expiring; 3] = [
+const EXPIRING: [Expiring; 5] = [
+    Expiring {
+        age_us: 0,
+        find: "SELECT slot FROM meta.links WHERE expires_at < $1 LIMIT 100",
+        key_columns: 1,
+        remove: "DELETE FROM meta.links WHERE slot = $1",
+    },
+    Expiring {
+        age_us: DAY_US,
+        find: "SELECT challenge FROM meta.spent_challenges WHERE spent_at < $1 LIMIT 100",
+        key_columns: 1,
+        remove: "DELETE FROM meta.spent_challenges WHERE challenge = $1",
+    },
     Expiring {
         age_us: REFRESH_US,
         find: "SELECT refresh_hash FROM meta.spent_refresh_tokens WHERE spent_at < $1 LIMIT 100",

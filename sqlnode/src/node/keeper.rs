@@ -18,6 +18,7 @@ use super::{Parts, Stage, identify};
 use crate::cluster::{MemberList, MemberTable, VOTES_ON, no_member, prepare_database};
 use crate::database::{DbError, RefusalKind};
 use crate::error::StartError;
+use crate::meta::guests;
 use crate::meta::sweep::sweep;
 use crate::roles;
 use crate::rooms::Rooms;
@@ -29,6 +30,8 @@ const TELL_WITHIN: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 /// Between two looks for rows that have expired.
 const SWEEP_EVERY: Duration = Duration::from_secs(3_600);
+/// How long an expired guest may still be listed in a pool.
+const GUESTS_EVERY: Duration = Duration::from_secs(3);
 
 /// Brings the node up, then keeps it.
 pub(super) async fn run(parts: Arc<Parts>) {
@@ -45,6 +48,7 @@ pub(super) async fn run(parts: Arc<Parts>) {
     let reconciled = tokio::select! {
         reconciled = reconcile(&parts) => reconciled,
         never = keep_sweeping(&parts) => match never {},
+        never = keep_seeing_guests_off(&parts) => match never {},
     };
     let failed = match reconciled {
         Ok(()) => return,
@@ -52,6 +56,15 @@ pub(super) async fn run(parts: Arc<Parts>) {
     };
     parts.ready.store(false, Ordering::SeqCst);
     parts.stage.send_replace(Stage::Failed(Arc::new(failed)));
+}
+
+async fn keep_seeing_guests_off(parts: &Parts) -> Infallible {
+    loop {
+        tokio::time::sleep(GUESTS_EVERY).await;
+        if let Err(error) = guests::see_off(&parts.database).await {
+            tracing::debug!(%error, "expired guests are still listed in their pools; it is tried again");
+        }
+    }
 }
 
 async fn keep_sweeping(parts: &Parts) -> Infallible {
@@ -164,7 +177,7 @@ async fn bring_up(parts: &Parts) -> Result<(), StartError> {
     })
     .await?;
     *parts.rooms.lock() = Some(rooms);
-    parts.late.put(services.routes());
+    parts.late.put(services.with_entrances(parts.entrances.clone()).routes());
     Ok(())
 }
 

@@ -44,6 +44,7 @@ use crate::meta::model::SignUpRule;
 use crate::metrics::Metrics;
 use crate::pg::{PgOptions, PgSecrets, PgServer};
 use crate::rooms::Rooms;
+use crate::services::Entrances;
 
 use identify::Identified;
 use probe::NodeProbe;
@@ -101,6 +102,7 @@ struct Parts {
     ready: Arc<AtomicBool>,
     stopping: CancellationToken,
     root_password: Arc<RootPassword>,
+    entrances: Entrances,
     sign_ups: SignUpRule,
     sign_ups_per_hour: u32,
     ice: IceServers,
@@ -169,6 +171,7 @@ impl Node {
             ready: Arc::new(AtomicBool::new(false)),
             stopping: CancellationToken::new(),
             root_password,
+            entrances: Entrances { guest_stay: config.guest_stay, passkey_origin: config.passkey_origin.clone() },
             sign_ups: config.sign_ups,
             sign_ups_per_hour: config.sign_ups_per_hour,
             ice: IceServers::new(&ice_servers, config.turn_secret.clone(), CREDENTIAL_FOR),

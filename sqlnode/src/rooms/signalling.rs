@@ -109,7 +109,7 @@ impl Rooms {
         arriving.seat();
         // It is only for people to know: who can't be told is not kept waiting.
         let absence = absence.ok().and_then(Result::ok);
-        let terms = Terms { device: caller.device, absence, expires_us: opened.expires_us };
+        let terms = Terms { account: caller.account, device: caller.device, absence, expires_us: opened.expires_us };
         self.carry(terms, line, up, down).await
     }
 
@@ -121,9 +121,9 @@ impl Rooms {
         mut up: Streaming<ToCluster>,
         down: &Downward,
     ) -> Result<(), Status> {
-        let Terms { device, mut absence, expires_us } = terms;
+        let Terms { account, device, mut absence, expires_us } = terms;
         let now_us = || self.database().environment().now_us();
-        let expires_at = expires_us.and_then(|expires_us| {
+        let mut expires_at = expires_us.and_then(|expires_us| {
             let left_us = expires_us.saturating_sub(now_us()).max(0).unsigned_abs();
             Instant::now().checked_add(Duration::from_micros(left_us))
         });
@@ -204,6 +204,12 @@ impl Rooms {
                     }
                 }
                 () = sleep_until(expires_at), if expires_at.is_some() => {
+                    // A guest may have signed up meanwhile.
+                    let still = self.database().transaction(|tx| crate::meta::accounts::must_not_have_expired(tx, account));
+                    if let Ok(None) = still.await {
+                        expires_at = None;
+                        continue;
+                    }
                     tokio::spawn(line.leave()).await.ok();
                     return end(down, EndReason::Expired).await;
                 }
@@ -215,6 +221,7 @@ impl Rooms {
 
 /// What the node knows itself of a device whose stream it carries.
 struct Terms {
+    account: rockpool_proto::AccountId,
     device: DeviceId,
     absence: Option<Absence>,
     /// When its account expires.

@@ -12,10 +12,10 @@ use tonic::{Extensions, Request, Response, Status};
 use super::Services;
 use super::throttle::{self, Subject};
 use crate::budgets::Call;
-use crate::database::{DbError, Refusal, RefusalKind};
+use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::model::Caller;
 use crate::meta::passwords::{Lane, PasswordHash};
-use crate::meta::{accounts, sessions, validate};
+use crate::meta::{accounts, guests, sessions, validate};
 use crate::rooms::EndReason;
 
 #[tonic::async_trait]
@@ -31,9 +31,8 @@ impl Accounts for Services {
         let turn = self.hasher().turn(Lane::Device, None).await?;
         let hash = self.hasher().hash(turn, &**self.database().environment(), &new).await?;
         let changed = self.database().transaction(|tx| {
-            must_still_be(accounts::password(tx, caller.account)?, &checked)?;
+            password_was_right(tx, &caller, &checked)?;
             accounts::set_password(tx, caller.account, &hash)?;
-            throttle::forgive(tx, &[Subject::Device(caller.device)])?;
             match request.end_other_sessions {
                 true => sessions::end_others(tx, &caller, "password"),
                 false => Ok((0, Vec::new())),
@@ -93,6 +92,12 @@ fn leaving(metadata: &MetadataMap, pool: PoolId) -> Request<wire::LeaveRequest> 
     Request::from_parts(metadata.clone(), Extensions::default(), message)
 }
 
+/// In the transaction that acts on a password which was checked before: it is still the account's, and the try is forgiven.
+pub(super) fn password_was_right(tx: &mut Tx<'_>, caller: &Caller, checked: &PasswordHash) -> Result<(), DbError> {
+    must_still_be(accounts::password(tx, caller.account)?, checked)?;
+    throttle::forgive(tx, &[Subject::Device(caller.device)])
+}
+
 fn must_still_be(now: Option<PasswordHash>, checked: &PasswordHash) -> Result<(), DbError> {
     if now.as_ref() == Some(checked) {
         return Ok(());
@@ -104,9 +109,10 @@ fn must_still_be(now: Option<PasswordHash>, checked: &PasswordHash) -> Result<()
 
 impl Services {
     /// Checks the password of who calls; answers the hash that it fits. Wrong ones are counted against the device.
-    async fn must_know_password(&self, caller: &Caller, password: &str) -> Result<PasswordHash, DbError> {
+    pub(super) async fn must_know_password(&self, caller: &Caller, password: &str) -> Result<PasswordHash, DbError> {
         let password = validate::password(password)?;
         let counted = self.database().transaction(|tx| {
+            guests::must_be_person(tx, caller.account)?;
             throttle::begin_try(tx, &[Subject::Device(caller.device)])?;
             accounts::password(tx, caller.account)
         });

@@ -159,14 +159,14 @@ impl Auth for Services {
 }
 
 /// What a device says of itself, checked.
-struct Claim {
-    proof: DeviceProof,
-    name: String,
-    kind: DeviceKind,
+pub(super) struct Claim {
+    pub(super) proof: DeviceProof,
+    pub(super) name: String,
+    pub(super) kind: DeviceKind,
 }
 
 impl Services {
-    fn check_claim(&self, claim: Option<wire::DeviceClaim>) -> Result<Claim, Refusal> {
+    pub(super) fn check_claim(&self, claim: Option<wire::DeviceClaim>) -> Result<Claim, Refusal> {
         let claim = claim.ok_or_else(|| {
             Refusal::new(RefusalKind::Invalid, "The device is missing. Send its name, keys, challenge and proof.")
         })?;
@@ -230,7 +230,7 @@ fn session_tokens(tokens: &Tokens) -> wire::SessionTokens {
     }
 }
 
-fn login_reply(account: Account, device: Device, tokens: &Tokens) -> wire::LoginReply {
+pub(super) fn login_reply(account: Account, device: Device, tokens: &Tokens) -> wire::LoginReply {
     wire::LoginReply {
         account: Some(account.into()),
         device: Some(device.into()),

@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 
 use super::Services;
 use crate::budgets::Call;
-use crate::database::{DbError, time, uuid};
+use crate::database::{DbError, Tx, time, uuid};
 use crate::meta::{accounts, presence, sessions, validate};
 use crate::rooms::EndReason;
 
@@ -50,14 +50,8 @@ impl Devices for Services {
             if device.revoked_at_us.is_some() {
                 return Ok((device, None, Vec::new()));
             }
-            let now_us = tx.now_us();
-            device.revoked_at_us = Some(now_us);
-            tx.execute(
-                "UPDATE meta.devices SET revoked_at = $2 WHERE device_id = $1",
-                &[uuid(id.as_bytes()), time(now_us)],
-            )?;
-            sessions::end_all(tx, id, "revoked")?;
-            let withdrawn = presence::withdraw(tx, id, |_| true)?;
+            device.revoked_at_us = Some(tx.now_us());
+            let withdrawn = revoke(tx, id)?;
             Ok((device, withdrawn, accounts::touch_pools(tx, caller.account)?))
         });
         let (device, withdrawn, pools) = revoked.await?;
@@ -65,4 +59,11 @@ impl Devices for Services {
         self.rooms().refresh(pools);
         Ok(Response::new(device.into()))
     }
+}
+
+/// Throws a device out, with its sessions and its presence.
+pub(super) fn revoke(tx: &mut Tx<'_>, id: DeviceId) -> Result<Option<presence::Withdrawn>, DbError> {
+    tx.execute("UPDATE meta.devices SET revoked_at = $2 WHERE device_id = $1", &[uuid(&id.0), time(tx.now_us())])?;
+    sessions::end_all(tx, id, "revoked")?;
+    presence::withdraw(tx, id, |_| true)
 }

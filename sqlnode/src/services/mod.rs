@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   accounts, auth, devices, pools, info    one file each: validate, one or two transactions, reply
+//!   links, recovery, passkeys, profiles     the same, for ways in without a password; `entrance` is what they share
 //!   throttle, sign_ups                      slowing down those who guess, and those who want many accounts
 //! ```
 //!
@@ -13,9 +14,14 @@ mod accounts;
 mod auth;
 mod checkup;
 mod devices;
+mod entrance;
 mod info;
 mod ledgers;
+mod links;
+mod passkeys;
 mod pools;
+mod profiles;
+mod recovery;
 mod sign_ups;
 mod throttle;
 
@@ -28,7 +34,11 @@ use rockpool_proto::meta::v1::checkup_server::CheckupServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
 use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
+use rockpool_proto::meta::v1::links_server::LinksServer;
+use rockpool_proto::meta::v1::passkeys_server::PasskeysServer;
 use rockpool_proto::meta::v1::pools_server::PoolsServer;
+use rockpool_proto::meta::v1::profiles_server::ProfilesServer;
+use rockpool_proto::meta::v1::recovery_server::RecoveryServer;
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_trust::Sequencer;
 use tonic::metadata::MetadataMap;
@@ -42,12 +52,14 @@ use crate::meta::passwords::PasswordHasher;
 use crate::meta::schema;
 use crate::meta::secrets::Challenger;
 use crate::rooms::Rooms;
+pub use entrance::Entrances;
 use sign_ups::SignUps;
 
 /// The services of one node. Cheap to clone; clones share everything.
 #[derive(Clone)]
 pub struct Services {
     shared: Arc<Shared>,
+    entrances: Arc<Entrances>,
 }
 
 struct Shared {
@@ -75,7 +87,15 @@ impl Services {
         let ledgers = Ledgers::default();
         let hasher = PasswordHasher::new(&**database.environment());
         let sign_ups = SignUps::new(sign_ups, sign_ups_per_hour);
-        Ok(Self { shared: Arc::new(Shared { database, challenger, hasher, sequencer, ledgers, sign_ups, rooms }) })
+        Ok(Self {
+            entrances: Arc::default(),
+            shared: Arc::new(Shared { database, challenger, hasher, sequencer, ledgers, sign_ups, rooms }),
+        })
+    }
+
+    /// The same services with the operator's settings for guests and passkeys.
+    pub fn with_entrances(self, entrances: Entrances) -> Self {
+        Self { entrances: Arc::new(entrances), ..self }
     }
 
     /// All services that clients call, signalling included, and the one for other nodes, which asks for their certificate:
@@ -83,6 +103,10 @@ impl Services {
     pub fn routes(&self) -> Routes {
         let this = self.clone();
         Routes::new(AuthServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(LinksServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(PasskeysServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(ProfilesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(RecoveryServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(AccountsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(CheckupServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

@@ -19,7 +19,7 @@ use crate::meta::invites::{self, NewInvite};
 use crate::meta::model::{Pool, Role};
 use crate::meta::pools::{change_settings, member_count, members, must_belong, pool_of, role_of, settings};
 use crate::meta::presence::Withdrawn;
-use crate::meta::{membership, rights, validate};
+use crate::meta::{guests, membership, rights, validate};
 use crate::rooms::EndReason;
 
 /// How long an invite lives unless its maker says otherwise.
@@ -39,6 +39,7 @@ impl Pools for Services {
             chosen => pool_id(chosen)?,
         };
         let made = self.database().transaction(|tx| {
+guests::must_be_person(tx, caller.account)?;
             must_have_room_for_a_pool(tx, caller.account)?;
 if tx.query_opt("SELECT name FROM meta.pools WHERE pool_id = $1", &[uuid(id.as_bytes())])?.is_some() {
 return Err(Refusal::new(RefusalKind::AlreadyExists, "Another pool has that id. Try again.").into());
@@ -111,6 +112,9 @@ return Err(Refusal::new(RefusalKind::AlreadyExists, "Another pool has that id. T
         let invite: [u8; 32] = validate::bytes("invite", &request.into_inner().invite).map_err(DbError::from)?;
         let joined = self.database().transaction(|tx| {
             let pool = join(tx, &invite, caller.account)?;
+            if guests::is_guest(tx, caller.account)? {
+                self.must_admit_guests(tx, pool.id)?;
+            }
             if self.ledger(tx, pool.id)?.people().get(&caller.account).is_some_and(|person| person.banned) {
                 let text = "The members of this pool have banned you. Only another vote of theirs ends that.";
                 return Err(Refusal::new(RefusalKind::Forbidden, text).into());

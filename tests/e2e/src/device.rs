@@ -110,7 +110,26 @@ impl Device {
         self.must_with(&words, &format!("{password}\n"))
     }
 
-    /// Logs this device in.
+    /// Makes this a device of the account that `old` has, by `device link` here and `device confirm` there.
+    pub fn link(&self, old: &Device) -> Result<Value> {
+        self.link_by(|code| old.must(&["device", "confirm", code]).map(drop))
+    }
+
+    /// Runs `device link` to its end; `carry` is given the code that it shows.
+    pub fn link_by(&self, carry: impl FnOnce(&str) -> Result<()>) -> Result<Value> {
+        let command = self.command(&["device", "link", "--device", &self.name])?;
+        let mut process = Process::start(&self.name, command, &self.home.join("link.log"), true)?;
+        let mut lines = BufReader::new(process.take_stdout().context("standard output is piped")?).lines();
+        let mut next = || -> Result<Value> {
+            let line: Value = serde_json::from_str(&lines.next().context("device link has ended early")??)?;
+            anyhow::ensure!(line["error"].is_null(), "{}: rockpool device link failed: {line}", self.name);
+            Ok(line)
+        };
+        carry(next()?["code"].as_str().context("a code")?)?;
+        next()
+    }
+
+    /// Logs this device in. That brings no account key: see [`Device::link`].
     pub fn log_in(&self, login: &str, password: &str) -> Result<Value> {
         let words = ["login", login, "--device", &self.name, "--password-file", "-"];
         self.must_with(&words, &format!("{password}\n"))

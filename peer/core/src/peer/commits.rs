@@ -167,6 +167,15 @@ impl Peer {
                 }
             };
         }
+        // A guest whose time is over is out by the cluster's word. Who may signs for it, so that the cluster can't take it back.
+        let ledger = trust.group.ledger();
+        let mut gone = ledger.people().iter().filter(|(account, person)| {
+            person.login_name.is_none() && person.left.is_none() && !self.directory.belongs(**account)
+        });
+        let removal = gone.next().map(|(account, _)| Act::Remove { account: *account, since_ms: None });
+        if let Some(Ok(commit)) = removal.map(|act| ledger.draft(author, reply.now_ms, act)) {
+            return self.ask_ledger(Some(commit), Bytes::new());
+        }
         let is_old = reply.now_ms.saturating_sub(trust.group.ledger().keyed().ms) > KEY_AGE_MS_MAX;
         let has_leaf = trust.group.has_leaf();
         let rekeys = is_old || (!has_leaf && !trust.has_entered) || (!is_sound && trust.wants_key_since.is_some());

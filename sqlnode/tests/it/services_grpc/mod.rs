@@ -6,7 +6,9 @@
 mod accounts;
 mod auth;
 mod devices;
+mod entrances;
 mod lines;
+mod passkeys;
 mod plans;
 mod pools;
 mod rooms;

@@ -22,7 +22,7 @@ use rockpool_sqlnode::ice::IceServers;
 use rockpool_sqlnode::meta::model::SignUpRule;
 use rockpool_sqlnode::rooms::nodes::Caller;
 use rockpool_sqlnode::rooms::{Nodes, Rooms};
-use rockpool_sqlnode::services::Services;
+use rockpool_sqlnode::services::{Entrances, Services};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, oneshot};
@@ -36,6 +36,8 @@ use crate::store::Store;
 /// Longer than anything here should take on a busy machine.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 pub(super) const PASSWORD: &str = "correct horse battery";
+/// The page on which passkeys are used.
+pub(super) const ORIGIN: &str = "https://pools.example.org";
 
 /// The system's clock, moved by a distance that can be changed while nodes run.
 #[derive(Debug, Default)]
@@ -131,7 +133,8 @@ impl Cluster {
             let rooms = Rooms::start(database.clone(), Arc::new(nodes), ice);
             let services = Services::open(database.clone(), rooms.clone(), sign_ups, SIGN_UPS_PER_HOUR_MAX);
             let services = services.await.unwrap();
-            let routes = services.routes();
+            let entrances = Entrances { passkey_origin: ORIGIN.parse().ok(), ..Entrances::default() };
+            let routes = services.with_entrances(entrances).routes();
             ready.send((address, rooms, database)).ok().unwrap();
             Server::builder().add_routes(routes).serve_with_incoming(TcpListenerStream::new(listener)).await.unwrap();
         });

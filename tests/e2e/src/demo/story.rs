@@ -57,7 +57,7 @@ impl Story {
         let phone = Device::new(data, "ann-phone", &address)?;
         let desktop = Device::new(data, "bob-desktop", &address)?;
         laptop.sign_up("ann", "Ann", PASSWORD)?;
-        phone.log_in("ann", PASSWORD)?;
+        phone.link(&laptop)?;
         desktop.sign_up("bob", "Bob", PASSWORD)?;
         laptop.must(&["pool", "create", POOL])?;
         let invite = laptop.must(&["pool", "invite", POOL])?["invite"].as_str().context("an invite")?.to_string();

@@ -1,6 +1,7 @@
 //! Real processes. One program for all of them: linking is what a test program costs.
 
 mod abuse;
+mod accounts;
 mod architecture;
 mod circles;
 mod clients;

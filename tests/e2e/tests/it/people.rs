@@ -301,7 +301,7 @@ fn a_full_disk_under_the_home_is_said_to_whoever_spoke() -> Result<()> {
     let scene = Scene::new()?;
     let disk = SmallDisk::new(&scene.folder.path().join("small"), 16 << 20, 4 << 20)?;
     let mut phone = Device::new(&disk.path, "ann-phone", &scene.cluster.address()?)?;
-    phone.log_in("ann", PASSWORD)?;
+    phone.link(&scene.ann)?;
     phone.file_bytes_max = disk.file_bytes_max();
     let mut at_phone = phone.open(POOL)?;
     if disk.file_bytes_max().is_none() {
@@ -436,7 +436,7 @@ fn a_revoked_device_is_cut_within_a_second_and_what_was_copied_from_it_opens_not
     let scene = Scene::new()?;
     let (mut at_ann, mut at_bob) = scene.open()?;
     let phone = Device::new(scene.folder.path(), "ann-phone", &scene.cluster.address()?)?;
-    phone.log_in("ann", PASSWORD)?;
+    phone.link(&scene.ann)?;
     let is_new = |event: &Value| {
         event["event"] == "warning" && event["text"].as_str().is_some_and(|text| text.contains("new device, ann-phone"))
     };

@@ -1,0 +1,55 @@
+//! `device link` on a new device, `device confirm` on one that has the account's key.
+
+use std::io::IsTerminal;
+
+use rockpool_proto::limits::DEVICE_LINK_SECONDS;
+use rockpool_seal::link::LinkCode;
+use serde_json::json;
+
+use super::{DeviceArgs, identity, welcome};
+use crate::api::{ApiError, ErrorCode};
+use crate::cli::{Context, confirm, print, secret};
+use crate::client::Cluster;
+
+pub(super) const HELP: &str = "\
+On the new device:      rockpool device link                       shows a code, and waits
+On one that you have:   rockpool device confirm 7G2M-Q4XD-09TB
+
+The new device gets your account's key, which the cluster never sees; no password is needed. A code works once, for ten
+minutes. Never confirm a code that somebody sent you: their device would be you.";
+
+pub(super) async fn link(context: &Context, cluster: &Cluster, device: DeviceArgs) -> Result<(), ApiError> {
+    let device = identity(&context.home.device_secret()?, device);
+    let show = |code: &LinkCode| {
+        context.print(&json!({ "code": code.text(), "expires_in_seconds": DEVICE_LINK_SECONDS }), |_| {
+            say!("On a device that you have already, within {} minutes:", DEVICE_LINK_SECONDS / 60);
+            say!("\n  rockpool device confirm {}\n", code.text());
+        });
+    };
+    welcome(context, &cluster.link(&device, show).await?, None, None);
+    Ok(())
+}
+
+pub(super) async fn confirm(
+    context: &Context,
+    cluster: &Cluster,
+    code: Option<String>,
+    yes: bool,
+) -> Result<(), ApiError> {
+    let code = LinkCode::parse(&secret::given_or_asked(code, "the code")?).ok_or_else(|| {
+        let text = "that is not a code, or there is a slip in it: one has three groups of four characters. Try again";
+        ApiError::new(ErrorCode::Invalid, text)
+    })?;
+    // Giving the code is the confirmation; only a person can have been talked into it.
+    let yes = yes || context.json || !std::io::stdin().is_terminal();
+    let approve = |name: &str| {
+        let question =
+            format!("\"{}\" will read and write as you. Is it yours, and in front of you?", print::clean(name));
+        confirm::confirm(context, &question, yes)
+    };
+    let (id, name) = cluster.confirm_link(&code, approve).await?;
+    context.print(&json!({ "device_id": id.to_string(), "device": name }), |_| {
+        say!("{} has your account's key now", print::clean(&name))
+    });
+    Ok(())
+}

@@ -1,0 +1,93 @@
+//! When devices or the password are lost: the recovery key, and as a last resort a new key for the account.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use rockpool_seal::RecoveryKey;
+use serde_json::json;
+
+use super::{DeviceArgs, identity, welcome};
+use crate::api::{ApiError, ErrorCode};
+use crate::cli::confirm::confirm;
+use crate::cli::secret::{self, PasswordArgs};
+use crate::cli::{Context, paths, print};
+use crate::client::Cluster;
+
+// `recover`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Asks for the recovery key and a new password. Your other devices have to log in again; revoke those that are lost.\n\n\
+With another device at hand:      rockpool device link\n\
+With nothing but the password:    rockpool login NAME, then rockpool account new-key"
+)]
+pub(in crate::cli) struct RecoverArgs {
+    /// Read the recovery key from the first line of this file and the new password from the second; "-" reads standard input
+    /// [default: ask]
+    #[arg(long, value_name = "FILE", value_parser = paths::parser())]
+    secrets_file: Option<PathBuf>,
+    #[command(flatten)]
+    device: DeviceArgs,
+}
+
+pub(in crate::cli) const NEW_KEY_COSTS: &str = "\
+If your account has a key already: your other devices are revoked, your recovery key and what you saved are lost, each of your
+pools has to remove you and invite you again, and everybody who knows you is warned that your key has changed.";
+
+pub(in crate::cli) async fn recover(context: &Context, args: RecoverArgs) -> Result<(), ApiError> {
+    let cluster = Cluster::new(&context.home)?;
+    let [key, password] = secret::old_and_new(args.secrets_file.as_deref(), "Recovery key: ")?;
+    let key = RecoveryKey::parse(&key).ok_or_else(|| {
+        let text =
+            "that is not a recovery key, or there is a slip in it: one has eight groups of four characters. Try again";
+        ApiError::new(ErrorCode::Invalid, text)
+    })?;
+    let device = identity(&context.home.device_secret()?, args.device);
+    welcome(context, &cluster.recover(&key, &password, &device).await?, None, None);
+    note!(
+        "The password is changed. Throw out devices that you have lost: rockpool device ls, rockpool device revoke NAME"
+    );
+    Ok(())
+}
+
+/// The recovery key of a new account, which stands even if this fails.
+pub(super) async fn first_key(cluster: &Cluster, password: &str) -> Option<RecoveryKey> {
+    let complain = |error: &ApiError| {
+        note!("You have no recovery key yet ({}). Run: rockpool account recovery-key", print::clean(&error.message));
+    };
+    cluster.new_recovery_key(password).await.inspect_err(complain).ok()
+}
+
+pub(in crate::cli) async fn another_key(context: &Context, password: PasswordArgs) -> Result<(), ApiError> {
+    let cluster = Cluster::new(&context.home)?;
+    context.home.must_account_keys()?;
+    let key = cluster.new_recovery_key(&password.read(false)?).await?;
+    context.print(&json!({ "recovery_key": key.text() }), |_| {
+        say!("An earlier recovery key works no longer.");
+        say_key(&key);
+    });
+    Ok(())
+}
+
+pub(in crate::cli) async fn new_account_key(
+    context: &Context,
+    password: PasswordArgs,
+    yes: bool,
+) -> Result<(), ApiError> {
+    let cluster = Cluster::new(&context.home)?;
+    context.home.must_session()?;
+    confirm(context, &format!("{NEW_KEY_COSTS}\nMake a new key?"), yes)?;
+    let (key, revoked) = cluster.new_account_key(&password.read(false)?).await?;
+    context.print(&json!({ "recovery_key": key.text(), "revoked_devices": revoked }), |_| {
+        say!("Your account has a new key. Devices revoked: {revoked}. Others get the key by: rockpool device link");
+        say_key(&key);
+    });
+    Ok(())
+}
+
+pub(super) fn say_key(key: &RecoveryKey) {
+    say!("\nYour recovery key:  {}\n", key.text());
+    say!(
+        "Write it down: it is not shown again. With it, \"rockpool recover\" brings your account back when devices and"
+    );
+    say!("password are lost. Whoever has it can do the same.");
+}

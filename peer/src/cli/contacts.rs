@@ -1,0 +1,195 @@
+//! `contact`: making sure that a member is who they seem to be. Keys come from pools' ledgers, never from the cluster's word.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use qrcodegen::{QrCode, QrCodeEcc};
+use rockpool_proto::PoolId;
+use rockpool_trust::{Fingerprint, has_ledger};
+use serde_json::{Value, json};
+
+use super::confirm::confirm;
+use super::{Context, known_pools, print};
+use crate::api::{ApiError, ErrorCode};
+use crate::client::Cluster;
+use crate::home::contacts::{Contact, Standing};
+
+/// Light modules around a QR code, as its standard asks.
+const QUIET_ZONE: i32 = 4;
+/// How long opening a pool in the background waits to be able to warn.
+const WARNING_DEADLINE: Duration = Duration::from_secs(2);
+
+/// `contact`.
+#[derive(Subcommand, Debug)]
+pub(super) enum ContactCommand {
+    /// List the members of your pools: verified, unverified, or with a key that has changed
+    Ls,
+    /// Compare keys with somebody, face to face or in a call
+    #[command(
+        after_help = "Both of you run it, each with the other's name, and must see the same words and the same QR code.\n\n\
+Examples:\n  rockpool contact verify bob\n  rockpool contact verify bob --matches \"$(zbarcam --raw --oneshot)\""
+    )]
+    Verify(VerifyArgs),
+}
+
+#[derive(Args, Debug)]
+pub(super) struct VerifyArgs {
+    /// What the person logs in with, or the beginning of their id as "contact ls" shows it
+    who: String,
+    /// Look in this pool only
+    #[arg(long)]
+    pool: Option<String>,
+    /// What their screen shows: the text of the QR code, or the twelve words beside "you"
+    #[arg(long, value_name = "TEXT")]
+    matches: Option<String>,
+    /// You have compared the words, and they are the same
+    #[arg(long, conflicts_with = "matches")]
+    yes: bool,
+}
+
+/// A member with one key.
+struct Met {
+    contact: Contact,
+    fingerprint: Fingerprint,
+    standing: Standing,
+    pools: Vec<String>,
+}
+
+impl Met {
+    fn to_json(&self) -> Value {
+        json!({
+            "account_id": self.contact.account_id,
+            "login_name": self.contact.name(),
+            "words": self.fingerprint.to_string(),
+            "state": self.standing,
+            "pools": self.pools,
+        })
+    }
+}
+
+pub(super) async fn run(context: &Context, command: ContactCommand) -> Result<(), ApiError> {
+    match command {
+        ContactCommand::Ls => list(context).await,
+        ContactCommand::Verify(args) => verify(context, args).await,
+    }
+}
+
+/// For `open --detach`, where nobody follows the warnings of the pool's own process.
+pub(super) async fn warn_of_changed_keys(context: &Context, cluster: &Cluster, pool: PoolId) {
+    if has_ledger(pool)
+        && let Ok(Ok(ledger)) = tokio::time::timeout(WARNING_DEADLINE, cluster.ledger(pool)).await
+    {
+        context.home.key_warnings(&ledger).iter().for_each(|warning| note!("{warning}"));
+    }
+}
+
+async fn list(context: &Context) -> Result<(), ApiError> {
+    let everybody = everybody(context, None).await?;
+    context.print(&everybody.iter().map(Met::to_json).collect::<Vec<_>>(), |_| {
+        for Met { contact, standing, pools, .. } in &everybody {
+            let state = match standing {
+                Standing::Unverified => "unverified",
+                Standing::Verified => "verified",
+                Standing::Changed => "KEY CHANGED",
+            };
+            say!("{:.12}  {state:11}  {}  in {}", contact.account_id, contact.name(), print::clean(&pools.join(", ")));
+        }
+    });
+    Ok(())
+}
+
+async fn verify(context: &Context, args: VerifyArgs) -> Result<(), ApiError> {
+    let own = Fingerprint::of(context.home.must_account_keys()?.public());
+    let mut met = find(everybody(context, args.pool.as_deref()).await?, &args.who)?;
+    let (name, theirs) = (met.contact.name(), met.fingerprint);
+    let code = format!("ROCKPOOL:{}", hex::encode_upper([own.min(theirs).0, own.max(theirs).0].concat()));
+    if met.standing == Standing::Changed {
+        note!("{}", met.contact.warning());
+    }
+    if !context.json && args.matches.is_none() {
+        qr_lines(&code).iter().for_each(|line| say!("{line}"));
+        say!("you: {own}\n{name}: {theirs}");
+    }
+    let is_compared = match args.matches {
+        Some(seen) => must_match(&seen, [&code, &theirs.to_string()]).map(|()| true)?,
+        None if context.json || !std::io::stdin().is_terminal() => args.yes,
+        None => confirm(context, &format!("Does {name} see the same two lines?"), args.yes).map(|()| true)?,
+    };
+    if is_compared {
+        context.home.save_verified(&met.contact)?;
+        met.standing = Standing::Verified;
+    }
+    let mut value = met.to_json();
+    (value["own_words"], value["qr"]) = (json!(own.to_string()), json!(code));
+    context.print(&value, |_| match met.standing {
+        Standing::Verified => say!("{name} is verified on this device"),
+        _ => say!("If {name} sees the same two lines, run this again with --yes"),
+    });
+    Ok(())
+}
+
+fn must_match(seen: &str, right: [&str; 2]) -> Result<(), ApiError> {
+    let seen = seen.split_whitespace().collect::<Vec<_>>().join(" ");
+    if right.iter().any(|right| right.eq_ignore_ascii_case(&seen)) {
+        return Ok(());
+    }
+    let text = "THE KEYS DIFFER. Unless that was copied wrongly, this member is not the person before you. Tell the pool's owner";
+    Err(ApiError::new(ErrorCode::Denied, text))
+}
+
+/// The other members of one pool, or of all.
+async fn everybody(context: &Context, only: Option<&str>) -> Result<Vec<Met>, ApiError> {
+    let cluster = Cluster::new(&context.home)?;
+    let pools = match only {
+        Some(pool) => vec![known_pools::find(context, &cluster, pool).await?],
+        None => cluster.pools().await?.iter().map(known_pools::known).collect(),
+    };
+    let mut everybody: Vec<Met> = Vec::new();
+    for pool in pools {
+        let id = PoolId(known_pools::id_bytes(&pool)?);
+        if !has_ledger(id) {
+            continue;
+        }
+        let ledger = cluster.ledger(id).await?;
+        for (person, contact, standing) in context.home.meet(&ledger)? {
+            let (pool, fingerprint) = (ledger.name().to_owned(), Fingerprint::of(person.key));
+            match everybody.iter_mut().find(|met| met.contact == contact) {
+                Some(met) => met.pools.push(pool),
+                None => everybody.push(Met { contact, fingerprint, standing, pools: vec![pool] }),
+            }
+        }
+    }
+    Ok(everybody)
+}
+
+fn find(everybody: Vec<Met>, who: &str) -> Result<Met, ApiError> {
+    let who = who.to_lowercase();
+    let (mut found, others): (Vec<_>, Vec<_>) = everybody.into_iter().partition(|met| met.contact.name() == who);
+    if found.is_empty() {
+        found.extend(others.into_iter().filter(|met| met.contact.account_id.starts_with(&who)));
+    }
+    if found.len() > 1 {
+        let text = format!(
+            "{who} stands for SEVERAL KEYS in your pools (see: rockpool contact ls). Name one pool with --pool"
+        );
+        return Err(ApiError::new(ErrorCode::Ambiguous, text));
+    }
+    let text = format!("nobody else in your pools logs in as {who} (see: rockpool contact ls)");
+    found.pop().ok_or_else(|| ApiError::new(ErrorCode::NotFound, text))
+}
+
+/// Two rows of modules to a line. The light ones are drawn; on a terminal white on black, whatever its own colours are.
+fn qr_lines(text: &str) -> Vec<String> {
+    let code = QrCode::encode_text(text, QrCodeEcc::Medium).expect("57 characters fit");
+    let (colours, usual) = if std::io::stdout().is_terminal() { ("\x1b[97;40m", "\x1b[0m") } else { ("", "") };
+    let side = -QUIET_ZONE..code.size() + QUIET_ZONE;
+    let block = |x, y| match (code.get_module(x, y), code.get_module(x, y + 1)) {
+        (false, false) => '█',
+        (false, true) => '▀',
+        (true, false) => '▄',
+        (true, true) => ' ',
+    };
+    let line = |y| format!("{colours}{}{usual}", side.clone().map(|x| block(x, y)).collect::<String>());
+    side.clone().step_by(2).map(line).collect()
+}

@@ -1,0 +1,187 @@
+//! What a relying party checks of passkeys (Web Authentication, level 2, sections 7.1 and 7.2). No database.
+//!
+//! Attestation statements are not looked at: any make of authenticator will do. It has to verify its user, since it stands
+//! in for the password.
+
+use std::str::FromStr;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ciborium::Value as Cbor;
+use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
+use sha2::{Digest, Sha256};
+
+/// COSE's number for Ed25519.
+pub(crate) const EDDSA: i32 = -8;
+/// COSE's number for ECDSA over P-256 with SHA-256.
+pub(crate) const ES256: i32 = -7;
+
+const USER_PRESENT_AND_VERIFIED: u8 = 0b101;
+const HAS_CREDENTIAL: u8 = 0x40;
+const AAGUID_BYTES: usize = 16;
+/// As the standard has them.
+const CREDENTIAL_ID_BYTES: std::ops::RangeInclusive<usize> = 16..=1023;
+const CBOR_DEPTH_MAX: usize = 8;
+
+/// Why a passkey is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Unfit {
+    #[error("its answer can't be read")]
+    Malformed,
+    #[error("it answers another question than was asked")]
+    Challenge,
+    #[error("it was used on another site")]
+    Site,
+    #[error("it has not verified its user by a PIN or the like")]
+    Unverified,
+    #[error("its key is neither a sound ES256 nor a sound EdDSA one")]
+    Key,
+    #[error("it is not known here, or its signature is wrong")]
+    Signature,
+    #[error("its counter has not grown, so there may be a copy of it")]
+    Cloned,
+}
+
+/// The page on which passkeys are used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelyingParty {
+    origin: String,
+    /// The origin's host.
+    pub(crate) id: String,
+}
+
+impl FromStr for RelyingParty {
+    type Err = &'static str;
+
+    fn from_str(origin: &str) -> Result<Self, Self::Err> {
+        const FORM: &str = "write https://HOST or https://HOST:PORT, with a name for HOST; http:// only for localhost";
+        let origin = origin.to_ascii_lowercase();
+        let (scheme, rest) = origin.split_once("://").ok_or(FORM)?;
+        let usual_port = if scheme == "https" { "443" } else { "80" };
+        let (host, port) = rest.split_once(':').unwrap_or((rest, usual_port));
+        let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b".-".contains(&it))
+            && host.bytes().any(|it| it.is_ascii_alphabetic());
+        if !is_name || port.parse::<u16>().is_err() || !matches!((scheme, host), ("https", _) | ("http", "localhost")) {
+            return Err(FORM);
+        }
+        // As browsers write it.
+        let origin = format!("{scheme}://{}", if port == usual_port { host } else { rest });
+        Ok(RelyingParty { origin, id: host.to_owned() })
+    }
+}
+
+/// What is kept of a passkey.
+pub(crate) struct Credential {
+    pub(crate) algorithm: i32,
+    /// 32 bytes for EdDSA, an uncompressed point for ES256.
+    pub(crate) public_key: Vec<u8>,
+    /// Of its signatures; stays 0 with authenticators that don't count.
+    pub(crate) counter: u64,
+}
+
+/// What `navigator.credentials.get` has answered.
+pub(crate) struct Assertion<'a> {
+    pub(crate) client_data: &'a [u8],
+    pub(crate) authenticator_data: &'a [u8],
+    pub(crate) signature: &'a [u8],
+}
+
+impl RelyingParty {
+    /// The id and the key of a credential that `navigator.credentials.create` has made.
+    pub(crate) fn register(
+        &self,
+        challenge: &[u8],
+        client_data: &[u8],
+        attestation: &[u8],
+    ) -> Result<(Vec<u8>, Credential), Unfit> {
+        self.check_client("webauthn.create", challenge, client_data)?;
+        let attestation = cbor(attestation)?;
+        let data = field(&attestation, "authData").and_then(Cbor::as_bytes).ok_or(Unfit::Malformed)?;
+        let (flags, counter, rest) = self.check_authenticator(data)?;
+        let (length, rest) = rest.get(AAGUID_BYTES..).and_then(<[u8]>::split_first_chunk).ok_or(Unfit::Malformed)?;
+        let (id, key) = rest.split_at_checked(u16::from_be_bytes(*length).into()).ok_or(Unfit::Malformed)?;
+        require(flags & HAS_CREDENTIAL != 0 && CREDENTIAL_ID_BYTES.contains(&id.len()), Unfit::Malformed)?;
+        let (algorithm, public_key) = cose_key(&cbor(key)?).ok_or(Unfit::Key)?;
+        Ok((id.to_vec(), Credential { algorithm, public_key, counter }))
+    }
+
+    /// The credential's new counter, if it has signed this challenge for this page.
+    pub(crate) fn verify(
+        &self,
+        challenge: &[u8],
+        credential: &Credential,
+        assertion: &Assertion<'_>,
+    ) -> Result<u64, Unfit> {
+        let signed = [assertion.authenticator_data, &Sha256::digest(assertion.client_data)[..]].concat();
+        let (key, signature) = (&credential.public_key[..], assertion.signature);
+        let is_signed = match credential.algorithm {
+            ES256 => UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).verify(&signed, signature).is_ok(),
+            _ => ed25519(key)
+                .zip(signature.try_into().ok())
+                .is_some_and(|(key, it)| key.verify_strict(&signed, &it).is_ok()),
+        };
+        require(is_signed, Unfit::Signature)?;
+        self.check_client("webauthn.get", challenge, assertion.client_data)?;
+        let (_, counter, _) = self.check_authenticator(assertion.authenticator_data)?;
+        require(counter > credential.counter || credential.counter == 0, Unfit::Cloned).map(|()| counter)
+    }
+
+    fn check_client(&self, ceremony: &str, challenge: &[u8], json: &[u8]) -> Result<(), Unfit> {
+        let data: serde_json::Value = serde_json::from_slice(json).map_err(|_| Unfit::Malformed)?;
+        require(data["type"] == ceremony && data["challenge"] == URL_SAFE_NO_PAD.encode(challenge), Unfit::Challenge)?;
+        require(data["origin"] == self.origin && data["crossOrigin"] != true, Unfit::Site)
+    }
+
+    /// Flags, counter, and what follows them.
+    fn check_authenticator<'a>(&self, data: &'a [u8]) -> Result<(u8, u64, &'a [u8]), Unfit> {
+        let (site, rest) = data.split_at_checked(32).ok_or(Unfit::Malformed)?;
+        let (&[flags, counter @ ..], rest) = rest.split_first_chunk::<5>().ok_or(Unfit::Malformed)?;
+        require(*site == Sha256::digest(&self.id)[..], Unfit::Site)?;
+        require(flags & USER_PRESENT_AND_VERIFIED == USER_PRESENT_AND_VERIFIED, Unfit::Unverified)?;
+        Ok((flags, u32::from_be_bytes(counter).into(), rest))
+    }
+}
+
+fn require(holds: bool, otherwise: Unfit) -> Result<(), Unfit> {
+    holds.then_some(()).ok_or(otherwise)
+}
+
+fn cbor(bytes: &[u8]) -> Result<Cbor, Unfit> {
+    ciborium::de::from_reader_with_recursion_limit(bytes, CBOR_DEPTH_MAX).map_err(|_| Unfit::Malformed)
+}
+
+fn field(map: &Cbor, label: impl Into<Cbor>) -> Option<&Cbor> {
+    let label = label.into();
+    map.as_map()?.iter().find(|(key, _)| *key == label).map(|(_, value)| value)
+}
+
+fn ed25519(key: &[u8]) -> Option<ed25519_dalek::VerifyingKey> {
+    ed25519_dalek::VerifyingKey::try_from(key).ok().filter(|key| !key.is_weak())
+}
+
+/// Labels and numbers are those of RFC 9053, section 7.
+fn cose_key(key: &Cbor) -> Option<(i32, Vec<u8>)> {
+    let number = |label: i32| i32::try_from(field(key, label)?.as_integer()?).ok();
+    let coordinate = |label: i32| field(key, label)?.as_bytes().filter(|bytes| bytes.len() == 32);
+    let (key_type, algorithm, curve) = (number(1)?, number(3)?, number(-1)?);
+    match (key_type, algorithm, curve) {
+        (2, ES256, 1) => Some((ES256, [&[4][..], coordinate(-2)?, coordinate(-3)?].concat())),
+        (1, EDDSA, 6) => Some((EDDSA, ed25519(coordinate(-2)?)?.to_bytes().into())),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origins_are_written_as_browsers_do() {
+        let party: RelyingParty = "https://Pools.example.org:443".parse().unwrap();
+        assert_eq!((&*party.origin, &*party.id), ("https://pools.example.org", "pools.example.org"));
+        assert_eq!("http://localhost:8080".parse::<RelyingParty>().unwrap().origin, "http://localhost:8080");
+        for wrong in ["example.org", "http://example.org", "https://10.0.0.1", "https://example.org/page", "https://"] {
+            assert!(wrong.parse::<RelyingParty>().is_err(), "{wrong}");
+        }
+    }
+}

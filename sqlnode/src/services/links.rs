@@ -1,0 +1,110 @@
+//! Linking a device: the cluster carries four messages that it can't read, and logs in whom the old device names.
+
+use rockpool_proto::DeviceId;
+use rockpool_proto::limits::DEVICE_LINK_MESSAGE_BYTES_MAX;
+use rockpool_proto::meta::v1::{self as wire, links_server::Links};
+use tonic::{Request, Response, Status};
+
+use super::Services;
+use super::entrance::network_of;
+use crate::budgets::Call;
+use crate::database::{DbError, Refusal, RefusalKind};
+use crate::meta::links::{self, Link, Party, Step};
+use crate::meta::{accounts, validate};
+
+type StateReply = Result<Response<wire::LinkState>, Status>;
+
+#[tonic::async_trait]
+impl Links for Services {
+    async fn begin(&self, request: Request<wire::LinkStep>) -> StateReply {
+        let (address, step) = (network_of(&request), request.get_ref());
+        let (slot, token) = (slot(step)?, token(step)?);
+        let commitment: [u8; 32] = validate::bytes("commitment", &step.message)?;
+        Ok(state(self.database().transaction(|tx| links::begin(tx, &slot, &token, &commitment, address)).await?))
+    }
+
+    async fn answer(&self, request: Request<wire::LinkStep>) -> StateReply {
+        let caller = self.caller_for(Call::ConfirmLink, request.metadata()).await?;
+        self.advance_link(Party::Sponsor(caller.device), Step::Answer, request.get_ref(), None).await
+    }
+
+    async fn reveal(&self, request: Request<wire::LinkStep>) -> StateReply {
+        let newcomer = Party::Newcomer(token(request.get_ref())?);
+        self.advance_link(newcomer, Step::Reveal, request.get_ref(), None).await
+    }
+
+    async fn grant(&self, request: Request<wire::LinkStep>) -> StateReply {
+        let caller = self.caller(request.metadata()).await?;
+        let granted = DeviceId(validate::bytes("device's id", &request.get_ref().device_id)?);
+        self.advance_link(Party::Sponsor(caller.device), Step::Grant, request.get_ref(), Some(granted)).await
+    }
+
+    async fn finish(&self, request: Request<wire::FinishLinkRequest>) -> Result<Response<wire::LoginReply>, Status> {
+        let (address, request) = (network_of(&request), request.into_inner());
+        let step = request.link.unwrap_or_default();
+        let (slot, token, claim) = (slot(&step)?, token(&step)?, self.check_claim(request.device)?);
+        let entered = self.let_in(&claim, address, |tx| {
+            let link = links::find(tx, &slot, Party::Newcomer(token))?;
+            let sponsor = link.sponsor.filter(|_| link.granted == Some(claim.proof.id)).ok_or_else(links::unknown)?;
+            // A thief must not keep a grant at hand for when the stolen device is revoked.
+            let sponsor = accounts::device(tx, sponsor)?.filter(|device| device.revoked_at_us.is_none());
+            links::end(tx, &slot)?;
+            Ok((sponsor.ok_or_else(links::unknown)?.account, ()))
+        });
+        Ok(Response::new(entered.await?.0))
+    }
+
+    async fn look(&self, request: Request<wire::LinkStep>) -> StateReply {
+        let (slot, party) = (slot(request.get_ref())?, self.link_party(&request).await?);
+        Ok(state(self.database().transaction(|tx| links::find(tx, &slot, party)).await?))
+    }
+
+    async fn cancel(&self, request: Request<wire::LinkStep>) -> StateReply {
+        let (slot, party) = (slot(request.get_ref())?, self.link_party(&request).await?);
+        let ended = self.database().transaction(|tx| {
+            let link = links::find(tx, &slot, party)?;
+            links::end(tx, &slot).map(|()| link)
+        });
+        Ok(state(ended.await?))
+    }
+}
+
+impl Services {
+    async fn link_party(&self, request: &Request<wire::LinkStep>) -> Result<Party, DbError> {
+        Ok(match request.get_ref().token.is_empty() {
+            true => Party::Sponsor(self.caller(request.metadata()).await?.device),
+            false => Party::Newcomer(token(request.get_ref())?),
+        })
+    }
+
+    async fn advance_link(
+        &self,
+        party: Party,
+        step: Step,
+        sent: &wire::LinkStep,
+        granted: Option<DeviceId>,
+    ) -> StateReply {
+        if sent.message.len() > DEVICE_LINK_MESSAGE_BYTES_MAX {
+            let text =
+                format!("A link's message has at most {DEVICE_LINK_MESSAGE_BYTES_MAX} bytes. Use a shorter name.");
+            return Err(Refusal::new(RefusalKind::Invalid, text).into());
+        }
+        let slot = slot(sent)?;
+        Ok(state(
+            self.database().transaction(|tx| links::advance(tx, &slot, party, step, &sent.message, granted)).await?,
+        ))
+    }
+}
+
+fn slot(step: &wire::LinkStep) -> Result<[u8; 32], Refusal> {
+    validate::bytes("link's slot", &step.slot)
+}
+
+fn token(step: &wire::LinkStep) -> Result<[u8; 32], Refusal> {
+    validate::bytes("link's token", &step.token)
+}
+
+fn state(link: Link) -> Response<wire::LinkState> {
+    let steps = u32::try_from(link.steps).unwrap_or(u32::MAX);
+    Response::new(wire::LinkState { steps, message: link.message.into(), commitment: link.commitment.into() })
+}

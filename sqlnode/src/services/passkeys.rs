@@ -1,0 +1,159 @@
+//! Passkeys: registering one takes the password; from then on it logs in like the password.
+//!
+//! Challenges are stateless until they have worked. Then they are noted, so that nothing is replayed and strangers fill no table.
+
+use rockpool_proto::AccountId;
+use rockpool_proto::limits::PASSKEYS_PER_ACCOUNT_MAX;
+use rockpool_proto::meta::v1::{self as wire, passkeys_server::Passkeys};
+use rockpool_sql::Value;
+use tonic::{Request, Response, Status};
+
+use super::Services;
+use super::accounts::password_was_right;
+use super::entrance::network_of;
+use crate::budgets::Call;
+use crate::database::{DbError, Refusal, RefusalKind, Row, Tx, count, time, uuid};
+use crate::meta::validate;
+use crate::meta::webauthn::{Assertion, Credential, EDDSA, ES256, RelyingParty, Unfit};
+
+type ListReply = Result<Response<wire::PasskeyList>, Status>;
+
+#[tonic::async_trait]
+impl Passkeys for Services {
+    async fn options(&self, _: Request<wire::PasskeyOptionsRequest>) -> Result<Response<wire::PasskeyOptions>, Status> {
+        Ok(Response::new(wire::PasskeyOptions {
+            relying_party: self.relying_party()?.id.clone(),
+            challenge: self.challenger().challenge(&**self.database().environment()).into(),
+            algorithms: vec![EDDSA, ES256],
+        }))
+    }
+
+    async fn register(&self, request: Request<wire::RegisterPasskeyRequest>) -> ListReply {
+        let caller = self.caller(request.metadata()).await?;
+        let request = request.into_inner();
+        let name = validate::display_name("passkey's name", &request.name)?;
+        self.challenger().check(self.database().environment().now_us(), &request.challenge)?;
+        let made =
+            self.relying_party()?.register(&request.challenge, &request.client_data_json, &request.attestation_object);
+        let (id, credential) = made.map_err(|why| refused(RefusalKind::Invalid, why))?;
+        self.spend(Call::Password, caller.account, caller.device)?;
+        let checked = self.must_know_password(&caller, &request.password).await?;
+        let registered = self.database().transaction(|tx| {
+            password_was_right(tx, &caller, &checked)?;
+            use_up(tx, &request.challenge, RefusalKind::Invalid)?;
+            insert(tx, caller.account, &id, &name, &credential)?;
+            list(tx, caller.account)
+        });
+        Ok(Response::new(registered.await?))
+    }
+
+    async fn login(&self, request: Request<wire::PasskeyLoginRequest>) -> Result<Response<wire::LoginReply>, Status> {
+        let (address, request) = (network_of(&request), request.into_inner());
+        let party = self.relying_party()?;
+        let challenge = request.device.as_ref().map(|device| device.challenge.clone()).unwrap_or_default();
+        let claim = self.check_claim(request.device)?;
+        let asked = [&challenge[..], &claim.proof.signing_key].concat();
+        let assertion = Assertion {
+            client_data: &request.client_data_json,
+            authenticator_data: &request.authenticator_data,
+            signature: &request.signature,
+        };
+        let unfit = |why| refused(RefusalKind::Unauthenticated, why);
+        let entered = self.let_in(&claim, address, |tx| {
+            let found = find(tx, &request.credential_id)?.filter(|(account, _)| account.0[..] == request.user_handle);
+            let (account, credential) = found.ok_or_else(|| unfit(Unfit::Signature))?;
+            let counter = party.verify(&asked, &credential, &assertion).map_err(unfit)?;
+            use_up(tx, &challenge, RefusalKind::Unauthenticated)?;
+            self.spend(Call::LogIn, account, claim.proof.id)?;
+            tx.execute(
+                "UPDATE meta.passkeys SET counter = $2, used_at = $3 WHERE id_hash = $1",
+                &[id_hash(&request.credential_id), count(counter), time(tx.now_us())],
+            )?;
+            Ok((account, ()))
+        });
+        Ok(Response::new(entered.await?.0))
+    }
+
+    async fn list(&self, request: Request<wire::ListPasskeysRequest>) -> ListReply {
+        let caller = self.caller(request.metadata()).await?;
+        Ok(Response::new(self.database().transaction(|tx| list(tx, caller.account)).await?))
+    }
+
+    async fn remove(&self, request: Request<wire::RemovePasskeyRequest>) -> ListReply {
+        let caller = self.caller(request.metadata()).await?;
+        let removed = self.database().transaction(|tx| {
+            let key = [id_hash(&request.get_ref().credential_id), uuid(&caller.account.0)];
+            if tx.execute("DELETE FROM meta.passkeys WHERE id_hash = $1 AND account_id = $2", &key)? == 0 {
+                let text = "Your account has no such passkey. List them to see which there are.";
+                return Err(Refusal::new(RefusalKind::NotFound, text).into());
+            }
+            list(tx, caller.account)
+        });
+        Ok(Response::new(removed.await?))
+    }
+}
+
+impl Services {
+    fn relying_party(&self) -> Result<&RelyingParty, Refusal> {
+        let text = "There are no passkeys here: the operator has set no `passkey_origin`. Use your password.";
+        self.entrances.passkey_origin.as_ref().ok_or_else(|| Refusal::new(RefusalKind::FailedPrecondition, text))
+    }
+}
+
+fn refused(kind: RefusalKind, why: Unfit) -> DbError {
+    Refusal::new(kind, format!("The passkey is refused: {why}. Try again, or use another.")).into()
+}
+
+/// Ids have up to a kilobyte; the table's key is short.
+fn id_hash(id: &[u8]) -> Value {
+    Value::bytes(blake3::hash(id).as_bytes())
+}
+
+fn use_up(tx: &mut Tx<'_>, challenge: &[u8], otherwise: RefusalKind) -> Result<(), DbError> {
+    let sql = "INSERT INTO meta.spent_challenges (challenge, spent_at) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+    match tx.execute(sql, &[Value::bytes(challenge), time(tx.now_us())])? {
+        0 => Err(refused(otherwise, Unfit::Challenge)),
+        _ => Ok(()),
+    }
+}
+
+fn insert(tx: &mut Tx<'_>, account: AccountId, id: &[u8], name: &str, credential: &Credential) -> Result<(), DbError> {
+    if find(tx, id)?.is_some() {
+        return Err(Refusal::new(RefusalKind::AlreadyExists, "This passkey is registered already.").into());
+    }
+    if list(tx, account)?.passkeys.len() >= PASSKEYS_PER_ACCOUNT_MAX {
+        let text =
+            format!("This account has {PASSKEYS_PER_ACCOUNT_MAX} passkeys, which is the most. Remove one first.");
+        return Err(Refusal::new(RefusalKind::Exhausted, text).into());
+    }
+    tx.execute(
+        "INSERT INTO meta.passkeys (id_hash, credential_id, account_id, name, algorithm, public_key, counter, created_at) \
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8)",
+        &[id_hash(id), Value::bytes(id), uuid(&account.0), Value::text(name), Value::Int4(credential.algorithm),
+          Value::bytes(&credential.public_key), count(credential.counter), time(tx.now_us())],
+    )?;
+    Ok(())
+}
+
+fn find(tx: &mut Tx<'_>, id: &[u8]) -> Result<Option<(AccountId, Credential)>, DbError> {
+    let sql = "SELECT account_id, algorithm, public_key, counter FROM meta.passkeys WHERE id_hash = $1";
+    let Some(row) = tx.query_opt(sql, &[id_hash(id)])? else { return Ok(None) };
+    let credential =
+        Credential { algorithm: row.int(1)? as i32, public_key: row.bytes(2)?.to_vec(), counter: row.count(3)? };
+    Ok(Some((AccountId(row.uuid(0)?), credential)))
+}
+
+fn list(tx: &mut Tx<'_>, account: AccountId) -> Result<wire::PasskeyList, DbError> {
+    let sql =
+        "SELECT credential_id, name, created_at, used_at FROM meta.passkeys WHERE account_id = $1 ORDER BY created_at";
+    let passkey = |row: &Row| {
+        Ok(wire::Passkey {
+            credential_id: row.bytes(0)?.to_vec().into(),
+            name: row.text(1)?.to_owned(),
+            created_at_us: row.time_us(2)?,
+            used_at_us: row.time_us_opt(3)?.unwrap_or_default(),
+        })
+    };
+    let passkeys = tx.query(sql, &[uuid(&account.0)])?.iter().map(passkey).collect::<Result<_, DbError>>()?;
+    Ok(wire::PasskeyList { passkeys })
+}

@@ -1,0 +1,82 @@
+//! Display names, and guests: coming with nothing but such a name, and staying for good.
+
+use rockpool_proto::meta::v1::{self as wire, profiles_server::Profiles};
+use rockpool_proto::{AccountId, PoolId};
+use rockpool_sql::Value;
+use rockpool_trust::has_ledger;
+use tonic::{Request, Response, Status};
+
+use super::entrance::network_of;
+use super::{Services, pools};
+use crate::budgets::Call;
+use crate::database::{DbError, Refusal, RefusalKind, Tx, uuid};
+use crate::meta::passwords::Lane;
+use crate::meta::{accounts, guests, invites, validate};
+
+#[tonic::async_trait]
+impl Profiles for Services {
+    async fn rename(&self, request: Request<wire::RenameAccountRequest>) -> Result<Response<wire::Account>, Status> {
+        let caller = self.caller_for(Call::Rename, request.metadata()).await?;
+        let name = validate::display_name("display name", &request.get_ref().display_name)?;
+        let sql = "UPDATE meta.accounts SET display_name = $2 WHERE account_id = $1";
+        self.change_profile(caller.account, |tx| {
+            tx.execute(sql, &[uuid(&caller.account.0), Value::text(&name)]).map(drop)
+        })
+        .await
+    }
+
+    async fn visit(&self, request: Request<wire::VisitRequest>) -> Result<Response<wire::LoginReply>, Status> {
+        let (address, request) = (network_of(&request), request.into_inner());
+        let name = validate::display_name("display name", &request.display_name)?;
+        let invite = validate::bytes("invite", &request.invite)?;
+        let claim = self.check_claim(request.device)?;
+        self.sign_ups().must_admit(true)?;
+        let environment = self.database().environment();
+        self.sign_ups().take(environment.now_us(), address)?;
+        let guest = AccountId(environment.random());
+        let entered = self.let_in(&claim, address, |tx| {
+            let pool = invites::find(tx, &invite)?.pool;
+            self.must_admit_guests(tx, pool)?;
+            guests::insert(tx, guest, &name, self.entrances.guest_stay)?;
+            Ok((guest, pools::join(tx, &invite, guest)?))
+        });
+        let (login, pool) = entered.await?;
+        Ok(Response::new(wire::LoginReply { pool: Some(pool.into()), ..login }))
+    }
+
+    async fn upgrade(&self, request: Request<wire::UpgradeGuestRequest>) -> Result<Response<wire::Account>, Status> {
+        let caller = self.caller_for(Call::Password, request.metadata()).await?;
+        let login = validate::login_name(&request.get_ref().login_name)?;
+        let password = validate::new_password(&request.get_ref().password)?;
+        self.sign_ups().must_admit(true)?;
+        let turn = self.hasher().turn(Lane::Device, None).await?;
+        let hash = self.hasher().hash(turn, &**self.database().environment(), &password).await?;
+        self.change_profile(caller.account, |tx| guests::upgrade(tx, caller.account, &login, &hash)).await
+    }
+}
+
+impl Services {
+    /// Changes an account's row, and tells the rooms of its pools.
+    async fn change_profile(
+        &self,
+        account: AccountId,
+        mut change: impl FnMut(&mut Tx<'_>) -> Result<(), DbError> + Send,
+    ) -> Result<Response<wire::Account>, Status> {
+        let changed = self.database().transaction(|tx| {
+            change(tx)?;
+            Ok((accounts::account(tx, account)?, accounts::touch_pools(tx, account)?))
+        });
+        let (account, pools) = changed.await?;
+        self.rooms().refresh(pools);
+        Ok(Response::new(account.into()))
+    }
+
+    /// Refuses unless the pool's owners have said that guests may come.
+    pub(super) fn must_admit_guests(&self, tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
+        if has_ledger(pool) && self.ledger(tx, pool)?.rules().admits_guests {
+            return Ok(());
+        }
+        let text = "This pool admits no guests. Sign up with the same invite, or ask its owner to let guests in.";
+        Err(Refusal::new(RefusalKind::Forbidden, text).into())
+    }
+}

@@ -1,0 +1,134 @@
+//! An account's public key, and recovery by a key on paper.
+//!
+//! The tables hold the public half of a recovery key, and the account's secret sealed under what is printed: a copy of them
+//! recovers nothing. Registering one takes the password and the account's key, so neither a stolen device nor a stolen password
+//! replaces it in silence.
+
+use rockpool_proto::AccountId;
+use rockpool_proto::meta::v1::{self as wire, recovery_server::Recovery};
+use rockpool_sql::Value;
+use rockpool_trust::identity::SigningContext;
+use rockpool_trust::{AccountKey, DevicePublicKey};
+use tonic::{Request, Response, Status};
+
+use super::Services;
+use super::accounts::password_was_right;
+use super::entrance::network_of;
+use crate::budgets::Call;
+use crate::database::{DbError, Refusal, RefusalKind, Tx, time, uuid};
+use crate::meta::model::Caller;
+use crate::meta::passwords::Lane;
+use crate::meta::presence::{self, Withdrawn};
+use crate::meta::{accounts, sessions, validate};
+use crate::rooms::EndReason;
+
+#[tonic::async_trait]
+impl Recovery for Services {
+    async fn register(
+        &self,
+        request: Request<wire::RegisterRecoveryRequest>,
+    ) -> Result<Response<wire::RegisterRecoveryReply>, Status> {
+        let caller = self.caller_for(Call::Password, request.metadata()).await?;
+        let request = request.into_inner();
+        let key = AccountKey(validate::bytes("account's key", &request.account_key)?);
+        let recovery_key: [u8; 32] = validate::bytes("recovery key", &request.recovery_key)?;
+        let sealed: [u8; 64] = validate::bytes("sealed secret", &request.sealed_secret)?;
+        if !key.has_signed(
+            SigningContext::RecoveryRecord,
+            &[&caller.account.0, &recovery_key, &sealed],
+            &request.signature,
+        ) {
+            return Err(
+                Refusal::new(RefusalKind::Invalid, "The account's key has not signed this recovery key.").into()
+            );
+        }
+        let checked = self.must_know_password(&caller, &request.password).await?;
+        let registered = self.database().transaction(|tx| {
+            password_was_right(tx, &caller, &checked)?;
+            let account = uuid(&caller.account.0);
+            let sql = "DELETE FROM meta.account_keys WHERE account_id = $1 RETURNING account_key";
+            let before = tx.query_opt(sql, std::slice::from_ref(&account))?.map(|row| row.array(0)).transpose()?;
+            let is_another = before.is_some_and(|before| before != key.0);
+            if is_another && !request.replaces_account_key {
+                let text = "Your account has another key than this device. Link this device again.";
+                return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
+            }
+            let made = tx.execute(
+                "INSERT INTO meta.account_keys (account_id, account_key, recovery_key, sealed_secret, changed_at) \
+                 VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING",
+                &[account, Value::bytes(key.0), Value::bytes(recovery_key), Value::bytes(sealed), time(tx.now_us())],
+            )?;
+            if made == 0 {
+                return Err(
+                    Refusal::new(RefusalKind::AlreadyExists, "This recovery key is in use. Make another.").into()
+                );
+            }
+            match is_another {
+                true => Ok((revoke_others(tx, &caller)?, accounts::touch_pools(tx, caller.account)?)),
+                false => Ok(Default::default()),
+            }
+        });
+        let (revoked, pools) = registered.await?;
+        let revoked_devices = revoked.len() as u32;
+        revoked.into_iter().for_each(|withdrawn| self.rooms().evict_withdrawn(withdrawn, EndReason::Revoked));
+        self.rooms().refresh(pools);
+        Ok(Response::new(wire::RegisterRecoveryReply { revoked_devices }))
+    }
+
+    async fn recover(&self, request: Request<wire::RecoverRequest>) -> Result<Response<wire::RecoverReply>, Status> {
+        let (address, request) = (network_of(&request), request.into_inner());
+        let password = validate::new_password(&request.new_password)?;
+        let challenge = request.device.as_ref().map(|device| device.challenge.clone()).unwrap_or_default();
+        let claim = self.check_claim(request.device)?;
+        DevicePublicKey::from_bytes(&request.recovery_key)
+            .and_then(|key| {
+                key.verify(SigningContext::Recovery, &[&claim.proof.signing_key, &challenge], &request.signature)
+            })
+            .map_err(|_| unknown())?;
+        // Before a password is hashed for whoever invents a key.
+        let (account, _) = self.database().transaction(|tx| find(tx, &request.recovery_key)).await?;
+        self.spend(Call::Recover, account, claim.proof.id)?;
+        let turn = self.hasher().turn(Lane::Device, address).await?;
+        let hash = self.hasher().hash(turn, &**self.database().environment(), &password).await?;
+        let entered = self.let_in(&claim, address, |tx| {
+            let (account, sealed) = find(tx, &request.recovery_key)?;
+            accounts::set_password(tx, account, &hash)?;
+            Ok((account, (sealed, lock_out(tx, account)?)))
+        });
+        let (login, (sealed, withdrawn)) = entered.await?;
+        withdrawn.into_iter().for_each(|withdrawn| self.rooms().evict_withdrawn(withdrawn, EndReason::Expired));
+        Ok(Response::new(wire::RecoverReply { login: Some(login), sealed_secret: sealed.into() }))
+    }
+}
+
+fn unknown() -> DbError {
+    let text =
+        "This recovery key is not known here. Only the one that was printed last works, and only with its own cluster.";
+    Refusal::new(RefusalKind::Unauthenticated, text).into()
+}
+
+/// Whose recovery key it is, and their sealed secret.
+fn find(tx: &mut Tx<'_>, recovery_key: &[u8]) -> Result<(AccountId, Vec<u8>), DbError> {
+    let sql = "SELECT account_id, sealed_secret FROM meta.account_keys WHERE recovery_key = $1";
+    let row = tx.query_opt(sql, &[Value::bytes(recovery_key)])?.ok_or_else(unknown)?;
+    Ok((AccountId(row.uuid(0)?), row.bytes(1)?.to_vec()))
+}
+
+/// Ends all that lets somebody in without the new password: sessions, passkeys, links that are under way.
+fn lock_out(tx: &mut Tx<'_>, account: AccountId) -> Result<Vec<Option<Withdrawn>>, DbError> {
+    tx.execute("DELETE FROM meta.passkeys WHERE account_id = $1", &[uuid(&account.0)])?;
+    let mut withdrawn = Vec::new();
+    for device in accounts::devices(tx, account)?.iter().filter(|device| device.revoked_at_us.is_none()) {
+        sessions::end_all(tx, device.id, "password")?;
+        tx.execute("DELETE FROM meta.links WHERE sponsor = $1", &[uuid(&device.id.0)])?;
+        withdrawn.push(presence::withdraw(tx, device.id, |_| true)?);
+    }
+    Ok(withdrawn)
+}
+
+/// Revokes every device but the caller's; for each, the presence that it had.
+fn revoke_others(tx: &mut Tx<'_>, caller: &Caller) -> Result<Vec<Option<Withdrawn>>, DbError> {
+    let devices = accounts::devices(tx, caller.account)?;
+    let others = devices.iter().filter(|device| device.revoked_at_us.is_none() && device.id != caller.device);
+    others.map(|device| super::devices::revoke(tx, device.id)).collect()
+}

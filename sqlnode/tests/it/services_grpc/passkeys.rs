@@ -1,0 +1,151 @@
+//! Passkeys, with an authenticator in software that writes its CBOR by hand.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::rand::SystemRandom;
+use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING as P256, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
+use rockpool_proto::meta::v1::{self as wire, passkeys_client::PasskeysClient};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use tonic::Code;
+
+use super::support::{Cluster, Login, Node, ORIGIN, PASSWORD, TestDevice, bearer};
+
+enum Authenticator {
+    Es256(EcdsaKeyPair),
+    EdDsa(Ed25519KeyPair),
+}
+
+/// What browser and authenticator put their word to.
+struct Ceremony {
+    client: Value,
+    site: &'static str,
+    flags: u8,
+    counter: u32,
+}
+
+impl Ceremony {
+    fn new(kind: &str, challenge: &[u8], flags: u8) -> Self {
+        let client = json!({ "type": kind, "challenge": URL_SAFE_NO_PAD.encode(challenge), "origin": ORIGIN });
+        Self { client, site: "pools.example.org", flags, counter: 0 }
+    }
+
+    fn data(&self) -> Vec<u8> {
+        [&Sha256::digest(self.site)[..], &[self.flags], &self.counter.to_be_bytes()].concat()
+    }
+}
+
+impl Authenticator {
+    fn both() -> [Self; 2] {
+        let document = EcdsaKeyPair::generate_pkcs8(&P256, &SystemRandom::new()).unwrap();
+        [
+            Self::Es256(EcdsaKeyPair::from_pkcs8(&P256, document.as_ref(), &SystemRandom::new()).unwrap()),
+            Self::EdDsa(Ed25519KeyPair::from_seed_unchecked(&[9; 32]).unwrap()),
+        ]
+    }
+
+    fn cose_key(&self) -> Vec<u8> {
+        match self {
+            Self::Es256(key) => {
+                let (x, y) = key.public_key().as_ref()[1..].split_at(32);
+                [b"\xa5\x01\x02\x03\x26\x20\x01\x21\x58\x20", x, b"\x22\x58\x20", y].concat()
+            }
+            Self::EdDsa(key) => [b"\xa4\x01\x01\x03\x27\x20\x06\x21\x58\x20", key.public_key().as_ref()].concat(),
+        }
+    }
+
+    fn id(&self) -> Vec<u8> {
+        Sha256::digest(self.cose_key()).to_vec()
+    }
+
+    /// With so many bytes missing at the end of the authenticator's data.
+    async fn create(&self, node: &Node, cut: usize) -> wire::RegisterPasskeyRequest {
+        let options = PasskeysClient::new(node.channel.clone()).options(wire::PasskeyOptionsRequest {}).await;
+        let challenge = options.unwrap().into_inner().challenge;
+        let ceremony = Ceremony::new("webauthn.create", &challenge, 0x45);
+        let mut data = [ceremony.data(), vec![0; 16], vec![0, 32], self.id(), self.cose_key()].concat();
+        data.truncate(data.len() - cut);
+        let attestation = [&b"\xa3\x63fmt\x64none\x67attStmt\xa0\x68authData\x58"[..], &[data.len() as u8], &data];
+        wire::RegisterPasskeyRequest {
+            password: PASSWORD.into(),
+            name: "key ring".into(),
+            challenge,
+            client_data_json: ceremony.client.to_string().into(),
+            attestation_object: attestation.concat().into(),
+        }
+    }
+
+    async fn get(&self, node: &Node, owner: &Login, change: fn(&mut Ceremony)) -> wire::PasskeyLoginRequest {
+        let device = TestDevice::new("tab").claim(node).await;
+        let mut ceremony = Ceremony::new("webauthn.get", &[&device.challenge[..], &device.signing_key].concat(), 0x05);
+        change(&mut ceremony);
+        let signed = [ceremony.data(), Sha256::digest(ceremony.client.to_string()).to_vec()].concat();
+        let signature = match self {
+            Self::Es256(key) => key.sign(&SystemRandom::new(), &signed).unwrap(),
+            Self::EdDsa(key) => key.sign(&signed),
+        };
+        wire::PasskeyLoginRequest {
+            device: Some(device),
+            credential_id: self.id().into(),
+            client_data_json: ceremony.client.to_string().into(),
+            authenticator_data: ceremony.data().into(),
+            signature: signature.as_ref().to_vec().into(),
+            user_handle: owner.account.account_id.clone(),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_passkey_logs_in_once_for_each_challenge_on_its_own_site_until_it_is_removed() {
+    let (_cluster, node) = Cluster::single().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let passkeys = || PasskeysClient::new(node.channel.clone());
+    let refused = async |request: wire::PasskeyLoginRequest, why: &str| {
+        let status = passkeys().login(request).await.unwrap_err();
+        assert!(status.code() == Code::Unauthenticated && status.message().contains(why), "{why}: {status}");
+    };
+    for key in Authenticator::both() {
+        passkeys().register(ann.asks(key.create(&node, 0).await)).await.unwrap();
+        let good = key.get(&node, &ann, |_| {}).await;
+        let thief = Some(TestDevice::new("thief").claim(&node).await);
+        refused(wire::PasskeyLoginRequest { device: thief, ..good.clone() }, "another question").await;
+        let signature = key.get(&node, &ann, |_| {}).await.signature;
+        refused(wire::PasskeyLoginRequest { signature, ..good.clone() }, "signature").await;
+        let tokens = passkeys().login(good.clone()).await.unwrap().into_inner().tokens.unwrap();
+        let listed = passkeys().list(bearer(&tokens.access_token, wire::ListPasskeysRequest {})).await.unwrap();
+        assert!(matches!(&listed.get_ref().passkeys[..], [it] if it.credential_id == key.id() && it.used_at_us > 0));
+        refused(good, "another question").await;
+
+        refused(key.get(&node, &bob, |_| {}).await, "not known").await;
+        refused(key.get(&node, &ann, |it| it.client["origin"] = json!("https://example.net")).await, "site").await;
+        refused(key.get(&node, &ann, |it| it.client["crossOrigin"] = json!(true)).await, "site").await;
+        refused(key.get(&node, &ann, |it| it.client["type"] = json!("webauthn.create")).await, "question").await;
+        refused(key.get(&node, &ann, |it| it.site = "example.net").await, "site").await;
+        refused(key.get(&node, &ann, |it| it.flags = 0x01).await, "verified").await;
+        passkeys().login(key.get(&node, &ann, |it| it.counter = 5).await).await.unwrap();
+        refused(key.get(&node, &ann, |it| it.counter = 5).await, "copy").await;
+
+        let remove = wire::RemovePasskeyRequest { credential_id: key.id().into() };
+        assert_eq!(passkeys().remove(bob.asks(remove.clone())).await.unwrap_err().code(), Code::NotFound);
+        passkeys().remove(ann.asks(remove)).await.unwrap();
+        refused(key.get(&node, &ann, |it| it.counter = 6).await, "not known").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn registering_takes_the_password_and_a_whole_credential_that_nobody_has() {
+    let (_cluster, node) = Cluster::single().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let register = async |who: &Login, request: wire::RegisterPasskeyRequest| {
+        PasskeysClient::new(node.channel.clone()).register(who.asks(request)).await.map(drop).map_err(|it| it.code())
+    };
+    let [key, _] = Authenticator::both();
+    for cut in [1, 77, 90, 110, 120, 130, 164] {
+        assert_eq!(register(&ann, key.create(&node, cut).await).await, Err(Code::InvalidArgument));
+    }
+    let good = key.create(&node, 0).await;
+    let guessed = wire::RegisterPasskeyRequest { password: "not the password".into(), ..good.clone() };
+    assert_eq!(register(&ann, guessed).await, Err(Code::PermissionDenied));
+    assert_eq!(register(&ann, good).await, Ok(()));
+    assert_eq!(register(&bob, key.create(&node, 0).await).await, Err(Code::AlreadyExists));
+}

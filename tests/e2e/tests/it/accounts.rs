@@ -1,0 +1,244 @@
+//! Ways into an account and a pool, over real processes: linking, recovery, guests; names, and keys that change.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rockpool_e2e::{Device, Node, OpenPool, Process, sql, wait_until};
+use serde_json::Value;
+
+const PASSWORD: &str = "correct horse battery";
+const POOL: &str = "reef";
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// One node, and Ann with a pool.
+struct Scene {
+    node: Node,
+    ann: Device,
+    recovery_key: String,
+    folder: tempfile::TempDir,
+}
+
+impl Scene {
+    fn new() -> Result<Scene> {
+        let folder = tempfile::tempdir()?;
+        let mut node = Node::new(&folder.path().join("node"))?;
+        node.start(None)?;
+        node.wait_ready()?;
+        let ann = Device::new(folder.path(), "laptop", &node.address()?)?;
+        let recovery_key = text(&ann.sign_up("ann", "Ann", PASSWORD)?["recovery_key"])?;
+        ann.must(&["pool", "create", POOL])?;
+        Ok(Scene { node, ann, recovery_key, folder })
+    }
+
+    fn device(&self, name: &str) -> Result<Device> {
+        Device::new(self.folder.path(), name, &self.node.address()?)
+    }
+
+    /// A device that knows no cluster.
+    fn stranger(&self, name: &str) -> Device {
+        Device { home: self.folder.path().join(name), name: name.into(), ..self.ann.clone() }
+    }
+
+    fn invite(&self) -> Result<String> {
+        text(&self.ann.must(&["pool", "invite", POOL])?["invite"])
+    }
+
+    fn bob(&self) -> Result<Device> {
+        let bob = self.device("desktop")?;
+        bob.sign_up("bob", "Bob", PASSWORD)?;
+        bob.must_with(&["join", "-"], &self.invite()?)?;
+        Ok(bob)
+    }
+
+    fn admit_guests(&self) -> Result<Value> {
+        self.ann.must(&["pool", "settings", POOL, "--guests", "yes"])
+    }
+}
+
+fn text(value: &Value) -> Result<String> {
+    Ok(value.as_str().with_context(|| format!("{value} is no text"))?.to_owned())
+}
+
+fn assert_refused(device: &Device, words: &[&str], input: &str, why: &str) -> Result<()> {
+    let outcome = device.run_with(words, input)?;
+    assert!(outcome.code != Some(0) && outcome.stdout.contains(why), "{words:?}, {why}: {outcome:?}");
+    Ok(())
+}
+
+fn run_sql(node: &Node, statements: &str) -> Result<()> {
+    tokio::runtime::Runtime::new()?.block_on(async { Ok(sql::connect(node).await?.batch_execute(statements).await?) })
+}
+
+/// Who the listener takes the author for.
+fn say(device: &Device, words: &str, listener: &mut OpenPool) -> Result<String> {
+    device.must(&["say", words])?;
+    text(&listener.wait_message(words)?["author"])
+}
+
+/// Runs a test again in a network that has nothing but a loopback. False inside, and where the system allows none.
+fn passed_without_internet(test: &str) -> Result<bool> {
+    let inside = || {
+        let mut command = Command::new("unshare");
+        command.args(["-rn", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"]).env("ROCKPOOL_TEST_OFFLINE", "1");
+        command
+    };
+    if std::env::var_os("ROCKPOOL_TEST_OFFLINE").is_some()
+        || !inside().arg("true").output().is_ok_and(|it| it.status.success())
+    {
+        return Ok(false);
+    }
+    let output = inside().arg(std::env::current_exe()?).args(["--exact", test]).output()?;
+    let said = String::from_utf8_lossy(&output.stdout);
+    assert!(said.contains("ok. 1 passed"), "{said}");
+    Ok(true)
+}
+
+#[test]
+fn signing_up_logging_in_linking_and_recovery_need_no_internet() -> Result<()> {
+    if passed_without_internet("accounts::signing_up_logging_in_linking_and_recovery_need_no_internet")? {
+        return Ok(());
+    }
+    let scene = Scene::new()?;
+    // An invite is a commit, which only a device with the account's key can write.
+    let (phone, invite) = (scene.device("phone")?, ["pool", "invite", POOL]);
+    phone.log_in("ann", PASSWORD)?;
+    assert_refused(&phone, &invite, "", "device link")?;
+    phone.link(&scene.ann)?;
+    phone.must(&invite)?;
+
+    let (new, recover) = (scene.device("new")?, ["recover", "--device", "new"]);
+    let with = |key: &str| format!("{key}\nanother long password\n");
+    assert_refused(&new, &recover, &with(&scene.recovery_key[1..]), "slip")?;
+    assert_eq!(new.must_with(&recover, &with(&scene.recovery_key))?["login_name"], "ann");
+    new.must(&invite)?;
+    assert_refused(&phone, &["whoami"], "", "password was changed")?;
+    assert_refused(&phone, &["login", "ann"], PASSWORD, "wrong")?;
+    phone.log_in("ann", "another long password")?;
+
+    let next = text(&phone.must_with(&["account", "recovery-key"], "another long password")?["recovery_key"])?;
+    assert_refused(&new, &recover, &with(&scene.recovery_key), "not known")?;
+    new.must_with(&recover, &with(&next))?;
+    let export = new.must(&["account", "export"])?;
+    assert!(export["devices"][2]["device"] == "new" && export["pools"][0]["name"] == POOL, "{export}");
+    Ok(())
+}
+
+#[test]
+fn a_device_is_linked_by_its_code_once_and_by_no_other() -> Result<()> {
+    let scene = Scene::new()?;
+    let (ann, phone) = (&scene.ann, scene.device("phone")?);
+    let guessed = phone.link_by(|code| {
+        // The same mailbox with other secret characters. All last characters but one are noticed as slips, and cost no try.
+        let wrong = format!("{}{}", &code[..12], if &code[12..13] == "0" { '1' } else { '0' });
+        let mut tries = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
+            .chars()
+            .map(|last| ann.run(&["device", "confirm", &format!("{wrong}{last}")]));
+        let tried =
+            tries.find(|outcome| !outcome.as_ref().is_ok_and(|it| it.stdout.contains("slip"))).context("a try")??;
+        assert!(tried.stdout.contains("don't have the same code"), "{tried:?}");
+        assert_refused(ann, &["device", "confirm", code], "", "not known")
+    });
+    assert!(guessed.is_err_and(|error| error.to_string().contains("called off")));
+    assert!(!phone.home.join("account.key").exists() && ann.must(&["device", "ls"])?[1].is_null());
+
+    assert_eq!(phone.link(ann)?["login_name"], "ann");
+    let (mut at_ann, _at_phone) = (ann.open(POOL)?, phone.open(POOL)?);
+    assert_eq!(say(&phone, "from the phone", &mut at_ann)?, "Ann");
+    Ok(())
+}
+
+#[test]
+fn a_name_and_an_invite_are_enough_and_signing_up_keeps_the_device() -> Result<()> {
+    let scene = Scene::new()?;
+    let (gus, invite) = (scene.stranger("gus"), scene.invite()?);
+    assert_refused(&gus, &["join", &invite, "--as", "Gus"], "", "admits no guests")?;
+    scene.admit_guests()?;
+    assert_refused(&gus, &["join", &invite, "--as", ""], "", "is empty")?;
+    assert_refused(&gus, &["join", &invite, "--as", &"g".repeat(51)], "", "at most 50")?;
+    gus.must(&["join", &invite, "--as", "Gus"])?;
+    let (mut at_ann, _at_gus) = (scene.ann.open(POOL)?, gus.open(POOL)?);
+    assert!(say(&gus, "just looking", &mut at_ann)?.starts_with("Gus"));
+    assert_refused(&gus, &["pool", "create", "own"], "", "guest")?;
+    assert_refused(&gus, &["pool", "invite", POOL], "", "guest")?;
+    scene.ann.must(&["pool", "create", "private"])?;
+    let private = text(&scene.ann.must(&["pool", "invite", "private"])?["invite"])?;
+    assert_refused(&gus, &["join", &private], "", "admits no guests")?;
+
+    assert_refused(&gus, &["signup", "ann"], PASSWORD, "is taken")?;
+    let (before, after) = (gus.must(&["whoami"])?, gus.must_with(&["signup", "gus"], PASSWORD)?);
+    assert!(before["device_id"] == after["device_id"] && after["recovery_key"].is_string(), "{after}");
+    assert_eq!(gus.must(&["profile"])?["expires_at_us"], 0);
+    gus.must(&["pool", "invite", POOL])?;
+    gus.must(&["join", &private])?;
+    say(&gus, "here to stay", &mut at_ann).map(drop)
+}
+
+#[test]
+fn a_guest_chats_and_after_the_expiry_is_refused_and_gone() -> Result<()> {
+    let mut scene = Scene::new()?;
+    scene.admit_guests()?;
+    let (gus, invite) = (scene.stranger("gus"), scene.invite()?);
+    scene.node.kill9()?;
+    let mut command = scene.node.start_command()?;
+    command.args(["--guest-stay", "90min"]);
+    scene.node.process = Some(Process::start("node", command, &scene.node.log, false)?);
+    scene.node.wait_ready()?;
+    gus.must(&["join", &invite, "--as", "Gus", "--device", "gus"])?;
+    let (mut at_ann, mut at_gus) = (scene.ann.open(POOL)?, gus.open(POOL)?);
+    say(&gus, "just looking", &mut at_ann)?;
+
+    // The stay is moved into the past, not awaited.
+    let earlier = |table| format!("UPDATE meta.{table} SET expires_at = expires_at - interval '90 minutes';");
+    run_sql(&scene.node, &(earlier("accounts") + &earlier("guests")))?;
+    at_gus.wait_for("the end", DEADLINE, |event| event["event"] == "closed")?;
+    at_ann.wait_for("the guest's leaving", DEADLINE, |event| event["event"] == "left" && event["device"] == "gus")?;
+    assert_refused(&gus, &["open", POOL], "", "that is over")?;
+    assert_eq!(scene.ann.must(&["pool", "ls"])?[0]["members"], 1);
+    let is_alone = || scene.ann.must(&["contact", "ls"]).ok().filter(|others| others[0].is_null());
+    wait_until("the owner's device to sign for it", DEADLINE, is_alone).map(drop)
+}
+
+#[test]
+fn a_new_name_reaches_members_at_once_and_pools_are_listed_without_the_cluster() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let bob = scene.bob()?;
+    let (_at_ann, mut at_bob) = (scene.ann.open(POOL)?, bob.open(POOL)?);
+    assert_eq!(say(&scene.ann, "before", &mut at_bob)?, "Ann");
+    scene.ann.must(&["profile", "--name", "Ann Lee"])?;
+    let has_it = || bob.must(&["status"]).ok().filter(|status| status["present"].to_string().contains("Ann Lee"));
+    wait_until("the new name", Duration::from_secs(2), has_it)?;
+    scene.node.kill9()?;
+    assert_eq!(bob.must(&["pool", "ls"])?[0]["name"], POOL);
+    Ok(())
+}
+
+#[test]
+fn a_contact_is_verified_and_a_changed_key_is_announced_until_it_is_verified_again() -> Result<()> {
+    let scene = Scene::new()?;
+    let (ann, bob) = (&scene.ann, scene.bob()?);
+    let (hers, his) = (ann.must(&["contact", "verify", "bob"])?, bob.must(&["contact", "verify", "ann"])?);
+    assert!(hers["words"] == his["own_words"] && hers["qr"] == his["qr"] && hers["state"] == "unverified", "{hers}");
+    let by_old_code = ["contact", "verify", "bob", "--matches", &text(&his["qr"])?];
+    ann.must(&by_old_code)?;
+    assert_eq!(ann.must(&["contact", "ls"])?[0]["state"], "verified");
+
+    let new = scene.device("new")?;
+    new.log_in("bob", PASSWORD)?;
+    assert_eq!(new.must_with(&["account", "new-key", "--yes"], PASSWORD)?["revoked_devices"], 1);
+    assert_refused(&bob, &["whoami"], "", "revoked")?;
+    let is_warning = |event: &Value| event["text"].as_str().is_some_and(|text| text.starts_with("KEY CHANGED: bob"));
+    let mut at_ann = ann.open(POOL)?;
+    ann.must(&["pool", "remove", POOL, "bob", "--yes"])?;
+    new.must(&["join", &scene.invite()?])?;
+    at_ann.wait_for("a warning at once", DEADLINE, is_warning)?;
+    at_ann.process.terminate(DEADLINE)?;
+    ann.open(POOL)?.wait_for("a warning at the next opening", DEADLINE, is_warning)?;
+
+    assert_refused(ann, &by_old_code, "", "DIFFER")?;
+    assert_eq!(ann.must(&["contact", "ls"])?[0]["state"], "changed");
+    let words = text(&new.must(&["contact", "verify", "ann"])?["own_words"])?;
+    ann.must(&["contact", "verify", "bob", "--matches", &words])?;
+    assert_eq!(ann.must(&["contact", "ls"])?[0]["state"], "verified");
+    Ok(())
+}
