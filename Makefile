@@ -14,7 +14,7 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 
-.PHONY: help setup build demo test lint unit wasm crate simulate campaign fuzz audit upgrade clients nat fresh bench clean
+.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign fuzz audit upgrade clients nat fresh bench clean
 
 help: ## This list
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -55,6 +55,14 @@ crate: setup ## Test one crate after a change to it: make crate CRATE=rockpool-s
 
 simulate: build ## The simulator's smoke seeds, every seventh twice; SEEDS=200
 	target/release/rockpool-sim --seeds $(SEEDS) --twice 7
+	target/release/rockpool-sim --kind overlay --seeds $(SEEDS) --twice 7
+
+overlay: build ## 10,000 simulated sequences of churn with up to 300 devices, and one with 500
+	target/release/rockpool-sim --kind overlay --seeds 10000 --twice 20
+	target/release/rockpool-sim --kind crowd --seed 1 --twice
+
+history: build ## A device that comes late gets 100,000 messages from two, of which one leaves half way
+	ROCKPOOL_HISTORY=100000 $(CARGO) test --release --locked --workspace --lib a_late_device_gets_a_long_history -- --nocapture
 
 campaign: build ## A longer simulation; MINUTES=10
 	target/release/rockpool-sim --minutes $(MINUTES)

@@ -8,6 +8,7 @@
 //!   idle       memory of a node and of a peer that have nothing to do
 //!   abuse      what a normal load and a node notice of floods of connections and calls
 //!   all        all of them, as docs/performance.md states them
+//!   churn      thirty devices talk for ten minutes while some are killed and others start
 //! ```
 //!
 //! Every report begins with the machine and with what its disk takes to make a write durable: without that, no figure of
@@ -16,6 +17,7 @@
 //! measurement does, interrupted or not.
 
 mod abuse;
+mod churn;
 mod failover;
 mod idle;
 mod machine;
@@ -90,6 +92,8 @@ enum Command {
     },
     /// Measure all of the above with their defaults, one node and three: what docs/performance.md states
     All,
+    /// Measure missing messages, links and processor time in a pool whose devices are killed and started all the time
+    Churn(churn::Settings),
 }
 
 #[derive(Args, Debug)]
@@ -167,6 +171,7 @@ fn run(cli: &Cli) -> Result<Report> {
         }
         Command::Failover { rounds } => failover::run(&root.join("failover"), *rounds, &mut report)?,
         Command::Transfer { mib, rounds } => transfer::run(&root.join("transfer"), *mib, *rounds, &mut report)?,
+        Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
         Command::Idle => idle::run(&root.join("idle"), &mut report)?,
         Command::Abuse { short } => {
             let settings = if *short { abuse::Settings::SHORT } else { abuse::Settings::FULL };

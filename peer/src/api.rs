@@ -565,7 +565,7 @@ pub struct ProgressView {
 
 impl ProgressView {
     /// Of a download that nobody in reach can serve, and that has not begun.
-    pub(crate) fn waiting(offer: String) -> ProgressView {
+    pub(crate) fn waiting(offer: String, why: &str) -> ProgressView {
         ProgressView {
             offer,
             done_bytes: 0,
@@ -574,7 +574,7 @@ impl ProgressView {
             total_files: 0,
             bytes_per_second: 0.0,
             seeders: 0,
-            waiting: Some("nobody in reach has it".into()),
+            waiting: Some(why.into()),
         }
     }
 }

@@ -135,6 +135,20 @@ pub const PROPOSAL_OPEN_MS: u64 = 7 * 24 * 60 * 60 * 1_000;
 pub const OVERLAY_PATH_SLOTS_MAX: usize = 16;
 /// Devices that one package through the overlay names; more take several.
 pub const PACKAGE_DESTINATIONS_MAX: usize = 512;
+/// Bytes in a package's payload: with all destinations it fits into a frame.
+pub const PACKAGE_PAYLOAD_BYTES_MAX: usize = 48 * 1024;
+/// Packages that a device repeats at once, and numbers that it remembers of one source.
+pub const PACKAGES_UNCONFIRMED_MAX: usize = 256;
+/// Packages of one source that are taken from one link at once. Each KiB, and each 16 destinations, count as one more.
+pub const PACKAGES_BURST_MAX: u64 = 1_024;
+/// The same in a second, in the long run.
+pub const PACKAGES_PER_SECOND_MAX: u64 = 32;
+/// Links of a device that serve no download: those of its seat, and those left from an earlier one.
+pub const OVERLAY_LINKS_MAX: usize = 8;
+/// Links that one download makes to seeders, beyond the overlay's.
+pub const LINKS_PER_DOWNLOAD_MAX: usize = 3;
+/// The same of all downloads together.
+pub const DOWNLOAD_LINKS_MAX: usize = 6;
 /// Links that a package may pass: up and down the deepest tree, and some for rosters that differ.
 pub const PACKAGE_HOPS_MAX: u32 = 2 * OVERLAY_PATH_SLOTS_MAX as u32 + 4;
 

@@ -20,8 +20,10 @@ pub(crate) const VERSION_MIN: u32 = 3;
 pub struct Features(pub u64);
 
 impl Features {
-    /// Those of this program: all that it does stands in the version so far.
-    pub(crate) const OURS: Features = Features(0);
+    /// Packages are passed on.
+    pub(crate) const PACKAGES: Features = Features(1);
+    /// Those of this program.
+    pub(crate) const OURS: Features = Features::PACKAGES;
 }
 
 impl fmt::Debug for Features {
@@ -63,7 +65,7 @@ mod tests {
         );
         let agreed = Agreement { version: VERSION + 1, features: Features(0b0010) };
         assert_eq!((one.with(other), other.with(one)), (Some(agreed), Some(agreed)));
-        assert_eq!(Agreement::OURS.with(one), Some(Agreement::OURS));
+        assert_eq!(Agreement::OURS.with(Agreement { features: Features(u64::MAX), ..one }), Some(Agreement::OURS));
         assert_eq!(Agreement::OURS.with(Agreement { version: VERSION_MIN - 1, ..one }), None);
     }
 }

@@ -89,6 +89,13 @@ pub enum Event {
     },
     /// No device that has the content can be reached at the moment; the download waits.
     DownloadWaiting(DownloadId),
+    /// Devices that have the content are present, and a link to each was tried in vain. The download goes on trying.
+    DownloadUnreachable {
+        /// The download that waits.
+        download: DownloadId,
+        /// How many they are.
+        seeders: usize,
+    },
     /// Something that somebody should look at.
     Warning(Warning),
 }

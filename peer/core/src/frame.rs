@@ -8,7 +8,7 @@ use rockpool_proto::{DeviceId, PoolId, limits};
 
 use crate::agreement::{Agreement, Features};
 use crate::content::{GroupRange, Root};
-use crate::entry::StoredEntry;
+use crate::entry::{EntryId, StoredEntry};
 use crate::package::{Package, PackageError};
 
 /// Heads in one Have frame.
@@ -31,6 +31,8 @@ pub(crate) enum Frame {
     EntriesRequest { device: DeviceId, first_counter: u64, last_counter: u64 },
     Entries { entries: Vec<wire::Entry>, answers: Option<DeviceId> },
     Seeding { roots: Vec<Root>, stopped: Vec<Root> },
+    SeedersRequest(EntryId),
+    SeederHere(EntryId),
     ManifestRequest { root: Root, offset: u64 },
     ManifestPage { root: Root, offset: u64, total_bytes: u64, data: Bytes },
     RangesRequest { request: u32, root: Root, pieces: Vec<(u32, GroupRange)> },
@@ -110,6 +112,12 @@ impl Frame {
                 roots: roots(&seeding.manifest_roots)?,
                 stopped: roots(&seeding.stopped_manifest_roots)?,
             },
+            Kind::SeedersRequest(offer) => {
+                Frame::SeedersRequest(EntryId { device: device(&offer.device_id)?, counter: offer.counter })
+            }
+            Kind::SeederHere(offer) => {
+                Frame::SeederHere(EntryId { device: device(&offer.device_id)?, counter: offer.counter })
+            }
             Kind::ManifestRequest(request) => {
                 Frame::ManifestRequest { root: root(&request.manifest_root)?, offset: request.offset }
             }
@@ -187,6 +195,12 @@ impl Frame {
                 manifest_roots: roots.into_iter().map(hash).collect(),
                 stopped_manifest_roots: stopped.into_iter().map(hash).collect(),
             }),
+            Frame::SeedersRequest(EntryId { device, counter }) => {
+                Kind::SeedersRequest(wire::EntryRef { device_id: id(device), counter })
+            }
+            Frame::SeederHere(EntryId { device, counter }) => {
+                Kind::SeederHere(wire::EntryRef { device_id: id(device), counter })
+            }
             Frame::ManifestRequest { root, offset } => {
                 Kind::ManifestRequest(wire::ManifestRequest { manifest_root: hash(root), offset })
             }
@@ -288,6 +302,8 @@ mod tests {
             source_epoch: 2,
             destinations: vec![Destination { device: DeviceId([5; 16]), visited: true }],
             lane: Some(0),
+            number: 0,
+            signature: Bytes::new(),
             hops_left: 9,
             kind: PayloadKind::Control,
             payload: Bytes::from_static(b"frame"),

@@ -16,7 +16,7 @@
 //! | [`entry`], `log`, `sync` | what was said, in which order, and who lacks what |
 //! | `group` | who belongs by the members' own signatures, and which key seals what is said |
 //! | [`record`] | what survives a crash |
-//! | [`roster`], `overlay` | who is there and who links to whom |
+//! | [`roster`], [`overlay`], [`courier`] | who is there, who links to whom, and how packages get from any device to any other |
 //! | `absence`, `call` | whose messages may be missing, and what the cluster is asked |
 //! | [`signal`], [`negotiation`] | how a link comes to be, and that nobody sits in between |
 //! | `agreement`, `frame`, [`package`] | which protocol is spoken on a link, and its frames |
@@ -33,6 +33,7 @@ mod candidate;
 mod chance;
 mod clock;
 mod content;
+pub mod courier;
 pub mod entry;
 mod event;
 mod frame;
@@ -44,7 +45,7 @@ pub mod manifest;
 pub mod names;
 pub mod negotiation;
 mod output;
-mod overlay;
+pub mod overlay;
 mod pace;
 pub mod package;
 mod peer;

@@ -82,6 +82,8 @@ pub(crate) struct Negotiation {
     /// Devices with which we talk: Bulk's signals go that way.
     ready: BTreeSet<DeviceId>,
     cluster: bool,
+    /// Other devices carry signals.
+    carried: bool,
     actions: VecDeque<Action>,
 }
 
@@ -93,6 +95,7 @@ impl Negotiation {
             wanted: BTreeMap::new(),
             ready: BTreeSet::new(),
             cluster: false,
+            carried: false,
             actions: VecDeque::new(),
         }
     }
@@ -151,6 +154,13 @@ impl Negotiation {
         self.settle(now);
     }
 
+    /// Other devices carry signals in place of the cluster, or don't.
+    pub(crate) fn set_carried(&mut self, now: Now, carried: bool) {
+        if std::mem::replace(&mut self.carried, carried) != carried {
+            self.settle(now);
+        }
+    }
+
     /// Messages can be exchanged with this device: Bulk may begin.
     pub(crate) fn set_ready(&mut self, now: Now, device: DeviceId) {
         self.ready.insert(device);
@@ -180,7 +190,7 @@ impl Negotiation {
 
     fn can_signal(&self, key: &Key) -> bool {
         match key.1 {
-            Purpose::Control => self.cluster,
+            Purpose::Control => self.cluster || self.carried,
             Purpose::Bulk => self.ready.contains(&key.0),
         }
     }
@@ -259,7 +269,8 @@ impl Negotiation {
     }
 
     fn restart(&mut self, now: Now, key: &Key, session: &mut Session) {
-        if !self.can_signal(key) {
+        // Those who would carry it may be as far out of reach, and a restart that fails ends a link that might have come back.
+        if !self.can_signal(key) || (key.1 == Purpose::Control && !self.cluster) {
             // Nobody hears of a restart. The path may come back by itself, and the driver says when it is given up.
             session.state = State::Up { restart_at: Some(now.time.after(DISCONNECTED_MAX)), restart_deadline: None };
             return;

@@ -9,14 +9,15 @@
 //! Places in the tree don't travel: each hop looks the devices up in its own roster, and leaves out those that are not in
 //! it. A visited mark keeps a device from being served twice when two copies meet. `hops_left` ends a package that two
 //! devices with different rosters pass to and fro. Who passes a package on changes destinations and hops, so neither is
-//! signed; what must be believed is signed inside the payload.
+//! signed; the rest is, by the source.
 //!
 //! Everything here comes from outside and is bounded: see [`Package::from_wire`].
 
 use bytes::Bytes;
 use rockpool_overlay::SEATS;
 use rockpool_proto::peer::v1 as wire;
-use rockpool_proto::{DeviceId, limits};
+use rockpool_proto::{DeviceId, PoolId, limits};
+use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SigningContext};
 
 /// Something that breaks a package's rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -33,6 +34,9 @@ pub enum PackageError {
     /// More links than the deepest tree has on any way.
     #[error("a package with {0} hops left")]
     Hops(u32),
+    /// So long that it might not fit into a frame further on.
+    #[error("a package of {0} bytes")]
+    Payload(usize),
 }
 
 /// One device that a package is for.
@@ -51,6 +55,8 @@ pub enum PayloadKind {
     Control,
     /// A bulk frame.
     Bulk,
+    /// Says that the package with this number has arrived.
+    Receipt,
     /// Of a later version, by its number: passed on, not opened.
     Unknown(i32),
 }
@@ -60,8 +66,10 @@ pub enum PayloadKind {
 pub struct Package {
     /// Who sent it first.
     pub source: DeviceId,
-    /// The source's presence epoch then, so that what an earlier presence sent can be told apart.
+    /// A presence epoch of the source that stands for this run of its program.
     pub source_epoch: u64,
+    /// From 1 in each run.
+    pub number: u64,
     /// Whom it is for; nobody named means everybody.
     pub destinations: Vec<Destination>,
     /// Which seat of each panel passes it on, 0 to 2; without one all do.
@@ -72,10 +80,36 @@ pub struct Package {
     pub kind: PayloadKind,
     /// The frame itself.
     pub payload: Bytes,
+    /// The source's.
+    pub signature: Bytes,
 }
 
 impl Package {
-    /// Checks all limits. How long the payload may be follows from the frame that the package travels in.
+    /// Signs it as its source.
+    pub(crate) fn sign(&mut self, pool: PoolId, keys: &DeviceKeys) {
+        self.signature = keys.sign(SigningContext::Package, &[&self.signed_head(pool), &self.payload]).to_vec().into();
+    }
+
+    pub(crate) fn is_signed_by(&self, pool: PoolId, source: &DevicePublicKey) -> bool {
+        source.verify(SigningContext::Package, &[&self.signed_head(pool), &self.payload], &self.signature).is_ok()
+    }
+
+    fn signed_head(&self, pool: PoolId) -> Vec<u8> {
+        let (epoch, number) = (self.source_epoch.to_be_bytes(), self.number.to_be_bytes());
+        let for_everybody = [u8::from(self.destinations.is_empty())];
+        [&pool.as_bytes()[..], &epoch, &number, &self.wire_kind().to_be_bytes(), &for_everybody].concat()
+    }
+
+    fn wire_kind(&self) -> i32 {
+        match self.kind {
+            PayloadKind::Control => wire::package::PayloadKind::ControlFrame as i32,
+            PayloadKind::Bulk => wire::package::PayloadKind::BulkFrame as i32,
+            PayloadKind::Receipt => wire::package::PayloadKind::Receipt as i32,
+            PayloadKind::Unknown(number) => number,
+        }
+    }
+
+    /// Checks all limits.
     pub fn from_wire(package: wire::Package) -> Result<Package, PackageError> {
         let device = |bytes: &Bytes| DeviceId::try_from(bytes.as_ref()).map_err(|_| PackageError::Device);
         if package.destinations.len() > limits::PACKAGE_DESTINATIONS_MAX {
@@ -83,6 +117,9 @@ impl Package {
         }
         if package.hops_left > limits::PACKAGE_HOPS_MAX {
             return Err(PackageError::Hops(package.hops_left));
+        }
+        if package.payload.len() > limits::PACKAGE_PAYLOAD_BYTES_MAX {
+            return Err(PackageError::Payload(package.payload.len()));
         }
         // Each seat of a panel passes on what goes by its lane.
         let lane = |lane| u8::try_from(lane).ok().filter(|lane| *lane < SEATS).ok_or(PackageError::Lane(lane));
@@ -97,9 +134,12 @@ impl Package {
             kind: match package.payload_kind() {
                 wire::package::PayloadKind::ControlFrame => PayloadKind::Control,
                 wire::package::PayloadKind::BulkFrame => PayloadKind::Bulk,
+                wire::package::PayloadKind::Receipt => PayloadKind::Receipt,
                 wire::package::PayloadKind::Unspecified => PayloadKind::Unknown(package.payload_kind),
             },
             payload: package.payload,
+            number: package.number,
+            signature: package.signature,
         })
     }
 
@@ -113,12 +153,10 @@ impl Package {
             destinations: self.destinations.iter().map(destination).collect(),
             lane: self.lane.map(u32::from),
             hops_left: self.hops_left,
-            payload_kind: match self.kind {
-                PayloadKind::Control => wire::package::PayloadKind::ControlFrame as i32,
-                PayloadKind::Bulk => wire::package::PayloadKind::BulkFrame as i32,
-                PayloadKind::Unknown(number) => number,
-            },
+            payload_kind: self.wire_kind(),
             payload: self.payload.clone(),
+            number: self.number,
+            signature: self.signature.clone(),
         }
     }
 }
@@ -132,6 +170,8 @@ mod tests {
         Package {
             source: DeviceId([1; 16]),
             source_epoch: 7,
+            number: 3,
+            signature: Bytes::from_static(&[5; 64]),
             destinations: (0..destinations).map(to).collect(),
             lane: Some(2),
             hops_left: limits::PACKAGE_HOPS_MAX,

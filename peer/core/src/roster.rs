@@ -411,6 +411,11 @@ impl Roster {
         Ok(Roster::new(roster.lease_epoch, roster.sequence, nodes))
     }
 
+    /// Tells the pool's owners apart.
+    pub(crate) fn lease_epoch(&self) -> u64 {
+        self.lease_epoch
+    }
+
     /// The devices present, in order of their ids.
     pub fn nodes(&self) -> impl Iterator<Item = &RosterNode> {
         self.nodes.values()

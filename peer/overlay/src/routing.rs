@@ -3,8 +3,8 @@
 //! | package | its way |
 //! |---|---|
 //! | a message, for everybody | floods: who sees it for the first time passes it on by [`Seating::flood`] and drops later copies |
-//! | bulk data, for everybody | travels on one of three *lanes*: one copy enters each panel of [`Path::outward`], by [`Seating::crossing`] |
-//! | anything with destinations | the same, but enters only the panels that [`Path::next`] names for its destinations |
+//! | bulk data, for everybody | travels on one of three *lanes*: one copy enters each panel of [`Path::outward`], by [`Seating::spread`] |
+//! | anything with destinations | the same, but enters only the panels that [`Path::next`] names for its destinations: [`Seating::towards`] |
 //!
 //! On a lane the device that has the package for its panel gives it to those beside it that are to have it, and to those
 //! that carry it into a next panel. Panels that have others below them are full, so the carrier is nearly always the
@@ -28,9 +28,32 @@ impl Seating {
         self.links(me).into_iter().map(|link| link.device).filter(goes_on).collect()
     }
 
+    /// To whom a device gives a package for `destination` on a lane. None when it is there, or either has no seat.
+    pub fn towards(&self, me: DeviceId, destination: DeviceId, lane: u8) -> Option<DeviceId> {
+        let here = self.panel_of(me)?;
+        let Some(next) = here.next(&self.panel_of(destination)?) else {
+            return (destination != me).then_some(destination);
+        };
+        let (sender, receiver) = self.crossing(lane, &here, &next)?;
+        Some(if sender == me { receiver } else { sender })
+    }
+
+    /// To whom a device gives what `source` sends to everybody on a lane; `from` sent this copy.
+    pub fn spread(&self, me: DeviceId, source: DeviceId, lane: u8, from: Option<DeviceId>) -> Vec<DeviceId> {
+        let (Some(here), Some(source)) = (self.panel_of(me), self.panel_of(source)) else { return Vec::new() };
+        let is_first_here = from.and_then(|from| self.panel_of(from)) != Some(here);
+        let mates = self.seated_in(&here).filter(|mate| is_first_here && *mate != me);
+        let crossings = here.outward(&source).filter_map(|next| self.crossing(lane, &here, &next));
+        mates.chain(crossings.filter(|(sender, _)| *sender == me).map(|(_, receiver)| receiver)).collect()
+    }
+
+    fn panel_of(&self, device: DeviceId) -> Option<Path> {
+        self.nodes().get(&device).map(|seated| seated.address.path())
+    }
+
     /// Who carries what travels on a lane from one panel into the next: the sender and the receiver, between whom a link
     /// stands. None when the panels do not touch or one is empty.
-    pub fn crossing(&self, lane: u8, from: &Path, to: &Path) -> Option<(DeviceId, DeviceId)> {
+    fn crossing(&self, lane: u8, from: &Path, to: &Path) -> Option<(DeviceId, DeviceId)> {
         let sender = self.speaker(from, lane, to)?;
         let is_linked = |receiver: &DeviceId| self.pairs(from, to).any(|pair| pair == (sender, *receiver));
         // Where both panels lack the seat no link stands for it, but the sender has one for its own.

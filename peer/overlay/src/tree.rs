@@ -4,9 +4,13 @@
 //! seat, so that a *settled* tree has nobody below a panel with a free seat (fullness). A tree that is being rebuilt from
 //! claims is not settled until [`Tree::settle`]: until then a hole stays a hole.
 //!
+//! Panels with nobody below them are *leaves*: their devices have fewer links and relay for no other panel. Weak devices get
+//! there by changing seats with others ([`Tree::spare_weak`]), which leaves the same seats taken.
+//!
 //! Levels exist as soon as somebody sits on them and vanish with the last: an empty deepest level changes no decision.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_proto::DeviceId;
 
@@ -81,6 +85,31 @@ impl Tree {
                     moved |= !self.fill(hole).is_empty();
                 }
             }
+        }
+        moved
+    }
+
+    /// Lets weak devices that relay change seats with others that sit in leaves, as long as there are both: the highest
+    /// first, with whoever was seated last and so has the fewest links to lose. Answers who moved.
+    pub fn spare_weak(&mut self, weak: &BTreeSet<DeviceId>) -> Vec<DeviceId> {
+        let relays = |seated: &Seated| {
+            seated.address.path().children().into_iter().flatten().any(|below| self.seating.count_in(&below) > 0)
+        };
+        let seats = weak.iter().filter_map(|device| Some((*device, *self.nodes().get(device)?)));
+        let mut burdened: Vec<_> = seats.filter(|(_, seated)| relays(seated)).collect();
+        if burdened.is_empty() {
+            return Vec::new();
+        }
+        burdened.sort_by_key(|(_, seated)| (seated.address.path().level(), seated.address));
+        let seats = self.nodes().iter().map(|(device, seated)| (*device, *seated));
+        let mut idle: Vec<_> = seats.filter(|(device, seated)| !weak.contains(device) && !relays(seated)).collect();
+        idle.sort_by_key(|(_, seated)| Reverse(seated.placement_number));
+        let mut moved = Vec::new();
+        for ((down, high), (up, low)) in burdened.into_iter().zip(idle) {
+            self.seating.unseat(down);
+            self.seat(up, high.address, low.join_number);
+            self.seat(down, low.address, high.join_number);
+            moved.extend([up, down]);
         }
         moved
     }

@@ -46,6 +46,10 @@ pub(super) struct OpenArgs {
     /// Open a pool of an earlier version, whose members are whoever the cluster says
     #[arg(long)]
     trust_cluster: bool,
+    /// Spare this device in a large pool: others pass messages on, where there are enough of them. For a battery or a thin
+    /// line; holds until the pool is closed [default: true for a mobile]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    weak: Option<bool>,
     /// What `--detach` starts: no terminal, nothing printed, errors to the log
     #[arg(long, hide = true)]
     background: bool,
@@ -71,6 +75,9 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         if args.background {
             return Ok(());
         }
+        if args.weak.is_some() {
+            note!("--weak changes nothing for a pool that is open. Run rockpool close first");
+        }
         if args.detach {
             context
                 .print(&running, |status| say!("{} is open already (pid {})", print::clean(&status.pool), status.pid));
@@ -80,7 +87,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         return follow(context, &pool, local, None).await;
     }
     if args.detach {
-        return detach(context, &pool).await;
+        return detach(context, &pool, args.weak).await;
     }
     // The nodes may have changed since; one that is known now can be tried when another is gone. Nobody waits for it.
     let described = cluster.clone();
@@ -94,6 +101,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         cluster,
         pool: PoolId(known_pools::id_bytes(&pool)?),
         pool_name: pool.name.clone(),
+        weak: args.weak,
         ice_servers,
     };
     let daemon = Daemon::start(options).await?;
@@ -153,7 +161,7 @@ pub(super) async fn wait_until_closed(home: &Home) {
     let _ = tokio::time::timeout(HANDOVER_DEADLINE, free).await;
 }
 
-async fn detach(context: &Context, pool: &KnownPool) -> Result<(), ApiError> {
+async fn detach(context: &Context, pool: &KnownPool, weak: Option<bool>) -> Result<(), ApiError> {
     let program = std::env::current_exe()
         .map_err(|error| ApiError::new(ErrorCode::Internal, format!("this program cannot find itself: {error}")))?;
     let log_path = context.home.daemon_log_path();
@@ -170,6 +178,7 @@ async fn detach(context: &Context, pool: &KnownPool) -> Result<(), ApiError> {
         .arg("--home")
         .arg(context.home.root())
         .args(["-v", "open", "--background", &pool.pool_id])
+        .args(weak.map(|weak| format!("--weak={weak}")))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(log)

@@ -66,12 +66,19 @@ pub struct SignallingHandle {
 }
 
 impl Signalling {
-    /// Starts keeping a stream for this device, `me`, in `pool`.
-    pub fn start(cluster: Cluster, pool: PoolId, me: DeviceId) -> (SignallingHandle, mpsc::Receiver<ClusterEvent>) {
+    /// Starts keeping a stream for this device, `me`, in `pool`. `weak`: whether it should relay for nobody; none leaves
+    /// that to its kind.
+    pub fn start(
+        cluster: Cluster,
+        pool: PoolId,
+        me: DeviceId,
+        weak: Option<bool>,
+    ) -> (SignallingHandle, mpsc::Receiver<ClusterEvent>) {
         let (outgoing, queue) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let (events, receiver) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let (probes, probed) = watch::channel(());
-        let task = tokio::spawn(keep(cluster, pool, me, queue, probed, events));
+        let open = meta::Open { pool_id: pool.0.to_vec().into(), last_place: None, weak };
+        let task = tokio::spawn(keep(cluster, open, me, queue, probed, events));
         (SignallingHandle { outgoing, probes, task }, receiver)
     }
 }
@@ -110,7 +117,7 @@ enum StreamEnd {
 
 async fn keep(
     cluster: Cluster,
-    pool: PoolId,
+    open: meta::Open,
     me: DeviceId,
     mut queue: mpsc::Receiver<meta::ToCluster>,
     mut probed: watch::Receiver<()>,
@@ -119,7 +126,7 @@ async fn keep(
     let mut failures = 0u32;
     let mut place = None;
     loop {
-        match run(&cluster, pool, me, &mut place, &mut queue, &mut probed, &events).await {
+        match run(&cluster, &open, me, &mut place, &mut queue, &mut probed, &events).await {
             StreamEnd::Unwanted => return,
             StreamEnd::Final { reason, text } => {
                 let _ = events.send(ClusterEvent::Ended { reason, text }).await;
@@ -155,7 +162,7 @@ async fn keep(
 
 async fn run(
     cluster: &Cluster,
-    pool: PoolId,
+    open: &meta::Open,
     me: DeviceId,
     place: &mut Option<meta::Place>,
     queue: &mut mpsc::Receiver<meta::ToCluster>,
@@ -163,7 +170,7 @@ async fn run(
     events: &mpsc::Sender<ClusterEvent>,
 ) -> StreamEnd {
     let (up, outgoing) = mpsc::channel(QUEUE_MESSAGES_MAX);
-    let open = meta::Open { pool_id: pool.0.to_vec().into(), last_place: place.clone() };
+    let open = meta::Open { last_place: place.clone(), ..open.clone() };
     up.try_send(meta::ToCluster { kind: Some(to_cluster::Kind::Open(open)) }).expect("the queue is new and has room");
     let attached = tokio::select! {
         attached = cluster.attach(outgoing) => attached,

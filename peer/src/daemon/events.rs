@@ -63,7 +63,18 @@ impl PoolDaemon {
                 None
             }
             CoreEvent::DownloadWaiting(id) => {
-                self.waits(id);
+                self.waits(id, "nobody in reach has it");
+                None
+            }
+            CoreEvent::DownloadUnreachable { download, seeders } => {
+                let whom = match seeders {
+                    1 => "the device that has it".to_owned(),
+                    _ => format!("any of the {seeders} devices that have it"),
+                };
+                self.waits(
+                    download,
+                    &format!("no link can be made to {whom}, and others don't pass files on; see rockpool doctor"),
+                );
                 None
             }
             // Answered once it is durable: see `completed`.
@@ -144,12 +155,12 @@ impl PoolDaemon {
         self.show(id, progress);
     }
 
-    fn waits(&mut self, id: DownloadId) {
-        if self.look_waits(id) {
+    fn waits(&mut self, id: DownloadId, why: &str) {
+        if self.look_waits(id, why) {
             return;
         }
         let Some(download) = self.downloads.active.get(&id) else { return };
-        let waiting = ProgressView::waiting(download.root.to_string());
+        let waiting = ProgressView::waiting(download.root.to_string(), why);
         let progress = match download.shown.clone() {
             None => waiting,
             Some(shown) => ProgressView { waiting: waiting.waiting, seeders: 0, bytes_per_second: 0.0, ..shown },

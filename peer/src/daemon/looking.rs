@@ -78,9 +78,9 @@ impl PoolDaemon {
     }
 
     /// Tells whoever waits for a manifest why it takes long. `false` when it is a download that waits.
-    pub(super) fn look_waits(&mut self, id: DownloadId) -> bool {
+    pub(super) fn look_waits(&mut self, id: DownloadId, why: &str) -> bool {
         let Some(looking) = self.downloads.looking.get_mut(&id) else { return false };
-        let progress = ProgressView::waiting(looking.root.to_string());
+        let progress = ProgressView::waiting(looking.root.to_string(), why);
         looking.waiters.retain(|waiter| waiter.event(Event::Progress(progress.clone())) != Said::Gone);
         true
     }

@@ -80,6 +80,8 @@ pub struct DaemonOptions {
     pub pool: PoolId,
     /// The pool's name, as users see it.
     pub pool_name: String,
+    /// Whether this device should relay for nobody; none leaves that to its kind.
+    pub weak: Option<bool>,
     /// STUN and TURN servers to use instead of those that the cluster names; none for those.
     pub ice_servers: Vec<IceServer>,
 }
@@ -107,10 +109,10 @@ pub struct Daemon {
 impl Daemon {
     /// Opens a pool. Works alone while the cluster is out of reach.
     pub async fn start(options: DaemonOptions) -> Result<Daemon, ApiError> {
-        let DaemonOptions { home, cluster, pool, pool_name, ice_servers } = options;
+        let DaemonOptions { home, cluster, pool, pool_name, weak, ice_servers } = options;
         let links = LinkConfig { ice_servers, ..LinkConfig::default() };
         let connect = Box::new(move |me| {
-            let (signalling, events) = Signalling::start(cluster.clone(), pool, me);
+            let (signalling, events) = Signalling::start(cluster.clone(), pool, me, weak);
             (Box::new(ClusterLine { signalling, cluster, pool }) as Box<dyn ClusterPort>, events)
         });
         Daemon::start_parts(DaemonParts { home, pool, pool_name, links, connect }).await

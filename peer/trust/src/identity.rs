@@ -27,6 +27,8 @@ pub enum SigningContext {
     LogEntry,
     /// An offer, answer or candidate.
     Signal,
+    /// A package through the overlay.
+    Package,
     /// A device writes a commit of a ledger.
     Commit,
     /// An account says that the device which wrote a commit is its own.
@@ -46,6 +48,7 @@ impl SigningContext {
             SigningContext::Recovery => b"rockpool 2026 recovery v1\0",
             SigningContext::LogEntry => b"rockpool 2026 log entry v1\0",
             SigningContext::Signal => b"rockpool 2026 signal v1\0",
+            SigningContext::Package => b"rockpool 2026 package v1\0",
             SigningContext::Commit => b"rockpool 2026 commit v1\0",
             SigningContext::Introduction => b"rockpool 2026 introduction v1\0",
             SigningContext::Admission => b"rockpool 2026 admission v1\0",

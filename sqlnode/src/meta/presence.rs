@@ -14,7 +14,7 @@ use rockpool_proto::{DeviceId, NodeId, PoolId, PresenceEpoch};
 use rockpool_sql::Value;
 
 use super::accounts::{self, touch_pool};
-use super::model::{Caller, SessionId};
+use super::model::{Caller, DeviceKind, SessionId};
 use super::{leases, pools};
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
@@ -53,6 +53,8 @@ pub struct Opened {
     pub before: Option<Before>,
     /// When the device's account expires, and this presence with it.
     pub expires_us: Option<i64>,
+    /// It is a mobile or a browser: unless it says otherwise, it should relay for nobody.
+    pub weak_by_kind: bool,
 }
 
 /// A device's last presence in a pool, as the device's own absence after it is judged.
@@ -150,7 +152,9 @@ pub fn open(tx: &mut Tx<'_>, caller: &Caller, pool: PoolId, node: NodeId) -> Res
         &[device.clone(), count(presence_epoch.0), uuid(caller.account.as_bytes()), uuid(pool.as_bytes()), now.clone()],
     )?;
     tx.execute("UPDATE meta.devices SET last_seen_at = $2 WHERE device_id = $1", &[device, now])?;
-    Ok(Opened { presence_epoch, elsewhere, joined_at_us, before, expires_us })
+    let row = tx.query_one("SELECT kind FROM meta.devices WHERE device_id = $1", &[uuid(caller.device.as_bytes())])?;
+    let weak_by_kind = matches!(DeviceKind::from_word(row.text(0)?), DeviceKind::Mobile | DeviceKind::Browser);
+    Ok(Opened { presence_epoch, elsewhere, joined_at_us, before, expires_us, weak_by_kind })
 }
 
 /// The last of a device's intervals in a pool. Clears away those that are too many.

@@ -55,8 +55,13 @@ impl RoomsService for Rooms {
             device: DeviceId::try_from(&open.device_id[..]).map_err(malformed)?,
         };
         let pool = PoolId::try_from(&open.pool_id[..]).map_err(malformed)?;
-        let ticket =
-            Ticket { pool, identity, presence_epoch: PresenceEpoch(open.presence_epoch), last_place: open.last_place };
+        let ticket = Ticket {
+            pool,
+            identity,
+            presence_epoch: PresenceEpoch(open.presence_epoch),
+            last_place: open.last_place,
+            weak: open.weak,
+        };
         let Some(attachment) = self.attach_here(&ticket, None).await? else {
             return Err(Status::failed_precondition("This node does not own that room. Look its owner up again."));
         };

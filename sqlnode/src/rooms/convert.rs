@@ -42,7 +42,8 @@ pub(super) fn message(pool: PoolId, message: Message<Card>) -> wire::FromCluster
             features: FEATURES,
             ..Default::default()
         }),
-        Message::Joined { event, node } => Kind::Roster(wire::RosterEvent {
+        Message::Joined { event, node, moved } => Kind::Roster(wire::RosterEvent {
+            moved: moved.iter().map(|node| roster_node(event.lease_epoch, node)).collect(),
             joined: Some(roster_node(event.lease_epoch, &node)),
             ..roster_event(event)
         }),

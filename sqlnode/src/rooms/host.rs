@@ -41,6 +41,7 @@ pub(super) struct Arrival {
     pub(super) identity: Identity,
     pub(super) presence_epoch: PresenceEpoch,
     pub(super) claim: Option<Claim>,
+    pub(super) weak: bool,
     /// Read after the presence was opened, so the device is in it.
     pub(super) news: News,
     pub(super) reply: oneshot::Sender<Attachment>,
@@ -134,7 +135,7 @@ impl Host {
 
     fn attach(&mut self, mailbox: &mpsc::WeakSender<Mail>, arrival: Arrival) -> bool {
         let Some(mailbox) = mailbox.upgrade() else { return true };
-        let Arrival { identity, presence_epoch, claim, news, reply } = arrival;
+        let Arrival { identity, presence_epoch, claim, weak, news, reply } = arrival;
         self.last_connection += 1;
         let connection = ConnectionId(self.last_connection);
         let (outbox, inbox) = mpsc::channel(OUTBOX_MAX);
@@ -147,7 +148,7 @@ impl Host {
                     News::Presence(fact) => Input::Presence { device: identity.device, fact },
                 },
             );
-            room.handle_input(now, Input::Attach { connection, identity, presence_epoch, claim });
+            room.handle_input(now, Input::Attach { connection, identity, presence_epoch, claim, weak });
         });
         // If nobody waits any more, dropping the attachment takes the device out again.
         drop(reply.send(Attachment { connection, mailbox, inbox, left: false }));

@@ -43,6 +43,8 @@ pub(super) struct Ticket {
     pub(super) identity: Identity,
     pub(super) presence_epoch: PresenceEpoch,
     pub(super) last_place: Option<Place>,
+    /// It should relay for nobody.
+    pub(super) weak: bool,
 }
 
 impl Line {
@@ -56,6 +58,7 @@ impl Line {
             device_id: id(ticket.identity.device.as_bytes()),
             presence_epoch: ticket.presence_epoch.0,
             last_place: ticket.last_place.clone(),
+            weak: ticket.weak,
         };
         let open = RoomUp { kind: Some(room_up::Kind::Open(open)) };
         up.try_send(open).expect("a fresh channel has room for one message");

@@ -329,6 +329,7 @@ impl Rooms {
             identity: ticket.identity,
             presence_epoch: ticket.presence_epoch,
             claim: convert::claim(ticket.last_place.as_ref()),
+            weak: ticket.weak,
             news,
             reply,
         };

@@ -97,7 +97,8 @@ impl Rooms {
         self.evict_withdrawn(opened.elsewhere, EndReason::Fenced);
         let identity = Identity { account: caller.account, device: caller.device };
         let presence_epoch = opened.presence_epoch;
-        let ticket = Ticket { pool, identity, presence_epoch, last_place: open.last_place };
+        let weak = open.weak.unwrap_or(opened.weak_by_kind);
+        let ticket = Ticket { pool, identity, presence_epoch, last_place: open.last_place, weak };
         let absence = self.database().transaction(|tx| presence::absence(tx, caller.device, pool, &opened));
         let (line, absence) = tokio::select! {
             // First, because a node that is stopping finds no rooms either.

@@ -17,7 +17,8 @@
 //! ```
 //!
 //! There are three kinds of run: of the store, as drawn; of pools, where devices and their rooms stand on the same nodes,
-//! network and clock instead of clients (see `pool`); and of SQL sessions (see `sql`).
+//! network and clock instead of clients (see `pool`); and of SQL sessions (see `sql`). Runs of the overlay
+//! have hundreds of devices and no store (see `overlay`), and are made only when they are asked for.
 //!
 //! A run has two phases. In the first, faults strike; only safety counts. Then everything is healed, and within bounded
 //! simulated time a leader must stand, every node must catch up, every lost outcome must be settled, and the history of all
@@ -34,6 +35,7 @@ mod inbox;
 mod invariants;
 mod mutant;
 mod network;
+mod overlay;
 mod plan;
 mod pool;
 mod run;

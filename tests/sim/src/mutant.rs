@@ -27,6 +27,10 @@ pub enum Mutant {
     HastyRecords,
     /// A node that was removed stops at once, although the Raft group still counts on its vote.
     RemovedAtOnce,
+    /// Of the holes that a chain of promotions opens, the last one is not filled.
+    PromotionSkipsHole,
+    /// Who passes a message on gives up at the first neighbour that is dead.
+    FloodStopsAtDead,
     /// An owner goes on with a room that another node has taken over.
     TwoOwners,
     /// Rooms don't learn that a device has connected again, elsewhere or here.
@@ -43,6 +47,7 @@ impl Mutant {
     /// Which kind of run it is made for.
     pub(crate) fn kind(self) -> Kind {
         match self {
+            Mutant::PromotionSkipsHole | Mutant::FloodStopsAtDead => Kind::Overlay,
             Mutant::SkipReads
             | Mutant::StaleReads
             | Mutant::LyingDisk

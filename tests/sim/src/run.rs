@@ -2,6 +2,7 @@
 
 use crate::checker::{self, State};
 use crate::mutant::Mutant;
+use crate::overlay;
 use crate::plan::Plan;
 use crate::pool;
 use crate::sql;
@@ -25,6 +26,10 @@ pub enum Kind {
     Sql,
     /// Pools: devices that talk through rooms, whose owners keep them in that store.
     Pool,
+    /// The overlay: up to 300 devices that join, leave and crash, and the packages between them.
+    Overlay,
+    /// The same with 500 devices, for longer.
+    Crowd,
 }
 
 /// How to run a seed.
@@ -77,6 +82,7 @@ pub fn run(seed: u64, settings: Settings) -> Outcome {
     let of_seed = [Kind::Sql, Kind::Store, Kind::Pool][(seed % 3) as usize];
     match settings.kind.or(settings.mutant.map(Mutant::kind)).unwrap_or(of_seed) {
         Kind::Pool => pool::run(seed, settings),
+        Kind::Overlay | Kind::Crowd => overlay::run(seed, settings),
         Kind::Sql => sql::run(seed, settings),
         Kind::Store => {
             let mut world = World::new(Plan::new(seed, settings.mutant), settings.print);

@@ -69,6 +69,8 @@ marks! {
     LOG_CUT: "a log was cut",
     MEMBER_REMOVED: "a member was removed",
     ONE_WAY: "a link worked one way only",
+    PACKAGE_ARRIVED: "an addressed package arrived",
+    PACKAGE_LOST: "a copy of a package was lost with a link or a device",
     PARTED: "the network was parted",
     PAUSED: "a node was paused",
     REMOVED: "a node was removed under load",

@@ -36,6 +36,27 @@ fn seeds_of_sql_pass_and_repeat_exactly() {
 }
 
 #[test]
+fn seeds_of_the_overlay_pass_and_repeat_exactly() {
+    pass_and_repeat(Kind::Overlay, 0..=39);
+}
+
+/// Whether a mistake in the overlay is convicted, and by this property.
+fn breaks(mutant: Mutant, property: &str) -> bool {
+    let settings = Settings { mutant: Some(mutant), ..Settings::default() };
+    (1..=40).any(|seed| run(seed, settings).failure.is_some_and(|failure| failure.starts_with(property)))
+}
+
+#[test]
+fn a_promotion_in_the_overlay_that_skips_a_hole_is_convicted() {
+    assert!(breaks(Mutant::PromotionSkipsHole, "P2:"));
+}
+
+#[test]
+fn a_flood_in_the_overlay_that_stops_at_a_dead_device_is_convicted() {
+    assert!(breaks(Mutant::FloodStopsAtDead, "P8:"));
+}
+
+#[test]
 fn different_seeds_are_different_runs() {
     let settings = Settings { kind: Some(Kind::Store), ..Settings::default() };
     assert_ne!(run(1, settings).trace_hash, run(3, settings).trace_hash);

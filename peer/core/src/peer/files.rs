@@ -42,7 +42,7 @@ pub(super) struct Files {
     seeds: BTreeSet<Root>,
     /// Of all that is served, what the whole pool may have.
     public: BTreeSet<Root>,
-    /// What linked devices say they have.
+    /// What devices say they have: over a link, or in answer to a search.
     noted: BTreeMap<DeviceId, BTreeSet<Root>>,
     /// Of these, what they said is from an earlier link.
     renewing: BTreeSet<DeviceId>,
@@ -81,10 +81,14 @@ impl Files {
         Ok(id)
     }
 
-    /// Who offers what is being downloaded, by age of the downloads.
-    pub(super) fn offerers(&self) -> impl Iterator<Item = DeviceId> {
-        let under_way = self.downloads.values().filter(|(_, download)| download.asks());
-        under_way.map(|(offer, _)| offer.device)
+    /// Downloads that have use for seeders, with their offers, oldest first.
+    pub(super) fn asking(&self) -> impl Iterator<Item = (DownloadId, EntryId, &Download)> {
+        self.downloads.iter().map(|(id, (offer, download))| (*id, *offer, download)).filter(|(.., it)| it.asks())
+    }
+
+    /// Who has said that they serve this content.
+    pub(super) fn holders(&self, root: Root) -> impl Iterator<Item = DeviceId> {
+        self.noted.iter().filter(move |(_, roots)| roots.contains(&root)).map(|(device, _)| *device)
     }
 
     pub(super) fn set_paused(&mut self, now: Time, id: DownloadId, paused: bool) -> Result<(), Refusal> {
@@ -259,7 +263,7 @@ impl Peer {
 
     /// Of what this device serves, what another one may know of: not what was offered before it may read. Nobody can ask for
     /// content whose root they don't know.
-    fn roots_for(&self, device: DeviceId, mut roots: Vec<Root>) -> Vec<Root> {
+    pub(super) fn roots_for(&self, device: DeviceId, mut roots: Vec<Root>) -> Vec<Root> {
         roots.retain(|root| self.files.public.contains(root));
         if self.directory.reads_from_ms(device) > 0 {
             let may_read = |id: EntryId| {
@@ -332,6 +336,7 @@ impl Peer {
             download.set_seeders(now, &devices, &mut self.files.numbers);
         }
         self.files.downloads = downloads;
+        self.seeking.changed = true;
     }
 
     /// How many devices serve this content and can be asked now: who offers it, who says that they have it, and this one.
@@ -346,6 +351,7 @@ impl Peer {
     }
 
     pub(super) fn serve_manifest(&mut self, device: DeviceId, root: Root, offset: u64) {
+        self.wiring.note_served(self.now, device);
         let manifest = self.files.seeder.manifest(root).filter(|_| self.may_have(device, root));
         let encoded = manifest.map(|manifest| manifest.encoded().clone()).unwrap_or_default();
         let start = usize::try_from(offset).unwrap_or(usize::MAX).min(encoded.len());
@@ -358,6 +364,7 @@ impl Peer {
         if !self.may_have(device, root) {
             return self.send_control(device, Frame::RangesRefused { request, reason: RefusedReason::NotSeeded });
         }
+        self.wiring.note_served(self.now, device);
         if let Err(reason) = self.files.seeder.handle_request(device, request, root, pieces) {
             self.send_control(device, Frame::RangesRefused { request, reason });
         }

@@ -81,8 +81,9 @@ impl Peer {
             Frame::Pong { .. } => {}
             Frame::Signal(signed) => self.handle_link_signal(now, device, signed),
             Frame::Goodbye => self.negotiation.drop_device(device),
-            // Nobody sends any on a link where passing them on was not agreed.
-            Frame::Package(_) => {}
+            Frame::Package(package) => self.handle_package(now, device, package),
+            // Said in packages: over a link, Seeding says more.
+            Frame::SeedersRequest(_) | Frame::SeederHere(_) => {}
         }
         Ok(())
     }

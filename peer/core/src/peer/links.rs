@@ -127,13 +127,16 @@ impl Peer {
         if over_link {
             let signed = signal.seal_to_wire(&self.config.keys);
             self.send_control(signal.to, Frame::Signal(signed));
-        } else if self.attached {
+        } else if !self.attached || self.packages.detached.contains(&signal.to) {
+            self.send_package(signal.to, Frame::Signal(signal.seal_to_wire(&self.config.keys)));
+        } else {
             let payload = signal.seal(&self.config.keys);
             self.outputs.push_back(Output::SendSignal { to: signal.to, payload });
         }
     }
 
     pub(super) fn handle_signal(&mut self, now: Now, from: DeviceId, payload: Bytes) {
+        self.packages.detached.remove(&from);
         let opened = match self.directory.device(from) {
             Some(_) if !self.signals_pace.admits(now.time, from) => return,
             Some(device) => Signal::open(payload, &device.key),

@@ -19,6 +19,8 @@ mod frames;
 mod ledger;
 mod links;
 mod members;
+mod packages;
+mod seeking;
 mod strangers;
 #[cfg(test)]
 mod tests;
@@ -36,6 +38,8 @@ use self::files::Files;
 use self::ledger::Trust;
 use self::links::{Link, SIGNALS_BURST_MAX, SIGNALS_PER_SECOND_MAX};
 use self::members::Members;
+use self::packages::Packages;
+use self::seeking::Seeking;
 use self::strangers::Strangers;
 use self::wiring::Wiring;
 use self::writing::Writing;
@@ -99,6 +103,8 @@ pub struct Peer {
     directory: Directory,
     roster: Roster,
     wiring: Wiring,
+    packages: Packages,
+    seeking: Seeking,
     negotiation: Negotiation,
     log: MessageLog,
     exchange: Exchange,
@@ -155,6 +161,8 @@ impl Peer {
             directory,
             roster: Roster::default(),
             wiring: Wiring::default(),
+            packages: Packages::new(),
+            seeking: Seeking::default(),
             log,
             exchange: Exchange::default(),
             writing,
@@ -217,6 +225,8 @@ impl Peer {
                 // Over a link that stood all the time nothing was missed.
                 let unheard = others.into_iter().filter(|other| *other != me && !self.exchange.has_compared(*other));
                 self.unheard.add(now.time, unheard);
+                self.packages.detached.clear();
+                self.wiring.note_owner(now.time, &self.roster, &roster);
                 self.roster = roster;
                 self.roster_changed(now);
                 self.members_changed(now);
@@ -287,6 +297,8 @@ impl Peer {
             self.removing_timeout(),
             self.unheard.poll_timeout(),
             self.wiring.poll_timeout(),
+            self.packages.poll_timeout(),
+            self.seeking.look_at,
             self.expire_at,
         ];
         machines.into_iter().flatten().chain(channels).min()
@@ -305,7 +317,7 @@ impl Peer {
             self.files.handle_timeout(now.time);
         }
         if due(self.wiring.poll_timeout()) {
-            self.end_spare_links();
+            self.handle_wiring_timeout(now);
         }
         if let Some(devices) = self.unheard.poll_news(now.time) {
             self.event(Event::MayHaveMissed(devices));
@@ -318,6 +330,7 @@ impl Peer {
             self.members_changed(now);
         }
         loop {
+            self.settle_packages(now);
             self.settle_wiring(now);
             let mut moved = self.settle_links(now);
             moved |= self.settle_writing(now);
@@ -365,7 +378,10 @@ impl Peer {
         self.presence_changed = true;
         for node in self.roster.nodes() {
             let known = self.epochs.entry(node.device).or_default();
-            *known = (*known).max(node.presence_epoch);
+            if node.presence_epoch > *known {
+                *known = node.presence_epoch;
+                self.packages.detached.remove(&node.device);
+            }
         }
         self.look_for_strangers();
         self.rewire(now);

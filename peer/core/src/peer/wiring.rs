@@ -5,11 +5,11 @@
 //!   cid downloads from ann            a link of their own for as long as that takes
 //! ```
 //!
-//! In a pool in which not everybody links to everybody, a download asks for a link with whoever offers the files, beyond
-//! those of the overlay. Links that nobody here needs any more go after a while, so that new ones stand before. Who offered a
-//! link ends it: the other end may have called for it, and doesn't say so.
+//! Downloads ask for links beyond those of the overlay (`seeking`). Links that nobody here needs any more go after a while,
+//! so that new ones stand before; who offered one ends it. But a device never has more than eight beside those of downloads:
+//! the oldest spare one makes room at once.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,11 +18,13 @@ use rockpool_proto::DeviceId;
 use super::Peer;
 use super::links::Link;
 use crate::entry::StoredEntry;
-use crate::overlay::{Overlay, Role, WantedLink};
+use crate::overlay::{Overlay, Role, Spares, WantedLink};
+use crate::roster::Roster;
 use crate::time::{Now, Time};
 
-/// Links beyond the overlay's that downloads may ask for at once.
-const CALLED_MAX: usize = 6;
+/// How long a tree is kept when the pool has a new owner: a little longer than that gathers the devices. Most of them come
+/// back to their seats, and following each roster in between would end links that are wanted again a moment later.
+const HOLD_FOR: Duration = Duration::from_secs(4);
 /// How long a link that nobody wants any more is kept.
 const SPARE_FOR: Duration = Duration::from_secs(30);
 
@@ -30,6 +32,13 @@ const SPARE_FOR: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(super) struct Wiring {
     pub(super) overlay: Overlay,
+    /// Until when the shape doesn't follow the roster.
+    hold_until: Option<Time>,
+    /// Devices to which the shape asks for links.
+    pub(super) neighbours: BTreeSet<DeviceId>,
+    spares: Spares,
+    /// Devices that download from this one, and until when their links count as those of downloads.
+    served: BTreeMap<DeviceId, Time>,
     /// Devices whose files are being downloaded.
     called: BTreeSet<DeviceId>,
     /// When links that nobody wants are ended.
@@ -38,19 +47,34 @@ pub(super) struct Wiring {
 
 impl Wiring {
     pub(super) fn poll_timeout(&self) -> Option<Time> {
-        self.spare_until
+        self.spare_until.into_iter().chain(self.hold_until).min()
+    }
+
+    /// A new stream's roster replaces the one before.
+    pub(super) fn note_owner(&mut self, now: Time, before: &Roster, after: &Roster) {
+        if self.overlay.relays() && before.lease_epoch() != after.lease_epoch() {
+            self.hold_until.get_or_insert(now.after(HOLD_FOR));
+        }
+    }
+
+    /// A member's device has asked for files.
+    pub(super) fn note_served(&mut self, now: Time, device: DeviceId) {
+        self.served.insert(device, now.after(SPARE_FOR));
     }
 }
 
 impl Peer {
     /// The roster has changed, or who may be linked with.
     pub(super) fn rewire(&mut self, now: Now) {
-        self.wiring.overlay = Overlay::of(&self.roster);
+        if self.wiring.hold_until.is_none() || self.links.is_empty() {
+            self.wiring.overlay = Overlay::of(&self.roster);
+        }
         self.want_links(now);
     }
 
     fn want_links(&mut self, now: Now) {
         let mut wanted = self.wiring.overlay.wanted_links(&self.roster, self.device_id());
+        self.wiring.neighbours = wanted.iter().map(|link| link.device).collect();
         for device in &self.wiring.called {
             if let Some(node) = self.roster.node(*device).filter(|_| wanted.iter().all(|link| link.device != *device)) {
                 // The other end doesn't know that it is called, so this one offers.
@@ -63,17 +87,16 @@ impl Peer {
 
     /// Calls for links that downloads need, and looks for those that nobody needs.
     pub(super) fn settle_wiring(&mut self, now: Now) {
-        let mut called = BTreeSet::new();
-        if self.wiring.overlay.relays() {
-            for device in self.files.offerers().filter(|device| self.roster.node(*device).is_some()) {
-                if called.len() < CALLED_MAX {
-                    called.insert(device);
-                }
-            }
-        }
-        if called != self.wiring.called {
+        if let Some(called) = self.seek(now.time).filter(|called| *called != self.wiring.called) {
             self.wiring.called = called;
             self.want_links(now);
+        }
+        let Wiring { neighbours, spares, served, called, .. } = &mut self.wiring;
+        served.retain(|_, until| *until > now.time);
+        let mut spare = self.negotiation.open_devices();
+        spare.retain(|it| !neighbours.contains(it) && !called.contains(it) && !served.contains_key(it));
+        for device in spares.trim(neighbours.len(), spare) {
+            self.negotiation.drop_device(device);
         }
         let is_any_spare = self.spare_links().next().is_some();
         let until = self.wiring.spare_until.unwrap_or(now.time.after(SPARE_FOR));
@@ -89,9 +112,17 @@ impl Peer {
         })
     }
 
+    pub(super) fn handle_wiring_timeout(&mut self, now: Now) {
+        if self.wiring.hold_until.take_if(|until| *until <= now.time).is_some() {
+            self.roster_changed(now);
+        }
+        if self.wiring.spare_until.take_if(|until| *until <= now.time).is_some() {
+            self.end_spare_links();
+        }
+    }
+
     /// Ends links that nobody wants, if there is any other one.
-    pub(super) fn end_spare_links(&mut self) {
-        self.wiring.spare_until = None;
+    fn end_spare_links(&mut self) {
         let stands = |(device, link): (&DeviceId, &Link)| link.is_up() && self.negotiation.wants(*device);
         if self.links.iter().any(stands) {
             for device in self.spare_links().collect::<Vec<_>>() {

@@ -138,6 +138,8 @@ pub enum Input<C> {
         presence_epoch: PresenceEpoch,
         /// Where it sat before.
         claim: Option<Claim>,
+        /// It should relay for nobody.
+        weak: bool,
     },
     /// A sign of life.
     Ping {
@@ -221,6 +223,8 @@ pub enum Message<C> {
         event: RosterEvent,
         /// The device that joined.
         node: RosterNode,
+        /// Others who changed seats, so that weak devices are spared.
+        moved: Vec<RosterNode>,
     },
     /// Somebody left.
     Removed {
@@ -228,7 +232,7 @@ pub enum Message<C> {
         event: RosterEvent,
         /// The device that left.
         device: DeviceId,
-        /// Those who moved up in the tree.
+        /// Those who moved up in the tree, or changed seats so that weak devices are spared.
         moved: Vec<RosterNode>,
     },
     /// The whole table anew.

@@ -11,6 +11,7 @@
 //!   database, so it does not matter in which order the connections arrive here.
 //! * **Gathering.** An owner that takes over from one that vanished lets the devices sit down where they claim to have
 //!   sat, for [`GATHER_FOR`]; then the tree is settled and holes are filled again. The first to come gets the seat.
+//! * **Weak devices** sit at the leaves as far as there are others to relay: they change seats within the event that calls for it.
 //!
 //! Left out on purpose: content never comes by here, and nothing in it is stored.
 
@@ -18,7 +19,7 @@ mod messages;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -68,6 +69,8 @@ pub struct Room<C> {
     /// The last event of the roster.
     event: RosterEvent,
     tree: Tree,
+    /// Occupants that should relay for nobody.
+    weak: BTreeSet<DeviceId>,
     occupants: BTreeMap<DeviceId, Occupant>,
     connections: BTreeMap<ConnectionId, DeviceId>,
     facts: Facts<C>,
@@ -84,6 +87,7 @@ impl<C: Clone + PartialEq> Room<C> {
         let mut room = Self {
             event: RosterEvent { lease_epoch, sequence: 0 },
             tree: Tree::default(),
+            weak: BTreeSet::new(),
             occupants: BTreeMap::new(),
             connections: BTreeMap::new(),
             facts: Facts::default(),
@@ -108,8 +112,8 @@ impl<C: Clone + PartialEq> Room<C> {
                 let known = self.facts.presence.entry(device).or_insert(fact);
                 *known = known.newer(fact);
             }
-            Input::Attach { connection, identity, presence_epoch, claim } => {
-                self.handle_attach(now, connection, identity, presence_epoch, claim);
+            Input::Attach { connection, identity, presence_epoch, claim, weak } => {
+                self.handle_attach(now, connection, identity, presence_epoch, claim, weak);
             }
             Input::Ping { connection, nonce } => {
                 if self.hear(now, connection).is_some() {
@@ -147,7 +151,8 @@ impl<C: Clone + PartialEq> Room<C> {
         while let Some(timer) = self.timers.expire(now.time) {
             match timer {
                 Timer::Settle => {
-                    if self.tree.settle() {
+                    let filled = self.tree.settle();
+                    if !self.spare_weak().is_empty() || filled {
                         self.event.sequence += 1;
                         let roster = self.roster();
                         self.send_all(None, Message::Roster(roster));
@@ -238,6 +243,7 @@ impl<C: Clone + PartialEq> Room<C> {
         identity: Identity,
         presence_epoch: PresenceEpoch,
         claim: Option<Claim>,
+        weak: bool,
     ) {
         let device = identity.device;
         if let Err(reason) = self.admission(identity).and_then(|()| self.is_newest(device, presence_epoch)) {
@@ -267,8 +273,15 @@ impl<C: Clone + PartialEq> Room<C> {
         self.occupants.insert(device, occupant);
         self.timers.set(Timer::Silent(device), now.time.after(SILENCE_MAX));
         self.event.sequence += 1;
+        if weak {
+            self.weak.insert(device);
+        } else {
+            self.weak.remove(&device);
+        }
+        let moved = self.spare_weak().into_iter().filter(|other| *other != device);
+        let moved = moved.filter_map(|other| self.roster_node(other)).collect();
         if let Some(node) = self.roster_node(device) {
-            self.send_all(None, Message::Joined { event: self.event, node });
+            self.send_all(None, Message::Joined { event: self.event, node, moved });
         }
         self.connections.insert(connection, device);
         let members = self.facts.members.values().map(|member| &member.card);
@@ -305,6 +318,11 @@ impl<C: Clone + PartialEq> Room<C> {
                 && self.tree.reclaim(device, claim.address, claim.join_number, gathering)
         });
         reclaimed || self.tree.join(device).is_some()
+    }
+
+    /// Who changed seats for the sake of weak devices. Nobody while it isn't known who will sit below whom.
+    fn spare_weak(&mut self) -> Vec<DeviceId> {
+        if self.is_gathering() { Vec::new() } else { self.tree.spare_weak(&self.weak) }
     }
 
     fn handle_signal(&mut self, now: Now, connection: ConnectionId, to: DeviceId, payload: Bytes) {
@@ -348,7 +366,11 @@ impl<C: Clone + PartialEq> Room<C> {
     fn unseat(&mut self, now: Now, device: DeviceId) {
         let Some(occupant) = self.occupants.remove(&device) else { return };
         self.timers.stop(Timer::Silent(device));
-        let moved = self.tree.remove(device, self.is_gathering());
+        self.weak.remove(&device);
+        let mut moved = self.tree.remove(device, self.is_gathering());
+        let changed = self.spare_weak();
+        moved.retain(|device| !changed.contains(device));
+        moved.extend(changed);
         let moved = moved.into_iter().filter_map(|device| self.roster_node(device)).collect();
         self.event.sequence += 1;
         self.send_all(Some(device), Message::Removed { event: self.event, device, moved });

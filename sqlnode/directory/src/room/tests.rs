@@ -103,7 +103,7 @@ impl Stage {
     fn attach(&mut self, connection: u64, number: u8, presence_epoch: u64, claim: Option<Claim>) {
         let identity = Identity { account: account(number), device: device(number) };
         let (connection, presence_epoch) = (ConnectionId(connection), PresenceEpoch(presence_epoch));
-        self.at(START, Input::Attach { connection, identity, presence_epoch, claim });
+        self.at(START, Input::Attach { connection, identity, presence_epoch, claim, weak: false });
     }
 
     fn join(&mut self, number: u8) {
@@ -404,9 +404,9 @@ impl Told {
     /// Applies what was said, as a device does. False: it was the last word.
     fn hear(&mut self, message: &Message<u8>) -> bool {
         match message {
-            Message::Joined { event, node } => {
+            Message::Joined { event, node, moved } => {
                 self.step(*event);
-                self.put(node);
+                moved.iter().chain([node]).for_each(|node| self.put(node));
             }
             Message::Removed { event, device, moved } => {
                 self.step(*event);
@@ -457,7 +457,7 @@ fn whatever_devices_do_everybody_knows_the_same_roster() {
                     let identity = Identity { account: account(number), device: device(number) };
                     let connection = ConnectionId(connections);
                     let presence_epoch = PresenceEpoch(epoch);
-                    stage.at(now, Input::Attach { connection, identity, presence_epoch, claim });
+                    stage.at(now, Input::Attach { connection, identity, presence_epoch, claim, weak: false });
                 }
                 4 | 5 => {
                     if let Some(connection) = known {

@@ -390,3 +390,26 @@ async fn a_device_is_told_of_ice_servers_and_again_before_its_credential_ends() 
     });
     assert!(renewed.await.expires_at_us > ends);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mobile_and_a_device_that_asks_for_it_get_seats_at_the_leaves() {
+    let cluster = Cluster::new().await;
+    let (one, two) = (cluster.start(1).await, cluster.start(2).await);
+    let mut devices = vec![one.sign_up("ann").await];
+    let pool = one.pool(&devices[0], &[]).await;
+    for number in 1..10 {
+        let kind = if number == 3 { wire::DeviceType::Mobile } else { wire::DeviceType::Desktop };
+        let device = TestDevice { kind, weak: (number == 6).then_some(true), ..TestDevice::new("another") };
+        devices.push(one.login("ann", PASSWORD, &device).await.unwrap());
+    }
+    // These three sit in the panel below which the tenth is seated. Two of them come through the other node.
+    let panel = [0, 3, 6].map(|number| &devices[number]);
+    let mut streams = vec![devices[0].open(&one, &pool).await.unwrap()];
+    for device in &devices[1..] {
+        streams.push(device.open(&two, &pool).await.unwrap());
+    }
+    assert_eq!(panel.map(|device| streams[8].place(device).path[..] == [2]), [true; 3]);
+    streams[8].until_present(&devices.iter().collect::<Vec<_>>()).await;
+    assert_eq!(panel.map(|device| streams[8].place(device).path[..] == [2]), [true, false, false]);
+    assert_eq!(streams[8].roster, streams[9].roster);
+}

@@ -287,6 +287,8 @@ pub(super) struct TestDevice {
     pub key: SigningKey,
     pub exchange_key: [u8; 32],
     pub key_number: u64,
+    pub kind: wire::DeviceType,
+    pub weak: Option<bool>,
 }
 
 impl TestDevice {
@@ -294,7 +296,14 @@ impl TestDevice {
         let (mut seed, mut exchange_key) = ([0; 32], [0; 32]);
         getrandom::fill(&mut seed).unwrap();
         getrandom::fill(&mut exchange_key).unwrap();
-        Self { name: name.into(), key: SigningKey::from_bytes(&seed), exchange_key, key_number: 1 }
+        Self {
+            name: name.into(),
+            key: SigningKey::from_bytes(&seed),
+            exchange_key,
+            key_number: 1,
+            kind: wire::DeviceType::Desktop,
+            weak: None,
+        }
     }
 
     /// The device's exchange key, as it signs it.
@@ -314,7 +323,7 @@ impl TestDevice {
         let signed = [&b"rockpool 2026 device registration v1\0"[..], &challenge, &self.exchange_key].concat();
         wire::DeviceClaim {
             name: self.name.clone(),
-            r#type: wire::DeviceType::Desktop.into(),
+            r#type: self.kind.into(),
             signing_key: self.key.verifying_key().to_bytes().to_vec().into(),
             challenge,
             proof: self.key.sign(&signed).to_bytes().to_vec().into(),
@@ -359,7 +368,7 @@ impl Login {
         last_place: Option<wire::Place>,
     ) -> Result<Stream, Status> {
         let (up, messages) = mpsc::channel(16);
-        let open = wire::Open { pool_id: pool.to_vec().into(), last_place };
+        let open = wire::Open { pool_id: pool.to_vec().into(), last_place, weak: self.keys.weak };
         up.send(wire::ToCluster { kind: Some(to_cluster::Kind::Open(open)) }).await.unwrap();
         let attach = async {
             let mut down = node.signalling().attach(self.asks(ReceiverStream::new(messages))).await?.into_inner();

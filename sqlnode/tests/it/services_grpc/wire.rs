@@ -91,7 +91,8 @@ async fn a_stream_that_breaks_the_rules_is_ended_with_a_reason_and_others_go_on(
 
     let oversized = bob.open(&node, &pool).await.unwrap();
     oversized.signal(&ann.device_id(), &vec![0; SIGNAL_BYTES_MAX + 1]).await;
-    let open_twice = wire::to_cluster::Kind::Open(wire::Open { pool_id: pool.clone().into(), last_place: None });
+    let open_twice =
+        wire::to_cluster::Kind::Open(wire::Open { pool_id: pool.clone().into(), last_place: None, weak: None });
     assert_eq!(status_of(oversized).await.code(), Code::InvalidArgument);
     let twice = bob.open(&node, &pool).await.unwrap();
     twice.send(open_twice).await;

@@ -193,7 +193,7 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
     ];
     let last_place = Some(Place { path: vec![1, 0].into(), seat: 1, join_number: 1, lease_epoch: 1 });
     let stream = [
-        to_cluster::Kind::Open(Open { pool_id: pool, last_place }),
+        to_cluster::Kind::Open(Open { pool_id: pool, last_place, weak: Some(true) }),
         to_cluster::Kind::Signal(Signal { to_device_id: device, payload: "x".into(), ..Default::default() }),
         to_cluster::Kind::Ping(Ping { nonce: 1 }),
     ];

@@ -15,7 +15,9 @@ pub(super) fn input(message: Message<Card>) -> Option<Input> {
             members: members.into_iter().map(Arc::unwrap_or_clone).collect(),
             absence: None,
         }),
-        Message::Joined { event, node: joined } => Some(step(event, vec![node(&joined)], None)),
+        Message::Joined { event, node: joined, moved } => {
+            Some(step(event, moved.iter().chain([&joined]).map(node).collect(), None))
+        }
         Message::Removed { event, device, moved } => Some(step(event, moved.iter().map(node).collect(), Some(device))),
         Message::Roster(roster) => Some(Input::RosterChanged(RosterChange::Whole(table(&roster)))),
         Message::Signal { from, payload, .. } => Some(Input::Signal { from, payload }),
@@ -28,8 +30,8 @@ pub(super) fn input(message: Message<Card>) -> Option<Input> {
 pub(super) fn claim(message: &Message<Card>, device: DeviceId) -> Option<Claim> {
     let (event, nodes) = match message {
         Message::Welcome { roster, .. } | Message::Roster(roster) => (roster.event, &roster.nodes[..]),
-        Message::Joined { event, node } => (*event, std::slice::from_ref(node)),
-        Message::Removed { event, moved, .. } => (*event, &moved[..]),
+        Message::Joined { event, node, .. } if node.device == device => (*event, std::slice::from_ref(node)),
+        Message::Joined { event, moved, .. } | Message::Removed { event, moved, .. } => (*event, &moved[..]),
         _ => return None,
     };
     let own = nodes.iter().find(|node| node.device == device)?;

@@ -317,7 +317,7 @@ impl World {
         self.room_input(node, pool, news)?;
         let told = ownership::Input::Told { pool: pool_id(pool), lease_epoch, change_number };
         self.keeper_input(node, told)?;
-        self.room_input(node, pool, Input::Attach { connection, identity, presence_epoch, claim })?;
+        self.room_input(node, pool, Input::Attach { connection, identity, presence_epoch, claim, weak: false })?;
         if !reachable {
             // Nobody waits for it any more: dropping the line takes the device out again.
             self.room_input(node, pool, Input::Detach { connection, ending: Ending::Broken })?;

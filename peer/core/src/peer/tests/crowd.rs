@@ -1,6 +1,9 @@
 //! More devices than can all link to each other: messages go on from link to link.
 
-use super::world::{Source, World};
+use super::world::{POOL, Source, World};
+use crate::courier::{Courier, Ways};
+use crate::frame::Frame;
+use crate::overlay::Overlay;
 use crate::*;
 
 /// So many devices of different people, all present and linked as the shape of the pool has it.
@@ -77,4 +80,124 @@ fn files_are_got_from_whoever_offers_them_over_a_link_that_goes_afterwards() {
     assert!(is_linked(&world, far));
     world.run_for(60_000_000);
     assert!(!is_linked(&world, far) && world.peer(far).linked().count() <= 6);
+}
+
+fn are_linked(world: &World, one: usize, other: usize) -> bool {
+    world.peer(one).linked().any(|device| device == world.nodes[other].id)
+}
+
+/// A crowd in which so many devices have a file whose author has left, and none of them is a neighbour of device 15.
+fn far_seeders(count: usize) -> (World, EntryId, Vec<usize>) {
+    let mut world = crowd(4, 17);
+    let offer = world.offer(16, Source::new(&[("a", vec![7; 40_000])]));
+    world.run_for(1_000_000);
+    let seeders: Vec<usize> = (0..15).filter(|node| !are_linked(&world, 15, *node)).take(count).collect();
+    for seeder in &seeders {
+        let download = world.get(*seeder, offer);
+        world.run_until(30_000_000, |world| world.is_complete(*seeder, download));
+    }
+    world.kill(16);
+    settle(&mut world);
+    assert!(seeders.iter().all(|seeder| !are_linked(&world, 15, *seeder)));
+    (world, offer, seeders)
+}
+
+#[test]
+fn far_seeders_are_found_and_three_are_linked_with_also_without_the_cluster() {
+    let (mut world, offer, seeders) = far_seeders(5);
+    world.stop_cluster();
+    world.bulk_delay_us = Some(1_000_000);
+    let download = world.get(15, offer);
+    world.run_until(30_000_000, |world| {
+        world.is_complete(15, download) || seeders.iter().filter(|it| are_linked(world, 15, **it)).count() > 3
+    });
+    assert!(world.is_complete(15, download), "it made too many links");
+    let linked = |seeder: &&usize| {
+        let mut newest = world.nodes[15].events.iter().rev().take_while(|it| !matches!(it, Event::ClusterReachable(_)));
+        newest.any(|it| matches!(it, Event::LinkUp(device) if *device == world.nodes[**seeder].id))
+    };
+    assert_eq!(seeders.iter().filter(linked).count(), 3);
+    world.start_cluster();
+    settle(&mut world);
+    assert!(seeders.iter().all(|seeder| !are_linked(&world, 15, *seeder)), "the links are given back");
+}
+
+#[test]
+fn a_download_tries_every_seeder_says_when_no_link_reaches_any_and_goes_on_when_one_does() {
+    let (mut world, offer, seeders) = far_seeders(4);
+    seeders.iter().for_each(|seeder| world.cut(15, *seeder));
+    let download = world.get(15, offer);
+    world.run_for(100_000_000);
+    let told = world.nodes[15].events.iter().filter(|it| matches!(it, Event::DownloadUnreachable { seeders: 4, .. }));
+    assert_eq!(told.count(), 1);
+    world.cut.remove(&(seeders[3], 15));
+    world.run_until(120_000_000, |world| world.is_complete(15, download));
+}
+
+#[test]
+fn a_package_in_the_name_of_another_goes_no_further() {
+    let mut world = crowd(5, 3);
+    let [ann, bob, eve] = [0, 1, 2].map(|node| world.nodes[node].id);
+    let connection = world.connection(0, eve, Purpose::Control).unwrap();
+    for (source, goes_on) in [(eve, true), (bob, false)] {
+        let mut courier = Courier::new(source, 1);
+        let ways = Ways { overlay: &Overlay::Mesh, linked: &[ann] };
+        courier.send(Time(0), ways, &[bob], "frame".into(), std::time::Duration::ZERO);
+        let (_, mut package) = courier.poll_copy().unwrap();
+        package.sign(POOL, &DeviceKeys::from_secret(&world.nodes[2].keys));
+        let before = world.nodes[0].sent_bytes;
+        world.input(0, Input::Frame(connection, ChannelId::Reliable, Frame::Package(package).encode(eve)));
+        assert_eq!((world.nodes[0].sent_bytes > before, world.warnings(0).is_empty()), (goes_on, goes_on));
+    }
+}
+
+#[test]
+fn a_new_owner_that_gathers_a_crowd_costs_no_link() {
+    let mut world = crowd(6, 16);
+    let (nodes, commands) =
+        (world.peer(15).roster().nodes().copied().collect::<Vec<_>>(), world.nodes[15].link_commands);
+    let (mut back, others): (Vec<RosterNode>, Vec<_>) = nodes.iter().partition(|it| it.device == world.nodes[15].id);
+    let roster = Roster::new(2, 1, back.clone());
+    world.input(15, Input::Attached { presence_epoch: 1, roster, members: Vec::new(), absence: None });
+    for node in others {
+        back.push(node);
+        world.input(15, Input::RosterChanged(RosterChange::Whole(Roster::new(2, back.len() as u64, back.clone()))));
+        world.run_for(150_000);
+    }
+    world.run_for(60_000_000);
+    assert_eq!(world.nodes[15].link_commands, commands);
+}
+
+#[test]
+fn under_churn_nobody_has_more_than_eight_links_and_nothing_is_lost_that_anybody_has() {
+    crate::seeds::for_each_seed("under_churn", 0..1, |seed| {
+        let mut world = World::new(seed, &(1..=32).collect::<Vec<_>>());
+        let watch = |world: &mut World, us: u64| {
+            let end_us = world.now_us + us;
+            while world.now_us < end_us {
+                world.run_for(20_000);
+                assert!(world.running().iter().all(|node| world.peer(*node).linked().count() <= 8));
+            }
+        };
+        for node in 0..30 {
+            world.start(node);
+            watch(&mut world, 200_000);
+        }
+        for round in 0..20 {
+            let running = world.running();
+            let [speaker, victim] = [0; 2].map(|_| running[world.random(30) as usize]);
+            world.say(speaker, &format!("round {round}"));
+            watch(&mut world, 40_000);
+            world.kill(victim);
+            let away: Vec<usize> = (0..32).filter(|node| !running.contains(node)).collect();
+            let pause_us = world.random(1_000_000);
+            watch(&mut world, pause_us);
+            world.start(away[round % 2]);
+        }
+        watch(&mut world, 60_000_000);
+        let running = world.running();
+        let texts = world.texts(running[0]);
+        assert!(texts.len() >= 15 && running.iter().all(|node| world.texts(*node) == texts));
+        assert!(running.iter().all(|node| world.peer(*node).connecting().count() == 0));
+    });
 }

@@ -3,6 +3,7 @@
 mod campaign;
 mod conversation;
 mod crowd;
+mod history;
 mod hostile;
 mod recorded;
 mod retention;

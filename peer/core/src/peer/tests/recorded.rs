@@ -73,6 +73,8 @@ fn frames() -> Vec<Frame> {
         source_epoch: 2,
         destinations: vec![Destination { device: SENDER, visited: true }],
         lane: Some(0),
+        number: 0,
+        signature: Bytes::new(),
         hops_left: 9,
         kind: PayloadKind::Control,
         payload: Bytes::from_static(b"frame"),

@@ -202,6 +202,11 @@ impl Download {
         !self.paused && !self.ended
     }
 
+    /// The devices that it can ask just now.
+    pub(crate) fn usable_seeders(&self, now: Time) -> Vec<DeviceId> {
+        self.seeders.iter().filter(|(_, seeder)| seeder.usable(now)).map(|(device, _)| *device).collect()
+    }
+
     /// Whether this request is one of ours to this device.
     pub(crate) fn owns(&self, device: DeviceId, request: u32) -> bool {
         self.seeders.get(&device).is_some_and(|seeder| seeder.requests.contains_key(&request))

@@ -1,0 +1,45 @@
+//! A long history comes from whoever has it.
+
+use super::world::World;
+use crate::*;
+
+/// Wish 11. `make history` runs it with 100,000 messages, of which what lies beyond the log's burst comes at the log's pace.
+#[test]
+#[allow(clippy::disallowed_methods)] // A setting of the test run, not of the machine.
+fn a_late_device_gets_a_long_history_from_two_of_which_one_leaves_half_way() {
+    let count: u64 = std::env::var("ROCKPOOL_HISTORY").map_or(4_000, |count| count.parse().expect("a number"));
+    let mut world = World::new(11, &[1, 2, 3]);
+    let (author, limit_us) = (world.nodes[0].id, 3_600_000_000);
+    let has = move |node, count| move |world: &World| world.peer(node).log().length_of(author) >= count;
+    world.start(0);
+    let said: Vec<String> = (0..count).map(|number| format!("message {number}")).collect();
+    for some in said.chunks(100) {
+        some.iter().for_each(|text| world.say(0, text));
+        world.run_for(100_000);
+    }
+    world.start(1);
+    world.run_until(limit_us, has(1, count));
+
+    let (began_us, before) = (world.now_us, [0, 1].map(|node| world.nodes[node].sent_bytes));
+    // Slow until both links stand, or the first would have brought a short history alone.
+    let delay_us = std::mem::replace(&mut world.delay_us, 1_000_000);
+    world.start(2);
+    world.run_until(limit_us, World::all_linked);
+    world.run_for(1_000_000);
+    world.delay_us = delay_us;
+    world.run_until(limit_us, has(2, count / 2));
+    let sent = [0, 1].map(|node| world.nodes[node].sent_bytes - before[node]);
+    assert!(sent.iter().all(|bytes| 10 * bytes > sent[0] + sent[1]), "both have given some: {sent:?}");
+    assert!(!has(2, count)(&world));
+    world.kill(0);
+    world.run_until(limit_us, has(2, count));
+    println!("{count} messages in {} simulated seconds", (world.now_us - began_us) / 1_000_000);
+
+    assert!(world.texts(2) == said, "all are there, in order");
+    let told = world.nodes[2].events.iter().filter_map(|event| match event {
+        Event::Entry(entry) => Some(entry.id.counter),
+        _ => None,
+    });
+    assert!(told.eq(1..=count), "each was told once");
+    assert_eq!((world.peer(2).missing_entries(), world.warnings(2)), (0, Vec::new()));
+}

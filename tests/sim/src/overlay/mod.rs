@@ -1,0 +1,204 @@
+//! A run of the overlay: hundreds of devices that come, go and crash, under owners that change.
+//!
+//! ```text
+//!   owner     the shipped Room, and the roster as devices follow it        P1, P6, P7
+//!   shape     each settled roster, with the shipped links and floods       P1 to P5, P8, weak devices
+//!   traffic   a shipped Courier on each device; rosters come late          P3, P9, P10, exactly once
+//! ```
+//!
+//! The properties are listed in `docs/simulator.md`; P11 is that a seed gives the same trace twice, of which every seat is a
+//! part. There is no store, signature, negotiation or message log here, so that thousands of runs fit into a minute: runs of
+//! pools have those, with few devices.
+
+mod owner;
+mod shape;
+mod traffic;
+
+use self::owner::Owner;
+use self::shape::Shape;
+use self::traffic::Traffic;
+use crate::mutant::Mutant;
+use crate::run::{Kind, Outcome, Settings, guard};
+use crate::trace::{Trace, mark};
+use crate::world::Failure;
+use rockpool_base::{Stream, Time};
+use rockpool_directory::room::{Ending, GATHER_FOR, SILENCE_MAX};
+use rockpool_proto::DeviceId;
+use std::rc::Rc;
+use std::time::Duration;
+
+/// Between two pings of a device, at most.
+const PING_EVERY: Duration = Duration::from_secs(5);
+/// In a tree that so many have joined this one leaves, and that one takes its seat (P7).
+const PROMOTIONS: [(usize, usize, usize); 4] = [(12, 9, 12), (20, 4, 19), (27, 1, 13), (64, 1, 10)];
+
+struct World {
+    draws: Stream,
+    now: Time,
+    trace: Trace,
+    mutant: Option<Mutant>,
+    owner: Owner,
+    traffic: Traffic,
+    /// The newest that devices were told.
+    shape: Rc<Shape>,
+    /// Those yet to come, and those whose programs run.
+    unborn: Vec<DeviceId>,
+    alive: Vec<DeviceId>,
+    devices_max: usize,
+    weak_permille: u64,
+}
+
+/// Runs one sequence.
+pub(crate) fn run(seed: u64, settings: Settings) -> Outcome {
+    let mut draws = Stream::new(seed, "overlay");
+    let is_crowd = settings.kind == Some(Kind::Crowd);
+    let promotion = PROMOTIONS.get((seed % 100) as usize).filter(|_| !is_crowd);
+    let largest = [12, 40, 100, 300][draws.below(4) as usize];
+    let size = promotion.map_or(draws.between(largest / 4, largest) as usize, |(size, ..)| *size);
+    let (size, events, devices_max) = if is_crowd { (500, 200, 500) } else { (size, 16, 300) };
+    let id = |_| DeviceId((u128::from(draws.next_u64()) << 64).to_be_bytes());
+    let unborn: Vec<DeviceId> = (0..size + 3 * events).map(id).collect();
+    let mut world = World {
+        weak_permille: if promotion.is_some() { 0 } else { [0, 0, 200, 700][draws.below(4) as usize] },
+        draws,
+        now: Time(0),
+        trace: Trace::new(settings.print),
+        mutant: settings.mutant,
+        owner: Owner::new(&unborn, settings.mutant),
+        traffic: Traffic::new(seed),
+        shape: Rc::default(),
+        unborn,
+        alive: Vec::new(),
+        devices_max,
+    };
+    let failure = guard(|| {
+        world.grow(size, promotion)?;
+        (0..events).try_for_each(|_| world.churn())?;
+        world.judge()
+    });
+    Outcome::new(seed, failure, &world.trace, 0)
+}
+
+impl World {
+    fn grow(&mut self, size: usize, promotion: Option<&(usize, usize, usize)>) -> Result<(), Failure> {
+        (0..size).try_for_each(|_| self.join())?;
+        if self.weak_permille == 0 {
+            self.owner.check_joiners(&self.alive)?;
+        }
+        if let Some((_, leaver, heir)) = promotion {
+            let (seat, heir) = (self.owner.seat(self.alive[leaver - 1]), self.alive[heir - 1]);
+            self.end(leaver - 1, Ending::Closed)?;
+            if self.owner.seat(heir) != seat {
+                return Err(format!("P7: of {size}, the wrong one took the seat of joiner {leaver}"));
+            }
+        }
+        self.pass(Duration::from_secs(1))
+    }
+
+    fn join(&mut self) -> Result<(), Failure> {
+        let Some(device) = self.unborn.pop().filter(|_| self.alive.len() < self.devices_max) else { return Ok(()) };
+        if self.draws.permille(self.weak_permille) {
+            self.owner.weak.insert(device);
+        }
+        self.alive.push(device);
+        self.traffic.start(device);
+        self.owner.attach(self.now, device)
+    }
+
+    fn end(&mut self, at: usize, ending: Ending) -> Result<(), Failure> {
+        if self.alive.len() <= 2 {
+            return Ok(());
+        }
+        let device = self.alive.remove(at);
+        self.trace.line(self.now, device, format_args!("ends: {ending:?}"));
+        if ending == Ending::Broken {
+            self.trace.mark(mark::DEVICE_KILLED);
+        }
+        self.traffic.stop(device, ending == Ending::Broken);
+        self.owner.detach(self.now, device, ending)
+    }
+
+    /// A package sets out, and while it is on its way something happens.
+    fn churn(&mut self) -> Result<(), Failure> {
+        let destinations = self.draws.between(1, 5);
+        self.traffic.send(self.now, &self.alive, destinations);
+        let (what, together) = (self.draws.below(20), self.draws.between(1, 3));
+        if what == 0 {
+            return self.change_owner();
+        }
+        for _ in 0..together {
+            // Often one of the oldest: they sit high up.
+            let among = if self.draws.permille(400) { self.alive.len().min(9) } else { self.alive.len() };
+            let at = self.draws.below(among as u64) as usize;
+            match what {
+                1..=9 => self.join()?,
+                10..=15 => self.end(at, Ending::Closed)?,
+                _ => self.end(at, Ending::Broken)?,
+            }
+        }
+        let longest_ms = if self.draws.permille(300) { 4_000 } else { 200 };
+        let pause = Duration::from_millis(self.draws.between(1, longest_ms));
+        self.pass(pause)
+    }
+
+    /// Devices come back with their claims in any order, a stranger among them, and some when the tree has been settled.
+    fn change_owner(&mut self) -> Result<(), Failure> {
+        self.trace.mark(mark::ROOM_TAKEN_OVER);
+        self.trace.line(self.now, "room", format_args!("has a new owner"));
+        self.owner.succeed(self.now);
+        let mut order = self.alive.clone();
+        order.sort_by_cached_key(|_| self.draws.next_u64());
+        let (late, early) = order.split_at(self.draws.below(order.len() as u64 / 2) as usize);
+        let (first, second) = early.split_at(early.len() / 2);
+        first.iter().try_for_each(|device| self.owner.attach(self.now, *device))?;
+        self.join()?;
+        second.iter().try_for_each(|device| self.owner.attach(self.now, *device))?;
+        // Devices keep the shape that they had for this long.
+        self.advance(GATHER_FOR)?;
+        self.pass(Duration::from_millis(500))?;
+        late.iter().try_for_each(|device| self.owner.attach(self.now, *device))?;
+        self.pass(Duration::from_millis(100))
+    }
+
+    /// Tells the devices what has changed, and lets time pass.
+    fn pass(&mut self, time: Duration) -> Result<(), Failure> {
+        if self.owner.roster != self.shape.roster {
+            self.shape = Rc::new(Shape::checked(self.owner.roster.clone(), &self.owner.weak)?);
+            for (device, seat) in self.shape.roster.nodes().filter_map(|node| Some((node.device, node.place?))) {
+                [device.as_bytes(), seat.path().slots(), &[seat.seat()]].iter().for_each(|it| self.trace.bytes(it));
+            }
+            self.trace.line(
+                self.now,
+                "room",
+                format_args!("seats {} on {} levels", self.shape.links.len(), self.shape.levels),
+            );
+            self.traffic.tell(self.now, &self.shape);
+        }
+        self.advance(time)
+    }
+
+    fn advance(&mut self, time: Duration) -> Result<(), Failure> {
+        self.now = self.now.after(time);
+        self.traffic.run_until(self.now, &mut self.trace)?;
+        self.owner.tick(self.now, &self.alive)
+    }
+
+    /// Once the dead have lost their seats and packages were repeated.
+    fn judge(&mut self) -> Result<(), Failure> {
+        let quiet_at = self.now.after(SILENCE_MAX + 2 * PING_EVERY);
+        while self.now < quiet_at {
+            self.pass(PING_EVERY)?;
+        }
+        self.alive.sort();
+        if !self.shape.links.keys().eq(&self.alive) {
+            return Err("P1: the roster names others than those who are there".into());
+        }
+        self.traffic.check_arrived()?;
+        for _ in 0..3 {
+            let [source, dead] = [0; 2].map(|_| self.alive[self.draws.below(self.alive.len() as u64) as usize]);
+            self.shape.check_distances(source)?;
+            self.shape.check_flood(source, Some(dead).filter(|dead| *dead != source), self.mutant)?;
+        }
+        self.traffic.check_settled(self.now, &self.alive, self.shape.levels, &mut self.trace)
+    }
+}

@@ -1,0 +1,187 @@
+//! The pool's room under one owner after the other, and the roster that a device makes of what it says.
+
+use crate::mutant::Mutant;
+use crate::world::Failure;
+use rockpool_base::{Now, Time};
+use rockpool_directory::room::{
+    self, Claim, ConnectionId, Ending, Facts, Identity, Input, Member, Message, Output, Room, RosterEvent, SILENCE_MAX,
+};
+use rockpool_overlay::Address;
+use rockpool_peer_core::{Roster, RosterChange, RosterNode};
+use rockpool_proto::{AccountId, DeviceId, LeaseEpoch, PresenceEpoch};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Seats don't depend on whose a device is.
+const ACCOUNT: AccountId = AccountId([1; 16]);
+/// Where joiners sit while nobody leaves (P7).
+const JOINERS: [(usize, &[u8], u32); 9] = [
+    (1, &[2], 0),
+    (9, &[0], 2),
+    (10, &[2, 1], 0),
+    (16, &[2, 1], 1),
+    (29, &[2, 0, 1], 0),
+    (63, &[0, 0, 0], 2),
+    (64, &[2, 1, 1, 1], 0),
+    (136, &[2, 1, 1, 1, 1], 0),
+    (280, &[2, 1, 1, 1, 1, 1], 0),
+];
+
+pub(super) struct Owner {
+    room: Room<()>,
+    facts: Facts<()>,
+    lease_epoch: u64,
+    mutant: Option<Mutant>,
+    /// Each device's newest connection, whose number is its presence epoch as well.
+    connections: BTreeMap<DeviceId, ConnectionId>,
+    last_connection: u64,
+    pinged_at: Time,
+    claims: BTreeMap<DeviceId, Claim>,
+    pub(super) weak: BTreeSet<DeviceId>,
+    /// Made of the events, one after the other.
+    pub(super) roster: Roster,
+    /// The last of them.
+    event: Option<RosterEvent>,
+}
+
+impl Owner {
+    pub(super) fn new(devices: &[DeviceId], mutant: Option<Mutant>) -> Owner {
+        let member = Member { devices: devices.iter().copied().collect(), card: () };
+        let facts = Facts { members: [(ACCOUNT, member)].into(), ..Facts::default() };
+        let mut room = Room::new(at(Time(0)), LeaseEpoch(1), false);
+        room.handle_input(at(Time(0)), Input::Facts(facts.clone()));
+        let (connections, last_connection, pinged_at, claims, weak, roster, event) = Default::default();
+        Owner {
+            room,
+            facts,
+            lease_epoch: 1,
+            mutant,
+            connections,
+            last_connection,
+            pinged_at,
+            claims,
+            weak,
+            roster,
+            event,
+        }
+    }
+
+    /// The owner vanishes with all that it knew, and the next one opens the room.
+    pub(super) fn succeed(&mut self, now: Time) {
+        self.lease_epoch += 1;
+        self.room = Room::new(at(now), LeaseEpoch(self.lease_epoch), true);
+        self.room.handle_input(at(now), Input::Facts(self.facts.clone()));
+    }
+
+    pub(super) fn attach(&mut self, now: Time, device: DeviceId) -> Result<(), Failure> {
+        self.last_connection += 1;
+        let (connection, presence_epoch) = (ConnectionId(self.last_connection), PresenceEpoch(self.last_connection));
+        self.connections.insert(device, connection);
+        let (claim, weak) = (self.claims.get(&device).copied(), self.weak.contains(&device));
+        let identity = Identity { account: ACCOUNT, device };
+        self.input(now, Input::Attach { connection, identity, presence_epoch, claim, weak })
+    }
+
+    pub(super) fn detach(&mut self, now: Time, device: DeviceId, ending: Ending) -> Result<(), Failure> {
+        self.input(now, Input::Detach { connection: self.connections[&device], ending })
+    }
+
+    /// Those who live say so, and the room sees to its timers.
+    pub(super) fn tick(&mut self, now: Time, alive: &[DeviceId]) -> Result<(), Failure> {
+        if self.pinged_at.after(SILENCE_MAX / 2) <= now {
+            self.pinged_at = now;
+            for device in alive {
+                self.input(now, Input::Ping { connection: self.connections[device], nonce: 0 })?;
+            }
+        }
+        self.input(now, Input::Timeout)
+    }
+
+    pub(super) fn seat(&self, device: DeviceId) -> Option<Address> {
+        self.roster.node(device)?.place
+    }
+
+    pub(super) fn check_joiners(&self, joiners: &[DeviceId]) -> Result<(), Failure> {
+        for (number, slots, seat) in JOINERS {
+            if joiners.get(number - 1).is_some_and(|device| self.seat(*device) != Address::from_slots(slots, seat)) {
+                return Err(format!("P7: joiner {number} doesn't sit at {slots:?} {seat}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn input(&mut self, now: Time, input: Input<()>) -> Result<(), Failure> {
+        self.room.handle_input(at(now), input);
+        while let Some(output) = self.room.poll_output() {
+            if let Output::Send { message, .. } = output {
+                self.hear(message)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn hear(&mut self, message: Message<()>) -> Result<(), Failure> {
+        match message {
+            Message::Welcome { roster, .. } if Some(roster.event) == self.event => {
+                let same = roster.nodes.iter().map(node).eq(self.roster.nodes().copied());
+                if same { Ok(()) } else { Err("P1: a joiner is given another roster than the events make".into()) }
+            }
+            Message::Welcome { roster, .. } | Message::Roster(roster) => {
+                let RosterEvent { lease_epoch, sequence } = roster.event;
+                let whole = Roster::new(lease_epoch.0, sequence, roster.nodes.iter().map(node));
+                self.apply(roster.event, &roster.nodes, RosterChange::Whole(whole))
+            }
+            Message::Joined { event, node, mut moved } => {
+                self.check_moved(&moved, 0)?;
+                moved.push(node);
+                self.step(event, &moved, None)
+            }
+            Message::Removed { event, device, mut moved } => {
+                let levels = self.roster.nodes().filter_map(|node| Some(node.place?.path().level())).max();
+                self.check_moved(&moved, levels.unwrap_or(1) - 1)?;
+                if self.mutant == Some(Mutant::PromotionSkipsHole) && moved.len() > 1 {
+                    moved.pop();
+                }
+                self.step(event, &moved, Some(device))
+            }
+            Message::Ended(reason) => Err(format!("a device that lives was put out: {reason:?}")),
+            _ => Ok(()),
+        }
+    }
+
+    /// P6. Each weak device that moves may have changed seats with one more.
+    fn check_moved(&self, moved: &[room::RosterNode], promoted_max: usize) -> Result<(), Failure> {
+        let spared = moved.iter().filter(|node| self.weak.contains(&node.device)).count();
+        if moved.len() > promoted_max + 2 * spared {
+            return Err(format!("P6: {} devices moved where {promoted_max} may be promoted", moved.len()));
+        }
+        Ok(())
+    }
+
+    fn step(
+        &mut self,
+        event: RosterEvent,
+        nodes: &[room::RosterNode],
+        removed: Option<DeviceId>,
+    ) -> Result<(), Failure> {
+        let (lease_epoch, sequence, seated) = (event.lease_epoch.0, event.sequence, nodes.iter().map(node).collect());
+        self.apply(event, nodes, RosterChange::Step { lease_epoch, sequence, seated, removed })
+    }
+
+    fn apply(&mut self, event: RosterEvent, nodes: &[room::RosterNode], change: RosterChange) -> Result<(), Failure> {
+        for room::RosterNode { device, seated, .. } in nodes {
+            let (address, join_number) = (seated.address, seated.join_number);
+            self.claims.insert(*device, Claim { address, join_number, lease_epoch: event.lease_epoch });
+        }
+        self.event = Some(event);
+        if self.roster.apply(change) { Ok(()) } else { Err(format!("P1: {event:?} doesn't follow the one before")) }
+    }
+}
+
+fn at(time: Time) -> Now {
+    Now { time, wall_ms: 0 }
+}
+
+fn node(node: &room::RosterNode) -> RosterNode {
+    let (placement_number, place) = (node.seated.placement_number, Some(node.seated.address));
+    RosterNode { device: node.device, presence_epoch: node.presence_epoch.0, placement_number, place }
+}
