@@ -100,6 +100,7 @@ fn open(path: &Path) {
             device_type: Default::default(),
             exchange_key: None,
             revoked_at_ms: None,
+            suspended: false,
         }],
     };
     let started = Instant::now();

@@ -20,6 +20,10 @@ pub use votes::{MotionText, ProposalView};
 mod conversation;
 
 pub use self::conversation::{Marks, MessageRef, ReactionView, Search};
+mod downloads;
+
+pub use downloads::{DeletedView, ListedDownload, ListedState};
+
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -132,6 +136,17 @@ pub enum Request {
         #[serde(default)]
         allow: Allowed,
     },
+    /// Some downloads, in order of their ids: [`Reply::Downloads`]. Whoever wants all asks until an answer is empty.
+    Downloads {
+        /// The last id of the answer before.
+        #[serde(default)]
+        after: Option<String>,
+    },
+    /// Ends a download, removes what it brought and forgets it: [`Reply::Deleted`].
+    DeleteDownload {
+        /// The offer's whole id.
+        offer: String,
+    },
     /// Stops a download and keeps what has arrived: [`Reply::Done`].
     Cancel {
         /// The offer's id or an unambiguous beginning of it.
@@ -236,6 +251,10 @@ pub enum Reply {
     Contents(ContentsView),
     /// To [`Request::Send`].
     Offered(OfferView),
+    /// To [`Request::Downloads`].
+    Downloads(Vec<ListedDownload>),
+    /// To [`Request::DeleteDownload`].
+    Deleted(DeletedView),
     /// To [`Request::Get`].
     Downloaded(DownloadView),
 }

@@ -99,6 +99,18 @@ pub const LOG_ENTRY_EXTRA_BYTES: u64 = 512;
 pub const LOG_BYTES_BURST_MAX: u64 = 16 * 1024 * 1024;
 /// Bytes of one account's entries that a device takes in during a second, in the long run.
 pub const LOG_BYTES_PER_SECOND_MAX: u64 = 256 * 1024;
+/// Bytes of its own that a device may send unasked over a link at once, then `LOG_BYTES_PER_SECOND_MAX`; more is a flood.
+pub const UNASKED_BYTES_BURST_MAX: u64 = 4 * LOG_BYTES_BURST_MAX;
+/// Bytes in the signed content of a report: two headers and a few ids.
+pub const REPORT_BYTES_MAX: usize = 2 * ENTRY_HEADER_BYTES_MAX + 512;
+/// Milliseconds for which a report counts: a day.
+pub const REPORT_OPEN_MS: u64 = 24 * 60 * 60 * 1_000;
+/// Accounts whose open reports suspend a device from a pool.
+pub const STRIKES_TO_SUSPEND: usize = 3;
+/// Open reports that one account may have made in one pool.
+pub const OPEN_REPORTS_PER_MEMBER_MAX: usize = 32;
+/// Reports in one list.
+pub const REPORTS_LISTED_MAX: usize = 256;
 /// Seconds for which a pool or a device may be set to keep messages: ten years. Without a setting they are kept.
 pub const RETENTION_SECONDS_MAX: u64 = 3_650 * 24 * 60 * 60;
 /// Bytes in one frame between devices (a WebRTC message), whatever the other side would take.

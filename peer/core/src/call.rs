@@ -32,6 +32,8 @@ pub enum Call {
     Ledger(Box<LedgerRequest>),
     /// All members with all their devices.
     Members,
+    /// Take note that a device cheats.
+    Report(Box<rockpool_trust::Report>),
     /// End somebody's membership: an entry says so already.
     Remove {
         /// The account that loses its membership.
@@ -48,6 +50,8 @@ pub enum CallReply {
     Ledger(LedgerReply),
     /// Answers [`Call::Members`].
     Members(Vec<Member>),
+    /// Answers [`Call::Report`].
+    Reported,
     /// Answers [`Call::Remove`].
     Removed,
 }

@@ -389,7 +389,7 @@ fn seal_context(id: EntryId) -> Vec<u8> {
 }
 
 fn hash_of(header: &[u8]) -> EntryHash {
-    EntryHash(blake3::derive_key("rockpool 2026 entry hash v1", header))
+    EntryHash(rockpool_trust::header_hash(header))
 }
 
 fn body_hash(body: &[u8]) -> [u8; 32] {

@@ -56,6 +56,13 @@ pub enum Event {
     /// These devices were in the pool while this one was not, and messages of theirs may be missing unnoticed. Each time it
     /// replaces what was said before; nobody left means that all is known.
     MayHaveMissed(Vec<DeviceId>),
+    /// The cluster has taken this device's report of another one.
+    Reported {
+        /// The accused.
+        device: DeviceId,
+        /// What it did.
+        cheat: rockpool_trust::Cheat,
+    },
     /// The cluster is reachable again, or isn't.
     ClusterReachable(bool),
     /// The manifest of a download has come and was checked.

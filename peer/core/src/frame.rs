@@ -28,6 +28,8 @@ pub(crate) enum Frame {
     Hello { speaks: Agreement, device: DeviceId, pool: PoolId, frame_bytes_max: u32, wall_ms: u64 },
     HelloAck(Agreement),
     Have(Vec<(DeviceId, u64)>),
+    HeardRequest(Vec<DeviceId>),
+    Heard(Vec<(DeviceId, u64)>),
     EntriesRequest { device: DeviceId, first_counter: u64, last_counter: u64 },
     Entries { entries: Vec<wire::Entry>, answers: Option<DeviceId> },
     Seeding { roots: Vec<Root>, stopped: Vec<Root> },
@@ -95,6 +97,13 @@ impl Frame {
             Kind::Have(have) => {
                 let heads = have.heads.iter().map(|head| Ok((device(&head.device_id)?, head.counter)));
                 Frame::Have(heads.collect::<Result<_, FrameError>>()?)
+            }
+            Kind::HeardRequest(request) => {
+                Frame::HeardRequest(request.device_ids.iter().map(|id| device(id)).collect::<Result<_, _>>()?)
+            }
+            Kind::Heard(heard) => {
+                let heads = heard.heads.iter().map(|head| Ok((device(&head.device_id)?, head.counter)));
+                Frame::Heard(heads.collect::<Result<_, FrameError>>()?)
             }
             Kind::EntriesRequest(request) => Frame::EntriesRequest {
                 device: device(&request.device_id)?,
@@ -184,6 +193,13 @@ impl Frame {
             Frame::Have(heads) => {
                 let head = |(device, counter)| wire::ChainHead { device_id: id(device), counter };
                 Kind::Have(wire::Have { heads: heads.into_iter().map(head).collect() })
+            }
+            Frame::HeardRequest(devices) => {
+                Kind::HeardRequest(wire::HeardRequest { device_ids: devices.into_iter().map(id).collect() })
+            }
+            Frame::Heard(heads) => {
+                let head = |(device, counter)| wire::ChainHead { device_id: id(device), counter };
+                Kind::Heard(wire::Have { heads: heads.into_iter().map(head).collect() })
             }
             Frame::EntriesRequest { device, first_counter, last_counter } => {
                 Kind::EntriesRequest(wire::EntriesRequest { device_id: id(device), first_counter, last_counter })

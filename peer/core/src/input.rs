@@ -66,6 +66,8 @@ pub enum Command {
     Resume(DownloadId),
     /// Give a download up.
     Cancel(DownloadId),
+    /// Serve a finished download no longer.
+    Unseed(crate::content::Root),
     /// Leave the pool: says goodbye on all links and closes them.
     Leave,
 }

@@ -71,6 +71,8 @@ pub(crate) enum Inserted {
     TooLate,
     /// Its device, or its account, has left as much with others as it may.
     Full,
+    /// Its author did not sign it.
+    Forged,
     /// Breaks a rule; its sender is to blame.
     Refused(&'static str),
 }
@@ -261,7 +263,7 @@ impl MessageLog {
             return Inserted::Known;
         }
         if entry.verify(&author.key).is_err() {
-            return Inserted::Refused("its signature doesn't fit");
+            return Inserted::Forged;
         }
         match known {
             Some(hash) if hash == entry.hash() => return self.fill(directory, self.unseal(entry)),

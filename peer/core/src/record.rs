@@ -21,6 +21,8 @@ pub enum Table {
     Entries,
     /// The words of messages, under the same keys.
     Bodies,
+    /// By device: whether messages of it may be missing.
+    Marks,
     /// Proof that a device has signed two entries with one counter.
     Forks,
     /// The pool's commits, the keys of its epochs, and this device's state in its MLS group.
@@ -29,13 +31,14 @@ pub enum Table {
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 4] = [Table::Entries, Table::Bodies, Table::Forks, Table::Ledger];
+    pub const ALL: [Table; 5] = [Table::Entries, Table::Bodies, Table::Marks, Table::Forks, Table::Ledger];
 
     /// Its name in a store.
     pub fn name(self) -> &'static str {
         match self {
             Table::Entries => "entries",
             Table::Bodies => "bodies",
+            Table::Marks => "marks",
             Table::Forks => "forks",
             Table::Ledger => "ledger",
         }

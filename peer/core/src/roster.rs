@@ -54,6 +54,8 @@ pub struct MemberDevice {
     pub exchange_key: Option<ExchangeKey>,
     /// When it was revoked, in milliseconds since 1970-01-01 UTC. What it wrote before stays valid.
     pub revoked_at_ms: Option<u64>,
+    /// Reports have put it out of this pool for a while. What it writes stays valid.
+    pub suspended: bool,
 }
 
 /// Whether somebody belongs to the pool.
@@ -116,6 +118,7 @@ impl Member {
                 let key = DevicePublicKey::of_device(id, &device.signing_key).ok()?;
                 Some(MemberDevice {
                     name: device.name.clone(),
+                    suspended: device.suspended_until_us > 0,
                     device_type: DeviceType::from_wire(device.r#type()),
                     exchange_key: device.key_record.as_ref().and_then(|record| ExchangeKey::from_wire(record, &key)),
                     revoked_at_ms: u64::try_from(device.revoked_at_us / 1000).ok().filter(|ms| *ms > 0),
@@ -540,6 +543,7 @@ mod tests {
                 device_type: DeviceType::default(),
                 exchange_key: None,
                 revoked_at_ms: None,
+                suspended: false,
             };
             directory.put(Member {
                 account: AccountId([n; 16]),

@@ -401,6 +401,7 @@ mod tests {
             device_type: Default::default(),
             exchange_key: None,
             revoked_at_ms: None,
+            suspended: false,
         };
         let mut directory = Directory::default();
         directory.put(Member {

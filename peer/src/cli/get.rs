@@ -12,7 +12,7 @@ use super::progress::Progress;
 use super::signals::Signals;
 use super::talk::{absolute, unexpected};
 use super::{Context, paths, print};
-use crate::api::{Allowed, ApiError, ContentsView, ErrorCode, Reply, Request};
+use crate::api::{Allowed, ApiError, ContentsView, ErrorCode, ListedDownload, Reply, Request};
 use clap::Args;
 use std::io::{BufRead, IsTerminal, Write};
 use std::path::{Path, PathBuf};
@@ -45,6 +45,14 @@ pub(super) struct GetArgs {
     /// Let files be executed that their sender could execute
     #[arg(long)]
     executable: bool,
+}
+
+impl GetArgs {
+    /// The same as was asked for before.
+    pub(super) fn again(download: &ListedDownload) -> GetArgs {
+        let Allowed { hidden, executable } = download.allow;
+        GetArgs { offer: download.offer.clone(), to: download.to.clone(), yes: true, hidden, executable }
+    }
 }
 
 pub(super) async fn offers(context: &Context, args: OffersArgs) -> Result<(), ApiError> {

@@ -33,6 +33,7 @@ mod confirm;
 mod contacts;
 mod conversation;
 mod doctor;
+mod downloads;
 mod fold;
 mod get;
 mod known_pools;
@@ -44,6 +45,7 @@ mod pools;
 mod print;
 mod profile;
 mod progress;
+mod reports;
 mod search;
 mod secret;
 mod security;
@@ -164,6 +166,12 @@ enum Command {
     Withdraw(talk::OfferArgs),
     /// Download an offer; run it again to resume
     Get(get::GetArgs),
+    /// Your downloads in the open pool: list, retry, delete
+    Downloads(downloads::DownloadsArgs),
+    /// Report a device that cheats
+    Report(reports::ReportArgs),
+    /// Which devices are reported or suspended, by whom and why
+    Reports(reports::ReportsArgs),
     /// Stop a download and keep what has arrived
     Cancel(talk::CancelArgs),
     /// Leave the open pool's presence and end its process
@@ -233,6 +241,9 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Send(args) => talk::send(&context, args).await,
         Command::Withdraw(args) => talk::withdraw(&context, args).await,
         Command::Get(args) => get::get(&context, args).await,
+        Command::Downloads(args) => downloads::run(&context, args).await,
+        Command::Report(args) => reports::report(&context, args).await,
+        Command::Reports(args) => reports::reports(&context, args).await,
         Command::Cancel(args) => talk::cancel(&context, args).await,
         Command::Close => talk::close(&context).await,
     }

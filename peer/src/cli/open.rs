@@ -464,6 +464,7 @@ fn answer(reply: &Reply) -> Option<String> {
         Reply::History(messages) | Reply::Found { messages, .. } => {
             lines(messages.iter().map(print::message_in_history).collect())
         }
+        Reply::Downloads(_) | Reply::Deleted(_) => None,
         Reply::Offers(offers) if offers.is_empty() => Some("  nothing is on offer".into()),
         Reply::Offers(offers) => lines(offers.iter().map(print::offer).collect()),
         Reply::Contents(contents) => {

@@ -20,6 +20,7 @@ mod linking;
 mod pools;
 mod profiles;
 mod recovery;
+mod reports;
 mod signalling;
 
 pub use authority::{ServerAddress, fetch_authority};

@@ -66,6 +66,8 @@ impl PoolDaemon {
             Request::Withdraw { offer } => self.take_back(&offer, caller),
             Request::Contents { offer } => self.look(&offer, caller),
             Request::Get { offer, to, allow } => self.get(&offer, to, allow, caller),
+            Request::Downloads { after } => self.list_downloads(after.as_deref(), caller),
+            Request::DeleteDownload { offer } => self.delete_download(&offer, caller),
             Request::Cancel { offer, discard } => self.cancel(&offer, discard, caller),
             Request::Remove { person } => match view::find_member(&self.machine.peer, &person) {
                 Ok(account) => self.command(Command::Remove(account), Pending::Plain(caller)),
@@ -179,8 +181,8 @@ impl PoolDaemon {
         if !to.is_absolute() {
             return caller.answer(Err(ApiError::new(ErrorCode::Invalid, format!("{} is not absolute", to.display()))));
         }
-        let (id, root, name) = match view::find_offer(&self.machine.peer, offer) {
-            Ok((id, offer)) => (id, offer.manifest_root, offer.name.clone()),
+        let (id, root, name, size_bytes) = match view::find_offer(&self.machine.peer, offer) {
+            Ok((id, offer)) => (id, offer.manifest_root, offer.name.clone(), offer.size_bytes),
             Err(error) => return caller.answer(Err(error)),
         };
         if !view::own_offers_of(&self.machine.peer, root).is_empty() {
@@ -214,6 +216,9 @@ impl PoolDaemon {
         }
         self.downloads.auditing.insert(root, false);
         let whispered = self.machine.peer.log().heard(id).is_some();
+        let began_ms = self.machine.now_ms();
+        let fresh =
+            DownloadRecord { name: name.clone(), size_bytes, began_ms, whispered, ..downloads::record(id, &to, allow) };
         let (store, pool, happenings) = (self.storage.store.clone(), self.pool, self.happenings.clone());
         self.storage.workers.in_order(move || {
             let mut allow = allow;
@@ -221,7 +226,7 @@ impl PoolDaemon {
                 let known = store.download(pool, root).map_err(super::storage::store_error)?;
                 match known.filter(|known| known.to_path() == to && !known.manifest.is_empty()) {
                     Some(mut known) => {
-                        if known.state != DownloadState::Finished as i32 {
+                        if matches!(known.state(), DownloadState::Open | DownloadState::Stopped) {
                             let begun = downloads::allowed(&known);
                             if !begun.covers(allow) {
                                 return Err(downloads::begun_without(root));
@@ -231,19 +236,14 @@ impl PoolDaemon {
                         if known.state != DownloadState::Open as i32 || known.whispered != whispered {
                             known.whispered = whispered;
                             known.state = DownloadState::Open as i32;
+                            known.failure.clear();
                             (known.hidden, known.executable) = (allow.hidden, allow.executable);
                             store.put_download(pool, root, Some(&known)).map_err(super::storage::store_error)?;
                         }
                         downloads::audit(&known)
                     }
                     None => {
-                        store
-                            .put_download(
-                                pool,
-                                root,
-                                Some(&DownloadRecord { whispered, ..downloads::record(id, &to, allow) }),
-                            )
-                            .map_err(super::storage::store_error)?;
+                        store.put_download(pool, root, Some(&fresh)).map_err(super::storage::store_error)?;
                         Ok(None)
                     }
                 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::sync::Arc;
 
-use rockpool_peer_core::{Command, DownloadId, DownloadJournal, FileCommand, Input, Manifest, Root};
+use rockpool_peer_core::{Command, DownloadFailure, DownloadId, DownloadJournal, FileCommand, Input, Manifest, Root};
 use rockpool_proto::PoolId;
 
 use super::Happening;
@@ -70,23 +70,17 @@ impl PoolDaemon {
                     return;
                 };
                 let (store, pool, root) = (self.storage.store.clone(), self.pool, running.root);
+                let speed = (running.received_bytes as f64 / running.started.elapsed().as_secs_f64()) as u64;
                 self.storage.workers.in_order(move || {
-                    let completion = complete(&disk, &store, pool, root);
+                    let completion = complete(&disk, &store, pool, root, speed);
                     let _ = happenings.blocking_send(Happening::Completed(download, completion));
                 });
             }
+            // What is remembered of it changes with the failure that follows.
             FileCommand::Discard(download) => {
-                let Some(running) = self.downloads.active.get(&download) else { return };
-                let (disk, store, pool, root) =
-                    (running.disk.clone(), self.storage.store.clone(), self.pool, running.root);
-                self.storage.workers.in_order(move || {
-                    if let Some(disk) = disk {
-                        disk.discard();
-                    }
-                    if let Err(error) = store.put_download(pool, root, None) {
-                        tracing::warn!(%error, "a download that was given up is still remembered");
-                    }
-                });
+                if let Some(disk) = self.disk(download) {
+                    self.storage.workers.in_order(move || disk.discard());
+                }
             }
         }
     }
@@ -127,6 +121,9 @@ impl PoolDaemon {
                         remember(landing.folder.as_deref())?;
                         let disk = Arc::new(Download::open(&to, manifest, landing).map_err(downloads::disk_error)?);
                         let there = downloads::compare(&disk, None)?;
+                        let found = there.items.keys().copied().collect();
+                        update_record(&store, pool, root, |record| (record.looked, record.found) = (true, found))
+                            .map_err(|error| ApiError::new(ErrorCode::Disk, error))?;
                         if !there.items.is_empty() {
                             return Ok(Opened { disk, there: Some(there) });
                         }
@@ -187,8 +184,11 @@ impl PoolDaemon {
         self.storage.workers.in_order(move || {
             let forgotten = store.unfinished(pool).and_then(|records| {
                 let mut orphans = records.into_iter().filter(|(root, _)| !kept.contains(root));
-                orphans.try_for_each(|(root, record)| match downloads::discard(&record) {
-                    true => store.put_download(pool, root, None),
+                orphans.try_for_each(|(root, mut record)| match downloads::discard(&record) {
+                    true => {
+                        record.fail(&DownloadFailure::Withdrawn);
+                        store.put_download(pool, root, Some(&record))
+                    }
                     false => Ok(()),
                 })
             });
@@ -234,12 +234,15 @@ pub(super) fn update_record(
     store.put_download(pool, root, Some(&record)).map_err(|error| error.to_string())
 }
 
-fn complete(disk: &Download, store: &Store, pool: PoolId, root: Root) -> Completion {
+fn complete(disk: &Download, store: &Store, pool: PoolId, root: Root, bytes_per_second: u64) -> Completion {
     let synced = disk.sync_folders().and_then(|()| disk.set_folder_modes()).map_err(downloads::disk_error);
     let files = disk.sources();
     let kept = synced.and_then(|()| {
-        update_record(store, pool, root, |record| downloads::finish(record, files.as_deref().unwrap_or_default()))
-            .map_err(|error| ApiError::new(ErrorCode::Disk, error))
+        update_record(store, pool, root, |record| {
+            record.bytes_per_second = bytes_per_second;
+            downloads::finish(record, files.as_deref().unwrap_or_default());
+        })
+        .map_err(|error| ApiError::new(ErrorCode::Disk, error))
     });
     Completion { result: kept.map(|()| disk.top_paths()), source: files.map(|files| Source { files }) }
 }

@@ -56,6 +56,11 @@ impl PoolDaemon {
             }
             CoreEvent::LinkDown(device) => Some(Event::Unlinked(view::device(&self.machine.peer, device))),
             CoreEvent::MayHaveMissed(devices) => Some(Event::MayHaveMissed { devices: self.devices(&devices) }),
+            CoreEvent::Reported { device, cheat } => {
+                let DeviceView { device, author, .. } = view::device(&self.machine.peer, device);
+                let text = format!("{device} ({author}) {} and was reported (see: rockpool reports)", cheat.deed());
+                Some(Event::Warning { text })
+            }
             CoreEvent::ClusterReachable(_) => None,
             CoreEvent::DownloadStarted { .. } => None,
             CoreEvent::DownloadProgress { download, done_bytes, total_bytes, done_files, seeders } => {
@@ -177,7 +182,10 @@ impl PoolDaemon {
 
     fn failed(&mut self, id: DownloadId, reason: &DownloadFailure) {
         let waiters = match (self.downloads.active.remove(&id), self.downloads.looking.remove(&id)) {
-            (Some(download), _) => download.waiters,
+            (Some(download), _) => {
+                self.remember_failure(download.root, reason.clone());
+                download.waiters
+            }
             (None, Some(looking)) => looking.waiters,
             (None, None) => return,
         };

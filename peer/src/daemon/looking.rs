@@ -42,7 +42,7 @@ impl PoolDaemon {
         if let Some(record) = self.storage.store.download(self.pool, root).ok().flatten()
             && let Some(manifest) = decode(&record.manifest)
         {
-            let is_open = record.state != DownloadState::Finished as i32;
+            let is_open = matches!(record.state(), DownloadState::Open | DownloadState::Stopped);
             let begun = is_open.then(|| BegunView { to: record.to_path(), allow: allowed(&record) });
             return Some((manifest, begun));
         }

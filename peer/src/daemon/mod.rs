@@ -21,6 +21,7 @@
 //! | `offers` | hashing and offering, withdrawing what changed |
 //! | `looking` | what is in an offer, before anything of it comes |
 //! | `downloads` | what is remembered of downloads, and who waits for them |
+//! | `download_list` | listing and deleting them |
 //! | `disk` | the machine's file commands |
 //! | `events`, `view` | what people are told, and how it looks |
 //! | `own_devices` | a device that is new to one's own account |
@@ -34,6 +35,7 @@ mod calls;
 mod contacts;
 mod conversation;
 mod disk;
+mod download_list;
 mod downloads;
 mod events;
 mod links;

@@ -58,6 +58,7 @@ mod tests {
             device_type: DeviceType::Desktop,
             exchange_key: None,
             revoked_at_ms: (*seed > 100).then_some(1),
+            suspended: false,
         };
         Member {
             account: AccountId([account; 16]),

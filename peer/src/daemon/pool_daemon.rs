@@ -176,6 +176,7 @@ impl PoolDaemon {
                 let reply = answer.map(|answer| match answer {
                     Answer::Members(members) => CallReply::Members(self.take_members(&members)),
                     Answer::Ledger(reply) => CallReply::Ledger(reply),
+                    Answer::Reported => CallReply::Reported,
                     Answer::Removed => CallReply::Removed,
                 });
                 self.input(Input::Called(id, reply));

@@ -42,6 +42,8 @@ pub enum Answer {
     Ledger(LedgerReply),
     /// Answers [`Call::Members`].
     Members(Vec<meta::Member>),
+    /// Answers [`Call::Report`].
+    Reported,
     /// Answers [`Call::Remove`].
     Removed,
 }
@@ -69,6 +71,7 @@ impl ClusterPort for ClusterLine {
             match call {
                 Call::Ledger(request) => cluster.exchange(pool, &request).await.map(Answer::Ledger).map_err(failed),
                 Call::Members => cluster.members(pool.as_bytes()).await.map(Answer::Members).map_err(failed),
+                Call::Report(report) => cluster.report(&report).await.map(|_| Answer::Reported).map_err(failed),
                 Call::Remove { account, since_ms } => {
                     let left_at_us = i64::try_from(since_ms.saturating_mul(1_000)).ok();
                     let removed = cluster.remove_member(pool.as_bytes(), account.as_bytes(), left_at_us).await;

@@ -23,6 +23,8 @@
 //! that is gone or short after a crash loses its claims ([`Download::prepare`] says which). A file that was renamed
 //! just before the crash is found again by its content.
 
+mod delete;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::File;

@@ -184,13 +184,25 @@ impl Store {
         downloads.into_iter().map(|(_, bytes)| decode(&bytes, "download")).collect()
     }
 
-    /// Those that are not finished, with the manifests' roots.
+    /// The roots of so many of them, in order, behind one or from the first.
+    pub fn download_roots(&self, pool: PoolId, after: Option<Root>, limit: usize) -> Result<Vec<Root>> {
+        let table = self.database.begin_read()?.open_table(DOWNLOADS)?;
+        let from = joined(pool, &after.map(|root| [&root.0[..], &[0]].concat()).unwrap_or_default());
+        let mut roots = Vec::new();
+        for row in table.range(from.as_slice()..)?.take(limit) {
+            roots.extend(row?.0.value().strip_prefix(pool.as_bytes()).and_then(|root| Root::try_from(root).ok()));
+        }
+        Ok(roots)
+    }
+
+    /// Those that may yet be finished, with the manifests' roots.
     pub fn unfinished(&self, pool: PoolId) -> Result<Vec<(Root, DownloadRecord)>> {
         let mut unfinished = Vec::new();
         for (key, bytes) in self.scan(DOWNLOADS, pool.as_bytes())? {
             let record: DownloadRecord = decode(&bytes, "download")?;
             let root = key.get(pool.as_bytes().len()..).and_then(|root| Root::try_from(root).ok());
-            if let Some(root) = root.filter(|_| record.state != DownloadState::Finished as i32) {
+            if let Some(root) = root.filter(|_| matches!(record.state(), DownloadState::Open | DownloadState::Stopped))
+            {
                 unfinished.push((root, record));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use rockpool_peer_core::Root;
+use rockpool_peer_core::{DownloadFailure, Root};
 
 use crate::files::{FileStamp, Landing};
 
@@ -77,9 +77,40 @@ pub struct DownloadRecord {
     /// Whether files may be executed.
     #[prost(bool, tag = "11")]
     pub executable: bool,
+    /// What the offer's author called it.
+    #[prost(string, tag = "19")]
+    pub name: String,
+    /// What the offer said of its size.
+    #[prost(uint64, tag = "13")]
+    pub size_bytes: u64,
+    /// When it was first asked for, in milliseconds since 1970.
+    #[prost(uint64, tag = "14")]
+    pub began_ms: u64,
+    /// Of the run that finished it.
+    #[prost(uint64, tag = "15")]
+    pub bytes_per_second: u64,
+    /// Why it ended unfinished; empty if it did not.
+    #[prost(string, tag = "16")]
+    pub failure: String,
+    /// Whether `found` is known.
+    #[prost(bool, tag = "17")]
+    pub looked: bool,
+    /// Positions of the files that lay there before it, ascending: they are not its to delete.
+    #[prost(uint32, repeated, tag = "18")]
+    pub found: Vec<u32>,
 }
 
 impl DownloadRecord {
+    /// Notes why it goes on no longer.
+    pub fn fail(&mut self, reason: &DownloadFailure) {
+        self.failure = reason.to_string();
+        self.set_state(DownloadState::Stopped);
+        if *reason == DownloadFailure::Withdrawn {
+            self.set_state(DownloadState::Gone);
+            self.journal.clear();
+        }
+    }
+
     /// The chosen folder.
     pub fn to_path(&self) -> PathBuf {
         path_from(&self.to)
@@ -102,6 +133,8 @@ pub enum DownloadState {
     Finished = 1,
     /// Somebody stopped it. It goes on when it is asked for again.
     Stopped = 2,
+    /// Its offer is gone, and its parts with it. Kept for the list.
+    Gone = 3,
 }
 
 /// What a file looked like, and its root.

@@ -29,6 +29,8 @@ pub enum SigningContext {
     Signal,
     /// A package through the overlay.
     Package,
+    /// A device accuses another one.
+    Report,
     /// A device writes a commit of a ledger.
     Commit,
     /// An account says that the device which wrote a commit is its own.
@@ -49,6 +51,7 @@ impl SigningContext {
             SigningContext::LogEntry => b"rockpool 2026 log entry v1\0",
             SigningContext::Signal => b"rockpool 2026 signal v1\0",
             SigningContext::Package => b"rockpool 2026 package v1\0",
+            SigningContext::Report => b"rockpool 2026 report v1\0",
             SigningContext::Commit => b"rockpool 2026 commit v1\0",
             SigningContext::Introduction => b"rockpool 2026 introduction v1\0",
             SigningContext::Admission => b"rockpool 2026 admission v1\0",

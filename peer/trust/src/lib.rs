@@ -19,7 +19,9 @@ mod fingerprint;
 pub mod identity;
 mod invite;
 mod ledger;
+mod report;
 mod sequencer;
+mod strikes;
 
 pub use account::{AccountKey, AccountKeys, has_ledger};
 pub use act::{Act, EntryPin, InviteId, Motion, Rekey, Role, Rules};
@@ -29,4 +31,6 @@ pub use fingerprint::Fingerprint;
 pub use identity::{DeviceKeys, DevicePublicKey};
 pub use invite::InviteKey;
 pub use ledger::{Announcement, Change, Ledger, Moment, Outcome, Person, Proposal};
+pub use report::{Cheat, Report, ReportError, header_hash};
 pub use sequencer::{LedgerReply, LedgerRequest, Sequencer};
+pub use strikes::{Filed, Strikes};

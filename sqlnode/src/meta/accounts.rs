@@ -39,6 +39,7 @@ pub fn device_from_row(row: &Row) -> Result<Device, DbError> {
         created_at_us: row.time_us(5)?,
         revoked_at_us: row.time_us_opt(6)?,
         last_seen_us: row.time_us_opt(7)?,
+        suspended_until_us: None,
         key_record: match row.value(8)?.is_null() {
             true => None,
             false => Some(KeyRecord { number: row.count(8)?, exchange_key: row.array(9)?, signature: row.array(10)? }),
@@ -259,6 +260,7 @@ pub fn admit_device(
         key_record: Some(exchange_keys::keep(tx, proof.id, None, &proof.key_record)?),
         created_at_us: now_us,
         revoked_at_us: None,
+        suspended_until_us: None,
         last_seen_us: Some(now_us),
     };
     Ok((device, touch_pools(tx, owner)?))

@@ -73,6 +73,7 @@ impl From<Device> for wire::Device {
             signing_key: Bytes::copy_from_slice(&device.signing_key),
             created_at_us: device.created_at_us,
             revoked_at_us: device.revoked_at_us.unwrap_or_default(),
+            suspended_until_us: device.suspended_until_us.unwrap_or_default(),
             last_seen_us: device.last_seen_us.unwrap_or_default(),
             key_record: device.key_record.map(Into::into),
         }

@@ -66,6 +66,7 @@ pub fn end(
         withdrawn.extend(presence::withdraw(tx, device.id, |present| present.pool == pool)?);
     }
     retire(tx, pool, account, left_at_us)?;
+    super::reports::withdraw(tx, pool, account)?;
     let left = roles(tx, pool)?;
     if left.is_empty() {
         delete(tx, pool)?;
@@ -119,6 +120,7 @@ fn delete(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
         "DELETE FROM meta.group_infos WHERE pool_id = $1",
         "DELETE FROM meta.invites WHERE pool_id = $1",
         "DELETE FROM meta.presence_intervals WHERE pool_id = $1",
+        "DELETE FROM meta.suspensions WHERE pool_id = $1",
         "DELETE FROM meta.coordinator_leases WHERE pool_id = $1",
         "DELETE FROM meta.former_members WHERE pool_id = $1",
         "DELETE FROM meta.pools WHERE pool_id = $1",

@@ -7,6 +7,7 @@
 //!   leases                        which node owns a pool's room     sweep       what has expired goes
 //!   ledgers                       the members' own signed word on who belongs
 //!   guests, links, webauthn       accounts for a while; mailboxes for linking a device; checking passkeys
+//!   reports                       who is accused, who suspended
 //!   model, convert                the rows as values, and as they travel
 //!   rights, secrets, validate     no database: who may do what, proofs and hashes, names and ids as clients send them
 //!   passwords                     hashing them, a few at a time, in a fair order
@@ -28,6 +29,7 @@ pub mod model;
 pub(crate) mod passwords;
 pub mod pools;
 pub mod presence;
+pub mod reports;
 pub mod rights;
 pub mod schema;
 pub mod secrets;

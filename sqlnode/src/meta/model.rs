@@ -113,6 +113,8 @@ pub struct Device {
     pub revoked_at_us: Option<i64>,
     /// When it last spoke to the cluster; absent where the asker may not know.
     pub last_seen_us: Option<i64>,
+    /// Among a pool's members: until when reports keep it out of that pool.
+    pub suspended_until_us: Option<i64>,
 }
 
 /// A login session's identifier.

@@ -149,9 +149,11 @@ fn read(
         };
         members.insert(member.account.id, member);
     }
+    let suspensions = super::reports::suspensions(tx, pool)?;
     for row in tx.query(devices, &key)? {
         // When a device last spoke to the cluster is its owner's affair.
-        let device = Device { last_seen_us: None, ..device_from_row(&row)? };
+        let mut device = Device { last_seen_us: None, ..device_from_row(&row)? };
+        device.suspended_until_us = suspensions.get(&device.id).copied();
         let Some(member) = members.get_mut(&device.account) else { continue };
         // What a former member does elsewhere is nobody's affair here.
         if member.left_at_us.is_none_or(|left_us| device.created_at_us <= left_us.saturating_add(CLOCKS_DIFFER_US)) {

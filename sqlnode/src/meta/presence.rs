@@ -107,6 +107,7 @@ pub fn open(tx: &mut Tx<'_>, caller: &Caller, pool: PoolId, node: NodeId) -> Res
     }
     let expires_us = accounts::must_not_have_expired(tx, caller.account)?;
     pools::must_belong(tx, pool, caller.account)?;
+    super::reports::must_not_be_suspended(tx, pool, caller.device)?;
     let device = uuid(caller.device.as_bytes());
     let joined_at_us = tx.now_us();
     let now = time(joined_at_us);

@@ -311,6 +311,31 @@ const MIGRATIONS: &[Migration] = &[
             "CREATE INDEX spent_challenges_by_age ON meta.spent_challenges (spent_at)",
         ],
     },
+    Migration {
+        title: "reports of devices that cheat",
+        statements: &[
+            // `device_id` is the accused, `account_id` who reports.
+            "CREATE TABLE meta.reports (
+                pool_id uuid NOT NULL REFERENCES meta.pools (pool_id),
+                device_id uuid NOT NULL,
+                account_id uuid NOT NULL,
+                cheat text NOT NULL,
+                filed_at timestamptz NOT NULL,
+                content bytea NOT NULL,
+                signature bytea NOT NULL,
+                PRIMARY KEY (pool_id, device_id, account_id, cheat)
+            )",
+            "CREATE INDEX reports_by_reporter ON meta.reports (pool_id, account_id)",
+            "CREATE INDEX reports_by_age ON meta.reports (filed_at)",
+            "CREATE TABLE meta.suspensions (
+                pool_id uuid NOT NULL REFERENCES meta.pools (pool_id),
+                device_id uuid NOT NULL,
+                ends_at timestamptz NOT NULL,
+                PRIMARY KEY (pool_id, device_id)
+            )",
+            "CREATE INDEX suspensions_by_age ON meta.suspensions (ends_at)",
+        ],
+    },
 ];
 
 /// Brings the tables to this version's shape; does nothing when they have it.

@@ -19,7 +19,7 @@ struct Expiring {
 }
 
 /// Spent tokens come before the sessions that they refer to.
-const EXPIRING: [Expiring; 5] = [
+const EXPIRING: [Expiring; 7] = [
     Expiring {
         age_us: 0,
         find: "SELECT slot FROM meta.links WHERE expires_at < $1 LIMIT 100",
@@ -43,6 +43,18 @@ const EXPIRING: [Expiring; 5] = [
         find: "SELECT session_id FROM meta.sessions WHERE refresh_expires_at < $1 LIMIT 100",
         key_columns: 1,
         remove: "DELETE FROM meta.sessions WHERE session_id = $1",
+    },
+    Expiring {
+        age_us: super::reports::OPEN_US,
+        find: "SELECT pool_id, device_id, account_id, cheat FROM meta.reports WHERE filed_at < $1 LIMIT 100",
+        key_columns: 4,
+        remove: "DELETE FROM meta.reports WHERE pool_id = $1 AND device_id = $2 AND account_id = $3 AND cheat = $4",
+    },
+    Expiring {
+        age_us: 30 * DAY_US,
+        find: "SELECT pool_id, device_id FROM meta.suspensions WHERE ends_at < $1 LIMIT 100",
+        key_columns: 2,
+        remove: "DELETE FROM meta.suspensions WHERE pool_id = $1 AND device_id = $2",
     },
     Expiring {
         age_us: 365 * DAY_US,

@@ -22,6 +22,7 @@ mod passkeys;
 mod pools;
 mod profiles;
 mod recovery;
+mod reports;
 mod sign_ups;
 mod throttle;
 
@@ -39,6 +40,7 @@ use rockpool_proto::meta::v1::passkeys_server::PasskeysServer;
 use rockpool_proto::meta::v1::pools_server::PoolsServer;
 use rockpool_proto::meta::v1::profiles_server::ProfilesServer;
 use rockpool_proto::meta::v1::recovery_server::RecoveryServer;
+use rockpool_proto::meta::v1::reports_server::ReportsServer;
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_trust::Sequencer;
 use tonic::metadata::MetadataMap;
@@ -109,6 +111,7 @@ impl Services {
             .add_service(RecoveryServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(AccountsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(CheckupServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(ReportsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PoolsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

@@ -37,6 +37,8 @@ pub enum Mutant {
     PresenceUnfenced,
     /// Devices take an entry for durable when they begin to write it.
     ToldEarly,
+    /// The cluster counts a report that is sent again as another strike.
+    StrikeCountedTwice,
     /// Devices don't learn that somebody is no member any more.
     FormerMemberHeard,
     /// Now and then somebody misses an event of the roster.
@@ -58,6 +60,7 @@ impl Mutant {
             Mutant::TwoOwners
             | Mutant::PresenceUnfenced
             | Mutant::ToldEarly
+            | Mutant::StrikeCountedTwice
             | Mutant::FormerMemberHeard
             | Mutant::RosterEventLost => Kind::Pool,
         }

@@ -60,6 +60,7 @@ marks! {
     FULL_DISK: "a full disk stopped a node",
     GHOST: "a device went to another pool and left a stream behind",
     HANDED_OVER: "leadership was handed over",
+    SUSPENDED: "three reports suspended a cheat",
     IMPATIENT: "a client ran out of patience",
     JOINED: "a node joined under load",
     JUMPED: "a clock jumped",

@@ -124,6 +124,13 @@ fn an_owner_that_goes_on_with_a_lost_room_is_convicted() {
 }
 
 #[test]
+fn a_strike_counted_twice_is_convicted() {
+    let settings = Settings { mutant: Some(Mutant::StrikeCountedTwice), ..Settings::default() };
+    let failure = (1..=40).find_map(|seed| run(seed, settings).failure).expect("convicted");
+    assert!(failure.contains("strikes were counted"), "{failure}");
+}
+
+#[test]
 fn presence_that_is_not_fenced_is_convicted() {
     assert!(convicted(Mutant::PresenceUnfenced));
 }

@@ -89,6 +89,7 @@ fn member(account: AccountId, person: &Person, claim: Option<&Member>) -> Member
             device_type: claim.map(|claim| claim.device_type).unwrap_or_default(),
             exchange_key: claim.and_then(|claim| claim.exchange_key),
             revoked_at_ms: revoked.into_iter().chain(claim.and_then(|claim| claim.revoked_at_ms)).min(),
+            suspended: claim.is_some_and(|claim| claim.suspended),
         }
     };
     Member {

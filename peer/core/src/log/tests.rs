@@ -29,6 +29,7 @@ fn member(n: u8, revoked_at_ms: Option<u64>) -> Member {
         device_type: Default::default(),
         exchange_key: None,
         revoked_at_ms,
+        suspended: false,
     };
     Member {
         account: AccountId([n; 16]),
@@ -173,7 +174,7 @@ fn altered_and_forged_entries_are_refused() {
         header.device_id = Bytes::copy_from_slice(keys(2).device_id().as_bytes());
     });
     let forged = StoredEntry::from_wire(POOL, forged).unwrap();
-    assert!(matches!(log.insert(&directory, forged, 5_000), Inserted::Refused(_)));
+    assert!(matches!(log.insert(&directory, forged, 5_000), Inserted::Forged));
     // With another body.
     let other = wire::Entry { body: chain(2, 1)[0].to_wire().body, ..honest.to_wire() };
     assert_eq!(StoredEntry::from_wire(POOL, other), Err(EntryError::WrongBody));

@@ -43,6 +43,10 @@ impl Peer {
             Command::Pause(download) => self.files.set_paused(now.time, download, true).map(|()| Some(Reply::Done)),
             Command::Resume(download) => self.files.set_paused(now.time, download, false).map(|()| Some(Reply::Done)),
             Command::Cancel(download) => self.files.cancel(download).map(|()| Some(Reply::Done)),
+            Command::Unseed(root) => {
+                self.unseed(root);
+                Ok(Some(Reply::Done))
+            }
             Command::Leave => {
                 self.leave(now);
                 Ok(Some(Reply::Done))

@@ -231,6 +231,11 @@ impl Peer {
     /// Stops serving an own offer.
     pub(super) fn stop_offer(&mut self, now: Time, id: EntryId) {
         let Some(root) = self.files.own_offers.remove(&id) else { return self.refresh_seeders(now) };
+        self.release(root);
+    }
+
+    /// Serves this content only as far as something else still asks for it.
+    fn release(&mut self, root: Root) {
         let mut others = self.files.own_offers.iter().filter(|(_, open)| **open == root);
         if others.clone().any(|(id, _)| self.is_public(*id)) || self.files.seeds.contains(&root) {
             return;
@@ -238,6 +243,13 @@ impl Peer {
         match others.next() {
             Some(_) => self.stop_announcing(root),
             None => self.stop_serving(root, RefusedReason::NotSeeded),
+        }
+    }
+
+    /// Stops serving a finished download, unless this device offers the same.
+    pub(super) fn unseed(&mut self, root: Root) {
+        if self.files.seeds.remove(&root) {
+            self.release(root);
         }
     }
 
@@ -477,6 +489,7 @@ impl Peer {
                 Step::Files(command) => self.outputs.push_back(Output::Files(command)),
                 Step::Event(event) => self.event(event),
                 Step::Complete(manifest) => complete.extend(self.is_public(offer).then_some(manifest)),
+                Step::Garbled(device) => self.reporting.failed(self.now, device, rockpool_trust::Cheat::WrongBytes),
             }
         }
         for manifest in complete {

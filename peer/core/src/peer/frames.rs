@@ -6,9 +6,10 @@ use bytes::Bytes;
 use rockpool_proto::DeviceId;
 use rockpool_proto::limits::PEER_FRAME_BYTES_MAX;
 use rockpool_proto::peer::v1 as wire;
+use rockpool_trust::Cheat;
 
 use super::Peer;
-use crate::entry::{Body, EntryId, StoredEntry};
+use crate::entry::{Body, EntryError, EntryId, StoredEntry};
 use crate::event::{Event, Warning};
 use crate::frame::{Frame, FrameError};
 use crate::log::Inserted;
@@ -36,6 +37,7 @@ impl Peer {
         if !greeted && !matches!(frame, Frame::Hello { .. } | Frame::HelloAck { .. }) {
             return Err("it spoke before it greeted".into());
         }
+        self.reporting.received(now.time, device, &frame);
         match frame {
             Frame::Hello { speaks, device: named, pool, wall_ms, .. } => {
                 if named != device || pool != self.config.pool {
@@ -53,7 +55,7 @@ impl Peer {
                 self.answered(now, connection);
             }
             Frame::Have(heads) => {
-                self.unheard.remove(|unheard| unheard == device);
+                self.hear(device);
                 self.note_strangers(device, &heads);
                 self.exchange.handle_have(now.time, device, heads, &self.log, &self.directory);
                 self.hear_through_neighbours();
@@ -75,6 +77,8 @@ impl Peer {
             Frame::RangesRefused { request, reason } => {
                 self.files.handle_refused(now.time, device, request, reason);
             }
+            Frame::HeardRequest(devices) => self.serve_heard(device, devices),
+            Frame::Heard(heads) => self.handle_heard(device, heads),
             Frame::RangesCancel { request } => self.files.seeder.handle_cancel(device, request),
             Frame::Ping { nonce } => self.send_control(device, Frame::Pong { nonce }),
             Frame::Ledger(news) => self.handle_ledger_news(now, device, news)?,
@@ -94,6 +98,9 @@ impl Peer {
             let entry = match StoredEntry::from_wire(self.config.pool, entry) {
                 Ok(entry) => entry,
                 Err(error) => {
+                    if error == EntryError::WrongBody {
+                        self.reporting.failed(now.time, from, Cheat::BadSignature);
+                    }
                     self.refuse(from, error.to_string());
                     break;
                 }
@@ -108,7 +115,10 @@ impl Peer {
                 continue;
             }
             match self.log.insert(&self.directory, entry, now.wall_ms) {
-                Inserted::Entries(entries) => entered.extend(entries),
+                Inserted::Entries(entries) => {
+                    self.reporting.succeeded(from, Cheat::BadSignature);
+                    entered.extend(entries);
+                }
                 Inserted::Early => self.exchange.handle_early(from, id),
                 Inserted::UnknownAuthor => self.note_strangers(from, &[(id.device, id.counter)]),
                 Inserted::Known | Inserted::TooLate => {}
@@ -117,6 +127,11 @@ impl Peer {
                     if self.full_told.insert(id.device) {
                         self.warn(Warning::Full(id.device));
                     }
+                    break;
+                }
+                Inserted::Forged => {
+                    self.reporting.failed(now.time, from, Cheat::BadSignature);
+                    self.refuse(from, EntryError::BadSignature.to_string());
                     break;
                 }
                 Inserted::Refused(reason) => {
@@ -163,6 +178,7 @@ impl Peer {
         if id.device == self.device_id() {
             return self.stop_writing(id);
         }
+        self.reporting.failed(self.now, id.device, Cheat::Fork);
         if self.forks_told.insert(id.device) {
             self.warn(Warning::Equivocation(id));
         }

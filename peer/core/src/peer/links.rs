@@ -335,6 +335,7 @@ impl Peer {
         if connection.purpose == Purpose::Control {
             self.presence_changed = true;
             self.event(Event::LinkUp(device));
+            self.reporting.link_up(device);
             self.negotiation.set_ready(now, device);
             if let Some(trust) = &mut self.trust {
                 trust.link_up(now.time, device);
@@ -363,6 +364,7 @@ impl Peer {
         let channel = self.links.get(&device).and_then(|link| link.control.as_ref());
         if let Some(channel) = channel.filter(|channel| channel.is_ready()) {
             let connection = channel.connection;
+            self.reporting.sent(self.now, device, &frame);
             let message = frame.encode(self.device_id());
             self.send(connection, vec![message]);
         }

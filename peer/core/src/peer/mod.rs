@@ -16,10 +16,12 @@ mod commits;
 mod conversation;
 mod files;
 mod frames;
+mod hearsay;
 mod ledger;
 mod links;
 mod members;
 mod packages;
+mod reporting;
 mod seeking;
 mod strangers;
 #[cfg(test)]
@@ -35,10 +37,12 @@ use rockpool_proto::limits::{LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 
 use self::files::Files;
+use self::hearsay::Hearsay;
 use self::ledger::Trust;
 use self::links::{Link, SIGNALS_BURST_MAX, SIGNALS_PER_SECOND_MAX};
 use self::members::Members;
 use self::packages::Packages;
+use self::reporting::Reporting;
 use self::seeking::Seeking;
 use self::strangers::Strangers;
 use self::wiring::Wiring;
@@ -122,6 +126,8 @@ pub struct Peer {
     members: Members,
     /// Whose messages may be missing.
     unheard: Unheard,
+    hearsay: Hearsay,
+    reporting: Reporting,
     /// The cluster has said who was here while we were not.
     knows_absence: bool,
     attached: bool,
@@ -151,6 +157,7 @@ impl Peer {
     /// A peer that knows what an earlier run knew.
     pub fn new(now: Now, config: Config, mut restored: Restored) -> Peer {
         let me = config.keys.device_id();
+        let unheard = Unheard::open(now.time, &*restored.view);
         let mut directory = Directory::default();
         let trust = Trust::open(&config, &mut restored, &mut directory);
         let log = MessageLog::open(config.pool, me, restored.view, &directory, now.wall_ms);
@@ -174,7 +181,9 @@ impl Peer {
             windows: BTreeMap::new(),
             strangers: Strangers::new(config.seed.stream("calls")),
             members: Members::new(config.seed.stream("removals")),
-            unheard: Unheard::default(),
+            unheard,
+            hearsay: Hearsay::default(),
+            reporting: Reporting::new(config.seed.stream("reports")),
             knows_absence: false,
             attached: false,
             left: false,
@@ -296,6 +305,7 @@ impl Peer {
             self.strangers_timeout(),
             self.removing_timeout(),
             self.unheard.poll_timeout(),
+            self.reporting_timeout(),
             self.wiring.poll_timeout(),
             self.packages.poll_timeout(),
             self.seeking.look_at,
@@ -346,6 +356,8 @@ impl Peer {
                 break;
             }
         }
+        self.settle_reporting(now);
+        self.settle_marks();
         self.settle_strangers(now);
         self.settle_removing(now);
         self.settle_commits(now);
@@ -384,6 +396,7 @@ impl Peer {
             }
         }
         self.look_for_strangers();
+        self.drop_suspended();
         self.rewire(now);
         self.forget_absent();
         self.refresh_seeders(now.time);
@@ -420,9 +433,11 @@ impl Peer {
         }
     }
 
-    /// Whether a device was revoked, or its owner is no member, or never was: there are no links with it.
+    /// Whether a device was revoked or suspended, or its owner is no member, or never was: there are no links with it.
     fn is_out(&self, device: DeviceId) -> bool {
-        self.directory.silent_since_ms(device).is_some() || self.ledger().is_some_and(|ledger| !ledger.admits(device))
+        self.is_suspended(device)
+            || self.directory.silent_since_ms(device).is_some()
+            || self.ledger().is_some_and(|ledger| !ledger.admits(device))
     }
 
     /// A device is present if the roster or a standing link says so.

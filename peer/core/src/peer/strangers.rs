@@ -88,7 +88,10 @@ impl Peer {
     }
 
     pub(super) fn handle_called(&mut self, now: Now, id: CallId, result: Result<CallReply, CallError>) {
-        if self.handle_ledger_called(now, id, &result) || self.handle_removed(now, id, &result) {
+        if self.handle_ledger_called(now, id, &result)
+            || self.handle_removed(now, id, &result)
+            || self.handle_reported(now, id, &result)
+        {
             return;
         }
         if self.strangers.asked.take_if(|asked| *asked == id).is_none() {

@@ -165,7 +165,7 @@ impl Peer {
     /// Says of devices of ours that were revoked which of their entries was the last one. What we don't know would be lost to
     /// everybody, so this waits until all who were here while we were not have said what they have.
     fn vouch(&mut self) {
-        let knows_all = self.attached && self.knows_absence && self.unheard.devices().is_empty();
+        let knows_all = self.attached && self.knows_absence && !self.unheard.has_recent();
         if !self.writing.owes_vouch || !knows_all || self.left || self.is_out(self.device_id()) {
             return;
         }

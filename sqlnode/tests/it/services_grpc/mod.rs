@@ -11,6 +11,7 @@ mod lines;
 mod passkeys;
 mod plans;
 mod pools;
+mod reports;
 mod rooms;
 mod support;
 mod takeover;

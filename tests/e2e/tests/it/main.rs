@@ -9,6 +9,7 @@ mod conversation;
 mod documents;
 mod folders;
 mod ledgers;
+mod lists;
 mod nat;
 mod operator;
 mod people;

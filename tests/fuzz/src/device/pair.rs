@@ -35,6 +35,7 @@ static MEMBERS: LazyLock<[Member; 2]> = LazyLock::new(|| {
             device_type: DeviceType::Desktop,
             exchange_key: None,
             revoked_at_ms: None,
+            suspended: false,
         }],
     })
 });

@@ -119,7 +119,7 @@ impl World {
         self.device_input(device, Input::Command(command, Command::Say(text.into())))
     }
 
-    fn offer(&mut self, device: usize) -> Result<(), Failure> {
+    pub(super) fn offer(&mut self, device: usize) -> Result<(), Failure> {
         let mut content = vec![0; self.acts.between(1, FILE_BYTES_MAX) as usize];
         blake3::Hasher::new().update(&self.acts.next_u64().to_be_bytes()).finalize_xof().fill(&mut content);
         let manifest = self.devices[device].files.add(content).map_err(|error| error.to_string())?;

@@ -336,6 +336,7 @@ impl World {
                 let answer = Err(rockpool_peer_core::CallError::Unavailable);
                 self.later_device(20_000, device, Input::Called(call, answer));
             }
+            Output::Call(call, Call::Report(report)) => self.report(device, call, &report)?,
             Output::Link(command) => self.link(device, command),
             Output::Send(connection, channel, frames) => self.send(device, connection, channel, frames),
             Output::Persist { sequence, records } => {
@@ -380,6 +381,7 @@ impl World {
                         self.devices[device].getting.retain(|_, (_, name)| *name != Some(download));
                     }
                     Event::LinkDown(_) => self.devices[device].links_lost += 1,
+                    Event::Warning(_) if self.cheats.have_begun() => {}
                     // Everybody here is honest, and no disk lies.
                     Event::Warning(
                         warning @ (Warning::Equivocation(_)

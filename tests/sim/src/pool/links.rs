@@ -26,6 +26,12 @@ impl Links {
         self.ends.contains_key(&end)
     }
 
+    /// A device's end of its control connection to another one.
+    pub(super) fn control(&self, from: usize, to: usize) -> Option<ConnectionId> {
+        let between = self.ends.iter().filter(|(here, there)| (here.0, there.0) == (from, to));
+        between.map(|(here, _)| here.1).rfind(|connection| connection.purpose == rockpool_peer_core::Purpose::Control)
+    }
+
     fn is_cut(&self, one: usize, other: usize) -> bool {
         self.cut.contains(&(one.min(other), one.max(other)))
     }
@@ -90,6 +96,7 @@ impl World {
         let at = *arrival;
         let bytes = frames.iter().map(|frame| frame.len() as u64).sum();
         for frame in frames {
+            let Some(frame) = self.cheats.tamper(device, connection.purpose, frame) else { continue };
             self.at(at, Later::Frame(end, channel, frame));
         }
         self.later_device(200, device, Input::Sent(connection, channel, bytes));

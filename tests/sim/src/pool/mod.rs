@@ -22,12 +22,14 @@
 //! | `process`, `streams`, `convert` | a node's process: rooms, what keeps them, streams into them |
 //! | `tables`, `database` | what is kept, and the transactions on it |
 //! | `checks`, `verdict` | what must always hold, and what must in the end |
+//! | `cheats` | a device that cheats, and its reports |
 //! | `mutant` | the machines, with a mistake around them |
 //!
 //! Left out: what is said on the wire between devices and nodes (`sqlnode/tests` does that), revoked devices, accounts
 //! that expire, and who was there while somebody was away. Nodes' wall clocks stay within a second of each other here.
 
 mod acts;
+mod cheats;
 mod checks;
 mod convert;
 mod database;
@@ -87,5 +89,6 @@ fn play(world: &mut World) -> Result<(), Failure> {
         return Err(format!("{LIVENESS_US} us after everything was healed, {unsettled}"));
     }
     world.judge()?;
-    crate::sql::judge(&mut world.sessions.on(&mut world.cluster))
+    crate::sql::judge(&mut world.sessions.on(&mut world.cluster))?;
+    world.play_cheat()
 }

@@ -51,6 +51,7 @@ impl People {
             device_type: DeviceType::Unknown,
             exchange_key: None,
             revoked_at_ms: None,
+            suspended: false,
         };
         Member {
             account: account_id(account),

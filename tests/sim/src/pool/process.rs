@@ -58,6 +58,11 @@ pub(super) enum Whom {
     Insisting,
     /// An operator, outside of all processes, who looks whether it is done.
     Operator(usize),
+    Reported {
+        device: usize,
+        life: u64,
+        call: CallId,
+    },
     Opened {
         stream: u64,
     },
@@ -179,6 +184,7 @@ impl World {
     ) -> Result<(), Failure> {
         match whom {
             Whom::Nobody => Ok(()),
+            Whom::Reported { device, life, call } => self.reported(device, life, call, answer.ok()),
             Whom::Insisting => {
                 if answer.is_err() {
                     self.later_at(node, INSIST_AGAIN_US, AtNode::Insist(statement));

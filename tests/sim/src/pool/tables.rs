@@ -6,6 +6,7 @@
 //!   member/P/A      when the account left, or 0           kept for ever, so that what it wrote stays verifiable
 //!   presence/D      epoch, pool + 1 or 0, account         a device is in one pool at most
 //!   lease/P         lease epoch, node or 0, incarnation   whose room it is
+//!   report/P/D/A    when account A reported device D      with three of them there is suspended/P/D
 //!   beat/N          incarnation, beat                     moves on while that run of the node owns rooms
 //! ```
 //!
@@ -18,6 +19,7 @@ use rockpool_directory::room::{Facts, Member, PresenceFact};
 use rockpool_engine::kv::Direction;
 use rockpool_engine::{Transaction, TransactionError};
 use rockpool_proto::{ChangeNumber, LeaseEpoch, NodeId, PoolId, PresenceEpoch};
+use rockpool_trust::{Cheat, Filed, Strikes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,6 +41,8 @@ pub(super) enum Statement {
     Depart { device: usize, epoch: PresenceEpoch },
     /// Whose room is it? This node's, if it may.
     Claim { me: Owner, pool: u64, hosted: Option<LeaseEpoch>, stopped: Option<Beat> },
+    /// An account reports a device. All reports of a run are of one cheat.
+    Report { pool: u64, accused: usize, by: u64, cheat: Cheat },
     /// An owner lives.
     MoveOn { me: Owner },
     /// What does this run own?
@@ -63,6 +67,7 @@ pub(super) enum Answer {
         elsewhere: Option<(u64, PresenceEpoch)>,
     },
     Holder(Holder),
+    Strikes(Strikes),
     Held(BTreeMap<PoolId, Held>),
     Presence(ChangeNumber, PresenceFact),
     Facts(Facts<Card>),
@@ -137,6 +142,22 @@ impl Statement {
             }
             Statement::Depart { device, epoch } => end(&mut rows, device, epoch).map(|_| Answer::Done),
             Statement::Claim { me, pool, hosted, stopped } => take(&mut rows, me, pool, hosted, stopped),
+            Statement::Report { pool, accused, by, cheat } => {
+                let folder = format!("report/{pool}/{accused}");
+                let filed =
+                    |(by, [at_ms]): (u64, [u64; 1])| Filed { by: account_id(by), is_full_member: true, cheat, at_ms };
+                let (new, mut open) =
+                    (filed((by, [now_ms])), rows.below(&folder)?.into_iter().map(filed).collect::<Vec<_>>());
+                if !new.repeats(&open) {
+                    rows.put(&format!("{folder}/{by}"), [now_ms])?;
+                    open.push(new);
+                }
+                let strikes = Strikes::of(&open, now_ms);
+                if let Some(until_ms) = strikes.suspended_until_ms {
+                    rows.put(&format!("suspended/{pool}/{accused}"), [until_ms])?;
+                }
+                Ok(Answer::Strikes(strikes))
+            }
             Statement::MoveOn { me } => {
                 if let Some(at) = beat(&rows, me)? {
                     rows.put(&format!("beat/{}", me.node), [run_number(me), at.beat + 1])?;
@@ -177,6 +198,9 @@ impl Statement {
 fn open(rows: &mut Rows<'_>, people: &People, pool: u64, device: usize) -> Result<Answer, TransactionError> {
     let account = people.person(device).account;
     if rows.get(&format!("member/{pool}/{account}"))? != Some([0]) {
+        return Ok(Answer::Forbidden);
+    }
+    if rows.get::<1>(&format!("suspended/{pool}/{device}"))?.is_some() {
         return Ok(Answer::Forbidden);
     }
     let key = format!("presence/{device}");
@@ -276,6 +300,7 @@ impl Answer {
             Answer::Done => "done".into(),
             Answer::Forbidden => "forbidden".into(),
             Answer::Opened { epoch, elsewhere } => format!("epoch {epoch}, elsewhere {elsewhere:?}"),
+            Answer::Strikes(strikes) => format!("{strikes:?}"),
             Answer::Holder(Holder::Here) => "here".into(),
             Answer::Holder(Holder::There(beat)) => format!("at {} {}", beat.owner.node, beat.beat),
             Answer::Holder(Holder::Taken { lease_epoch, succeeds }) => {

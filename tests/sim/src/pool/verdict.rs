@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 impl World {
     /// The devices that are in a pool, and may be.
-    fn present(&self, pool: u64) -> BTreeSet<usize> {
+    pub(super) fn present(&self, pool: u64) -> BTreeSet<usize> {
         let is_there = |device: &usize| {
             let it = &self.devices[*device];
             it.peer.is_some() && it.pool == pool && !self.is_removed(pool, *device)
@@ -30,7 +30,7 @@ impl World {
     }
 
     /// What the database says, read at the node that leads.
-    fn read(&self, statement: &Statement) -> Option<Answer> {
+    pub(super) fn read(&self, statement: &Statement) -> Option<Answer> {
         let host = self.cluster.hosts.get(&self.cluster.leader()?)?;
         let newest = host.status(&self.cluster.plan)?.last_commit;
         let mut transaction = Transaction::new(host.state.view().ok()?, self.cluster.plan.group(), newest).ok()?;
@@ -146,7 +146,7 @@ impl World {
 }
 
 /// With whom a device has to be linked: everybody in a small pool, in a large one those whom its seat names.
-fn wanted_links(peer: &Peer) -> BTreeSet<DeviceId> {
+pub(super) fn wanted_links(peer: &Peer) -> BTreeSet<DeviceId> {
     let (me, roster) = (peer.device_id(), peer.roster());
     if roster.nodes().count() <= FULL_MESH_DEVICES_MAX {
         return roster.nodes().map(|node| node.device).filter(|device| *device != me).collect();

@@ -1,5 +1,6 @@
 //! The world of a pool's run: events in order of time, beside those of the engine's world, on one clock.
 
+use super::cheats::Cheats;
 use super::checks::Checks;
 use super::database::Work;
 use super::device::Device;
@@ -78,6 +79,7 @@ pub(super) struct World {
     pub(super) pools: u64,
     pub(super) devices: Vec<Device>,
     pub(super) links: Links,
+    pub(super) cheats: Cheats,
     pub(super) link_delay_us: u64,
     pub(super) signal_loss_permille: u64,
     /// The process around each node's machine, while it runs.
@@ -117,6 +119,7 @@ impl World {
             pools,
             devices,
             links: Links::default(),
+            cheats: Cheats::default(),
             link_delay_us: *acts.pick(&[2_000, 20_000, 200_000]).expect("there are some"),
             signal_loss_permille: *acts.pick(&[0, 0, 50, 200]).expect("there are some"),
             processes: BTreeMap::new(),

@@ -1,10 +1,12 @@
 //! Peers in a world of their own: talking, catching up, crashing, transferring.
 
 mod campaign;
+mod cheats;
 mod conversation;
 mod crowd;
 mod history;
 mod hostile;
+mod marks;
 mod recorded;
 mod retention;
 mod talking;

@@ -150,7 +150,7 @@ fn a_device_that_lost_its_store_gets_its_own_chain_back_before_it_writes() {
     let (kept, lost) = (Source::new(&[("kept", vec![7; 100])]), Source::new(&[("lost", vec![8; 100])]));
     let lost_root = lost.manifest.root();
     let (kept, _) = (world.offer(0, kept), world.offer(0, lost));
-    world.run_until(10_000_000, |world| world.peer(1).offers().len() == 2 && world.peer(2).offers().len() < 2);
+    world.run_until(10_000_000, |world| (world.peer(1).offers().len() == 2) != (world.peer(2).offers().len() == 2));
     // Only one of the others knows the end of its chain.
     world.kill(0);
     world.nodes[0].disk = Default::default();

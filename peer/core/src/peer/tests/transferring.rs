@@ -151,7 +151,7 @@ fn a_download_waits_while_the_only_seeder_lies() {
     let blamed = |warning: &&Warning| matches!(warning, Warning::WrongBytes { .. });
     world.run_until(60_000_000, |world| world.warnings(1).iter().any(blamed));
     world.run_for(60_000_000);
-    assert!(matches!(world.nodes[1].events.last(), Some(Event::DownloadWaiting(_))));
+    assert!(matches!(world.nodes[1].events[..], [.., Event::DownloadWaiting(_), Event::Reported { .. }]));
     assert!(!world.is_complete(1, download));
     assert!(world.nodes[1].landings[&download].finished.is_empty());
 }

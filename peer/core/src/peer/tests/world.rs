@@ -91,6 +91,10 @@ pub(super) struct World {
     pub(super) removed: BTreeMap<AccountId, u64>,
     /// What the cluster was asked, and by whom.
     pub(super) calls: Vec<(usize, CallId)>,
+    /// What the cluster was told of cheats.
+    pub(super) reports: Vec<rockpool_trust::Report>,
+    /// This device drops requests for entries.
+    pub(super) swallower: Option<usize>,
     /// Every signal that was sent: who, to whom, what.
     pub(super) signals: Vec<(usize, usize, Bytes)>,
     pub(super) delay_us: u64,
@@ -122,6 +126,8 @@ impl World {
             owner: None,
             removed: BTreeMap::new(),
             calls: Vec::new(),
+            reports: Vec::new(),
+            swallower: None,
             signals: Vec::new(),
             delay_us: 20_000,
             bulk_delay_us: None,
@@ -198,6 +204,7 @@ impl World {
                     .as_ref()
                     .map(|_| ExchangeKey { number: 1, key: node.secrets().exchange.public() }),
                 revoked_at_ms: None,
+                suspended: false,
             });
         }
         members.into_values().collect()
@@ -422,6 +429,11 @@ impl World {
                     };
                     self.later_input(20_000, node, Input::Called(id, answer));
                 }
+                Output::Call(id, Call::Report(report)) => {
+                    self.reports.extend(self.cluster_up.then_some(*report));
+                    let answer = if self.cluster_up { Ok(CallReply::Reported) } else { Err(CallError::Unavailable) };
+                    self.later_input(20_000, node, Input::Called(id, answer));
+                }
                 Output::Call(id, Call::Remove { account, since_ms }) => {
                     let answer = if self.cluster_up { Ok(CallReply::Removed) } else { Err(CallError::Unavailable) };
                     if self.cluster_up {
@@ -539,6 +551,12 @@ impl World {
                 self.nodes[node].disk.write(records);
                 self.input(node, Input::Persisted(sequence));
             }
+            Later::Deliver(node, connection, frame)
+                if self.swallower == Some(node)
+                    && matches!(
+                        frame::Frame::decode(frame.clone(), connection.device),
+                        Ok(frame::Frame::EntriesRequest { .. })
+                    ) => {}
             Later::Deliver(node, connection, frame) if self.channels.contains_key(&(node, connection)) => {
                 self.input(node, Input::Frame(connection, ChannelId::Reliable, frame));
             }

@@ -68,6 +68,8 @@ pub(crate) enum Step {
     Frame(DeviceId, Frame),
     Files(FileCommand),
     Event(Event),
+    /// This seeder sent wrong bytes, and nobody else can be the cause.
+    Garbled(DeviceId),
     /// Complete: this device can seed it.
     Complete(Arc<Manifest>),
 }
@@ -296,6 +298,10 @@ impl Download {
         if let Some(seeder) = self.seeders.get_mut(&device)
             && !std::mem::replace(&mut seeder.blamed, true)
         {
+            // A manifest also looks wrong when the author of the offer lied about its length.
+            if self.manifest.is_some() {
+                self.steps.push_back(Step::Garbled(device));
+            }
             let warning = Warning::WrongBytes { device, download: self.id, file };
             self.steps.push_back(Step::Event(Event::Warning(warning)));
         }

@@ -1,0 +1,202 @@
+//! Noticing that a linked device cheats, and telling the cluster.
+//!
+//! | cheat | seen by | reported |
+//! |---|---|---|
+//! | fork | the log | at once, with both headers |
+//! | wrong bytes | a download; an honest seeder checks what it sends | at once: it is not asked again |
+//! | bad signature | the log; an honest device passes on only what it checked | the third time without a good entry between |
+//! | swallowed | a ping is answered, and a request before it was not | the third time without an answer between |
+//! | flood | own entries, greetings, pings and signals that nobody asked for | beyond `UNASKED_BYTES_BURST_MAX` |
+//!
+//! Nothing here goes by silence or lateness, which a bad link makes too. A channel keeps order and changes nothing, or it
+//! breaks; and what a device passes on for others is never held against it as a flood.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use prost::Message as _;
+use rockpool_proto::DeviceId;
+use rockpool_proto::limits::{LOG_BYTES_PER_SECOND_MAX, OPEN_REPORTS_PER_MEMBER_MAX, UNASKED_BYTES_BURST_MAX};
+use rockpool_proto::peer::v1 as wire;
+use rockpool_trust::{Cheat, Report};
+
+use super::Peer;
+use crate::call::{Call, CallError, CallId, CallReply};
+use crate::chance::Chance;
+use crate::event::Event;
+use crate::frame::Frame;
+use crate::output::Output;
+use crate::pace::Pace;
+use crate::time::{Now, Time};
+
+/// Failures in a row after which a device is reported, where it is tried again at all.
+const TRIES: u32 = 3;
+/// How long a request waits before a ping is sent behind it.
+const PROBE_AFTER: Duration = Duration::from_secs(5);
+/// What a frame counts towards a flood that honest devices send once a second or so.
+const CHATTER_BYTES: u64 = 8 * 1024;
+/// Between two calls to a cluster that doesn't answer.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
+/// Between two reports of the same.
+const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(60 * 60);
+
+/// A request that has no answer yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Owed {
+    /// A ping is to follow it then.
+    Until(Time),
+    /// The ping with this nonce has.
+    Probed(u64),
+}
+
+/// What speaks against whom. Only devices of the directory come in here.
+#[derive(Debug)]
+pub(super) struct Reporting {
+    failures: BTreeMap<(DeviceId, Cheat), u32>,
+    owed: BTreeMap<DeviceId, Owed>,
+    unasked: Pace<DeviceId>,
+    /// When each was last found out.
+    accused: BTreeMap<(DeviceId, Cheat), Time>,
+    /// The first is under way while `asking`.
+    untold: VecDeque<(CallId, DeviceId, Cheat)>,
+    asking: bool,
+    ask_at: Time,
+    chance: Chance,
+}
+
+impl Reporting {
+    pub(super) fn new(chance: Chance) -> Reporting {
+        Reporting {
+            failures: BTreeMap::new(),
+            owed: BTreeMap::new(),
+            unasked: Pace::new(UNASKED_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX),
+            accused: BTreeMap::new(),
+            untold: VecDeque::new(),
+            asking: false,
+            ask_at: Time::default(),
+            chance,
+        }
+    }
+
+    /// A device has done that once more.
+    pub(super) fn failed(&mut self, now: Time, device: DeviceId, cheat: Cheat) {
+        let failures = self.failures.entry((device, cheat)).or_default();
+        *failures = failures.saturating_add(1);
+        let has_tries = matches!(cheat, Cheat::BadSignature | Cheat::Swallowed) && *failures < TRIES;
+        let is_known = self.accused.get(&(device, cheat)).is_some_and(|at| now < at.after(REPORT_AGAIN_AFTER));
+        if !has_tries && !is_known && self.untold.len() < OPEN_REPORTS_PER_MEMBER_MAX {
+            self.accused.insert((device, cheat), now);
+            self.untold.push_back((CallId(self.chance.draw()), device, cheat));
+        }
+    }
+
+    /// It has done right where it could have done that: the count begins anew.
+    pub(super) fn succeeded(&mut self, device: DeviceId, cheat: Cheat) {
+        self.failures.remove(&(device, cheat));
+    }
+
+    /// Looks at a frame that goes out on a control channel.
+    pub(super) fn sent(&mut self, now: Time, to: DeviceId, frame: &Frame) {
+        // Not ranges: they wait for a disk and come over the other connection, so a pong says nothing of them.
+        if matches!(frame, Frame::EntriesRequest { .. } | Frame::ManifestRequest { .. }) {
+            self.owed.entry(to).or_insert(Owed::Until(now.after(PROBE_AFTER)));
+        }
+    }
+
+    /// Looks at one that has come.
+    pub(super) fn received(&mut self, now: Time, from: DeviceId, frame: &Frame) {
+        match frame {
+            Frame::Entries { answers: Some(_), .. } | Frame::ManifestPage { .. } => {
+                self.owed.remove(&from);
+                self.succeeded(from, Cheat::Swallowed);
+            }
+            Frame::Pong { nonce } if self.owed.get(&from) == Some(&Owed::Probed(*nonce)) => {
+                self.owed.remove(&from);
+                self.failed(now, from, Cheat::Swallowed);
+            }
+            Frame::Entries { entries, .. } => {
+                let is_own = |entry: &&wire::Entry| {
+                    wire::EntryHeader::decode(entry.header.clone()).is_ok_and(|header| header.device_id == from.0[..])
+                };
+                self.take_unasked(now, from, entries.iter().filter(is_own).map(|own| own.encoded_len() as u64).sum());
+            }
+            Frame::Hello { .. } | Frame::Ping { .. } | Frame::Signal(_) => self.take_unasked(now, from, CHATTER_BYTES),
+            _ => {}
+        }
+    }
+
+    fn take_unasked(&mut self, now: Time, from: DeviceId, bytes: u64) {
+        match self.unasked.admits(now, from) {
+            true => self.unasked.take(now, from, bytes),
+            false => self.failed(now, from, Cheat::Flood),
+        }
+    }
+
+    /// A control channel is new: what was asked on the one before may never have arrived.
+    pub(super) fn link_up(&mut self, device: DeviceId) {
+        self.owed.remove(&device);
+    }
+}
+
+impl Peer {
+    fn report_due(&self) -> Option<Time> {
+        let reporting = &self.reporting;
+        (self.attached && !self.left && !reporting.asking && !reporting.untold.is_empty()).then_some(reporting.ask_at)
+    }
+
+    pub(super) fn reporting_timeout(&self) -> Option<Time> {
+        let probes = self.reporting.owed.values().filter_map(|owed| match owed {
+            Owed::Until(at) => Some(*at),
+            Owed::Probed(_) => None,
+        });
+        probes.chain(self.report_due()).min()
+    }
+
+    /// Sends the pings and the report that are due.
+    pub(super) fn settle_reporting(&mut self, now: Now) {
+        let late = self.reporting.owed.iter().filter(|(_, owed)| matches!(owed, Owed::Until(at) if *at <= now.time));
+        for device in late.map(|(device, _)| *device).collect::<Vec<_>>() {
+            let nonce = u64::from_be_bytes(self.reporting.chance.draw());
+            self.reporting.owed.insert(device, Owed::Probed(nonce));
+            self.send_control(device, Frame::Ping { nonce });
+        }
+        if self.report_due().is_some_and(|at| at <= now.time)
+            && let Some((id, accused, cheat)) = self.reporting.untold.front().copied()
+        {
+            let fork = self.log.fork(accused).filter(|_| cheat.is_provable());
+            let proof = fork.map(|fork| vec![fork.first.to_wire(), fork.second.to_wire()]).unwrap_or_default();
+            let report = Report::write(&self.config.keys, self.config.pool, accused, cheat, now.wall_ms, proof);
+            self.reporting.asking = true;
+            self.outputs.push_back(Output::Call(id, Call::Report(Box::new(report))));
+        }
+    }
+
+    /// Whether it was the answer to a report.
+    pub(super) fn handle_reported(&mut self, now: Now, id: CallId, result: &Result<CallReply, CallError>) -> bool {
+        let Some((_, device, cheat)) = self.reporting.untold.front().copied().filter(|(asked, ..)| *asked == id) else {
+            return false;
+        };
+        self.reporting.asking = false;
+        if matches!(result, Err(CallError::Unavailable)) {
+            self.reporting.ask_at = now.time.after(ASK_AGAIN_AFTER);
+        } else {
+            self.reporting.untold.pop_front();
+        }
+        if result.is_ok() {
+            self.event(Event::Reported { device, cheat });
+        }
+        true
+    }
+
+    /// Whether the cluster keeps a device out. It has served its time when it is in the roster again, whatever our clock says.
+    pub(super) fn is_suspended(&self, device: DeviceId) -> bool {
+        self.roster.node(device).is_none() && self.directory.device(device).is_some_and(|device| device.suspended)
+    }
+
+    /// Ends the links with those who are.
+    pub(super) fn drop_suspended(&mut self) {
+        for device in self.links.keys().copied().filter(|device| self.is_suspended(*device)).collect::<Vec<_>>() {
+            self.negotiation.drop_device(device);
+        }
+    }
+}

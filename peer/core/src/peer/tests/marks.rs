@@ -1,0 +1,56 @@
+//! The mark for messages that may be missing: over restarts, and through others.
+
+use super::world::World;
+
+/// Does that to each of these devices, with time for everything to settle.
+fn each(world: &mut World, act: fn(&mut World, usize), nodes: &[usize]) {
+    for node in nodes {
+        act(world, *node);
+        world.run_for(45_000_000);
+    }
+}
+
+fn restart(world: &mut World, node: usize) {
+    world.kill(node);
+    world.start(node);
+}
+
+fn marked(world: &World) -> Vec<usize> {
+    (0..world.nodes.len()).filter(|node| world.peer(0).unheard().contains(&world.nodes[*node].id)).collect()
+}
+
+#[test]
+fn the_mark_outlives_restarts_and_goes_when_a_third_device_brings_the_head() {
+    let world = &mut World::new(1, &[1, 2, 3]);
+    each(world, World::start, &[0]);
+    each(world, restart, &[0]);
+    assert!(marked(world).is_empty(), "nobody else was here");
+    each(world, World::kill, &[0]);
+    each(world, World::start, &[1, 2]);
+    each(world, |world, node| world.say(node, "farewell"), &[2]);
+    each(world, World::kill, &[2, 1]);
+    each(world, World::start, &[0]);
+    each(world, restart, &[0]);
+    assert_eq!(marked(world), [1, 2], "though the cluster names nobody the second time");
+    each(world, World::start, &[1]);
+    assert_eq!((marked(world), world.texts(0).len()), (vec![], 1));
+    each(world, World::kill, &[1]);
+    each(world, restart, &[0]);
+    assert!(marked(world).is_empty());
+}
+
+#[test]
+fn a_third_device_that_was_out_of_touch_takes_no_mark_away() {
+    for was_ever_linked in [false, true] {
+        let world = &mut World::new(2, &[1, 2, 3]);
+        if !was_ever_linked {
+            world.cut(1, 2);
+        }
+        each(world, World::start, &[1, 2]);
+        world.cut(1, 2);
+        each(world, |world, node| world.say(node, "unheard"), &[2]);
+        each(world, World::kill, &[2]);
+        each(world, World::start, &[0]);
+        assert_eq!(marked(world), [2]);
+    }
+}

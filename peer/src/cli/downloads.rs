@@ -1,0 +1,111 @@
+//! `downloads`: what was downloaded in the open pool, trying again, and deleting.
+
+use clap::{Args, Subcommand};
+
+use super::confirm::confirm;
+use super::get::{self, GetArgs};
+use super::local::Local;
+use super::talk::unexpected;
+use super::{Context, print};
+use crate::api::{ApiError, ErrorCode, ListedDownload, ListedState, Reply, Request};
+
+// `downloads`.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  rockpool downloads               all of them, the oldest first\n  rockpool downloads retry 3f9a    \
+goes on from what was verified\n  rockpool downloads delete 3f9a   removes what it brought"
+)]
+pub(super) struct DownloadsArgs {
+    #[command(subcommand)]
+    action: Option<Action>,
+}
+
+#[derive(Subcommand, Debug)]
+enum Action {
+    /// Go on with one that failed or was stopped, in the same folder
+    Retry {
+        /// Its id or an unambiguous beginning of it
+        download: String,
+    },
+    /// Remove its files, whole or not, and forget it. Files that you moved or changed, or had before, stay
+    Delete {
+        /// Its id or an unambiguous beginning of it
+        download: String,
+        /// Do not ask
+        #[arg(long, short)]
+        yes: bool,
+    },
+}
+
+pub(super) async fn run(context: &Context, args: DownloadsArgs) -> Result<(), ApiError> {
+    let mut local = Local::connect(&context.home).await?;
+    let all = list(&mut local).await?;
+    match args.action {
+        None => context.print(&all, |all| all.iter().for_each(show)),
+        Some(Action::Retry { download }) => get::get(context, GetArgs::again(one(&all, &download)?)).await?,
+        Some(Action::Delete { download, yes }) => {
+            let download = one(&all, &download)?;
+            confirm(
+                context,
+                &format!("Delete {} from {}?", print::clean(&download.name), print::path(&download.to)),
+                yes,
+            )?;
+            match local.ask(Request::DeleteDownload { offer: download.offer.clone() }, drop).await? {
+                Reply::Deleted(deleted) => context.print(&deleted, |deleted| {
+                    say!(
+                        "Deleted, with {} complete {}.",
+                        deleted.removed,
+                        print::plural(deleted.removed, "file", "files")
+                    );
+                    if deleted.spared > 0 {
+                        say!("Left alone: {} that you moved, changed or had before.", deleted.spared);
+                    }
+                }),
+                other => return Err(unexpected(&other)),
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn list(local: &mut Local) -> Result<Vec<ListedDownload>, ApiError> {
+    let mut all: Vec<ListedDownload> = Vec::new();
+    loop {
+        match local.ask(Request::Downloads { after: all.last().map(|last| last.offer.clone()) }, drop).await? {
+            Reply::Downloads(page) if page.is_empty() => break,
+            Reply::Downloads(page) => all.extend(page),
+            other => return Err(unexpected(&other)),
+        }
+    }
+    all.sort_by_key(|download| download.began_ms);
+    Ok(all)
+}
+
+fn one<'a>(all: &'a [ListedDownload], beginning: &str) -> Result<&'a ListedDownload, ApiError> {
+    let wanted = beginning.to_ascii_lowercase();
+    match all.iter().filter(|download| !wanted.is_empty() && download.offer.starts_with(&wanted)).collect::<Vec<_>>()[..]
+    {
+        [download] => Ok(download),
+        [] => Err(ApiError::new(ErrorCode::NotFound, "no download has such an id (see: rockpool downloads)")),
+        _ => Err(ApiError::new(ErrorCode::Ambiguous, "several downloads have an id that begins like this")),
+    }
+}
+
+fn show(download: &ListedDownload) {
+    let ListedDownload { offer, seeders, .. } = download;
+    let state = match download.state {
+        ListedState::Running => "running",
+        ListedState::Waiting => "waiting",
+        ListedState::Stopped => "stopped",
+        ListedState::Failed => "failed",
+        ListedState::Finished => "finished",
+    };
+    let (done, total) = (print::bytes(download.done_bytes), print::bytes(download.total_bytes));
+    let speed = download.bytes_per_second.map(|bytes| format!(" at {}/s", print::bytes(bytes))).unwrap_or_default();
+    say!("{offer:.12}  {state:8}  {}  {done} of {total}{speed}", print::clean(&download.name));
+    let have = print::plural(*seeders, "device has", "devices have");
+    say!("{:14}begun {}, into {}; {seeders} {have} it", "", print::time(download.began_ms), print::path(&download.to));
+    if let Some(failure) = &download.failure {
+        say!("{:14}{}", "", print::clean(failure));
+    }
+}

@@ -1,0 +1,39 @@
+//! Calls about devices that cheat. Each may be repeated.
+
+use rockpool_proto::meta::v1 as meta;
+use rockpool_proto::meta::v1::reports_client::ReportsClient;
+use rockpool_proto::{DeviceId, PoolId};
+use rockpool_trust::Report;
+
+use super::Cluster;
+use crate::api::ApiError;
+
+impl Cluster {
+    /// Files a report of this device's. Answers how the accused stands.
+    pub async fn report(&self, report: &Report) -> Result<meta::Strikes, ApiError> {
+        self.read(|channel, request| async move {
+            let message = meta::FileReportRequest { report: Some(report.to_wire()) };
+            Ok(ReportsClient::new(channel).file(request.put(message)).await?.into_inner())
+        })
+        .await
+    }
+
+    /// The open reports of a pool, not yet verified.
+    pub async fn reports(&self, pool: PoolId) -> Result<meta::ListReportsReply, ApiError> {
+        self.read(|channel, request| async move {
+            let message = meta::ListReportsRequest { pool_id: pool.0.to_vec().into() };
+            Ok(ReportsClient::new(channel).list(request.put(message)).await?.into_inner())
+        })
+        .await
+    }
+
+    /// Closes all reports of a device.
+    pub async fn dismiss_reports(&self, pool: PoolId, device: DeviceId) -> Result<meta::Strikes, ApiError> {
+        self.read(|channel, request| async move {
+            let message =
+                meta::DismissReportsRequest { pool_id: pool.0.to_vec().into(), device_id: device.0.to_vec().into() };
+            Ok(ReportsClient::new(channel).dismiss(request.put(message)).await?.into_inner())
+        })
+        .await
+    }
+}

@@ -1,0 +1,87 @@
+//! Three strikes and a device is out: what the open reports of one device in one pool add up to.
+//!
+//! An account is one strike, however many devices it has, cheats it names, and times it asks: so none suspends anybody alone.
+//! A guest's counts with a proof only. Reports expire, and a suspension lasts until fewer than three strikes are left.
+
+use std::collections::BTreeMap;
+
+use rockpool_proto::AccountId;
+use rockpool_proto::limits::{REPORT_OPEN_MS, STRIKES_TO_SUSPEND};
+
+use crate::report::Cheat;
+
+/// A report that was verified, as far as the rule looks at it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Filed {
+    /// Whose device reported.
+    pub by: AccountId,
+    /// Whether that account belongs to the pool now, and not as a guest.
+    pub is_full_member: bool,
+    /// What it reported.
+    pub cheat: Cheat,
+    /// When the cluster took it, in milliseconds since 1970.
+    pub at_ms: u64,
+}
+
+impl Filed {
+    /// From when on it counts no more.
+    pub fn expires_ms(&self) -> u64 {
+        self.at_ms.saturating_add(REPORT_OPEN_MS)
+    }
+
+    /// Whether the same is open already: then this one is not kept, and prolongs nothing.
+    pub fn repeats(&self, earlier: &[Filed]) -> bool {
+        earlier.iter().any(|open| (open.by, open.cheat) == (self.by, self.cheat) && open.expires_ms() > self.at_ms)
+    }
+}
+
+/// How a device stands.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Strikes {
+    /// Accounts whose open reports count.
+    pub count: usize,
+    /// Set if they are enough: when they no longer will be.
+    pub suspended_until_ms: Option<u64>,
+}
+
+impl Strikes {
+    /// Of a device with these reports.
+    pub fn of(reports: &[Filed], now_ms: u64) -> Strikes {
+        let mut ends: BTreeMap<AccountId, u64> = BTreeMap::new();
+        for report in reports.iter().filter(|report| report.is_full_member || report.cheat.is_provable()) {
+            let end = ends.entry(report.by).or_default();
+            *end = report.expires_ms().max(*end);
+        }
+        let mut ends: Vec<u64> = ends.into_values().filter(|end| *end > now_ms).collect();
+        ends.sort_unstable();
+        Strikes { count: ends.len(), suspended_until_ms: ends.iter().rev().nth(STRIKES_TO_SUSPEND - 1).copied() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn filed(by: u8, cheat: Cheat, at_ms: u64) -> Filed {
+        Filed { by: AccountId([by; 16]), is_full_member: true, cheat, at_ms }
+    }
+
+    #[test]
+    fn an_account_is_one_strike_and_a_guest_needs_a_proof() {
+        let mut reports = Cheat::ALL.map(|cheat| filed(1, cheat, 0)).to_vec();
+        reports.push(Filed { is_full_member: false, ..filed(2, Cheat::Flood, 0) });
+        assert_eq!(Strikes::of(&reports, 0).count, 1);
+        reports.push(Filed { is_full_member: false, ..filed(2, Cheat::Fork, 0) });
+        assert_eq!(Strikes::of(&reports, 0), Strikes { count: 2, suspended_until_ms: None });
+    }
+
+    #[test]
+    fn a_suspension_ends_when_two_strikes_are_left() {
+        let reports = [1, 2, 3, 4].map(|by| filed(by, Cheat::Flood, by.into()));
+        let end = 2 + REPORT_OPEN_MS;
+        assert_eq!(Strikes::of(&reports, 4), Strikes { count: 4, suspended_until_ms: Some(end) });
+        assert_eq!(Strikes::of(&reports, end), Strikes { count: 2, suspended_until_ms: None });
+        assert!(filed(2, Cheat::Flood, end - 1).repeats(&reports));
+        assert!(!filed(2, Cheat::Flood, end).repeats(&reports));
+    }
+}

@@ -1,0 +1,163 @@
+//! Reports and suspensions in the tables. What they add up to is [`Strikes`]' to say.
+//!
+//! Who files a report reads all others of that device in the same transaction. Two that are filed at once therefore conflict,
+//! and the one that is repeated sees the other: none is counted twice, and the third is never overlooked.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rockpool_proto::limits::{OPEN_REPORTS_PER_MEMBER_MAX, REPORT_OPEN_MS};
+use rockpool_proto::meta::v1::SignedReport;
+use rockpool_proto::{AccountId, DeviceId, PoolId};
+use rockpool_sql::Value;
+use rockpool_trust::{Cheat, Filed, Report, Strikes};
+
+use super::accounts::touch_pool;
+use super::model::AccountKind;
+use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
+
+/// How long a report is open.
+pub(super) const OPEN_US: i64 = REPORT_OPEN_MS.cast_signed() * 1_000;
+
+/// An open report, as members are shown it.
+#[derive(Clone, Debug)]
+pub struct Open {
+    /// Of whom.
+    pub accused: DeviceId,
+    /// As it came.
+    pub signed: SignedReport,
+    /// When it closes.
+    pub expires_us: i64,
+}
+
+fn ms(us: i64) -> u64 {
+    u64::try_from(us / 1_000).unwrap_or_default()
+}
+
+fn key(pool: PoolId, device: DeviceId) -> [Value; 2] {
+    [uuid(pool.as_bytes()), uuid(device.as_bytes())]
+}
+
+fn filed(tx: &mut Tx<'_>, pool: PoolId, accused: DeviceId) -> Result<Vec<Filed>, DbError> {
+    let rows = tx.query(
+        "SELECT r.account_id, a.kind, r.cheat, r.filed_at FROM meta.reports r \
+         JOIN meta.accounts a ON a.account_id = r.account_id WHERE r.pool_id = $1 AND r.device_id = $2",
+        &key(pool, accused),
+    )?;
+    let mut filed = Vec::new();
+    for row in rows {
+        let Some(cheat) = Cheat::from_word(row.text(2)?) else { continue };
+        let is_full_member = AccountKind::from_word(row.text(1)?) == AccountKind::Person;
+        filed.push(Filed { by: AccountId(row.uuid(0)?), is_full_member, cheat, at_ms: ms(row.time_us(3)?) });
+    }
+    Ok(filed)
+}
+
+/// What the open reports of a device add up to.
+pub fn strikes(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<Strikes, DbError> {
+    Ok(Strikes::of(&filed(tx, pool, device)?, ms(tx.now_us())))
+}
+
+/// Keeps a verified report of a member, unless the same is open, and suspends the accused if it is the third strike.
+pub fn file(tx: &mut Tx<'_>, by: AccountId, kind: AccountKind, report: &Report) -> Result<Strikes, DbError> {
+    let now_us = tx.now_us();
+    let new = Filed { by, is_full_member: kind == AccountKind::Person, cheat: report.cheat, at_ms: ms(now_us) };
+    if !new.repeats(&filed(tx, report.pool, report.accused)?) {
+        let ([pool, device], by) = (key(report.pool, report.accused), uuid(by.as_bytes()));
+        let open = tx.query_one(
+            "SELECT count(*) FROM meta.reports WHERE pool_id = $1 AND account_id = $2 AND filed_at > $3",
+            &[pool.clone(), by.clone(), time(now_us - OPEN_US)],
+        )?;
+        if open.count(0)? >= OPEN_REPORTS_PER_MEMBER_MAX as u64 {
+            let text =
+                format!("You have {OPEN_REPORTS_PER_MEMBER_MAX} reports open in this pool. Wait until one expires.");
+            return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
+        }
+        let SignedReport { content, signature } = report.to_wire();
+        tx.execute(
+            "INSERT INTO meta.reports (pool_id, device_id, account_id, cheat, filed_at, content, signature) \
+             VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT (pool_id, device_id, account_id, cheat) \
+             DO UPDATE SET filed_at = $5, content = $6, signature = $7",
+            &[
+                pool,
+                device,
+                by,
+                Value::text(report.cheat.word()),
+                time(now_us),
+                Value::bytes(content),
+                Value::bytes(signature),
+            ],
+        )?;
+    }
+    judge(tx, report.pool, report.accused)
+}
+
+/// Makes a device's suspension what its reports say. The others hear of a change with the pool's members.
+fn judge(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<Strikes, DbError> {
+    let strikes = strikes(tx, pool, device)?;
+    let until_us = strikes.suspended_until_ms.map(|ms| ms.cast_signed().saturating_mul(1_000));
+    if until_us != suspension(tx, pool, device)? {
+        tx.execute("DELETE FROM meta.suspensions WHERE pool_id = $1 AND device_id = $2", &key(pool, device))?;
+        if let Some(until_us) = until_us {
+            let [pool, device] = key(pool, device);
+            let sql = "INSERT INTO meta.suspensions (pool_id, device_id, ends_at) VALUES ($1, $2, $3)";
+            tx.execute(sql, &[pool, device, time(until_us)])?;
+        }
+        touch_pool(tx, pool)?;
+    }
+    Ok(strikes)
+}
+
+fn suspension(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<Option<i64>, DbError> {
+    let sql = "SELECT ends_at FROM meta.suspensions WHERE pool_id = $1 AND device_id = $2";
+    tx.query_opt(sql, &key(pool, device))?.map(|row| row.time_us(0)).transpose()
+}
+
+/// The suspended devices of a pool, and until when.
+pub fn suspensions(tx: &mut Tx<'_>, pool: PoolId) -> Result<BTreeMap<DeviceId, i64>, DbError> {
+    let rows =
+        tx.query("SELECT device_id, ends_at FROM meta.suspensions WHERE pool_id = $1", &[uuid(pool.as_bytes())])?;
+    rows.iter().map(|row| Ok((DeviceId(row.uuid(0)?), row.time_us(1)?))).collect()
+}
+
+/// Refuses a device that is suspended, and clears one that has served its time.
+pub fn must_not_be_suspended(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<(), DbError> {
+    if suspension(tx, pool, device)?.is_none() {
+        return Ok(());
+    }
+    let Strikes { count, suspended_until_ms: Some(until_ms) } = judge(tx, pool, device)? else { return Ok(()) };
+    let hours = until_ms.saturating_sub(ms(tx.now_us())).div_ceil(60 * 60 * 1_000);
+    let text = format!(
+        "This device is suspended from the pool for up to {hours} h, because {count} members reported it. See why with \
+         `rockpool reports --pool POOL`; an owner of the pool can dismiss the reports."
+    );
+    Err(Refusal::new(RefusalKind::Forbidden, text).into())
+}
+
+/// The newest open reports of a pool.
+pub fn open(tx: &mut Tx<'_>, pool: PoolId, limit: usize) -> Result<Vec<Open>, DbError> {
+    let since = time(tx.now_us() - OPEN_US);
+    let rows = tx.query(
+        "SELECT device_id, content, signature, filed_at FROM meta.reports WHERE pool_id = $1 AND filed_at > $2 \
+         ORDER BY filed_at DESC LIMIT $3",
+        &[uuid(pool.as_bytes()), since, count(limit as u64)],
+    )?;
+    let open = rows.iter().map(|row| {
+        let bytes = |column| row.bytes(column).map(Bytes::copy_from_slice);
+        let signed = SignedReport { content: bytes(1)?, signature: bytes(2)? };
+        Ok(Open { accused: DeviceId(row.uuid(0)?), signed, expires_us: row.time_us(3)? + OPEN_US })
+    });
+    open.collect()
+}
+
+/// Closes all reports of a device.
+pub fn dismiss(tx: &mut Tx<'_>, pool: PoolId, device: DeviceId) -> Result<Strikes, DbError> {
+    tx.execute("DELETE FROM meta.reports WHERE pool_id = $1 AND device_id = $2", &key(pool, device))?;
+    judge(tx, pool, device)
+}
+
+/// Closes what an account has reported, when its membership ends. Reports against it stay: leaving clears nobody.
+pub fn withdraw(tx: &mut Tx<'_>, pool: PoolId, by: AccountId) -> Result<(), DbError> {
+    let sql = "DELETE FROM meta.reports WHERE pool_id = $1 AND account_id = $2";
+    tx.execute(sql, &[uuid(pool.as_bytes()), uuid(by.as_bytes())]).map(drop)
+}

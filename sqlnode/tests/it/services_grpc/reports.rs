@@ -1,0 +1,78 @@
+//! Reports, strikes and suspensions.
+
+use rockpool_proto::limits::REPORT_OPEN_MS;
+use rockpool_proto::meta::v1::{self as wire, reports_client::ReportsClient};
+use rockpool_trust::{Cheat, DeviceKeys, Report};
+use tonic::Code;
+
+use super::support::{Cluster, Login, Node, PASSWORD, TestDevice};
+
+fn report(pool: &[u8], by: &Login, accused: &Login, cheat: Cheat) -> wire::FileReportRequest {
+    let (keys, accused) =
+        (DeviceKeys::from_secret(by.keys.key.as_bytes()), accused.device_id()[..].try_into().unwrap());
+    wire::FileReportRequest {
+        report: Some(Report::write(&keys, pool.try_into().unwrap(), accused, cheat, 0, Vec::new()).to_wire()),
+    }
+}
+
+/// Strikes, and whether they suspend.
+async fn file(node: &Node, caller: &Login, report: wire::FileReportRequest) -> Result<(u32, bool), Code> {
+    let filed =
+        ReportsClient::new(node.channel.clone()).file(caller.asks(report)).await.map_err(|no| no.code())?.into_inner();
+    Ok((filed.strikes, filed.suspended_until_us > 0))
+}
+
+async fn people(node: &Node) -> [Login; 4] {
+    [node.sign_up("ann").await, node.sign_up("bob").await, node.sign_up("cid").await, node.sign_up("eve").await]
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_third_open_report_suspends_not_the_second_and_strikes_expire() {
+    let (cluster, node) = Cluster::single().await;
+    let [ann, bob, cid, eve] = &people(&node).await;
+    let phone = &node.login("ann", PASSWORD, &TestDevice::new("phone")).await.unwrap();
+    let (pool, other) = (node.pool(ann, &[bob, cid, eve]).await, node.pool(ann, &[eve]).await);
+    let flood = |by| report(&pool, by, eve, Cheat::Flood);
+    assert_eq!(file(&node, ann, flood(bob)).await, Err(Code::InvalidArgument), "in another's name");
+    assert_eq!(file(&node, ann, report(&pool, ann, eve, Cheat::Fork)).await, Err(Code::InvalidArgument), "no proof");
+    assert_eq!(file(&node, bob, report(&other, bob, eve, Cheat::Flood)).await, Err(Code::PermissionDenied));
+    for (by, cheat) in [(ann, Cheat::Flood), (phone, Cheat::Flood), (phone, Cheat::Swallowed), (ann, Cheat::WrongBytes)]
+    {
+        assert_eq!(file(&node, by, report(&pool, by, eve, cheat)).await, Ok((1, false)));
+    }
+    assert_eq!(file(&node, bob, flood(bob)).await, Ok((2, false)));
+    let (mut watching, mut stream) = (ann.open(&node, &pool).await.unwrap(), eve.open(&node, &pool).await.unwrap());
+    assert_eq!(file(&node, cid, flood(cid)).await, Ok((3, true)));
+    assert_eq!(eve.open(&node, &pool).await.err().unwrap().code(), Code::PermissionDenied);
+    stream.until_ended().await;
+    watching.until("the news", |_, it| (it.members.last()?.devices[0].suspended_until_us > 0).then_some(())).await;
+    assert_eq!(file(&node, eve, report(&pool, eve, ann, Cheat::Flood)).await, Err(Code::PermissionDenied));
+    eve.open(&node, &other).await.expect("other pools don't care");
+
+    cluster.clock.shift_by_us(REPORT_OPEN_MS.cast_signed() * 1_000);
+    node.login("eve", PASSWORD, &eve.keys).await.unwrap().open(&node, &pool).await.expect("a day later");
+    let again = node.login("bob", PASSWORD, &bob.keys).await.unwrap();
+    assert_eq!(file(&node, &again, flood(bob)).await, Ok((1, false)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_reports_never_count_twice_and_none_is_overlooked() {
+    let cluster = Cluster::new().await;
+    let nodes = [cluster.start(1).await, cluster.start(2).await];
+    let [ann, bob, cid, eve] = &people(&nodes[0]).await;
+    let pool = nodes[0].pool(ann, &[bob, cid, eve]).await;
+    let mut client = ReportsClient::new(nodes[0].channel.clone());
+    for reporters in [&[ann, bob, cid][..], &[ann, bob], &[cid, bob, ann]] {
+        let calls = reporters
+            .iter()
+            .flat_map(|by| nodes.each_ref().map(|node| file(node, by, report(&pool, by, eve, Cheat::Flood))));
+        let most = futures::future::try_join_all(calls).await.unwrap().into_iter().max();
+        assert_eq!(most, Some((reporters.len() as u32, reporters.len() == 3)));
+        assert_eq!(eve.open(&nodes[1], &pool).await.is_err(), reporters.len() == 3);
+        let listed = client.list(eve.asks(wire::ListReportsRequest { pool_id: pool.clone().into() })).await.unwrap();
+        assert_eq!(listed.into_inner().reports.len(), reporters.len());
+        let dismiss = wire::DismissReportsRequest { pool_id: pool.clone().into(), device_id: eve.device_id().into() };
+        assert_eq!(client.dismiss(eve.asks(dismiss.clone())).await.unwrap_err().code(), Code::PermissionDenied);
+        client.dismiss(ann.asks(dismiss)).await.unwrap();
+    }
+}

@@ -1,0 +1,125 @@
+//! `downloads`, `report` and `reports`, over real processes.
+
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rockpool_e2e::{Cluster, Device, files, wait_until};
+use serde_json::{Value, json};
+
+const POOL: &str = "reef";
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// People with a device each, in the pool of the first.
+fn pool_of<const N: usize>(folder: &Path, names: [&str; N]) -> Result<(Cluster, [Device; N])> {
+    let cluster = Cluster::start(folder, 1)?;
+    let mut devices: Vec<Device> = Vec::new();
+    for name in names {
+        let device = Device::new(folder, name, &cluster.address()?)?;
+        device.sign_up(name, name, "correct horse battery")?;
+        match devices.first() {
+            None => device.must(&["pool", "create", POOL])?,
+            Some(owner) => {
+                device.must_with(&["pool", "join", "-"], word(&owner.must(&["pool", "invite", POOL])?["invite"]))?
+            }
+        };
+        devices.push(device);
+    }
+    Ok((cluster, devices.try_into().ok().context("one for each name")?))
+}
+
+fn word(value: &Value) -> &str {
+    value.as_str().expect("a string")
+}
+
+/// Each download's state, by name.
+fn states(device: &Device) -> Result<Value> {
+    let all = device.must(&["downloads"])?;
+    Ok(all.as_array().context("a list")?.iter().map(|it| (word(&it["name"]), it["state"].clone())).collect())
+}
+
+#[test]
+fn downloads_are_listed_after_a_restart_retried_and_deleted_without_touching_what_is_the_users() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (_cluster, [ann, bob]) = pool_of(folder.path(), ["ann", "bob"])?;
+    let (from, to) = (folder.path().join("from"), folder.path().join("to"));
+    let paths = [
+        "album/deep/plain",
+        "album/moved",
+        "album/changed",
+        "album/had",
+        "film/a",
+        "film/b",
+        "doomed/a",
+        "doomed/b",
+        "late",
+    ];
+    for (seed, path) in (1..).zip(paths) {
+        fs::create_dir_all(from.join(path).parent().context("a folder")?)?;
+        files::generate(&from.join(path), if path.ends_with("/a") { 1 << 20 } else { 100 }, seed)?;
+    }
+    let (mut at_ann, mut at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    let mut offer = |name: &str| -> Result<String> {
+        let id = ann.must(&["send", &from.join(name).to_string_lossy()])?["id"].clone();
+        at_bob.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["id"] == id)?;
+        Ok(word(&id).into())
+    };
+    let (album, film, doomed, late) = (offer("album")?, offer("film")?, offer("doomed")?, offer("late")?);
+    let into = to.to_string_lossy();
+    fs::create_dir_all(to.join("album"))?;
+    fs::copy(from.join("album/had"), to.join("album/had"))?;
+    bob.must(&["get", &album, "--to", &into])?;
+    // A folder lies where the second file's part belongs, which shows only when its bytes come.
+    for (name, id) in [("film", &film), ("doomed", &doomed)] {
+        let obstacle = to.join(format!("{name}/.rockpool-{id:.8}-2.part"));
+        fs::create_dir_all(&obstacle)?;
+        assert_eq!(bob.run(&["get", id, "--to", &into])?.code, Some(6));
+        fs::remove_dir(obstacle)?;
+    }
+    at_ann.process.terminate(DEADLINE)?;
+    let mut waiting = bob.command(&["get", &late, "--to", &into])?.stdout(std::process::Stdio::null()).spawn()?;
+    wait_until("the last one is listed", DEADLINE, || states(&bob).ok().filter(|all| all["late"] == "waiting"))?;
+    at_bob.process.kill9()?;
+    waiting.wait()?;
+
+    let _at_bob = bob.open(POOL)?;
+    assert_eq!(states(&bob)?, json!({"album": "finished", "film": "failed", "doomed": "failed", "late": "waiting"}));
+    let _at_ann = ann.open(POOL)?;
+    wait_until("it goes on by itself", DEADLINE, || states(&bob).ok().filter(|all| all["late"] == "finished"))?;
+    let verified = bob.must(&["downloads"])?[1]["done_bytes"].as_u64().context("a number")?;
+    let retried = bob.must(&["downloads", "retry", &film[..8]])?;
+    assert!(retried["received_bytes"].as_u64().context("a number")? + verified <= (1 << 20) + 100, "{retried}");
+    assert_eq!(files::fingerprints(&to.join("film"))?, files::fingerprints(&from.join("film"))?);
+
+    fs::rename(to.join("album/moved"), to.join("mine"))?;
+    fs::write(to.join("album/changed"), [0; 100])?;
+    assert_eq!(bob.run(&["downloads", "delete", &album])?.code, Some(2), "nobody said yes");
+    assert_eq!(bob.must(&["downloads", "delete", &album, "--yes"])?, json!({"removed": 1, "spared": 3}));
+    for id in [film, doomed, late] {
+        bob.must(&["downloads", "delete", &id, "--yes"])?;
+    }
+    let left: Vec<_> = files::fingerprints(&to)?.into_keys().collect();
+    assert_eq!(left, ["album/changed", "album/had", "mine"].map(Path::new));
+    assert!(!to.join("album/deep").exists());
+    assert_eq!(states(&bob)?, json!({}));
+    Ok(())
+}
+
+#[test]
+fn three_people_report_a_device_which_is_told_why_it_is_out_until_the_owner_dismisses() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (_cluster, [ann, bob, cid, eve]) = pool_of(folder.path(), ["ann", "bob", "cid", "eve"])?;
+    let (mut at_ann, mut at_eve) = (ann.open(POOL)?, eve.open(POOL)?);
+    at_ann.wait_linked("eve")?;
+    for (strikes, by) in (1..).zip([&ann, &bob, &cid]) {
+        assert_eq!(by.must(&["report", "eve", "flood", "--pool", POOL])?["strikes"], strikes);
+    }
+    let closed = at_eve.wait_for("its end", DEADLINE, |event| event["event"] == "closed")?;
+    assert!(word(&closed["text"]).contains("suspended"), "{closed}");
+    at_eve.process.wait(DEADLINE)?;
+    let newest = &eve.must(&["reports", "--pool", POOL])?[0];
+    assert_eq!((word(&newest["reporter"]), word(&newest["evidence"])), ("cid/cid", "testimony"));
+    ann.must(&["reports", "--dismiss", "eve"])?;
+    eve.open(POOL)?.wait_linked("ann")
+}

@@ -1,0 +1,188 @@
+//! Reports. While the faults last everybody is honest, so any report fails the run. After the verdict, in some runs, one device
+//! turns cheat: its machine is the one that ships, and what it sends is changed on the way.
+//!
+//! Its victims must report it, with what anybody can verify. Each report reaches the cluster twice at once, as after a lost
+//! answer. Strikes must be as many as the accounts that reported, and keep the cheat out if and only if they are three.
+
+use super::people::pool_id;
+use super::process::Whom;
+use super::tables::{Answer, Statement};
+use super::world::{Later, World};
+use crate::mutant::Mutant;
+use crate::trace::mark;
+use crate::world::Failure;
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_peer_core::{CallError, CallId, CallReply, ChannelId, Command, CommandId, EntryId, Input, Purpose};
+use rockpool_proto::peer::v1::{self as wire, peer_frame::Kind};
+use rockpool_trust::identity::SigningContext;
+use rockpool_trust::{Cheat, DeviceKeys, Report, Strikes};
+use std::collections::BTreeSet;
+
+/// Between two misdeeds, and how many there are at most.
+const ROUND_US: u64 = 7_000_000;
+const ROUNDS_MAX: usize = 8;
+/// Devices that are cheated.
+const VICTIMS_MAX: usize = 4;
+/// Pings in a flood.
+const PINGS: usize = 8_500;
+/// Bulk frames longer than this carry bytes of a file, or a proof.
+const BULK_HEADER_BYTES: usize = 16;
+
+/// Who cheats, and what came of it.
+#[derive(Default)]
+pub(super) struct Cheats {
+    culprit: Option<(usize, Cheat)>,
+    /// Accounts that have sent a report.
+    accusers: BTreeSet<u64>,
+    /// Devices that were answered.
+    answered: BTreeSet<usize>,
+    /// The highest answer.
+    strikes: usize,
+}
+
+impl Cheats {
+    /// Whether anybody has reason to warn.
+    pub(super) fn have_begun(&self) -> bool {
+        self.culprit.is_some()
+    }
+
+    /// What becomes of a frame that a device sends.
+    pub(super) fn tamper(&self, device: usize, purpose: Purpose, frame: Bytes) -> Option<Bytes> {
+        match (self.culprit.filter(|(culprit, _)| *culprit == device), purpose) {
+            (Some((_, Cheat::WrongBytes)), Purpose::Bulk) if frame.len() > BULK_HEADER_BYTES => {
+                let mut garbled = frame.to_vec();
+                *garbled.last_mut()? ^= 1;
+                Some(garbled.into())
+            }
+            (Some((_, Cheat::Swallowed)), Purpose::Control) => {
+                let kind = wire::PeerFrame::decode(frame.clone()).ok()?.kind;
+                (!matches!(kind, Some(Kind::Entries(_)))).then_some(frame)
+            }
+            _ => Some(frame),
+        }
+    }
+}
+
+impl World {
+    fn keys_of(&self, device: usize) -> DeviceKeys {
+        DeviceKeys::from_secret(&self.people.person(device).secret)
+    }
+
+    /// A device reports another one.
+    pub(super) fn report(&mut self, device: usize, call: CallId, report: &Report) -> Result<(), Failure> {
+        let (pool, life, cheat) = (self.devices[device].pool, self.devices[device].life, report.cheat);
+        let accused = self.people.number_of(report.accused).ok_or("somebody unknown is reported")?;
+        if self.cheats.culprit != Some((accused, cheat)) || report.pool != pool_id(pool) {
+            return Err(format!("d{device} reports that d{accused} {}, which it never did", cheat.deed()));
+        }
+        let (reporter, culprit) = (self.keys_of(device), self.keys_of(accused));
+        let checked = Report::from_wire(report.to_wire()).and_then(|it| it.verify(reporter.public(), culprit.public()));
+        checked.map_err(|error| format!("the report of d{device}: {error}"))?;
+        let account = self.people.person(device).account;
+        self.cheats.accusers.insert(account);
+        let running: Vec<_> = self.processes.keys().copied().collect();
+        for again in 0..2 {
+            // The mistake: a call that is repeated is taken for somebody else's.
+            let by = account + again * u64::from(self.mutant == Some(Mutant::StrikeCountedTwice)) * 100;
+            let node = self.draw.pick(&running).copied().ok_or("no node runs")?;
+            self.transact(node, Statement::Report { pool, accused, by, cheat }, Whom::Reported { device, life, call });
+        }
+        Ok(())
+    }
+
+    /// The cluster has counted, or has not answered.
+    pub(super) fn reported(
+        &mut self,
+        device: usize,
+        life: u64,
+        call: CallId,
+        answer: Option<Answer>,
+    ) -> Result<(), Failure> {
+        let mut result = Err(CallError::Unavailable);
+        if let Some(Answer::Strikes(Strikes { count, .. })) = answer {
+            if count > self.cheats.accusers.len() {
+                return Err(format!(
+                    "{count} strikes were counted for the reports of accounts {:?}",
+                    self.cheats.accusers
+                ));
+            }
+            self.cheats.strikes = self.cheats.strikes.max(count);
+            self.cheats.answered.insert(device);
+            result = Ok(CallReply::Reported);
+        }
+        self.after(20_000, Later::Device(device, life, Input::Called(call, result)));
+        Ok(())
+    }
+
+    /// In one run of three: lets a device of the first pool cheat, and sees what comes of it.
+    pub(super) fn play_cheat(&mut self) -> Result<(), Failure> {
+        let mut draw = rockpool_base::Stream::new(self.cluster.plan.seed, "cheat");
+        let cheat = Cheat::ALL.get(draw.below(3 * Cheat::ALL.len() as u64) as usize).copied();
+        let present = self.present(0);
+        let (Some(cheat), Some(culprit)) = (cheat, present.last().copied()) else { return Ok(()) };
+        self.offer(culprit)?;
+        self.run_until(self.now().plus_us(ROUND_US), |_| false)?;
+        let linked = self.devices[culprit].shows().map(super::verdict::wanted_links).unwrap_or_default();
+        let victims = present.into_iter().filter(|device| linked.contains(&self.people.person(*device).id));
+        let victims: BTreeSet<usize> = victims.take(VICTIMS_MAX).collect();
+        self.line(format_args!("d{culprit}"), format_args!("turns cheat: {} to {victims:?}", cheat.word()));
+        self.cheats.culprit = Some((culprit, cheat));
+        // Once it is out, who has not noticed yet never will.
+        let is_over = |cheats: &Cheats| cheats.strikes >= 3 || cheats.answered.is_superset(&victims);
+        for _ in 0..ROUNDS_MAX {
+            if !is_over(&self.cheats) {
+                victims.iter().try_for_each(|victim| self.cheat(culprit, cheat, *victim))?;
+                self.run_until(self.now().plus_us(ROUND_US), |_| false)?;
+            }
+        }
+        if !is_over(&self.cheats) {
+            return Err(format!("d{culprit} {} to {victims:?}; {:?} reported it", cheat.deed(), self.cheats.answered));
+        }
+        let accounts: BTreeSet<u64> = self.cheats.answered.iter().map(|it| self.people.person(*it).account).collect();
+        let is_out = matches!(self.read(&Statement::Open { pool: 0, device: culprit }), Some(Answer::Forbidden));
+        let strikes = self.cheats.strikes;
+        if strikes < accounts.len() || is_out != (strikes >= 3) {
+            return Err(format!("accounts {accounts:?} reported d{culprit}: {strikes} strikes, suspended: {is_out}"));
+        }
+        if is_out {
+            self.cluster.trace.mark(mark::SUSPENDED);
+        }
+        Ok(())
+    }
+
+    /// Does it to one device, or gives that a reason to ask.
+    fn cheat(&mut self, culprit: usize, cheat: Cheat, victim: usize) -> Result<(), Failure> {
+        let peer = self.devices[culprit].shows().ok_or("the cheat is gone")?;
+        let offers = peer.offers().into_iter().map(|(id, _)| id).filter(|id| id.device == peer.device_id());
+        let offer: EntryId = offers.max().ok_or("the cheat could not offer")?;
+        let (kind, times) = match cheat {
+            Cheat::WrongBytes => {
+                self.last_command += 1;
+                let get = Command::Get { offer, journal: None };
+                return self.device_input(victim, Input::Command(CommandId(self.last_command), get));
+            }
+            Cheat::Flood => (Kind::Ping(wire::Ping::default()), PINGS),
+            Cheat::Swallowed => {
+                let head = wire::ChainHead { device_id: offer.device.0.to_vec().into(), counter: offer.counter + 100 };
+                (Kind::Have(wire::Have { heads: vec![head] }), 1)
+            }
+            Cheat::Fork | Cheat::BadSignature => {
+                let mut entry = peer.log().entry(offer).ok_or("the cheat lost its offer")?.to_wire();
+                let mut header = wire::EntryHeader::decode(entry.header).map_err(|error| error.to_string())?;
+                header.wall_ms += 1;
+                entry.header = header.encode_to_vec().into();
+                if cheat == Cheat::Fork {
+                    entry.signature =
+                        self.keys_of(culprit).sign(SigningContext::LogEntry, &[&entry.header]).to_vec().into();
+                }
+                (Kind::Entries(wire::Entries { entries: vec![entry], ..Default::default() }), 1)
+            }
+        };
+        let frame = Bytes::from(wire::PeerFrame { kind: Some(kind), ..Default::default() }.encode_to_vec());
+        if let Some(connection) = self.links.control(culprit, victim) {
+            self.send(culprit, connection, ChannelId::Reliable, vec![frame; times]);
+        }
+        Ok(())
+    }
+}
