@@ -115,7 +115,7 @@ fn three_people_report_a_device_which_is_told_why_it_is_out_until_the_owner_dism
     for (strikes, by) in (1..).zip([&ann, &bob, &cid]) {
         assert_eq!(by.must(&["report", "eve", "flood", "--pool", POOL])?["strikes"], strikes);
     }
-    let closed = at_eve.wait_for("its end", DEADLINE, |event| event["event"] == "closed")?;
+    let (_, closed) = at_eve.wait_for("its end", DEADLINE, |event| event["event"] == "closed")?;
     assert!(word(&closed["text"]).contains("suspended"), "{closed}");
     at_eve.process.wait(DEADLINE)?;
     let newest = &eve.must(&["reports", "--pool", POOL])?[0];

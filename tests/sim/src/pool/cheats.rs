@@ -19,6 +19,8 @@ use rockpool_trust::identity::SigningContext;
 use rockpool_trust::{Cheat, DeviceKeys, Report, Strikes};
 use std::collections::BTreeSet;
 
+/// Of so many seeds the first five have a cheat each, so that the few of `make test` have them all.
+const SEEDS_PER_TURN: u64 = 17;
 /// Between two misdeeds, and how many there are at most.
 const ROUND_US: u64 = 7_000_000;
 const ROUNDS_MAX: usize = 8;
@@ -115,10 +117,9 @@ impl World {
         Ok(())
     }
 
-    /// In one run of three: lets a device of the first pool cheat, and sees what comes of it.
+    /// In some runs: lets a device of the first pool cheat, and sees what comes of it.
     pub(super) fn play_cheat(&mut self) -> Result<(), Failure> {
-        let mut draw = rockpool_base::Stream::new(self.cluster.plan.seed, "cheat");
-        let cheat = Cheat::ALL.get(draw.below(3 * Cheat::ALL.len() as u64) as usize).copied();
+        let cheat = Cheat::ALL.get((self.cluster.plan.seed.wrapping_sub(1) % SEEDS_PER_TURN) as usize).copied();
         let present = self.present(0);
         let (Some(cheat), Some(culprit)) = (cheat, present.last().copied()) else { return Ok(()) };
         self.offer(culprit)?;
