@@ -13,8 +13,10 @@
 //!
 //! Lines are what `--json` prints, too: the events of `open --json` are [`Event`]s.
 
+mod kept;
 mod votes;
 
+pub use kept::{KeptRequest, KeptView, NoticeView, QuotaView};
 pub use votes::{MotionText, ProposalView};
 
 mod conversation;
@@ -163,6 +165,8 @@ pub enum Request {
     },
     /// Reads again from the home how long this device keeps messages: [`Reply::Done`].
     Reload,
+    /// About saved messages, notices and announcements: [`Reply::Kept`].
+    Kept(KeptRequest),
     /// Ask the members to decide something. Answered with [`Reply::Proposal`].
     Propose {
         /// What happens if more than half say yes.
@@ -249,6 +253,8 @@ pub enum Reply {
     Offers(Vec<OfferView>),
     /// To [`Request::Contents`].
     Contents(ContentsView),
+    /// To [`Request::Kept`].
+    Kept(KeptView),
     /// To [`Request::Send`].
     Offered(OfferView),
     /// To [`Request::Downloads`].
@@ -363,6 +369,10 @@ pub enum Event {
     MemberIn(PersonView),
     /// Somebody doesn't any more: left, or was removed.
     MemberOut(PersonView),
+    /// A message mentions this device's owner. Once, to whoever subscribes first.
+    Notice(NoticeView),
+    /// A message is pinned for everybody. Once, as well.
+    Announcement(NoticeView),
     /// A member has a device that was not known here: the cluster says whose it is.
     NewDevice(DeviceView),
     /// Somebody has come back with another account key, and may be another person.

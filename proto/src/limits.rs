@@ -84,6 +84,20 @@ pub const REACTION_SIGNS_MAX: usize = 20;
 pub const WHISPER_BYTES_MIN: usize = 1024;
 /// Devices that a whisper seems to be for; with more, the next power of two.
 pub const WHISPER_SLOTS_MIN: usize = 8;
+/// Messages that one account has saved in the cluster.
+pub const SAVED_MESSAGES_MAX: u64 = 1_000;
+/// All of them together, sealed.
+pub const SAVED_BYTES_MAX: u64 = 4 * 1024 * 1024;
+/// One saved message, notice or announcement as the cluster keeps it: room for the longest text.
+pub const KEPT_MESSAGE_BYTES_MAX: usize = 32 * 1024;
+/// Messages that one account has left in the cluster as notices or proposed announcements; the oldest make room.
+pub const DEPOSITS_PER_ACCOUNT_MAX: usize = 256;
+/// The newest notices of a person in a pool, which are listed.
+pub const NOTICES_MAX: usize = 100;
+/// How long a notice waits for somebody.
+pub const NOTICE_LIFE_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+/// The newest announcements of a pool, which are pinned.
+pub const ANNOUNCEMENTS_PINNED_MAX: usize = 64;
 /// Bytes in the signed header of a message log's entry.
 pub const ENTRY_HEADER_BYTES_MAX: usize = 2 * 1024;
 /// Bytes in its body. With the header it fits into one frame between devices; what is larger travels as a file.

@@ -13,6 +13,7 @@ use std::fmt;
 use rockpool_proto::AccountId;
 use rockpool_trust::{LedgerReply, LedgerRequest};
 
+use crate::kept::{KeptCall, KeptReply};
 use crate::roster::Member;
 
 /// Names one call, at the driver and at the cluster.
@@ -34,6 +35,8 @@ pub enum Call {
     Members,
     /// Take note that a device cheats.
     Report(Box<rockpool_trust::Report>),
+    /// About saved messages, notices and announcements.
+    Kept(KeptCall),
     /// End somebody's membership: an entry says so already.
     Remove {
         /// The account that loses its membership.
@@ -52,6 +55,8 @@ pub enum CallReply {
     Members(Vec<Member>),
     /// Answers [`Call::Report`].
     Reported,
+    /// Answers [`Call::Kept`].
+    Kept(KeptReply),
     /// Answers [`Call::Remove`].
     Removed,
 }

@@ -7,6 +7,7 @@ use rockpool_proto::{AccountId, DeviceId, Epoch};
 use rockpool_trust::Change;
 
 use crate::entry::{EntryId, StoredEntry};
+use crate::kept::Reason;
 use crate::manifest::Manifest;
 
 /// A download of this process.
@@ -30,6 +31,8 @@ pub enum Event {
     Retracted(EntryId),
     /// A file offer was withdrawn.
     OfferWithdrawn(EntryId),
+    /// A message tags this device's owner, or is announced. Told once; see [`Peer::unread`](crate::Peer::unread).
+    Notice(Reason, EntryId),
     /// Somebody belongs to the pool who didn't before.
     MemberIn(AccountId),
     /// Somebody doesn't belong to it any more: left, or was removed.

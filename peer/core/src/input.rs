@@ -9,6 +9,7 @@ use rockpool_trust::{Act, Commit};
 use crate::absence::Absence;
 use crate::call::{CallError, CallId, CallReply};
 use crate::entry::{Edit, EntryId, Reaction, Recipient, Text};
+use crate::kept::KeptCommand;
 use crate::manifest::Manifest;
 use crate::negotiation::{ChannelId, ConnectionId};
 use crate::roster::{Member, Roster, RosterChange};
@@ -53,6 +54,8 @@ pub enum Command {
     Act(Act),
     /// Drop the words of messages on this device once they are so old; `None`: keep them as long as the pool does.
     Keep(Option<Duration>),
+    /// About saved messages, notices and announcements.
+    Kept(KeptCommand),
     /// Download a file offer. Answered with [`Reply::Download`](crate::Reply::Download) at once; the rest are events.
     Get {
         /// The entry that offers the files.

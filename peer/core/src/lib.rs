@@ -18,6 +18,7 @@
 //! | [`record`] | what survives a crash |
 //! | [`roster`], [`overlay`], [`courier`] | who is there, who links to whom, and how packages get from any device to any other |
 //! | `absence`, `call` | whose messages may be missing, and what the cluster is asked |
+//! | `kept` | what the cluster keeps when somebody asks for it, and how that is sealed |
 //! | [`signal`], [`negotiation`] | how a link comes to be, and that nobody sits in between |
 //! | `agreement`, `frame`, [`package`] | which protocol is spoken on a link, and its frames |
 //! | [`names`], [`manifest`] | which files may be offered and received |
@@ -39,6 +40,7 @@ mod event;
 mod frame;
 mod group;
 mod input;
+mod kept;
 pub mod likeness;
 mod log;
 pub mod manifest;
@@ -68,6 +70,7 @@ pub use event::{DownloadFailure, Event, Warning};
 pub use group::Secrets;
 pub use identity::{DeviceKeys, DevicePublicKey};
 pub use input::{Command, CommandId, Input, Whispered};
+pub use kept::{Deposit, KeptCall, KeptCommand, KeptReply, NotKept, Notice, Quota, Reason, Saved};
 pub use log::{Fork, Heard, Message, MessageLog};
 pub use manifest::{Item, ItemKind, Manifest, ManifestError};
 pub use names::FileName;

@@ -1,13 +1,14 @@
 //! Everything that a [`Peer`](crate::Peer) asks of its driver.
 
 use bytes::Bytes;
-use rockpool_proto::{DeviceId, Epoch};
+use rockpool_proto::{AccountId, DeviceId, Epoch};
 use rockpool_trust::Breach;
 
 use crate::call::{Call, CallError, CallId};
 use crate::entry::EntryId;
 use crate::event::Event;
 use crate::input::CommandId;
+use crate::kept::{NotKept, Quota};
 use crate::negotiation::{ChannelId, ConnectionId, LinkCommand};
 use crate::record::Record;
 use crate::transfer::{DownloadId, FileCommand};
@@ -52,6 +53,10 @@ pub enum Reply {
     Committed(Epoch),
     /// The download has begun.
     Download(DownloadId),
+    /// The message is saved, and so much with it.
+    Saved(Quota),
+    /// The cluster keeps the sealed words for these people.
+    Enclosed(Vec<AccountId>),
     /// Done, nothing to tell.
     Done,
 }
@@ -115,6 +120,9 @@ pub enum Refusal {
     /// The file offer was withdrawn.
     #[error("this file offer was withdrawn")]
     Withdrawn,
+    /// The cluster is not to keep it, or has no room.
+    #[error(transparent)]
+    NotKept(#[from] NotKept),
     /// Others have another branch of this device's chain, and would refuse what it writes.
     #[error(
         "nothing can be written here any more: others have a different entry {0} of this device, so its folder was \

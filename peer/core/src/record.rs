@@ -27,11 +27,13 @@ pub enum Table {
     Forks,
     /// The pool's commits, the keys of its epochs, and this device's state in its MLS group.
     Ledger,
+    /// Which notices and announcements were read, and what the cluster has yet to hear.
+    Kept,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 5] = [Table::Entries, Table::Bodies, Table::Marks, Table::Forks, Table::Ledger];
+    pub const ALL: [Table; 6] = [Table::Entries, Table::Bodies, Table::Marks, Table::Forks, Table::Ledger, Table::Kept];
 
     /// Its name in a store.
     pub fn name(self) -> &'static str {
@@ -41,6 +43,7 @@ impl Table {
             Table::Marks => "marks",
             Table::Forks => "forks",
             Table::Ledger => "ledger",
+            Table::Kept => "kept",
         }
     }
 }

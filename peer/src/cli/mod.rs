@@ -11,6 +11,7 @@
 //!   talk      status say retract history send withdraw cancel close                      local socket
 //!   votes     propose vote proposals                                                     local socket
 //!   conversation, search   whisper reply edit react, search export                       local socket
+//!   kept      save saved announce announcements notices                                  both
 //!   get       offers get                                                                 local socket
 //! ```
 //!
@@ -36,6 +37,7 @@ mod doctor;
 mod downloads;
 mod fold;
 mod get;
+mod kept;
 mod known_pools;
 mod local;
 mod members;
@@ -46,6 +48,7 @@ mod print;
 mod profile;
 mod progress;
 mod reports;
+mod saved;
 mod search;
 mod secret;
 mod security;
@@ -158,6 +161,8 @@ enum Command {
     Retract(talk::RetractArgs),
     /// The messages of the open pool
     History(talk::HistoryArgs),
+    #[command(flatten)]
+    Kept(kept::KeptCommand),
     /// What is on offer in the open pool, or what is in one offer
     Offers(get::OffersArgs),
     /// Offer files or folders to the open pool
@@ -237,6 +242,7 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Export(args) => search::export(&context, args).await,
         Command::Retract(args) => talk::retract(&context, args).await,
         Command::History(args) => talk::history(&context, args).await,
+        Command::Kept(command) => kept::run(&context, command).await,
         Command::Offers(args) => get::offers(&context, args).await,
         Command::Send(args) => talk::send(&context, args).await,
         Command::Withdraw(args) => talk::withdraw(&context, args).await,

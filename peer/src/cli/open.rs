@@ -457,7 +457,7 @@ fn answer(reply: &Reply) -> Option<String> {
     let lines = |lines: Vec<String>| Some(lines.join("\n")).filter(|text| !text.is_empty());
     match reply {
         Reply::Proposal(_) | Reply::Proposals(_) => Default::default(),
-        Reply::Done | Reply::Message(_) | Reply::Offered(_) => None,
+        Reply::Done | Reply::Kept(_) | Reply::Message(_) | Reply::Offered(_) => None,
         Reply::Status(status) => {
             lines(status.present.iter().map(|device| print::reached(device, &status.paths)).collect())
         }

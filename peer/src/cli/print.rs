@@ -3,8 +3,8 @@
 use super::age::Keep;
 use super::fold::{INDENT, folded};
 use crate::api::{
-    Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, MessageView, OfferView, PathView, RenamedWhy,
-    StatusView,
+    Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, KeptView, MessageView, NoticeView, OfferView,
+    PathView, QuotaView, RenamedWhy, StatusView,
 };
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -111,6 +111,44 @@ fn untimed(message: &MessageView) -> String {
 pub(super) fn message_in_history(shown: &MessageView) -> String {
     let gap = if shown.gap_before { "      (messages that belong here have not arrived yet)\n" } else { "" };
     format!("{gap}{}", message(shown))
+}
+
+/// A notice or an announcement; one that is new stands out.
+fn notice(what: &str, notice: &NoticeView) -> String {
+    let text = notice.text.as_deref().map_or("(its words come from a device that has them)".into(), clean_lines);
+    let (mark, id) = (if notice.read { '*' } else { '!' }, brief_id(&notice.id));
+    format!("{mark} {what}: {} {id} <{}> {text}", time(notice.at_ms), device(&notice.from))
+}
+
+/// A message's id where there is no log to tell how short it may be.
+pub(super) fn brief_id(id: &str) -> String {
+    id.split_once(':').map_or_else(|| id.to_owned(), |(device, counter)| format!("{device:.6}:{counter}"))
+}
+
+/// What became of a request to keep something.
+pub(super) fn kept(view: &KeptView) -> String {
+    match view {
+        KeptView::Saved { quota: used } => format!("Saved. {}", quota(*used)),
+        KeptView::Enclosed { left_for } if left_for.is_empty() => {
+            "No copy is left with the cluster: it mentions nobody who is away".into()
+        }
+        KeptView::Enclosed { left_for } => {
+            let names: Vec<_> = left_for.iter().map(|person| named(&person.name, &person.login_name)).collect();
+            format!("The cluster keeps a sealed copy for {}", names.join(", "))
+        }
+        KeptView::Announced { pinned: false, proposal: Some(number), .. } => {
+            format!("Said, and proposed as an announcement. The others decide with: rockpool vote {number} yes")
+        }
+        KeptView::Announced { id, .. } => format!("Announced. To take it down: rockpool retract {}", brief_id(id)),
+        KeptView::Listed { muted: true } => "Notices are off in this pool".into(),
+        KeptView::Listed { muted: false } => "Notices are on in this pool".into(),
+    }
+}
+
+/// How much is saved.
+pub(super) fn quota(quota: QuotaView) -> String {
+    let (used, max) = (bytes(quota.bytes), bytes(quota.bytes_max));
+    format!("{} of {} messages and {used} of {max} are in use", quota.messages, quota.messages_max)
 }
 
 /// An offer on one line.
@@ -263,6 +301,8 @@ pub(super) fn event(event: &Event) -> Option<String> {
         Event::MemberOut(person) => {
             format!("* {} does not belong to the pool any more", named(&person.name, &person.login_name))
         }
+        Event::Notice(view) => notice("mentioned", view),
+        Event::Announcement(view) => notice("announced", view),
         Event::Retention { keep_seconds } => format!("* messages of this pool are kept {}", Keep(*keep_seconds)),
         Event::NewDevice(view) => {
             let (author, device) = (clean(&view.author), clean(&view.device));

@@ -3,7 +3,7 @@
 use super::local::Local;
 use super::progress::Progress;
 use super::{Context, paths, print};
-use crate::api::{ApiError, ErrorCode, LINE_BYTES_MAX, MessageView, Reply, Request};
+use crate::api::{ApiError, ErrorCode, KeptRequest, KeptView, LINE_BYTES_MAX, MessageView, Reply, Request};
 use clap::Args;
 use rockpool_proto::limits::MESSAGE_TEXT_CHARS_MAX;
 use std::io::Read;
@@ -16,6 +16,9 @@ const WORDS_BYTES_MAX: usize = LINE_BYTES_MAX / 2;
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  rockpool say hello, everybody\n  git log -3 | rockpool say -")]
 pub(super) struct SayArgs {
+    /// Leave the words with the cluster, sealed to the pool, for those whom it mentions as @name and who are away
+    #[arg(long)]
+    leave_copy: bool,
     /// The message; "-" reads it from standard input
     #[arg(required = true, num_args = 1.., allow_hyphen_values = true)]
     text: Vec<String>,
@@ -34,6 +37,9 @@ pub(super) struct HistoryArgs {
     /// How many of the newest messages
     #[arg(short = 'n', long, default_value_t = 50)]
     limit: usize,
+    /// Also those that you have saved and this device does not have; asks the cluster
+    #[arg(long)]
+    saved: bool,
 }
 
 // `send`.
@@ -78,8 +84,30 @@ pub(super) async fn status(context: &Context) -> Result<(), ApiError> {
 pub(super) async fn say(context: &Context, args: SayArgs) -> Result<(), ApiError> {
     let text = message_text(&args.text)?;
     match Local::connect(&context.home).await?.ask(Request::Say { text }, drop).await? {
+        Reply::Message(message) if args.leave_copy => leave_copy(context, &message).await?,
         Reply::Message(message) => context.print(&message, |message| say!("{}", print::message(message))),
         other => return Err(unexpected(&other)),
+    }
+    Ok(())
+}
+
+async fn leave_copy(context: &Context, message: &MessageView) -> Result<(), ApiError> {
+    #[derive(serde::Serialize)]
+    struct Both<'a> {
+        #[serde(flatten)]
+        message: &'a MessageView,
+        #[serde(flatten)]
+        left: &'a KeptView,
+    }
+    let request = Request::Kept(KeptRequest::Enclose { message: message.id.clone() });
+    let reply = Local::connect(&context.home).await?.ask(request, drop).await;
+    match &reply
+        .map_err(|error| ApiError::new(error.code, format!("it was said, but leaving a copy failed: {error}")))?
+    {
+        Reply::Kept(left) => {
+            context.print(&Both { message, left }, |_| say!("{}\n{}", print::message(message), print::kept(left)))
+        }
+        other => return Err(unexpected(other)),
     }
     Ok(())
 }
@@ -122,6 +150,12 @@ pub(super) async fn history(context: &Context, args: HistoryArgs) -> Result<(), 
             Reply::History(older) => drop(messages.splice(0..0, older)),
             other => return Err(unexpected(&other)),
         }
+    }
+    if args.saved
+        && let Reply::Status(open) = local.ask(Request::Status, drop).await?
+    {
+        super::saved::merge(context, &open, &mut messages).await?;
+        messages.drain(..messages.len().saturating_sub(args.limit));
     }
     context.print(&messages, |messages| {
         messages.iter().for_each(|message| say!("{}", print::message_in_history(message)));

@@ -6,6 +6,7 @@
 //!   pools       the calls about pools
 //!   ledgers     reading a pool's ledger and writing commits; `invite`: the link that people pass on
 //!   linking, recovery, profiles   ways into an account without its password; names and guests
+//!   kept        the calls about saved messages, notices and announcements
 //!   signalling  one stream for as long as a pool is open, on whatever node can be reached
 //! ```
 //!
@@ -15,6 +16,7 @@ mod authority;
 mod checkup;
 mod cluster;
 mod invite;
+mod kept;
 mod ledgers;
 mod linking;
 mod pools;

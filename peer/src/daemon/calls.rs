@@ -93,11 +93,13 @@ impl PoolDaemon {
                     Err(error) => refused(error),
                 }
             }
+            Request::Kept(request) => self.kept_called(request, caller),
             Request::Subscribe => {
                 let mut subscriber = Subscriber::new(caller);
                 if subscriber.tell(&Event::Opened(self.status())) && self.key_warnings().all(|it| subscriber.tell(&it))
                 {
                     self.audience.subscribers.push(subscriber);
+                    self.show_unread();
                 }
             }
             Request::Close => {

@@ -31,6 +31,7 @@ impl PoolDaemon {
                 let reason = format!("{} on {} took it back, or its files changed", by.author, by.device);
                 Some(Event::Withdrawn { offer, reason })
             }
+            CoreEvent::Notice(..) => return self.show_unread(),
             CoreEvent::MemberIn(account) => Some(Event::MemberIn(view::person(&self.machine.peer, account))),
             CoreEvent::MemberOut(account) => Some(Event::MemberOut(view::person(&self.machine.peer, account))),
             // Said by `notice_own_devices`, with what to do.

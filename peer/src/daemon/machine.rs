@@ -64,6 +64,7 @@ pub(super) enum Pending {
     Proposal(Caller, Option<Epoch>),
     /// Answered with `Done`.
     Plain(Caller),
+    Kept(Caller),
     /// To stop a download. Answered with `Done`.
     Stop(Caller, DownloadId),
     Offer(Caller, Box<(OfferRecord, OwnOffer)>),
@@ -79,6 +80,7 @@ impl Pending {
             Pending::Say(caller)
             | Pending::Proposal(caller, _)
             | Pending::Plain(caller)
+            | Pending::Kept(caller)
             | Pending::Stop(caller, _)
             | Pending::Offer(caller, _) => {
                 caller.answer(Err(error.clone()));

@@ -38,6 +38,7 @@ mod disk;
 mod download_list;
 mod downloads;
 mod events;
+mod kept;
 mod links;
 mod looking;
 mod machine;

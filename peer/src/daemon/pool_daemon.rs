@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use rockpool_peer_core::{
-    Absence, CallError, CallId, CallReply, Command, CommandId, EntryId, Input, Member, Output, Refusal,
+    Absence, CallError, CallId, CallReply, Command, CommandId, EntryId, Input, Member, NotKept, Output, Refusal,
     Reply as CoreReply, Roster, RosterChange,
 };
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster};
@@ -174,6 +174,7 @@ impl PoolDaemon {
             }
             Happening::Called(id, answer) => {
                 let reply = answer.map(|answer| match answer {
+                    Answer::Kept(reply) => CallReply::Kept(reply),
                     Answer::Members(members) => CallReply::Members(self.take_members(&members)),
                     Answer::Ledger(reply) => CallReply::Ledger(reply),
                     Answer::Reported => CallReply::Reported,
@@ -297,6 +298,7 @@ impl PoolDaemon {
                 caller.answer(Ok(proposal.map_or(Reply::Done, Reply::Proposal)));
             }
             (Pending::Plain(caller), Ok(_)) => caller.answer(Ok(Reply::Done)),
+            (Pending::Kept(caller), Ok(reply)) => self.kept_replied(&caller, reply),
             (Pending::Stop(caller, id), Ok(_)) => {
                 self.stopped(id);
                 caller.answer(Ok(Reply::Done));
@@ -341,7 +343,8 @@ fn refused(refusal: &Refusal) -> ApiError {
         Refusal::TextLength { .. } | Refusal::Manifest(_) => ErrorCode::Invalid,
         Refusal::NoSign(_) => ErrorCode::Invalid,
         Refusal::NoReader => ErrorCode::NotFound,
-        Refusal::TooMany { .. } => ErrorCode::Limit,
+        Refusal::TooMany { .. } | Refusal::NotKept(NotKept::Full(_)) => ErrorCode::Limit,
+        Refusal::NotKept(_) => ErrorCode::Denied,
         Refusal::NotFound(_) | Refusal::Withdrawn => ErrorCode::NotFound,
         Refusal::NotYours | Refusal::NotAbove | Refusal::Forked(_) => ErrorCode::Denied,
         Refusal::Breach(breach) => return (*breach).into(),

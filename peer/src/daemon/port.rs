@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use rockpool_peer_core::{Call, CallError, CallId};
+use rockpool_peer_core::{Call, CallError, CallId, KeptReply};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
 use rockpool_trust::LedgerReply;
@@ -44,6 +44,8 @@ pub enum Answer {
     Members(Vec<meta::Member>),
     /// Answers [`Call::Report`].
     Reported,
+    /// Answers [`Call::Kept`].
+    Kept(KeptReply),
     /// Answers [`Call::Remove`].
     Removed,
 }
@@ -72,6 +74,7 @@ impl ClusterPort for ClusterLine {
                 Call::Ledger(request) => cluster.exchange(pool, &request).await.map(Answer::Ledger).map_err(failed),
                 Call::Members => cluster.members(pool.as_bytes()).await.map(Answer::Members).map_err(failed),
                 Call::Report(report) => cluster.report(&report).await.map(|_| Answer::Reported).map_err(failed),
+                Call::Kept(call) => cluster.kept(pool, call).await.map(Answer::Kept).map_err(failed),
                 Call::Remove { account, since_ms } => {
                     let left_at_us = i64::try_from(since_ms.saturating_mul(1_000)).ok();
                     let removed = cluster.remove_member(pool.as_bytes(), account.as_bytes(), left_at_us).await;

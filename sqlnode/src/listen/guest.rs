@@ -27,10 +27,11 @@ use tonic::codegen::Service;
 use crate::door::{Answering, Ledger, Upload, Visit};
 
 /// The beginnings of the calls that succeed only with a token or a password.
-const PROVING: [&str; 9] = [
+const PROVING: [&str; 10] = [
     "Accounts/",
     "Checkup/",
     "Devices/",
+    "Kept/",
     "Ledgers/",
     "Pools/",
     "Signalling/",

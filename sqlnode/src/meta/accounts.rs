@@ -269,6 +269,7 @@ pub fn admit_device(
 /// Closes an account that is in no pool any more: it can't be logged in to, and nobody else gets its login name. Its devices'
 /// keys and names stay, for those who have what they wrote.
 pub(crate) fn close(tx: &mut Tx<'_>, id: AccountId) -> Result<(), DbError> {
+    super::kept::forget_account(tx, id)?;
     let key = [uuid(id.as_bytes())];
     let login_key = tx.query_one("SELECT login_key FROM meta.accounts WHERE account_id = $1", &key)?;
     let [account] = key.clone();

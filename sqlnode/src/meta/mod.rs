@@ -8,6 +8,7 @@
 //!   ledgers                       the members' own signed word on who belongs
 //!   guests, links, webauthn       accounts for a while; mailboxes for linking a device; checking passkeys
 //!   reports                       who is accused, who suspended
+//!   kept                          saved messages, notices and announcements
 //!   model, convert                the rows as values, and as they travel
 //!   rights, secrets, validate     no database: who may do what, proofs and hashes, names and ids as clients send them
 //!   passwords                     hashing them, a few at a time, in a fair order
@@ -21,6 +22,7 @@ pub mod convert;
 mod exchange_keys;
 pub mod guests;
 pub mod invites;
+pub mod kept;
 pub mod leases;
 pub mod ledgers;
 pub(crate) mod links;

@@ -336,6 +336,58 @@ const MIGRATIONS: &[Migration] = &[
             "CREATE INDEX suspensions_by_age ON meta.suspensions (ends_at)",
         ],
     },
+    Migration {
+        title: "saved messages, notices and announcements",
+        statements: &[
+            "ALTER TABLE meta.members ADD COLUMN muted boolean NOT NULL DEFAULT false",
+            // The pool may be gone.
+            "CREATE TABLE meta.saved (
+                account_id uuid NOT NULL REFERENCES meta.accounts (account_id),
+                pool_id uuid NOT NULL,
+                device_id uuid NOT NULL,
+                counter bigint NOT NULL,
+                bytes bigint NOT NULL,
+                sealed bytea NOT NULL,
+                PRIMARY KEY (account_id, pool_id, device_id, counter)
+            )",
+            "CREATE INDEX saved_by_message ON meta.saved (pool_id, device_id, counter)",
+            // Once announced it is the pool's: `left_by` and `left_at` are NULL, and it doesn't expire.
+            "CREATE TABLE meta.deposits (
+                pool_id uuid NOT NULL REFERENCES meta.pools (pool_id) ON DELETE CASCADE,
+                device_id uuid NOT NULL,
+                counter bigint NOT NULL,
+                entry bytea NOT NULL,
+                left_by uuid,
+                left_at timestamptz,
+                announced_epoch bigint,
+                PRIMARY KEY (pool_id, device_id, counter)
+            )",
+            "CREATE INDEX deposits_by_author ON meta.deposits (left_by, left_at)",
+            "CREATE INDEX deposits_by_age ON meta.deposits (left_at)",
+            "CREATE INDEX deposits_by_epoch ON meta.deposits (pool_id, announced_epoch)",
+            // With `notified_at` a notice; without, the read mark of an announcement.
+            "CREATE TABLE meta.readers (
+                pool_id uuid NOT NULL,
+                device_id uuid NOT NULL,
+                counter bigint NOT NULL,
+                account_id uuid NOT NULL,
+                notified_at timestamptz,
+                has_read boolean NOT NULL,
+                PRIMARY KEY (pool_id, device_id, counter, account_id),
+                FOREIGN KEY (pool_id, device_id, counter) REFERENCES meta.deposits ON DELETE CASCADE,
+                FOREIGN KEY (pool_id, account_id) REFERENCES meta.members ON DELETE CASCADE
+            )",
+            "CREATE INDEX readers_by_member ON meta.readers (pool_id, account_id, notified_at)",
+            "CREATE TABLE meta.retractions (
+                pool_id uuid NOT NULL REFERENCES meta.pools (pool_id) ON DELETE CASCADE,
+                device_id uuid NOT NULL,
+                counter bigint NOT NULL,
+                retracted_at timestamptz NOT NULL,
+                PRIMARY KEY (pool_id, device_id, counter)
+            )",
+            "CREATE INDEX retractions_by_age ON meta.retractions (retracted_at)",
+        ],
+    },
 ];
 
 /// Brings the tables to this version's shape; does nothing when they have it.

@@ -2,6 +2,7 @@
 //!
 //! A device that stays tidies up behind itself. This is for the rows of those that were revoked, abandoned or deleted.
 
+use rockpool_proto::limits::NOTICE_LIFE_MS;
 use rockpool_sql::Value;
 
 use super::sessions::REFRESH_US;
@@ -19,7 +20,7 @@ struct Expiring {
 }
 
 /// Spent tokens come before the sessions that they refer to.
-const EXPIRING: [Expiring; 7] = [
+const EXPIRING: [Expiring; 9] = [
     Expiring {
         age_us: 0,
         find: "SELECT slot FROM meta.links WHERE expires_at < $1 LIMIT 100",
@@ -55,6 +56,18 @@ const EXPIRING: [Expiring; 7] = [
         find: "SELECT pool_id, device_id FROM meta.suspensions WHERE ends_at < $1 LIMIT 100",
         key_columns: 2,
         remove: "DELETE FROM meta.suspensions WHERE pool_id = $1 AND device_id = $2",
+    },
+    Expiring {
+        age_us: NOTICE_LIFE_MS as i64 * 1_000,
+        find: "SELECT pool_id, device_id, counter FROM meta.deposits WHERE left_at < $1 LIMIT 100",
+        key_columns: 3,
+        remove: "DELETE FROM meta.deposits WHERE pool_id = $1 AND device_id = $2 AND counter = $3",
+    },
+    Expiring {
+        age_us: 30 * DAY_US,
+        find: "SELECT pool_id, device_id, counter FROM meta.retractions WHERE retracted_at < $1 LIMIT 100",
+        key_columns: 3,
+        remove: "DELETE FROM meta.retractions WHERE pool_id = $1 AND device_id = $2 AND counter = $3",
     },
     Expiring {
         age_us: 365 * DAY_US,

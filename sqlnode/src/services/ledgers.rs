@@ -16,7 +16,7 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::model::{AccountKind, Caller, Role};
 use crate::meta::pools::{must_belong, role_of};
 use crate::meta::presence::Withdrawn;
-use crate::meta::{accounts, ledgers, membership};
+use crate::meta::{accounts, kept, ledgers, membership};
 
 #[tonic::async_trait]
 impl Ledgers for Services {
@@ -36,6 +36,7 @@ impl Ledgers for Services {
                     sequencer.order(&mut ledger, commit, &request.group_info, now_ms).map_err(refused)?;
                 ledgers::append(tx, pool, &ordered, &request.group_info)?;
                 epoch = ordered.epoch();
+                changes.iter().try_for_each(|change| kept::follow_ledger(tx, pool, epoch, *change))?;
             }
             let reply = LedgerReply {
                 commits: ledgers::page(tx, pool, request.after, epoch)?,

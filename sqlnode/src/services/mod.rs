@@ -16,6 +16,7 @@ mod checkup;
 mod devices;
 mod entrance;
 mod info;
+mod kept;
 mod ledgers;
 mod links;
 mod passkeys;
@@ -34,6 +35,7 @@ use rockpool_proto::meta::v1::auth_server::AuthServer;
 use rockpool_proto::meta::v1::checkup_server::CheckupServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
+use rockpool_proto::meta::v1::kept_server::KeptServer;
 use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::meta::v1::links_server::LinksServer;
 use rockpool_proto::meta::v1::passkeys_server::PasskeysServer;
@@ -113,6 +115,7 @@ impl Services {
             .add_service(CheckupServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ReportsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(KeptServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PoolsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ClusterInfoServer::new(this).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

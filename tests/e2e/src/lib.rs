@@ -25,6 +25,7 @@ pub mod namespace;
 pub mod node;
 pub mod process;
 pub mod sql;
+pub mod tap;
 
 pub use cluster::Cluster;
 pub use device::{Device, OpenPool};

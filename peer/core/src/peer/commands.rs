@@ -39,6 +39,7 @@ impl Peer {
                 self.log.set_retention(Scope::Device, keep_ms.map(|keep_ms| Retention { keep_ms, since_ms: 0 }));
                 Ok(Some(Reply::Done))
             }
+            Command::Kept(command) => self.handle_kept(now, id, command),
             Command::Get { offer, journal } => self.get(now, offer, journal).map(Some),
             Command::Pause(download) => self.files.set_paused(now.time, download, true).map(|()| Some(Reply::Done)),
             Command::Resume(download) => self.files.set_paused(now.time, download, false).map(|()| Some(Reply::Done)),

@@ -190,6 +190,7 @@ impl Peer {
 
     /// Tells people of an entry that is new in the log.
     pub(super) fn tell_entry(&mut self, entry: &Arc<StoredEntry>) {
+        self.note_for_inbox(entry);
         let id = entry.id;
         match &entry.body {
             Body::Retract(target) if self.directory.same_account(target.device, id.device) => {

@@ -190,6 +190,9 @@ impl Peer {
     fn use_taken(&mut self, now: Now) {
         let Some(trust) = &mut self.trust else { return };
         let Taken { records, keys, changes, own, forked } = trust.group.poll_taken();
+        if !records.is_empty() || !keys.is_empty() {
+            self.keeping.look_again();
+        }
         if !records.is_empty() {
             records.into_iter().for_each(|record| self.log.put_record(record));
             if self.update_directory() {

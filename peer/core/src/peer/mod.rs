@@ -17,6 +17,7 @@ mod conversation;
 mod files;
 mod frames;
 mod hearsay;
+mod keeping;
 mod ledger;
 mod links;
 mod members;
@@ -38,6 +39,7 @@ use rockpool_proto::{AccountId, DeviceId, PoolId};
 
 use self::files::Files;
 use self::hearsay::Hearsay;
+use self::keeping::Keeping;
 use self::ledger::Trust;
 use self::links::{Link, SIGNALS_BURST_MAX, SIGNALS_PER_SECOND_MAX};
 use self::members::Members;
@@ -124,6 +126,7 @@ pub struct Peer {
     windows: BTreeMap<DeviceId, ReplayWindow>,
     strangers: Strangers,
     members: Members,
+    keeping: Keeping,
     /// Whose messages may be missing.
     unheard: Unheard,
     hearsay: Hearsay,
@@ -160,6 +163,7 @@ impl Peer {
         let unheard = Unheard::open(now.time, &*restored.view);
         let mut directory = Directory::default();
         let trust = Trust::open(&config, &mut restored, &mut directory);
+        let keeping = Keeping::open(&*restored.view, config.seed.stream("kept"));
         let log = MessageLog::open(config.pool, me, restored.view, &directory, now.wall_ms);
         let writing = Writing::new(now, &log);
         let mut peer = Peer {
@@ -184,6 +188,7 @@ impl Peer {
             unheard,
             hearsay: Hearsay::default(),
             reporting: Reporting::new(config.seed.stream("reports")),
+            keeping,
             knows_absence: false,
             attached: false,
             left: false,
@@ -225,6 +230,7 @@ impl Peer {
                 self.own_epochs.push(presence_epoch);
                 let excess = self.own_epochs.len().saturating_sub(OWN_EPOCHS_MAX);
                 self.own_epochs.drain(..excess);
+                self.keeping.handle_attached();
                 if !std::mem::replace(&mut self.attached, true) {
                     self.event(Event::ClusterReachable(true));
                 }
@@ -304,6 +310,7 @@ impl Peer {
             self.ledger_timeout(),
             self.strangers_timeout(),
             self.removing_timeout(),
+            self.keeping.poll_timeout(),
             self.unheard.poll_timeout(),
             self.reporting_timeout(),
             self.wiring.poll_timeout(),
@@ -360,6 +367,7 @@ impl Peer {
         self.settle_marks();
         self.settle_strangers(now);
         self.settle_removing(now);
+        self.settle_keeping(now);
         self.settle_commits(now);
         self.expire_at = self.log.expire(now.wall_ms).map(|due_ms| {
             let wait_ms = due_ms.saturating_sub(now.wall_ms).clamp(1, EXPIRY_WAIT_MS_MAX);

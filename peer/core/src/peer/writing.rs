@@ -157,7 +157,8 @@ impl Peer {
             if let Some(manifest) = draft.manifest {
                 self.seed_offer(entry.id, manifest);
             }
-            self.writing.written.push(Written { entry, command: draft.command });
+            let command = self.keep_appended(draft.command, &entry);
+            self.writing.written.push(Written { entry, command });
         }
         true
     }
@@ -194,6 +195,7 @@ impl Peer {
     fn refuse_drafts(&mut self, refusal: &Refusal) {
         for draft in std::mem::take(&mut self.writing.drafts) {
             if let Some(command) = draft.command {
+                self.keeping.handle_refused(command);
                 self.outputs.push_back(Output::Reply(command, Err(refusal.clone())));
             }
         }

@@ -321,6 +321,11 @@ impl Ledger {
         self.keyed.epoch > self.spoiled && self.holders.iter().all(|device| self.admits(*device))
     }
 
+    /// Whether the same holds for the key of an epoch, which need not be the newest.
+    pub fn is_sound_since(&self, epoch: Epoch) -> bool {
+        epoch > self.spoiled && self.is_key_sound()
+    }
+
     /// Each epoch that made a key, with what checks that key.
     pub fn key_checks(&self) -> &BTreeMap<Epoch, [u8; 32]> {
         &self.key_checks

@@ -7,6 +7,7 @@ mod accounts;
 mod auth;
 mod devices;
 mod entrances;
+mod kept;
 mod lines;
 mod passkeys;
 mod plans;

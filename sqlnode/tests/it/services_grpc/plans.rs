@@ -49,6 +49,7 @@ async fn no_statement_of_the_services_reads_a_whole_table() {
     let (_cluster, node) = Cluster::single().await;
     let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
     let pool = node.pool(&ann, &[&bob]).await;
+    super::kept::keep_and_take_back(&node, &ann, &bob).await;
     let mut stream = ann.open(&node, &pool).await.unwrap();
     let _other = ann.open(&node, &node.pool(&ann, &[]).await).await.unwrap();
     assert_eq!(stream.until_ended().await, wire::ended::Reason::Fenced);

@@ -13,6 +13,7 @@ use rockpool_proto::limits::SIGN_UPS_PER_HOUR_MAX;
 use rockpool_proto::meta::v1::accounts_client::AccountsClient;
 use rockpool_proto::meta::v1::auth_client::AuthClient;
 use rockpool_proto::meta::v1::devices_client::DevicesClient;
+use rockpool_proto::meta::v1::kept_client::KeptClient;
 use rockpool_proto::meta::v1::pools_client::PoolsClient;
 use rockpool_proto::meta::v1::signalling_client::SignallingClient;
 use rockpool_proto::meta::v1::{self as wire, from_cluster::Kind, to_cluster};
@@ -223,6 +224,10 @@ impl Node {
 
     pub(super) fn pools(&self) -> PoolsClient<Channel> {
         PoolsClient::new(self.channel.clone())
+    }
+
+    pub(super) fn kept(&self) -> KeptClient<Channel> {
+        KeptClient::new(self.channel.clone())
     }
 
     pub(super) fn devices(&self) -> DevicesClient<Channel> {

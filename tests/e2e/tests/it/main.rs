@@ -8,6 +8,7 @@ mod clients;
 mod conversation;
 mod documents;
 mod folders;
+mod kept;
 mod ledgers;
 mod lists;
 mod nat;

@@ -332,7 +332,7 @@ impl World {
                 }
             }
             // Nobody here is removed by an entry.
-            Output::Call(call, Call::Remove { .. } | Call::Ledger(_)) => {
+            Output::Call(call, Call::Remove { .. } | Call::Ledger(_) | Call::Kept(_)) => {
                 let answer = Err(rockpool_peer_core::CallError::Unavailable);
                 self.later_device(20_000, device, Input::Called(call, answer));
             }

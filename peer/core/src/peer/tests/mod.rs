@@ -6,6 +6,7 @@ mod conversation;
 mod crowd;
 mod history;
 mod hostile;
+mod kept;
 mod marks;
 mod recorded;
 mod retention;

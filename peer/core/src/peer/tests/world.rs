@@ -95,6 +95,9 @@ pub(super) struct World {
     pub(super) reports: Vec<rockpool_trust::Report>,
     /// This device drops requests for entries.
     pub(super) swallower: Option<usize>,
+    /// What it was asked to keep, and what it hands to whoever collects.
+    pub(super) kept_calls: Vec<KeptCall>,
+    pub(super) deposits: Vec<Deposit>,
     /// Every signal that was sent: who, to whom, what.
     pub(super) signals: Vec<(usize, usize, Bytes)>,
     pub(super) delay_us: u64,
@@ -128,6 +131,8 @@ impl World {
             calls: Vec::new(),
             reports: Vec::new(),
             swallower: None,
+            kept_calls: Vec::new(),
+            deposits: Vec::new(),
             signals: Vec::new(),
             delay_us: 20_000,
             bulk_delay_us: None,
@@ -416,6 +421,14 @@ impl World {
                         let from = self.nodes[node].id;
                         self.later_input(delay, other, Input::Signal { from, payload });
                     }
+                }
+                Output::Call(id, Call::Kept(call)) => {
+                    let reply = match call {
+                        KeptCall::Collect(_) => KeptReply::Collected { deposits: self.deposits.clone(), muted: false },
+                        _ => KeptReply::Done,
+                    };
+                    self.kept_calls.push(call);
+                    self.later_input(20_000, node, Input::Called(id, Ok(CallReply::Kept(reply))));
                 }
                 Output::Call(id, Call::Ledger(request)) => {
                     let answer = self.cluster_up.then(|| CallReply::Ledger(self.order(&request)));

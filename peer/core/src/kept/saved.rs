@@ -1,0 +1,82 @@
+//! A saved message: all that is needed to read it without its pool, sealed to one account.
+//!
+//! It opens only under the account, pool and id that it was sealed for, so the cluster can't pass one off for another.
+
+use prost::Message as _;
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::SavedWords;
+use rockpool_seal::{Key, NONCE_BYTES};
+use rockpool_trust::AccountKeys;
+
+use crate::entry::EntryId;
+
+/// Lengths are multiples of this, so that short messages look alike.
+const PADDED_TO_BYTES: usize = 256;
+
+/// A message as it stood when it was saved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Saved {
+    /// What its pool was called.
+    pub pool_name: String,
+    /// What its author was called.
+    pub author: String,
+    /// What the author's device was called.
+    pub device_name: String,
+    /// When it was said, in milliseconds since 1970-01-01 UTC.
+    pub at_ms: u64,
+    /// Its words.
+    pub text: String,
+}
+
+impl Saved {
+    /// What the cluster gets. The nonce is drawn by chance.
+    pub fn seal(self, account: &AccountKeys, pool: PoolId, id: EntryId, nonce: [u8; NONCE_BYTES]) -> Vec<u8> {
+        let Saved { pool_name, author, device_name, at_ms, text } = self;
+        let mut plain = SavedWords { pool_name, author, device_name, at_ms, text }.encode_length_delimited_to_vec();
+        plain.resize(plain.len().next_multiple_of(PADDED_TO_BYTES), 0);
+        key(account).seal(nonce, &context(pool, id), &plain)
+    }
+
+    /// What was sealed; `None` under another account's key, for another message, or if a byte was changed.
+    pub fn open(account: &AccountKeys, pool: PoolId, id: EntryId, sealed: &[u8]) -> Option<Saved> {
+        let plain = key(account).open(&context(pool, id), sealed)?;
+        let SavedWords { pool_name, author, device_name, at_ms, text } =
+            SavedWords::decode_length_delimited(plain.as_slice()).ok()?;
+        Some(Saved { pool_name, author, device_name, at_ms, text })
+    }
+}
+
+fn key(account: &AccountKeys) -> Key {
+    Key::new(account.derive("rockpool 2026 saved messages v1"))
+}
+
+fn context(pool: PoolId, id: EntryId) -> Vec<u8> {
+    [&pool.0[..], &id.device.0, &id.counter.to_be_bytes()].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use rockpool_proto::{AccountId, DeviceId};
+
+    use super::*;
+
+    #[test]
+    fn it_opens_for_its_account_and_its_message_alone() {
+        let [ann, bob] = [1, 2].map(|it| AccountKeys::new(AccountId([1; 16]), &[it; 32]));
+        let (pool, id) = (PoolId([3; 16]), EntryId { device: DeviceId([4; 16]), counter: 5 });
+        let saved = |text: &str| Saved {
+            pool_name: "reef".into(),
+            author: "Ann".into(),
+            device_name: "phone".into(),
+            at_ms: 6,
+            text: text.into(),
+        };
+        let sealed = saved("yes").seal(&ann, pool, id, [7; 16]);
+        assert_eq!(Saved::open(&ann, pool, id, &sealed), Some(saved("yes")));
+        assert_eq!(saved("certainly not").seal(&ann, pool, id, [8; 16]).len(), sealed.len());
+        assert_eq!(Saved::open(&bob, pool, id, &sealed), None);
+        assert_eq!(Saved::open(&ann, PoolId([9; 16]), id, &sealed), None);
+        assert_eq!(Saved::open(&ann, pool, EntryId { counter: 6, ..id }, &sealed), None);
+        assert_eq!(Saved::open(&ann, pool, id, &sealed[..10]), None);
+    }
+}

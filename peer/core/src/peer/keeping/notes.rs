@@ -1,0 +1,155 @@
+//! What a device remembers of notices, announcements and errands: the table `Kept`. No words stand in it.
+//!
+//! | key | value |
+//! |---|---|
+//! | `t` or `a`, entry | of a notice or an announcement: its time, and whether it was read |
+//! | `n`, entry | who is to get a notice of it |
+//! | `r`, entry | nothing: the cluster is to delete its copies |
+//! | `m` | nothing: the pool is muted |
+
+use std::collections::BTreeMap;
+
+use rockpool_proto::{AccountId, DeviceId};
+
+use crate::entry::EntryId;
+use crate::kept::Reason;
+use crate::record::{Record, Table, View};
+
+const TAGGED: u8 = b't';
+const ANNOUNCED: u8 = b'a';
+const NOTIFY: u8 = b'n';
+const RETRACT: u8 = b'r';
+const MUTED: u8 = b'm';
+
+/// What the cluster has to hear, the more urgent first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Errand {
+    Retract(EntryId),
+    Notify(EntryId),
+}
+
+/// A notice or an announcement was told.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Mark {
+    pub(super) at_ms: u64,
+    pub(super) read: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Notes {
+    marks: BTreeMap<(Reason, EntryId), Mark>,
+    /// With the counter of the own entry that has to be durable first, and the people concerned.
+    errands: BTreeMap<Errand, (u64, Vec<AccountId>)>,
+    muted: bool,
+    unwritten: Vec<Record>,
+}
+
+impl Notes {
+    pub(super) fn open(view: &dyn View) -> Notes {
+        let mut notes = Notes::default();
+        view.scan(Table::Kept, &[], &mut |key, value| {
+            notes.muted |= key == [MUTED];
+            notes.restore(key, value);
+            true
+        });
+        notes
+    }
+
+    /// `None` for a record that is about no entry, or of a later version.
+    fn restore(&mut self, key: &[u8], value: &[u8]) -> Option<()> {
+        let (tag, id) = key.split_first()?;
+        let (device, counter) = id.split_first_chunk()?;
+        let id = EntryId { device: DeviceId(*device), counter: u64::from_be_bytes(counter.try_into().ok()?) };
+        let mark =
+            value.split_first_chunk().map(|(at, read)| Mark { at_ms: u64::from_be_bytes(*at), read: read == [1] });
+        let people = || value.as_chunks().0.iter().copied().map(AccountId).collect();
+        match *tag {
+            TAGGED => self.marks.extend([((Reason::Tagged, id), mark?)]),
+            ANNOUNCED => self.marks.extend([((Reason::Announced, id), mark?)]),
+            NOTIFY => self.errands.extend([(Errand::Notify(id), (0, people()))]),
+            RETRACT => self.errands.extend([(Errand::Retract(id), (0, people()))]),
+            _ => return None,
+        }
+        Some(())
+    }
+
+    fn write(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
+        self.unwritten.push(Record { table: Table::Kept, key, value: value.map(Into::into) });
+    }
+
+    pub(super) fn take_records(&mut self) -> impl Iterator<Item = Record> {
+        self.unwritten.drain(..)
+    }
+
+    pub(super) fn is_muted(&self) -> bool {
+        self.muted
+    }
+
+    pub(super) fn set_muted(&mut self, muted: bool) {
+        if std::mem::replace(&mut self.muted, muted) != muted {
+            self.write(vec![MUTED], muted.then(Vec::new));
+        }
+    }
+
+    pub(super) fn mark(&self, reason: Reason, id: EntryId) -> Option<Mark> {
+        self.marks.get(&(reason, id)).copied()
+    }
+
+    /// The oldest first.
+    pub(super) fn marks(&self, reason: Reason) -> Vec<(EntryId, Mark)> {
+        let of_reason = self.marks.iter().filter(|((of, _), _)| *of == reason);
+        let mut marks: Vec<_> = of_reason.map(|((_, id), mark)| (*id, *mark)).collect();
+        marks.sort_by_key(|(_, mark)| mark.at_ms);
+        marks
+    }
+
+    pub(super) fn set_mark(&mut self, reason: Reason, id: EntryId, mark: Option<Mark>) {
+        let before = match mark {
+            Some(mark) => self.marks.insert((reason, id), mark),
+            None => self.marks.remove(&(reason, id)),
+        };
+        if before != mark {
+            let value = mark.map(|mark| [&mark.at_ms.to_be_bytes()[..], &[mark.read.into()]].concat());
+            self.write(key(if reason == Reason::Tagged { TAGGED } else { ANNOUNCED }, id), value);
+        }
+    }
+
+    pub(super) fn set_read(&mut self, reason: Reason, id: EntryId) {
+        self.set_mark(reason, id, self.mark(reason, id).map(|mark| Mark { read: true, ..mark }));
+    }
+
+    pub(super) fn errand_count(&self) -> usize {
+        self.errands.len()
+    }
+
+    pub(super) fn add_errand(&mut self, errand: Errand, own_counter: u64, people: Vec<AccountId>) {
+        self.write(errand_key(errand), Some(people.iter().flat_map(|account| account.0).collect()));
+        self.errands.insert(errand, (own_counter, people));
+    }
+
+    /// The first that may be done when own entries are durable up to a counter.
+    pub(super) fn next_errand(&self, durable: u64) -> Option<(Errand, &[AccountId])> {
+        let ready = self.errands.iter().find(|(_, (counter, _))| *counter <= durable);
+        ready.map(|(errand, (_, people))| (*errand, people.as_slice()))
+    }
+
+    pub(super) fn end_errand(&mut self, errand: Errand) {
+        self.errands.remove(&errand);
+        self.write(errand_key(errand), None);
+    }
+
+    pub(super) fn leave_to_next_run(&mut self, errand: Errand) {
+        self.errands.remove(&errand);
+    }
+}
+
+fn key(tag: u8, id: EntryId) -> Vec<u8> {
+    [&[tag][..], &id.device.0, &id.counter.to_be_bytes()].concat()
+}
+
+fn errand_key(errand: Errand) -> Vec<u8> {
+    match errand {
+        Errand::Retract(id) => key(RETRACT, id),
+        Errand::Notify(id) => key(NOTIFY, id),
+    }
+}

@@ -1,0 +1,92 @@
+//! `save`, `saved`, `announce`, `announcements`, `notices`: what the cluster keeps because somebody asks for it.
+
+use clap::Subcommand;
+use serde_json::json;
+
+use super::local::Local;
+use super::talk::{message_text, unexpected};
+use super::{Context, print, saved};
+use crate::api::{ApiError, Event, KeptRequest, KeptView, Reply, Request};
+
+#[derive(Subcommand, Debug)]
+pub(super) enum KeptCommand {
+    /// Keep a message in the cluster, sealed so that only your own devices can read it
+    #[command(
+        after_help = "Example:\n  rockpool save 3f9:12\n\nThe copy outlives the pool. It goes when you delete it, or when the message is taken back."
+    )]
+    Save {
+        /// The message's id, as history shows it
+        message: String,
+    },
+    /// The messages that you have saved, of all pools; no pool has to be open
+    #[command(after_help = "Examples:\n  rockpool saved\n  rockpool saved --delete 3f9:12")]
+    Saved {
+        /// Delete your copy of this message
+        #[arg(long, value_name = "ID")]
+        delete: Option<String>,
+    },
+    /// Say something that is pinned, and that everybody who is away sees on coming back
+    #[command(
+        after_help = "Examples:\n  rockpool announce We meet on Friday\n  rockpool announce --propose We meet on Friday   if your role may not announce\n\nThe cluster keeps a copy that only members can read. rockpool retract takes it down."
+    )]
+    Announce {
+        /// Say it now, and let the members vote on whether it is pinned
+        #[arg(long)]
+        propose: bool,
+        /// The message; "-" reads it from standard input
+        #[arg(required = true, num_args = 1..)]
+        text: Vec<String>,
+    },
+    /// The pinned announcements of the open pool
+    Announcements,
+    /// Where you were mentioned as @name in the open pool lately
+    #[command(
+        after_help = "Examples:\n  rockpool notices\n  rockpool notices --mute\n\nYour other devices learn of --mute and --unmute when they next connect."
+    )]
+    Notices {
+        /// Go without notices in this pool
+        #[arg(long)]
+        mute: bool,
+        /// Get them again
+        #[arg(long, conflicts_with = "mute")]
+        unmute: bool,
+    },
+}
+
+pub(super) async fn run(context: &Context, command: KeptCommand) -> Result<(), ApiError> {
+    let request = match command {
+        KeptCommand::Saved { delete: None } => return saved::list(context).await,
+        KeptCommand::Saved { delete: Some(id) } => return saved::delete(context, &id).await,
+        KeptCommand::Save { message } => KeptRequest::Save { message },
+        KeptCommand::Announce { propose, text } => KeptRequest::Announce { text: message_text(&text)?, propose },
+        KeptCommand::Announcements => KeptRequest::Announcements,
+        KeptCommand::Notices { mute: false, unmute: false } => KeptRequest::Notices,
+        KeptCommand::Notices { mute, .. } => KeptRequest::Mute { muted: mute },
+    };
+    let mut listed = Vec::new();
+    let mut local = Local::connect(&context.home).await?;
+    match (local.ask(Request::Kept(request.clone()), |event| listed.push(event)).await?, request) {
+        (Reply::Kept(KeptView::Listed { .. }), KeptRequest::Announcements) => {
+            context.print(&listed, |_| print_listed(&listed, "Nothing is pinned"));
+        }
+        (Reply::Kept(view @ KeptView::Listed { muted }), _) => {
+            context.print(&json!({ "notices": listed, "muted": muted }), |_| {
+                print_listed(&listed, "No notices");
+                say!("{}", print::kept(&view));
+            });
+        }
+        (Reply::Done, KeptRequest::Mute { muted }) => {
+            context.print(&KeptView::Listed { muted }, |view| say!("{}", print::kept(view)));
+        }
+        (Reply::Kept(view), _) => context.print(&view, |view| say!("{}", print::kept(view))),
+        (other, _) => return Err(unexpected(&other)),
+    }
+    Ok(())
+}
+
+fn print_listed(listed: &[Event], none: &str) {
+    listed.iter().filter_map(print::event).for_each(|line| say!("{line}"));
+    if listed.is_empty() {
+        say!("{none}");
+    }
+}

@@ -1,0 +1,118 @@
+//! Saved messages, notices and announcements: whose they are, how many, and for how long.
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_proto::limits::{KEPT_MESSAGE_BYTES_MAX, SAVED_BYTES_MAX};
+use rockpool_proto::meta::v1 as wire;
+use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryRef};
+use rockpool_proto::{DeviceId, Epoch, PoolId};
+use rockpool_sqlnode::meta::{kept, sweep};
+use rockpool_trust::{Change, EntryPin};
+use tonic::Code;
+
+use super::support::{Cluster, Login, Node, PASSWORD, TestDevice};
+
+const DAY_US: i64 = 24 * 60 * 60 * 1_000_000;
+
+fn message(pool: &Bytes, author: &Login, counter: u64) -> wire::KeptMessage {
+    wire::KeptMessage { pool_id: pool.clone(), entry: Some(EntryRef { device_id: author.device_id().into(), counter }) }
+}
+
+fn copy(pool: &Bytes, author: &Login, counter: u64) -> wire::SavedCopy {
+    wire::SavedCopy { message: Some(message(pool, author, counter)), sealed: vec![7; KEPT_MESSAGE_BYTES_MAX].into() }
+}
+
+fn deposit(pool: &Bytes, author: &Login, counter: u64, tagged: &[&Login]) -> wire::DepositRequest {
+    let header = EntryHeader { device_id: author.device_id().into(), counter, group_epoch: 1, ..Default::default() };
+    wire::DepositRequest {
+        pool_id: pool.clone(),
+        entry: Some(Entry { header: header.encode_to_vec().into(), body: "sealed".into(), ..Default::default() }),
+        notify_account_ids: tagged.iter().map(|it| it.account.account_id.clone()).collect(),
+    }
+}
+
+/// How many notices and announcements there are for somebody.
+async fn waiting(node: &Node, pool: &Bytes, who: &Login) -> (usize, usize) {
+    let request = who.asks(wire::CollectRequest { pool_id: pool.clone(), lacking: Vec::new() });
+    let reply = node.kept().collect(request).await.unwrap().into_inner();
+    (reply.notices.len(), reply.announcements.len())
+}
+
+async fn rows(node: &Node, sql: &'static str) -> usize {
+    node.database.transaction(|tx| tx.query(sql, &[])).await.unwrap().len()
+}
+
+/// Makes every call of the service. Ann takes back what Bob has saved and has a notice of; nobody else can.
+pub(super) async fn keep_and_take_back(node: &Node, ann: &Login, bob: &Login) {
+    let (pool, mut kept) = (Bytes::from(node.pool(ann, &[bob]).await), node.kept());
+    let eve = node.sign_up("eve").await;
+    kept.save(bob.asks(copy(&pool, ann, 1))).await.unwrap();
+    for _ in 0..2 {
+        kept.deposit(ann.asks(deposit(&pool, ann, 1, &[bob, &eve]))).await.unwrap();
+    }
+    let entries = [1, 9].into_iter().filter_map(|counter| message(&pool, ann, counter).entry).collect();
+    kept.mark_read(bob.asks(wire::MarkReadRequest { pool_id: pool.clone(), entries })).await.unwrap();
+    kept.mute(bob.asks(wire::MuteRequest { pool_id: pool.clone(), muted: true })).await.unwrap();
+    kept.deposit(ann.asks(deposit(&pool, ann, 2, &[bob]))).await.unwrap();
+
+    kept.retract(bob.asks(message(&pool, ann, 1))).await.unwrap_err();
+    kept.deposit(bob.asks(deposit(&pool, ann, 3, &[ann]))).await.unwrap_err();
+    kept.delete_saved(ann.asks(message(&pool, ann, 1))).await.unwrap();
+    let stranger = eve.asks(wire::CollectRequest { pool_id: pool.clone(), lacking: Vec::new() });
+    assert_eq!(kept.collect(stranger).await.unwrap_err().code(), Code::PermissionDenied);
+    let saved = async |who: &Login| {
+        node.kept().list_saved(who.asks(wire::ListSavedRequest {})).await.unwrap().into_inner().copies.len()
+    };
+    assert_eq!((saved(bob).await, waiting(node, &pool, bob).await), (1, (1, 0)));
+    assert_eq!((saved(ann).await, waiting(node, &pool, ann).await), (0, (0, 0)));
+
+    kept.retract(ann.asks(message(&pool, ann, 1))).await.unwrap();
+    assert_eq!((saved(bob).await, waiting(node, &pool, bob).await), (0, (0, 0)));
+    assert_eq!(kept.save(bob.asks(copy(&pool, ann, 1))).await.unwrap_err().code(), Code::NotFound);
+    assert_eq!(kept.deposit(ann.asks(deposit(&pool, ann, 1, &[]))).await.unwrap_err().code(), Code::NotFound);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_its_author_takes_a_message_back_and_late_copies_are_refused() {
+    let (_cluster, node) = Cluster::single().await;
+    keep_and_take_back(&node, &node.sign_up("ann").await, &node.sign_up("bob").await).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn saved_messages_fill_a_quota_outlive_their_pool_and_end_with_their_account() {
+    let (_cluster, node) = Cluster::single().await;
+    let ann = node.sign_up("ann").await;
+    let pool = Bytes::from(node.pool(&ann, &[]).await);
+    let fit = SAVED_BYTES_MAX / KEPT_MESSAGE_BYTES_MAX as u64;
+    for counter in (1..=fit + 1).chain([1]) {
+        let reply = node.kept().save(ann.asks(copy(&pool, &ann, counter))).await.unwrap().into_inner();
+        assert_eq!(reply.full, counter > fit);
+    }
+    node.kept().deposit(ann.asks(deposit(&pool, &ann, 1, &[&ann]))).await.unwrap();
+    node.kept().retract(ann.asks(message(&pool, &ann, fit + 1))).await.unwrap();
+    node.pools().leave(ann.asks(wire::LeaveRequest { pool_id: pool })).await.unwrap();
+    assert_eq!(rows(&node, "SELECT 1 FROM meta.deposits UNION SELECT 2 FROM meta.retractions").await, 0);
+    assert_eq!(rows(&node, "SELECT 1 FROM meta.saved").await as u64, fit);
+    node.accounts().delete(ann.asks(wire::DeleteAccountRequest { password: PASSWORD.into() })).await.unwrap();
+    assert_eq!(rows(&node, "SELECT 1 FROM meta.saved").await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_week_all_waits_and_after_a_month_only_announcements() {
+    let (cluster, node) = Cluster::single().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let pool = Bytes::from(node.pool(&ann, &[&bob]).await);
+    node.kept().deposit(ann.asks(deposit(&pool, &ann, 1, &[&bob]))).await.unwrap();
+    node.kept().deposit(ann.asks(deposit(&pool, &ann, 2, &[]))).await.unwrap();
+    let pin = EntryPin { device: DeviceId::try_from(&ann.device_id()[..]).unwrap(), counter: 2, hash: [0; 32] };
+    let id = PoolId::try_from(&pool[..]).unwrap();
+    node.database.transaction(|tx| kept::follow_ledger(tx, id, Epoch(3), Change::Announced(pin))).await.unwrap();
+
+    for (days, notices) in [(7, 1), (24, 0)] {
+        cluster.clock.shift_by_us(days * DAY_US);
+        sweep::sweep(&node.database).await.unwrap();
+        let bob = node.login("bob", PASSWORD, &TestDevice::new(&format!("after {days}"))).await.unwrap();
+        assert_eq!(waiting(&node, &pool, &bob).await, (notices, 1));
+        assert_eq!(rows(&node, "SELECT 1 FROM meta.deposits").await, 1 + notices);
+    }
+}

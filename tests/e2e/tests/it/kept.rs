@@ -1,0 +1,308 @@
+//! What the cluster keeps when somebody asks for it, and what it never learns: over real processes.
+
+use anyhow::{Context, Result};
+use rockpool_e2e::tap::Tap;
+use rockpool_e2e::{Device, Node, OpenPool, files, sql, wait_until};
+use serde_json::Value;
+use std::fs;
+use std::time::Duration;
+use tempfile::TempDir;
+
+const PASSWORD: &str = "correct horse battery";
+const POOL: &str = "reef";
+const DEADLINE: Duration = Duration::from_secs(15);
+
+/// One node, and Ann's pool.
+struct Scene {
+    node: Node,
+    ann: Device,
+    folder: TempDir,
+}
+
+impl Scene {
+    fn new() -> Result<Scene> {
+        Ok(Scene::started_by(|node| node.start(None).and_then(|()| node.wait_ready()))?.0)
+    }
+
+    fn started_by<T>(start: impl FnOnce(&mut Node) -> Result<T>) -> Result<(Scene, T)> {
+        let folder = tempfile::tempdir()?;
+        let mut node = Node::new(&folder.path().join("node"))?;
+        let started = start(&mut node)?;
+        let ann = Device::new(folder.path(), "ann", &node.address()?)?;
+        ann.sign_up("ann", "ann", PASSWORD)?;
+        ann.must(&["pool", "create", POOL])?;
+        Ok((Scene { node, ann, folder }, started))
+    }
+
+    fn device(&self, name: &str) -> Result<Device> {
+        Device::new(self.folder.path(), name, &self.node.address()?)
+    }
+
+    fn member(&self, name: &str) -> Result<(Device, OpenPool)> {
+        let device = self.device(name)?;
+        device.sign_up(name, name, PASSWORD)?;
+        device.must_with(&["pool", "join", "-"], &field(&self.ann.must(&["pool", "invite", POOL])?, "invite")?)?;
+        let open = enter(&device)?;
+        Ok((device, open))
+    }
+
+    /// A member who has been in the pool, and is away now.
+    fn absent_member(&self, name: &str) -> Result<Device> {
+        let (device, _open) = self.member(name)?;
+        device.must(&["close"])?;
+        self.wait_rows(
+            &format!("meta.presence JOIN meta.devices USING (device_id) WHERE name = '{name}' AND pool_id IS NOT NULL"),
+            0,
+        )?;
+        Ok(device)
+    }
+
+    /// How many rows a statement of the operator's finds or changes.
+    fn sql(&self, statement: &str) -> Result<u64> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async { Ok(sql::connect(&self.node).await?.execute(statement, &[]).await?) })
+    }
+
+    fn wait_rows(&self, from: &str, count: u64) -> Result<()> {
+        let differs = |found: &Result<u64>| found.as_ref().is_ok_and(|found| *found != count);
+        let found = || Some(self.sql(&format!("SELECT 1 FROM {from}"))).filter(|found| !differs(found));
+        wait_until(&format!("{count} rows in {from}"), DEADLINE, found)?.map(drop)
+    }
+}
+
+/// Opens the pool and says something, so the device has its key.
+fn enter(device: &Device) -> Result<OpenPool> {
+    let open = device.open(POOL)?;
+    wait_until("the cluster", DEADLINE, || {
+        (device.must(&["status"]).ok()?["cluster_connected"] == true).then_some(())
+    })?;
+    device.must(&["say", "hello"])?;
+    Ok(open)
+}
+
+fn field(value: &Value, name: &str) -> Result<String> {
+    Ok(value[name].as_str().with_context(|| format!("no {name} in {value}"))?.to_owned())
+}
+
+/// Runs a command, and answers the id of what it made.
+fn made(device: &Device, words: &[&str]) -> Result<String> {
+    field(&device.must(words)?, "id")
+}
+
+fn wait(open: &mut OpenPool, kind: &str, id: &str) -> Result<Value> {
+    Ok(open.wait_for(kind, DEADLINE, |event| event["event"] == kind && event["id"] == id)?.1)
+}
+
+fn told(open: &mut OpenPool, kind: &str) -> Vec<Value> {
+    open.seen().filter(|event| event["event"] == kind).map(|event| event["text"].clone()).collect()
+}
+
+fn texts(list: &Value) -> Vec<&str> {
+    list.as_array().expect("a list").iter().filter_map(|it| it["text"].as_str()).collect()
+}
+
+#[test]
+fn a_saved_message_is_read_on_a_new_device_while_all_others_are_offline() -> Result<()> {
+    let scene = Scene::new()?;
+    let (ann, _open) = (&scene.ann, enter(&scene.ann)?);
+    let (first, second) = (made(ann, &["say", "low tide is at five"])?, made(ann, &["say", "bring boots"])?);
+    assert_eq!(ann.must(&["save", &first])?["quota"]["messages"], 1);
+    ann.must(&["edit", &first, "low tide is at six"])?;
+    let quota = &ann.must(&["save", &first])?["quota"];
+    assert_eq!(quota["messages"], 1, "saved again, it is there once");
+    assert_eq!(texts(&ann.must(&["history", "--saved"])?), ["hello", "low tide is at six", "bring boots"]);
+
+    scene.sql(&format!("UPDATE meta.saved SET bytes = {}", quota["bytes_max"]))?;
+    let full = ann.run(&["save", &second])?;
+    assert!(full.code == Some(8) && full.stdout.contains("quota is used up"), "{full:?}");
+    ann.must(&["close"])?;
+
+    let (thief, phone) = (scene.device("thief")?, scene.device("phone")?);
+    thief.log_in("ann", PASSWORD)?;
+    assert_eq!(thief.run(&["saved"])?.code, Some(4), "the password, which the cluster sees, opens nothing");
+    phone.link(ann)?;
+    let saved = &phone.must(&["saved"])?["saved"];
+    assert_eq!(texts(saved), ["low tide is at six"]);
+    assert_eq!([&saved[0]["author"], &saved[0]["pool"]], ["ann", POOL]);
+    let _open = phone.open(POOL)?;
+    assert_eq!(texts(&phone.must(&["history", "--saved"])?), ["low tide is at six"]);
+    assert_eq!(phone.must(&["saved", "--delete", &first])?["quota"]["messages"], 0);
+    scene.wait_rows("meta.saved", 0)
+}
+
+#[test]
+fn a_tag_reaches_who_is_here_directly_who_is_away_later_and_nobody_else() -> Result<()> {
+    let scene = Scene::new()?;
+    let cat = scene.absent_member("cat")?;
+    let (ann, mut at_ann) = (&scene.ann, enter(&scene.ann)?);
+    let (bob, mut at_bob) = scene.member("bob")?;
+    at_ann.wait_linked("bob")?;
+
+    wait(&mut at_bob, "notice", &made(ann, &["say", "@bob look"])?)?;
+    let bare = made(ann, &["say", "@cat call me"])?;
+    let whole = ann.must(&["say", "--leave-copy", "@cat the door is open"])?;
+    assert_eq!(whole["left_for"][0]["login_name"], "cat");
+    wait(&mut at_bob, "message", &field(&whole, "id")?)?;
+    bob.must(&["notices", "--mute"])?;
+    wait(&mut at_bob, "message", &made(ann, &["say", "@bob again"])?)?;
+    assert_eq!(texts(&bob.must(&["notices"])?["notices"]), ["@bob look"]);
+    scene.wait_rows("meta.readers JOIN meta.accounts USING (account_id) WHERE login_name = 'cat'", 2)?;
+    assert_eq!(scene.sql("SELECT 1 FROM meta.deposits")?, 2, "the cluster knows nothing of Bob's");
+    ann.must(&["close"])?;
+    bob.must(&["close"])?;
+
+    let mut at_cat = cat.open(POOL)?;
+    let notice = wait(&mut at_cat, "notice", &bare)?;
+    assert!(notice["author"] == "ann" && notice["text"].is_null(), "{notice}");
+    assert_eq!(wait(&mut at_cat, "notice", &field(&whole, "id")?)?["text"], "@cat the door is open");
+
+    let _at_ann = ann.open(POOL)?;
+    at_cat.wait_message("@bob again")?;
+    wait(&mut at_cat, "message", &made(&cat, &["say", "back"])?)?;
+    assert_eq!(told(&mut at_cat, "notice").len(), 2, "the messages themselves are no news");
+    assert_eq!(texts(&cat.must(&["notices"])?["notices"]), ["@cat call me", "@cat the door is open"]);
+    Ok(())
+}
+
+#[test]
+fn who_was_away_sees_each_announcement_once_and_a_plain_member_makes_none() -> Result<()> {
+    let scene = Scene::new()?;
+    let cat = scene.absent_member("cat")?;
+    let (ann, mut at_ann) = (&scene.ann, enter(&scene.ann)?);
+    let (bob, mut at_bob) = scene.member("bob")?;
+
+    let refused = bob.run(&["announce", "I am the king"])?;
+    assert!(refused.code == Some(4) && refused.stdout.contains("--propose"), "{refused:?}");
+    wait(&mut at_bob, "announcement", &made(ann, &["announce", "by role"])?)?;
+    bob.must(&["announce", "--propose", "no majority"])?;
+    let proposed = bob.must(&["announce", "--propose", "by vote"])?;
+    assert_eq!(proposed["pinned"], false);
+    ann.must(&["vote", &proposed["proposal"].to_string(), "yes"])?;
+    wait(&mut at_ann, "announcement", &field(&proposed, "id")?)?;
+    ann.must(&["pool", "remove", POOL, "bob", "--yes"])?;
+    at_ann.wait_for("the removal", DEADLINE, |event| event["event"] == "member_out")?;
+    let last = made(ann, &["announce", "under a new key"])?;
+    ann.must(&["close"])?;
+    // The cluster's word makes no announcement.
+    assert_eq!(scene.sql("UPDATE meta.deposits SET announced_epoch = 1 WHERE announced_epoch IS NULL")?, 1);
+
+    let all = ["by role", "by vote", "under a new key"];
+    let mut at_cat = cat.open(POOL)?;
+    wait(&mut at_cat, "announcement", &last)?;
+    assert_eq!(told(&mut at_cat, "announcement"), all);
+    scene.wait_rows("meta.readers JOIN meta.accounts USING (account_id) WHERE login_name = 'cat' AND has_read", 3)?;
+    cat.must(&["close"])?;
+
+    let (mut at_cat, _at_ann) = (cat.open(POOL)?, enter(ann)?);
+    wait(&mut at_cat, "announcement", &made(ann, &["announce", "news"])?)?;
+    assert_eq!(told(&mut at_cat, "announcement"), ["news"]);
+    assert_eq!(texts(&cat.must(&["announcements"])?)[..3], all);
+    Ok(())
+}
+
+#[test]
+fn what_is_taken_back_leaves_the_cluster_also_after_a_crash_and_no_file_is_deleted() -> Result<()> {
+    let mut scene = Scene::new()?;
+    scene.absent_member("cat")?;
+    let (ann, mut at_ann) = (&scene.ann.clone(), enter(&scene.ann)?);
+    let (bob, mut at_bob) = scene.member("bob")?;
+    let said =
+        [&["say", "--leave-copy", "@cat oops"][..], &["announce", "wrong"], &["announce", "rude"], &["say", "stays"]];
+    let ids = said.iter().map(|words| made(ann, words)).collect::<Result<Vec<_>>>()?;
+    for id in &ids {
+        wait(&mut at_bob, "message", id)?;
+        bob.must(&["save", id])?;
+    }
+
+    let [source, to, moved] = ["maps", "downloads", "moved"].map(|name| scene.folder.path().join(name));
+    fs::create_dir(&source)?;
+    ["north", "south"].iter().try_for_each(|name| fs::write(source.join(name), name))?;
+    let offer = made(ann, &["send", &source.to_string_lossy()])?;
+    wait(&mut at_bob, "offer", &offer)?;
+    bob.must(&["get", &offer, "--to", &to.to_string_lossy()])?;
+    fs::rename(to.join("maps/south"), &moved)?;
+    let (device, counter) = ids[3].split_once(':').context("a message's id")?;
+    ann.must(&["retract", &format!("{device}:{}", counter.parse::<u64>()? + 1)])?;
+    wait_until("the offer's end", DEADLINE, || (bob.must(&["status"]).ok()?["offers"] == 0).then_some(()))?;
+
+    let proposal = bob.must(&["propose", "retract", &ids[2]])?;
+    ann.must(&["vote", &proposal["number"].to_string(), "yes"])?;
+    assert_eq!(texts(&bob.must(&["saved"])?["saved"]), ["@cat oops", "wrong", "stays"], "in the vote's transaction");
+    assert_eq!(scene.sql("SELECT 1 FROM meta.deposits")?, 2);
+    bob.must(&["close"])?;
+
+    scene.node.kill9()?;
+    ids[..2].iter().try_for_each(|id| ann.must(&["retract", id]).map(drop))?;
+    at_ann.process.kill9()?;
+    scene.node.start(None)?;
+    scene.node.wait_ready()?;
+    assert_eq!(scene.sql("SELECT 1 FROM meta.saved")?, 3);
+    let (_at_ann, _at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    scene.wait_rows("meta.deposits", 0)?;
+    assert_eq!(scene.sql("SELECT 1 FROM meta.readers")?, 0);
+    assert_eq!(texts(&bob.must(&["saved"])?["saved"]), ["stays"]);
+    assert_eq!(bob.run(&["save", &ids[0]])?.code.map(|code| code != 0), Some(true));
+    wait_until("nothing pinned", DEADLINE, || texts(&bob.must(&["announcements"]).ok()?).is_empty().then_some(()))?;
+
+    let left = [source.join("north"), source.join("south"), to.join("maps/north"), moved].map(fs::read_to_string);
+    assert_eq!(left.into_iter().collect::<Result<Vec<_>, _>>()?, ["north", "south", "north", "south"]);
+    Ok(())
+}
+
+#[test]
+fn no_marker_is_on_the_clusters_disk_or_in_its_traffic() -> Result<()> {
+    const MARKER: &str = "q7Zk2vXw9Lp4Tn8R";
+    // In a device's name, which the cluster is meant to know.
+    const CONTROL: &str = "c3Hb6mYd1Gs5Jf0W";
+    let marked = |what: &str| format!("{what} {MARKER}");
+    let (mut scene, tap) = Scene::started_by(Tap::start)?;
+    let cat = scene.absent_member("cat")?;
+    let (ann, _at_ann) = (&scene.ann, enter(&scene.ann)?);
+    let (bob, mut at_bob) = scene.member("bob")?;
+    scene.device(CONTROL)?.log_in("cat", PASSWORD)?;
+
+    let text = made(ann, &["say", &marked("@bob @cat")])?;
+    ann.must(&["edit", &text, &marked("edited")])?;
+    for id in [text, made(ann, &["whisper", "bob", &marked("whispered")])?] {
+        wait(&mut at_bob, "message", &id)?;
+        bob.must(&["save", &id])?;
+    }
+    let notice = made(ann, &["say", "--leave-copy", &marked("@cat")])?;
+    let announcement = made(ann, &["announce", &marked("announced")])?;
+    let [file, to] = [MARKER, "downloads"].map(|name| scene.folder.path().join(name));
+    fs::write(&file, MARKER)?;
+    let offer = made(ann, &["send", &file.to_string_lossy()])?;
+    wait(&mut at_bob, "offer", &offer)?;
+    bob.must(&["get", &offer, "--to", &to.to_string_lossy()])?;
+    ann.must(&["close"])?;
+    bob.must(&["close"])?;
+
+    // All this can only have come through the cluster.
+    let mut at_cat = cat.open(POOL)?;
+    assert_eq!(wait(&mut at_cat, "notice", &notice)?["text"], marked("@cat"));
+    assert_eq!(wait(&mut at_cat, "announcement", &announcement)?["text"], marked("announced"));
+    assert_eq!(texts(&bob.must(&["saved"])?["saved"])[1], marked("whispered"));
+    let sealed = tokio::runtime::Runtime::new()?.block_on(async {
+        let all = "SELECT sealed FROM meta.saved UNION ALL SELECT entry FROM meta.deposits";
+        anyhow::Ok(sql::connect(&scene.node).await?.query(all, &[]).await?)
+    })?;
+    assert_eq!(sealed.len(), 5);
+
+    scene.node.kill9()?;
+    let mut disk = fs::read(&scene.node.log)?;
+    for path in files::fingerprints(&scene.node.data)?.keys() {
+        disk.extend(fs::read(scene.node.data.join(path))?);
+    }
+    let in_hex: String = MARKER.bytes().map(|byte| format!("{byte:02x}")).collect();
+    for (place, bytes) in [("disk", disk), ("traffic", tap.into_traffic())] {
+        let has = |wanted: &[u8]| memchr::memmem::find(&bytes, wanted).is_some();
+        assert!(has(CONTROL.as_bytes()), "the search can't read the {place}");
+        // Frames and blocks may cut a row anywhere.
+        let is_seen = |row: &[u8]| row.rchunks_exact(16).take(2).any(has);
+        assert!(sealed.iter().all(|row| is_seen(row.get(0))), "the search misses what is kept, in the {place}");
+        for marker in [&MARKER[..8], &MARKER[8..], &in_hex] {
+            assert!(!has(marker.as_bytes()), "{marker} is in the cluster's {place}");
+        }
+    }
+    Ok(())
+}
