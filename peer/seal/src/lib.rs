@@ -11,6 +11,10 @@ pub mod link;
 mod primitives;
 mod recovery;
 mod suite;
+#[cfg(test)]
+mod tests;
+#[cfg(test)]
+mod vectors;
 
 pub use group::{Group, GroupError, Leaf};
 pub use key::{ExchangeSecret, Key, NONCE_BYTES, WRAPPED_BYTES};
