@@ -18,6 +18,7 @@ mod formats;
 mod node;
 mod script;
 mod sql;
+mod trust;
 
 pub use script::mutate;
 
@@ -58,6 +59,8 @@ targets! {
     signals: device::signals, device::signal_seeds;
     manifests: formats::manifests, formats::manifest_seeds;
     sdp: formats::sdp, formats::sdp_seeds;
+    commits: trust::commits, trust::commit_seeds;
+    mls: trust::mls, trust::mls_seeds;
     node_messages: engine::messages, engine::message_seeds;
     log_records: engine::log_records, engine::log_record_seeds;
 }
