@@ -14,7 +14,7 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 
-.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign fuzz audit upgrade clients nat fresh bench clean
+.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign fuzz audit upgrade clients interop nat fresh bench clean
 
 help: ## This list
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -82,6 +82,9 @@ clients: build ## Run the drivers and tools of tests/clients against three nodes
 nat: build ## Devices behind every kind of NAT, in network namespaces with coturn; ONLY=matrix,doctor
 	@scripts/lab iproute2 nftables coturn openssl
 	target/release/rockpool-nat $(if $(ONLY),--only $(ONLY))
+
+interop: build ## Chat with Chromium, node-datachannel and aiortc, each offering and answering; ONLY=aiortc
+	target/release/rockpool-clients --webrtc $(if $(ONLY),--only $(ONLY))
 
 fresh: ## The README's two commands on a minimal Debian 12 made for it (root, debootstrap; as long as a first build)
 	@scripts/fresh

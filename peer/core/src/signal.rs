@@ -200,15 +200,16 @@ fn kind_from_wire(kind: wire::signal_content::Kind) -> Result<SignalKind, Signal
     })
 }
 
-/// The one SHA-256 fingerprint of a description. `None` when there is none, another algorithm, or two that differ: then
-/// nobody could say which certificate was meant.
+/// The one SHA-256 fingerprint of a description. `None` when there is none, or two that differ: then nobody could say which
+/// certificate was meant. Those of other algorithms may stand beside it (RFC 8122, 5) and count for nothing: the certificate
+/// of the handshake is compared with this one.
 pub fn fingerprint_of_sdp(sdp: &str) -> Option<Fingerprint> {
     let mut found = None;
     for line in sdp.lines() {
         let Some(value) = line.trim_end().strip_prefix("a=fingerprint:") else { continue };
         let (algorithm, digits) = value.split_once(' ')?;
         if !algorithm.eq_ignore_ascii_case("sha-256") {
-            return None;
+            continue;
         }
         let mut bytes = [0; 32];
         let mut octets = digits.trim().split(':');
@@ -303,6 +304,8 @@ mod tests {
         assert_eq!(fingerprint_of_sdp(&format!("v=0\r\n{}", line("0A"))), Some(Fingerprint([10; 32])));
         assert_eq!(fingerprint_of_sdp(&format!("{}m=x\r\n{}", line("0A"), line("0a"))), Some(Fingerprint([10; 32])));
         assert_eq!(fingerprint_of_sdp(&format!("{}{}", line("0A"), line("0B"))), None);
+        let several = format!("{}a=fingerprint:sha-512 {1}:{1}\r\n", line("0A"), hex("0B"));
+        assert_eq!(fingerprint_of_sdp(&several), Some(Fingerprint([10; 32])), "as aiortc writes it");
         assert_eq!(fingerprint_of_sdp("v=0"), None);
         assert_eq!(fingerprint_of_sdp(&format!("a=fingerprint:sha-1 {}", hex("0A"))), None);
         assert_eq!(fingerprint_of_sdp("a=fingerprint:sha-256 0A:0B"), None);

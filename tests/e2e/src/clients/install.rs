@@ -49,6 +49,10 @@ pub(crate) fn install(client: &Client, programs: &Path, cache: &Path, offline: b
                 say(Command::new("npm").args(words).current_dir(folder))
             })
         }
+        Kind::Browser => {
+            debian(offline, &["nodejs"], || answers("node", &["--version"]))?;
+            debian(offline, &["chromium"], || answers("chromium", &["--version"]))
+        }
         Kind::Ruby => debian(offline, &["ruby", "ruby-activerecord", "ruby-pg"], || {
             answers("ruby", &["-e", "require 'active_record'; require 'pg'"])
         }),
@@ -69,7 +73,7 @@ pub(crate) fn command(client: &Client, programs: &Path, cache: &Path) -> Command
             command.arg(folder.join("program.py")).env("PYTHONDONTWRITEBYTECODE", "1");
             command
         }
-        Kind::Node => {
+        Kind::Node | Kind::Browser => {
             let mut command = Command::new("node");
             command.arg(folder.join("program.js")).env("NODE_PATH", cache.join(client.folder).join("node_modules"));
             command

@@ -1,6 +1,6 @@
 //! Which programs there are, and what each needs.
 
-/// A program of `tests/clients`.
+/// A program of `tests/clients` or `tests/interop`.
 #[derive(Debug)]
 pub(crate) struct Client {
     /// What it is called in the table and by `--only`.
@@ -21,6 +21,8 @@ pub(crate) enum Kind {
     Python,
     /// `program.js`, with what `package.json` pins.
     Node,
+    /// `program.js`, which opens a page in Debian's Chromium.
+    Browser,
     /// `program.rb`, with Debian's packages.
     Ruby,
     /// `Program.java`, with Debian's packages.
@@ -34,6 +36,7 @@ impl Kind {
             Kind::Psql => "psql",
             Kind::Python => "python3 with venv; packages from requirements.txt",
             Kind::Node => "node, npm; packages from package.json",
+            Kind::Browser => "node, chromium",
             Kind::Ruby => "ruby with activerecord and pg",
             Kind::Java => "a JDK; libpostgresql-jdbc-java, libhikaricp-java",
         }
@@ -44,7 +47,11 @@ const fn client(name: &'static str, kind: Kind) -> Client {
     Client { name, folder: name, kind, pooler: None }
 }
 
-/// All programs, in the order in which they run.
+/// The WebRTC stacks of `tests/interop`.
+pub(crate) const STACKS: &[Client] =
+    &[client("chromium", Kind::Browser), client("node-datachannel", Kind::Node), client("aiortc", Kind::Python)];
+
+/// All programs of `tests/clients`, in the order in which they run.
 pub(crate) const CLIENTS: &[Client] = &[
     client("psql", Kind::Psql),
     client("psycopg", Kind::Python),

@@ -7,6 +7,7 @@
 //!   server    three nodes (or any server, by its URL): settings, restart, tables dropped after each program
 //!   bouncer   pgbouncer in between
 //!   program   one program: its steps as it tells them, each within its time
+//!   interop   `make interop`, which shares the list and the installing: other WebRTC stacks against `rockpool`
 //! ```
 //!
 //! A program (`tests/clients`) tells its version and its steps on standard output, one line each:
@@ -21,13 +22,14 @@
 
 mod bouncer;
 mod install;
+mod interop;
 mod list;
 mod program;
 mod server;
 
 use anyhow::{Context, Result};
 use clap::Parser;
-use list::{CLIENTS, Client};
+use list::{CLIENTS, Client, STACKS};
 use program::{Gap, Outcome, Places};
 use rockpool_e2e::process;
 use server::Server;
@@ -46,8 +48,16 @@ struct Args {
     /// The database must have no tables: they are dropped after each program
     #[arg(long, value_name = "URL")]
     url: Option<String>,
+    /// Instead: let `rockpool` chat with the WebRTC stacks of tests/interop
+    #[arg(long, conflicts_with = "url")]
+    webrtc: bool,
     /// Where the programs are
-    #[arg(long, value_name = "DIR", default_value = "tests/clients")]
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = "tests/clients",
+        default_value_if("webrtc", "true", "tests/interop")
+    )]
     programs: PathBuf,
     /// Install nothing: what is missing fails
     #[arg(long)]
@@ -69,17 +79,18 @@ fn main() -> ExitCode {
 }
 
 fn run(args: &Args) -> Result<bool> {
+    let all = if args.webrtc { STACKS } else { CLIENTS };
     if args.list {
-        for client in CLIENTS {
+        for client in all {
             println!("{:<24} {}", client.name, client.kind.needs());
         }
         return Ok(true);
     }
-    let clients = chosen(&args.only)?;
+    let clients = chosen(all, &args.only)?;
     let programs =
         args.programs.canonicalize().with_context(|| format!("no programs in {}", args.programs.display()))?;
     let cache = install::cache()?;
-    let (folder, bouncer) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let (mut folder, bouncer) = (tempfile::tempdir()?, tempfile::tempdir()?);
     let doomed = [folder.path().to_path_buf(), bouncer.path().to_path_buf()];
     process::on_interrupt(move || {
         doomed.iter().for_each(|folder| process::remove_folder(folder));
@@ -94,6 +105,12 @@ fn run(args: &Args) -> Result<bool> {
         println!("  {}: cannot be installed: {error:#}", client.name);
     }
 
+    if args.webrtc {
+        ready.into_iter().try_for_each(|(_, ready)| ready)?;
+        let passed = interop::run(&clients, &programs, &cache, folder.path())?;
+        folder.disable_cleanup(!passed);
+        return Ok(passed);
+    }
     let mut server = match &args.url {
         Some(url) => Server::at(url)?,
         None => Server::start(folder.path())?,
@@ -124,14 +141,13 @@ fn run(args: &Args) -> Result<bool> {
     Ok(summary(&outcomes, began.elapsed()))
 }
 
-fn chosen(only: &[String]) -> Result<Vec<&'static Client>> {
+fn chosen(all: &'static [Client], only: &[String]) -> Result<Vec<&'static Client>> {
     if only.is_empty() {
-        return Ok(CLIENTS.iter().collect());
+        return Ok(all.iter().collect());
     }
     let find = |name: &String| {
-        let names = || CLIENTS.iter().map(|client| client.name).collect::<Vec<_>>().join(", ");
-        CLIENTS
-            .iter()
+        let names = || all.iter().map(|client| client.name).collect::<Vec<_>>().join(", ");
+        all.iter()
             .find(|client| client.name == name)
             .with_context(|| format!("no client {name}; there are {}", names()))
     };

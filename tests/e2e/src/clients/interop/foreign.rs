@@ -1,0 +1,209 @@
+//! A device with the machine, the store and the cluster's client of `rockpool`, and the links of another stack.
+//!
+//! It runs only while the test waits for something. Its files are one buffer: it offers what it last downloaded.
+
+use super::stack::Stack;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use rockpool_e2e::process::PATIENCE;
+use rockpool_peer::client::{Cluster, ClusterEvent, Signalling, SignallingHandle};
+use rockpool_peer::home::{Home, random};
+use rockpool_peer::store::{PoolView, Store};
+use rockpool_peer_core::transfer::GROUP_BYTES;
+use rockpool_peer_core::{
+    Call, CallError, CallReply, Command, CommandId, Config, DeviceKeys, Event, FileCommand, Input, Member, Now,
+    Outboard, OutboardBuilder, Output, Peer, Restored, Roster, RosterChange, Secrets, Seed, Time, encode_range,
+};
+use rockpool_proto::meta::v1::{self as meta, from_cluster::Kind};
+use rockpool_proto::{DeviceId, PoolId};
+use rockpool_seal::ExchangeSecret;
+use std::collections::VecDeque;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::Receiver;
+
+/// How long anything is expected to take.
+const STEP: Duration = Duration::from_secs(15);
+/// How often timers and conditions are looked at while nothing happens.
+const TICK: Duration = Duration::from_millis(20);
+
+pub(super) struct Foreign {
+    pub peer: Peer,
+    pub stack: Stack,
+    /// All that the machine has told.
+    pub events: Vec<Event>,
+    pub file: Vec<u8>,
+    pool: PoolId,
+    store: Store,
+    cluster: Cluster,
+    signalling: (SignallingHandle, Receiver<ClusterEvent>),
+    inputs: VecDeque<Input>,
+    commands: u64,
+    began: Instant,
+}
+
+impl Foreign {
+    /// Opens the only pool of a home that `rockpool` has set up.
+    pub(super) fn open(home: &Path, stack: Stack) -> Result<Foreign> {
+        let (home, began) = (Home::open(Some(home))?, Instant::now());
+        let pool = hex::decode(home.known_pools()?.first().context("the home has no pool")?.pool_id.as_str())?;
+        let pool = PoolId::try_from(&pool[..])?;
+        let (secret, store, cluster) = (home.device_secret()?, Store::open(&home.store_path())?, Cluster::new(&home)?);
+        let secrets = Secrets { account: home.must_account_keys()?, exchange: ExchangeSecret::new(secret.exchange) };
+        let keys = DeviceKeys::from_secret(&secret.signing);
+        let config = Config { pool, keys, seed: Seed::new(random()?), secrets: Some(secrets) };
+        let view = Arc::new(PoolView::new(store.clone(), pool, |error| eprintln!("the store: {error}")));
+        let peer = Peer::new(now(began)?, config, Restored { view, ..Restored::default() });
+        let signalling = Signalling::start(cluster.clone(), pool, peer.device_id(), None);
+        let (events, file, inputs, commands) = Default::default();
+        Ok(Foreign { peer, stack, events, file, pool, store, cluster, signalling, inputs, commands, began })
+    }
+
+    pub(super) fn input(&mut self, input: Input) {
+        self.inputs.push_back(input);
+    }
+
+    pub(super) fn command(&mut self, command: Command) {
+        self.commands += 1;
+        self.input(Input::Command(CommandId(self.commands), command));
+    }
+
+    /// Runs until something holds.
+    pub(super) fn until(&mut self, what: &str, mut holds: impl FnMut(&Foreign) -> bool) -> Result<()> {
+        let deadline = Instant::now() + STEP * PATIENCE;
+        while !holds(self) {
+            ensure!(Instant::now() < deadline, "waited in vain for {what}");
+            Handle::current().block_on(self.step()).with_context(|| format!("waiting for {what}"))?;
+        }
+        Ok(())
+    }
+
+    /// Runs while the other device does something.
+    pub(super) fn during<T: Send + 'static>(
+        &mut self,
+        what: &str,
+        work: impl FnOnce() -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let thread = std::thread::spawn(work);
+        self.until(what, |_| thread.is_finished())?;
+        thread.join().map_err(|_| anyhow!("{what} panicked"))?
+    }
+
+    pub(super) fn outboard(&self) -> Outboard {
+        let mut builder = OutboardBuilder::new();
+        builder.update(&self.file);
+        builder.finish()
+    }
+
+    async fn step(&mut self) -> Result<()> {
+        tokio::select! {
+            line = self.stack.lines.recv() => {
+                self.inputs.extend(self.stack.read(&line.context("the stack's program has ended")?)?);
+            }
+            event = self.signalling.1.recv() => self.inputs.extend(from_cluster(event.context("signalling has ended")?)?),
+            () = tokio::time::sleep(TICK) => {}
+        }
+        let time = now(self.began)?.time;
+        self.inputs.extend(self.peer.poll_timeout().filter(|due| *due <= time).map(|_| Input::Timeout));
+        loop {
+            while let Some(output) = self.peer.poll_output() {
+                self.carry_out(output).await?;
+            }
+            let Some(input) = self.inputs.pop_front() else { return Ok(()) };
+            self.peer.handle_input(now(self.began)?, input);
+        }
+    }
+
+    async fn carry_out(&mut self, output: Output) -> Result<()> {
+        match output {
+            Output::SendSignal { to, payload } => {
+                ensure!(self.signalling.0.signal(to.as_bytes(), payload.to_vec()), "no room for a signal");
+            }
+            Output::Call(id, call) => {
+                let reply = match call {
+                    Call::Members => CallReply::Members(members(&self.cluster.members(self.pool.as_bytes()).await?)?),
+                    Call::Ledger(request) => CallReply::Ledger(self.cluster.exchange(self.pool, &request).await?),
+                    // A chat needs none of the others.
+                    _ => {
+                        self.input(Input::Called(id, Err(CallError::Unavailable)));
+                        return Ok(());
+                    }
+                };
+                self.input(Input::Called(id, Ok(reply)));
+            }
+            Output::Link(command) => self.stack.command(command)?,
+            Output::Send(connection, channel, frames) => {
+                for frame in frames {
+                    self.stack.send(connection, channel, &frame)?;
+                    self.input(Input::Sent(connection, channel, frame.len() as u64));
+                }
+            }
+            Output::Persist { sequence, records } => {
+                self.store.put_records(self.pool, &records)?;
+                self.input(Input::Persisted(sequence));
+            }
+            Output::Files(command) => self.files(command)?,
+            Output::Reply(_, reply) => drop(reply?),
+            Output::Event(Event::Warning(warning)) => bail!("the test device warns: {warning}"),
+            Output::Event(event) => self.events.push(event),
+        }
+        Ok(())
+    }
+
+    fn files(&mut self, command: FileCommand) -> Result<()> {
+        let input = match command {
+            FileCommand::Prepare { download, manifest } => {
+                self.file = vec![0; usize::try_from(manifest.size_bytes())?];
+                Input::DownloadPrepared(download, Ok(()))
+            }
+            FileCommand::Store(ticket, range) => {
+                for piece in range.pieces {
+                    let (at, data) = (usize::try_from(piece.range.first)? * GROUP_BYTES, piece.data.concat());
+                    self.file[at..][..data.len()].copy_from_slice(&data);
+                }
+                Input::RangeStored(ticket, Ok(()))
+            }
+            FileCommand::Finish { download, items } => Input::FilesFinished { download, items, result: Ok(()) },
+            FileCommand::Read(ticket, range) => {
+                let outboard = self.outboard();
+                let read = |_, at: u64, data: &mut [u8]| {
+                    data.copy_from_slice(&self.file[usize::try_from(at).expect("it is in memory")..][..data.len()]);
+                    Ok(())
+                };
+                Input::RangeRead(ticket, encode_range(&range, |_| Some(&outboard), read))
+            }
+            _ => return Ok(()),
+        };
+        self.input(input);
+        Ok(())
+    }
+}
+
+fn now(began: Instant) -> Result<Now> {
+    let wall_ms = SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis().try_into()?;
+    Ok(Now { time: Time(began.elapsed().as_micros().try_into()?), wall_ms })
+}
+
+fn members(members: &[meta::Member]) -> Result<Vec<Member>> {
+    Ok(members.iter().map(Member::from_wire).collect::<Result<_, _>>()?)
+}
+
+fn from_cluster(event: ClusterEvent) -> Result<Option<Input>> {
+    Ok(Some(match event {
+        ClusterEvent::Up(welcome) => Input::Attached {
+            presence_epoch: welcome.presence_epoch,
+            roster: Roster::from_wire(welcome.roster.as_ref().context("a welcome has a roster")?)?,
+            members: members(&welcome.members)?,
+            absence: None,
+        },
+        ClusterEvent::Message(Kind::Roster(change)) => Input::RosterChanged(RosterChange::from_wire(&change)?),
+        ClusterEvent::Message(Kind::Member(member)) => Input::MemberChanged(Member::from_wire(&member)?),
+        ClusterEvent::Message(Kind::Signal(signal)) => {
+            Input::Signal { from: DeviceId::try_from(signal.from_device_id.as_ref())?, payload: signal.payload }
+        }
+        ClusterEvent::Message(_) => return Ok(None),
+        ClusterEvent::Lost { .. } => Input::Detached,
+        ClusterEvent::Ended { text, .. } => bail!("the cluster has ended the stream: {text}"),
+    }))
+}

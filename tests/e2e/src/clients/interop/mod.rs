@@ -1,0 +1,151 @@
+//! `make interop`: `rockpool` chats with other WebRTC stacks, each as the side that offers and as the side that answers.
+//!
+//! ```text
+//!   rockpool ---- rockpool-node ---- foreign: the same machine
+//!       ║                               │ stack: lines of JSON
+//!       ╚═════════ WebRTC ═════════ a program of tests/interop
+//! ```
+//!
+//! `docs/interop.md` has the lines, the results and what was found.
+
+mod foreign;
+mod stack;
+
+use super::install;
+use super::list::{Client, Kind};
+use anyhow::{Context, Result, ensure};
+use foreign::Foreign;
+use rockpool_e2e::{Cluster, Device, OpenPool, files, wait_until};
+use rockpool_peer_core::{Body, Command, Event, Input, Item, ItemKind, Manifest};
+use rockpool_proto::limits::MESSAGE_TEXT_CHARS_MAX;
+use serde_json::Value;
+use stack::Stack;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+const POOL: &str = "reef";
+/// More than a receiver's window, and no whole number of frames.
+const FILE_BYTES: u64 = 1_500_001;
+
+/// Whether all passed. What a failed chat leaves stays in `folder`.
+pub(crate) fn run(stacks: &[&Client], programs: &Path, cache: &Path, folder: &Path) -> Result<bool> {
+    let runtime = tokio::runtime::Runtime::new()?;
+    let _entered = runtime.enter();
+    let mut passed = 0;
+    for client in stacks {
+        for (role, offers) in [("offers", true), ("answers", false)] {
+            let (began, folder) = (Instant::now(), folder.join(format!("{}-{role}", client.name)));
+            std::fs::create_dir(&folder)?;
+            let stack = Stack::start(install::command(client, programs, cache), &folder)?;
+            // The two others have no ICE restart.
+            let outcome = chat(stack, &folder, offers, matches!(client.kind, Kind::Browser));
+            passed += usize::from(outcome.is_ok());
+            let outcome = match outcome {
+                Ok(version) => format!("ok, version {version}"),
+                Err(error) => format!("FAILED: {error:#}\n  its logs are in {}", folder.display()),
+            };
+            println!("{:<18} {role:<8} {:>5.1} s  {outcome}", client.name, began.elapsed().as_secs_f64());
+        }
+    }
+    println!("\n{passed} of {} chats passed", 2 * stacks.len());
+    Ok(passed == 2 * stacks.len())
+}
+
+/// Ann has `rockpool`, Bob the other stack.
+struct Pair {
+    ann: Device,
+    at_ann: OpenPool,
+    bob: Foreign,
+}
+
+/// Answers the stack's version.
+fn chat(mut stack: Stack, folder: &Path, offers: bool, restarts: bool) -> Result<String> {
+    let cluster = Cluster::start(folder, 1)?;
+    let person = |name| {
+        let device = Device::new(folder, name, &cluster.address()?)?;
+        device.sign_up(name, name, "correct horse battery").map(|_| device)
+    };
+    let (ann, bob) = (person("ann")?, person("bob")?);
+    ann.must(&["pool", "create", POOL])?;
+    let invite = ann.must(&["pool", "invite", POOL])?;
+    bob.must_with(&["pool", "join", "-"], invite["invite"].as_str().context("an invite")?)?;
+    let ready = wait_until("the stack to start", Duration::from_secs(30), || stack.lines.try_recv().ok())?;
+    stack.read(&ready)?;
+
+    // Who comes second offers.
+    let device = ann.clone();
+    let open = move || {
+        let open = device.open(POOL)?;
+        let is_in = || device.must(&["status"]).ok().filter(|status| status["cluster_connected"] == true);
+        wait_until("Ann to be in the pool", Duration::from_secs(15), is_in).map(|_| open)
+    };
+    let early = offers.then(&open).transpose()?;
+    let mut bob = Foreign::open(&bob.home, stack)?;
+    bob.until("Bob to be in the pool", |bob| bob.peer.is_attached())?;
+    let at_ann = early.map_or_else(|| bob.during("Ann to come", open), Ok)?;
+    bob.until("two connections with two channels each", |bob| bob.stack.opened.len() >= 4)?;
+
+    let mut pair = Pair { ann, at_ann, bob };
+    pair.talk("hello")?;
+    pair.talk(&"🦀".repeat(MESSAGE_TEXT_CHARS_MAX - 1))?;
+    if restarts {
+        let before = pair.bob.stack.descriptions;
+        pair.bob.input(Input::NetworkChanged);
+        pair.bob.until("an ICE restart of both connections", |bob| bob.stack.descriptions >= before + 2)?;
+        pair.talk("still there")?;
+    }
+    pair.swap_files(folder)?;
+
+    let stack = &pair.bob.stack;
+    ensure!(stack.opened.len() == 4, "connections were made anew: {:?}", stack.opened);
+    ensure!(stack.opened.iter().all(|(it, _)| stack.offered.contains(it) == offers), "the stack had the other role");
+    let warning = pair.at_ann.seen().find(|event| event["event"] == "warning");
+    ensure!(warning.is_none(), "rockpool warns: {warning:?}");
+    stack.version.clone().context("the stack told no version")
+}
+
+impl Pair {
+    fn ann_does(&mut self, words: &[&str]) -> Result<Value> {
+        let (ann, owned) = (self.ann.clone(), words.iter().map(ToString::to_string).collect::<Vec<_>>());
+        self.bob.during(words[0], move || ann.must(&owned.iter().map(String::as_str).collect::<Vec<_>>()))
+    }
+
+    fn ann_sees(&mut self, kind: &str, field: &str, value: &str) -> Result<Value> {
+        let mut find = || self.at_ann.seen().find(|event| event["event"] == kind && event[field] == value).cloned();
+        self.bob.until(&format!("Bob's {kind}"), |_| find().is_some())?;
+        find().context("it was seen")
+    }
+
+    fn talk(&mut self, text: &str) -> Result<()> {
+        let (question, answer) = (format!("{text}?"), format!("{text}!"));
+        self.ann_does(&["say", &question])?;
+        let is_question = |event: &Event| match event {
+            Event::Entry(entry) => matches!(&entry.body, Body::Text(said) if said.text == question),
+            _ => false,
+        };
+        self.bob.until("Ann's message", |bob| bob.events.iter().any(is_question))?;
+        self.bob.command(Command::Say(answer.as_str().into()));
+        self.ann_sees("message", "text", &answer).map(drop)
+    }
+
+    /// Bob gets a file, and sends it back reversed.
+    fn swap_files(&mut self, folder: &Path) -> Result<()> {
+        let there = folder.join("there");
+        files::generate(&there, FILE_BYTES, FILE_BYTES)?;
+        self.ann_does(&["send", &there.to_string_lossy()])?;
+        let bob = &mut self.bob;
+        bob.until("Ann's offer", |bob| !bob.peer.offers().is_empty())?;
+        bob.command(Command::Get { offer: bob.peer.offers()[0].0, journal: None });
+        bob.until("Ann's file", |bob| bob.events.iter().any(|event| matches!(event, Event::DownloadFinished(_))))?;
+        ensure!(bob.file == std::fs::read(there)?, "Bob got other bytes");
+
+        bob.file.reverse();
+        let kind = ItemKind::File { size_bytes: FILE_BYTES, root: bob.outboard().root(), zero_bytes: 0, mode: 0o644 };
+        let manifest = Manifest::new(vec![Item { path: vec!["back".into()], kind }])?;
+        bob.command(Command::Offer { manifest, name: "back".into() });
+        let (offer, to) = (self.ann_sees("offer", "name", "back")?, folder.join("received"));
+        self.ann_does(&["get", offer["id"].as_str().context("an offer has an id")?, "--to", &to.to_string_lossy()])?;
+        ensure!(self.bob.file == std::fs::read(to.join("back"))?, "Ann got other bytes");
+        Ok(())
+    }
+}

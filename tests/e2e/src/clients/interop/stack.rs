@@ -1,0 +1,129 @@
+//! Another WebRTC stack as a device's link driver: a program of `tests/interop`, spoken to in lines of JSON.
+
+use anyhow::{Context, Result, anyhow, bail};
+use bytes::Bytes;
+use rockpool_e2e::process::{Listed, spawn, within};
+use rockpool_peer_core::{Candidate, ChannelId, ConnectionId, Fingerprint, Input, LinkCommand};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+const RELIABLE: &str = "rockpool";
+const UNRELIABLE: &str = "rockpool-live";
+
+/// The program, and what it was seen to do.
+pub(super) struct Stack {
+    child: Child,
+    _listed: Listed,
+    /// Its complaints, and all lines but frames.
+    log: File,
+    pub lines: UnboundedReceiver<String>,
+    /// The program knows a connection by its place here.
+    connections: Vec<ConnectionId>,
+    /// Known once it is ready.
+    pub version: Option<String>,
+    /// Connections that it offered; it answered all others.
+    pub offered: BTreeSet<ConnectionId>,
+    /// Channels that were ever open.
+    pub opened: BTreeSet<(ConnectionId, ChannelId)>,
+    /// Descriptions of the other side that it was given.
+    pub descriptions: usize,
+}
+
+impl Stack {
+    pub(super) fn start(mut command: Command, folder: &Path) -> Result<Stack> {
+        let log = File::options().create(true).append(true).open(folder.join("stack.log"))?;
+        command.current_dir(folder).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.try_clone()?);
+        let (mut child, _listed) = spawn(&mut command).with_context(|| format!("{command:?}"))?;
+        let output = BufReader::new(child.stdout.take().context("standard output is piped")?);
+        let (sender, lines) = unbounded_channel();
+        std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
+        let (connections, version, offered, opened, descriptions) = Default::default();
+        Ok(Stack { child, _listed, log, lines, connections, version, offered, opened, descriptions })
+    }
+
+    pub(super) fn command(&mut self, command: LinkCommand) -> Result<()> {
+        let (connection, order) = match command {
+            LinkCommand::CreateOffer { connection, ice_restart } => {
+                self.offered.insert(connection);
+                (connection, json!({"do": if ice_restart { "restart" } else { "offer" }}))
+            }
+            LinkCommand::AcceptOffer { connection, sdp } => (connection, json!({"do": "answer", "sdp": sdp})),
+            LinkCommand::AcceptAnswer { connection, sdp } => (connection, json!({"do": "accept", "sdp": sdp})),
+            LinkCommand::AddCandidate { connection, candidate: Some(it) } => {
+                (connection, json!({"do": "candidate", "candidate": it.candidate, "mid": it.sdp_mid}))
+            }
+            LinkCommand::AddCandidate { candidate: None, .. } => return Ok(()),
+            LinkCommand::Close(connection) => (connection, json!({"do": "close"})),
+        };
+        self.descriptions += usize::from(order["sdp"].is_string());
+        self.log.write_all(format!("> {connection:?} {order}\n").as_bytes())?;
+        self.order(connection, order)
+    }
+
+    pub(super) fn send(&mut self, connection: ConnectionId, channel: ChannelId, frame: &[u8]) -> Result<()> {
+        let label = if channel == ChannelId::Reliable { RELIABLE } else { UNRELIABLE };
+        self.order(connection, json!({"do": "send", "label": label, "data": hex::encode(frame)}))
+    }
+
+    fn order(&mut self, connection: ConnectionId, mut order: Value) -> Result<()> {
+        if !self.connections.contains(&connection) {
+            self.connections.push(connection);
+        }
+        order["id"] = self.connections.iter().position(|known| *known == connection).into();
+        let input = self.child.stdin.as_mut().context("standard input is piped")?;
+        input.write_all(format!("{order}\n").as_bytes()).context("the stack's program has ended")
+    }
+
+    /// What a line means to the machine. Whatever the stack refuses is a failure, even a single candidate.
+    pub(super) fn read(&mut self, line: &str) -> Result<Vec<Input>> {
+        let told: Value = serde_json::from_str(line).with_context(|| line.to_owned())?;
+        let text = |name: &str| told[name].as_str().map(str::to_owned).with_context(|| format!("no {name}: {line}"));
+        let event = text("event")?;
+        if event == "ready" {
+            self.version = Some(text("version")?);
+            return Ok(Vec::new());
+        }
+        let connection = told["id"].as_u64().and_then(|id| self.connections.get(usize::try_from(id).ok()?));
+        let connection = *connection.with_context(|| format!("no such connection: {line}"))?;
+        let channel = if told["label"] == RELIABLE { ChannelId::Reliable } else { ChannelId::Unreliable };
+        if event != "frame" {
+            self.log.write_all(format!("< {connection:?} {line}\n").as_bytes())?;
+        }
+        Ok(match event.as_str() {
+            "description" => vec![Input::LocalDescription { connection, sdp: text("sdp")? }],
+            "candidate" => {
+                let found = text("candidate").ok().zip(text("mid").ok());
+                let candidate = found.map(|(candidate, sdp_mid)| Candidate { candidate, sdp_mid, sdp_mline_index: 0 });
+                vec![Input::LocalCandidate { connection, candidate }]
+            }
+            "open" => {
+                let hash = hex::decode(text("fingerprint")?)?.try_into().map_err(|_| anyhow!("no SHA-256: {line}"))?;
+                self.opened.insert((connection, channel));
+                vec![
+                    Input::Connected { connection, remote: Fingerprint(hash) },
+                    Input::ChannelOpen(connection, channel),
+                ]
+            }
+            "frame" => vec![Input::Frame(connection, channel, Bytes::from(hex::decode(text("data")?)?))],
+            "closed" => vec![Input::Closed(connection)],
+            _ => bail!("the stack says: {line}"),
+        })
+    }
+}
+
+impl Drop for Stack {
+    fn drop(&mut self) {
+        // It ends with its input, and a browser is done with its profile by then.
+        self.child.stdin = None;
+        if within(Duration::from_secs(10), || self.child.try_wait().ok().flatten()).is_none() {
+            let _ = self.child.kill();
+            let _ = self.child.wait();
+        }
+    }
+}
