@@ -19,7 +19,7 @@ use rockpool_trust::identity::SigningContext;
 use rockpool_trust::{Cheat, DeviceKeys, Report, Strikes};
 use std::collections::BTreeSet;
 
-/// Of so many seeds the first five have a cheat each, so that the few of `make test` have them all.
+/// Of so many seeds the first five have a cheat each, so that `make test` tries them.
 const SEEDS_PER_TURN: u64 = 17;
 /// Between two misdeeds, and how many there are at most.
 const ROUND_US: u64 = 7_000_000;
@@ -121,7 +121,7 @@ impl World {
     pub(super) fn play_cheat(&mut self) -> Result<(), Failure> {
         let cheat = Cheat::ALL.get((self.cluster.plan.seed.wrapping_sub(1) % SEEDS_PER_TURN) as usize).copied();
         let present = self.present(0);
-        let (Some(cheat), Some(culprit)) = (cheat, present.last().copied()) else { return Ok(()) };
+        let (Some(cheat), Some(culprit)) = (cheat, present.first().copied()) else { return Ok(()) };
         self.offer(culprit)?;
         self.run_until(self.now().plus_us(ROUND_US), |_| false)?;
         let linked = self.devices[culprit].shows().map(super::verdict::wanted_links).unwrap_or_default();
