@@ -135,8 +135,15 @@ impl End<'_> {
         })
     }
 
-    fn has_family(&self, of: SocketAddr) -> bool {
-        self.seen().filter_map(address).any(|seen| seen.is_ipv4() == of.is_ipv4())
+    /// Addresses from which UDP got to a server. A relay that came by no bridge counts, too: the library drops STUN answers
+    /// of more than 120 bytes, and coturn's over IPv6 can be longer.
+    fn gets_out(&self) -> impl Iterator<Item = IpAddr> {
+        let addresses = self.found.iter().filter_map(|found| match found.typ {
+            Type::Srflx => found.address.parse::<IpAddr>().ok(),
+            Type::Relay => found.related_address.parse().ok(),
+            _ => None,
+        });
+        addresses.filter(|ip| !ip.is_loopback() && !ip.is_unspecified())
     }
 }
 
@@ -157,9 +164,9 @@ pub(super) fn way(here: &End<'_>, there: &End<'_>, has_stun: bool) -> Way {
 }
 
 fn obstacle(here: &End<'_>, there: &End<'_>) -> Obstacle {
-    if let Some(side) = Side::of(here.seen().next().is_none(), there.seen().next().is_none()) {
+    if let Some(side) = Side::of(here.gets_out().next().is_none(), there.gets_out().next().is_none()) {
         Obstacle::NoUdp(side)
-    } else if !here.seen().filter_map(address).any(|seen| there.has_family(seen)) {
+    } else if !here.gets_out().any(|ours| there.gets_out().any(|theirs| ours.is_ipv4() == theirs.is_ipv4())) {
         Obstacle::Families
     } else {
         Side::of(here.is_symmetric(), there.is_symmetric()).map_or(Obstacle::Filtered, Obstacle::Symmetric)
