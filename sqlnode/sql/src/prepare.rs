@@ -236,6 +236,11 @@ impl Prepared {
         }
     }
 
+    /// Whether it reads one row by its primary key and calls no function: it is short, and waits for nobody.
+    pub fn is_point_read(&self) -> bool {
+        matches!(&self.action, Action::Query(plan) if plan.is_point_read())
+    }
+
     /// The numbers of sequences that it will draw, as far as that can be said before it runs. It is not said twice: what it
     /// wants beyond them, it says when it has run out.
     pub fn sequences(&self, store: &dyn Store) -> Result<Vec<Wanted>> {

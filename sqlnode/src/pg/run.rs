@@ -194,7 +194,9 @@ impl Connection {
         let (info, caches) = (session.info(), shared.database.caches());
         let handle = Handle::current();
         let (mut broken, begun) = (None, output.buffer.len());
-        let ran = tokio::task::block_in_place(|| {
+        let is_short =
+            run.prepared.is_some_and(|it| it.is_point_read() && it.is_stale(store).is_ok_and(|stale| !stale));
+        let mut work = || {
             let prepared = match run.prepared {
                 Some(prepared) => rockpool_sql::refreshed(prepared, store, info, caches)?,
                 None => rockpool_sql::prepare(run.statement, store, info, caches, &[])?,
@@ -232,7 +234,9 @@ impl Connection {
                 };
                 (tag, kept, memory)
             }))
-        });
+        };
+        // Handing this thread's tasks to another one costs more than a point read does.
+        let ran = if is_short { work() } else { tokio::task::block_in_place(work) };
         if let Ok(Attempt::Wants { .. }) = ran {
             self.output.buffer.truncate(begun);
         }
@@ -371,7 +375,8 @@ impl WireSink<'_> {
         match &mut self.to {
             To::Stream(stream) if self.output.buffer.len() >= FLUSH_BYTES => {
                 *self.left = true;
-                if let Err(error) = self.handle.block_on(send(&mut ***stream, &mut self.output.buffer)) {
+                let sending = send(&mut ***stream, &mut self.output.buffer);
+                if let Err(error) = tokio::task::block_in_place(|| self.handle.block_on(sending)) {
                     *self.broken = Some(error);
                     return Ok(ControlFlow::Break(()));
                 }

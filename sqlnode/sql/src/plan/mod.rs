@@ -14,6 +14,7 @@ mod explain;
 mod expr;
 mod keys;
 mod output;
+mod point;
 mod resolve;
 mod stored;
 

@@ -129,3 +129,18 @@ fn within_one_transaction_nothing_is_left_over() {
         assert_eq!(rows.last().unwrap()[0], Value::Int8(expected + 1));
     }
 }
+
+#[test]
+fn a_statement_says_whether_it_is_a_point_read() {
+    let db = Database::new(TABLES);
+    assert!(db.prepare("SELECT n FROM t WHERE id = $1").is_point_read());
+    for sql in [
+        "SELECT n FROM t WHERE id > $1",
+        "SELECT id FROM t WHERE n = $1",
+        "SELECT nextval('s') FROM t WHERE id = $1",
+        "SELECT (SELECT max(n) FROM t) FROM t WHERE id = $1",
+        "DELETE FROM t WHERE id = $1",
+    ] {
+        assert!(!db.prepare(sql).is_point_read(), "{sql}");
+    }
+}
