@@ -48,7 +48,7 @@ impl RoleWord {
 }
 
 /// Somebody in the list of members.
-#[derive(serde::Serialize)]
+#[derive(Debug, serde::Serialize)]
 struct Listed {
     login_name: String,
     display_name: String,
@@ -334,16 +334,21 @@ pub(super) async fn keep_here(context: &Context, pool: &KnownPool, keep: Keep, y
 mod tests {
     use super::*;
 
-    fn member(login_name: &str, display_name: &str) -> Member {
-        let account =
-            Account { login_name: login_name.into(), display_name: display_name.into(), ..Default::default() };
-        Member { account: Some(account), ..Default::default() }
+    fn member(login_name: &str, display_name: &str) -> Listed {
+        Listed {
+            login_name: login_name.into(),
+            display_name: display_name.into(),
+            role: "member",
+            devices: 1,
+            account: AccountId([0; 16]),
+        }
     }
 
     #[test]
     fn a_login_name_can_not_be_taken_by_a_display_name() {
         let members = [member("mallory", "bob"), member("bob", "Robert"), member("cid", "Sid"), member("sid", "Sid")];
-        let found = |name| find_person(&members, name).map(|person| person.login_name).map_err(|error| error.code);
+        let found =
+            |name| find_person(&members, name).map(|person| person.login_name.clone()).map_err(|error| error.code);
         assert_eq!(found("Bob"), Ok("bob".into()));
         assert_eq!(found("Robert"), Ok("bob".into()));
         assert_eq!(found("sid"), Ok("sid".into()));
