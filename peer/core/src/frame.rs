@@ -99,7 +99,7 @@ impl Frame {
                 Frame::Have(heads.collect::<Result<_, FrameError>>()?)
             }
             Kind::HeardRequest(request) => {
-                Frame::HeardRequest(request.device_ids.iter().map(|id| device(id)).collect::<Result<_, _>>()?)
+                Frame::HeardRequest(request.device_ids.iter().map(device).collect::<Result<_, _>>()?)
             }
             Kind::Heard(heard) => {
                 let heads = heard.heads.iter().map(|head| Ok((device(&head.device_id)?, head.counter)));

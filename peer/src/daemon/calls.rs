@@ -413,6 +413,7 @@ fn newest_that_fit<T: serde::Serialize>(newest_first: impl Iterator<Item = T>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::daemon::conversation::words;
 
     #[test]
     fn text_of_every_system_has_the_same_lines() {

@@ -190,7 +190,7 @@ mod tests {
 
     use prost::Message as _;
     use rockpool_peer_core::entry::{Header, HybridTime};
-    use rockpool_peer_core::{Config, DeviceKeys, Now, Restored, Seed, Table, Time, View};
+    use rockpool_peer_core::{Body, Config, DeviceKeys, Now, Restored, Seed, Table, Time, View};
     use rockpool_proto::PoolId;
 
     use super::*;
