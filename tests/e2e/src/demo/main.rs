@@ -8,6 +8,7 @@
 //!
 //! Exit status 0 only if every check of the summary holds. Whatever ends it, nothing that it started goes on.
 
+mod crowd;
 mod nat;
 mod outage;
 mod story;

@@ -1,6 +1,7 @@
 //! What happens, step by step.
 
 use crate::Args;
+use crate::crowd::{self, Stage};
 use crate::outage::Writer;
 use crate::summary::{Summary, seconds};
 use anyhow::{Context, Result};
@@ -128,6 +129,12 @@ impl Story {
         let mut second = Download::start(&phone, &offer_id, &data.join("phone-downloads"))?;
         let phone_finished = second.finish()?;
         println!("   ann-phone has the history and {}", HumanBytes(phone_finished["bytes"].as_u64().unwrap_or(0)));
+
+        let address = &cluster.nodes[survivor].address()?;
+        crowd::show(
+            Stage { data, address, pool: POOL, marker: MARKER, ann: &laptop, bob: &desktop, at_bob: &mut at_desktop },
+            &mut summary,
+        )?;
 
         step("Fingerprints and tables");
         let wanted = files::fingerprints(&share)?;

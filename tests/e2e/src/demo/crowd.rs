@@ -1,0 +1,66 @@
+//! A pool that outgrows the full mesh, a whisper through it, and a message that outlives everybody's presence.
+
+use crate::summary::Summary;
+use anyhow::{Context, Result};
+use rockpool_e2e::{Device, OpenPool};
+use std::path::Path;
+
+/// With the three that are there, nine.
+const GUESTS: usize = 6;
+
+/// What the story has so far.
+pub(crate) struct Stage<'a> {
+    pub data: &'a Path,
+    pub address: &'a str,
+    pub pool: &'a str,
+    /// Goes into all that is said.
+    pub marker: &'a str,
+    pub ann: &'a Device,
+    pub bob: &'a Device,
+    pub at_bob: &'a mut OpenPool,
+}
+
+pub(crate) fn show(stage: Stage<'_>, summary: &mut Summary) -> Result<()> {
+    let Stage { data, address, pool, marker, ann, bob, at_bob } = stage;
+    println!("\n── Six guests: with the ninth device, messages go on from link to link");
+    ann.must(&["pool", "settings", pool, "--guests", "yes"])?;
+    let invite = ann.must(&["pool", "invite", pool, "--uses", &GUESTS.to_string()])?;
+    let mut guests = Vec::new();
+    for number in 1..=GUESTS {
+        let guest = Device::new(data, &format!("guest-{number}"), address)?;
+        guest.must_with(
+            &["join", "-", "--as", &format!("Guest {number}")],
+            invite["invite"].as_str().context("an invite")?,
+        )?;
+        guests.push((guest.open(pool)?, guest));
+    }
+    let greeting = format!("hello from the ninth ({marker})");
+    guests[GUESTS - 1].1.must(&["say", &greeting])?;
+    let heard =
+        guests.iter_mut().map(|(open, _)| open).chain([&mut *at_bob]).all(|open| open.wait_message(&greeting).is_ok());
+    println!("   <Guest {GUESTS}> {greeting}");
+    summary.check(heard, "the ninth device was heard by Bob and every guest");
+
+    println!("\n── A whisper, which the guests pass on and can't read");
+    let (secret, aloud) = (format!("the cake is in the shed ({marker})"), format!("nothing to see ({marker})"));
+    ann.must(&["whisper", "bob", &secret])?;
+    ann.must(&["say", &aloud])?;
+    at_bob.wait_message(&secret)?;
+    println!("   (whispered to bob) <Ann> {secret}");
+    let mut overheard = false;
+    for (open, guest) in &mut guests {
+        // It follows the whisper in Ann's chain.
+        open.wait_message(&aloud)?;
+        overheard |= guest.must(&["history"])?.to_string().contains(&secret);
+    }
+    summary.check(!overheard, "Bob read the whisper, and no guest did");
+
+    println!("\n── Bob saves a message, and reads it on a device that he links by a code");
+    bob.must(&["save", at_bob.wait_message(&greeting)?["id"].as_str().context("a message has an id")?])?;
+    let tablet = Device::new(data, "bob-tablet", address)?;
+    tablet.link(bob)?;
+    let saved = tablet.must(&["saved"])?["saved"][0]["text"].take();
+    println!("   bob-tablet, which has never opened the pool: {saved}");
+    summary.check(saved == greeting, "a linked device read the saved message from the cluster's ciphertext");
+    guests.iter().try_for_each(|(_, guest)| guest.must(&["close"]).map(drop))
+}
