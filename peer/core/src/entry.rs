@@ -23,7 +23,7 @@ use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{AccountId, DeviceId, PoolId, limits};
 use rockpool_seal::Key;
-use rockpool_trust::EntryPin;
+use rockpool_trust::{EntryPin, has_ledger};
 
 pub use self::amendment::{Edit, Reaction};
 
@@ -289,7 +289,7 @@ impl StoredEntry {
             1..SALT_BYTES => Body::Unfit("it has no salt"),
             // Only later versions say something to some alone, sealed so that others can't read it.
             _ if !audience.is_pool() => Body::Later,
-            _ if header.group_epoch > 0 && !kind.is_act() => Body::Sealed,
+            _ if has_ledger(pool) && header.group_epoch > 0 && !kind.is_act() => Body::Sealed,
             _ => Body::decode(kind, entry.body.slice(SALT_BYTES..)),
         };
         Ok(StoredEntry {
