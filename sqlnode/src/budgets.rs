@@ -41,12 +41,15 @@ pub(crate) enum Call {
     Belong,
     /// A new invite.
     Invite,
+    /// A commit, which every member of its pool keeps for good.
+    Commit,
     /// Whatever needs the password again.
     Password,
 }
 
 /// Each call with what people are told it is, and what one device has of it.
-const BUDGETS: [(Call, &str, Rate); 14] = [
+const BUDGETS: [(Call, &str, Rate); 15] = [
+    (Call::Commit, "changed pools so often", per(1_000, Duration::from_secs(2))),
     (Call::Any, "made so many requests", per(1_000, Duration::from_millis(50))),
     (Call::LogIn, "logged in so often", per(30, Duration::from_secs(60))),
     (Call::ConfirmLink, "tried so many codes", per(10, Duration::from_secs(60))),

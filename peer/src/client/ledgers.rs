@@ -2,6 +2,7 @@
 //!
 //! Each commit from the cluster is checked, then kept in the home. An open pool takes them from there.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use rockpool_proto::meta::v1::{self as meta, ledgers_client::LedgersClient};
@@ -171,10 +172,18 @@ impl Cluster {
 
     /// Revokes a device in the ledgers of all pools of this account. Returns those where that failed.
     pub async fn revoke_in_pools(&self, device: DeviceId) -> Result<Vec<(String, ApiError)>, ApiError> {
-        let mut failed = Vec::new();
+        // The cluster's list may lack one on purpose.
+        let (account, mut names) = (self.home().account_id()?, BTreeMap::new());
+        for pool in self.home().pools_with_commits()? {
+            let ledger = self.replica(pool)?.ledger;
+            names.extend(ledger.member(account).map(|_| (pool, ledger.name().to_owned())));
+        }
         for pool in self.pools().await? {
-            let id = PoolId::try_from(&pool.pool_id[..]).map_err(untrue)?;
-            failed.extend(self.act(id, Act::Revoke(device)).await.err().map(|error| (pool.name, error)));
+            names.insert(PoolId::try_from(&pool.pool_id[..]).map_err(untrue)?, pool.name);
+        }
+        let mut failed = Vec::new();
+        for (pool, name) in names {
+            failed.extend(self.act(pool, Act::Revoke(device)).await.err().map(|error| (name, error)));
         }
         Ok(failed)
     }

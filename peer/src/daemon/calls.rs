@@ -77,6 +77,12 @@ impl PoolDaemon {
                 Ok(motion) => self.command(Command::Act(Act::Propose(motion)), Pending::Proposal(caller, None)),
                 Err(error) => refused(error),
             },
+            Request::Vote { proposal, yes: true } if votes::is_blind(&self.machine.peer, Epoch(proposal)) => {
+                refused(ApiError::new(
+                    ErrorCode::NotFound,
+                    "the message that it is about is not on this device. Vote once it has come",
+                ));
+            }
             Request::Vote { proposal, yes } => {
                 let proposal = Epoch(proposal);
                 self.command(Command::Act(Act::Vote(proposal, yes)), Pending::Proposal(caller, Some(proposal)));

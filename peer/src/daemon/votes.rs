@@ -1,6 +1,6 @@
 //! Proposals between the ledger's ids and the names that people use.
 
-use rockpool_peer_core::{Body, Peer};
+use rockpool_peer_core::{Body, Kind, Peer};
 use rockpool_proto::Epoch;
 use rockpool_trust::{EntryPin, Motion, Outcome, Role};
 
@@ -20,9 +20,11 @@ pub(super) fn motion(peer: &Peer, text: &MotionText) -> Result<Motion, ApiError>
         let known = peer.directory().members().find(|member| member.login_name.to_lowercase() == name.to_lowercase());
         known.map_or_else(|| view::find_member(peer, name), |member| Ok(member.account))
     };
+    let is_subject =
+        |kind: Kind| if matches!(text, MotionText::Announce { .. }) { kind == Kind::Text } else { !kind.is_act() };
     let pin = |id: &str| {
         let entry = super::naming::find_message(peer, id).ok().and_then(|id| peer.log().entry(id));
-        let pin = entry.filter(|entry| !entry.kind.is_act() && !entry.is_dropped()).map(|entry| entry.pin());
+        let pin = entry.filter(|entry| is_subject(entry.kind) && !entry.is_dropped()).map(|entry| entry.pin());
         pin.ok_or_else(|| ApiError::new(ErrorCode::NotFound, "there is no such message (see: rockpool history)"))
     };
     Ok(match text {
@@ -70,6 +72,16 @@ pub(super) fn proposal(peer: &Peer, number: Epoch, now_ms: u64) -> Option<Propos
         my_vote: me.and_then(|me| proposal.votes.get(&me.account).copied()),
         closes_at_ms: proposal.closes_at_ms,
     })
+}
+
+/// Whether a proposal is about a message that is not here as it names it: who says yes would not know to what.
+pub(super) fn is_blind(peer: &Peer, number: Epoch) -> bool {
+    match peer.ledger().and_then(|ledger| ledger.proposals().get(&number)).map(|proposal| proposal.motion) {
+        Some(Motion::Retract(pin) | Motion::Announce(pin)) => {
+            peer.log().entry(pin.into()).is_none_or(|entry| entry.pin() != pin)
+        }
+        _ => false,
+    }
 }
 
 fn words(peer: &Peer, pin: EntryPin) -> Option<String> {

@@ -37,6 +37,13 @@ impl Home {
         self.replace(&self.commits_path(pool), &kept.encode_to_vec())
     }
 
+    /// The pools that there are commits of.
+    pub(crate) fn pools_with_commits(&self) -> Result<Vec<PoolId>, ApiError> {
+        let files = std::fs::read_dir(&self.root).map_err(|error| refuse(&self.root, "read", error))?;
+        let pool = |name: &str| hex::decode(name.strip_suffix(".commits")?).ok()?.try_into().ok().map(PoolId);
+        Ok(files.filter_map(|file| pool(file.ok()?.file_name().to_str()?)).collect())
+    }
+
     fn commits_path(&self, pool: PoolId) -> PathBuf {
         self.root.join(format!("{pool}.commits"))
     }

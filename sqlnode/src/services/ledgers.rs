@@ -12,6 +12,7 @@ use rockpool_trust::{self as trust, Act, Breach, Change, Commit, Ledger, LedgerR
 use tonic::{Request, Response, Status};
 
 use super::Services;
+use crate::budgets::Call;
 use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::model::{AccountKind, Caller, Role};
 use crate::meta::pools::{must_belong, role_of};
@@ -21,7 +22,8 @@ use crate::meta::{accounts, kept, ledgers, membership};
 #[tonic::async_trait]
 impl Ledgers for Services {
     async fn exchange(&self, request: Request<wire::LedgerRequest>) -> Result<Response<wire::LedgerReply>, Status> {
-        let caller = self.caller(request.metadata()).await?;
+        let call = if request.get_ref().commit.is_some() { Call::Commit } else { Call::Any };
+        let caller = self.caller_for(call, request.metadata()).await?;
         let (pool, request) = LedgerRequest::from_wire(request.into_inner()).map_err(refused)?;
         let sequencer = &self.shared.sequencer;
         let exchanged = self.database().transaction(|tx| {

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use rockpool_proto::DeviceId;
 use rockpool_trust::{Act, Author, Commit, LedgerReply, LedgerRequest};
 
 use super::Peer;
@@ -45,10 +46,19 @@ impl Peer {
     /// A commit of this device is in the ledger, whichever way it came back.
     pub(super) fn handle_own_commit(&mut self, commit: &Commit) {
         let Some(trust) = &mut self.trust else { return };
+        if matches!(commit.act(), Act::Rekey(_)) && trust.group.has_leaf() {
+            trust.young_until = self.now.after(Duration::from_millis(KEY_AGE_MS_MAX / 2));
+        }
         trust.has_entered |= trust.group.has_leaf();
         if trust.is_current && trust.errands.acts.front().is_some_and(|waiting| waiting.act == *commit.act()) {
             self.finish_act(Ok(Reply::Committed(commit.epoch())));
         }
+    }
+
+    /// Who makes the key unsound, and is dropped by the next one.
+    fn holders_out(&self) -> impl Iterator<Item = DeviceId> {
+        let holders = self.ledger().into_iter().flat_map(|ledger| ledger.holders()).copied();
+        holders.filter(|holder| *holder != self.device_id() && self.is_out(*holder))
     }
 
     /// Whether the newest key is here, and known to nobody who is out.
@@ -56,7 +66,7 @@ impl Peer {
         self.ledger().is_none_or(|ledger| {
             ledger.is_key_sound()
                 && self.log.keys().contains_key(&ledger.keyed().epoch)
-                && !ledger.holders().iter().any(|holder| *holder != self.device_id() && self.is_out(*holder))
+                && self.holders_out().next().is_none()
         })
     }
 
@@ -150,7 +160,7 @@ impl Peer {
 
     /// Our ledger is the cluster's: writes the next commit, if one is due.
     fn write_next(&mut self, now: Time, reply: &LedgerReply, has_group_info: bool) {
-        let is_sound = self.has_sound_key();
+        let (is_sound, out) = (self.has_sound_key(), self.holders_out().collect::<Vec<_>>());
         let (Some(trust), Some(secrets)) = (&mut self.trust, &self.config.secrets) else { return };
         trust.is_current = true;
         trust.trouble.take_if(|trouble| matches!(trouble, Warning::Withheld(_)));
@@ -176,7 +186,8 @@ impl Peer {
         if let Some(Ok(commit)) = removal.map(|act| ledger.draft(author, reply.now_ms, act)) {
             return self.ask_ledger(Some(commit), Bytes::new());
         }
-        let is_old = reply.now_ms.saturating_sub(trust.group.ledger().keyed().ms) > KEY_AGE_MS_MAX;
+        let is_old =
+            trust.young_until <= now && reply.now_ms.saturating_sub(trust.group.ledger().keyed().ms) > KEY_AGE_MS_MAX;
         let has_leaf = trust.group.has_leaf();
         let rekeys = is_old || (!has_leaf && !trust.has_entered) || (!is_sound && trust.wants_key_since.is_some());
         if !rekeys {
@@ -189,7 +200,7 @@ impl Peer {
         if !has_leaf && !has_group_info {
             return trust.errands.hurry(now);
         }
-        let is_out = |device| self.directory.silent_since_ms(device).is_some();
+        let is_out = |device| out.contains(&device);
         let drafted =
             trust.group.rekey(&reply.group_info, &is_out).map_err(|error| error.to_string()).and_then(|(act, info)| {
                 Ok((trust.group.ledger().draft(author, reply.now_ms, act).map_err(|breach| breach.to_string())?, info))

@@ -43,6 +43,8 @@ pub(super) struct Trust {
     pub(super) is_current: bool,
     /// In this run, this device has entered the MLS group.
     pub(super) has_entered: bool,
+    /// No key is too old before then, whatever the cluster's clock says.
+    pub(super) young_until: Time,
     /// Since when an entry waits for a new key.
     pub(super) wants_key_since: Option<Time>,
     /// What people were told last of trouble with the cluster.
@@ -70,6 +72,7 @@ impl Trust {
             people,
             is_current: false,
             has_entered: false,
+            young_until: Time::default(),
             wants_key_since: None,
             trouble: None,
             wary: Wary::Unlinked,

@@ -25,8 +25,11 @@ use crate::entry::{Body, EntryId, Removal};
 use crate::event::Event;
 use crate::input::CommandId;
 use crate::output::{Output, Refusal};
+use crate::roster::PutOut;
 use crate::time::{Now, Time};
 
+/// How far a device's clock may be behind the cluster's.
+const CLOCKS_DIFFER_MS: u64 = 60_000;
 /// Between two questions to a cluster that doesn't answer.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(5);
 
@@ -66,14 +69,27 @@ impl Peer {
     /// Applies what entries say of memberships, until nothing changes: a removal may itself have been written too late.
     /// Returns the entries that are gone by that.
     pub(super) fn apply_removals(&mut self) -> Vec<EntryId> {
-        self.directory.set_put_out(self.log.put_out());
+        self.directory.set_put_out(self.put_out().into_iter());
         let directory = &self.directory;
         self.members.answered.retain(|account| directory.removed().any(|(removed, _)| removed == *account));
         let mut gone = self.log.drop_late(&self.directory);
-        while self.directory.set_put_out(self.log.put_out()) {
+        while self.directory.set_put_out(self.put_out().into_iter()) {
             gone.extend(self.log.drop_late(&self.directory));
         }
         gone
+    }
+
+    /// What entries say of memberships. One that was written before both had today's roles would otherwise come to hold with a
+    /// promotion, and take with it all that the other has written since.
+    fn put_out(&self) -> Vec<PutOut> {
+        let Some(ledger) = self.ledger() else { return self.log.put_out().collect() };
+        let holds = |it: &PutOut| {
+            ledger.owner_of(it.by).zip(ledger.member(it.account)).is_some_and(|(by, whom)| {
+                it.since_change == whom.joined.epoch.0
+                    && it.since_ms.saturating_add(CLOCKS_DIFFER_MS) >= by.role_since_ms.max(whom.role_since_ms)
+            })
+        };
+        self.log.put_out().filter(holds).collect()
     }
 
     // ---- People ------------------------------------------------------------------------------------------------------

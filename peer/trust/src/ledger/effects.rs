@@ -89,6 +89,7 @@ impl Ledger {
             key,
             login_name,
             role,
+            role_since_ms: now.ms,
             joined: now,
             left: None,
             banned: false,
@@ -124,9 +125,15 @@ impl Ledger {
     }
 
     pub(super) fn set_role(&mut self, account: AccountId, role: Role) -> Vec<Change> {
-        self.person_mut(account).role = role;
+        self.write_role(account, role);
         let heir = if role == Role::Owner { None } else { self.find_heir(account) };
         heir.into_iter().chain([Change::Role(account, role)]).collect()
+    }
+
+    fn write_role(&mut self, account: AccountId, role: Role) {
+        let now_ms = self.at_ms;
+        let person = self.person_mut(account);
+        (person.role, person.role_since_ms) = (role, now_ms);
     }
 
     /// Where nobody else owns the pool, the first by rank and then by time does.
@@ -136,7 +143,7 @@ impl Ledger {
         }
         let others = self.full_members().filter(|(account, _)| *account != of);
         let (heir, _) = others.min_by_key(|(_, person)| (Reverse(person.role), person.joined))?;
-        self.person_mut(heir).role = Role::Owner;
+        self.write_role(heir, Role::Owner);
         Some(Change::Role(heir, Role::Owner))
     }
 

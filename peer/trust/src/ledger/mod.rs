@@ -42,6 +42,8 @@ pub struct Person {
     pub login_name: Option<String>,
     /// What they may do while they belong.
     pub role: Role,
+    /// Since when they have it, by the cluster's clock.
+    pub role_since_ms: u64,
     /// The beginning of their last membership.
     pub joined: Moment,
     /// Its end.

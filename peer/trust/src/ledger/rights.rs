@@ -110,8 +110,11 @@ impl Ledger {
         }
         // Nobody stays in by filling the ledger. These acts are bounded by the joins before them.
         let puts_out = matches!(commit.act, Act::Remove { .. } | Act::Revoke(_)) && commit.wire_bytes() < 512;
-        let has_room =
-            self.bytes < LEDGER_BYTES_MAX && person.is_none_or(|person| person.bytes < LEDGER_BYTES_PER_ACCOUNT_MAX);
+        // Nor can many accounts together leave the pool with a key that they know, or its admins without a say.
+        let is_vital = person.is_some_and(|it| it.role > Role::Member)
+            || (matches!(commit.act, Act::Rekey(_)) && !self.is_key_sound());
+        let has_room = (is_vital || self.bytes < LEDGER_BYTES_MAX)
+            && person.is_none_or(|person| person.bytes < LEDGER_BYTES_PER_ACCOUNT_MAX);
         require(puts_out || has_room, Breach::Full)
     }
 

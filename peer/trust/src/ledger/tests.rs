@@ -240,3 +240,14 @@ fn no_interleaving_passes_a_proposal_without_a_majority_of_those_who_were_member
     }
     assert!(outcomes.iter().all(|count| *count > 10), "{outcomes:?}");
 }
+
+#[test]
+fn a_full_ledger_takes_a_removal_and_the_key_after_it() {
+    let mut pool = Pool::of(3);
+    pool.act(3, rekey(&[])).unwrap();
+    pool.ledger.bytes = rockpool_proto::limits::LEDGER_BYTES_MAX;
+    assert_eq!(pool.act(3, rekey(&[])), Err(Breach::Full));
+    pool.act(1, remove(3)).unwrap();
+    pool.act(2, rekey(&[3])).unwrap();
+    assert!(pool.ledger.is_key_sound());
+}

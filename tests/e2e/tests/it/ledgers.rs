@@ -166,6 +166,7 @@ fn members_vote_a_message_out_and_their_owner_too() -> Result<()> {
     let proposal = bob.must(&["propose", "retract", message["id"].as_str().context("an id")?])?["number"].to_string();
     assert_eq!(bob.run(&["vote", &proposal, "yes"])?.code, Some(4), "who proposes has voted");
     assert!(knows_the_secret(&ann)?);
+    at_cid.wait_message(SECRET)?;
     at_cid.wait_for("the proposal", DEADLINE, |event| event["event"] == "proposal")?;
     assert_eq!(cid.must(&["vote", &proposal, "yes"])?["outcome"], "passed");
     at_ann.wait_for("the retraction", DEADLINE, |event| event["event"] == "retracted")?;
@@ -180,5 +181,23 @@ fn members_vote_a_message_out_and_their_owner_too() -> Result<()> {
     bob.must(&["say", "under a new key"])?;
     at_cid.wait_message("under a new key")?;
     assert_eq!(cid.must(&["proposals"])?.as_array().map(Vec::len), Some(2));
+    Ok(())
+}
+
+#[test]
+fn a_suspension_costs_one_new_key() -> Result<()> {
+    let (scene, [ann, bob, cid]) = Scene::new()?;
+    let dan = scene.person("dan")?;
+    dan.must_with(&["pool", "join", "-"], &invite(&ann)?)?;
+    meet([&ann, &bob, &cid])?;
+    for reporter in [&ann, &cid, &dan] {
+        reporter.must(&["report", "bob", "flood", "--pool", POOL])?;
+    }
+    let _open = ann.open(POOL)?;
+    let epoch = |whom| ann.must(&["propose", "ban", whom])?["number"].as_u64().context("a number");
+    let before = epoch("cid")?;
+    ann.must(&["say", "one"])?;
+    ann.must(&["say", "two"])?;
+    assert_eq!(epoch("dan")?, before + 2);
     Ok(())
 }
