@@ -43,6 +43,14 @@ pub enum Mutant {
     FormerMemberHeard,
     /// Now and then somebody misses an event of the roster.
     RosterEventLost,
+    /// Devices accept an epoch whose key a former member has, although the cluster is there to order a new one.
+    FormerEpochAccepted,
+    /// Each vote is counted twice.
+    VoteCountedTwice,
+    /// Devices show a whisper each time that it comes.
+    ReplayedWhisperShown,
+    /// Devices give the cluster the words of what they save.
+    SavedInPlain,
 }
 
 impl Mutant {
@@ -62,7 +70,11 @@ impl Mutant {
             | Mutant::ToldEarly
             | Mutant::StrikeCountedTwice
             | Mutant::FormerMemberHeard
-            | Mutant::RosterEventLost => Kind::Pool,
+            | Mutant::RosterEventLost
+            | Mutant::FormerEpochAccepted
+            | Mutant::VoteCountedTwice
+            | Mutant::ReplayedWhisperShown
+            | Mutant::SavedInPlain => Kind::Pool,
         }
     }
 }

@@ -149,3 +149,30 @@ fn a_former_member_who_is_heard_is_convicted() {
 fn a_lost_event_of_the_roster_is_convicted() {
     assert!(convicted(Mutant::RosterEventLost));
 }
+
+/// The first seed that fails does so for this very mistake.
+fn convicted_of(mutant: Mutant, charge: &str) {
+    let settings = Settings { mutant: Some(mutant), ..Settings::default() };
+    let failure = (1..=40).find_map(|seed| run(seed, settings).failure);
+    assert!(failure.as_ref().is_some_and(|failure| failure.contains(charge)), "{failure:?}");
+}
+
+#[test]
+fn a_former_members_epoch_that_is_accepted_is_convicted() {
+    convicted_of(Mutant::FormerEpochAccepted, "under a former member's epoch");
+}
+
+#[test]
+fn a_vote_counted_twice_is_convicted() {
+    convicted_of(Mutant::VoteCountedTwice, "with the votes of");
+}
+
+#[test]
+fn a_replayed_whisper_that_is_shown_is_convicted() {
+    convicted_of(Mutant::ReplayedWhisperShown, "shows this a second time");
+}
+
+#[test]
+fn a_saved_message_that_the_cluster_can_read_is_convicted() {
+    convicted_of(Mutant::SavedInPlain, "the cluster can read words in saved/");
+}

@@ -1,5 +1,6 @@
 //! What people do in a pool's run: talk, offer and download, come and go, and are removed.
 
+use super::checks::MARKER;
 use super::streams::Up;
 use super::tables::Statement;
 use super::world::{Later, Order, World};
@@ -7,7 +8,8 @@ use crate::plan::Fault;
 use crate::trace::mark;
 use crate::world::Failure;
 use rockpool_directory::room::Ending;
-use rockpool_peer_core::{Command, CommandId, EntryId, Input};
+use rockpool_peer_core::{Command, CommandId, EntryId, Input, Kind, StoredEntry};
+use std::sync::Arc;
 
 /// Accounts sign up from then on.
 const SIGN_UP_US: u64 = 600_000;
@@ -25,10 +27,15 @@ const FILE_BYTES_MAX: u64 = 150_000;
 impl World {
     /// Has accounts sign up and devices come.
     pub(super) fn begin_acting(&mut self) {
+        if self.has_ledgers {
+            self.found_pools(SIGN_UP_US);
+        }
         for device in 0..self.people.count() {
             let account = self.people.person(device).account;
-            for pool in 0..self.pools {
-                self.order(SIGN_UP_US, Statement::Join { pool, account });
+            if !self.has_ledgers {
+                for pool in 0..self.pools {
+                    self.order(SIGN_UP_US, Statement::Join { pool, account });
+                }
             }
             self.devices[device].pool = self.acts.below(self.pools);
         }
@@ -46,22 +53,26 @@ impl World {
         }
     }
 
-    fn order(&mut self, delay_us: u64, statement: Statement) {
+    pub(super) fn order(&mut self, delay_us: u64, statement: Statement) {
         self.orders.push(Order { statement, done: false });
         self.after(delay_us, Later::Order(self.orders.len() - 1));
     }
 
-    /// Whether an account was removed from a pool, or is about to be.
+    /// Whether a device is out of a pool, or is about to be.
     pub(super) fn is_removed(&self, pool: u64, device: usize) -> bool {
         let account = self.people.person(device).account;
-        self.orders.iter().any(|order| {
-            matches!(order.statement, Statement::Remove { pool: from, account: whom } if (from, whom) == (pool, account))
-        })
+        self.chronicle(pool).out.contains_key(&device)
+            || self.orders.iter().any(|order| match order.statement {
+                Statement::Remove { pool: from, account: whom } => (from, whom) == (pool, account),
+                Statement::Revoke { pool: from, device: which } => (from, which) == (pool, device),
+                _ => false,
+            })
     }
 
     pub(super) fn act(&mut self) -> Result<(), Failure> {
         if self.cluster.healed {
             self.after(GET_AGAIN_US, Later::Act);
+            self.come_back()?;
             return (0..self.people.count()).try_for_each(|device| self.get_what_is_wanted(device));
         }
         let pause = self.acts.below(PAUSE_US_MAX);
@@ -71,7 +82,7 @@ impl World {
             // It comes (back) some time.
             return if self.acts.permille(400) { self.start_device(device) } else { Ok(()) };
         }
-        match self.acts.below(40) {
+        match self.acts.below(if self.has_ledgers { 54 } else { 40 }) {
             0..=20 => self.say(device),
             21 | 22 => self.offer(device),
             23..=25 => self.want(device),
@@ -102,6 +113,24 @@ impl World {
                 let ending = if self.acts.permille(500) { Ending::Closed } else { Ending::Broken };
                 self.hang_up(device, ending)
             }
+            36 => match self.pick_message(device) {
+                Some(entry) => self.command(device, Command::Retract(entry.id)),
+                None => Ok(()),
+            },
+            38 if self.has_ledgers => {
+                if self.acts.permille(600) {
+                    self.put_out(device)
+                } else {
+                    Ok(())
+                }
+            }
+            40 => self.propose(device),
+            41 | 42 => self.vote(device),
+            43..=45 => self.whisper(device),
+            46 | 47 => self.replay(device),
+            37 | 48..=50 => self.amend(device),
+            51 | 52 => self.save(device),
+            53 => self.announce(device),
             38 if self.acts.permille(300) => {
                 self.remove(device);
                 Ok(())
@@ -111,12 +140,19 @@ impl World {
     }
 
     pub(super) fn say(&mut self, device: usize) -> Result<(), Failure> {
-        let text = format!("m{}", self.checks.said.len());
-        let pool = self.devices[device].pool;
-        self.last_command += 1;
-        let command = CommandId(self.last_command);
-        self.checks.say(command, device, pool, text.clone());
-        self.device_input(device, Input::Command(command, Command::Say(text.into())))
+        self.command(device, Command::Say(self.new_words().into()))
+    }
+
+    /// What nobody has said yet.
+    pub(super) fn new_words(&self) -> String {
+        format!("{MARKER}{}", self.checks.said.len())
+    }
+
+    /// One of the last messages to the pool that a device has.
+    pub(super) fn pick_message(&mut self, device: usize) -> Option<Arc<StoredEntry>> {
+        let log = self.devices[device].shows()?.log();
+        let last: Vec<EntryId> = log.before(None).filter(|id| log.kind(*id) == Some(Kind::Text)).take(3).collect();
+        log.entry(*self.acts.pick(&last)?)
     }
 
     pub(super) fn offer(&mut self, device: usize) -> Result<(), Failure> {
@@ -191,6 +227,10 @@ impl World {
             self.devices[device].lost = true;
             self.cluster.trace.mark(mark::DEVICE_LOST);
         }
+        self.come_back()
+    }
+
+    fn come_back(&mut self) -> Result<(), Failure> {
         // A device that gets into no pool any more would never end the stream that it left behind in another.
         let ghosts = self.streams.iter().filter(|(stream, it)| {
             let device = &self.devices[it.device];
@@ -199,6 +239,6 @@ impl World {
         for stream in ghosts.map(|(stream, _)| *stream).collect::<Vec<_>>() {
             self.send_up(stream, Up::Close(Ending::Closed));
         }
-        (0..count).try_for_each(|device| self.start_device(device))
+        (0..self.people.count()).try_for_each(|device| self.start_device(device))
     }
 }

@@ -1,14 +1,12 @@
 //! A device: its peer, while the program runs, and what outlives it. The driver here does what `peer/src/daemon` does.
 
-use super::checks::DELIVERED_WITHIN_US;
+use super::calls::Caller;
 use super::convert;
 use super::disk::Disk;
 use super::files::Files;
 use super::mutant::Peer;
 use super::people::pool_id;
-use super::process::Whom;
 use super::streams::{Down, Up};
-use super::tables::Statement;
 use super::world::{Later, World};
 use crate::host::WALL_START_MS;
 use crate::trace::mark;
@@ -19,6 +17,7 @@ use rockpool_peer_core::{
     Call, CommandId, Config, DeviceKeys, DownloadId, EntryId, Event, Input, Member, Now, Output, Reply, Restored, Root,
     Seed, Warning,
 };
+use rockpool_trust::Commit;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -35,6 +34,10 @@ pub(super) struct Shelf {
     disk: Disk,
     members: Vec<Member>,
     offers: Vec<(EntryId, Root)>,
+    /// What the command line has seen of the ledger.
+    pub(super) commits: Vec<Commit>,
+    /// Epochs whose keys it has ever had.
+    pub(super) keys: BTreeSet<u64>,
     /// Offers of others that its owner wants.
     pub(super) wants: BTreeSet<EntryId>,
 }
@@ -91,39 +94,46 @@ impl Device {
 }
 
 impl World {
-    fn device_now(&self, device: usize) -> Now {
+    pub(super) fn device_now(&self, device: usize) -> Now {
         let time = self.now();
         let wall_ms = WALL_START_MS + time.0 / 1000;
         Now { time, wall_ms: wall_ms.saturating_add_signed(self.devices[device].wall_off_ms) }
     }
 
-    /// Starts a device's program from its disk, in the pool where it is now.
-    pub(super) fn start_device(&mut self, device: usize) -> Result<(), Failure> {
-        let now = self.device_now(device);
-        let secret = self.people.person(device).secret;
+    /// What a device's peer in a pool is made of.
+    pub(super) fn restore(&mut self, device: usize, pool: u64) -> (Config, Restored) {
         let it = &mut self.devices[device];
-        if it.peer.is_some() || it.lost {
-            return Ok(());
-        }
-        it.life += 1;
-        it.wakes = None;
-        it.writing_until = now.time;
-        let shelf = it.shelves.entry(it.pool).or_default();
+        let shelf = it.shelves.entry(pool).or_default();
         let offers = shelf.offers.iter().filter_map(|(id, root)| Some((*id, it.files.manifest(*root)?))).collect();
         let view = Arc::new(shelf.disk.clone());
         let restored = Restored { view, members: shelf.members.clone(), offers, seeds: Vec::new() };
         let mut seed = [device as u8; 32];
         seed[..8].copy_from_slice(&it.life.to_be_bytes());
         let config = Config {
-            pool: pool_id(it.pool),
-            keys: DeviceKeys::from_secret(&secret),
+            pool: pool_id(pool),
+            keys: DeviceKeys::from_secret(&self.people.person(device).secret),
             seed: Seed::new(seed),
-            secrets: None,
+            secrets: self.has_ledgers.then(|| self.people.secrets(device)),
         };
-        it.peer = Some(Peer::new(now, config, restored, self.mutant));
+        (config, restored)
+    }
+
+    /// Starts a device's program from its disk, in the pool where it is now.
+    pub(super) fn start_device(&mut self, device: usize) -> Result<(), Failure> {
+        let (now, is_joining) = (self.device_now(device), self.is_joining(device));
+        let it = &mut self.devices[device];
+        if it.peer.is_some() || it.lost || is_joining {
+            return Ok(());
+        }
+        it.life += 1;
+        it.wakes = None;
+        it.writing_until = now.time;
         let (life, pool) = (it.life, it.pool);
+        let (config, restored) = self.restore(device, pool);
+        self.devices[device].peer = Some(Peer::new(now, config, restored, self.mutant));
         self.line(format_args!("d{device}"), format_args!("starts in pool {pool}"));
         self.drain_device(device)?;
+        self.device_input(device, Input::Commits(self.devices[device].shelves[&pool].commits.clone()))?;
         self.after(1_000, Later::Connect(device, life));
         Ok(())
     }
@@ -309,6 +319,13 @@ impl World {
     }
 
     fn carry_out(&mut self, device: usize, output: Output) -> Result<(), Failure> {
+        if let Output::Event(event) = &output {
+            self.line(format_args!("d{device}"), format_args!("> {event:?}"));
+        }
+        if let Output::Reply(command, answer) = &output {
+            self.line(format_args!("d{device}"), format_args!("> {command:?}: {answer:?}"));
+            self.answered(*command, answer)?;
+        }
         let now = self.now();
         let it = &mut self.devices[device];
         let (life, pool) = (it.life, it.pool);
@@ -321,25 +338,12 @@ impl World {
                     self.send_up(stream, Up::Signal(to, payload));
                 }
             }
-            Output::Call(call, Call::Members) => {
-                let running: Vec<_> = self.processes.keys().copied().collect();
-                match self.draw.pick(&running).copied() {
-                    Some(node) => self.transact(node, Statement::Facts { pool }, Whom::Called { device, life, call }),
-                    None => {
-                        let answer = Err(rockpool_peer_core::CallError::Unavailable);
-                        self.later_device(20_000, device, Input::Called(call, answer));
-                    }
-                }
-            }
-            // Nobody here is removed by an entry.
-            Output::Call(call, Call::Remove { .. } | Call::Ledger(_) | Call::Kept(_)) => {
-                let answer = Err(rockpool_peer_core::CallError::Unavailable);
-                self.later_device(20_000, device, Input::Called(call, answer));
-            }
             Output::Call(call, Call::Report(report)) => self.report(device, call, &report)?,
+            Output::Call(id, call) => self.call(device, pool, Caller::Peer(life, id), call),
             Output::Link(command) => self.link(device, command),
             Output::Send(connection, channel, frames) => self.send(device, connection, channel, frames),
             Output::Persist { sequence, records } => {
+                self.check_keys(device, &records)?;
                 let took = self.draw.between(500, WRITE_US_MAX);
                 let it = &mut self.devices[device];
                 it.writing_until = it.writing_until.max(now.plus_us(took));
@@ -354,12 +358,6 @@ impl World {
             }
             Output::Reply(command, answer) => match answer {
                 Ok(Reply::Appended(id)) => {
-                    let linked = it.shows().map(|peer| peer.linked().collect()).unwrap_or_default();
-                    if self.checks.answered(command, id, linked) {
-                        self.cluster.trace.mark(mark::SAID);
-                        self.note_losses(command);
-                        self.after(DELIVERED_WITHIN_US, Later::Delivered(command));
-                    }
                     if let Some(root) = self.offering.remove(&command) {
                         self.devices[device].shelves.entry(pool).or_default().offers.push((id, root));
                     }
@@ -372,10 +370,17 @@ impl World {
                 _ => drop(it.getting.remove(&command)),
             },
             Output::Event(event) => {
-                if let Event::Entry(entry) = &event {
-                    self.checks.shown(device, pool, entry, now);
-                }
                 match event {
+                    Event::Entry(entry) => self.shown(device, &entry, now)?,
+                    // What came too late by one device's word may count by another's.
+                    Event::Retracted(id) => drop(self.checks.shown.entry((pool, id)).or_default().remove(&device)),
+                    Event::Notice(_, id) => self.noticed(device, id)?,
+                    Event::Ledger(_) => {
+                        if let Some(ledger) = it.shows().and_then(|peer| peer.ledger()) {
+                            self.chronicles[pool as usize].check_votes(device, ledger)?;
+                        }
+                    }
+                    Event::Warning(Warning::Unadmitted(_)) => self.cluster.trace.mark(mark::UNADMITTED),
                     Event::DownloadFinished(_) => self.cluster.trace.mark(mark::DOWNLOADED),
                     Event::DownloadFailed { download, .. } => {
                         self.devices[device].getting.retain(|_, (_, name)| *name != Some(download));
@@ -386,6 +391,10 @@ impl World {
                     Event::Warning(
                         warning @ (Warning::Equivocation(_)
                         | Warning::OwnChainForked(_)
+                        | Warning::LedgerForked(_)
+                        | Warning::Withheld(_)
+                        | Warning::LedgerStuck(_)
+                        | Warning::Unfit { .. }
                         | Warning::FingerprintMismatch(_)
                         | Warning::WrongBytes { .. }),
                     ) => return Err(format!("d{device} warns: {warning}")),

@@ -21,25 +21,36 @@
 //! | `device`, `links`, `files`, `disk` | a device's driver and what it stands on |
 //! | `process`, `streams`, `convert` | a node's process: rooms, what keeps them, streams into them |
 //! | `tables`, `database` | what is kept, and the transactions on it |
+//! | `calls`, `ledgers`, `members` | devices' calls, the cluster's ordering of commits, and what members decide |
+//! | `delivery`, `chronicle`, `secrecy` | what must hold of messages, of members and votes, of keys |
 //! | `checks`, `verdict` | what must always hold, and what must in the end |
 //! | `cheats` | a device that cheats, and its reports |
+//! | `conversation`, `kept` | whispers, edits, reactions; saved messages, announcements |
 //! | `mutant` | the machines, with a mistake around them |
 //!
-//! Left out: what is said on the wire between devices and nodes (`sqlnode/tests` does that), revoked devices, accounts
+//! Left out: what is said on the wire between devices and nodes (`sqlnode/tests` does that), guests, accounts
 //! that expire, and who was there while somebody was away. Nodes' wall clocks stay within a second of each other here.
 
 mod acts;
+mod calls;
 mod cheats;
 mod checks;
+mod chronicle;
+mod conversation;
 mod convert;
 mod database;
+mod delivery;
 mod device;
 mod disk;
 mod files;
+mod kept;
+mod ledgers;
 mod links;
+mod members;
 mod mutant;
 mod people;
 mod process;
+mod secrecy;
 mod streams;
 mod tables;
 mod verdict;

@@ -2,11 +2,14 @@
 
 use super::tables::Card;
 use crate::mutant::Mutant;
+use prost::Message as _;
 use rockpool_base::{Now, Stream, Time};
 use rockpool_directory::ownership;
 use rockpool_directory::room::{self, Input, Message, Output};
-use rockpool_peer_core::{self as peer, Config, Member, Restored, Role, Standing};
+use rockpool_peer_core::{self as peer, Config, KeptCall, Member, Restored, Role, Standing};
 use rockpool_proto::LeaseEpoch;
+use rockpool_proto::peer::v1::{PeerFrame, peer_frame};
+use std::sync::Arc;
 
 /// One event of the roster in so many gets lost on its way to somebody.
 const LOST_PERMILLE: u64 = 50;
@@ -90,6 +93,11 @@ pub(super) struct Peer {
     peer: peer::Peer,
     mutant: Option<Mutant>,
     now: Now,
+    /// Of its stream.
+    presence_epoch: u64,
+    /// Whispers that it has shown, and those of them that have come again.
+    whispers: Vec<Arc<peer::StoredEntry>>,
+    replayed: Vec<Arc<peer::StoredEntry>>,
 }
 
 impl Peer {
@@ -97,7 +105,14 @@ impl Peer {
         if mutant == Some(Mutant::FormerMemberHeard) {
             restored.members.iter_mut().for_each(forgive);
         }
-        Peer { peer: peer::Peer::new(now, config, restored), mutant, now }
+        Peer {
+            peer: peer::Peer::new(now, config, restored),
+            mutant,
+            now,
+            presence_epoch: 0,
+            whispers: Vec::new(),
+            replayed: Vec::new(),
+        }
     }
 
     /// The machine as it ships, to read from.
@@ -115,6 +130,26 @@ impl Peer {
             (Some(Mutant::FormerMemberHeard), peer::Input::Called(_, Ok(peer::CallReply::Members(members)))) => {
                 members.iter_mut().for_each(forgive);
             }
+            (Some(Mutant::FormerEpochAccepted), peer::Input::Attached { presence_epoch, .. }) => {
+                self.presence_epoch = *presence_epoch
+            }
+            // A peer takes any key while it believes the cluster to be away.
+            (Some(Mutant::FormerEpochAccepted), peer::Input::Command(..))
+                if self.peer.is_attached() && self.peer.ledger().is_some_and(|ledger| !ledger.is_key_sound()) =>
+            {
+                let (presence_epoch, roster) = (self.presence_epoch, self.peer.roster().clone());
+                self.peer.handle_input(now, peer::Input::Detached);
+                self.peer.handle_input(now, input);
+                input = peer::Input::Attached { presence_epoch, roster, members: Vec::new(), absence: None };
+            }
+            (Some(Mutant::ReplayedWhisperShown), peer::Input::Frame(_, _, frame)) => {
+                if let Ok(PeerFrame { kind: Some(peer_frame::Kind::Entries(came)), .. }) =
+                    PeerFrame::decode(frame.clone())
+                {
+                    self.replayed
+                        .extend(self.whispers.iter().filter(|it| came.entries.contains(&it.to_wire())).cloned());
+                }
+            }
             // It was told before.
             (Some(Mutant::ToldEarly), peer::Input::Persisted(_)) => return,
             _ => {}
@@ -123,11 +158,23 @@ impl Peer {
     }
 
     pub(super) fn poll_output(&mut self) -> Option<peer::Output> {
-        let output = self.peer.poll_output()?;
-        if let peer::Output::Persist { sequence, .. } = &output
-            && self.mutant == Some(Mutant::ToldEarly)
-        {
-            self.peer.handle_input(self.now, peer::Input::Persisted(*sequence));
+        if let Some(whisper) = self.replayed.pop() {
+            return Some(peer::Output::Event(peer::Event::Entry(whisper)));
+        }
+        let mut output = self.peer.poll_output()?;
+        match (self.mutant, &mut output) {
+            (Some(Mutant::ToldEarly), peer::Output::Persist { sequence, .. }) => {
+                self.peer.handle_input(self.now, peer::Input::Persisted(*sequence))
+            }
+            (Some(Mutant::ReplayedWhisperShown), peer::Output::Event(peer::Event::Entry(entry)))
+                if entry.kind == peer::Kind::Whisper =>
+            {
+                self.whispers.push(entry.clone())
+            }
+            (Some(Mutant::SavedInPlain), peer::Output::Call(_, peer::Call::Kept(KeptCall::Save(id, sealed)))) => {
+                *sealed = self.peer.message(*id).unwrap_or_default().text.text.into()
+            }
+            _ => {}
         }
         Some(output)
     }

@@ -1,13 +1,18 @@
 //! Who takes part in a run: devices, their owners, and the pools they talk in. All of it follows from numbers, which the
 //! tables keep and the trace shows.
 
-use rockpool_peer_core::{DeviceKeys, DeviceType, Member, MemberDevice, Role, Standing};
+use rockpool_peer_core::{DeviceKeys, DeviceType, ExchangeKey, Member, MemberDevice, Role, Secrets, Standing};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
+use rockpool_seal::ExchangeSecret;
+use rockpool_trust::{AccountKey, AccountKeys, Act, Author, Breach, Commit, Ledger};
+use std::sync::LazyLock;
 
 pub(super) struct Person {
     pub(super) secret: [u8; 32],
     pub(super) id: DeviceId,
     pub(super) account: u64,
+    pub(super) exchange: ExchangeSecret,
+    keys: DeviceKeys,
 }
 
 /// Everybody, in order of their numbers.
@@ -20,7 +25,8 @@ impl People {
     pub(super) fn new(owners: &[u64]) -> People {
         let person = |(number, account): (u8, &u64)| {
             let secret = [number + 1; 32];
-            Person { secret, id: DeviceKeys::from_secret(&secret).device_id(), account: *account }
+            let (keys, exchange) = (DeviceKeys::from_secret(&secret), ExchangeSecret::new([number + 0x40; 32]));
+            Person { secret, id: keys.device_id(), account: *account, exchange, keys }
         };
         People { persons: (0..).zip(owners).map(person).collect() }
     }
@@ -43,19 +49,41 @@ impl People {
         (0..self.persons.len()).filter(move |device| self.persons[*device].account == account)
     }
 
+    /// How many accounts there are.
+    pub(super) fn accounts(&self) -> u64 {
+        self.persons.last().map_or(0, |person| person.account + 1)
+    }
+
+    /// The device with which an account signed up.
+    pub(super) fn first_of(&self, account: u64) -> usize {
+        self.devices_of(account).next().expect("accounts are known by their devices")
+    }
+
+    /// What a device needs in a pool with a ledger.
+    pub(super) fn secrets(&self, device: usize) -> Secrets {
+        let person = &self.persons[device];
+        Secrets { account: account_keys(person.account), exchange: person.exchange.clone() }
+    }
+
+    /// A device's commit that follows a ledger.
+    pub(super) fn draft(&self, device: usize, ledger: &Ledger, now_ms: u64, act: Act) -> Result<Commit, Breach> {
+        let person = &self.persons[device];
+        ledger.draft(Author { device: &person.keys, account: &account_keys(person.account) }, now_ms, act)
+    }
+
     /// An account as devices are shown it.
     pub(super) fn card(&self, account: u64, standing: Standing) -> Member {
         let device = |device: usize| MemberDevice {
-            key: DeviceKeys::from_secret(&self.persons[device].secret).public().clone(),
+            key: self.persons[device].keys.public().clone(),
             name: String::new(),
             device_type: DeviceType::Unknown,
-            exchange_key: None,
+            exchange_key: Some(ExchangeKey { number: 1, key: self.persons[device].exchange.public() }),
             revoked_at_ms: None,
             suspended: false,
         };
         Member {
             account: account_id(account),
-            login_name: format!("user{account}"),
+            login_name: login_name(account),
             display_name: String::new(),
             standing,
             since_change: 0,
@@ -76,9 +104,23 @@ pub(super) fn account_id(account: u64) -> AccountId {
     AccountId([account as u8 + 1; 16])
 }
 
-/// The id of a pool.
+/// The number of an account.
+pub(super) fn account_number(id: AccountId) -> u64 {
+    u64::from(id.0[0]) - 1
+}
+
+pub(super) fn account_keys(account: u64) -> AccountKeys {
+    AccountKeys::new(account_id(account), &[account as u8 + 0x80; 32])
+}
+
+pub(super) fn login_name(account: u64) -> String {
+    format!("user{account}")
+}
+
+/// The id of a pool, which account 0 founds.
 pub(super) fn pool_id(pool: u64) -> PoolId {
-    PoolId([pool as u8 + 1; 16])
+    static FOUNDER: LazyLock<AccountKey> = LazyLock::new(|| account_keys(0).public());
+    FOUNDER.pool_id([pool as u8 + 1; 3])
 }
 
 /// The number of a pool.

@@ -14,10 +14,9 @@ use crate::world::Failure;
 use rockpool_directory::ownership::{self, Beat, LEASE_FOR, NoLine, Watch};
 use rockpool_directory::room::{ConnectionId, EndReason, Ending, Input, Output};
 use rockpool_engine::{NodeId, Time};
-use rockpool_peer_core::{CallError, CallId, CallReply};
+use rockpool_peer_core::CallId;
 use rockpool_proto::{DeviceId, LeaseEpoch, PresenceEpoch};
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 /// Pause before something that must be recorded is tried again.
 const INSIST_AGAIN_US: u64 = 2_000_000;
@@ -83,11 +82,7 @@ pub(super) enum Whom {
         lease_epoch: LeaseEpoch,
     },
     /// A device's call.
-    Called {
-        device: usize,
-        life: u64,
-        call: CallId,
-    },
+    Caller(u64),
 }
 
 /// A room of this node.
@@ -198,18 +193,7 @@ impl World {
             Whom::Opened { stream } => self.opened(node, stream, answer),
             Whom::Claimed { pool, stream, attempt } => self.claimed(node, pool, stream, attempt, answer),
             Whom::Entering { stream, attempt, lease_epoch } => self.enter(node, stream, attempt, lease_epoch, answer),
-            Whom::Called { device, life, call } => {
-                let answer = match answer {
-                    Ok(Answer::Facts(facts)) => {
-                        let members =
-                            facts.members.into_values().map(|member| member.card).chain(facts.former.into_values());
-                        Ok(CallReply::Members(members.map(Arc::unwrap_or_clone).collect()))
-                    }
-                    _ => Err(CallError::Unavailable),
-                };
-                self.after(20_000, Later::Device(device, life, rockpool_peer_core::Input::Called(call, answer)));
-                Ok(())
-            }
+            Whom::Caller(number) => self.respond(number, &statement, answer.ok()),
             Whom::MovedOn(number) => {
                 let me = self.me(node);
                 match answer {

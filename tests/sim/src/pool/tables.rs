@@ -4,6 +4,7 @@
 //! ```text
 //!   pool/P          change number                         grows with each change that a room must hear of
 //!   member/P/A      when the account left, or 0           kept for ever, so that what it wrote stays verifiable
+//!   revoked/P/D     when the device was revoked
 //!   presence/D      epoch, pool + 1 or 0, account         a device is in one pool at most
 //!   lease/P         lease epoch, node or 0, incarnation   whose room it is
 //!   report/P/D/A    when account A reported device D      with three of them there is suspended/P/D
@@ -13,13 +14,17 @@
 //! Each row is a few numbers. What follows from leases and beats is decided by `rockpool_directory::ownership`, as it
 //! ships.
 
+use super::ledgers::Book;
 use super::people::{People, account_id, pool_id, pool_number, standing};
+use crate::mutant::Mutant;
+use bytes::Bytes;
 use rockpool_directory::ownership::{Beat, Held, Holder, Incarnation, Lease, Owner, claim};
 use rockpool_directory::room::{Facts, Member, PresenceFact};
 use rockpool_engine::kv::Direction;
 use rockpool_engine::{Transaction, TransactionError};
+use rockpool_peer_core::{Call, CallError, CallReply};
 use rockpool_proto::{ChangeNumber, LeaseEpoch, NodeId, PoolId, PresenceEpoch};
-use rockpool_trust::{Cheat, Filed, Strikes};
+use rockpool_trust::{Cheat, Filed, Rules, Strikes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -33,6 +38,12 @@ pub(super) enum Statement {
     Join { pool: u64, account: u64 },
     /// An account is removed from a pool.
     Remove { pool: u64, account: u64 },
+    /// A pool with a ledger begins, with so many members.
+    Found { pool: u64, members: u64, rules: Rules },
+    /// A device is let into a pool no more.
+    Revoke { pool: u64, device: usize },
+    /// A device calls.
+    Call { pool: u64, device: usize, call: Call, mutant: Option<Mutant> },
     /// A device's stream begins a presence, and ends the one that it had.
     Open { pool: u64, device: usize },
     /// A presence ended before it had a seat: a room may know of it, and has to hear.
@@ -68,20 +79,21 @@ pub(super) enum Answer {
     },
     Holder(Holder),
     Strikes(Strikes),
+    Called(Result<CallReply, CallError>),
     Held(BTreeMap<PoolId, Held>),
     Presence(ChangeNumber, PresenceFact),
     Facts(Facts<Card>),
 }
 
 /// Rows of numbers in a transaction.
-struct Rows<'a>(&'a mut Transaction);
+pub(super) struct Rows<'a>(&'a mut Transaction);
 
 impl Rows<'_> {
-    fn get<const N: usize>(&self, key: &str) -> Result<Option<[u64; N]>, TransactionError> {
+    pub(super) fn get<const N: usize>(&self, key: &str) -> Result<Option<[u64; N]>, TransactionError> {
         Ok(self.0.get(key.as_bytes())?.map(|row| numbers(&row)))
     }
 
-    fn put<const N: usize>(&mut self, key: &str, row: [u64; N]) -> Result<(), TransactionError> {
+    pub(super) fn put<const N: usize>(&mut self, key: &str, row: [u64; N]) -> Result<(), TransactionError> {
         let text = row.map(|number| number.to_string()).join(" ");
         self.0.put(key.as_bytes().to_vec(), text.into_bytes())
     }
@@ -91,6 +103,43 @@ impl Rows<'_> {
         let (start, end) = (format!("{folder}/"), format!("{folder}0"));
         let pairs = self.0.scan(start.as_bytes(), end.as_bytes(), Direction::Forward);
         pairs.map(|pair| pair.map(|(key, row)| (numbers::<1>(&key[start.len()..])[0], numbers(&row)))).collect()
+    }
+
+    pub(super) fn bytes(&self, key: &str) -> Result<Option<Bytes>, TransactionError> {
+        Ok(self.0.get(key.as_bytes())?.map(Bytes::from))
+    }
+
+    pub(super) fn put_bytes(&mut self, key: &str, row: Vec<u8>) -> Result<(), TransactionError> {
+        self.0.put(key.as_bytes().to_vec(), row)
+    }
+
+    pub(super) fn delete(&mut self, key: &str) -> Result<(), TransactionError> {
+        self.0.delete(key.as_bytes().to_vec())
+    }
+
+    pub(super) fn admit(&mut self, pool: u64, account: u64) -> Result<(), TransactionError> {
+        self.change(pool, &format!("member/{pool}/{account}"), None, 0)
+    }
+
+    pub(super) fn put_out(&mut self, pool: u64, account: u64, now_ms: u64) -> Result<(), TransactionError> {
+        self.change(pool, &format!("member/{pool}/{account}"), Some([0]), now_ms)
+    }
+
+    /// Changes a row that the pool's room has to hear of, unless that was done.
+    fn change(&mut self, pool: u64, key: &str, from: Option<[u64; 1]>, to: u64) -> Result<(), TransactionError> {
+        if self.get(key)? == from {
+            self.put(key, [to])?;
+            self.touch(pool)?;
+        }
+        Ok(())
+    }
+
+    fn revoked_at_ms(&self, pool: u64, device: usize) -> Result<Option<u64>, TransactionError> {
+        Ok(self.get(&format!("revoked/{pool}/{device}"))?.map(|[at_ms]| at_ms))
+    }
+
+    fn lets_in(&self, pool: u64, account: u64, device: usize) -> Result<bool, TransactionError> {
+        Ok(self.get(&format!("member/{pool}/{account}"))? == Some([0]) && self.revoked_at_ms(pool, device)?.is_none())
     }
 
     /// A pool's room has to hear of something.
@@ -117,22 +166,24 @@ impl Statement {
     ) -> Result<Answer, TransactionError> {
         let mut rows = Rows(transaction);
         match *self {
-            Statement::Join { pool, account } => {
-                let key = format!("member/{pool}/{account}");
-                if rows.get::<1>(&key)?.is_none() {
-                    rows.put(&key, [0])?;
-                    rows.touch(pool)?;
-                }
-                Ok(Answer::Done)
+            Statement::Join { pool, account } => rows.admit(pool, account).map(|()| Answer::Done),
+            Statement::Remove { pool, account } => rows.put_out(pool, account, now_ms).map(|()| Answer::Done),
+            Statement::Found { pool, members, rules } => Book { rows, people, pool, now_ms }.found(members, rules),
+            Statement::Revoke { pool, device } => {
+                rows.change(pool, &format!("revoked/{pool}/{device}"), None, now_ms).map(|()| Answer::Done)
             }
-            Statement::Remove { pool, account } => {
-                let key = format!("member/{pool}/{account}");
-                if rows.get(&key)? == Some([0]) {
-                    rows.put(&key, [now_ms])?;
-                    rows.touch(pool)?;
+            Statement::Call { pool, device, ref call, mutant } => match call {
+                _ if !rows.lets_in(pool, people.person(device).account, device)? => Ok(Answer::Forbidden),
+                Call::Ledger(request) => Book { rows, people, pool, now_ms }.exchange(request, mutant),
+                Call::Kept(call) => Book { rows, people, pool, now_ms }.keep(people.person(device).account, call),
+                Call::Members => {
+                    let Facts { members, former, .. } = facts(&rows, people, pool)?;
+                    let cards = members.into_values().map(|member| member.card).chain(former.into_values());
+                    Ok(Answer::Called(Ok(CallReply::Members(cards.map(Arc::unwrap_or_clone).collect()))))
                 }
-                Ok(Answer::Done)
-            }
+                // Without a ledger, nobody here is removed by an entry.
+                _ => Ok(Answer::Forbidden),
+            },
             Statement::Open { pool, device } => open(&mut rows, people, pool, device),
             Statement::Withdraw { device, epoch } => {
                 if let Some(pool) = end(&mut rows, device, epoch)? {
@@ -197,7 +248,7 @@ impl Statement {
 
 fn open(rows: &mut Rows<'_>, people: &People, pool: u64, device: usize) -> Result<Answer, TransactionError> {
     let account = people.person(device).account;
-    if rows.get(&format!("member/{pool}/{account}"))? != Some([0]) {
+    if !rows.lets_in(pool, account, device)? {
         return Ok(Answer::Forbidden);
     }
     if rows.get::<1>(&format!("suspended/{pool}/{device}"))?.is_some() {
@@ -259,12 +310,17 @@ fn facts(rows: &Rows<'_>, people: &People, pool: u64) -> Result<Facts<Card>, Tra
     let mut facts = Facts { change_number: ChangeNumber(change), ..Facts::default() };
     for (account, [left_at_ms]) in rows.below(&format!("member/{pool}"))? {
         let left_at_ms = Some(left_at_ms).filter(|at| *at > 0);
-        let card = Arc::new(people.card(account, standing(left_at_ms)));
+        let mut card = people.card(account, standing(left_at_ms));
+        for (device, shown) in people.devices_of(account).zip(&mut card.devices) {
+            shown.revoked_at_ms = rows.revoked_at_ms(pool, device)?;
+        }
+        let card = Arc::new(card);
         if left_at_ms.is_some() {
             facts.former.insert(account_id(account), card);
             continue;
         }
-        let devices = people.devices_of(account).map(|device| people.person(device).id).collect();
+        let devices =
+            card.devices.iter().filter(|it| it.revoked_at_ms.is_none()).map(|it| it.key.device_id()).collect();
         facts.members.insert(account_id(account), Member { devices, card });
         for device in people.devices_of(account) {
             if let Some(row) = rows.get(&format!("presence/{device}"))? {
@@ -301,6 +357,8 @@ impl Answer {
             Answer::Forbidden => "forbidden".into(),
             Answer::Opened { epoch, elsewhere } => format!("epoch {epoch}, elsewhere {elsewhere:?}"),
             Answer::Strikes(strikes) => format!("{strikes:?}"),
+            Answer::Called(Ok(CallReply::Members(members))) => format!("{} members", members.len()),
+            Answer::Called(result) => format!("{result:?}"),
             Answer::Holder(Holder::Here) => "here".into(),
             Answer::Holder(Holder::There(beat)) => format!("at {} {}", beat.owner.node, beat.beat),
             Answer::Holder(Holder::Taken { lease_epoch, succeeds }) => {

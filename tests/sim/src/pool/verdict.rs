@@ -1,6 +1,7 @@
 //! What must be true once everything is healed: first it has to settle, then what is there is held against what was done.
 
-use super::people::pool_id;
+use super::delivery::words;
+use super::people::{account_id, pool_id};
 use super::tables::{Answer, Card, Statement, owner};
 use super::world::World;
 use crate::world::Failure;
@@ -9,11 +10,11 @@ use rockpool_directory::room::Facts;
 use rockpool_engine::kv::StateStore;
 use rockpool_engine::{NodeId, Transaction};
 use rockpool_overlay::{Seated, Seating};
-use rockpool_peer_core::{Body, Peer, Standing, StoredEntry};
+use rockpool_peer_core::{Body, Call, CallReply, Command, Peer, Standing, StoredEntry};
 use rockpool_proto::limits::FULL_MESH_DEVICES_MAX;
-use rockpool_proto::{AccountId, DeviceId};
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use rockpool_proto::{DeviceId, Epoch};
+use rockpool_trust::LedgerRequest;
+use std::collections::BTreeSet;
 
 impl World {
     /// The devices that are in a pool, and may be.
@@ -49,7 +50,96 @@ impl World {
         if let Some(order) = self.orders.iter().find(|order| !order.done) {
             return Some(format!("{:?} is not done", order.statement));
         }
-        (0..self.pools).find_map(|pool| self.unsettled_pool(pool))
+        if let Some(errand) = self.errands.iter().find(|errand| !errand.done) {
+            return Some(format!("{:?} is not done", errand.act));
+        }
+        if let Some(device) = self.devices.iter().position(|it| it.peer.is_none() && !it.lost) {
+            return Some(format!("d{device} does not run"));
+        }
+        let unsettled = |pool| {
+            self.unsettled_pool(pool)
+                .or_else(|| self.unsettled_ledger(pool))
+                .or_else(|| self.unsettled_history(pool))
+                .or_else(|| self.unsettled_kept(pool))
+        };
+        self.unfinished().or_else(|| (0..self.pools).find_map(unsettled))
+    }
+
+    pub(super) fn peers(&self, pool: u64) -> impl Iterator<Item = (usize, &Peer)> {
+        self.present(pool).into_iter().filter_map(|device| Some((device, self.peer(device)?)))
+    }
+
+    /// All have the cluster's last commit, and stand in the ledger.
+    fn unsettled_ledger(&self, pool: u64) -> Option<String> {
+        let request = LedgerRequest { after: Epoch(self.chronicle(pool).epoch()), ..LedgerRequest::default() };
+        let asked = Statement::Call { pool, device: 0, call: Call::Ledger(Box::new(request)), mutant: None };
+        let Some(Answer::Called(Ok(CallReply::Ledger(reply)))) = self.read(&asked) else {
+            return Some("the database can't be read".into());
+        };
+        self.peers(pool).find_map(|(device, peer)| {
+            let ledger = peer.ledger().filter(|it| it.epoch() != reply.epoch || !it.admits(peer.device_id()))?;
+            Some(format!("d{device} has {} of {} commits, or none of its own", ledger.epoch(), reply.epoch))
+        })
+    }
+
+    /// All have the same entries in the same order, and what one can read, all can who may.
+    fn unsettled_history(&self, pool: u64) -> Option<String> {
+        let peers: Vec<_> = self.peers(pool).collect();
+        let order = |peer: &Peer| peer.log().in_order().collect::<Vec<_>>();
+        let first = order(peers.first()?.1);
+        if let Some((device, peer)) = peers.iter().find(|(_, peer)| order(peer) != first) {
+            let other = order(peer);
+            let odd: Vec<_> =
+                first.iter().chain(&other).filter(|id| first.contains(id) != other.contains(id)).collect();
+            return Some(format!(
+                "d{device} has another order of pool {pool} than d{}; only one has {odd:?}",
+                peers[0].0
+            ));
+        }
+        first.into_iter().rev().find_map(|id| {
+            let copies: Vec<_> =
+                peers.iter().filter_map(|(device, peer)| Some((*device, peer.log().entry(id)?))).collect();
+            let (reader, read) =
+                copies.iter().find(|(_, entry)| !matches!(entry.body, Body::Sealed | Body::Dropped))?;
+            let (device, other) =
+                copies.iter().find(|(device, entry)| entry != read && self.is_in_time_for(pool, *device, entry))?;
+            Some(format!("d{device} shows {other:?}, and d{reader} {read:?}, of epoch {}", read.header.group_epoch))
+        })
+    }
+
+    /// When the cluster's tables say that a device's owner left.
+    fn left_at_ms(&self, pool: u64, device: usize) -> Option<u64> {
+        match self.facts(pool)?.former.get(&account_id(self.people.person(device).account))?.standing {
+            Standing::Former { since_ms } => Some(since_ms),
+            Standing::Member(_) => None,
+        }
+    }
+
+    /// Also if nobody has seen the commit yet.
+    pub(super) fn has_left(&self, pool: u64, device: usize) -> bool {
+        self.left_at_ms(pool, device).is_some()
+    }
+
+    /// The first moment at which the tables, the ledger or an entry have put a device out.
+    fn out_since_ms(&self, pool: u64, device: usize) -> Option<u64> {
+        if !self.is_removed(pool, device) {
+            return None;
+        }
+        let account = account_id(self.people.person(device).account);
+        let removals =
+            self.checks.said.values().filter(|said| matches!(said.command, Command::Remove(it) if it == account));
+        let by_entry = removals.filter_map(|said| Some(said.entry.as_ref()?.header.time.ms));
+        by_entry
+            .chain(self.chronicle(pool).out.get(&device).map(|out| out.ms))
+            .chain(self.left_at_ms(pool, device))
+            .min()
+    }
+
+    /// Whether an entry was written while its author belonged. Of a revoked device, its owner says what counts.
+    pub(super) fn surely_counts(&self, pool: u64, author: usize, entry: &StoredEntry) -> bool {
+        let is_revoked =
+            self.orders.iter().any(|it| matches!(it.statement, Statement::Revoke { device, .. } if device == author));
+        !is_revoked && self.out_since_ms(pool, author).is_none_or(|out_ms| entry.header.time.ms <= out_ms)
     }
 
     fn unsettled_pool(&self, pool: u64) -> Option<String> {
@@ -75,7 +165,6 @@ impl World {
             return Some(format!("{node} has the room of pool {pool}, and the lease is {held:?}"));
         }
         let first = self.peer(*present.first()?)?;
-        let history = first.history(None, usize::MAX);
         let ids: BTreeSet<_> = present.iter().map(|device| self.people.person(*device).id).collect();
         present.iter().find_map(|device| {
             let peer = self.peer(*device)?;
@@ -88,9 +177,6 @@ impl World {
                 Some(format!("d{device} knows another roster of pool {pool}: {:?}", peer.roster()))
             } else if !links.is_superset(&wanted) || !links.is_subset(&ids) {
                 Some(format!("d{device} is linked with {links:?}, and should be with {wanted:?}"))
-            } else if peer.history(None, usize::MAX) != history {
-                let (one, other) = (texts(&history), texts(&peer.history(None, usize::MAX)));
-                Some(format!("d{device} shows another history of pool {pool}: {other:?}, not {one:?}"))
             } else {
                 let lacks = self.lacks(*device).into_iter().find(|offer| {
                     // Somebody who is here has it.
@@ -102,44 +188,38 @@ impl World {
     }
 
     /// Holds what is there against what was done.
-    pub(super) fn judge(&self) -> Result<(), Failure> {
-        (0..self.pools).try_for_each(|pool| self.judge_pool(pool))
+    pub(super) fn judge(&mut self) -> Result<(), Failure> {
+        (0..self.pools).try_for_each(|pool| self.judge_pool(pool))?;
+        self.judge_secrecy()?;
+        self.judge_whispers()?;
+        self.judge_saved()
     }
 
     fn judge_pool(&self, pool: u64) -> Result<(), Failure> {
         let present = self.present(pool);
-        let Some(peer) = present.first().and_then(|device| self.peer(*device)) else { return Ok(()) };
-        let facts = self.facts(pool).ok_or("the database can't be read")?;
-        let left_at_ms: BTreeMap<AccountId, u64> = facts
-            .former
-            .iter()
-            .filter_map(|(account, card)| match card.standing {
-                Standing::Former { since_ms } => Some((*account, since_ms)),
-                Standing::Member(_) => None,
-            })
-            .collect();
-        let left_at_ms =
-            |device: usize| left_at_ms.get(&super::people::account_id(self.people.person(device).account)).copied();
-        let history = peer.history(None, usize::MAX);
-        for entry in &history {
-            let author = self.people.number_of(entry.id.device).ok_or("somebody unknown has written")?;
-            if left_at_ms(author).is_some_and(|left_at_ms| entry.header.time.ms > left_at_ms) {
-                return Err(format!("{:?} is heard, which d{author} wrote when it was no member any more", entry.id));
+        let out_since_ms: Vec<_> = (0..self.people.count()).map(|device| self.out_since_ms(pool, device)).collect();
+        for (device, peer) in self.peers(pool) {
+            let (history, mut shown) = (peer.history(None, usize::MAX), BTreeSet::new());
+            for entry in &history {
+                let author = self.people.number_of(entry.id.device).ok_or("somebody unknown has written")?;
+                if out_since_ms[author].is_some_and(|out_ms| entry.header.time.ms > out_ms) {
+                    return Err(format!(
+                        "{:?} is heard, which d{author} wrote when it was no member any more",
+                        entry.id
+                    ));
+                }
+                if words(&entry.body).is_some_and(|words| !shown.insert(words)) {
+                    return Err(format!("{entry:?} is there twice"));
+                }
+                if self.chronicle(pool).retracted.contains(&entry.id) {
+                    return Err(format!("d{device} shows {entry:?}, which was voted out"));
+                }
             }
-        }
-        let mut shown = BTreeSet::new();
-        if let Some(twice) = texts(&history).into_iter().find(|text| !shown.insert(text.clone())) {
-            return Err(format!("{twice} is there twice"));
-        }
-        for said in self.checks.said.values().filter(|said| said.pool == pool) {
-            let Some(id) = said.id else { continue };
-            let seen = self.checks.shown.get(&(pool, id));
-            let counts = seen.is_some_and(|seen| left_at_ms(said.device).is_none_or(|left| seen.said_ms <= left));
-            let is_owed = present.contains(&said.device)
-                || seen.is_some_and(|seen| present.iter().any(|device| seen.by.contains_key(device)));
-            if counts && is_owed && !shown.contains(&said.text) {
-                return Err(format!("{} of d{} was answered and is gone", said.text, said.device));
+            if let Some(ledger) = peer.ledger() {
+                self.chronicle(pool).check_ledger(device, ledger, &self.people)?;
             }
+            self.judge_delivery(device, peer, &present)?;
+            self.judge_amendments(device, peer)?;
         }
         Ok(())
     }
@@ -155,12 +235,4 @@ pub(super) fn wanted_links(peer: &Peer) -> BTreeSet<DeviceId> {
         Some((node.device, Seated { address: node.place?, join_number: 0, placement_number: node.placement_number }))
     });
     seats.collect::<Seating>().links(me).into_iter().map(|link| link.device).collect()
-}
-
-fn texts(entries: &[Arc<StoredEntry>]) -> Vec<String> {
-    let text = |entry: &Arc<StoredEntry>| match &entry.body {
-        Body::Text(text) => Some(text.text.clone()),
-        _ => None,
-    };
-    entries.iter().filter_map(text).collect()
 }

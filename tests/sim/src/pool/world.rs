@@ -1,10 +1,13 @@
 //! The world of a pool's run: events in order of time, beside those of the engine's world, on one clock.
 
+use super::calls::Calls;
 use super::cheats::Cheats;
 use super::checks::Checks;
+use super::chronicle::Chronicle;
 use super::database::Work;
 use super::device::Device;
 use super::links::{End, Links};
+use super::members::Errand;
 use super::people::People;
 use super::process::{AtNode, Process, Whom};
 use super::streams::{Down, Stream, Up};
@@ -16,7 +19,7 @@ use crate::world::Failure;
 use bytes::Bytes;
 use rockpool_base as base;
 use rockpool_engine::{NodeId, RequestId, Time};
-use rockpool_peer_core::{ChannelId, CommandId, Input, Record, Root};
+use rockpool_peer_core::{CallError, CallReply, ChannelId, CommandId, Input, Record, Root};
 use std::collections::BTreeMap;
 use std::fmt::{Arguments, Display};
 
@@ -28,6 +31,8 @@ const ORDER_EVERY_US: u64 = 1_000_000;
 /// Whose the devices of a pool are that is too large for a mesh, and the share of runs that have one.
 const CROWD: &[u64] = &[0, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 9, 10];
 const CROWDS_PERMILLE: u64 = 100;
+/// The share of runs whose pools are from before there were ledgers.
+const OLD_POOLS_PERMILLE: u64 = 250;
 
 /// Something that will happen. What carries a life is dropped when the process has been started anew since.
 pub(super) enum Later {
@@ -55,6 +60,14 @@ pub(super) enum Later {
     Resume,
     /// An owner is cut off from the other nodes, and taken for gone. Some of its devices stay with it.
     CutOff,
+    /// A device's call reaches the cluster.
+    Request(u64, Statement),
+    /// It is answered, unless it was already.
+    Response(u64, Result<CallReply, CallError>),
+    /// The command line tries to write a commit.
+    Errand(usize),
+    /// Somebody looks at what is proposed.
+    Vote(usize),
     /// People do something.
     Act,
     /// An operator does, until it is done.
@@ -87,6 +100,11 @@ pub(super) struct World {
     pub(super) streams: BTreeMap<u64, Stream>,
     pub(super) works: BTreeMap<RequestId, Work>,
     pub(super) orders: Vec<Order>,
+    pub(super) calls: Calls,
+    pub(super) errands: Vec<Errand>,
+    pub(super) has_ledgers: bool,
+    /// By pool.
+    pub(super) chronicles: Vec<Chronicle>,
     /// File offers that are being written.
     pub(super) offering: BTreeMap<CommandId, Root>,
     pub(super) checks: Checks,
@@ -112,6 +130,9 @@ impl World {
         let pools = acts.between(1, 2);
         let is_crowd = base::Stream::new(seed, "crowd").permille(CROWDS_PERMILLE);
         let (owners, pools) = if is_crowd { (CROWD, 1) } else { (owners, pools) };
+        // Where there is a ledger, it tells devices what this mistake keeps from them.
+        let has_ledgers = plan.mutant != Some(Mutant::FormerMemberHeard)
+            && !base::Stream::new(seed, "old").permille(OLD_POOLS_PERMILLE);
         let devices = owners.iter().map(|_| Device::new(0, acts.below(600) as i64 - 300)).collect();
         let mut world = World {
             mutant: plan.mutant,
@@ -126,6 +147,10 @@ impl World {
             streams: BTreeMap::new(),
             works: BTreeMap::new(),
             orders: Vec::new(),
+            calls: Calls::default(),
+            errands: Vec::new(),
+            has_ledgers,
+            chronicles: (0..pools).map(|_| Chronicle::default()).collect(),
             offering: BTreeMap::new(),
             checks: Checks::default(),
             draw: base::Stream::new(seed, "pool"),
@@ -141,6 +166,10 @@ impl World {
         };
         world.begin_acting();
         world
+    }
+
+    pub(super) fn chronicle(&self, pool: u64) -> &Chronicle {
+        &self.chronicles[pool as usize]
     }
 
     // ---- Time --------------------------------------------------------------------------------------------------------
@@ -224,6 +253,16 @@ impl World {
             Later::Ping(stream) => self.ping(stream),
             Later::Resume => self.resume(),
             Later::CutOff => self.cut_off(),
+            Later::Request(number, statement) => {
+                self.request(number, statement);
+                Ok(())
+            }
+            Later::Response(number, result) => self.response(number, result),
+            Later::Errand(errand) => {
+                self.run_errand(errand, None);
+                Ok(())
+            }
+            Later::Vote(device) => self.vote(device),
             Later::Act => self.act(),
             Later::Order(order) => {
                 self.give_order(order);

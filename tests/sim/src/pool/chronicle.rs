@@ -1,0 +1,178 @@
+//! What a pool's commits ought to add up to, reckoned without the rules that ship.
+//!
+//! It reads acts only, and counts a vote only if a person has cast it. Devices' ledgers, and the keys that they have, are held
+//! against it. Epochs are plain numbers here, like accounts and devices.
+
+use super::people::{People, account_number};
+use crate::trace::{Trace, mark};
+use crate::world::Failure;
+use prost::Message as _;
+use rockpool_peer_core::EntryId;
+use rockpool_proto::peer::v1::CommitContent;
+use rockpool_trust::{Act, Commit, Ledger, Motion, Outcome};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// When something happened: by which commit, and at which time of the cluster's.
+#[derive(Clone, Copy, Default)]
+pub(super) struct When {
+    pub(super) epoch: u64,
+    pub(super) ms: u64,
+}
+
+/// A proposal.
+struct Poll {
+    motion: Motion,
+    /// The members when it was made.
+    electorate: BTreeSet<u64>,
+    yes: BTreeSet<u64>,
+    passed: Option<u64>,
+}
+
+/// Stays empty in a pool without a ledger.
+#[derive(Default)]
+pub(super) struct Chronicle {
+    pub(super) commits: Vec<Commit>,
+    /// What people have asked their devices to vote yes on: proposal and account.
+    pub(super) ballots: BTreeSet<(u64, u64)>,
+    /// By device: its first commit.
+    pub(super) introduced: BTreeMap<usize, u64>,
+    /// By device: when it was revoked, or its owner's membership ended.
+    pub(super) out: BTreeMap<usize, When>,
+    /// By device: the first key after that in whose group it has no leaf, as commits say. Who enters a group drops nobody.
+    pub(super) shut_out: BTreeMap<usize, u64>,
+    /// The epoch of each key, by its check.
+    pub(super) keys: BTreeMap<[u8; 32], u64>,
+    pub(super) retracted: BTreeSet<EntryId>,
+    pub(super) announced: BTreeSet<EntryId>,
+    members: BTreeSet<u64>,
+    /// Accounts that joined while history was not shared.
+    newcomers: BTreeMap<u64, When>,
+    hides_history: bool,
+    leaves: BTreeSet<usize>,
+    polls: BTreeMap<u64, Poll>,
+}
+
+impl Chronicle {
+    pub(super) fn epoch(&self) -> u64 {
+        self.commits.len() as u64
+    }
+
+    /// What was said before is not for this account.
+    pub(super) fn reads_from(&self, account: u64) -> When {
+        self.newcomers.get(&account).copied().unwrap_or_default()
+    }
+
+    /// The cluster has let a commit out.
+    pub(super) fn note(&mut self, commit: &Commit, people: &People, trace: &mut Trace) -> Result<(), Failure> {
+        let (epoch, account) = (commit.epoch().0, account_number(commit.account()));
+        match self.commits.get(epoch as usize - 1) {
+            Some(known) if known == commit => return Ok(()),
+            None if epoch == self.epoch() + 1 => self.commits.push(commit.clone()),
+            known => return Err(format!("the cluster has signed {commit:?} in place of {known:?}")),
+        }
+        let device = people.number_of(commit.device().device_id()).ok_or("somebody unknown has committed")?;
+        let joins = matches!(commit.act(), Act::Found { .. } | Act::Join { .. });
+        if self.out.contains_key(&device) || self.members.contains(&account) == joins {
+            return Err(format!("{commit:?} was taken of d{device}, which had no say then"));
+        }
+        self.introduced.entry(device).or_insert(epoch);
+        let content = CommitContent::decode(commit.to_wire().content).map_err(|error| error.to_string())?;
+        let now = When { epoch, ms: content.at_ms };
+        match commit.act() {
+            Act::Found { .. } | Act::Join { .. } => {
+                self.members.insert(account);
+                if self.hides_history {
+                    trace.mark(mark::HISTORY_HIDDEN);
+                    self.newcomers.insert(account, now);
+                }
+            }
+            Act::SetRules(rules) => self.hides_history = !rules.shares_history,
+            Act::Remove { account, since_ms } => self.put_out(
+                account_number(*account),
+                When { epoch, ms: since_ms.map_or(now.ms, |ms| ms.min(now.ms)) },
+                people,
+            ),
+            Act::Revoke(revoked) => {
+                self.out.entry(people.number_of(*revoked).ok_or("an unknown device is revoked")?).or_insert(now);
+            }
+            Act::Announce(pin) => drop(self.announced.insert((*pin).into())),
+            Act::Propose(motion) => {
+                let poll =
+                    Poll { motion: *motion, electorate: self.members.clone(), yes: BTreeSet::new(), passed: None };
+                self.polls.insert(epoch, poll);
+                self.count(epoch, account, now, people, trace);
+            }
+            Act::Vote(on, true) if self.ballots.contains(&(on.0, account)) => {
+                self.count(on.0, account, now, people, trace)
+            }
+            Act::Rekey(rekey) => {
+                trace.mark(mark::REKEYED);
+                self.keys.insert(rekey.key_check, epoch);
+                self.leaves
+                    .retain(|leaf| rekey.mls_commit.is_some() && !rekey.dropped.contains(&people.person(*leaf).id));
+                self.leaves.insert(device);
+                for gone in self.out.keys().filter(|gone| !self.leaves.contains(gone)) {
+                    self.shut_out.entry(*gone).or_insert(epoch);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn put_out(&mut self, account: u64, now: When, people: &People) {
+        self.members.remove(&account);
+        for device in people.devices_of(account) {
+            self.out.entry(device).or_insert(now);
+        }
+    }
+
+    /// Somebody says yes.
+    fn count(&mut self, on: u64, account: u64, now: When, people: &People, trace: &mut Trace) {
+        let Some(poll) = self.polls.get_mut(&on).filter(|poll| poll.electorate.contains(&account)) else { return };
+        poll.yes.insert(account);
+        if poll.passed.is_some() || 2 * poll.yes.len() <= poll.electorate.len() {
+            return;
+        }
+        poll.passed = Some(now.epoch);
+        trace.mark(mark::PASSED);
+        match poll.motion {
+            Motion::Ban(account) => self.put_out(account_number(account), now, people),
+            Motion::Retract(pin) => drop(self.retracted.insert(pin.into())),
+            Motion::Announce(pin) => drop(self.announced.insert(pin.into())),
+            Motion::Pardon(_) | Motion::SetRole(..) => {}
+        }
+    }
+
+    /// However far a device's ledger is: a proposal has passed there if and only if it had its majority by then.
+    pub(super) fn check_votes(&self, device: usize, ledger: &Ledger) -> Result<(), Failure> {
+        for (on, proposal) in ledger.proposals() {
+            let Poll { electorate, yes, passed, .. } = self.polls.get(&on.0).ok_or("nobody has proposed that")?;
+            let outcome = proposal.outcome(ledger.at_ms());
+            if (outcome == Outcome::Passed) != passed.is_some_and(|at| at <= ledger.epoch().0) {
+                return Err(format!(
+                    "proposal {on} is {outcome:?} at d{device} with the votes of {yes:?} among {electorate:?}"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// A ledger that has all commits says the same as this.
+    pub(super) fn check_ledger(&self, device: usize, ledger: &Ledger, people: &People) -> Result<(), Failure> {
+        self.check_votes(device, ledger)?;
+        let admits = |other| self.introduced.contains_key(&other) && !self.out.contains_key(&other);
+        let announced: BTreeSet<EntryId> = ledger.announcements().iter().map(|it| it.entry.into()).collect();
+        let retracted: BTreeSet<EntryId> = ledger.retracted().iter().map(|pin| (*pin).into()).collect();
+        let agreements = [
+            ("commits", self.commits.iter().all(|commit| ledger.contains(commit))),
+            ("devices", (0..people.count()).all(|other| ledger.admits(people.person(other).id) == admits(other))),
+            ("announcements", announced == self.announced),
+            ("retractions", retracted == self.retracted),
+        ];
+        match agreements.into_iter().find(|(_, agrees)| !agrees) {
+            Some((what, _)) => Err(format!("the ledger of d{device} has other {what} than people have decided on")),
+            None => Ok(()),
+        }
+    }
+}

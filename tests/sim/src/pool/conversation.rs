@@ -1,0 +1,122 @@
+//! Whispers, edits and reactions: how people make them, and what must come of them.
+//!
+//! A whisper's envelope opens with no other device's secret than its audience's, and in no other entry. Relays play whispers again;
+//! that each is shown once, and to whom, is checked in `delivery`. A message reads as its last edit says, with the signs that people
+//! have put on it and not taken off.
+
+use super::delivery::{Said, words};
+use super::people::{People, account_id, pool_id};
+use super::world::{Later, World};
+use crate::trace::mark;
+use crate::world::Failure;
+use prost::Message as _;
+use rockpool_peer_core::{
+    Body, ChannelId, Command, Edit, EntryId, Kind, Peer, Reaction, Recipient, Whisper, Whispered,
+};
+use rockpool_proto::peer::v1::{self as wire, peer_frame};
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Said {
+    /// Whether a device is among those for whom it is.
+    pub(super) fn is_for(&self, device: usize, people: &People) -> bool {
+        let (Command::Whisper { to, .. }, person) = (&self.command, people.person(device)) else { return true };
+        person.account == people.person(self.device).account
+            || [Recipient::Person(account_id(person.account)), Recipient::Device(person.id)].contains(to)
+    }
+}
+
+impl World {
+    pub(super) fn whisper(&mut self, device: usize) -> Result<(), Failure> {
+        let other = self.people.person(self.acts.below(self.people.count() as u64) as usize);
+        let to = if self.acts.permille(600) {
+            Recipient::Person(account_id(other.account))
+        } else {
+            Recipient::Device(other.id)
+        };
+        self.command(device, Command::Whisper { to, what: Whispered::Text(self.new_words().into()) })
+    }
+
+    /// Tries to edit a message, whoever wrote it, or reacts to it.
+    pub(super) fn amend(&mut self, device: usize) -> Result<(), Failure> {
+        let Some(target) = self.pick_message(device).map(|entry| entry.id) else { return Ok(()) };
+        let command = match self.acts.below(6) {
+            0..=2 => Command::Edit(Edit { target, text: self.new_words() }),
+            other => Command::React(Reaction { target, sign: "+1".into(), removed: other == 3 }),
+        };
+        self.command(device, command)
+    }
+
+    /// A device sends a whisper that it has passed on once more, to all its neighbours.
+    pub(super) fn replay(&mut self, device: usize) -> Result<(), Failure> {
+        let Some(peer) = self.devices[device].shows() else { return Ok(()) };
+        let (log, linked) = (peer.log(), peer.linked().collect::<Vec<_>>());
+        let has_left = |id: &EntryId| log.kind(*id) == Some(Kind::Whisper) && id.counter <= log.have_of(id.device);
+        let whispers: Vec<EntryId> = log.in_order().filter(has_left).collect();
+        let Some(whisper) = self.acts.pick(&whispers).and_then(|id| log.entry(*id)) else { return Ok(()) };
+        let entries = wire::Entries { entries: vec![whisper.to_wire()], ..Default::default() };
+        let frame =
+            wire::PeerFrame { kind: Some(peer_frame::Kind::Entries(entries)), ..Default::default() }.encode_to_vec();
+        for other in 0..self.people.count() {
+            if let Some(connection) =
+                self.links.control(other, device).filter(|_| linked.contains(&self.people.person(other).id))
+            {
+                self.cluster.trace.mark(mark::REPLAYED);
+                self.after(
+                    self.link_delay_us,
+                    Later::Frame((other, connection), ChannelId::Reliable, frame.clone().into()),
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Tries every device's secret on every envelope.
+    pub(super) fn judge_whispers(&mut self) -> Result<(), Failure> {
+        for said in self.checks.said.values().filter(|said| matches!(said.command, Command::Whisper { .. })) {
+            let Some(entry) = &said.entry else { continue };
+            let Body::Envelope(envelope) = &entry.body else { return Err(format!("{entry:?} is in no envelope")) };
+            let opens = |device, id| {
+                Whisper::open(pool_id(said.pool), id, &self.people.person(device).exchange, envelope).is_some()
+            };
+            let was_out = |device| self.chronicle(said.pool).out.get(&device).is_some_and(|out| out.epoch <= said.knew);
+            let may = |device| device == said.device || (said.is_for(device, &self.people) && !was_out(device));
+            if let Some(device) = (0..self.people.count()).find(|device| !may(*device) && opens(*device, entry.id)) {
+                return Err(format!("d{device} can open {:?} of d{}", said.command, said.device));
+            }
+            if opens(said.device, EntryId { counter: entry.id.counter + 1, ..entry.id }) {
+                return Err(format!("the envelope of {} opens in another entry", entry.id));
+            }
+            self.cluster.trace.mark(mark::WHISPERED);
+        }
+        Ok(())
+    }
+
+    /// Plays a device's history from its beginning, and compares what comes of each message with what the device shows.
+    pub(super) fn judge_amendments(&self, device: usize, peer: &Peer) -> Result<(), Failure> {
+        let owner = |id: EntryId| self.people.number_of(id.device).map(|it| account_id(self.people.person(it).account));
+        let (history, mut messages) = (peer.history(None, usize::MAX), BTreeMap::new());
+        for entry in &history {
+            messages.extend(words(&entry.body).map(|words| (entry.id, (words, BTreeSet::new()))));
+            match &entry.body {
+                Body::Edit(edit) if owner(edit.target) == owner(entry.id) => {
+                    messages.entry(edit.target).and_modify(|(words, _)| *words = &edit.text);
+                }
+                Body::Reaction(reaction) => {
+                    messages.entry(reaction.target).and_modify(|(_, people)| {
+                        people.retain(|it| Some(*it) != owner(entry.id));
+                        people.extend(owner(entry.id).filter(|_| !reaction.removed));
+                    });
+                }
+                _ => {}
+            }
+        }
+        for (id, expected) in messages {
+            let shown = peer.message(id).unwrap_or_default();
+            let people = shown.reactions.iter().flat_map(|(_, people)| people).copied().collect();
+            if (shown.text.text.as_str(), people) != expected {
+                return Err(format!("d{device} shows {id} as {shown:?}, and its history says {expected:?}"));
+            }
+        }
+        Ok(())
+    }
+}

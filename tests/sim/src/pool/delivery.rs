@@ -1,0 +1,217 @@
+//! What becomes of people's commands.
+//!
+//! * **Each is answered once**, and an act that is said to be committed stands at that epoch.
+//! * **What is said over a link arrives**, as long as the link stands.
+//! * **It is shown once**, and only to those for whom it is.
+//! * **In the end** nothing is gone that was answered, and each message stands behind what its author had seen.
+
+use super::people::account_number;
+use super::world::{Later, World};
+use crate::trace::mark;
+use crate::world::Failure;
+use rockpool_engine::Time;
+use rockpool_peer_core::{
+    Body, Command, CommandId, EntryId, Input, KeptCommand, Peer, Refusal, Reply, StoredEntry, Whispered,
+};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// After how long a message must have arrived where a link stood all the time.
+const DELIVERED_WITHIN_US: u64 = 5_000_000;
+/// A device waits so long for a new key, and then goes on without.
+const KEY_PATIENCE_US: u64 = 10_000_000;
+
+/// A command, with what was so when it was given.
+pub(super) struct Said {
+    pub(super) device: usize,
+    pub(super) pool: u64,
+    pub(super) command: Command,
+    /// The last commit that its device had.
+    pub(super) knew: u64,
+    /// The cluster was in reach from then until the answer.
+    pub(super) in_reach: bool,
+    pub(super) answer: Option<Result<Reply, Refusal>>,
+    /// Once it is durable, and the author was told so.
+    pub(super) entry: Option<Arc<StoredEntry>>,
+    life: u64,
+    stream: Option<u64>,
+    /// The last entry in its device's order.
+    behind: Option<EntryId>,
+    /// Who was linked with its author at the answer, and the author too: their lives, and how often they had lost a link.
+    linked: BTreeMap<usize, (u64, u64)>,
+}
+
+impl Said {
+    /// What it says, if it is a message.
+    pub(super) fn words(&self) -> Option<&str> {
+        match &self.command {
+            Command::Say(text)
+            | Command::Whisper { what: Whispered::Text(text), .. }
+            | Command::Kept(KeptCommand::Announce { text, .. }) => Some(&text.text),
+            _ => None,
+        }
+    }
+}
+
+/// What a message says, if it is open.
+pub(super) fn words(body: &Body) -> Option<&str> {
+    match body {
+        Body::Text(text) => Some(&text.text),
+        Body::Whisper(whisper) => words(&whisper.said),
+        _ => None,
+    }
+}
+
+impl World {
+    /// Somebody asks for something at a device, if that runs.
+    pub(super) fn command(&mut self, device: usize, command: Command) -> Result<(), Failure> {
+        let it = &self.devices[device];
+        let Some(peer) = it.shows() else { return Ok(()) };
+        let said = Said {
+            device,
+            pool: it.pool,
+            command: command.clone(),
+            knew: peer.ledger().map_or(0, |ledger| ledger.epoch().0),
+            in_reach: peer.is_attached(),
+            answer: None,
+            entry: None,
+            life: it.life,
+            stream: it.stream,
+            behind: peer.log().in_order().next_back(),
+            linked: BTreeMap::new(),
+        };
+        self.last_command += 1;
+        self.checks.said.insert(CommandId(self.last_command), said);
+        self.device_input(device, Input::Command(CommandId(self.last_command), command))
+    }
+
+    pub(super) fn answered(&mut self, command: CommandId, answer: &Result<Reply, Refusal>) -> Result<(), Failure> {
+        let now = self.now();
+        let Some(said) = self.checks.said.get_mut(&command) else { return Ok(()) };
+        let (device, it) = (said.device, &self.devices[said.device]);
+        let peer = it.shows().ok_or("a dead device answers")?;
+        if said.answer.replace(answer.clone()).is_some() {
+            return Err(format!("d{device} answers {:?} twice", said.command));
+        }
+        match (answer, &said.command) {
+            (Ok(Reply::Committed(epoch)), Command::Act(act)) => {
+                let commit = self.chronicles[said.pool as usize].commits.get(epoch.0 as usize - 1);
+                if commit.is_none_or(|commit| commit.act() != act) {
+                    return Err(format!("d{device} says that {act:?} is {commit:?}"));
+                }
+            }
+            (Ok(Reply::Appended(id)), _) => {
+                said.entry = peer.log().entry(*id);
+                said.in_reach &= said.stream == it.stream && self.calls.were_prompt(device, now, KEY_PATIENCE_US);
+                let standing = |device: usize| (device, (self.devices[device].life, self.devices[device].links_lost));
+                said.linked =
+                    peer.linked().filter_map(|id| self.people.number_of(id)).chain([device]).map(standing).collect();
+                self.cluster.trace.mark(mark::SAID);
+                self.after(DELIVERED_WITHIN_US, Later::Delivered(command));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A command of a device that still runs which has no answer yet, or has not had its effect.
+    pub(super) fn unfinished(&self) -> Option<String> {
+        let is_unfinished = |said: &&Said| match (&said.answer, &said.command) {
+            (None, _) => self.devices[said.device].life == said.life,
+            (Some(Ok(_)), Command::Remove(account)) => {
+                !self.is_removed(said.pool, self.people.first_of(account_number(*account)))
+            }
+            _ => false,
+        };
+        let said = self.checks.said.values().find(is_unfinished)?;
+        Some(format!("{:?} of d{} is not finished: {:?}", said.command, said.device, said.answer))
+    }
+
+    /// A device shows an entry.
+    pub(super) fn shown(&mut self, device: usize, entry: &StoredEntry, now: Time) -> Result<(), Failure> {
+        let (pool, Some(words)) = (self.devices[device].pool, words(&entry.body)) else { return Ok(()) };
+        let author = self.people.number_of(entry.id.device);
+        let said = self.checks.said.values().find(|said| said.words() == Some(words));
+        if !said
+            .is_some_and(|said| (Some(said.device), said.pool) == (author, pool) && said.is_for(device, &self.people))
+        {
+            return Err(format!("d{device} shows {entry:?}, which was not said to it"));
+        }
+        match self.checks.shown.entry((pool, entry.id)).or_default().insert(device, now) {
+            Some(_) => Err(format!("d{device} shows this a second time: {entry:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether an entry is from the time that a device's owner may read.
+    pub(super) fn is_in_time_for(&self, pool: u64, device: usize, entry: &StoredEntry) -> bool {
+        let from = self.chronicle(pool).reads_from(self.people.person(device).account);
+        entry.header.group_epoch >= from.epoch && entry.header.time.ms >= from.ms
+    }
+
+    /// Whether anybody who may has tried to take a message back.
+    pub(super) fn may_be_retracted(&self, pool: u64, id: EntryId) -> bool {
+        let retracts = |said: &Said| said.pool == pool && matches!(said.command, Command::Retract(it) if it == id);
+        self.chronicle(pool).retracted.contains(&id) || self.checks.said.values().any(retracts)
+    }
+
+    /// Whether a device has to show a message that gets there.
+    fn is_owed(&self, said: &Said, entry: &StoredEntry, device: usize) -> bool {
+        // A whisper is sealed for the devices that its author knows.
+        let was_known = self.chronicle(said.pool).introduced.get(&device).is_some_and(|since| *since <= said.knew);
+        said.words().is_some()
+            && said.is_for(device, &self.people)
+            && (was_known || !matches!(said.command, Command::Whisper { .. }))
+            && self.is_in_time_for(said.pool, device, entry)
+            && !self.may_be_retracted(said.pool, entry.id)
+    }
+
+    fn has_shown(&self, pool: u64, device: usize, id: EntryId) -> bool {
+        self.checks.shown.get(&(pool, id)).is_some_and(|by| by.contains_key(&device))
+    }
+
+    /// Whether a message has arrived wherever nothing came in between.
+    pub(super) fn must_be_delivered(&self, command: CommandId) -> Result<(), Failure> {
+        let said = &self.checks.said[&command];
+        let undisturbed = |device: &usize| {
+            let now = (self.devices[*device].life, self.devices[*device].links_lost);
+            said.linked.get(device) == Some(&now) && !self.is_removed(said.pool, *device)
+        };
+        let Some(entry) = said.entry.as_ref().filter(|_| undisturbed(&said.device)) else { return Ok(()) };
+        let lacks =
+            |device: &usize| self.is_owed(said, entry, *device) && !self.has_shown(said.pool, *device, entry.id);
+        match said.linked.keys().copied().filter(undisturbed).find(lacks) {
+            Some(device) => {
+                Err(format!("d{device} was linked with d{} all the time, and has not got {entry:?}", said.device))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Holds what one of those who are `present` has in the end against what was said.
+    pub(super) fn judge_delivery(&self, device: usize, peer: &Peer, present: &BTreeSet<usize>) -> Result<(), Failure> {
+        let pool = self.devices[device].pool;
+        let places: BTreeMap<EntryId, usize> = peer.log().in_order().zip(0..).collect();
+        for said in self.checks.said.values().filter(|said| said.pool == pool) {
+            let Some(entry) = &said.entry else { continue };
+            let (id, place) = (entry.id, places.get(&entry.id));
+            if place.is_some() && said.behind.and_then(|seen| places.get(&seen)) > place {
+                return Err(format!("d{device} puts {id} before {:?}, which its author had seen", said.behind));
+            }
+            let has_it = |other: &usize| *other == said.device || self.has_shown(pool, *other, id);
+            if !present.iter().any(has_it) || !self.surely_counts(pool, said.device, entry) {
+                continue;
+            }
+
+            if place.is_none() || (self.is_owed(said, entry, device) && peer.message(id).is_none()) {
+                return Err(format!("{entry:?} of d{} was answered and is gone at d{device}", said.device));
+            }
+            if let Command::Retract(target) = said.command
+                && peer.log().entry(target).is_some_and(|it| !it.is_dropped())
+            {
+                return Err(format!("{target} was taken back, and d{device} has its words"));
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,131 @@
+//! Saved messages and announcements: `sqlnode/src/meta/kept.rs` by keys, without quotas, and what must come of them.
+//!
+//! ```text
+//!   saved/P/E/A      what account A has sealed of entry E
+//!   deposit/P/E      an entry that is to be announced
+//!   retracted/P/E    nothing is kept of it any more
+//! ```
+//!
+//! What was saved opens with the account's secret alone, and is gone once it is taken back. Each device is told of each
+//! announcement once. That the cluster reads none of it is checked in `secrecy`. Nobody here tags anybody, or marks anything read.
+
+use super::checks::MARKER;
+use super::ledgers::Book;
+use super::people::{account_keys, pool_id};
+use super::tables::Answer;
+use super::world::World;
+use crate::trace::mark;
+use crate::world::Failure;
+use prost::Message as _;
+use rockpool_engine::TransactionError;
+use rockpool_peer_core::{
+    Body, CallReply, Command, Deposit, EntryId, KeptCall, KeptCommand, KeptReply, Quota, Reason, Saved, StoredEntry,
+};
+use rockpool_proto::peer::v1::Entry;
+
+impl Book<'_> {
+    pub(super) fn keep(&mut self, account: u64, call: &KeptCall) -> Result<Answer, TransactionError> {
+        let (pool, rows) = (self.pool, &mut self.rows);
+        let is_retracted = |id| rows.get::<1>(&format!("retracted/{pool}/{id}")).map(|row| row.is_some());
+        let mut reply = KeptReply::Done;
+        match call {
+            KeptCall::Save(id, _) if is_retracted(*id)? => return Ok(Answer::Forbidden),
+            KeptCall::Deposit(entry, _) if is_retracted(entry.id)? => return Ok(Answer::Forbidden),
+            KeptCall::Save(id, sealed) => {
+                rows.put_bytes(&format!("saved/{pool}/{id}/{account}"), sealed.to_vec())?;
+                reply = KeptReply::Saved(Quota::default());
+            }
+            KeptCall::Deposit(entry, _) => {
+                rows.put_bytes(&format!("deposit/{pool}/{}", entry.id), entry.to_wire().encode_to_vec())?
+            }
+            KeptCall::Collect(lacking) => {
+                let deposit = |id: &EntryId| {
+                    let row = rows.bytes(&format!("deposit/{pool}/{id}"))?;
+                    let entry =
+                        row.and_then(|row| StoredEntry::from_wire(pool_id(pool), Entry::decode(row).ok()?).ok());
+                    Ok(Deposit { reason: Reason::Announced, id: *id, entry, read: false })
+                };
+                let deposits = lacking.iter().map(deposit).collect::<Result<_, TransactionError>>()?;
+                reply = KeptReply::Collected { deposits, muted: false };
+            }
+            KeptCall::Retract(id) => self.let_go(*id)?,
+            KeptCall::MarkRead(_) | KeptCall::Mute(_) => return Ok(Answer::Forbidden),
+        }
+        Ok(Answer::Called(Ok(CallReply::Kept(reply))))
+    }
+
+    /// A message was taken back, by its author or by a vote.
+    pub(super) fn let_go(&mut self, id: EntryId) -> Result<(), TransactionError> {
+        let (pool, rows) = (self.pool, &mut self.rows);
+        rows.put(&format!("retracted/{pool}/{id}"), [self.now_ms])?;
+        rows.delete(&format!("deposit/{pool}/{id}"))?;
+        (0..self.people.accounts()).try_for_each(|account| rows.delete(&format!("saved/{pool}/{id}/{account}")))
+    }
+}
+
+impl World {
+    pub(super) fn save(&mut self, device: usize) -> Result<(), Failure> {
+        let Some(entry) = self.pick_message(device) else { return Ok(()) };
+        self.command(device, Command::Kept(KeptCommand::Save(entry.id)))
+    }
+
+    /// The founder announces; others ask the members.
+    pub(super) fn announce(&mut self, device: usize) -> Result<(), Failure> {
+        let propose = self.people.person(device).account != 0;
+        if propose {
+            self.call_to_vote();
+        }
+        self.command(device, Command::Kept(KeptCommand::Announce { text: self.new_words().into(), propose }))
+    }
+
+    /// A device tells its owner of an announcement.
+    pub(super) fn noticed(&mut self, device: usize, id: EntryId) -> Result<(), Failure> {
+        let (pool, now) = (self.devices[device].pool, self.now());
+        self.cluster.trace.mark(mark::ANNOUNCED);
+        let is_new = self.checks.noticed.entry((pool, id)).or_default().insert(device, now).is_none();
+        match is_new && self.chronicle(pool).announced.contains(&id) {
+            true => Ok(()),
+            false => Err(format!("d{device} tells of {id} a second time, or it is no announcement")),
+        }
+    }
+
+    fn row(&self, name: &str) -> Option<Vec<u8>> {
+        self.cluster.newest(self.cluster.leader()?).ok()?.get(name.as_bytes()).ok()?
+    }
+
+    /// The cluster has heard of each retraction whose author is here, and all list the announcements that they can read.
+    pub(super) fn unsettled_kept(&self, pool: u64) -> Option<String> {
+        self.peers(pool).filter(|_| self.has_ledgers).find_map(|(device, peer)| {
+            let listed: Vec<EntryId> = peer.notices(Reason::Announced).iter().map(|notice| notice.id).collect();
+            peer.history(None, usize::MAX).iter().find_map(|entry| match entry.body {
+                Body::Retract(id)
+                    if entry.id.device == peer.device_id() && self.row(&format!("retracted/{pool}/{id}")).is_none() =>
+                {
+                    Some(format!("d{device} has not told the cluster that {id} is taken back"))
+                }
+                Body::Text(_) if self.chronicle(pool).announced.contains(&entry.id) && !listed.contains(&entry.id) => {
+                    Some(format!("d{device} does not list the announcement {entry:?}"))
+                }
+                _ => None,
+            })
+        })
+    }
+
+    /// Opens what was saved as a new device would, with nothing but an account's secret.
+    pub(super) fn judge_saved(&mut self) -> Result<(), Failure> {
+        for said in self.checks.said.values().filter(|said| matches!(said.answer, Some(Ok(_)))) {
+            let Command::Kept(KeptCommand::Save(id)) = said.command else { continue };
+            let (pool, account) = (said.pool, self.people.person(said.device).account);
+            let sealed = self.row(&format!("saved/{pool}/{id}/{account}"));
+            if sealed.is_none() && self.may_be_retracted(pool, id) {
+                continue;
+            }
+            let open = |account| Saved::open(&account_keys(account), pool_id(pool), id, sealed.as_ref()?);
+            if !open(account).is_some_and(|saved| saved.text.starts_with(MARKER)) || open(account + 1).is_some() {
+                return Err(format!("d{} has saved {id}, which is gone or not for its account alone", said.device));
+            }
+            self.cluster.trace.mark(mark::SAVED);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,153 @@
+//! The cluster's part in a pool's ledger: `sqlnode/src/services/ledgers.rs` by keys, around the [`Sequencer`] that ships.
+//!
+//! ```text
+//!   epoch/P       the last commit; of two transactions that write the next one, one commits
+//!   commit/P/E    a commit with its receipt
+//!   info/P        the newest GroupInfo
+//! ```
+
+use super::people::{People, account_keys, account_number, login_name, pool_id};
+use super::tables::{Answer, Rows};
+use crate::mutant::Mutant;
+use rockpool_engine::TransactionError;
+use rockpool_peer_core::{CallError, CallReply};
+use rockpool_proto::Epoch;
+use rockpool_trust::{
+    Act, Breach, Change, Commit, InviteId, InviteKey, Ledger, LedgerReply, LedgerRequest, Rules, Sequencer,
+};
+
+/// Commits in one answer: few, so that devices have to turn pages.
+const PAGE_COMMITS_MAX: u64 = 16;
+
+fn sequencer() -> Sequencer {
+    Sequencer::new(&[0xcc; 32])
+}
+
+/// The invite that is made for an account; the founder's number stands for all who are there from the start.
+pub(super) fn invite(account: u64) -> InviteKey {
+    InviteKey::new(InviteId([account as u8; 16]), &[0x11; 16])
+}
+
+/// The act by which an account uses an invite.
+pub(super) fn joining(pool: u64, account: u64, invite: &InviteKey) -> Act {
+    invite.accept(pool_id(pool), &account_keys(account), Some(login_name(account)))
+}
+
+/// What is kept of one pool, in a transaction.
+pub(super) struct Book<'a> {
+    pub(super) rows: Rows<'a>,
+    pub(super) people: &'a People,
+    pub(super) pool: u64,
+    pub(super) now_ms: u64,
+}
+
+impl Book<'_> {
+    fn epoch(&self) -> Result<u64, TransactionError> {
+        Ok(self.rows.get(&format!("epoch/{}", self.pool))?.map_or(0, |[epoch]| epoch))
+    }
+
+    fn commits(&self, after: u64, last: u64) -> Result<Vec<Commit>, TransactionError> {
+        let commit = |epoch| {
+            let row = self.rows.bytes(&format!("commit/{}/{epoch}", self.pool))?.unwrap_or_default();
+            Ok(Commit::decode(&row).expect("a commit is written with its epoch"))
+        };
+        (after + 1..=last).map(commit).collect()
+    }
+
+    /// The pool as a run finds it: founded by account 0, and joined by those below `members`.
+    pub(super) fn found(&mut self, members: u64, rules: Rules) -> Result<Answer, TransactionError> {
+        if self.epoch()? > 0 {
+            return Ok(Answer::Done);
+        }
+        let (pool, sequencer_key, key) = (self.pool, sequencer().key(), account_keys(0).public());
+        let found = Act::Found { pool_name: "pool".into(), sequencer_key, key, login_name: login_name(0) };
+        let mut acts = vec![(0, found), (0, invite(0).offer(members as u32, u64::MAX))];
+        acts.extend((1..members).map(|account| (account, joining(pool, account, &invite(0)))));
+        acts.extend((rules != Rules::default()).then_some((0, Act::SetRules(rules))));
+        let mut ledger = Ledger::new(pool_id(pool));
+        for (account, act) in acts {
+            self.write_as(&mut ledger, account, act)?.expect("a pool may begin like that");
+            self.rows.admit(pool, account)?;
+        }
+        Ok(Answer::Done)
+    }
+
+    /// Takes a device's commit if it is the next one, and answers with those that the device lacks.
+    pub(super) fn exchange(
+        &mut self,
+        request: &LedgerRequest,
+        mutant: Option<Mutant>,
+    ) -> Result<Answer, TransactionError> {
+        let before = self.epoch()?;
+        if let Some(commit) = request.commit.as_ref().filter(|commit| commit.epoch().0 == before + 1) {
+            let mut ledger = Ledger::new(pool_id(self.pool));
+            for earlier in self.commits(0, before)? {
+                ledger.restore(&earlier).expect("it was taken once");
+            }
+            if let Err(breach) = self.order(&mut ledger, commit, &request.group_info)? {
+                return Ok(Answer::Called(Err(CallError::Refused(breach.to_string()))));
+            }
+            if mutant == Some(Mutant::VoteCountedTwice) && matches!(commit.act(), Act::Vote(..)) {
+                self.count_again(&mut ledger, commit.act())?;
+            }
+        }
+        let (after, epoch) = (request.after.0, self.epoch()?);
+        let group_info = self.rows.bytes(&format!("info/{}", self.pool))?.filter(|_| request.wants_group_info);
+        Ok(Answer::Called(Ok(CallReply::Ledger(LedgerReply {
+            commits: self.commits(after, epoch.min(after + PAGE_COMMITS_MAX))?,
+            epoch: Epoch(epoch),
+            group_info: group_info.unwrap_or_default(),
+            now_ms: self.now_ms,
+            sequencer_key: sequencer().key(),
+        }))))
+    }
+
+    /// The mistake. The rules that ship take one vote of an account, so it is entered again for one that has not voted.
+    fn count_again(&mut self, ledger: &mut Ledger, vote: &Act) -> Result<(), TransactionError> {
+        for account in 0..self.people.accounts() {
+            if self.write_as(ledger, account, vote.clone())?.is_ok() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn write_as(
+        &mut self,
+        ledger: &mut Ledger,
+        account: u64,
+        act: Act,
+    ) -> Result<Result<(), Breach>, TransactionError> {
+        match self.people.draft(self.people.first_of(account), ledger, self.now_ms, act) {
+            Ok(commit) => self.order(ledger, &commit, &[]),
+            Err(breach) => Ok(Err(breach)),
+        }
+    }
+
+    /// Appends a commit. What it decides holds in the tables from the same transaction on.
+    fn order(
+        &mut self,
+        ledger: &mut Ledger,
+        commit: &Commit,
+        group_info: &[u8],
+    ) -> Result<Result<(), Breach>, TransactionError> {
+        let (commit, changes) = match sequencer().order(ledger, commit, group_info, self.now_ms) {
+            Ok(ordered) => ordered,
+            Err(breach) => return Ok(Err(breach)),
+        };
+        let (pool, epoch) = (self.pool, commit.epoch().0);
+        self.rows.put(&format!("epoch/{pool}"), [epoch])?;
+        self.rows.put_bytes(&format!("commit/{pool}/{epoch}"), commit.encode())?;
+        if !group_info.is_empty() {
+            self.rows.put_bytes(&format!("info/{pool}"), group_info.to_vec())?;
+        }
+        for change in changes {
+            match change {
+                Change::Left(account) => self.rows.put_out(pool, account_number(account), self.now_ms)?,
+                Change::Retracted(pin) => self.let_go(pin.into())?,
+                _ => {}
+            }
+        }
+        Ok(Ok(()))
+    }
+}

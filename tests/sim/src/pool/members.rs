@@ -1,0 +1,164 @@
+//! What people decide in a pool with a ledger: who joins, who goes, and what is put to the vote.
+//!
+//! Some of it goes through a running peer. The rest are *errands* of the command line, done as `peer/src/client/ledgers.rs` does
+//! them: beside the peer, racing with it for epochs, and until they are done. Device 0 is the founder's, and always stays.
+
+use super::calls::Caller;
+use super::ledgers::{invite, joining};
+use super::people::{account_id, pool_id};
+use super::tables::Statement;
+use super::world::{Later, World};
+use crate::trace::mark;
+use crate::world::Failure;
+use rockpool_peer_core::{Call, CallError, CallReply, Command, Input};
+use rockpool_proto::Epoch;
+use rockpool_trust::{Act, Breach, Commit, Ledger, LedgerRequest, Motion, Outcome, Role, Rules};
+
+/// The longest pause before an errand is tried again.
+const AGAIN_US_MAX: u64 = 500_000;
+/// Who comes late is invited by then.
+const INVITED_BY_US: u64 = 20_000_000;
+/// Those who are there answer a proposal within this time.
+const VOTES_WITHIN_US: u64 = 5_000_000;
+
+/// An act that the command line of a device writes.
+pub(super) struct Errand {
+    device: usize,
+    pool: u64,
+    pub(super) act: Act,
+    pub(super) done: bool,
+}
+
+impl World {
+    /// Founds the pools. In most runs the last account comes when talking has begun.
+    pub(super) fn found_pools(&mut self, delay_us: u64) {
+        let accounts = self.people.accounts();
+        let members = accounts - u64::from(accounts > 2 && self.acts.permille(700));
+        for pool in 0..self.pools {
+            let rules = Rules { shares_history: self.acts.permille(500), ..Rules::default() };
+            self.order(delay_us, Statement::Found { pool, members, rules });
+            for account in members..accounts {
+                let (invite, late_us) = (invite(account), self.acts.between(delay_us, INVITED_BY_US));
+                self.errand(late_us, 0, pool, invite.offer(2, u64::MAX));
+                self.order(late_us, Statement::Join { pool, account });
+                self.errand(late_us, self.people.first_of(account), pool, joining(pool, account, &invite));
+            }
+        }
+    }
+
+    /// Whether a device's owner has yet to join its pool.
+    pub(super) fn is_joining(&self, device: usize) -> bool {
+        let (first, pool) = (self.people.first_of(self.people.person(device).account), self.devices[device].pool);
+        self.errands
+            .iter()
+            .any(|it| !it.done && (it.device, it.pool) == (first, pool) && matches!(it.act, Act::Join { .. }))
+    }
+
+    /// Puts a device out, in one of the ways that there are.
+    pub(super) fn put_out(&mut self, device: usize) -> Result<(), Failure> {
+        let (pool, person) = (self.devices[device].pool, self.people.person(device));
+        let (account, first, id) = (account_id(person.account), self.people.first_of(person.account), person.id);
+        let gone = (0..self.people.count()).filter(|other| self.is_removed(pool, *other)).count();
+        if device == 0 || self.is_removed(pool, device) || 4 * gone >= self.people.count() {
+            return Ok(());
+        }
+        if device != first {
+            self.cluster.trace.mark(mark::REVOKED);
+            self.order(0, Statement::Revoke { pool, device });
+            self.errand(0, first, pool, Act::Revoke(id));
+            return Ok(());
+        }
+        self.cluster.trace.mark(mark::MEMBER_REMOVED);
+        let remove = Act::Remove { account, since_ms: None };
+        match self.acts.below(4) {
+            // By an entry. The founder's device tells the cluster, so it must not wander off.
+            0 | 1 if self.pools == 1 => return self.command(0, Command::Remove(account)),
+            2 => self.errand(0, device, pool, remove),
+            _ => self.errand(0, 0, pool, remove),
+        }
+        Ok(())
+    }
+
+    pub(super) fn propose(&mut self, device: usize) -> Result<(), Failure> {
+        let account = account_id(self.acts.between(1, self.people.accounts() - 1));
+        let motion = match (self.acts.below(5), self.pick_message(device)) {
+            (0, _) => Motion::Ban(account),
+            (1 | 2, Some(entry)) => Motion::Retract(entry.pin()),
+            _ => Motion::SetRole(account, Role::Admin),
+        };
+        self.call_to_vote();
+        self.command(device, Command::Act(Act::Propose(motion)))
+    }
+
+    pub(super) fn call_to_vote(&mut self) {
+        for device in 0..self.people.count() {
+            let delay_us = self.acts.below(VOTES_WITHIN_US);
+            self.after(delay_us, Later::Vote(device));
+        }
+    }
+
+    /// Votes on some open proposal: also a second time, or on one from before one's own joining.
+    pub(super) fn vote(&mut self, device: usize) -> Result<(), Failure> {
+        let ledger = self.devices[device].shows().and_then(|peer| peer.ledger());
+        let Some(ledger) = ledger.filter(|_| !self.cluster.healed) else { return Ok(()) };
+        let open = ledger.proposals().iter().filter(|(_, it)| it.outcome(ledger.at_ms()) == Outcome::Open);
+        let open: Vec<Epoch> = open.map(|(on, _)| *on).collect();
+        let Some(on) = self.acts.pick(&open).copied() else { return Ok(()) };
+        let yes = self.acts.permille(800);
+        let ballot = yes.then_some((on.0, self.people.person(device).account));
+        self.chronicles[self.devices[device].pool as usize].ballots.extend(ballot);
+        self.command(device, Command::Act(Act::Vote(on, yes)))
+    }
+
+    // ---- The command line --------------------------------------------------------------------------------------------
+
+    fn errand(&mut self, delay_us: u64, device: usize, pool: u64, act: Act) {
+        self.errands.push(Errand { device, pool, act, done: false });
+        self.after(delay_us, Later::Errand(self.errands.len() - 1));
+    }
+
+    /// Asks for the commits that the home lacks, and hands one in if there is one.
+    pub(super) fn run_errand(&mut self, errand: usize, commit: Option<Commit>) {
+        let Errand { device, pool, .. } = self.errands[errand];
+        let after = Epoch(self.devices[device].shelves.entry(pool).or_default().commits.len() as u64);
+        let request = LedgerRequest { after, commit, ..LedgerRequest::default() };
+        self.call(device, pool, Caller::Errand(errand), Call::Ledger(Box::new(request)));
+    }
+
+    pub(super) fn errand_answered(
+        &mut self,
+        errand: usize,
+        result: Result<CallReply, CallError>,
+    ) -> Result<(), Failure> {
+        let Errand { device, pool, .. } = self.errands[errand];
+        let mut is_done = self.has_left(pool, device);
+        let commits = &mut self.devices[device].shelves.entry(pool).or_default().commits;
+        if let Ok(CallReply::Ledger(reply)) = result {
+            let (mut ledger, had) = (Ledger::new(pool_id(pool)), commits.len() as u64);
+            commits.extend(reply.commits.into_iter().filter(|commit| commit.epoch().0 > had));
+            for commit in &*commits {
+                ledger.restore(commit).map_err(|breach| format!("d{device} refuses {commit:?}: {breach}"))?;
+            }
+            let next = match self.people.draft(device, &ledger, reply.now_ms, self.errands[errand].act.clone()) {
+                _ if ledger.epoch() < reply.epoch => Ok(None),
+                drafted => drafted.map(Some),
+            };
+            match next {
+                Ok(commit) => {
+                    self.run_errand(errand, commit);
+                    return Ok(());
+                }
+                Err(breach) => is_done |= matches!(breach, Breach::NothingToDo | Breach::AlreadyMember),
+            }
+        }
+        let commits = Input::Commits(commits.clone());
+        self.errands[errand].done = is_done;
+        if !is_done {
+            let pause_us = self.draw.below(AGAIN_US_MAX);
+            self.after(pause_us, Later::Errand(errand));
+        } else if self.devices[device].pool == pool {
+            self.device_input(device, commits)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,87 @@
+//! Who can read what, in a pool with a ledger.
+//!
+//! * **A device's disk** gets no key from after it was dropped, and none from before its owner joined unless history is shared.
+//! * **Who is out reads nothing later**, even if the cluster hands it all commits: no key that follows from them and its disk
+//!   seals what somebody wrote who knew that it was out, and could reach the cluster.
+//! * **The cluster's store** holds nothing that was said, and no key.
+
+use super::checks::MARKER;
+use super::world::World;
+use crate::trace::mark;
+use crate::world::Failure;
+use rockpool_engine::kv::Direction;
+use rockpool_peer_core::{Input, Output, Peer, Record};
+use rockpool_seal::Key;
+
+impl World {
+    /// The keys among some records, with their epochs. They are known by their bytes, wherever they are put.
+    fn keys_among(&self, pool: u64, records: &[Record]) -> Vec<(u64, [u8; 32])> {
+        let keys = records.iter().filter_map(|record| record.value.as_deref()?.try_into().ok());
+        keys.filter_map(|key| Some((*self.chronicle(pool).keys.get(&Key::new(key).check())?, key))).collect()
+    }
+
+    /// A device is about to write these.
+    pub(super) fn check_keys(&mut self, device: usize, records: &[Record]) -> Result<(), Failure> {
+        let pool = self.devices[device].pool;
+        for (epoch, key) in self.keys_among(pool, records) {
+            let first = self.chronicle(pool).reads_from(self.people.person(device).account).epoch;
+            let its_own = first..self.chronicle(pool).shut_out.get(&device).copied().unwrap_or(u64::MAX);
+            if !its_own.contains(&epoch) {
+                return Err(format!("d{device} has the key of epoch {epoch}, and may have those of {its_own:?}"));
+            }
+            self.checks.keys.insert(key);
+            self.devices[device].shelves.entry(pool).or_default().keys.insert(epoch);
+        }
+        Ok(())
+    }
+
+    pub(super) fn judge_secrecy(&mut self) -> Result<(), Failure> {
+        for pool in 0..self.pools {
+            for (device, out) in self.chronicle(pool).out.clone() {
+                self.judge_former(pool, device, out.epoch)?;
+            }
+        }
+        self.judge_store()
+    }
+
+    fn judge_former(&mut self, pool: u64, device: usize, out_since: u64) -> Result<(), Failure> {
+        let (now, (config, restored)) = (self.device_now(device), self.restore(device, pool));
+        let mut thief = Peer::new(now, config, restored);
+        thief.handle_input(now, Input::Commits(self.chronicle(pool).commits.clone()));
+        let mut known = self.devices[device].shelves[&pool].keys.clone();
+        while let Some(output) = thief.poll_output() {
+            if let Output::Persist { records, .. } = output {
+                known.extend(self.keys_among(pool, &records).into_iter().map(|(epoch, _)| epoch));
+            }
+        }
+        // A device that was revoked before it ever came was given no key.
+        let was_in = self.chronicle(pool).introduced.contains_key(&device);
+        for said in self.checks.said.values().filter(|said| said.pool == pool && said.knew >= out_since) {
+            let Some(entry) = said.entry.as_ref().filter(|it| was_in && said.in_reach && !it.kind.is_act()) else {
+                continue;
+            };
+            let (author, epoch) = (said.device, entry.header.group_epoch);
+            if epoch <= out_since || known.contains(&epoch) {
+                let (id, command) = (entry.id, &said.command);
+                return Err(format!(
+                    "d{author} knew d{device} to be out since {out_since}, and sealed {id} under a former member's epoch, {epoch}: {command:?}"
+                ));
+            }
+            self.cluster.trace.mark(mark::KEPT_FROM_FORMER);
+        }
+        Ok(())
+    }
+
+    fn judge_store(&self) -> Result<(), Failure> {
+        let store = self.cluster.newest(self.cluster.leader().ok_or("nobody leads")?)?;
+        for pair in store.scan(b"", b"\xff", Direction::Forward) {
+            let (name, row) = pair.map_err(|error| error.to_string())?;
+            let has_words = row.windows(MARKER.len()).any(|bytes| bytes == MARKER.as_bytes());
+            if has_words || row.windows(32).any(|bytes| self.checks.keys.contains(bytes)) {
+                let what = if has_words { "words" } else { "a key" };
+                return Err(format!("the cluster can read {what} in {}", String::from_utf8_lossy(&name)));
+            }
+        }
+        Ok(())
+    }
+}
