@@ -91,6 +91,13 @@ impl Peer {
         }
     }
 
+    /// The cluster is back. Time without it is no reason to go on under an old key now that a new one can be had.
+    pub(super) fn renew_key_patience(&mut self) {
+        if let Some(since) = self.trust.as_mut().and_then(|trust| trust.wants_key_since.as_mut()) {
+            *since = self.now;
+        }
+    }
+
     fn may_call(&self) -> bool {
         self.attached && !self.left && !self.is_forked()
     }

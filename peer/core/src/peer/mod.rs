@@ -233,6 +233,7 @@ impl Peer {
                 self.keeping.handle_attached();
                 if !std::mem::replace(&mut self.attached, true) {
                     self.event(Event::ClusterReachable(true));
+                    self.renew_key_patience();
                 }
                 self.put_members(members);
                 self.knows_absence = absence.is_some();
