@@ -131,7 +131,7 @@ impl World {
             37 | 48..=50 => self.amend(device),
             51 | 52 => self.save(device),
             53 => self.announce(device),
-            38 if self.acts.permille(300) => {
+            38 => {
                 self.remove(device);
                 Ok(())
             }

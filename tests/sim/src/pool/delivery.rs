@@ -102,6 +102,10 @@ impl World {
             }
             (Ok(Reply::Appended(id)), _) => {
                 said.entry = peer.log().entry(*id);
+                if !said.entry.as_ref().is_some_and(|entry| it.shelves[&it.pool].disk.holds(&entry.to_wire().signature))
+                {
+                    return Err(format!("d{device} says that {id} is durable, and its disk lacks it"));
+                }
                 said.in_reach &= said.stream == it.stream && self.calls.were_prompt(device, now, KEY_PATIENCE_US);
                 let standing = |device: usize| (device, (self.devices[device].life, self.devices[device].links_lost));
                 said.linked =

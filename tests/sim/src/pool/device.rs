@@ -31,7 +31,7 @@ const PONG_WITHIN_US: u64 = 12_000_000;
 /// What a device keeps of one pool.
 #[derive(Default)]
 pub(super) struct Shelf {
-    disk: Disk,
+    pub(super) disk: Disk,
     members: Vec<Member>,
     offers: Vec<(EntryId, Root)>,
     /// What the command line has seen of the ledger.

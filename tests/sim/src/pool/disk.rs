@@ -14,6 +14,16 @@ pub(super) struct Disk {
 }
 
 impl Disk {
+    /// Whether the entry with this signature is here.
+    pub(super) fn holds(&self, signature: &[u8]) -> bool {
+        let mut found = false;
+        self.scan(Table::Entries, &[], &mut |_, value| {
+            found = value.windows(signature.len()).any(|bytes| bytes == signature);
+            !found
+        });
+        found
+    }
+
     /// Writes a batch.
     pub(super) fn write(&self, batch: Vec<Record>) {
         // A run that panicked is over, and its disks with it.

@@ -228,3 +228,17 @@ fn retraction_and_retention_erase_whispers_and_edits_from_every_disk() {
         assert_eq!([0, 1, 2, 3].map(|node| bodies_on_disk(&world, node)), [0; 4]);
     }
 }
+
+#[test]
+fn the_first_word_after_a_long_time_without_the_cluster_waits_for_a_new_key() {
+    let mut world = pool(3);
+    let eve = world.nodes[EVE].account;
+    world.stop_cluster();
+    ask(&mut world, ANN, Command::Remove(eve)).unwrap();
+    let meanwhile = ask(&mut world, ANN, Command::Say("under the key that eve has".into())).unwrap();
+    world.start_cluster();
+    world.run_until(SETTLE_US, |world| world.peer(ANN).is_attached());
+    let after = ask(&mut world, ANN, Command::Say("under a new one".into())).unwrap();
+    let epoch = |id| world.peer(ANN).log().entry(id).unwrap().header.group_epoch;
+    assert!(epoch(after) > epoch(meanwhile));
+}
