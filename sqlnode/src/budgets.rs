@@ -49,7 +49,6 @@ pub(crate) enum Call {
 
 /// Each call with what people are told it is, and what one device has of it.
 const BUDGETS: [(Call, &str, Rate); 15] = [
-    (Call::Commit, "changed pools so often", per(1_000, Duration::from_secs(2))),
     (Call::Any, "made so many requests", per(1_000, Duration::from_millis(50))),
     (Call::LogIn, "logged in so often", per(30, Duration::from_secs(60))),
     (Call::ConfirmLink, "tried so many codes", per(10, Duration::from_secs(60))),
@@ -63,6 +62,7 @@ const BUDGETS: [(Call, &str, Rate); 15] = [
     (Call::MakePool, "made so many pools", per(300, Duration::from_secs(30))),
     (Call::Belong, "joined and left pools so often", per(300, Duration::from_secs(10))),
     (Call::Invite, "made so many invites", per(500, Duration::from_secs(10))),
+    (Call::Commit, "changed pools so often", per(1_000, Duration::from_secs(2))),
     (Call::Password, "was asked for the password so often", per(10, Duration::from_secs(30))),
 ];
 

@@ -1,6 +1,7 @@
 //! Ann's device, with a link to Eve, who belongs to the pool and signs whatever she likes.
 
 // The simulator's, which uses more of it.
+#[allow(dead_code)]
 #[path = "../../../sim/src/pool/disk.rs"]
 mod disk;
 #[allow(dead_code)]
