@@ -281,7 +281,7 @@ impl From<rockpool_trust::Breach> for ApiError {
         let code = match breach {
             Breach::Malformed | Breach::OutOfPlace | Breach::Forged => ErrorCode::Damaged,
             Breach::NoInvite | Breach::NoSuchMember | Breach::NoSuchProposal => ErrorCode::NotFound,
-            Breach::NothingToDo => ErrorCode::Invalid,
+            Breach::NothingToDo | Breach::LastOwner => ErrorCode::Invalid,
             Breach::Full => ErrorCode::Limit,
             _ => ErrorCode::Denied,
         };

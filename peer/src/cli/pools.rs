@@ -259,12 +259,16 @@ pub(super) async fn must_be_trusted(
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
     use super::*;
 
     #[test]
     fn an_invite_is_read_from_a_file_and_is_no_argument() {
+        let code = URL_SAFE_NO_PAD.encode([&[0; 64], &blake3::hash(&[0; 64]).as_bytes()[..2]].concat());
         let folder = tempfile::tempdir().unwrap();
-        let (file, link) = (folder.path().join("invite"), format!("rockpool://host/#ab/invite/{}", "A".repeat(86)));
+        let (file, link) = (folder.path().join("invite"), format!("rockpool://host/#ab/invite/{code}"));
         std::fs::write(&file, format!("{link}\n")).unwrap();
         assert_eq!(read_invite(Some(&file)).unwrap().link(), link);
         assert!(read_invite(Some(Path::new(&link))).unwrap_err().message.contains("secret"));

@@ -30,6 +30,7 @@ impl Invite {
         let (server, code) = text.trim().rsplit_once(BEFORE_CODE).unzip();
         let bytes = URL_SAFE_NO_PAD.decode(code.unwrap_or(text.trim())).unwrap_or_default();
         let read = || {
+            let (bytes, _) = bytes.split_last_chunk().filter(|(bytes, check)| checksum(bytes) == **check)?;
             let (pool, rest) = bytes.split_first_chunk()?;
             let (ticket, secret) = rest.split_first_chunk()?;
             Some(Invite {
@@ -39,14 +40,15 @@ impl Invite {
                 secret: secret.try_into().ok()?,
             })
         };
-        let text = "that is not an invite: one begins with rockpool:// and ends with /invite/ and 86 letters and digits. Was it \
+        let text = "that is not an invite: one begins with rockpool:// and ends with /invite/ and 88 letters and digits. Was it \
                     copied whole?";
         read().ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
     }
 
     /// The link. It is a secret.
     pub fn link(&self) -> String {
-        let code = URL_SAFE_NO_PAD.encode([&self.pool.0[..], &self.ticket, &self.secret].concat());
+        let bytes = [&self.pool.0[..], &self.ticket, &self.secret].concat();
+        let code = URL_SAFE_NO_PAD.encode([&bytes[..], &checksum(&bytes)].concat());
         self.server.as_ref().map_or(code.clone(), |server| format!("{server}{BEFORE_CODE}{code}"))
     }
 
@@ -58,6 +60,11 @@ impl Invite {
     pub(super) fn key(&self) -> InviteKey {
         InviteKey::new(self.id(), &self.secret)
     }
+}
+
+/// A slip in the members' secret would otherwise show only after the cluster's ticket is used up.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    *blake3::hash(bytes).as_bytes().first_chunk().expect("32 bytes have a first 2")
 }
 
 impl std::fmt::Debug for Invite {

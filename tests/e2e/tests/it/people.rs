@@ -4,6 +4,9 @@
 use anyhow::{Context, Result};
 use rockpool_e2e::device::Outcome;
 use rockpool_e2e::{Cluster, Device, OpenPool, SmallDisk, files, wait_until};
+use rockpool_peer::client::Invite;
+use rockpool_peer::store::{PoolView, Store};
+use rockpool_peer_core::{Table, View};
 use serde_json::Value;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::DirBuilderExt;
@@ -304,6 +307,8 @@ fn a_full_disk_under_the_home_is_said_to_whoever_spoke() -> Result<()> {
     phone.link(&scene.ann)?;
     phone.file_bytes_max = disk.file_bytes_max();
     let mut at_phone = phone.open(POOL)?;
+    // Once this is said, the device has its keys and writes nothing more by itself.
+    phone.must(&["say", "hello"])?;
     if disk.file_bytes_max().is_none() {
         let mut filler = std::fs::File::create(disk.path.join("filler"))?;
         while std::io::Write::write_all(&mut filler, &[1; 65_536]).is_ok() {}
@@ -423,8 +428,10 @@ fn invites_that_are_used_expired_or_invented_let_nobody_in() -> Result<()> {
     // The last characters are the secret's.
     let at = good.len() - 6;
     let other = if &good[at..=at] == "A" { "B" } else { "A" };
-    let invented = format!("{}{other}{}", &good[..at], &good[at + 1..]);
-    assert_refused(join(&invented), 3, "not known, or has been used up");
+    assert_refused(join(&format!("{}{other}{}", &good[..at], &good[at + 1..])), 2, "copied whole");
+    let mut invented = Invite::parse(&good)?;
+    invented.ticket[31] ^= 1;
+    assert_refused(join(&invented.link()), 3, "not known, or has been used up");
     assert_eq!(join("rockpool://rubbish")?.code, Some(2));
     assert_eq!(eve.must(&["pool", "ls"])?.as_array().map(Vec::len), Some(0));
     eve.must_with(&["pool", "join", "-"], &good)?;
@@ -484,9 +491,9 @@ fn who_is_removed_is_cut_everywhere_within_two_seconds_and_has_no_way_back() -> 
     let back_door = scene.bob.must(&["pool", "invite", POOL, "--uses", "1000", "--ttl", "30d"])?;
     let back_door = back_door["invite"].as_str().context("an invite")?.to_owned();
 
-    assert_refused(scene.bob.run(&["pool", "remove", POOL, "ann", "--yes"]), 4, "Only admins and owners");
+    assert_refused(scene.bob.run(&["pool", "remove", POOL, "ann", "--yes"]), 4, "whose role is above theirs");
     assert_refused(scene.ann.run(&["pool", "remove", POOL, "bob"]), 2, "--yes");
-    assert_refused(scene.ann.run(&["pool", "leave", POOL]), 2, "Make one of them an owner");
+    assert_refused(scene.ann.run(&["pool", "leave", POOL]), 2, "Make somebody else an owner");
     scene.ann.must(&["pool", "remove", POOL, "Bob", "--yes"])?;
     let removed = Instant::now();
     let unlinked = |event: &Value| event["event"] == "unlinked" && event["device"] == "bob-desktop";
@@ -529,13 +536,30 @@ fn messages_are_kept_as_long_as_the_pool_and_the_device_say() -> Result<()> {
         wait_until("the words to go", DEADLINE, || (!shows(device, "soon gone")).then_some(()))?;
         assert!(shows(device, "from before"));
     }
+    // The words lie sealed beside their key, so it is the sealed bytes that have to leave the file.
+    scene.bob.must(&["close"])?;
+    let (pool, mut bodies) = (Invite::parse(&scene.invite(&[])?)?.pool, Vec::new());
+    PoolView::new(Store::open(&scene.bob.home.join("store.redb"))?, pool, drop).scan(
+        Table::Bodies,
+        &[],
+        &mut |_, body| {
+            bodies.push(body.to_vec());
+            true
+        },
+    );
+    let sealed = bodies.first().context("the words from before")?;
+    let _at_bob = scene.bob.open(POOL)?;
     assert_refused(scene.bob.run(&["pool", "keep", POOL, "1s"]), 2, "--yes");
     scene.bob.must(&["pool", "keep", POOL, "1s", "--yes"])?;
     assert!(!shows(&scene.bob, "from before") && shows(&scene.ann, "from before"));
     assert_eq!(scene.bob.must(&["pool", "show", POOL])?["keep_here_seconds"], 1);
     scene.ann.must(&["close"])?;
-    let file = String::from_utf8_lossy(&std::fs::read(scene.ann.home.join("store.redb"))?).into_owned();
-    assert!(file.contains("from before") && !file.contains("soon gone"));
+    scene.bob.must(&["close"])?;
+    let holds = |device: &Device| {
+        std::fs::read(device.home.join("store.redb"))
+            .map(|file| file.windows(sealed.len()).any(|bytes| bytes == sealed))
+    };
+    assert!(holds(&scene.ann)? && !holds(&scene.bob)?);
     let _again = scene.ann.open(POOL)?;
     assert!(shows(&scene.ann, "from before"));
     Ok(())
