@@ -131,6 +131,9 @@ async fn verify(context: &Context, args: VerifyArgs) -> Result<(), ApiError> {
 
 fn must_match(seen: &str, right: [&str; 2]) -> Result<(), ApiError> {
     let seen = seen.split_whitespace().collect::<Vec<_>>().join(" ");
+    if seen.is_empty() {
+        return Err(ApiError::new(ErrorCode::Invalid, "--matches is empty, so nothing was compared"));
+    }
     if right.iter().any(|right| right.eq_ignore_ascii_case(&seen)) {
         return Ok(());
     }
@@ -166,7 +169,7 @@ async fn everybody(context: &Context, only: Option<&str>) -> Result<Vec<Met>, Ap
 fn find(everybody: Vec<Met>, who: &str) -> Result<Met, ApiError> {
     let who = who.to_lowercase();
     let (mut found, others): (Vec<_>, Vec<_>) = everybody.into_iter().partition(|met| met.contact.name() == who);
-    if found.is_empty() {
+    if found.is_empty() && !who.is_empty() {
         found.extend(others.into_iter().filter(|met| met.contact.account_id.starts_with(&who)));
     }
     if found.len() > 1 {

@@ -18,7 +18,7 @@ pub(super) enum ConversationCommand {
         /// A login name, or NAME/DEVICE for one device
         who: String,
         /// The message; "-" reads it from standard input
-        #[arg(required_unless_present = "file", conflicts_with = "file")]
+        #[arg(required_unless_present = "file", conflicts_with = "file", trailing_var_arg = true)]
         text: Vec<String>,
         /// Offer these files and folders instead
         #[arg(long, short, num_args = 1.., value_name = "PATH", value_parser = paths::parser())]
@@ -30,7 +30,7 @@ pub(super) enum ConversationCommand {
         /// The id that stands behind the message's time
         message: String,
         /// The answer; "-" reads it from standard input
-        #[arg(required = true)]
+        #[arg(required = true, trailing_var_arg = true)]
         text: Vec<String>,
     },
     /// Change the words of one of your messages
@@ -39,7 +39,7 @@ pub(super) enum ConversationCommand {
         /// The id that stands behind the message's time
         message: String,
         /// The new words; "-" reads them from standard input
-        #[arg(required = true)]
+        #[arg(required = true, trailing_var_arg = true)]
         text: Vec<String>,
     },
     /// Put an emoji or a short word on a message

@@ -34,7 +34,7 @@ pub(super) enum KeptCommand {
         #[arg(long)]
         propose: bool,
         /// The message; "-" reads it from standard input
-        #[arg(required = true, num_args = 1..)]
+        #[arg(required = true, num_args = 1.., trailing_var_arg = true)]
         text: Vec<String>,
     },
     /// The pinned announcements of the open pool

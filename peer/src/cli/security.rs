@@ -89,6 +89,9 @@ async fn delete(context: &Context, password: PasswordArgs) -> Result<(), ApiErro
         note!("This deletes the account {} for good.\n{GONE_AND_KEPT}", print::clean(&session.login_name));
     }
     let password = password.read(false)?;
+    // Pools are left for good, so the password is tried first.
+    cluster.change_password(&password, &password, false).await?;
+    cluster.leave_all_ledgers().await?;
     cluster.delete_account(&password).await?;
     context.print(&json!({ "deleted": true }), |_| {
         say!("The account is deleted. This device's keys and history stay in {}", context.home.root().display());

@@ -6,7 +6,7 @@ use super::{Context, paths, print};
 use crate::api::{ApiError, ErrorCode, KeptRequest, KeptView, LINE_BYTES_MAX, MessageView, Reply, Request};
 use clap::Args;
 use rockpool_proto::limits::MESSAGE_TEXT_CHARS_MAX;
-use std::io::Read;
+use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
 /// Far more than a message may have, so that the refusal can say how much it has.
@@ -115,6 +115,9 @@ async fn leave_copy(context: &Context, message: &MessageView) -> Result<(), ApiE
 /// The words as one text; for "-", standard input.
 pub(super) fn message_text(words: &[String]) -> Result<String, ApiError> {
     match words {
+        [dash] if dash == "-" && std::io::stdin().is_terminal() => {
+            Err(ApiError::new(ErrorCode::Invalid, "\"-\" reads a file or a pipe. Here, type the words in its place"))
+        }
         [dash] if dash == "-" => read_words(std::io::stdin()),
         words => Ok(words.join(" ")),
     }

@@ -188,6 +188,28 @@ impl Cluster {
         Ok(failed)
     }
 
+    /// Leaves every ledger that this device can sign in, or none if a pool would lose its last owner. An account that only
+    /// the cluster has forgotten would go on counting in every vote.
+    pub async fn leave_all_ledgers(&self) -> Result<(), ApiError> {
+        let Ok(account) = self.home().must_account_keys() else { return Ok(()) };
+        let author =
+            Author { device: &DeviceKeys::from_secret(&self.home().device_secret()?.signing), account: &account };
+        let (leave, mut pools) = (Act::Remove { account: account.id(), since_ms: None }, Vec::new());
+        for pool in self.pools().await? {
+            let id = PoolId::try_from(&pool.pool_id[..]).map_err(untrue)?;
+            match self.ledger(id).await?.draft(author, 0, leave.clone()) {
+                Err(breach @ Breach::LastOwner) => {
+                    return Err(ApiError::new(ErrorCode::Invalid, format!("{}: {breach}", pool.name)));
+                }
+                drafted => pools.extend(drafted.ok().map(|_| id)),
+            }
+        }
+        for pool in pools {
+            self.act(pool, leave.clone()).await?;
+        }
+        Ok(())
+    }
+
     /// Leaves a pool, in its ledger if this account is there.
     pub async fn leave_pool(&self, pool: PoolId) -> Result<(), ApiError> {
         let account = self.home().account_id()?;

@@ -8,6 +8,7 @@ use rockpool_peer_core::{
 };
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster};
 use rockpool_proto::{DeviceId, PoolId};
+use rockpool_trust::Breach;
 use tokio::sync::mpsc;
 
 use super::audience::Audience;
@@ -297,6 +298,10 @@ impl PoolDaemon {
                 let proposal = votes::proposal(&self.machine.peer, number.unwrap_or(epoch), self.machine.now_ms());
                 caller.answer(Ok(proposal.map_or(Reply::Done, Reply::Proposal)));
             }
+            (Pending::Proposal(caller, _), Err(Refusal::Breach(Breach::NothingToDo))) => {
+                let text = "you have proposed that already, or it would change nothing (see: rockpool proposals)";
+                caller.answer(Err(ApiError::new(ErrorCode::Invalid, text)));
+            }
             (Pending::Plain(caller), Ok(_)) => caller.answer(Ok(Reply::Done)),
             (Pending::Kept(caller), Ok(reply)) => self.kept_replied(&caller, reply),
             (Pending::Stop(caller, id), Ok(_)) => {
@@ -349,7 +354,11 @@ fn refused(refusal: &Refusal) -> ApiError {
         Refusal::NotYours | Refusal::NotAbove | Refusal::Forked(_) => ErrorCode::Denied,
         Refusal::Breach(breach) => return (*breach).into(),
         Refusal::Cluster(CallError::Refused(_)) | Refusal::NoLedger | Refusal::LedgerForked => ErrorCode::Denied,
-        Refusal::Left | Refusal::NoKey | Refusal::Cluster(CallError::Unavailable) => ErrorCode::Unavailable,
+        Refusal::Cluster(CallError::Unavailable) => {
+            let text = "that takes the cluster, which did not answer. Try again once \"rockpool status\" says that it is in reach";
+            return ApiError::new(ErrorCode::Unavailable, text);
+        }
+        Refusal::Left | Refusal::NoKey => ErrorCode::Unavailable,
     };
     ApiError::new(code, refusal.to_string())
 }

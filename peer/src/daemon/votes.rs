@@ -25,7 +25,9 @@ pub(super) fn motion(peer: &Peer, text: &MotionText) -> Result<Motion, ApiError>
     let pin = |id: &str| {
         let entry = super::naming::find_message(peer, id).ok().and_then(|id| peer.log().entry(id));
         let pin = entry.filter(|entry| is_subject(entry.kind) && !entry.is_dropped()).map(|entry| entry.pin());
-        pin.ok_or_else(|| ApiError::new(ErrorCode::NotFound, "there is no such message (see: rockpool history)"))
+        pin.ok_or_else(|| {
+            ApiError::new(ErrorCode::NotFound, "there is no such message for the whole pool (see: rockpool history)")
+        })
     };
     Ok(match text {
         MotionText::Ban { person } => Motion::Ban(find(person)?),

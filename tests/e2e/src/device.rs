@@ -112,7 +112,7 @@ impl Device {
 
     /// Makes this a device of the account that `old` has, by `device link` here and `device confirm` there.
     pub fn link(&self, old: &Device) -> Result<Value> {
-        self.link_by(|code| old.must(&["device", "confirm", code]).map(drop))
+        self.link_by(|code| old.must(&["device", "confirm", "--yes", code]).map(drop))
     }
 
     /// Runs `device link` to its end; `carry` is given the code that it shows.

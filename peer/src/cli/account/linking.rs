@@ -1,7 +1,5 @@
 //! `device link` on a new device, `device confirm` on one that has the account's key.
 
-use std::io::IsTerminal;
-
 use rockpool_proto::limits::DEVICE_LINK_SECONDS;
 use rockpool_seal::link::LinkCode;
 use serde_json::json;
@@ -40,8 +38,6 @@ pub(super) async fn confirm(
         let text = "that is not a code, or there is a slip in it: one has three groups of four characters. Try again";
         ApiError::new(ErrorCode::Invalid, text)
     })?;
-    // Giving the code is the confirmation; only a person can have been talked into it.
-    let yes = yes || context.json || !std::io::stdin().is_terminal();
     let approve = |name: &str| {
         let question =
             format!("\"{}\" will read and write as you. Is it yours, and in front of you?", print::clean(name));

@@ -214,7 +214,7 @@ fn copy_sources(root: &Path, folder: &Path, to: &Path, data: &Path) -> Result<()
         let name = entry.file_name();
         let kind = entry.file_type()?;
         // Neither what was built, nor git's own store, nor demonstrations, nor a node's folder with its keys.
-        let left_out = ["target", "demo-data", "rockpool-data"];
+        let left_out = ["target", ".build", "demo-data", "rockpool-data"];
         let at_top = folder == root && left_out.iter().any(|prefix| name.to_string_lossy().starts_with(prefix));
         if path == data || name == ".git" || at_top {
             continue;

@@ -133,11 +133,11 @@ fn a_device_is_linked_by_its_code_once_and_by_no_other() -> Result<()> {
         let wrong = format!("{}{}", &code[..12], if &code[12..13] == "0" { '1' } else { '0' });
         let mut tries = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
             .chars()
-            .map(|last| ann.run(&["device", "confirm", &format!("{wrong}{last}")]));
+            .map(|last| ann.run(&["device", "confirm", "--yes", &format!("{wrong}{last}")]));
         let tried =
             tries.find(|outcome| !outcome.as_ref().is_ok_and(|it| it.stdout.contains("slip"))).context("a try")??;
         assert!(tried.stdout.contains("don't have the same code"), "{tried:?}");
-        assert_refused(ann, &["device", "confirm", code], "", "not known")
+        assert_refused(ann, &["device", "confirm", "--yes", code], "", "not known")
     });
     assert!(guessed.is_err_and(|error| error.to_string().contains("called off")));
     assert!(!phone.home.join("account.key").exists() && ann.must(&["device", "ls"])?[1].is_null());

@@ -640,5 +640,6 @@ fn a_stolen_password_is_changed_and_an_account_is_deleted() -> Result<()> {
     scene.bob.must_with(&delete, &format!("{PASSWORD}\n"))?;
     assert_eq!(scene.bob.run(&["whoami"])?.code, Some(4));
     assert_eq!(scene.ann.must(&["pool", "ls"])?[0]["members"], 1);
+    assert_eq!(scene.ann.must(&["pool", "members", POOL])?.as_array().map(Vec::len), Some(1), "nor a voter");
     Ok(())
 }
