@@ -24,6 +24,11 @@ fn seeds_of_the_store_pass_and_repeat_exactly() {
 }
 
 #[test]
+fn the_last_node_remembers_after_a_crash_that_the_others_were_removed() {
+    assert_eq!(run(1168, Settings::default()).failure, None);
+}
+
+#[test]
 fn seeds_of_pools_pass_and_repeat_exactly() {
     let transactions = pass_and_repeat(Kind::Pool, 1..=6);
     assert!(transactions > 500, "the seeds did next to nothing: {transactions} transactions");

@@ -394,8 +394,11 @@ impl Replica {
             }
             self.raw.mut_store().set_hard_state(hard);
         }
-        // The commit index alone is not worth a write: what is applied says as much after a restart.
-        if ready.must_sync() {
+        // The commit index alone is not worth a write: what is applied says as much after a restart, or the group does.
+        // Not so behind a change of members: who forgets that may wait for the vote of a node that has stopped for good.
+        let is_change =
+            |entry: &::raft::prelude::Entry| entry.get_entry_type() != ::raft::prelude::EntryType::EntryNormal;
+        if ready.must_sync() || ready.committed_entries().iter().any(is_change) {
             batch.hard_state = Some(self.raw.raft.store().hard_state());
         }
         let mut install = None;
