@@ -52,7 +52,7 @@ const BUDGETS: [(Call, &str, Rate); 15] = [
     (Call::Any, "made so many requests", per(1_000, Duration::from_millis(50))),
     (Call::LogIn, "logged in so often", per(30, Duration::from_secs(60))),
     (Call::ConfirmLink, "tried so many codes", per(10, Duration::from_secs(60))),
-    (Call::Recover, "was recovered so often", per(5, Duration::from_secs(60))),
+    (Call::Recover, "was recovered so often", per(10, Duration::from_secs(60))),
     (Call::Refresh, "renewed its session so often", per(60, Duration::from_secs(120))),
     (Call::Attach, "connected to pools so often", per(200, Duration::from_secs(2))),
     (Call::Carry, "measured its line so often", per(1_000, Duration::from_secs(2))),

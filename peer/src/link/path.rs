@@ -114,6 +114,11 @@ impl End<'_> {
         self.found.iter().any(|found| found.typ == typ && address(found) == address(self.chosen))
     }
 
+    /// Whether a candidate is on this very machine.
+    fn owns(&self, other: &RTCIceCandidate) -> bool {
+        self.found.iter().any(|found| found.typ == Type::Host && found.address == other.address)
+    }
+
     /// Its addresses as STUN servers saw them.
     fn seen(&self) -> impl Iterator<Item = &RTCIceCandidate> {
         self.found.iter().filter(|found| found.typ == Type::Srflx)
@@ -156,7 +161,7 @@ pub(super) fn address(candidate: &RTCIceCandidate) -> Option<SocketAddr> {
 pub(super) fn way(here: &End<'_>, there: &End<'_>, has_stun: bool) -> Way {
     if here.is(Type::Relay) || there.is(Type::Relay) {
         Way::Relayed(if has_stun { obstacle(here, there) } else { Obstacle::NoStun })
-    } else if there.is_private() {
+    } else if there.is_private() || here.owns(there.chosen) {
         Way::Direct
     } else {
         Side::of(here.is_private(), !there.is(Type::Host)).map_or(Way::Direct, Way::Reflexive)

@@ -177,6 +177,7 @@ fn who_was_away_sees_each_announcement_once_and_a_plain_member_makes_none() -> R
     bob.must(&["announce", "--propose", "no majority"])?;
     let proposed = bob.must(&["announce", "--propose", "by vote"])?;
     assert_eq!(proposed["pinned"], false);
+    at_ann.wait_message("by vote")?;
     ann.must(&["vote", &proposed["proposal"].to_string(), "yes"])?;
     wait(&mut at_ann, "announcement", &field(&proposed, "id")?)?;
     ann.must(&["pool", "remove", POOL, "bob", "--yes"])?;
