@@ -102,9 +102,12 @@ impl Node {
 
     /// The address to hand to people.
     pub fn address(&self) -> Result<String> {
-        let log = std::fs::read_to_string(&self.log)?;
-        let start = log.rfind("rockpool://").context("the node printed no address")?;
-        Ok(log[start..].split_whitespace().next().unwrap_or_default().to_string())
+        // A node is ready a moment before it has printed that.
+        wait_until("the node's address", READY_DEADLINE, || {
+            let log = std::fs::read_to_string(&self.log).ok()?;
+            let (address, _) = log[log.rfind("rockpool://")?..].split_once(char::is_whitespace)?;
+            Some(address.to_owned())
+        })
     }
 
     /// The PGPASSFILE that it wrote.

@@ -212,7 +212,8 @@ fn a_receiver_killed_in_the_middle_goes_on_where_it_was() -> Result<()> {
     at_bob.wait_linked("ann-laptop")?;
     let done = scene.bob.must(&["get", &offer, "--to", text(&to)?])?;
     let again = done["received_bytes"].as_u64().context("a number")?;
-    assert!(again < bytes * 3 / 4, "{again} bytes came again");
+    // The journal of the second quarter may still have been on its way to the disk.
+    assert!(again <= bytes * 3 / 4, "{again} bytes came again");
     scene.assert_same("film", &to)
 }
 
