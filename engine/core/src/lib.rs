@@ -139,4 +139,4 @@ pub use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
 pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerprint};
 pub use status::{FollowerStatus, GroupStatus, Role, Status};
 pub use txn::{Savepoint, Transaction, TransactionScan};
-pub use version::{UnknownVersion, VersionRange};
+pub use version::{UnknownVersion, VERSION_2, VersionRange};

@@ -26,6 +26,9 @@
 use rockpool_proto::ClusterVersion;
 use std::fmt;
 
+/// Brought leases, row locks, the scrub, and the collection of old versions by the store itself.
+pub const VERSION_2: ClusterVersion = ClusterVersion(2);
+
 /// The cluster versions that a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
@@ -37,7 +40,7 @@ pub struct VersionRange {
 
 impl VersionRange {
     /// What this build knows.
-    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(1) };
+    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_2 };
 
     /// Whether a node that knows these can run in a cluster of that version.
     pub fn contains(&self, version: ClusterVersion) -> bool {
