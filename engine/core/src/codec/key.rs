@@ -21,7 +21,7 @@ const META: u8 = b'm';
 const PREFIX_BYTES: usize = 16;
 
 fn prefix(group: GroupId, generation: u64) -> Vec<u8> {
-    let mut key = Vec::with_capacity(64);
+    let mut key = Vec::with_capacity(80);
     key.extend_from_slice(&group.0.to_be_bytes());
     key.extend_from_slice(&generation.to_be_bytes());
     key
@@ -100,16 +100,16 @@ impl StateKeys {
 
     /// The key of a version.
     pub(crate) fn data(&self, key: &[u8], timestamp: Timestamp) -> Vec<u8> {
-        self.join(&encode_data_suffix(key, timestamp))
+        let mut full = self.data_from(key);
+        full.extend_from_slice(&(!timestamp.0).to_be_bytes());
+        full
     }
 
     /// Where the versions of `key` and of all keys after it begin.
     pub(crate) fn data_from(&self, key: &[u8]) -> Vec<u8> {
         let mut full = prefix(self.group, self.generation);
         full.push(DATA);
-        let mut escaped = Vec::with_capacity(key.len() + 2);
-        escape(key, &mut escaped);
-        full.extend_from_slice(&escaped);
+        escape(key, &mut full);
         full
     }
 
@@ -167,6 +167,8 @@ mod tests {
             let decoded = decode_data_suffix(KEYS.suffix(&ka).unwrap()).unwrap();
             prop_assert_eq!(decoded, (a.clone(), Timestamp(at)));
             prop_assert!(KEYS.data_from(&a) <= ka && ka < KEYS.data_after(&a) && KEYS.data_after(&a) < KEYS.outcomes_start());
+            prop_assert_eq!(crate::kv::stem(&ka), KEYS.data_from(&a));
+            prop_assert_eq!(crate::kv::after_stem(&ka), KEYS.data_after(&a));
             if a < b {
                 prop_assert!(KEYS.data_after(&a) <= KEYS.data_from(&b));
             }

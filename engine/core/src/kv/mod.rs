@@ -19,11 +19,13 @@ mod log;
 #[cfg(test)]
 #[path = "../../../../tests/stores/src/memory.rs"]
 mod memory;
+mod stem;
 
 pub use batch::{WriteBatch, WriteOp};
 pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogImage, LogStore, check_entries};
 #[cfg(test)]
 pub use memory::{MemoryLog, MemoryState, PendingFlush, PendingSync};
+pub use stem::{KIND_BYTES, after_stem, stem};
 
 use std::sync::Arc;
 
@@ -84,4 +86,10 @@ pub trait View: Send + Sync {
 
     /// Pairs with `start <= key < end`, lazily.
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a>;
+
+    /// The first pair at or after `version` with the same [`stem`]: the newest version of a key that is not newer than
+    /// this one. A store that keeps filters over stems finds out cheaply that there is none.
+    fn version_from(&self, version: &[u8]) -> Result<Option<Pair>, StoreError> {
+        self.scan(version, &after_stem(version), Direction::Forward).next().transpose()
+    }
 }

@@ -37,11 +37,10 @@ impl MvccView {
 
     /// The value of `key`.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut versions =
-            self.view.scan(&self.keys.data(key, self.at), &self.keys.data_after(key), Direction::Forward);
-        let Some(version) = versions.next() else { return Ok(None) };
-        let (full, value) = version?;
-        Ok(value_of(&full, &value)?.map(<[u8]>::to_vec))
+        let Some((full, mut stored)) = self.view.version_from(&self.keys.data(key, self.at))? else { return Ok(None) };
+        let Some(value_bytes) = value_of(&full, &stored)?.map(<[u8]>::len) else { return Ok(None) };
+        stored.drain(..stored.len() - value_bytes);
+        Ok(Some(stored))
     }
 
     /// Pairs with `start <= key < end`, lazily.
@@ -111,7 +110,7 @@ impl MvccScan<'_> {
                 self.versions = self.view.scan(next, &self.to, Direction::Forward);
             }
             Direction::Backward => {
-                current.found = self.view.scan(&wanted, &after, Direction::Forward).next().transpose()?;
+                current.found = self.view.version_from(&wanted)?;
                 self.versions = self.view.scan(&self.from, &self.keys.data_from(&current.key), Direction::Backward);
             }
         }

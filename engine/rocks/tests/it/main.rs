@@ -1,5 +1,6 @@
 //! RocksDB behind the two contracts. One program for all of them: linking is what a test program costs.
 
 mod crash;
+mod point;
 mod random;
 mod scripts;

@@ -1,0 +1,63 @@
+//! Point reads through the bloom filters, and the store that does not wait.
+
+use rockpool_engine::kv::{Direction, StateStore, WriteBatch};
+use rockpool_rocks::{RocksState, StateOptions};
+
+fn version(row: u32, at: u64) -> Vec<u8> {
+    [&[1; 16][..], format!("d{row:08}\0\0").as_bytes(), &(!at).to_be_bytes()].concat()
+}
+
+/// Writes the even rows below 4,000.
+fn fill(store: &RocksState, at: u64) {
+    let mut batch = WriteBatch::new();
+    (0..2000).for_each(|row| batch.put(version(2 * row, at), vec![7; 200]));
+    store.write(&batch).unwrap();
+}
+
+#[test]
+fn an_absent_key_needs_no_disk_and_a_cold_one_is_an_error_for_who_may_not_wait() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = RocksState::open(folder.path(), StateOptions::default()).unwrap();
+    fill(&store, 5);
+    store.flush().unwrap();
+    let hasty = store.without_waiting().view().unwrap();
+    let absent = (0..2000).filter(|row| hasty.version_from(&version(2 * row + 1, 9)) == Ok(None)).count();
+    assert!(absent > 1900, "{absent} of 2,000 reads of a version were answered by the filter");
+    let absent = (0..2000).filter(|row| hasty.get(&version(2 * row + 1, 9)) == Ok(None)).count();
+    assert!(absent > 1900, "{absent} of 2,000 gets were answered by the filter");
+    assert!(hasty.version_from(&version(100, 9)).is_err());
+    assert!(hasty.get(&version(100, 5)).is_err());
+    assert!(hasty.scan(&version(100, 9), &version(200, 9), Direction::Forward).next().unwrap().is_err());
+    let found = store.view().unwrap().version_from(&version(100, 9)).unwrap().unwrap();
+    assert_eq!(hasty.version_from(&version(100, 9)), Ok(Some(found)));
+}
+
+#[test]
+fn versions_are_found_in_memory_in_new_files_and_in_files_with_filters_over_whole_keys() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut table = rocksdb::BlockBasedOptions::default();
+    table.set_bloom_filter(10.0, false);
+    let mut options = rocksdb::Options::default();
+    options.create_if_missing(true);
+    options.set_block_based_table_factory(&table);
+    let old = rocksdb::DB::open(&options, folder.path()).unwrap();
+    (0..2000).for_each(|row| old.put(version(2 * row, 2), b"old").unwrap());
+    old.flush().unwrap();
+    drop(old);
+
+    let store = RocksState::open(folder.path(), StateOptions::default()).unwrap();
+    fill(&store, 4);
+    store.flush().unwrap();
+    fill(&store, 6);
+    let view = store.view().unwrap();
+    for (row, at) in (0..4000).step_by(7).flat_map(|row| (1..8).map(move |at| (row, at))) {
+        let expected = (row % 2 == 0 && at >= 2).then(|| version(row, at & !1));
+        assert_eq!(view.version_from(&version(row, at)).unwrap().map(|(key, _)| key), expected);
+        assert_eq!(view.get(&version(row, at)).unwrap().is_some(), row % 2 == 0 && at % 2 == 0);
+    }
+    assert_eq!(view.scan(&version(1, 9), &version(21, 9), Direction::Backward).count(), 30);
+    drop((view, store));
+
+    // And back: a build without stems reads the new files.
+    assert!(rocksdb::DB::open(&options, folder.path()).unwrap().get(version(8, 4)).unwrap().is_some());
+}
