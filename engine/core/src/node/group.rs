@@ -11,7 +11,7 @@ use crate::codec::{Answer, Forwarded, NodeMessage, StateMeta};
 use crate::config::Config;
 use crate::error::Fatal;
 use crate::input::RequestId;
-use crate::kv::{LogBatch, StateStore};
+use crate::kv::LogBatch;
 use crate::output::{Class, Notice, Output, Reply, RetryReason};
 use crate::raft::{Outgoing, Replica, ReplicaReady};
 use crate::request::{CommitRequest, Refusal, Timestamp};
@@ -20,7 +20,6 @@ use crate::status::{GroupStatus, Role};
 use crate::txn::Window;
 use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 /// Something on its way to the log store, and what may happen when it is there.
 struct Pending {
@@ -46,7 +45,6 @@ enum Stage {
 pub(super) struct Group {
     pub(super) id: GroupId,
     pub(super) node: NodeId,
-    pub(super) store: Arc<dyn StateStore>,
     pub(super) replica: Replica,
     /// What the state is known to hold; none while the node has no state of the group.
     pub(super) meta: Option<StateMeta>,
@@ -74,7 +72,6 @@ impl Group {
     pub(super) fn new(
         config: &Config,
         id: GroupId,
-        store: Arc<dyn StateStore>,
         replica: Replica,
         meta: Option<StateMeta>,
         flushed: LogIndex,
@@ -86,7 +83,6 @@ impl Group {
         Group {
             id,
             node: config.node,
-            store,
             replica,
             meta,
             flushed,
@@ -337,8 +333,9 @@ impl Group {
                 }
                 self.meta = Some(meta);
                 for (_, effect) in &effects {
-                    if let Effect::Committed { timestamp, keys, .. } = effect {
+                    if let Effect::Committed { txn, timestamp, keys } = effect {
                         self.window.apply(*timestamp, keys.clone());
+                        self.window.name(*timestamp, *txn);
                     }
                 }
                 self.effects(context, effects)?;
@@ -348,6 +345,7 @@ impl Group {
                 self.answer_begins(context);
                 self.ask_for_flush(context);
             }
+            Done::Found { term, found } => self.looked_up(context, term, found),
             Done::Chunk { stream, seq } => self.chunk_written(context, stream, seq)?,
             Done::Installed { meta } => {
                 self.receiver.installed();

@@ -8,16 +8,15 @@
 use super::Context;
 use super::group::Group;
 use super::leader_state::{Admission, Ask, Origin};
-use crate::codec::{Answer, Command, CommitCommand, Forwarded, LogRecord, NodeMessage, StateKeys};
+use crate::codec::{Answer, Command, CommitCommand, Forwarded, LogRecord, NodeMessage};
 use crate::error::Fatal;
 use crate::input::RequestId;
-use crate::kv::StateStore;
-use crate::output::{Class, Notice, Reply};
+use crate::output::{Class, Notice, Output, Reply};
 use crate::raft::{NotProposed, Replica};
 use crate::request::{CommitRequest, Refusal, Timestamp, TxnId};
-use crate::state::{Effect, Outcome, WrittenSince, read_outcome};
+use crate::state::{ApplyTask, Effect, Found};
 use crate::status::Role;
-use crate::txn::{Verdict, validate, validate_by_versions};
+use crate::txn::{Verdict, against_proposals, lookup_for, validate};
 use rockpool_base::Time;
 use rockpool_proto::{ClusterVersion, LogIndex, NodeId, Term};
 
@@ -78,8 +77,8 @@ impl Group {
             return Ok(None);
         }
         match wanted {
-            Forwarded::Commit(commit) => self.serve_commit(context.now.wall_ms, origin, commit),
-            Forwarded::Resolve { txn, read_timestamp } => self.serve_resolve(origin, txn, read_timestamp),
+            Forwarded::Commit(commit) => Ok(self.serve_commit(context, origin, commit, None)),
+            Forwarded::Resolve { txn, read_timestamp } => Ok(self.serve_resolve(origin, txn, read_timestamp)),
             Forwarded::Membership(change) => Ok(self.wish_membership(origin, change)),
             Forwarded::Upgrade(version) => Ok(self.serve_upgrade(context, origin, version)),
             Forwarded::Collect { safe_point } => {
@@ -89,62 +88,82 @@ impl Group {
         }
     }
 
-    fn serve_commit(&mut self, wall_ms: u64, origin: Origin, commit: CommitRequest) -> Result<Option<Answer>, Fatal> {
-        let (Some(leader), Some(meta)) = (&mut self.leader, &self.meta) else { return Ok(Some(Answer::Again)) };
+    /// The store has answered a question that this node asked as the leader of that term.
+    pub(super) fn looked_up(&mut self, context: &mut Context<'_>, term: Term, found: Found) {
+        let leads = self.replica.role() == Role::Leader && self.replica.term() == term;
+        let leader = self.leader.as_mut().filter(|leader| leads && leader.term() == term);
+        if let Some((origin, Forwarded::Commit(commit))) = leader.and_then(|leader| leader.take_looked_up())
+            && let Some(answer) = self.serve_commit(context, origin, commit, Some(found))
+        {
+            self.answer(context, origin, answer);
+        }
+    }
+
+    /// Validates from memory. A transaction that is too old for that comes here again, with what was `found` in the store.
+    fn serve_commit(
+        &mut self,
+        context: &mut Context<'_>,
+        origin: Origin,
+        commit: CommitRequest,
+        found: Option<Found>,
+    ) -> Option<Answer> {
+        let (Some(leader), Some(meta)) = (&mut self.leader, &self.meta) else { return Some(Answer::Again) };
         if leader.join(&commit.txn, origin, Ask::Commit) {
-            return Ok(None);
+            return None;
         }
-        let keys = StateKeys { group: self.id, generation: meta.generation };
-        let recorded = || recorded(&*self.store, keys, &commit.txn);
-        let mut verdict = validate(&self.window, &commit);
-        if verdict == Verdict::TooOld && recorded()?.is_none() {
-            let written = WrittenSince::new(self.store.view()?, self.id, commit.read_timestamp)?;
-            verdict = validate_by_versions(&self.window, written, &commit)?;
-        }
+        let verdict = match found {
+            Some(Found::Ended(outcome)) => return Some(Ask::Commit.answer(outcome)),
+            Some(Found::Written(key)) => Verdict::Conflict(key),
+            // Tasks are answered in order, so nothing was applied since.
+            Some(Found::NothingUntil(last)) if last >= meta.last_commit => against_proposals(&self.window, &commit),
+            Some(Found::NothingUntil(_) | Found::Unknown) => {
+                return self.end_transaction(origin, commit.txn, commit.read_timestamp, Ask::CommitTooOld);
+            }
+            None => validate(&self.window, &commit),
+        };
         match verdict {
             Verdict::Admitted => {
+                let wall_ms = context.now.wall_ms;
                 let Some(timestamp) = leader.timestamp(meta.last_commit, commit.read_timestamp, wall_ms) else {
-                    return Ok(Some(Answer::Aborted));
+                    return Some(Answer::Aborted);
                 };
                 let CommitRequest { txn, read_timestamp, writes, .. } = commit;
                 let keys = writes.keys().cloned().collect();
                 let command = Command::Commit(CommitCommand { txn, timestamp, read_timestamp, writes });
                 if let Err(why) = propose(&mut self.replica, meta.version, command) {
-                    return Ok(Some(not_proposed(origin, why)));
+                    return Some(not_proposed(origin, why));
                 }
                 self.window.propose(timestamp, keys);
                 leader.proposed(txn, Some(timestamp), origin, Ask::Commit);
-                Ok(None)
+                None
             }
-            Verdict::Wait => Ok((!leader.block(origin, commit)).then(|| origin.not_taken())),
+            Verdict::Wait => (!leader.block(origin, commit)).then(|| origin.not_taken()),
             // Perhaps it is itself what stands there: an answer that got lost, and a request sent again.
-            Verdict::Conflict(key) => Ok(Some(match recorded()? {
-                Some(outcome) => Ask::Commit.answer(outcome),
-                // It may have been recorded, and the record collected.
-                None if commit.read_timestamp < meta.safe_point => Answer::Forgotten,
-                None => Answer::Conflict(key),
-            })),
-            Verdict::TooOld => match recorded()? {
-                Some(outcome) => Ok(Some(Ask::Commit.answer(outcome))),
-                None => Ok(self.end_transaction(origin, commit.txn, commit.read_timestamp, Ask::CommitTooOld)),
-            },
+            Verdict::Conflict(key) => Some(
+                self.window
+                    .committed(&commit.txn, commit.read_timestamp)
+                    .map_or(Answer::Conflict(key), Answer::Committed),
+            ),
+            Verdict::TooOld => {
+                let task = ApplyTask::lookup(self.id, leader.term(), lookup_for(&commit));
+                if !leader.look_up(origin, commit) {
+                    return Some(origin.not_taken());
+                }
+                context.outputs.push_back(Output::Apply(task));
+                None
+            }
         }
     }
 
-    fn serve_resolve(
-        &mut self,
-        origin: Origin,
-        txn: TxnId,
-        read_timestamp: Timestamp,
-    ) -> Result<Option<Answer>, Fatal> {
-        let Some(meta) = &self.meta else { return Ok(Some(Answer::Again)) };
-        match recorded(&*self.store, StateKeys { group: self.id, generation: meta.generation }, &txn)? {
-            Some(outcome) => Ok(Some(Ask::Resolve.answer(outcome))),
-            None => Ok(self.end_transaction(origin, txn, read_timestamp, Ask::Resolve)),
+    /// What is not remembered goes through the log: applying it finds the record, if there is one.
+    fn serve_resolve(&mut self, origin: Origin, txn: TxnId, read_timestamp: Timestamp) -> Option<Answer> {
+        match self.window.committed(&txn, read_timestamp) {
+            Some(timestamp) => Some(Answer::Committed(timestamp)),
+            None => self.end_transaction(origin, txn, read_timestamp, Ask::Resolve),
         }
     }
 
-    /// Ends a transaction that has not committed.
+    /// Ends a transaction, unless it has ended.
     fn end_transaction(&mut self, origin: Origin, txn: TxnId, read_timestamp: Timestamp, ask: Ask) -> Option<Answer> {
         let version = self.version();
         let leader = self.leader.as_mut()?;
@@ -257,11 +276,6 @@ impl Group {
             context.reply(handover.request, Reply::Refused(Refusal::NoLeader));
         }
     }
-}
-
-/// What the state says of a transaction.
-fn recorded(store: &dyn StateStore, keys: StateKeys, txn: &TxnId) -> Result<Option<Outcome>, Fatal> {
-    Ok(read_outcome(&*store.view()?, keys, txn)?)
 }
 
 /// Puts a command into the log of a cluster of that version, unless it came with a later one.

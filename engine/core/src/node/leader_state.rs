@@ -3,10 +3,11 @@
 //! ```text
 //!   admit ─┬─► parked    until it is in charge
 //!          └─► served ─┬─► blocked   while a proposal stands against it; served again when that is applied
+//!                      ├─► looked up while the store is asked, if it is older than the window
 //!                      └─► proposed  in the log; answered when applied
 //! ```
 //!
-//! It decides nothing about the log or the state: the group does that, and notes here what came of it. Both queues are
+//! It decides nothing about the log or the state: the group does that, and notes here what came of it. The queues are
 //! bounded together with the proposals.
 
 use super::sendings::Sendings;
@@ -87,6 +88,8 @@ pub(super) struct LeaderState {
     parked: Queue,
     /// Transactions that a proposal stands against.
     blocked: Queue,
+    /// Transactions that the store is asked about, in the order of its answers.
+    lookups: Queue,
     /// Safe points and versions in the log, with who waits for them.
     settings: Vec<(LogIndex, Origin)>,
     /// A step of the collection is in the log.
@@ -118,8 +121,10 @@ impl LeaderState {
 
     /// A request came in.
     pub(super) fn admit(&mut self, limits: &NodeLimits, origin: Origin, wanted: Forwarded) -> Admission {
-        let waiting = self.parked.requests.len() + self.blocked.requests.len() + self.proposals.len();
-        if waiting >= limits.requests_max || self.parked.bytes + self.blocked.bytes >= limits.requests_bytes_max {
+        let queues = [&self.parked, &self.blocked, &self.lookups];
+        let waiting = self.proposals.len() + queues.iter().map(|queue| queue.requests.len()).sum::<usize>();
+        let bytes: usize = queues.iter().map(|queue| queue.bytes).sum();
+        if waiting >= limits.requests_max || bytes >= limits.requests_bytes_max {
             return Admission::NotTaken;
         }
         if self.in_charge {
@@ -137,6 +142,16 @@ impl LeaderState {
     /// Lets a transaction wait for the proposals that stand against it. False if it does already.
     pub(super) fn block(&mut self, origin: Origin, commit: CommitRequest) -> bool {
         self.blocked.push(origin, Forwarded::Commit(commit))
+    }
+
+    /// Lets a transaction wait for the store's answer. False if it does already.
+    pub(super) fn look_up(&mut self, origin: Origin, commit: CommitRequest) -> bool {
+        self.lookups.push(origin, Forwarded::Commit(commit))
+    }
+
+    /// The store has answered: the transaction that waited longest for that.
+    pub(super) fn take_looked_up(&mut self) -> Option<(Origin, Forwarded)> {
+        self.lookups.requests.pop_front().inspect(|(_, wanted)| self.lookups.bytes -= wanted.size_bytes())
     }
 
     /// Proposals were applied: the transactions that may have waited for them.

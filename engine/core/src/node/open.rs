@@ -58,7 +58,7 @@ pub(super) fn open_group(
     let flushed = flushed.map_or(LogIndex(0), |meta| meta.applied_index);
     let applied = meta.as_ref().map_or(LogIndex(0), |meta| meta.applied_index);
     let replica = Replica::open(config, group, start, applied, Arc::clone(store))?;
-    Ok(Group::new(config, group, Arc::clone(store), replica, meta, flushed, reset))
+    Ok(Group::new(config, group, replica, meta, flushed, reset))
 }
 
 /// The state of a group that has none: made here, or to come.

@@ -6,6 +6,7 @@
 mod apply;
 mod collect;
 mod fingerprint;
+mod lookup;
 #[cfg(test)]
 mod model;
 mod mvcc;
@@ -15,8 +16,8 @@ mod task;
 
 pub(crate) use apply::{ApplyItem, Effect, ItemKind};
 pub use fingerprint::{Fingerprint, fingerprint};
+pub(crate) use lookup::{Found, Lookup};
 pub use mvcc::{MvccScan, MvccView};
-pub(crate) use outcome::{Outcome, read_outcome};
-pub(crate) use since::{Written, WrittenSince};
+pub(crate) use outcome::Outcome;
 pub use task::{ApplyDone, ApplyTask};
 pub(crate) use task::{Done, clear_others, put_meta};

@@ -1,7 +1,7 @@
 //! What was written since a timestamp, by the versions that the state keeps.
 //!
 //! Every version newer than the safe point is there, removals too, so for a timestamp that is not older than it the answer
-//! is exact. It costs reads from the store, on the thread that everything waits for; so there is a bound on them.
+//! is exact. It costs reads from the store, while entries wait to be applied; so there is a bound on them.
 
 use super::mvcc::encoded_timestamp;
 use crate::codec::{StateKeys, StateMeta};

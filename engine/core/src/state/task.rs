@@ -4,12 +4,13 @@
 //! nothing but the store it is given. Each writes its data and the meta that describes it in one batch.
 
 use super::apply::{ApplyItem, DecodedItem, DecodedKind, Effect, apply, decode_item, needs_own_view};
+use super::lookup::{Found, Lookup};
 use crate::codec::{StateKeys, StateMeta, StreamId, meta_key, seal};
 use crate::error::Fatal;
 use crate::kv::{StateStore, WriteBatch};
 use crate::version::VersionRange;
 use bytes::Bytes;
-use rockpool_proto::{GroupId, LogIndex};
+use rockpool_proto::{GroupId, LogIndex, Term};
 use std::fmt;
 
 /// Work on the state store, to be run in the order in which it was handed out.
@@ -23,6 +24,8 @@ pub struct ApplyTask {
 enum Work {
     /// Apply committed entries, on a node that can run these versions.
     Entries { versions: VersionRange, items: Vec<ApplyItem> },
+    /// Answer a question of the leader of this term.
+    Lookup { term: Term, lookup: Lookup },
     /// Write a snapshot's chunk into the next generation; the first one clears it.
     Chunk { stream: StreamId, seq: u64, pairs: Vec<(Bytes, Bytes)> },
     /// Change over to the next generation and make that durable.
@@ -41,6 +44,7 @@ pub struct ApplyDone {
 #[derive(Clone, Debug)]
 pub(crate) enum Done {
     Entries { meta: StateMeta, effects: Vec<(LogIndex, Effect)> },
+    Found { term: Term, found: Found },
     Chunk { stream: StreamId, seq: u64 },
     Installed { meta: StateMeta },
     Discarded,
@@ -49,6 +53,10 @@ pub(crate) enum Done {
 impl ApplyTask {
     pub(crate) fn entries(group: GroupId, versions: VersionRange, items: Vec<ApplyItem>) -> Self {
         ApplyTask { group, work: Work::Entries { versions, items } }
+    }
+
+    pub(crate) fn lookup(group: GroupId, term: Term, lookup: Lookup) -> Self {
+        ApplyTask { group, work: Work::Lookup { term, lookup } }
     }
 
     pub(crate) fn chunk(group: GroupId, stream: StreamId, seq: u64, pairs: Vec<(Bytes, Bytes)>) -> Self {
@@ -88,6 +96,7 @@ impl ApplyTask {
                 store.write(&batch)?;
                 Done::Chunk { stream, seq }
             }
+            Work::Lookup { term, lookup } => Done::Found { term, found: lookup.run(store.view()?, group)? },
             Work::Install { mut meta } => {
                 let keys = next_generation(store, group)?;
                 meta.generation = keys.generation;
@@ -182,6 +191,7 @@ impl fmt::Display for ApplyTask {
             Work::Chunk { stream, seq, pairs } => {
                 write!(f, "{} chunk {seq} of {}.{}, {} pairs", self.group, stream.term, stream.number, pairs.len())
             }
+            Work::Lookup { lookup, .. } => write!(f, "{} look up {}", self.group, lookup.txn),
             Work::Install { meta } => write!(f, "{} install snapshot@{}", self.group, meta.applied_index),
             Work::Discard => write!(f, "{} discard snapshot", self.group),
         }
@@ -195,6 +205,7 @@ impl fmt::Display for ApplyDone {
             Done::Chunk { stream, seq } => {
                 write!(f, "{} chunk {seq} of {}.{}", self.group, stream.term, stream.number)
             }
+            Done::Found { .. } => write!(f, "{} looked up", self.group),
             Done::Installed { meta } => write!(f, "{} installed snapshot@{}", self.group, meta.applied_index),
             Done::Discarded => write!(f, "{} discarded snapshot", self.group),
         }

@@ -6,5 +6,5 @@ mod validate;
 mod window;
 
 pub use transaction::{Savepoint, Transaction, TransactionScan};
-pub(crate) use validate::{Verdict, validate, validate_by_versions};
+pub(crate) use validate::{Verdict, against_proposals, lookup_for, validate};
 pub(crate) use window::Window;

@@ -7,9 +7,8 @@
 //! has to wait, because "conflict" is final, and a deposed leader's proposals may come to nothing.
 
 use super::window::Window;
-use crate::kv::StoreError;
 use crate::request::CommitRequest;
-use crate::state::{Written, WrittenSince};
+use crate::state::Lookup;
 
 /// What the check says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,34 +45,14 @@ pub(crate) fn validate(window: &Window, request: &CommitRequest) -> Verdict {
     }
 }
 
-/// Checks a transaction that began before what the window remembers, against what the state itself keeps. `written` shows
-/// everything that the window has seen applied, and perhaps more. Too old only if that does not go back so far either, or
-/// there is too much to look through.
-pub(crate) fn validate_by_versions(
-    window: &Window,
-    written: Option<WrittenSince>,
-    request: &CommitRequest,
-) -> Result<Verdict, StoreError> {
-    let Some(mut written) = written else { return Ok(Verdict::TooOld) };
-    for key in touched(request) {
-        match written.key(key)? {
-            Written::Nothing => {}
-            Written::Key(key) => return Ok(Verdict::Conflict(key)),
-            Written::TooMuch => return Ok(Verdict::TooOld),
-        }
-    }
-    for span in &request.reads.spans {
-        match written.span(span)? {
-            Written::Nothing => {}
-            Written::Key(key) => return Ok(Verdict::Conflict(key)),
-            Written::TooMuch => return Ok(Verdict::TooOld),
-        }
-    }
-    Ok(against_proposals(window, request))
+/// What the store has to be asked about a transaction that began before what the window remembers.
+pub(crate) fn lookup_for(request: &CommitRequest) -> Lookup {
+    let (keys, spans) = (touched(request).cloned().collect(), request.reads.spans.clone());
+    Lookup { txn: request.txn, since: request.read_timestamp, keys, spans }
 }
 
 /// Nothing that is decided stands against it.
-fn against_proposals(window: &Window, request: &CommitRequest) -> Verdict {
+pub(crate) fn against_proposals(window: &Window, request: &CommitRequest) -> Verdict {
     let since = request.read_timestamp;
     let undecided = touched(request).any(|key| window.key_proposed_since(key, since))
         || request.reads.spans.iter().any(|span| window.span_proposed_since(span, since));

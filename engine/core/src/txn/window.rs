@@ -3,7 +3,7 @@
 //! Every replica keeps the window as it applies, so that a new leader can validate at once. What the leader has proposed but
 //! not applied lies on top; when it is deposed that part is dropped, because the new leader decides what becomes of it.
 
-use crate::request::{Span, Timestamp};
+use crate::request::{Span, Timestamp, TxnId};
 use std::collections::{BTreeMap, VecDeque};
 
 /// What remembering a key costs beside its bytes.
@@ -60,6 +60,8 @@ impl Layer {
 pub(crate) struct Window {
     applied: Layer,
     proposed: Layer,
+    /// Whose the applied commits are, oldest first.
+    txns: VecDeque<(Timestamp, TxnId)>,
     /// Every commit after this is remembered.
     complete_since: Timestamp,
     commits_max: usize,
@@ -69,7 +71,14 @@ pub(crate) struct Window {
 impl Window {
     /// An empty window: nothing is known of commits up to `complete_since`.
     pub(crate) fn new(complete_since: Timestamp, commits_max: usize, bytes_max: usize) -> Self {
-        Window { applied: Layer::default(), proposed: Layer::default(), complete_since, commits_max, bytes_max }
+        Window {
+            applied: Layer::default(),
+            proposed: Layer::default(),
+            txns: VecDeque::new(),
+            complete_since,
+            commits_max,
+            bytes_max,
+        }
     }
 
     /// A state up to this timestamp was put in place of the one that the window went with.
@@ -92,6 +101,17 @@ impl Window {
             let Some((dropped, _)) = self.applied.pop() else { break };
             self.complete_since = dropped;
         }
+    }
+
+    /// The commit that was just applied is this transaction's.
+    pub(crate) fn name(&mut self, timestamp: Timestamp, txn: TxnId) {
+        self.txns.push_back((timestamp, txn));
+        while self.txns.pop_front_if(|(at, _)| *at <= self.complete_since).is_some() {}
+    }
+
+    /// When a transaction that read at `since` committed. If the window reaches so far, none means that it has not.
+    pub(crate) fn committed(&self, txn: &TxnId, since: Timestamp) -> Option<Timestamp> {
+        self.txns.iter().rev().take_while(|(at, _)| *at > since).find(|(_, known)| known == txn).map(|(at, _)| *at)
     }
 
     /// The leader was deposed, or its proposals are known to have ended without effect.
