@@ -1,57 +1,179 @@
-//! The pause in acknowledged writes when the leader is killed.
+//! The pause in acknowledged writes when the leader is killed under load, and whether any of them is lost.
+//!
+//! Writers on all three nodes insert rows without end; those on the leader die with it. The *gap* of a kill is the longest
+//! time between two acknowledgements, to whichever writers, from the last one before the kill until writes flow again. At
+//! the end every node is asked for every row that was ever acknowledged.
 
+use crate::load::{self, ANSWER_MAX};
 use crate::report::Report;
-use anyhow::Result;
-use rockpool_e2e::{Cluster, sql};
+use crate::server::Place;
+use anyhow::{Context, Result, ensure};
+use rockpool_e2e::Cluster;
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
 
-/// Writes acknowledged before the leader is killed, so that everything is warm.
-const WRITES_BEFORE: u32 = 200;
-const PAUSE_MAX: Duration = Duration::from_secs(30);
-/// How long one write may hang before the next is tried. Longer than a node keeps a client waiting, so that it cuts nothing
-/// short that would have come.
-const WRITE_MAX: Duration = Duration::from_secs(15);
+/// Connections that write.
+pub(crate) const WRITERS: usize = 16;
+/// Writes acknowledged before the leader is killed, so that everything is warm; and as many after it.
+const WRITES: usize = 1_000;
+/// A writer that is refused does not take the processor from the election.
+const REFUSED_PAUSE: Duration = Duration::from_millis(5);
+/// Acknowledged rows that one query looks for.
+const CHECK_ROWS: usize = 10_000;
 
-/// Kills the leader of three nodes `rounds` times; a client on a survivor never stops writing.
+/// What the kills did.
+pub(crate) struct Kills {
+    /// Seconds, one for each kill.
+    pub gaps: Vec<f64>,
+    /// Writes that were acknowledged.
+    pub acknowledged: usize,
+    /// Those of them that some node does not show as they were written.
+    pub lost: BTreeSet<i64>,
+}
+
+impl Kills {
+    /// Fails if a write was lost.
+    pub(crate) fn check(&self) -> Result<()> {
+        let some: Vec<_> = self.lost.iter().take(10).collect();
+        ensure!(some.is_empty(), "{} acknowledged writes are lost, among them the rows {some:?}", self.lost.len());
+        Ok(())
+    }
+}
+
+/// Notes the gaps of `rounds` kills.
 pub(crate) fn run(root: &Path, rounds: u32, report: &mut Report) -> Result<()> {
+    let kills = measure(root, rounds)?;
+    kills.check()?;
+    let note = format!("{rounds} kills under {WRITERS} writers; all {} acknowledged writes found", kills.acknowledged);
+    report.figure("Failover, 3 nodes", "pause in writes", "s", kills.gaps, note);
+    Ok(())
+}
+
+/// Kills the leader of three nodes `rounds` times, and starts it again each time.
+pub(crate) fn measure(root: &Path, rounds: u32) -> Result<Kills> {
     std::fs::create_dir_all(root)?;
     let mut cluster = Cluster::start(root, 3)?;
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let mut pauses = Vec::new();
-    for round in 0..rounds {
-        let leader = cluster.leader()?;
-        let survivor = (leader + 1) % cluster.nodes.len();
-        let (data, port) = (cluster.nodes[survivor].data.clone(), cluster.nodes[survivor].pg_port);
-        let dying = &mut cluster.nodes[leader];
-        let pause = runtime.block_on(async {
-            let client = sql::connect_at(&data, port).await?;
-            client
-                .batch_execute("CREATE TABLE IF NOT EXISTS failover (round int4, id int4, PRIMARY KEY (round, id))")
-                .await?;
-            let insert = client.prepare("INSERT INTO failover VALUES ($1, $2) ON CONFLICT DO NOTHING").await?;
-            for id in 0..WRITES_BEFORE {
-                client.execute(&insert, &[&(round as i32), &(id as i32)]).await?;
-            }
-            dying.kill9()?;
+    let places: Vec<Place> = cluster.nodes.iter().map(Place::of).collect();
+    load::runtime()?.block_on(async {
+        places[0].connect().await?.batch_execute("CREATE TABLE failover (id int8 PRIMARY KEY, body text)").await?;
+        let (next_id, mut ids, mut gaps) = (Arc::default(), Vec::new(), Vec::new());
+        for round in 1..=rounds {
+            let (writers, mut answers) = write(&places, &next_id).await?;
+            let mut written = Vec::new();
+            await_writes(&mut answers, Instant::now(), &mut written).await?;
+            let leader = cluster.leader()?;
             let killed = Instant::now();
-            // The same row again and again until it is acknowledged: the outcome of a lost answer is unknown.
-            let (row, id) = (round as i32, WRITES_BEFORE as i32);
-            loop {
-                if let Ok(Ok(_)) = tokio::time::timeout(WRITE_MAX, client.execute(&insert, &[&row, &id])).await {
-                    break;
-                }
-                anyhow::ensure!(killed.elapsed() < PAUSE_MAX, "no write within {PAUSE_MAX:?} of the leader's death");
+            cluster.nodes[leader].kill9()?;
+            await_writes(&mut answers, Instant::now(), &mut written).await?;
+            drop(writers);
+            while let Some(last) = answers.recv().await {
+                written.push(last);
             }
-            anyhow::Ok(killed.elapsed())
-        })?;
-        pauses.push(pause.as_secs_f64());
-        eprintln!("  round {} of {rounds}: {:.2} s without an acknowledged write", round + 1, pause.as_secs_f64());
-        cluster.nodes[leader].start(None)?;
-        cluster.nodes[leader].wait_ready()?;
-        cluster.wait_voters(3)?;
+            ids.extend(written.iter().map(|(id, _)| *id));
+            let gap = gap(written.iter().map(|(_, at)| *at).collect(), killed).as_secs_f64();
+            eprintln!("  kill {round} of {rounds}: {gap:.2} s without an acknowledged write");
+            gaps.push(gap);
+            cluster.nodes[leader].start(None)?;
+            cluster.nodes[leader].wait_ready()?;
+            cluster.wait_voters(3)?;
+        }
+        ids.sort_unstable();
+        Ok(Kills { gaps, acknowledged: ids.len(), lost: missing(&places, &ids).await? })
+    })
+}
+
+/// A row's id, and when it was acknowledged.
+type Written = (i64, Instant);
+
+/// Starts the writers. A write that fails is not tried again: it may be there or not.
+async fn write(places: &[Place], next_id: &Arc<AtomicI64>) -> Result<(JoinSet<()>, mpsc::UnboundedReceiver<Written>)> {
+    let mut clients = Vec::new();
+    for place in places.iter().cycle().take(WRITERS) {
+        let client = place.connect().await?;
+        clients.push((client.prepare("INSERT INTO failover VALUES ($1, $2)").await?, client));
     }
-    let note = format!("from SIGKILL to the next acknowledged write, {rounds} kills");
-    report.figure("Failover, 3 nodes", "pause in writes", "s", pauses, note);
+    // Without a bound, as a writer that waited here would make a gap.
+    let (tell, answers) = mpsc::unbounded_channel();
+    let mut writers = JoinSet::new();
+    for (insert, client) in clients {
+        let (tell, next_id) = (tell.clone(), next_id.clone());
+        writers.spawn(async move {
+            while !client.is_closed() {
+                let id = next_id.fetch_add(1, Ordering::Relaxed);
+                if client.execute(&insert, &[&id, &load::body(id)]).await.is_err() {
+                    tokio::time::sleep(REFUSED_PAUSE).await;
+                } else if tell.send((id, Instant::now())).is_err() {
+                    return;
+                }
+            }
+        });
+    }
+    Ok((writers, answers))
+}
+
+async fn await_writes(
+    answers: &mut mpsc::UnboundedReceiver<Written>,
+    after: Instant,
+    written: &mut Vec<Written>,
+) -> Result<()> {
+    let mut count = 0;
+    while count < WRITES {
+        let answer = tokio::time::timeout(ANSWER_MAX, answers.recv()).await.context("no write is acknowledged")?;
+        let (id, at) = answer.context("all writers have lost their connections")?;
+        count += usize::from(at > after);
+        written.push((id, at));
+    }
     Ok(())
+}
+
+fn gap(mut acknowledged: Vec<Instant>, killed: Instant) -> Duration {
+    acknowledged.sort_unstable();
+    acknowledged.windows(2).filter(|pair| pair[1] > killed).map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
+}
+
+/// Those of the sorted `ids` whose row some node does not have.
+async fn missing(places: &[Place], ids: &[i64]) -> Result<BTreeSet<i64>> {
+    let mut lost = BTreeSet::new();
+    for place in places {
+        let client = place.connect().await?;
+        for part in ids.chunks(CHECK_ROWS) {
+            let query = "SELECT id, body FROM failover WHERE id >= $1 AND id <= $2";
+            let rows = client.query(query, &[&part.first(), &part.last()]).await?;
+            let intact = rows.iter().filter(|row| row.get::<_, Option<String>>(1) == Some(load::body(row.get(0))));
+            let found: BTreeSet<i64> = intact.map(|row| row.get(0)).collect();
+            lost.extend(part.iter().filter(|id| !found.contains(id)));
+        }
+    }
+    Ok(lost)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_that_was_under_way_at_the_kill_does_not_end_the_gap() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        assert_eq!(gap([0, 2_000, 2_702, 2_002, 2_703].map(at).to_vec(), at(2_001)), Duration::from_millis(700));
+    }
+
+    #[test]
+    fn a_row_that_is_gone_or_changed_is_lost() -> Result<()> {
+        let folder = tempfile::tempdir()?;
+        let cluster = Cluster::start(folder.path(), 1)?;
+        let place = Place::of(&cluster.nodes[0]);
+        load::runtime()?.block_on(async {
+            let client = place.connect().await?;
+            client.batch_execute("CREATE TABLE failover (id int8 PRIMARY KEY, body text)").await?;
+            client.execute("INSERT INTO failover VALUES (1, $1), (2, $1)", &[&load::body(1)]).await?;
+            assert_eq!(missing(&[place], &[1, 2, 3]).await?, BTreeSet::from([2, 3]));
+            Ok(())
+        })
+    }
 }

@@ -51,7 +51,5 @@ pub(crate) fn resident_mib(pid: u32) -> Result<f64> {
 
 /// Processor time of a process so far, in hundredths of a second.
 pub(crate) fn processor_ticks(process: &Process) -> Result<u64> {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", process.pid()))?;
-    let fields: Vec<&str> = stat.rsplit_once(')').context("stat")?.1.split_whitespace().collect();
-    Ok(fields.get(11).context("utime")?.parse::<u64>()? + fields.get(12).context("stime")?.parse::<u64>()?)
+    Ok(crate::usage::parent_and_ticks(process.pid()).context("the process has ended")?.1)
 }

@@ -8,6 +8,7 @@
 //!   idle       memory of a node and of a peer that have nothing to do
 //!   abuse      what a normal load and a node notice of floods of connections and calls
 //!   all        all of them, as docs/performance.md states them
+//!   engine     the store against its goals, beside PostgreSQL and etcd, which it starts itself
 //!   churn      thirty devices talk for ten minutes while some are killed and others start
 //! ```
 //!
@@ -18,14 +19,17 @@
 
 mod abuse;
 mod churn;
+mod engine;
 mod failover;
 mod idle;
+mod load;
 mod machine;
 mod queries;
 mod report;
 mod server;
 mod sql;
 mod transfer;
+mod usage;
 
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand, value_parser};
@@ -94,6 +98,9 @@ enum Command {
     All,
     /// Measure missing messages, links and processor time in a pool whose devices are killed and started all the time
     Churn(churn::Settings),
+    /// Measure the replicated store against its goals, beside PostgreSQL and etcd
+    #[command(after_help = engine::EXAMPLES)]
+    Engine(engine::Settings),
 }
 
 #[derive(Args, Debug)]
@@ -131,14 +138,7 @@ impl SqlArgs {
 fn main() -> ExitCode {
     let cli = Cli::parse();
     match run(&cli) {
-        Ok(report) => {
-            if cli.json {
-                println!("{}", report.json());
-            } else {
-                report.print();
-            }
-            ExitCode::SUCCESS
-        }
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("rockpool-bench: {error:#}");
             ExitCode::FAILURE
@@ -146,10 +146,14 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(cli: &Cli) -> Result<Report> {
+fn run(cli: &Cli) -> Result<()> {
     process::binary("rockpool-node")?;
-    process::binary("rockpool")?;
-    let folder = cli.data.clone().unwrap_or_else(|| PathBuf::from("."));
+    let folder = if let Command::Engine(settings) = &cli.command {
+        settings.check(cli.data.as_deref())?
+    } else {
+        process::binary("rockpool")?;
+        cli.data.clone().unwrap_or_else(|| PathBuf::from("."))
+    };
     let place = || format!("{} can't be measured on", folder.display());
     std::fs::create_dir_all(&folder).with_context(place)?;
     let here = tempfile::Builder::new().prefix("rockpool-bench-").tempdir_in(&folder).with_context(place)?;
@@ -172,6 +176,7 @@ fn run(cli: &Cli) -> Result<Report> {
         Command::Failover { rounds } => failover::run(&root.join("failover"), *rounds, &mut report)?,
         Command::Transfer { mib, rounds } => transfer::run(&root.join("transfer"), *mib, *rounds, &mut report)?,
         Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
+        Command::Engine(settings) => return engine::run(&root, settings, report, cli.json),
         Command::Idle => idle::run(&root.join("idle"), &mut report)?,
         Command::Abuse { short } => {
             let settings = if *short { abuse::Settings::SHORT } else { abuse::Settings::FULL };
@@ -196,7 +201,12 @@ fn run(cli: &Cli) -> Result<Report> {
         }
     }
     machine::note_load("load after", &mut report);
-    Ok(report)
+    if cli.json {
+        println!("{}", report.json());
+    } else {
+        report.print();
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -16,15 +16,13 @@ struct Figure {
     note: String,
 }
 
-impl Figure {
-    /// The least, the middle and the largest of the rounds.
-    fn spread(&self) -> (f64, f64, f64) {
-        let mut sorted = self.rounds.clone();
-        sorted.sort_by(f64::total_cmp);
-        match (sorted.first(), sorted.last()) {
-            (Some(least), Some(largest)) => (*least, middle(&sorted), *largest),
-            _ => (0.0, 0.0, 0.0),
-        }
+/// The least, the middle and the largest of some rounds.
+pub(crate) fn spread(rounds: &[f64]) -> (f64, f64, f64) {
+    let mut sorted = rounds.to_vec();
+    sorted.sort_by(f64::total_cmp);
+    match (sorted.first(), sorted.last()) {
+        (Some(least), Some(largest)) => (*least, middle(&sorted), *largest),
+        _ => (0.0, 0.0, 0.0),
     }
 }
 
@@ -92,6 +90,11 @@ impl Report {
         self.facts.push((what.into(), value.into()));
     }
 
+    /// What the figures hold for.
+    pub(crate) fn facts(&self) -> &[(String, String)] {
+        &self.facts
+    }
+
     /// Notes a figure, with one value for each round.
     pub(crate) fn figure(
         &mut self,
@@ -141,7 +144,7 @@ impl Report {
             .figures
             .iter()
             .map(|figure| {
-                let (least, median, largest) = figure.spread();
+                let (least, median, largest) = spread(&figure.rounds);
                 let latency = figure.latency.as_ref().map(|times| {
                     json!({
                         "p50": ms(times, 0.5),
@@ -170,7 +173,7 @@ impl Report {
 }
 
 fn line(figure: &Figure) -> String {
-    let (least, median, largest) = figure.spread();
+    let (least, median, largest) = spread(&figure.rounds);
     let spread = match figure.rounds.len() {
         0 | 1 => String::new(),
         _ => format!("{} .. {}", number(least), number(largest)),
@@ -188,7 +191,8 @@ fn line(figure: &Figure) -> String {
     format!("  {:<38} {:>8} {:<7} {spread:<18} {more}", figure.what, number(median), figure.unit).trim_end().to_string()
 }
 
-fn ms(times: &Histogram<u64>, quantile: f64) -> f64 {
+/// A quantile of microseconds, in milliseconds.
+pub(crate) fn ms(times: &Histogram<u64>, quantile: f64) -> f64 {
     times.value_at_quantile(quantile) as f64 / 1e3
 }
 

@@ -1,20 +1,59 @@
 //! Servers that a measurement talks to: nodes that it started, and another one beside them.
 
+use crate::load::ANSWER_MAX;
 use crate::report::Report;
-use anyhow::Result;
-use rockpool_e2e::sql;
+use anyhow::{Context, Result};
+use futures::SinkExt;
+use rockpool_e2e::{Node, sql};
+use std::cell::Cell;
+use std::io::Cursor;
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 use tokio_postgres::Client;
+use tokio_postgres::error::SqlState;
+
+/// Rows in one COPY, which is one transaction: about a megabyte.
+const COPY_ROWS: i64 = 4_000;
+/// Connections that copy at once: one parses while another's rows are committed.
+const COPY_CONNECTIONS: usize = 3;
+const COPY_RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Rows between two lines of progress.
+const PROGRESS_ROWS: i64 = 125 * COPY_ROWS;
 
 /// Where a connection goes.
+#[derive(Clone)]
 pub(crate) enum Place {
-    /// A node, by its data folder and the port where it speaks PostgreSQL's protocol.
+    /// A server that was started here, by the folder with its `pgpass` and `ca.crt` and the port
+    /// where it speaks PostgreSQL's protocol.
     Node { data: PathBuf, port: u16 },
     /// Any server.
     Url(String),
 }
 
 impl Place {
+    /// Where a node is.
+    pub(crate) fn of(node: &Node) -> Place {
+        Place::Node { data: node.data.clone(), port: node.pg_port }
+    }
+
+    /// Copies the `line` of each number below `rows` into a table with a primary key, in many transactions.
+    pub(crate) async fn copy(&self, table: &str, rows: i64, line: impl Fn(i64) -> String) -> Result<()> {
+        let (next, began) = (Cell::new(0), Instant::now());
+        let copiers = (0..COPY_CONNECTIONS).map(|_| async {
+            let client = self.connect().await?;
+            while next.get() < rows {
+                let first = next.replace(next.get() + COPY_ROWS);
+                let text: String = (first..rows.min(first + COPY_ROWS)).map(&line).collect();
+                copy_part(&client, table, &text).await.with_context(|| format!("filling {table} at row {first}"))?;
+                if first > 0 && first % PROGRESS_ROWS == 0 {
+                    eprintln!("  {table}: {first} of {rows} rows after {} s", began.elapsed().as_secs());
+                }
+            }
+            anyhow::Ok(())
+        });
+        futures::future::try_join_all(copiers).await.map(drop)
+    }
+
     /// A new connection.
     pub(crate) async fn connect(&self) -> Result<Client> {
         match self {
@@ -24,10 +63,36 @@ impl Place {
     }
 }
 
+/// One COPY, tried again while the server is overloaded or changes its leader.
+async fn copy_part(client: &Client, table: &str, text: &str) -> Result<()> {
+    let began = Instant::now();
+    let mut again = false;
+    loop {
+        let copy = async {
+            let mut sink = std::pin::pin!(client.copy_in(&format!("COPY {table} FROM STDIN")).await?);
+            sink.send(Cursor::new(text.to_owned())).await?;
+            sink.finish().await
+        };
+        let Err(error) = tokio::time::timeout(ANSWER_MAX, copy).await.context("the server hangs")? else {
+            return Ok(());
+        };
+        let passes = |code: &SqlState| ["08", "40", "53", "57"].iter().any(|class| code.code().starts_with(class));
+        match error.code() {
+            // The try before, whose outcome was not known, has committed.
+            Some(&SqlState::UNIQUE_VIOLATION) if again => return Ok(()),
+            Some(code) if passes(code) && began.elapsed() < ANSWER_MAX => again = true,
+            _ => return Err(error.into()),
+        }
+        tokio::time::sleep(COPY_RETRY_PAUSE).await;
+    }
+}
+
 /// What a server says of itself that decides how fast it may be.
-const SAID: [&str; 7] = [
+const SAID: [&str; 9] = [
     "fsync",
     "synchronous_commit",
+    "synchronous_standby_names",
+    "max_wal_size",
     "full_page_writes",
     "wal_sync_method",
     "shared_buffers",
@@ -35,8 +100,8 @@ const SAID: [&str; 7] = [
     "default_transaction_isolation",
 ];
 
-/// Notes what the server that is measured beside ours says of itself, and answers with its name.
-pub(crate) async fn introduce(client: &Client, report: &mut Report) -> Result<String> {
+/// A server's version and settings, as it tells them.
+pub(crate) async fn describe(client: &Client) -> Result<String> {
     let version: String = client.query_one("SELECT version()", &[]).await?.get(0);
     let mut said = Vec::new();
     for setting in SAID {
@@ -44,7 +109,13 @@ pub(crate) async fn introduce(client: &Client, report: &mut Report) -> Result<St
             said.push(format!("{setting}={}", row.get::<_, String>(0)));
         }
     }
-    report.fact("against", format!("{version}; {}", said.join(" ")));
+    Ok(format!("{version}; {}", said.join(" ")))
+}
+
+/// Notes what the server that is measured beside ours says of itself, and answers with its name.
+pub(crate) async fn introduce(client: &Client, report: &mut Report) -> Result<String> {
+    let version = describe(client).await?;
+    report.fact("against", &version);
     // "PostgreSQL 15.18 (Debian ...) on x86_64, compiled by ...": the name is enough in headings.
     Ok(version.split_whitespace().take(2).collect::<Vec<_>>().join(" "))
 }

@@ -1,13 +1,10 @@
 //! Statements a second over the PostgreSQL protocol: prepared, every insert a transaction of its own that is durable (on a
 //! majority, where there is one) before it is acknowledged.
 //!
-//! The load is a *closed loop*: each connection sends its next statement when the last one was answered. So the latency is
-//! a statement's own, and a stall delays what would have been sent meanwhile instead of counting it late: percentiles say
-//! nothing of clients that send at a fixed rate (coordinated omission).
-//!
 //! What is compared runs alternately: in each round every system runs each load, and the next round takes the systems in
 //! the opposite order, so that neither drifts with the machine.
 
+use crate::load::{self, Draw, Operation, ROW_BYTES, Run};
 use crate::report::{Report, number};
 use crate::server::{self, Place};
 use anyhow::{Context, Result};
@@ -17,19 +14,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
+use std::time::Duration;
+use tokio_postgres::{Client, Statement};
 
-/// Bytes in the text column of a row.
-const ROW_BYTES: usize = 256;
 /// Rows that point selects draw from.
-const SELECT_ROWS: i64 = 10_000;
-/// Rows in one statement while the table is filled.
-const FILL_ROWS: i64 = 500;
-/// Connections are made and statements prepared before this begins; what runs in it is not counted.
-const WARM_UP: Duration = Duration::from_secs(1);
+pub(crate) const SELECT_ROWS: i64 = 10_000;
 /// The table, so called that nobody else's is taken for it.
-const TABLE: &str = "rockpool_bench";
+pub(crate) const TABLE: &str = "rockpool_bench";
 
 /// How to measure.
 #[derive(Clone, Debug)]
@@ -46,19 +37,22 @@ pub(crate) struct Settings {
     pub against: Option<String>,
 }
 
+/// What each connection does.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Load {
+pub(crate) enum Load {
+    /// Inserts one new row.
     Insert,
-    Select,
+    /// Reads one of the first `rows`.
+    Select { rows: i64 },
 }
 
-const LOADS: [Load; 2] = [Load::Insert, Load::Select];
+const LOADS: [Load; 2] = [Load::Insert, Load::Select { rows: SELECT_ROWS }];
 
 impl Load {
     fn name(self) -> &'static str {
         match self {
             Load::Insert => "single-row insert",
-            Load::Select => "point select",
+            Load::Select { .. } => "point select",
         }
     }
 }
@@ -70,16 +64,9 @@ struct System {
     next_id: Arc<AtomicI64>,
 }
 
-/// What one run gave.
-struct Run {
-    rate: f64,
-    times: Histogram<u64>,
-}
-
 /// Measures inserts and selects with each number of connections, spread over all nodes.
 pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Result<()> {
-    let threads = std::thread::available_parallelism().map_or(1, |cores| (cores.get() / 2).max(1));
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads).enable_all().build()?;
+    let runtime = load::runtime()?;
     if let Some(url) = &settings.against {
         // Before anything is started: a typing error should not cost a minute.
         runtime.block_on(sql::connect_url(url)).context("the server named by --against")?;
@@ -87,24 +74,23 @@ pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Resu
     std::fs::create_dir_all(root)?;
     let cluster = Cluster::start(root, settings.nodes)?;
     let nodes = if settings.nodes == 1 { "1 node".to_string() } else { format!("{} nodes", settings.nodes) };
-    let places = cluster.nodes.iter().map(|node| Place::Node { data: node.data.clone(), port: node.pg_port }).collect();
-    let mut systems = vec![System { name: format!("Rockpool, {nodes}"), places, next_id: Arc::default() }];
+    let places = cluster.nodes.iter().map(Place::of).collect();
+    let mut systems =
+        vec![System { name: format!("Rockpool, {nodes}"), places, next_id: Arc::new(SELECT_ROWS.into()) }];
     if let Some(url) = &settings.against {
         let places = vec![Place::Url(url.clone())];
-        systems.push(System { name: "the other server".into(), places, next_id: Arc::default() });
+        systems.push(System { name: "the other server".into(), places, next_id: Arc::new(SELECT_ROWS.into()) });
     }
-    report.fact(format!("SQL, {nodes}"), conditions(settings, threads));
+    report.fact(format!("SQL, {nodes}"), conditions(settings.rounds, settings.time));
     runtime.block_on(async {
         for system in &mut systems {
             prepare(system, report).await.with_context(|| format!("filling {TABLE} in {}", system.name))?;
         }
         let mut runs: BTreeMap<(usize, Load, usize), Vec<Run>> = BTreeMap::new();
         for round in 0..settings.rounds {
-            let order: Vec<usize> =
-                if round % 2 == 0 { (0..systems.len()).collect() } else { (0..systems.len()).rev().collect() };
             for load in LOADS {
                 for &count in &settings.connections {
-                    for &at in &order {
+                    for at in load::order(round, systems.len()) {
                         let system = &systems[at];
                         let run = measure(system, load, count, settings.time)
                             .await
@@ -137,113 +123,76 @@ pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Resu
     })
 }
 
-fn conditions(settings: &Settings, threads: usize) -> String {
+/// How the load is made, for a report.
+pub(crate) fn conditions(rounds: u32, time: Duration) -> String {
+    let threads = load::threads();
     format!(
         "{} rounds of {} s, each after {} s of warm-up; closed loop from {threads} thread(s); prepared statements; \
-         rows of {ROW_BYTES} bytes, ids rising; selects of random ones of {SELECT_ROWS} rows",
-        settings.rounds,
-        settings.time.as_secs(),
-        WARM_UP.as_secs()
+         rows of {ROW_BYTES} random letters, ids rising; selects of random ones of {SELECT_ROWS} rows",
+        rounds,
+        time.as_secs(),
+        load::warm_up(time).as_secs_f64()
     )
 }
 
 async fn prepare(system: &mut System, report: &mut Report) -> Result<()> {
-    let client = system.places[0].connect().await?;
     if let Place::Url(_) = system.places[0] {
-        system.name = server::introduce(&client, report).await?;
+        system.name = server::introduce(&system.places[0].connect().await?, report).await?;
     }
+    fill(&system.places[0], SELECT_ROWS).await
+}
+
+/// Makes the table anew, with the ids from 0 to `rows`, without it.
+pub(crate) async fn fill(place: &Place, rows: i64) -> Result<()> {
+    let client = place.connect().await?;
     client.batch_execute(&format!("DROP TABLE IF EXISTS {TABLE}")).await?;
     client.batch_execute(&format!("CREATE TABLE {TABLE} (id int8 PRIMARY KEY, body text NOT NULL)")).await?;
-    let body = "x".repeat(ROW_BYTES);
-    for start in (0..SELECT_ROWS).step_by(FILL_ROWS as usize) {
-        let rows: Vec<String> = (start..start + FILL_ROWS).map(|id| format!("({id}, '{body}')")).collect();
-        client.batch_execute(&format!("INSERT INTO {TABLE} VALUES {}", rows.join(","))).await?;
+    place.copy(TABLE, rows, |id| format!("{id}\t{}\n", load::body(id))).await
+}
+
+/// A connection with its prepared statement.
+pub(crate) struct Connection {
+    client: Client,
+    statement: Statement,
+    load: Load,
+    draw: Draw,
+    next_id: Arc<AtomicI64>,
+}
+
+/// Makes `count` connections, to each of `places` in turn. Their inserts take ids from `next_id`.
+pub(crate) async fn connections(
+    places: &[Place],
+    load: Load,
+    count: usize,
+    next_id: &Arc<AtomicI64>,
+) -> Result<Vec<Connection>> {
+    let mut connections = Vec::new();
+    for number in 0..count {
+        let client = places[number % places.len()].connect().await?;
+        let statement = match load {
+            Load::Insert => client.prepare(&format!("INSERT INTO {TABLE} VALUES ($1, $2)")).await?,
+            Load::Select { .. } => client.prepare(&format!("SELECT body FROM {TABLE} WHERE id = $1")).await?,
+        };
+        connections.push(Connection { client, statement, load, draw: Draw(number as u64), next_id: next_id.clone() });
     }
-    system.next_id.store(SELECT_ROWS, Ordering::Relaxed);
-    Ok(())
+    Ok(connections)
+}
+
+impl Operation for Connection {
+    async fn once(&mut self) -> Result<()> {
+        match self.load {
+            Load::Insert => {
+                let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+                self.client.execute(&self.statement, &[&id, &load::body(id)]).await?;
+            }
+            Load::Select { rows } => {
+                self.client.query_one(&self.statement, &[&self.draw.below(rows)]).await?;
+            }
+        }
+        Ok(())
+    }
 }
 
 async fn measure(system: &System, load: Load, count: usize, time: Duration) -> Result<Run> {
-    let mut clients = Vec::new();
-    for number in 0..count {
-        let client = system.places[number % system.places.len()].connect().await?;
-        let statement = match load {
-            Load::Insert => client.prepare(&format!("INSERT INTO {TABLE} VALUES ($1, $2)")).await?,
-            Load::Select => client.prepare(&format!("SELECT body FROM {TABLE} WHERE id = $1")).await?,
-        };
-        clients.push((client, statement));
-    }
-    let start = Instant::now() + WARM_UP;
-    let end = start + time;
-    let mut workers = JoinSet::new();
-    for (number, (client, statement)) in clients.into_iter().enumerate() {
-        let next_id = system.next_id.clone();
-        workers.spawn(async move {
-            let mut times = Histogram::<u64>::new(3)?;
-            let mut done = 0u64;
-            let mut draw = Draw(number as u64);
-            let body = "y".repeat(ROW_BYTES);
-            loop {
-                let began = Instant::now();
-                if began >= end {
-                    return anyhow::Ok((done, times));
-                }
-                match load {
-                    Load::Insert => {
-                        let id = next_id.fetch_add(1, Ordering::Relaxed);
-                        client.execute(&statement, &[&id, &body]).await?;
-                    }
-                    Load::Select => {
-                        let id = draw.below(SELECT_ROWS);
-                        client.query_one(&statement, &[&id]).await?;
-                    }
-                }
-                let ended = Instant::now();
-                // The rate counts what ended within the time; the latencies are of all that began in it, so that one
-                // which hangs over the end is not forgotten.
-                done += u64::from(ended >= start && ended <= end);
-                if began >= start {
-                    times.record((ended - began).as_micros() as u64)?;
-                }
-            }
-        });
-    }
-    let mut times = Histogram::<u64>::new(3)?;
-    let mut done = 0;
-    while let Some(worker) = workers.join_next().await {
-        let (its_done, its_times) = worker??;
-        done += its_done;
-        times.add(its_times)?;
-    }
-    Ok(Run { rate: done as f64 / time.as_secs_f64(), times })
-}
-
-/// Chance that is the same in each run: SplitMix64.
-struct Draw(u64);
-
-impl Draw {
-    fn below(&mut self, bound: i64) -> i64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as i64
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::collections::BTreeSet;
-
-    /// The first version drew from a handful of rows: its multiplier and the number of rows had common factors.
-    #[test]
-    fn selects_draw_from_all_rows() {
-        for connection in 0..64 {
-            let mut draw = Draw(connection);
-            let drawn: BTreeSet<i64> = (0..SELECT_ROWS * 4).map(|_| draw.below(SELECT_ROWS)).collect();
-            assert!(drawn.len() as i64 > SELECT_ROWS * 95 / 100, "connection {connection} drew {} rows", drawn.len());
-            assert!(drawn.iter().all(|id| (0..SELECT_ROWS).contains(id)));
-        }
-    }
+    load::closed_loop(connections(&system.places, load, count, &system.next_id).await?, time, &[]).await
 }

@@ -1,0 +1,176 @@
+//! etcd as a rival: three members on loopback with TLS and client certificates, and the two calls of its API that are needed.
+
+use super::tls;
+use crate::load::{self, ANSWER_MAX, Operation};
+use anyhow::{Context, Result};
+use prost::Message;
+use rockpool_e2e::Process;
+use rockpool_e2e::process::free_port;
+use std::marker::PhantomData;
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::{Duration, Instant};
+use tonic::client::Grpc;
+use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::{Request, Status};
+
+const MEMBERS: usize = 3;
+const POLL: Duration = Duration::from_millis(20);
+/// All that is set besides names and addresses.
+const FLAGS: &str = "--cert-file=server.crt --key-file=server.key --trusted-ca-file=ca.crt --client-cert-auth \
+    --peer-cert-file=server.crt --peer-key-file=server.key --peer-trusted-ca-file=ca.crt --peer-client-cert-auth \
+    --quota-backend-bytes=8000000000 --logger=zap --log-level=error";
+
+/// Its version and how it is run, if it is installed.
+pub(super) fn describe() -> Result<String> {
+    let output = Command::new("etcd").arg("--version").output();
+    let output = output.ok().context("etcd is not installed. Run: sudo apt-get install etcd-server")?;
+    let version = String::from_utf8_lossy(&output.stdout);
+    let version = version.lines().next().unwrap_or_default();
+    Ok(format!("{version}; {MEMBERS} members, asked at the leader, one put at a time on each connection; {FLAGS}"))
+}
+
+/// Running members. They end when this is dropped.
+pub(super) struct Etcd {
+    /// The members.
+    pub processes: Vec<Process>,
+    endpoints: Vec<Endpoint>,
+}
+
+impl Etcd {
+    /// Starts the members in the new `folder`.
+    pub(super) fn start(folder: &Path) -> Result<Etcd> {
+        std::fs::create_dir(folder)?;
+        tls::issue(folder)?;
+        let read = |name| std::fs::read(folder.join(name));
+        let tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(read("ca.crt")?))
+            .identity(Identity::from_pem(read("server.crt")?, read("server.key")?));
+        let url = || anyhow::Ok(format!("https://127.0.0.1:{}", free_port()?));
+        let members = (1..=MEMBERS).map(|number| Ok((format!("member{number}"), url()?, url()?)));
+        let members = members.collect::<Result<Vec<_>>>()?;
+        let all: Vec<String> = members.iter().map(|(name, peers, _)| format!("{name}={peers}")).collect();
+        let mut etcd = Etcd { processes: Vec::new(), endpoints: Vec::new() };
+        for (name, peers, clients) in &members {
+            let mut command = Command::new("etcd");
+            command.current_dir(folder).args(FLAGS.split_whitespace()).arg("--data-dir").arg(folder.join(name));
+            command.args(["--name", name, "--initial-cluster", &all.join(",")]);
+            command.args(["--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers]);
+            command.args(["--listen-client-urls", clients, "--advertise-client-urls", clients]);
+            etcd.processes.push(Process::start("etcd", command, &folder.join(format!("{name}.log")), false)?);
+            etcd.endpoints.push(Endpoint::from_shared(clients.clone())?.tls_config(tls.clone())?);
+        }
+        Ok(etcd)
+    }
+
+    /// The member that leads, as soon as one does.
+    pub(super) async fn leader(&self) -> Result<&Endpoint> {
+        let deadline = Instant::now() + ANSWER_MAX;
+        for endpoint in self.endpoints.iter().cycle().take_while(|_| Instant::now() < deadline) {
+            let leads = async {
+                let mut grpc = Grpc::new(endpoint.connect().await?);
+                let status: StatusResponse = call(&mut grpc, "/etcdserverpb.Maintenance/Status", ()).await?;
+                anyhow::Ok(status.header.is_some_and(|header| header.member_id == status.leader))
+            };
+            if let Ok(Ok(true)) = tokio::time::timeout_at(deadline.into(), leads).await {
+                return Ok(endpoint);
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Err(self.processes[0].complain("no member leads"))
+    }
+
+    /// Makes `count` connections to the leader, which put what an insert would hold.
+    pub(super) async fn connections(&self, count: usize, next_id: &Arc<AtomicI64>) -> Result<Vec<Putter>> {
+        let leader = self.leader().await?;
+        let mut connections = Vec::new();
+        for _ in 0..count {
+            connections.push(Putter { grpc: Grpc::new(leader.connect().await?), next_id: next_id.clone() });
+        }
+        Ok(connections)
+    }
+}
+
+/// A connection that puts new keys.
+pub(super) struct Putter {
+    grpc: Grpc<Channel>,
+    next_id: Arc<AtomicI64>,
+}
+
+impl Operation for Putter {
+    async fn once(&mut self) -> Result<()> {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let put = PutRequest { key: id.to_be_bytes().to_vec(), value: load::body(id).into_bytes() };
+        call(&mut self.grpc, "/etcdserverpb.KV/Put", put).await
+    }
+}
+
+#[derive(Message)]
+struct PutRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    key: Vec<u8>,
+    #[prost(bytes = "vec", tag = "2")]
+    value: Vec<u8>,
+}
+
+#[derive(Message)]
+struct StatusResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<ResponseHeader>,
+    #[prost(uint64, tag = "4")]
+    leader: u64,
+}
+
+#[derive(Message)]
+struct ResponseHeader {
+    #[prost(uint64, tag = "2")]
+    member_id: u64,
+}
+
+async fn call<Q, A>(grpc: &mut Grpc<Channel>, path: &str, question: Q) -> Result<A>
+where
+    Q: Message + 'static,
+    A: Message + Default + 'static,
+{
+    grpc.ready().await?;
+    Ok(grpc.unary(Request::new(question), path.parse()?, Wire::<(Q, A)>(PhantomData)).await?.into_inner())
+}
+
+/// Messages as gRPC carries them.
+struct Wire<T>(PhantomData<T>);
+
+impl<Q: Message + 'static, A: Message + Default + 'static> Codec for Wire<(Q, A)> {
+    type Encode = Q;
+    type Decode = A;
+    type Encoder = Wire<Q>;
+    type Decoder = Wire<A>;
+
+    fn encoder(&mut self) -> Wire<Q> {
+        Wire(PhantomData)
+    }
+
+    fn decoder(&mut self) -> Wire<A> {
+        Wire(PhantomData)
+    }
+}
+
+impl<Q: Message> Encoder for Wire<Q> {
+    type Item = Q;
+    type Error = Status;
+
+    fn encode(&mut self, question: Q, into: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        question.encode(into).map_err(|error| Status::internal(error.to_string()))
+    }
+}
+
+impl<A: Message + Default> Decoder for Wire<A> {
+    type Item = A;
+    type Error = Status;
+
+    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<A>, Status> {
+        A::decode(from).map(Some).map_err(|error| Status::internal(error.to_string()))
+    }
+}

@@ -1,0 +1,82 @@
+//! The replicated store against its goals, beside PostgreSQL and etcd on the same machine in the same minutes.
+//!
+//! ```text
+//!   settings          what can be asked for
+//!   rates             the parts that compare operations a second, and their goals
+//!   recovery          the parts that kill nodes, and their goals
+//!   race              systems take turns at a load, round after round
+//!   postgres, etcd    the rivals, with certificates from `tls`; `pgbench` is the first one's own load
+//!   results, plot     met or missed: JSON, Markdown, SVG
+//! ```
+//!
+//! Each part starts its own servers in its own folder, so that it inherits nothing and its failure costs nothing else.
+
+mod etcd;
+mod pgbench;
+mod plot;
+mod postgres;
+mod race;
+mod rates;
+mod recovery;
+mod results;
+mod settings;
+mod tls;
+
+pub(crate) use settings::{EXAMPLES, Settings};
+
+use crate::report::Report;
+use crate::{load, machine, sql};
+use anyhow::{Context, Result, ensure};
+use race::Stage;
+use results::Results;
+use settings::Part;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Instant;
+
+/// Measures, writes the files and prints the results. `report` describes the machine.
+pub(crate) fn run(root: &Path, settings: &Settings, mut report: Report, json: bool) -> Result<()> {
+    let began = Instant::now();
+    let words: Vec<_> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    report.fact("command", format!("`rockpool-bench {}`", words.join(" ")));
+    report.fact("runs", sql::conditions(settings.rounds, settings.time()));
+    report.fact("Rockpool", "three nodes with default settings; TLS for clients and between nodes");
+    let mut results = Results { report, ..Results::default() };
+    let unwritable = || format!("results can't be written to {}; name another folder by --out", settings.out.display());
+    std::fs::create_dir_all(&settings.out).with_context(unwritable)?;
+    let parts = settings.parts();
+    for (number, (part, name)) in parts.iter().enumerate() {
+        eprintln!("{name} (part {} of {}, {} s so far)", number + 1, parts.len(), began.elapsed().as_secs());
+        let folder = root.join(name);
+        if let Err(error) = measure(*part, &mut Stage { name, folder: &folder, settings, results: &mut results }) {
+            results.fail(name, &error);
+        }
+        rockpool_e2e::process::remove_folder(&folder);
+        results.write(&settings.out).with_context(unwritable)?;
+    }
+    machine::note_load("load after", &mut results.report);
+    results.report.fact("took", format!("{} s", began.elapsed().as_secs()));
+    println!("{}", if json { results.json().to_string() } else { results.markdown() });
+    results.write(&settings.out).with_context(unwritable)?;
+    eprintln!("engine.md, engine.json and the plots are in {}", settings.out.display());
+    ensure!(results.failures.is_empty(), "{} of the measurements failed; the results say why", results.failures.len());
+    Ok(())
+}
+
+fn measure(part: Part, stage: &mut Stage) -> Result<()> {
+    std::fs::create_dir(stage.folder)?;
+    // PostgreSQL may run under another account, which has to pass through the run's folder and the part's.
+    for folder in stage.folder.ancestors().take(2) {
+        std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o711))?;
+    }
+    let runtime = load::runtime()?;
+    match part {
+        Part::Inserts => runtime.block_on(rates::inserts(stage)),
+        Part::Selects => runtime.block_on(rates::selects(stage)),
+        Part::Tpcb => runtime.block_on(rates::tpcb(stage)),
+        Part::SlowSync => runtime.block_on(rates::slow_sync(stage)),
+        Part::Failover => recovery::failover(stage),
+        Part::FiveNodes => runtime.block_on(rates::five_nodes(stage)),
+        Part::Large => runtime.block_on(recovery::large(stage)),
+    }
+}

@@ -1,0 +1,62 @@
+//! Bar charts as SVG: a bar for a median, a whisker from the least to the largest value, a red mark for a goal.
+
+use crate::report::spread;
+
+const WIDTH: f64 = 1000.0;
+const BARS_LEFT: f64 = 290.0;
+const BARS_WIDTH: f64 = 430.0;
+const LINE: f64 = 22.0;
+
+/// One line of a chart.
+pub(super) struct Bar {
+    /// The heading above it, which it shares with its neighbours.
+    pub group: String,
+    /// To its left.
+    pub label: String,
+    /// One a round.
+    pub values: Vec<f64>,
+    /// Where the mark is.
+    pub goal: Option<f64>,
+    /// To its right.
+    pub note: String,
+    /// Blue, and not grey.
+    pub stressed: bool,
+}
+
+/// A chart whose bars share one scale, which begins at zero.
+pub(super) fn bars(title: &str, bars: &[Bar]) -> String {
+    let largest = bars.iter().flat_map(|bar| bar.values.iter().copied().chain(bar.goal)).fold(f64::EPSILON, f64::max);
+    let x = |value: f64| (BARS_LEFT + value / largest * BARS_WIDTH).round();
+    let mut body = text(12.0, 22.0, "font-size='16' font-weight='bold'", title);
+    body += &text(12.0, 44.0, "fill='#555'", "Bars begin at zero. Whisker: least to largest round. Red mark: goal.");
+    let (mut y, mut group) = (50.0, "");
+    for bar in bars {
+        if bar.group != group {
+            group = &bar.group;
+            y += LINE + 8.0;
+            body += &text(12.0, y, "font-weight='bold'", group);
+        }
+        y += LINE;
+        let (least, median, most) = spread(&bar.values);
+        let colour = if bar.stressed { "#3d8fc6" } else { "#b3b9bf" };
+        body += &text(BARS_LEFT - 8.0, y, "text-anchor='end'", &bar.label);
+        body += &format!("<path d='M{BARS_LEFT} {y}H{}' stroke='{colour}' stroke-width='16'/>\n", x(median));
+        if least < most {
+            body += &format!("<path d='M{} {y}m0 -4v8m0 -4H{}m0 -4v8' stroke='#222'/>\n", x(least), x(most));
+        }
+        if let Some(goal) = bar.goal {
+            body += &format!("<path d='M{} {y}m0 -11v22' stroke='#d1242f' stroke-width='2'/>\n", x(goal));
+        }
+        body += &text(BARS_LEFT + BARS_WIDTH + 12.0, y, "", &bar.note);
+    }
+    let height = y + LINE;
+    format!(
+        "<svg xmlns='http://www.w3.org/2000/svg' width='{WIDTH}' height='{height}' viewBox='0 0 {WIDTH} {height}' \
+         font-family='sans-serif' font-size='12'>\n<rect width='100%' height='100%' fill='white'/>\n{body}</svg>\n"
+    )
+}
+
+fn text(x: f64, middle: f64, style: &str, words: &str) -> String {
+    let words = words.replace('&', "&amp;").replace('<', "&lt;");
+    format!("<text x='{x}' y='{}' {style}>{words}</text>\n", middle + 4.0)
+}

@@ -1,0 +1,170 @@
+//! PostgreSQL as a rival: a primary on loopback, alone or with two standbys of which one must have synced each commit.
+//!
+//! It is entered as a node is: TLS, SCRAM, the user `root` and the database `rockpool`, with `ca.crt` and `pgpass` in its
+//! folder. It refuses to run as the system's root, so for root it runs as the account that Debian's package makes.
+
+use super::tls;
+use crate::load::ANSWER_MAX;
+use crate::server::Place;
+use anyhow::{Context, Result, anyhow, bail};
+use rockpool_e2e::process::{free_port, within};
+use rockpool_e2e::{Process, wait_until};
+use std::ffi::OsStr;
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+const INSTALL: &str = "PostgreSQL and pgbench are not installed. Run: sudo apt-get install postgresql";
+const START: Duration = Duration::from_secs(10);
+
+/// One of PostgreSQL's programs, of the newest version that is installed.
+pub(super) fn program(name: &str) -> Result<PathBuf> {
+    let versions = Path::new("/usr/lib/postgresql");
+    let numbers = versions.read_dir().into_iter().flatten();
+    let numbers = numbers.filter_map(|entry| entry.ok()?.file_name().to_str()?.parse::<u32>().ok());
+    let folders = numbers.map(|number| (number, versions.join(format!("{number}/bin"))));
+    let (_, folder) = folders.filter(|(_, folder)| folder.join("postgres").exists()).max().context(INSTALL)?;
+    Ok(folder.join(name))
+}
+
+/// One of PostgreSQL's clients, told where to connect.
+pub(super) fn client(name: &str, place: &Place) -> Result<Command> {
+    let Place::Node { data, port } = place else { bail!("{name} runs only against servers that were started here") };
+    let mut command = Command::new(program(name)?);
+    command.env_clear().env("PGPORT", port.to_string());
+    command.envs([("PGHOST", "localhost"), ("PGHOSTADDR", "127.0.0.1"), ("PGSSLMODE", "verify-full")]);
+    command.envs([("PGUSER", "root"), ("PGDATABASE", "rockpool")]);
+    command.envs([("PGPASSFILE", data.join("pgpass")), ("PGSSLROOTCERT", data.join("ca.crt"))]);
+    Ok(command)
+}
+
+/// Runs a program to its end, with its output in a log in `folder`.
+pub(super) fn finish(command: Command, folder: &Path) -> Result<()> {
+    let name = command.get_program().to_string_lossy().into_owned();
+    let mut process = Process::start(&name, command, &folder.join("set-up.log"), false)?;
+    if process.wait(ANSWER_MAX)?.success() { Ok(()) } else { Err(process.complain("failed")) }
+}
+
+/// The user and the group that the servers run as, if not as we do.
+fn account() -> Result<Option<(u32, u32)>> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(None);
+    }
+    let accounts = std::fs::read_to_string("/etc/passwd")?;
+    let line = accounts.lines().find(|line| line.starts_with("postgres:")).context(INSTALL)?;
+    let mut ids = line.split(':').skip(2).filter_map(|id| id.parse().ok());
+    Ok(Some(ids.next().zip(ids.next()).context("/etc/passwd has no ids for postgres")?))
+}
+
+fn as_server(program: impl AsRef<OsStr>) -> Result<Command> {
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", "/usr/bin:/bin").current_dir("/");
+    if let Some((user, group)) = account()? {
+        command.uid(user).gid(group);
+    }
+    Ok(command)
+}
+
+/// Whether the servers can get to `folder`, or to what there is of it yet.
+pub(super) fn reaches(folder: &Path) -> Result<bool> {
+    let folder = std::path::absolute(folder)?;
+    Ok(as_server("test")?.arg("-x").args(folder.ancestors().find(|folder| folder.exists())).status()?.success())
+}
+
+/// Running servers. They end when this is dropped.
+pub(super) struct Postgres {
+    /// Where the primary is.
+    pub place: Place,
+    /// Each is the parent of a server.
+    pub processes: Vec<Process>,
+    folders: Vec<PathBuf>,
+}
+
+impl Postgres {
+    /// Starts a primary and its `standbys` in the new `folder`, each with `environment`, and waits until they stream.
+    pub(super) fn start(folder: &Path, standbys: usize, environment: &[(String, String)]) -> Result<Postgres> {
+        let folders: Vec<PathBuf> = (0..=standbys).map(|number| folder.join(format!("server{number}"))).collect();
+        initialise(folder, &folders)?;
+        let port = free_port()?;
+        let place = Place::Node { data: folder.to_path_buf(), port };
+        let mut postgres = Postgres { place, processes: Vec::new(), folders };
+        for (number, data) in postgres.folders.iter().enumerate() {
+            let mut settings = settings(if number == 0 { port } else { free_port()? });
+            if number > 0 {
+                std::fs::write(data.join("standby.signal"), "")?;
+                settings += &format!(
+                    "primary_conninfo = 'host=127.0.0.1 port={port} user=root passfile=../pgpass sslmode=verify-full \
+                     sslrootcert=../ca.crt application_name=standby{number}'\n"
+                );
+            } else if standbys > 0 {
+                settings += "synchronous_standby_names = 'ANY 1 (*)'\n";
+            }
+            std::fs::write(data.join("postgresql.auto.conf"), settings)?;
+            // A server that is killed leaves shared memory behind. So a shell is killed in its place, upon which the
+            // server gets the signal for an immediate shutdown.
+            let mut command = as_server("sh")?;
+            command.args(["-c", "setpriv --pdeathsig QUIT \"$@\"; exit", "sh"]).arg(program("postgres")?);
+            command.arg("-D").arg(data).envs(environment.iter().cloned());
+            postgres.processes.push(Process::start("postgres", command, &data.with_extension("log"), false)?);
+            postgres.await_standbys(number).map_err(|error| postgres.processes[number].complain(&error.to_string()))?;
+        }
+        let mut create = client("createdb", &postgres.place)?;
+        create.arg("rockpool");
+        finish(create, folder)?;
+        Ok(postgres)
+    }
+
+    /// Waits until the primary says that `count` standbys are in its quorum, over TLS.
+    fn await_standbys(&self, count: usize) -> Result<()> {
+        let mut ask = client("psql", &self.place)?;
+        ask.args(["-XAtw", "-d", "postgres", "-c"]).arg(
+            "SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) \
+             WHERE ssl AND state = 'streaming' AND sync_state = 'quorum'",
+        );
+        wait_until(&format!("a primary with {count} standbys"), START, || {
+            (ask.output().ok()?.stdout == format!("{count}\n").as_bytes()).then_some(())
+        })
+    }
+}
+
+impl Drop for Postgres {
+    fn drop(&mut self) {
+        self.processes.clear();
+        within(START, || self.folders.iter().all(|data| !data.join("postmaster.pid").exists()).then_some(()));
+    }
+}
+
+/// Makes credentials in `folder`, and the same empty database in each of `servers`.
+fn initialise(folder: &Path, servers: &[PathBuf]) -> Result<()> {
+    std::fs::create_dir(folder)?;
+    tls::issue(folder)?;
+    let mut password = [0; 16];
+    getrandom::fill(&mut password).map_err(|error| anyhow!("no random bytes: {error}"))?;
+    tls::write_private(&folder.join("password"), &hex::encode(password))?;
+    tls::write_private(&folder.join("pgpass"), &format!("*:*:*:root:{}\n", hex::encode(password)))?;
+    if let Some((user, group)) = account()? {
+        for name in ["ca.crt", "server.crt", "server.key", "password", "pgpass", "."] {
+            std::os::unix::fs::chown(folder.join(name), Some(user), Some(group))?;
+        }
+    }
+    let mut initdb = as_server(program("initdb")?)?;
+    initdb.args(["--username=root", "--auth=scram-sha-256", "--locale=C", "--encoding=UTF8", "--no-sync", "--pwfile"]);
+    initdb.arg(folder.join("password")).arg(&servers[0]);
+    finish(initdb, folder)?;
+    for standby in &servers[1..] {
+        let mut copy = as_server("cp")?;
+        copy.arg("-a").arg(&servers[0]).arg(standby);
+        finish(copy, folder)?;
+    }
+    Ok(())
+}
+
+/// Durability is as it comes. All data fits into the buffers, and no checkpoint falls into a run.
+fn settings(port: u16) -> String {
+    format!(
+        "port = {port}\nlisten_addresses = '127.0.0.1'\nunix_socket_directories = ''\nmax_connections = 300\n\
+         ssl = on\nssl_cert_file = '../server.crt'\nssl_key_file = '../server.key'\n\
+         shared_buffers = 512MB\nmax_wal_size = 4GB\nwal_keep_size = 1GB\ncheckpoint_timeout = 1h\n"
+    )
+}

@@ -1,0 +1,105 @@
+//! The parts that kill nodes, and their goals: the leader under load, and nodes that hold many rows.
+
+use super::plot::{self, Bar};
+use super::race::{Heat, Stage, Target, Work};
+use super::rates::CONNECTIONS;
+use super::results::Row;
+use crate::load::{self, ANSWER_MAX, ROW_BYTES};
+use crate::report::number;
+use crate::server::Place;
+use crate::sql::{self, Load, TABLE};
+use crate::{failover, idle, usage};
+use anyhow::{Context, Result, ensure};
+use rockpool_e2e::Cluster;
+use std::time::{Duration, Instant};
+
+const GAP_GOAL_S: f64 = 1.0;
+const MEMORY_GOAL_MIB: f64 = 600.0;
+const RESTART_GOAL_S: f64 = 3.0;
+
+/// Disk that must be free for a row: three copies, with room for logs and compactions.
+const DISK_BYTES_A_ROW: u64 = 1_500;
+/// How often a starting node is asked.
+const POLL: Duration = Duration::from_millis(20);
+
+/// Kills the leader again and again.
+pub(super) fn failover(stage: &mut Stage) -> Result<()> {
+    let kills = failover::measure(stage.folder, stage.settings.kills)?;
+    let what = format!("leader killed {} times", kills.gaps.len());
+    let lost = format!("{what}: lost of {} acknowledged writes", kills.acknowledged);
+    stage.results.rows.push(Row::at_most(format!("{what}: each gap in writes"), kills.gaps.clone(), GAP_GOAL_S, " s"));
+    stage.results.rows.push(Row::at_most(lost, vec![kills.lost.len() as f64], 0.0, ""));
+    let gaps: Vec<String> = kills.gaps.iter().copied().map(number).collect();
+    stage.results.report.fact("gaps", format!("{} s, under {} writers", gaps.join(" "), failover::WRITERS));
+    let bars = kills.gaps.iter().enumerate().map(|(at, gap)| Bar {
+        group: String::new(),
+        label: format!("kill {}", at + 1),
+        values: vec![*gap],
+        goal: Some(GAP_GOAL_S),
+        note: format!("{gap:.2} s"),
+        stressed: true,
+    });
+    let plot = plot::bars("Time without an acknowledged write when the leader is killed", &bars.collect::<Vec<_>>());
+    stage.results.plots.push((stage.name.to_owned(), plot));
+    kills.check()
+}
+
+/// Loads many rows and reads among them, which fills the caches; then kills one node, and then all.
+pub(super) async fn large(stage: &mut Stage<'_>) -> Result<()> {
+    let rows = stage.settings.rows;
+    let disk = rustix::fs::statvfs(stage.folder)?;
+    let [free, needed] = [disk.f_bavail * disk.f_frsize, rows as u64 * DISK_BYTES_A_ROW].map(|bytes| bytes >> 20);
+    ensure!(free >= needed, "{rows} rows need {needed} MiB of disk, and {free} are free. Use --rows or --data");
+    let mut cluster = Cluster::start(stage.folder, 3)?;
+    let began = Instant::now();
+    sql::fill(&Place::of(&cluster.nodes[cluster.leader()?]), rows).await?;
+    let took = number(began.elapsed().as_secs_f64());
+    stage.results.report.fact("loading", format!("{rows} rows of {ROW_BYTES} random letters by COPY in {took} s"));
+
+    let heat = Heat {
+        what: format!("selects of {rows} rows"),
+        work: Work::Sql(Load::Select { rows }),
+        connections: CONNECTIONS,
+        ours: vec![Target::Spread(&cluster)],
+        rivals: Vec::new(),
+    };
+    stage.race("Point selects a second in a large table", &[heat]).await?;
+
+    let mut note = |what: &str, values: Vec<f64>, most, unit| {
+        stage.results.rows.push(Row::at_most(format!("{rows} rows: {what}"), values, most, unit));
+    };
+    let pids = Target::Spread(&cluster).pids();
+    let each = |mib: fn(u32) -> Result<f64>| pids.iter().copied().map(mib).collect::<Result<Vec<_>>>();
+    note("each node's memory, loaded and read", each(idle::resident_mib)?, MEMORY_GOAL_MIB, " MiB");
+    note("each node's memory at its peak", each(usage::peak_mib)?, MEMORY_GOAL_MIB, " MiB");
+    let follower = (cluster.leader()? + 1) % cluster.nodes.len();
+    for (who, nodes) in [("a follower", &[follower][..]), ("all nodes", &[0, 1, 2])] {
+        let took = restart(&mut cluster, nodes, rows - 1).await?.as_secs_f64();
+        eprintln!("  {who}: serving {took:.2} s after kill -9");
+        note(&format!("from kill -9 of {who} to serving"), vec![took], RESTART_GOAL_S, " s");
+    }
+    Ok(())
+}
+
+/// Kills `nodes` and starts them: the time until each has let a client in and shown it the row `id`.
+async fn restart(cluster: &mut Cluster, nodes: &[usize], id: i64) -> Result<Duration> {
+    let killed = Instant::now();
+    nodes.iter().try_for_each(|at| cluster.nodes[*at].kill9())?;
+    nodes.iter().try_for_each(|at| cluster.nodes[*at].start(None))?;
+    let query = format!("SELECT body FROM {TABLE} WHERE id = {id}");
+    for node in nodes.iter().map(|at| &cluster.nodes[*at]) {
+        let row = loop {
+            let read = async { anyhow::Ok(Place::of(node).connect().await?.query_opt(&query, &[]).await?) };
+            match tokio::time::timeout(ANSWER_MAX, read).await.context("a node hangs after its restart")? {
+                Ok(row) => break row,
+                Err(_) if killed.elapsed() < ANSWER_MAX => tokio::time::sleep(POLL).await,
+                Err(error) => {
+                    let process = node.process.as_ref().context("the node was started")?;
+                    return Err(process.complain(&format!("does not serve after its restart: {error:#}")));
+                }
+            }
+        };
+        ensure!(row.map(|row| row.get(0)) == Some(load::body(id)), "the last row is lost after a restart");
+    }
+    Ok(killed.elapsed())
+}

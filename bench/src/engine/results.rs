@@ -1,0 +1,265 @@
+//! What a run has found so far, held against the goals: as JSON, as Markdown, and as files.
+
+use crate::load::Run;
+use crate::report::{Report, ms, number, spread};
+use anyhow::Result;
+use hdrhistogram::Histogram;
+use serde_json::{Value, json};
+use std::path::Path;
+
+/// All rounds of one load on one system.
+pub(super) struct Series {
+    /// The load.
+    pub what: String,
+    /// The system, and where it is asked.
+    pub who: String,
+    /// Operations a second, one for each round.
+    pub rates: Vec<f64>,
+    /// Microseconds that operations took.
+    pub times: Histogram<u64>,
+    /// Transactions that failed.
+    pub failed: u64,
+    processor_us: f64,
+    switches: f64,
+}
+
+impl Series {
+    /// Sums `runs` up.
+    pub(super) fn of(what: &str, who: &str, runs: &[Run]) -> Result<Series> {
+        let mut times = Histogram::new(3)?;
+        runs.iter().try_for_each(|run| times.add(&run.times))?;
+        let sum = |of: fn(&Run) -> u64| runs.iter().map(of).sum::<u64>();
+        let operations = sum(|run| run.operations) as f64;
+        Ok(Series {
+            what: what.to_owned(),
+            who: who.to_owned(),
+            rates: runs.iter().map(|run| run.rate).collect(),
+            times,
+            failed: sum(|run| run.failed),
+            processor_us: sum(|run| run.cost.processor_us) as f64 / operations,
+            switches: sum(|run| run.cost.switches) as f64 / operations,
+        })
+    }
+
+    fn latencies(&self) -> [f64; 4] {
+        [0.5, 0.99, 0.999, 1.0].map(|quantile| ms(&self.times, quantile))
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let mut cells = vec![self.what.clone(), self.who.clone(), told(&self.rates, "")];
+        cells.extend(self.latencies().into_iter().chain([self.processor_us, self.switches]).map(number));
+        cells.push(self.failed.to_string());
+        cells
+    }
+
+    fn json(&self) -> Value {
+        let [p50, p99, p999, max] = self.latencies();
+        json!({
+            "what": self.what,
+            "who": self.who,
+            "per_second": rounds(&self.rates),
+            "latency_ms": { "p50": p50, "p99": p99, "p99.9": p999, "max": max, "samples": self.times.len() },
+            "processor_us_per_operation": self.processor_us,
+            "switches_per_operation": self.switches,
+            "failed": self.failed,
+        })
+    }
+}
+
+/// What a figure should be.
+pub(super) enum Goal {
+    /// Its median at least so many times a rival's, whose rounds are none if it was not measured.
+    Times { least: f64, rival: String, theirs: Vec<f64> },
+    /// Each of its values at most this.
+    AtMost(f64),
+}
+
+/// A row of the table of goals.
+pub(super) struct Row {
+    /// What was measured.
+    pub what: String,
+    /// With a space before it, if it takes one.
+    pub unit: &'static str,
+    /// Our values; none if the measurement failed.
+    pub ours: Vec<f64>,
+    /// What they should be.
+    pub goal: Goal,
+    /// Transactions of ours that failed: any misses the goal.
+    pub failed: u64,
+}
+
+impl Row {
+    /// A row whose values have a bound.
+    pub(super) fn at_most(what: String, ours: Vec<f64>, most: f64, unit: &'static str) -> Row {
+        Row { what, unit, ours, goal: Goal::AtMost(most), failed: 0 }
+    }
+
+    fn ratio(&self) -> Option<f64> {
+        let Goal::Times { theirs, .. } = &self.goal else { return None };
+        (!self.ours.is_empty() && spread(theirs).1 > 0.0).then(|| spread(&self.ours).1 / spread(theirs).1)
+    }
+
+    fn verdict(&self) -> &'static str {
+        let met = match self.goal {
+            Goal::Times { least, .. } => self.ratio().map(|ratio| ratio >= least),
+            Goal::AtMost(most) => (!self.ours.is_empty()).then(|| spread(&self.ours).2 <= most),
+        };
+        match (met, self.failed) {
+            (Some(true), 0) => "met",
+            (None, 0) => "not measured",
+            _ => "missed",
+        }
+    }
+
+    fn goal_and_theirs(&self) -> (String, &[f64]) {
+        match &self.goal {
+            Goal::Times { least, rival, theirs } => (format!(">= {least:.1} x {rival}"), theirs),
+            Goal::AtMost(most) => (format!("<= {most}{}", self.unit), &[]),
+        }
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let (goal, theirs) = self.goal_and_theirs();
+        let failed = if self.failed > 0 { format!(", {} failed", self.failed) } else { String::new() };
+        // Rounded down, so that what misses its goal never reads as the goal.
+        let ratio = self.ratio().map_or("-".into(), |ratio| format!("{:.2}", (ratio * 100.0).floor() / 100.0));
+        let ours = told(&self.ours, self.unit) + &failed;
+        vec![self.what.clone(), goal, ours, told(theirs, self.unit), ratio, self.verdict().into()]
+    }
+
+    fn json(&self) -> Value {
+        let (goal, theirs) = self.goal_and_theirs();
+        json!({
+            "what": self.what,
+            "goal": goal,
+            "unit": self.unit.trim(),
+            "ours": rounds(&self.ours),
+            "rival": rounds(theirs),
+            "ratio": self.ratio(),
+            "failed": self.failed,
+            "verdict": self.verdict(),
+        })
+    }
+}
+
+/// Everything so far.
+#[derive(Default)]
+pub(super) struct Results {
+    /// The machine and the settings.
+    pub report: Report,
+    /// The goals.
+    pub rows: Vec<Row>,
+    /// The loads.
+    pub series: Vec<Series>,
+    /// Names and SVG.
+    pub plots: Vec<(String, String)>,
+    /// What could not be measured, and why.
+    pub failures: Vec<String>,
+}
+
+impl Results {
+    /// Says that something failed, and keeps it for the end.
+    pub(super) fn fail(&mut self, what: &str, error: &anyhow::Error) {
+        eprintln!("  {what} failed: {error:#}");
+        self.failures.push(format!("{what}: {error:#}"));
+    }
+
+    /// All but the plots.
+    pub(super) fn json(&self) -> Value {
+        json!({
+            "facts": self.report.json()["facts"],
+            "goals": self.rows.iter().map(Row::json).collect::<Vec<_>>(),
+            "loads": self.series.iter().map(Series::json).collect::<Vec<_>>(),
+            "failures": self.failures,
+        })
+    }
+
+    /// The same for people; its columns line up in a terminal, too.
+    pub(super) fn markdown(&self) -> String {
+        let mut text = String::new();
+        for (what, value) in self.report.facts() {
+            text += &format!("* {what}: {value}\n");
+        }
+        text += "\nFigures are medians, with the least and the largest in brackets. Processor time (CPU) and context \
+                 switches are for one\noperation, over all of a system's processes and without its clients.\n";
+        let columns =
+            ["load", "system", "per second", "p50 ms", "p99 ms", "p99.9 ms", "max ms", "CPU us", "switches", "failed"];
+        text += &table(&columns, self.series.iter().map(Series::cells).collect());
+        let columns = ["what", "goal", "Rockpool", "rival", "ratio", "verdict"];
+        text += &table(&columns, self.rows.iter().map(Row::cells).collect());
+        for failure in &self.failures {
+            text += &format!("\nFailed:\n\n```text\n{failure}\n```\n");
+        }
+        text
+    }
+
+    /// Writes `engine.json`, `engine.md` and the plots.
+    pub(super) fn write(&self, folder: &Path) -> Result<()> {
+        std::fs::create_dir_all(folder)?;
+        let mut page = self.markdown();
+        for (name, plot) in &self.plots {
+            std::fs::write(folder.join(format!("{name}.svg")), plot)?;
+            page += &format!("\n![{name}]({name}.svg)\n");
+        }
+        std::fs::write(folder.join("engine.md"), page)?;
+        Ok(std::fs::write(folder.join("engine.json"), format!("{:#}\n", self.json()))?)
+    }
+}
+
+fn told(values: &[f64], unit: &str) -> String {
+    let (least, median, largest) = spread(values);
+    match values.len() {
+        0 => "-".into(),
+        1 if median.fract() == 0.0 => format!("{median}{unit}"),
+        1 => format!("{}{unit}", number(median)),
+        _ => format!("{}{unit} ({} .. {})", number(median), number(least), number(largest)),
+    }
+}
+
+fn rounds(values: &[f64]) -> Option<Value> {
+    let (least, median, largest) = spread(values);
+    (!values.is_empty()).then(|| json!({ "median": median, "min": least, "max": largest, "rounds": values }))
+}
+
+/// A table whose first two columns are words and the others figures; nothing, if it has no rows.
+fn table(columns: &[&str], mut rows: Vec<Vec<String>>) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    rows.insert(0, columns.iter().map(ToString::to_string).collect());
+    let mut lines = vec!["|".to_owned(); rows.len()];
+    let mut rule = "|".to_owned();
+    for at in 0..columns.len() {
+        let width = rows.iter().map(|row| row[at].len()).max().unwrap_or(0);
+        for (line, row) in lines.iter_mut().zip(&rows) {
+            *line += &if at < 2 { format!(" {:<width$} |", row[at]) } else { format!(" {:>width$} |", row[at]) };
+        }
+        rule += &format!("-{}{}|", "-".repeat(width), if at < 2 { '-' } else { ':' });
+    }
+    lines.insert(1, rule);
+    format!("\n{}\n", lines.join("\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ratio_is_of_medians_and_needs_both_sides_and_no_failure() {
+        let judged = |ours: &[f64], theirs: &[f64], failed| {
+            let goal = Goal::Times { least: 1.0, rival: "other".into(), theirs: theirs.to_vec() };
+            Row { what: "load".into(), unit: "/s", ours: ours.to_vec(), goal, failed }.cells()[4..].join(" ")
+        };
+        assert_eq!(judged(&[1.0, 1000.0, 1001.0], &[1000.0], 0), "1.00 met");
+        assert_eq!(judged(&[998.0, 999.0, 9000.0], &[1000.0], 0), "0.99 missed");
+        assert_eq!(judged(&[2000.0], &[1000.0], 1), "2.00 missed");
+        assert_eq!(judged(&[2000.0], &[], 0), "- not measured");
+        assert_eq!(judged(&[], &[1000.0], 0), "- not measured");
+    }
+
+    #[test]
+    fn a_bound_holds_for_each_value() {
+        let judged = |gaps: &[f64]| Row::at_most("gap".into(), gaps.to_vec(), 1.0, " s").verdict();
+        assert_eq!([judged(&[0.5, 1.0]), judged(&[0.5, 0.5, 1.1]), judged(&[])], ["met", "missed", "not measured"]);
+    }
+}

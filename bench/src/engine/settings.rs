@@ -1,0 +1,110 @@
+//! What `rockpool-bench engine` can be told.
+
+use super::{etcd, postgres};
+use anyhow::{Result, ensure};
+use clap::{Args, ValueEnum, value_parser};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The end of `--help`.
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  rockpool-bench engine --against etcd,postgres
+      everything: about ten minutes, and 15 GB of disk
+  rockpool-bench engine --against postgres --only inserts,selects --seconds 1 --rounds 1
+      a quick look
+
+The rivals are Debian's packages (sudo apt-get install postgresql etcd-server), started on free
+ports of the loopback and stopped again; servers that run already are left alone. A missed goal is
+no error: the exit status is 1 only if something could not be measured or a write was lost.";
+
+/// Another system.
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Rival {
+    /// Three members
+    Etcd,
+    /// A primary that waits for one of two standbys; for selects, alone
+    Postgres,
+}
+
+/// What is measured on servers of its own, and can fail on its own.
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+pub(super) enum Part {
+    /// Durable single-row inserts
+    Inserts,
+    /// Linearizable point selects
+    Selects,
+    /// pgbench's TPC-B-like transactions
+    Tpcb,
+    /// Inserts with 2 ms added to every sync
+    SlowSync,
+    /// The leader killed under load
+    Failover,
+    /// Inserts on five nodes and on three
+    FiveNodes,
+    /// Memory with many rows, and the time to serve after kill -9
+    Large,
+}
+
+/// How to measure.
+#[derive(Args, Debug)]
+pub(crate) struct Settings {
+    /// Start these and have them do the same in turn [default: none]
+    #[arg(long, value_delimiter = ',', value_name = "RIVALS")]
+    pub(super) against: Vec<Rival>,
+    /// Only these parts [default: all]
+    #[arg(long, value_delimiter = ',', value_name = "PARTS")]
+    only: Vec<Part>,
+    /// How long each run lasts
+    #[arg(long, default_value_t = 2, value_parser = value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+    /// How often each run is repeated
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=1000))]
+    pub(super) rounds: u32,
+    /// How many connections insert and select, one run each
+    #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64], value_parser = value_parser!(u16).range(1..=256))]
+    pub(super) connections: Vec<u16>,
+    /// pgbench's scale: branches of 100,000 accounts
+    #[arg(long, default_value_t = 10, value_parser = value_parser!(i64).range(1..=1000))]
+    pub(super) scale: i64,
+    /// How often the leader is killed
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u32).range(1..=1000))]
+    pub(super) kills: u32,
+    /// How many rows the part `large` loads
+    #[arg(long, default_value_t = 10_000_000, value_parser = value_parser!(i64).range(1..=10_000_000_000))]
+    pub(super) rows: i64,
+    /// Where engine.json, engine.md and the plots are written, after each part
+    #[arg(long, default_value = "target/bench", value_name = "DIR")]
+    pub(super) out: PathBuf,
+}
+
+impl Settings {
+    /// Fails if a rival can't be run, before anything is started. Answers with the folder to measure in.
+    pub(crate) fn check(&self, data: Option<&Path>) -> Result<PathBuf> {
+        if self.against.contains(&Rival::Etcd) {
+            etcd::describe()?;
+        }
+        let folder = data.unwrap_or(Path::new("."));
+        if self.against.contains(&Rival::Postgres) {
+            postgres::program("postgres")?;
+            if !postgres::reaches(folder)? {
+                let why = format!("PostgreSQL does not run as root, and its account can't enter {}", folder.display());
+                ensure!(data.is_none(), "{why}. Name another folder, as in --data /var/tmp");
+                eprintln!("{why}: everything is measured in /var/tmp");
+                return Ok("/var/tmp".into());
+            }
+        }
+        Ok(folder.to_path_buf())
+    }
+
+    /// The parts to measure, with their names.
+    pub(super) fn parts(&self) -> Vec<(Part, String)> {
+        let wanted = Part::value_variants().iter().filter(|part| self.only.is_empty() || self.only.contains(part));
+        wanted.filter_map(|part| Some((*part, part.to_possible_value()?.get_name().to_owned()))).collect()
+    }
+
+    /// How long each run lasts.
+    pub(super) fn time(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+}

@@ -1,0 +1,24 @@
+//! Certificates for the rivals, of the kind that nodes have: ECDSA on P-256, from an authority made for the run.
+
+use anyhow::Result;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+/// Writes `ca.crt`, and `server.crt` with `server.key`, good for both ends of a connection on loopback.
+pub(super) fn issue(folder: &Path) -> Result<()> {
+    let (authority_key, key) = (KeyPair::generate()?, KeyPair::generate()?);
+    let mut authority = CertificateParams::default();
+    authority.distinguished_name.push(DnType::CommonName, "rockpool-bench");
+    authority.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    write_private(&folder.join("ca.crt"), &authority.self_signed(&authority_key)?.pem())?;
+    let server = CertificateParams::new(["localhost".to_owned(), "127.0.0.1".to_owned()])?;
+    write_private(&folder.join("server.crt"), &server.signed_by(&key, &Issuer::new(authority, authority_key))?.pem())?;
+    write_private(&folder.join("server.key"), &key.serialize_pem())
+}
+
+/// Writes a new file that only its owner can read.
+pub(super) fn write_private(path: &Path, text: &str) -> Result<()> {
+    Ok(std::fs::File::options().write(true).create_new(true).mode(0o600).open(path)?.write_all(text.as_bytes())?)
+}

@@ -1,0 +1,107 @@
+//! What running processes have used so far, with all their threads and descendants, as Linux tells it in `/proc`.
+
+use anyhow::{Context, Result};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// `/proc` counts processor time in hundredths of a second, whatever the kernel's own tick.
+const TICK_US: u64 = 10_000;
+/// Processes are at rest when they use at most one tick in this time.
+const REST: Duration = Duration::from_millis(60);
+const REST_WAIT_MAX: Duration = Duration::from_secs(2);
+
+/// What was used between two readings.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Cost {
+    /// In the programs and in the kernel on their behalf.
+    pub processor_us: u64,
+    /// Voluntary or not. Those of a thread that ended between the readings are missing.
+    pub switches: u64,
+}
+
+/// One reading of the counters.
+#[derive(Debug, Default)]
+pub(crate) struct Usage {
+    ticks: BTreeMap<u32, u64>,
+    switches: BTreeMap<u32, u64>,
+}
+
+impl Usage {
+    /// Reads the counters of `roots` and of all that descends from them.
+    pub(crate) fn of(roots: &[u32]) -> Usage {
+        let all: Vec<_> = numbers_in("/proc").filter_map(|pid| Some((pid, parent_and_ticks(pid)?))).collect();
+        let mut usage = Usage::default();
+        let mut next: Vec<_> = all.iter().filter(|(pid, _)| roots.contains(pid)).collect();
+        while let Some((pid, (_, ticks))) = next.pop() {
+            usage.ticks.insert(*pid, *ticks);
+            for thread in numbers_in(&format!("/proc/{pid}/task")) {
+                let status = std::fs::read_to_string(format!("/proc/{pid}/task/{thread}/status")).unwrap_or_default();
+                let kinds = ["voluntary_ctxt_switches", "nonvoluntary_ctxt_switches"];
+                usage.switches.insert(thread, kinds.iter().filter_map(|kind| field(&status, kind)).sum());
+            }
+            next.extend(all.iter().filter(|(_, (parent, _))| parent == pid));
+        }
+        usage
+    }
+
+    /// The same when they have come to rest: what a system has put off is charged to it, and not to the next one.
+    pub(crate) async fn at_rest(roots: &[u32]) -> Usage {
+        let began = Instant::now();
+        let mut before = Usage::of(roots);
+        loop {
+            tokio::time::sleep(REST).await;
+            let now = Usage::of(roots);
+            if now.since(&before).processor_us <= TICK_US || began.elapsed() > REST_WAIT_MAX {
+                return now;
+            }
+            before = now;
+        }
+    }
+
+    /// What was used since an earlier reading.
+    pub(crate) fn since(&self, earlier: &Usage) -> Cost {
+        let grown = |now: &BTreeMap<u32, u64>, then: &BTreeMap<u32, u64>| -> u64 {
+            now.iter().map(|(id, count)| count.saturating_sub(then.get(id).copied().unwrap_or(0))).sum()
+        };
+        Cost {
+            processor_us: grown(&self.ticks, &earlier.ticks) * TICK_US,
+            switches: grown(&self.switches, &earlier.switches),
+        }
+    }
+}
+
+/// The most memory that a process ever had resident.
+pub(crate) fn peak_mib(pid: u32) -> Result<f64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
+    Ok(field(&status, "VmHWM").context("the process has ended")? as f64 / 1024.0)
+}
+
+fn numbers_in(folder: &str) -> impl Iterator<Item = u32> + use<> {
+    std::fs::read_dir(folder).into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+}
+
+/// The parent of a process, and its processor time so far in hundredths of a second.
+pub(crate) fn parent_and_ticks(pid: u32) -> Option<(u32, u64)> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
+    let count = |at: usize| fields.get(at)?.parse::<u64>().ok();
+    Some((fields.get(1)?.parse().ok()?, count(11)? + count(12)?))
+}
+
+fn field(status: &str, name: &str) -> Option<u64> {
+    status.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')?.split_whitespace().next()?.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// PostgreSQL works in children of the process that was started.
+    #[test]
+    fn children_count_and_parents_do_not() {
+        let mut child = std::process::Command::new("cat").stdin(std::process::Stdio::piped()).spawn().unwrap();
+        assert!(Usage::of(&[std::process::id()]).switches.contains_key(&child.id()));
+        assert_eq!(Usage::of(&[child.id()]).ticks.into_keys().collect::<Vec<_>>(), [child.id()]);
+        child.wait().unwrap();
+    }
+}
