@@ -87,6 +87,12 @@ pub struct Timing {
     pub election_ticks_min: usize,
     /// Ticks without a leader before an election are fewer than this.
     pub election_ticks_max: usize,
+    /// Whether reads may rely on leases, and so on no node's clock running a quarter slower than another's.
+    pub leases: bool,
+    /// How long a follower's lease lasts, and so how long one that dies with it may delay a write.
+    pub follower_lease_us: u64,
+    /// After how long a silence followers are told the commit index by a message of its own. Zero: by an append, at once.
+    pub commit_notice_us: u64,
     /// How long a begin waits for an answer before it gives up.
     pub begin_deadline_us: u64,
     /// After how long an unanswered read index is asked for again.
@@ -108,6 +114,9 @@ impl Default for Timing {
             heartbeat_ticks: 2,
             election_ticks_min: 10,
             election_ticks_max: 18,
+            leases: true,
+            follower_lease_us: 10_000,
+            commit_notice_us: 500,
             begin_deadline_us: 5_000_000,
             read_index_retry_us: 100_000,
             commit_deadline_us: 10_000_000,

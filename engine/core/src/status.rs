@@ -113,3 +113,12 @@ pub struct Status {
     /// One entry for each replica on the node.
     pub groups: Vec<GroupStatus>,
 }
+
+/// A begin that was answered beforehand: see [`Node::read_lease`](crate::Node::read_lease).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReadLease {
+    /// It holds for transactions that begin before this time.
+    pub until: rockpool_base::Time,
+    /// What [`Reply::Begun`](crate::Reply::Begun) would say.
+    pub read_timestamp: crate::request::Timestamp,
+}

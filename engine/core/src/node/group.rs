@@ -16,8 +16,9 @@ use crate::output::{Class, Notice, Output, Reply, RetryReason};
 use crate::raft::{Outgoing, Replica, ReplicaReady};
 use crate::request::{CommitRequest, Refusal, Timestamp};
 use crate::state::{ApplyItem, ApplyTask, Done, Effect};
-use crate::status::{GroupStatus, Role};
+use crate::status::{GroupStatus, ReadLease, Role};
 use crate::txn::Window;
+use rockpool_base::Time;
 use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
 use std::collections::VecDeque;
 
@@ -148,10 +149,25 @@ impl Group {
         Ok(Ok(()))
     }
 
+    /// Tells the time, before anything else that happens at it.
+    pub(super) fn set_time(&mut self, now: Time) {
+        self.replica.set_time(now, self.version() >= crate::version::VERSION_2);
+    }
+
+    /// What a transaction may read at without asking anybody.
+    pub(super) fn read_lease(&self) -> Option<ReadLease> {
+        let (until, index) = self.replica.lease()?;
+        let meta = self.meta.as_ref().filter(|meta| meta.applied_index >= index)?;
+        Some(ReadLease { until, read_timestamp: meta.last_commit })
+    }
+
     /// A transaction is to begin.
     pub(super) fn begin(&mut self, context: &mut Context<'_>, request: RequestId) {
         if self.meta.is_none() {
             return context.reply(request, Reply::Refused(Refusal::NoGroup));
+        }
+        if let Some(ReadLease { read_timestamp, .. }) = self.read_lease() {
+            return context.reply(request, Reply::Begun { read_timestamp });
         }
         if self.reads.len() >= context.config.limits.requests_max {
             return context.reply(request, Reply::Retry(RetryReason::Overloaded));

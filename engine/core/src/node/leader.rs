@@ -222,6 +222,7 @@ impl Group {
     /// Answers whoever asked, here or elsewhere.
     pub(super) fn answer(&mut self, context: &mut Context<'_>, origin: Origin, answer: Answer) {
         if origin.node != self.node {
+            self.replica.tell_commit(origin.node);
             let reply = NodeMessage::ForwardReply { boot: origin.boot, id: origin.id, answer };
             context.send(self.id, origin.node, Class::Log, reply);
         } else if origin.boot == context.boot {

@@ -20,8 +20,8 @@ use crate::error::Fatal;
 use crate::input::{Input, RequestId};
 use crate::kv::{LogImage, StateStore};
 use crate::output::{Class, Notice, Output, Reply};
-use crate::request::Refusal;
-use crate::status::Status;
+use crate::request::{Refusal, Timestamp};
+use crate::status::{ReadLease, Status};
 use bytes::Bytes;
 use group::Group;
 use rockpool_base::{Now, Time, mix};
@@ -87,6 +87,7 @@ impl Node {
             let log = logs.iter().find(|log| log.group == group);
             groups.insert(group, open::open_group(&config, group, &store, log)?);
         }
+        groups.values_mut().for_each(|group| group.set_time(now.time));
         let next_tick = now.time.plus_us(config.timing.tick_us);
         Ok(Node {
             config,
@@ -108,6 +109,7 @@ impl Node {
             return Err(fatal.clone());
         }
         self.now = Now { time: now.time.max(self.now.time), wall_ms: now.wall_ms };
+        self.groups.values_mut().for_each(|group| group.set_time(self.now.time));
         let handled = self.advance_time().and_then(|()| self.dispatch(input));
         self.dirty = true;
         if let Err(fatal) = handled {
@@ -131,7 +133,21 @@ impl Node {
 
     /// When to hand in [`Input::Timeout`] at the latest.
     pub fn poll_timeout(&self) -> Option<Time> {
-        Some(if self.fatal.is_some() { Time::default() } else { self.next_tick })
+        let next = self.groups.values().filter_map(|group| group.replica.held_until()).fold(self.next_tick, Time::min);
+        Some(if self.fatal.is_some() { Time::default() } else { next })
+    }
+
+    /// What transactions may begin with, on any thread and without an [`Input::Begin`], while the clock has not reached its
+    /// end. A driver that uses it asks anew each time that it has polled to `None`, and puts the answer in the place of the
+    /// last one *before* any message or reply of these outputs leaves.
+    pub fn read_lease(&self, group: GroupId) -> Option<ReadLease> {
+        self.groups.get(&group).filter(|_| self.fatal.is_none())?.read_lease()
+    }
+
+    /// The last commit that this replica has applied, however far behind that is. A transaction that writes may start there
+    /// without a begin: if it commits, nothing that it read has changed since. Until then, what it saw counts for nothing.
+    pub fn last_commit(&self, group: GroupId) -> Option<Timestamp> {
+        Some(self.groups.get(&group)?.meta.as_ref()?.last_commit)
     }
 
     /// How the node is doing.

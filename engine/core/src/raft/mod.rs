@@ -16,7 +16,9 @@
 //!   function of seed, node and term, so that a seed repeats a run.
 //! * Where the library would panic on what a broken disk or a wiped node makes true, the wrapper looks first and refuses.
 
+mod commit_notice;
 mod convert;
+mod lease;
 mod message;
 mod storage;
 
@@ -30,8 +32,10 @@ use crate::status::{FollowerStatus, Role};
 use ::raft::prelude::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, EntryType, MessageType};
 use ::raft::{ProgressState, RawNode, ReadOnlyOption, StateRole};
 use bytes::Bytes;
+use commit_notice::CommitNotices;
+use lease::Leases;
 use protobuf::Message as _;
-use rockpool_base::mix;
+use rockpool_base::{Time, mix};
 use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
 use std::sync::Arc;
 
@@ -106,6 +110,9 @@ pub(crate) struct Replica {
     seed: u64,
     election_ticks: (usize, usize),
     raw: RawNode<LogStorage>,
+    now: Time,
+    leases: Leases,
+    notices: CommitNotices,
     /// The last ready that changed term or vote, and the last one that is durable.
     vote_ready: u64,
     durable_ready: u64,
@@ -141,6 +148,7 @@ impl Replica {
             pre_vote: true,
             read_only_option: ReadOnlyOption::Safe,
             batch_append: true,
+            skip_bcast_commit: config.timing.commit_notice_us > 0,
             max_uncommitted_size: limits.uncommitted_bytes_max,
             max_committed_size_per_ready: limits.apply_bytes_max,
             ..::raft::Config::default()
@@ -157,6 +165,9 @@ impl Replica {
             seed: config.seed,
             election_ticks: (config.timing.election_ticks_min, config.timing.election_ticks_max),
             raw,
+            now: Time::default(),
+            leases: Leases::new(&config.timing),
+            notices: CommitNotices::new(config.timing.commit_notice_us),
             vote_ready: 0,
             durable_ready: 0,
             last_ready: 0,
@@ -200,25 +211,26 @@ impl Replica {
 
     /// Takes a message of the library's from another node. What can't be right is refused with a sentence.
     pub(crate) fn step(&mut self, from: NodeId, bytes: &[u8]) -> Result<Result<(), String>, Fatal> {
-        let mut message = match message::read(from, self.node, bytes) {
+        let message = match message::read(from, self.node, bytes) {
             Ok(message) => message,
             Err(what) => return Ok(Err(what)),
         };
+        let is_ack = message.get_msg_type() == MessageType::MsgAppendResponse && !message.reject;
+        if is_ack && message.term == self.term().0 && message.index > self.last_index().0 {
+            return Ok(Err(format!("an acknowledgement of entry {}, which was never sent", message.index)));
+        }
+        let Some(mut message) = self.leases.receive(&self.raw.raft, message) else { return Ok(Ok(())) };
         match message.get_msg_type() {
             MessageType::MsgReadIndex if self.role() != Role::Leader => return Ok(Ok(())),
             MessageType::MsgReadIndex => {
                 let asked_in = std::mem::take(&mut message.term);
-                if let Some(answer) = self.read_index_answer(&message, asked_in) {
+                if let Some(mut answer) = self.read_index_answer(&message, asked_in) {
+                    self.leases.grant(&self.raw.raft, &message, &mut answer);
                     self.raw.raft.msgs.push(answer);
                     return Ok(Ok(()));
                 }
             }
             MessageType::MsgSnapshot => return Ok(Err("a snapshot that did not come as a stream".to_owned())),
-            MessageType::MsgAppendResponse
-                if message.term == self.term().0 && !message.reject && message.index > self.last_index().0 =>
-            {
-                return Ok(Err(format!("an acknowledgement of entry {}, which was never sent", message.index)));
-            }
             MessageType::MsgTimeoutNow if self.installing.is_some() => return Ok(Ok(())),
             MessageType::MsgHeartbeat if message.term >= self.term().0 && message.commit > self.last_index().0 => {
                 // The leader has seen this node acknowledge what it no longer has.
@@ -315,8 +327,32 @@ impl Replica {
         Some(self.last_index())
     }
 
+    /// Tells the time, before anything else that happens at it, and whether the cluster's version knows leases.
+    pub(crate) fn set_time(&mut self, now: Time, leases: bool) {
+        self.now = now;
+        self.leases.set_time(now, leases);
+    }
+
+    /// When something is to be sent or stepped, sooner than the next tick.
+    pub(crate) fn held_until(&self) -> Option<Time> {
+        self.leases.poll_timeout().into_iter().chain(self.notices.poll_timeout()).min()
+    }
+
+    /// Until when a state that holds the log up to the index holds all that is committed.
+    pub(crate) fn lease(&self) -> Option<(Time, LogIndex)> {
+        self.leases.current(&self.raw.raft)
+    }
+
+    /// Something goes to that node anyway: the commit index may go along.
+    pub(crate) fn tell_commit(&mut self, to: NodeId) {
+        self.notices.tell(&mut self.raw.raft, to.0);
+    }
+
     /// Asks for a read index. The context must never have been used before.
     pub(crate) fn read_index(&mut self, context: Vec<u8>) {
+        if let (Role::Leader, Some((_, index))) = (self.role(), self.lease()) {
+            return self.raw.raft.read_states.push(::raft::ReadState { index: index.0, request_ctx: context });
+        }
         self.raw.read_index(context);
         let term = self.term();
         let asked = self.raw.raft.msgs.last_mut();
@@ -326,8 +362,8 @@ impl Replica {
         }
     }
 
-    /// Answers a question for a read index at once, where this leader and who asks are a majority. A round of heartbeats
-    /// would find out whether a majority still followed it after the question came up; that it was asked in this term says
+    /// Answers a question for a read index at once, under a lease or where this leader and who asks are a majority.
+    /// A round of heartbeats would find out whether a majority still followed it after the question came up; that it was asked in this term says
     /// so of the asker. It says nothing about questions that came up meanwhile, so these wait for their own rounds.
     fn read_index_answer(
         &self,
@@ -335,8 +371,8 @@ impl Replica {
         asked_in: u64,
     ) -> Option<::raft::prelude::Message> {
         let raft = &self.raw.raft;
-        let both = [self.node.0, question.from].into_iter().collect();
-        if asked_in != raft.term || !raft.commit_to_current_term() || !raft.prs().has_quorum(&both) {
+        let are_majority = || raft.prs().has_quorum(&[self.node.0, question.from].into_iter().collect());
+        if asked_in != raft.term || !raft.commit_to_current_term() || !(self.lease().is_some() || are_majority()) {
             return None;
         }
         let mut answer = ::raft::prelude::Message {
@@ -379,6 +415,13 @@ impl Replica {
 
     /// What the library wants done, if anything.
     pub(crate) fn next_ready(&mut self) -> Result<Option<ReplicaReady>, Fatal> {
+        while let Some(ack) = self.leases.released_ack() {
+            self.step_message(ack)?;
+        }
+        self.raw.raft.msgs.extend(self.leases.released_handover());
+        if !self.raw.has_ready() {
+            self.notices.rest(&mut self.raw.raft, self.now);
+        }
         if !self.raw.has_ready() {
             return self.check_desk().map(|()| None);
         }
@@ -410,6 +453,7 @@ impl Replica {
             batch.truncate_to = Some((index, Term(term)));
             install = Some(index);
             self.installing = Some(index);
+            self.leases.membership_changed();
         }
         let entries = ready.take_entries();
         if !entries.is_empty() {
@@ -445,6 +489,8 @@ impl Replica {
         let term_is_durable = self.vote_ready <= self.durable_ready;
         let bytes_max = self.append_bytes_max;
         for message in messages.into_iter().flat_map(|message| message::cut_append(message, bytes_max)) {
+            let Some(message) = self.leases.send(&self.raw.raft, message) else { continue };
+            self.notices.sent(&message);
             let kind = message.get_msg_type();
             let to = NodeId(message.to);
             let Ok(bytes) = message.write_to_bytes().map(Bytes::from) else { continue };
@@ -455,7 +501,8 @@ impl Replica {
                 }
                 continue;
             }
-            let outgoing = Outgoing { to, class: message::class(kind), bytes };
+            let class = if commit_notice::is_notice(&message) { Class::Log } else { message::class(kind) };
+            let outgoing = Outgoing { to, class, bytes };
             let binds = matches!(
                 kind,
                 MessageType::MsgAppendResponse | MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse
@@ -491,6 +538,7 @@ impl Replica {
             }
         };
         if matches!(kind, ItemKind::Membership(_)) {
+            self.leases.membership_changed();
             let member = self.raw.raft.prs().get(self.node.0).is_some();
             if self.role() == Role::Leader && !member {
                 // The library would go on leading and stumble over its missing progress.

@@ -76,6 +76,23 @@ impl ApplyTask {
         self.group
     }
 
+    /// Runs it if it is short: plain entries of `bytes_max` at most, in one write. Otherwise, or if anything fails, nothing
+    /// has changed and the task is still to be [`run`](Self::run): so `store` may be one that refuses where it would wait.
+    pub fn try_run(&self, store: &dyn StateStore, bytes_max: usize) -> Option<ApplyDone> {
+        let (Work::Entries { versions, items }, group) = (&self.work, self.group) else { return None };
+        if items.iter().map(ApplyItem::size_bytes).sum::<usize>() > bytes_max {
+            return None;
+        }
+        let is_plain = |item: &DecodedItem| !matches!(&item.kind, DecodedKind::Record(it) if needs_own_view(it));
+        let decode = |item: &ApplyItem| decode_item(group, *versions, item.clone()).ok().filter(is_plain);
+        let items = items.iter().map(decode).collect::<Option<_>>()?;
+        let view = store.view().ok()?;
+        let mut step = apply(&*view, group, StateMeta::read(&*view, group).ok()??, items).ok()?;
+        put_meta(&mut step.batch, group, &step.meta);
+        store.write(&step.batch).ok()?;
+        Some(ApplyDone { group, done: Done::Entries { meta: step.meta, effects: step.effects } })
+    }
+
     /// Runs it: plain blocking calls on the store, no other effect. What it fails with stops the node.
     pub fn run(self, store: &dyn StateStore) -> Result<ApplyDone, Fatal> {
         let group = self.group;

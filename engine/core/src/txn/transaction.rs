@@ -76,6 +76,11 @@ impl Transaction {
         self
     }
 
+    /// Up to when it sees commits.
+    pub fn read_timestamp(&self) -> Timestamp {
+        self.read_timestamp
+    }
+
     /// Whether it writes nothing (so far).
     pub fn is_read_only(&self) -> bool {
         self.writes.is_empty()

@@ -3,4 +3,5 @@
 mod bounds;
 mod chaos;
 mod common;
+mod leases;
 mod scripts;

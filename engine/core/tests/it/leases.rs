@@ -1,0 +1,114 @@
+//! Reads without messages: when they are allowed, and that they are never stale.
+
+use crate::common::{GROUP, World};
+use rockpool_engine::{Input, NodeId, Reply, RequestId, Timestamp, Timing, TxnId};
+
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+const N3: NodeId = NodeId(3);
+
+/// Three nodes led by the first. This world's steps are a millisecond long, so followers' leases are longer than usual.
+fn cluster() -> World {
+    let mut world = World::new();
+    world.tune = Box::new(|config| config.timing = Timing { follower_lease_us: 80_000, ..Timing::default() });
+    world.cluster(3);
+    world.advance(500);
+    world
+}
+
+/// What a transaction may read at, at this moment and without asking.
+fn leased(world: &World, node: NodeId) -> Option<Timestamp> {
+    let lease = world.hosts[&node].node.as_ref()?.read_lease(GROUP)?;
+    (world.now_us < lease.until.0).then_some(lease.read_timestamp)
+}
+
+fn lease_follower(world: &mut World, node: NodeId) {
+    // The first question finds out that the leader is near.
+    (0..2).for_each(|_| assert!(world.begin(node).is_ok()));
+    assert!(leased(world, node).is_some());
+}
+
+fn write(world: &mut World, node: NodeId) -> RequestId {
+    let mut transaction = world.transaction(node).unwrap();
+    transaction.put(b"key".to_vec(), b"value".to_vec()).unwrap();
+    let commit = transaction.into_commit(TxnId(u128::from(world.now_us).to_be_bytes()));
+    world.ask(node, |request| Input::Commit { request, commit })
+}
+
+/// Writes, and sees that no lease anywhere hides the write once it is acknowledged; the milliseconds that it took.
+fn write_and_check(world: &mut World, node: NodeId) -> u64 {
+    let (request, begun_us) = (write(world, node), world.now_us);
+    let Some(Reply::Committed { timestamp }) = world.wait(request) else { panic!("it did not commit") };
+    for reader in [N1, N2, N3] {
+        assert!(leased(world, reader).is_none_or(|at| at >= timestamp), "{reader} would read what is overwritten");
+    }
+    (world.now_us - begun_us) / 1_000
+}
+
+#[test]
+fn a_leader_that_is_cut_off_reads_until_its_lease_ends_and_nobody_leads_before_that() {
+    let mut world = cluster();
+    world.isolate(N1);
+    assert!(world.begin(N1).is_ok(), "no message is needed");
+    world.until(400, |world| leased(world, N1).is_none()).expect("the lease ends");
+    let term = |world: &World, node| world.status(node).unwrap().term;
+    assert_eq!([term(&world, N2), term(&world, N3)], [term(&world, N1); 2]);
+    assert!(world.begin(N1).is_err());
+}
+
+#[test]
+fn a_node_that_starts_again_keeps_the_promise_of_its_last_life() {
+    // n3 has long been asking for votes, at moments of its own.
+    for wait_ms in (2_000..2_900).step_by(100) {
+        let mut world = cluster();
+        world.cut_link(N1, N3);
+        world.advance(wait_ms);
+        world.isolate(N1);
+        world.crash(N2, 0, 0);
+        world.restart(N2).unwrap();
+        world.until(5_000, |world| world.leader().is_some_and(|leader| leader != N1)).expect("another leads");
+        assert_eq!(leased(&world, N1), None, "after {wait_ms} ms");
+    }
+}
+
+#[test]
+fn a_write_waits_for_a_follower_that_holds_a_lease_but_no_longer_than_that_lasts() {
+    let mut world = cluster();
+    lease_follower(&mut world, N2);
+    assert!(write_and_check(&mut world, N1) < 20, "a holder that answers delays nothing");
+    world.advance(200);
+    lease_follower(&mut world, N2);
+    world.isolate(N2);
+    assert!((60..100).contains(&write_and_check(&mut world, N1)));
+}
+
+#[test]
+fn followers_get_no_lease_while_there_are_writes() {
+    let mut world = cluster();
+    for _ in 0..5 {
+        write_and_check(&mut world, N1);
+        world.begin(N2).unwrap();
+        assert_eq!(leased(&world, N2), None);
+    }
+}
+
+#[test]
+fn a_hand_over_ends_all_leases_first() {
+    let mut world = cluster();
+    lease_follower(&mut world, N2);
+    world.isolate(N2);
+    world.ask(N1, |request| Input::TransferLeadership { request, group: GROUP, to: Some(N3) });
+    world.advance(2);
+    assert_eq!(leased(&world, N1), None);
+    world.until(200, |world| world.leader() == Some(N3)).expect("promises do not hold a hand-over up");
+    write_and_check(&mut world, N3);
+}
+
+#[test]
+fn followers_learn_of_the_last_commit_long_before_the_next_heartbeat() {
+    let mut world = cluster();
+    for _ in 0..5 {
+        write_and_check(&mut world, N1);
+        assert!(world.settle().unwrap() < 10);
+    }
+}
