@@ -9,7 +9,7 @@
 #[path = "../tests/it/common/authority.rs"]
 mod authority;
 
-use authority::{Authority, server_tls};
+use authority::{Authority, serve_links};
 use hdrhistogram::Histogram;
 use rockpool_runtime::{Class, Engine, EngineError, EngineOptions, GroupId, NodeId};
 use std::collections::BTreeMap;
@@ -17,8 +17,6 @@ use std::io::Write;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use tokio::net::TcpListener;
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::transport::Server;
 
 const GROUP: GroupId = GroupId(1);
 
@@ -31,11 +29,9 @@ async fn start(folder: &Path, size: u64) -> Vec<Engine> {
         let mut options = EngineOptions::new(folder.join(id.to_string()), id);
         options.bootstrap = id == NodeId(1);
         let tls = authority.issue(id);
-        let mut server =
-            Server::builder().tcp_nodelay(true).tls_config(server_tls(&tls)).expect("the certificate was just made");
-        options.transport.tls = Some(tls);
+        options.transport.tls = Some(tls.clone());
         let engine = Engine::open(options).await.expect("the folder is new");
-        tokio::spawn(server.add_service(engine.grpc_service()).serve_with_incoming(TcpListenerStream::new(listener)));
+        tokio::spawn(serve_links(listener, tls, engine.link_acceptor()));
         addresses.insert(id, address.clone());
         engines.push(engine);
         for engine in &engines {

@@ -5,11 +5,12 @@ use crate::error::EngineError;
 use crate::failure::Failure;
 use crate::folder::{Folder, size_bytes};
 use crate::inbox::{Inbox, Refused};
+use crate::machine::Position;
 use crate::open::{self, Stores};
 use crate::options::EngineOptions;
 use crate::past::Past;
 use crate::status::EngineStatus;
-use crate::transport::{Transport, TransportService};
+use crate::transport::{LinkAcceptor, Transport, TransportService};
 use parking_lot::Mutex;
 use rockpool_engine::kv::{StateStore, StoreError};
 use rockpool_engine::{
@@ -29,6 +30,8 @@ use tokio_util::sync::CancellationToken;
 /// How long a shutdown waits for another node to take the leadership, and then for open requests.
 const HAND_OVER_DEADLINE: Duration = Duration::from_secs(3);
 const DRAIN_DEADLINE: Duration = Duration::from_secs(3);
+/// A machine's thread that has not ended a turn for so long hangs in a write.
+const STALL: Duration = Duration::from_secs(5);
 /// How often old versions are collected and the folder is measured.
 const HOUSEKEEPING_PERIOD: Duration = Duration::from_secs(30);
 
@@ -45,7 +48,10 @@ struct Shared {
     failure: Arc<Failure>,
     transport: Arc<Transport>,
     status: watch::Receiver<Arc<EngineStatus>>,
+    position: Arc<Mutex<Position>>,
     next_request: AtomicU64,
+    /// Counts on from a number by chance.
+    next_txn: AtomicU64,
     /// Requests that have not been answered.
     open_requests: AtomicUsize,
     request_ended: Notify,
@@ -70,7 +76,10 @@ impl Engine {
     ) -> Result<Engine, EngineError> {
         let (data_dir, keep_versions) = (options.data_dir.clone(), options.keep_versions);
         let inbox = Arc::new(Inbox::new(options.requests_max));
-        let transport = Transport::new(options.node, options.transport.clone(), inbox.clone());
+        let transport = Transport::new(options.node, options.transport.clone(), inbox.clone()).map_err(|error| {
+            EngineError::Open { folder: data_dir.clone(), why: format!("no thread to call from: {error}") }
+        })?;
+        let first_txn = u64::from_le_bytes(crate::random_bytes()?);
         let opening = tokio::task::spawn_blocking({
             let (inbox, transport) = (inbox.clone(), transport.clone());
             move || {
@@ -96,7 +105,9 @@ impl Engine {
             failure: running.failure,
             transport,
             status: running.status,
+            position: running.position,
             next_request: AtomicU64::new(1),
+            next_txn: AtomicU64::new(first_txn),
             open_requests: AtomicUsize::new(0),
             request_ended: Notify::new(),
             shutting_down: AtomicBool::new(false),
@@ -104,6 +115,8 @@ impl Engine {
             threads: Mutex::new(running.threads),
             folder: Mutex::new(Some(folder.clone())),
         });
+        let watching = watch_for_stalls(shared.position.clone(), shared.inbox.clone());
+        tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
         let weak = Arc::downgrade(&shared);
         let (disk_bytes, stores) = (running.disk_bytes, folder.stores());
         tokio::spawn(async move {
@@ -123,19 +136,39 @@ impl Engine {
 
     /// Begins a transaction that sees everything committed before the call, on whichever node.
     pub async fn begin(&self) -> Result<Transaction, EngineError> {
-        let group = self.shared.group;
+        let (group, lease) = (self.shared.group, self.shared.position.lock().lease);
+        if let Some(lease) = lease.filter(|lease| clock::now().time < lease.until) {
+            return self.transaction_at(lease.read_timestamp);
+        }
         match self.request(|request| Input::Begin { request, group }).await? {
-            Reply::Begun { read_timestamp } => {
-                // Taken after the reply, as the machine asks.
-                let store = self.shared.store.lock().clone().ok_or(EngineError::ShuttingDown)?;
-                let view = store.view().map_err(|error| self.store_failed(&error))?;
-                let transaction =
-                    Transaction::new(view, group, read_timestamp).map_err(|error| self.not_begun(error))?;
-                let failure = self.shared.failure.clone();
-                Ok(transaction.with_alarm(move |error| failure.store("the state", error)))
-            }
+            Reply::Begun { read_timestamp } => self.transaction_at(read_timestamp),
             other => Err(unexpected(other)),
         }
+    }
+
+    /// Begins a transaction that is meant to write, at what this replica has applied if that includes `at_least`: no message,
+    /// no waiting. What it reads may be stale, and counts only once it has committed a write. If it ends any other way, it
+    /// is to be run again from [`Engine::begin`].
+    pub async fn begin_local(&self, at_least: Timestamp) -> Result<Transaction, EngineError> {
+        let last_commit = self.shared.position.lock().last_commit;
+        match last_commit.filter(|last| *last >= at_least) {
+            Some(read_timestamp) => self.transaction_at(read_timestamp),
+            None => self.begin().await,
+        }
+    }
+
+    /// The view is taken after the timestamp was told, as the machine asks.
+    fn transaction_at(&self, read_timestamp: Timestamp) -> Result<Transaction, EngineError> {
+        let shared = &self.shared;
+        if shared.failure.text().is_some() || shared.shutting_down.load(Ordering::SeqCst) {
+            return Err(shared.failure.error());
+        }
+        let store = shared.store.lock().clone().ok_or(EngineError::ShuttingDown)?;
+        let view = store.view().map_err(|error| self.store_failed(&error))?;
+        let transaction =
+            Transaction::new(view, shared.group, read_timestamp).map_err(|error| self.not_begun(error))?;
+        let failure = shared.failure.clone();
+        Ok(transaction.with_alarm(move |error| failure.store("the state", error)))
     }
 
     /// Commits a transaction. Returns its timestamp, or nothing for one that wrote nothing: it saw a consistent picture,
@@ -144,7 +177,7 @@ impl Engine {
         if transaction.is_read_only() {
             return Ok(None);
         }
-        let txn = TxnId(crate::random_bytes()?);
+        let txn = self.new_txn();
         let commit = transaction.into_commit(txn);
         let (group, read_timestamp) = (commit.group, commit.read_timestamp);
         match self.ask(|request| Input::Commit { request, commit }).await? {
@@ -161,6 +194,14 @@ impl Engine {
             None => Err(self.unknown_outcome()),
             Some(other) => Err(unexpected(other)),
         }
+    }
+
+    /// An id that begins with the last commit, so that new outcomes lie together at the end of the store. Two nodes draw the
+    /// same only if their counters meet at the same commit.
+    fn new_txn(&self) -> TxnId {
+        let last_commit = self.shared.position.lock().last_commit.unwrap_or_default();
+        let number = self.shared.next_txn.fetch_add(1, Ordering::Relaxed);
+        TxnId((u128::from(last_commit.0) << 64 | u128::from(number)).to_be_bytes())
     }
 
     fn unknown_outcome(&self) -> EngineError {
@@ -219,9 +260,13 @@ impl Engine {
         self.shared.transport.set_peers(addresses)
     }
 
-    /// The service that takes other nodes' messages, to be mounted on the node's gRPC listener. That listener asks for
-    /// client certificates; the service refuses callers without one. It should turn Nagle's algorithm off and open HTTP/2
-    /// windows of some MiB, or log entries wait for acknowledgements.
+    /// Where the node's listener hands the links of other nodes.
+    pub fn link_acceptor(&self) -> LinkAcceptor {
+        LinkAcceptor(self.shared.transport.clone())
+    }
+
+    /// The service that takes the messages of earlier builds, to be mounted on the node's gRPC listener. That listener asks
+    /// for client certificates; the service refuses callers without one.
     pub fn grpc_service(&self) -> TransportServer<TransportService> {
         TransportService::server(self.shared.transport.clone())
     }
@@ -259,7 +304,7 @@ impl Engine {
         }
         shared.inbox.close();
         shared.stop.cancel();
-        shared.transport.stop().await;
+        shared.transport.cancel();
         let threads = std::mem::take(&mut *shared.threads.lock());
         let store = shared.store.lock().take();
         let failed = self.shared.failure.text().is_some();
@@ -335,6 +380,21 @@ impl Engine {
         let stores = stores.to_vec();
         if let Ok(bytes) = tokio::task::spawn_blocking(move || size_bytes(&stores)).await {
             disk_bytes.store(bytes, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Lets nobody wait for ever for a thread that hangs on the disk. The other nodes have long elected another leader.
+async fn watch_for_stalls(position: Arc<Mutex<Position>>, inbox: Arc<Inbox>) {
+    loop {
+        let before = position.lock().turn;
+        // In steps, so that a pause of the whole process is not taken for one.
+        for _ in 0..2 {
+            tokio::time::sleep(STALL / 2).await;
+        }
+        if position.lock().turn == before && before != Position::default().turn {
+            tracing::error!("a write of the Raft log has hung for seconds; this node serves nothing until it ends");
+            inbox.give_up();
         }
     }
 }

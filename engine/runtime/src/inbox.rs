@@ -2,16 +2,17 @@
 //!
 //! ```text
 //!   disk, apply, flush   answers to what the machine handed out          never refused: the machine bounds them
-//!   other nodes          urgent | log and bulk, by bytes                 the stream waits, so TCP pushes back
+//!   gRPC streams         urgent | log and bulk, by bytes                 the stream waits, so TCP pushes back
 //!   callers              begins, commits, ...                            refused when too many wait
 //! ```
 //!
 //! The machine's thread takes everything at once, urgent messages first: one lock and one wake-up per batch, however
 //! many senders there are.
 
-use crate::clock;
-use parking_lot::{Condvar, Mutex};
-use rockpool_engine::{Class, Input, Reply, RequestId, Time};
+use parking_lot::Mutex;
+use rockpool_engine::{Class, Input, Reply, RequestId, RetryReason};
+use std::collections::HashMap;
+use std::sync::OnceLock;
 use tokio::sync::{Notify, oneshot};
 
 /// Where a request's answer goes.
@@ -20,10 +21,10 @@ pub(crate) type Answer = oneshot::Sender<Reply>;
 /// Bytes of messages from other nodes that may wait, per kind.
 const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
-/// An input, and for requests where the answer goes.
-pub(crate) struct Event {
-    pub(crate) input: Input,
-    pub(crate) answer: Option<(RequestId, Answer)>,
+/// Somebody who waits for a reply.
+struct Caller {
+    answer: Answer,
+    begins: bool,
 }
 
 /// Why something was not taken.
@@ -38,8 +39,8 @@ pub(crate) enum Refused {
 /// The queue in front of the machine.
 pub(crate) struct Inbox {
     queues: Mutex<Queues>,
-    /// The machine's thread sleeps here.
-    wake: Condvar,
+    /// Ends the sleep of the machine's thread.
+    waker: OnceLock<mio::Waker>,
     /// Streams from other nodes wait here for space.
     space: Notify,
     requests_max: usize,
@@ -47,8 +48,9 @@ pub(crate) struct Inbox {
 
 #[derive(Default)]
 struct Queues {
-    urgent: Vec<Event>,
-    others: Vec<Event>,
+    urgent: Vec<Input>,
+    others: Vec<Input>,
+    callers: HashMap<RequestId, Caller>,
     /// Bytes of urgent messages, and of others.
     message_bytes: [usize; 2],
     requests: usize,
@@ -58,13 +60,13 @@ struct Queues {
 
 impl Inbox {
     pub(crate) fn new(requests_max: usize) -> Self {
-        Inbox { queues: Mutex::default(), wake: Condvar::new(), space: Notify::new(), requests_max }
+        Inbox { queues: Mutex::default(), waker: OnceLock::new(), space: Notify::new(), requests_max }
     }
 
     /// An answer to something the machine handed out.
     pub(crate) fn push_answer(&self, input: Input) {
         let mut queues = self.queues.lock();
-        queues.others.push(Event { input, answer: None });
+        queues.others.push(input);
         self.wake(queues);
     }
 
@@ -78,7 +80,8 @@ impl Inbox {
             return Err(Refused::Full);
         }
         queues.requests += 1;
-        queues.others.push(Event { input, answer: Some((request, answer)) });
+        queues.callers.insert(request, Caller { answer, begins: matches!(input, Input::Begin { .. }) });
+        queues.others.push(input);
         self.wake(queues);
         Ok(())
     }
@@ -99,10 +102,9 @@ impl Inbox {
                 if queues.message_bytes[kind] < MESSAGE_BYTES_MAX {
                     for (input, bytes) in inputs {
                         queues.message_bytes[kind] += bytes;
-                        let event = Event { input, answer: None };
                         match class {
-                            Class::Urgent => queues.urgent.push(event),
-                            Class::Log | Class::Bulk => queues.others.push(event),
+                            Class::Urgent => queues.urgent.push(input),
+                            Class::Log | Class::Bulk => queues.others.push(input),
                         }
                     }
                     self.wake(queues);
@@ -113,32 +115,46 @@ impl Inbox {
         }
     }
 
-    fn wake(&self, queues: parking_lot::MutexGuard<'_, Queues>) {
-        let sleeping = queues.sleeping;
-        drop(queues);
-        if sleeping {
-            self.wake.notify_one();
+    /// Hands replies to those who still wait for them.
+    pub(crate) fn reply(&self, replies: &mut Vec<(RequestId, Reply)>) {
+        for (request, reply) in replies.drain(..) {
+            let caller = self.queues.lock().callers.remove(&request);
+            let _ = caller.map(|caller| caller.answer.send(reply));
         }
     }
 
-    /// Moves everything that waits into `events`, urgent messages first; sleeps until there is something, or until
-    /// `deadline`. False once the inbox is closed.
-    pub(crate) fn take(&self, deadline: Option<Time>, events: &mut Vec<Event>) -> bool {
-        let mut queues = self.queues.lock();
-        while queues.urgent.is_empty() && queues.others.is_empty() && !queues.closed {
-            queues.sleeping = true;
-            let late = match deadline {
-                Some(deadline) => self.wake.wait_for(&mut queues, clock::until(deadline)).timed_out(),
-                None => {
-                    self.wake.wait(&mut queues);
-                    false
-                }
-            };
-            queues.sleeping = false;
-            if late {
-                break;
-            }
+    /// The machine's thread is stuck, and its deadlines with it: everybody hears what they would have brought.
+    pub(crate) fn give_up(&self) {
+        for (_, Caller { answer, begins }) in self.queues.lock().callers.drain() {
+            let _ = answer.send(if begins { Reply::Retry(RetryReason::NoLeader) } else { Reply::Unknown });
         }
+    }
+
+    /// Says how the machine's thread is woken, before it first sleeps.
+    pub(crate) fn set_waker(&self, waker: mio::Waker) {
+        self.waker.get_or_init(|| waker);
+    }
+
+    fn wake(&self, mut queues: parking_lot::MutexGuard<'_, Queues>) {
+        let sleeping = std::mem::take(&mut queues.sleeping);
+        drop(queues);
+        if sleeping && let Some(waker) = self.waker.get() {
+            // If this fails, the next tick wakes it.
+            let _ = waker.wake();
+        }
+    }
+
+    /// Whether nothing waits. If so, whatever comes before the next [`Inbox::take`] uses the waker.
+    pub(crate) fn may_sleep(&self) -> bool {
+        let mut queues = self.queues.lock();
+        queues.sleeping = queues.urgent.is_empty() && queues.others.is_empty() && !queues.closed;
+        queues.sleeping
+    }
+
+    /// Moves everything that waits into `events`, urgent messages first. False once the inbox is closed.
+    pub(crate) fn take(&self, events: &mut Vec<Input>) -> bool {
+        let mut queues = self.queues.lock();
+        queues.sleeping = false;
         events.append(&mut queues.urgent);
         events.append(&mut queues.others);
         let was_full = queues.message_bytes.iter().any(|bytes| *bytes >= MESSAGE_BYTES_MAX);
@@ -158,8 +174,8 @@ impl Inbox {
         queues.closed = true;
         queues.urgent.clear();
         queues.others.clear();
-        drop(queues);
-        self.wake.notify_one();
+        queues.callers.clear();
+        self.wake(queues);
         self.space.notify_waiters();
     }
 }
@@ -184,16 +200,16 @@ mod tests {
         });
         inbox.push_messages(Class::Urgent, vec![message(7)]).await.unwrap();
         let mut events = Vec::new();
-        assert!(inbox.take(None, &mut events));
-        let sizes = |events: &[Event]| -> Vec<_> { events.iter().map(|event| event.input.to_string()).collect() };
+        assert!(inbox.take(&mut events));
+        let sizes = |events: &[Input]| -> Vec<_> { events.iter().map(Input::to_string).collect() };
         assert_eq!(sizes(&events)[0], "message from n2 7 bytes");
         waiting.await.unwrap().unwrap();
         events.clear();
         // The waiting frame either made it into the first take or is here now.
         inbox.push_answer(Input::Timeout);
-        assert!(inbox.take(None, &mut events));
+        assert!(inbox.take(&mut events));
         inbox.close();
-        assert!(!inbox.take(None, &mut events));
+        assert!(!inbox.take(&mut events));
         assert_eq!(inbox.push_messages(Class::Log, vec![message(1)]).await, Err(Refused::Closed));
     }
 

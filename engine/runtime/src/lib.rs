@@ -1,17 +1,15 @@
 //! Drives the engine's machine in production.
 //!
 //! ```text
-//!   callers ---begin, commit---> Inbox ---> machine thread ---Persist---> disk thread ---+
-//!   other nodes ---streams----->   ^            |  |  |-------Apply-----> apply thread --+--- answers
-//!                                  |            |  |                         | Flush     |
-//!                                  |            |  |                      flush thread --+
-//!                                  +------------|--|-------------------------------------+
-//!                    other nodes <---Send-------+  +---Reply---> callers
+//!   callers ──requests──► Inbox ──► machine's thread ◄──links──► other nodes
+//!      ▲                    ▲        │  │  small writes of the log and small applies: itself
+//!      └──replies, lease────│────────┘  ▼
+//!                           └──── disk, apply and flush threads: what is large, slow or has failed
 //! ```
 //!
-//! One thread owns the machine ([`rockpool_engine::Node`]) and nothing else touches it. Three threads wait for disks. Tokio
-//! carries the streams and the callers. None of them decides anything: what to send, write, apply and answer comes out of
-//! the machine, and what happened goes in.
+//! One thread owns the machine ([`rockpool_engine::Node`]) and the sockets to the other nodes. Three threads wait for disks
+//! where that takes long. Tokio carries the callers. None of them decides anything: what to send, write, apply and answer
+//! comes out of the machine, and what happened goes in.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), rockpool_runtime::EngineError> {
@@ -36,6 +34,7 @@ mod error;
 mod failure;
 mod folder;
 mod inbox;
+mod inline;
 mod machine;
 mod open;
 mod options;
@@ -57,7 +56,7 @@ pub use rockpool_engine::{
 pub use rockpool_proto::engine::v1::transport_server::TransportServer;
 pub use rockpool_rocks::StateOptions;
 pub use status::{EngineStatus, PeerStatus, WriteCounts};
-pub use transport::{TlsOptions, TransportOptions, TransportService};
+pub use transport::{LINK_PROTOCOL, LinkAcceptor, TlsOptions, TransportOptions, TransportService};
 
 /// Bytes that nobody can guess, from the operating system.
 pub(crate) fn random_bytes<const N: usize>() -> Result<[u8; N], EngineError> {

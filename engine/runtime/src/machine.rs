@@ -1,16 +1,26 @@
-//! The machine's thread: takes inputs, hands outputs to whoever carries them out, decides nothing.
+//! The machine's thread: takes everything that is ready, steps the machine, carries out what follows, decides nothing.
+//!
+//! ```text
+//!   sleep ─► read links, take inbox ─► step ─► apply ─► say where reads stand ─► write links ─► reply ─► write log ─┐
+//!     ▲                                  ▲───────┘                                                                  │
+//!     └─────────────────────────────────────────────────────────────────────────────────────────────────────────────┘
+//! ```
+//!
+//! A leader's entries leave before its own sync, and whatever arrives during a sync is one batch of the next turn.
 
 use crate::clock;
 use crate::failure::Failure;
-use crate::inbox::{Answer, Event, Inbox};
+use crate::inbox::Inbox;
+use crate::inline::{LogWriter, StateWriter};
 use crate::status::{EngineStatus, WriteStats};
-use crate::transport::Transport;
-use crate::workers::{PersistWork, StateWork};
-use rockpool_engine::{Fatal, Input, Node, NodeId, Notice, Now, Output, RequestId, Time};
-use std::collections::{BTreeSet, HashMap};
+use crate::transport::{Links, Transport};
+use parking_lot::Mutex;
+use rockpool_engine::{
+    Class, Config, Fatal, Input, Node, NodeId, Notice, Now, Output, ReadLease, Reply, RequestId, Time, Timestamp,
+};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::Sender;
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// A published status is not renewed sooner than this, but for a change of leader or members.
@@ -20,15 +30,23 @@ const STATUS_PERIOD_US: u64 = 100_000;
 pub(crate) struct Machine {
     pub(crate) node: Node,
     pub(crate) inbox: Arc<Inbox>,
-    pub(crate) disk: Sender<PersistWork>,
-    pub(crate) state: Sender<StateWork>,
+    pub(crate) log: LogWriter,
+    pub(crate) state: StateWriter,
+    pub(crate) links: Links,
     pub(crate) transport: Arc<Transport>,
     pub(crate) board: StatusBoard,
     pub(crate) failure: Arc<Failure>,
-    /// Callers that wait.
-    pub(crate) waiting: HashMap<RequestId, Answer>,
-    /// Nodes whose queue was found full since the last look.
-    pub(crate) unreachable: BTreeSet<NodeId>,
+    pub(crate) position: Arc<Mutex<Position>>,
+    /// Messages of this turn, which may not leave before the position is told.
+    pub(crate) sends: Vec<(NodeId, Class, bytes::Bytes)>,
+}
+
+/// Where the replica stood at the end of its last turn: what transactions can start from without waking it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Position {
+    pub(crate) turn: Time,
+    pub(crate) lease: Option<ReadLease>,
+    pub(crate) last_commit: Option<Timestamp>,
 }
 
 /// Where the status is published, and what it is made of besides the machine's own.
@@ -44,73 +62,74 @@ pub(crate) struct StatusBoard {
 impl Machine {
     /// Runs until the inbox is closed or the machine can't go on. Dropping the machine ends the workers.
     pub(crate) fn run(mut self) {
-        if let Err(error) = self.turn() {
+        if let Err(error) = self.turns() {
             self.failure.fatal(&error);
         }
+        *self.position.lock() = Position::default();
         self.publish();
     }
 
-    fn turn(&mut self) -> Result<(), Fatal> {
-        let mut events: Vec<Event> = Vec::new();
-        self.drain();
-        self.publish();
-        loop {
-            let timeout = self.node.poll_timeout();
-            let deadline = if self.unreachable.is_empty() {
-                timeout.into_iter().chain(self.board.due).min()
-            } else {
-                Some(Time::default())
-            };
-            if !self.inbox.take(deadline, &mut events) {
-                return Ok(());
-            }
+    fn turns(&mut self) -> Result<(), Fatal> {
+        let (mut inputs, mut replies) = (Vec::new(), Vec::new());
+        self.board.urgent = true;
+        while self.inbox.take(&mut inputs) {
+            self.links.receive(&mut inputs);
+            // Leases count on the time being read after what it is handed in with.
             let now = clock::now();
-            // All that waited goes in before anything is polled: one round to the disk and to each follower for all of it.
-            for Event { input, answer } in events.drain(..) {
-                if let Some((request, answer)) = answer {
-                    self.waiting.insert(request, answer);
-                }
-                self.handle(now, input)?;
-            }
-            while let Some(node) = self.unreachable.pop_first() {
-                self.handle(now, Input::Unreachable { node })?;
-            }
             if self.node.poll_timeout().is_some_and(|timeout| timeout <= now.time) {
-                self.handle(now, Input::Timeout)?;
+                inputs.push(Input::Timeout);
             }
-            self.drain();
+            for input in &inputs {
+                match input {
+                    Input::Persisted { seq } => self.log.persisted(*seq),
+                    Input::Applied(_) => self.state.applied(),
+                    _ => {}
+                }
+            }
+            self.step(now, &mut inputs, &mut replies)?;
+            let group = Config::FIRST_GROUP;
+            let (lease, last_commit) = (self.node.read_lease(group), self.node.last_commit(group));
+            *self.position.lock() = Position { turn: now.time, lease, last_commit };
             if self.board.urgent || self.board.due.is_some_and(|due| due <= now.time) {
                 self.publish();
             }
+            for (to, class, bytes) in self.sends.drain(..) {
+                if !self.transport.send(to, class, bytes) {
+                    inputs.push(Input::Unreachable { node: to });
+                }
+            }
+            self.links.flush(now.time, &mut inputs);
+            self.inbox.reply(&mut replies);
+            inputs.extend(self.log.write());
+            let deadline = self.node.poll_timeout().into_iter().chain(self.board.due).min();
+            let sleeps = inputs.is_empty() && self.inbox.may_sleep();
+            self.links.wait(if sleeps { deadline.map(clock::until) } else { Some(Duration::ZERO) });
         }
+        Ok(())
     }
 
-    fn handle(&mut self, now: Now, input: Input) -> Result<(), Fatal> {
-        tracing::trace!(%input);
-        self.board.due.get_or_insert(now.time.plus_us(STATUS_PERIOD_US));
-        self.node.handle_input(now, input)
-    }
-
-    fn drain(&mut self) {
-        while let Some(output) = self.node.poll_output() {
-            tracing::trace!(%output);
-            match output {
-                Output::Send { to, class, bytes } => {
-                    if !self.transport.send(to, class, bytes) {
-                        self.unreachable.insert(to);
-                    }
+    /// Hands all inputs in before anything is polled: one round to the disk and to each follower for all of them. Then again
+    /// with what could be applied at once.
+    fn step(&mut self, now: Now, inputs: &mut Vec<Input>, replies: &mut Vec<(RequestId, Reply)>) -> Result<(), Fatal> {
+        loop {
+            for input in inputs.drain(..) {
+                tracing::trace!(%input);
+                self.board.due.get_or_insert(now.time.plus_us(STATUS_PERIOD_US));
+                self.node.handle_input(now, input)?;
+            }
+            while let Some(output) = self.node.poll_output() {
+                tracing::trace!(%output);
+                match output {
+                    Output::Send { to, class, bytes } => self.sends.push((to, class, bytes)),
+                    Output::Persist { seq, batches } => self.log.gather(seq, batches),
+                    Output::Apply(task) => inputs.extend(self.state.apply(task)),
+                    Output::Flush { group } => self.state.flush(group),
+                    Output::Reply { request, reply } => replies.push((request, reply)),
+                    Output::Notice(notice) => self.notice(notice),
                 }
-                // A worker that is gone has said why: the inbox is closed, and the next turn ends.
-                Output::Persist { seq, batches } => drop(self.disk.send(PersistWork { seq, batches })),
-                Output::Apply(task) => drop(self.state.send(StateWork::Apply(task))),
-                Output::Flush { group } => drop(self.state.send(StateWork::Flush(group))),
-                Output::Reply { request, reply } => {
-                    if let Some(answer) = self.waiting.remove(&request) {
-                        // Who no longer waits is not told.
-                        let _ = answer.send(reply);
-                    }
-                }
-                Output::Notice(notice) => self.notice(notice),
+            }
+            if inputs.is_empty() {
+                return Ok(());
             }
         }
     }

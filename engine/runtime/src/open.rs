@@ -5,15 +5,17 @@ use crate::error::EngineError;
 use crate::failure::{Failure, describe};
 use crate::folder::{Folder, size_bytes};
 use crate::inbox::Inbox;
-use crate::machine::{Machine, StatusBoard};
+use crate::inline::{LogWriter, SharedLog, StateWriter};
+use crate::machine::{Machine, Position, StatusBoard};
 use crate::options::EngineOptions;
 use crate::status::{EngineStatus, WriteStats};
-use crate::transport::Transport;
+use crate::transport::{Links, Transport};
 use crate::workers;
+use parking_lot::Mutex;
 use rockpool_engine::kv::{LogStore, StateStore};
 use rockpool_engine::{Fatal, Node};
 use rockpool_rocks::{RocksLog, RocksState};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
@@ -22,6 +24,8 @@ use tokio::sync::watch;
 /// Where a node keeps what it may not forget.
 pub(crate) struct Stores {
     pub(crate) state: Arc<dyn StateStore>,
+    /// The same state, refusing where it would wait for the disk; if it can do that.
+    pub(crate) prompt: Option<Arc<dyn StateStore>>,
     pub(crate) log: Box<dyn LogStore>,
 }
 
@@ -29,6 +33,7 @@ pub(crate) struct Stores {
 pub(crate) struct Running {
     pub(crate) failure: Arc<Failure>,
     pub(crate) status: watch::Receiver<Arc<EngineStatus>>,
+    pub(crate) position: Arc<Mutex<Position>>,
     pub(crate) threads: Vec<JoinHandle<()>>,
     pub(crate) disk_bytes: Arc<AtomicU64>,
     pub(crate) state: Arc<dyn StateStore>,
@@ -42,7 +47,7 @@ pub(crate) fn stores(folder: &Folder, options: &EngineOptions) -> Result<Stores,
     };
     let state = RocksState::open(&folder.state(), options.state).map_err(|error| fail("the state", error))?;
     let log = RocksLog::open(&folder.log()).map_err(|error| fail("the Raft log", error))?;
-    Ok(Stores { state: Arc::new(state), log: Box::new(log) })
+    Ok(Stores { prompt: Some(state.without_waiting()), state: Arc::new(state), log: Box::new(log) })
 }
 
 /// Starts the machine on its stores, and its threads.
@@ -54,7 +59,7 @@ pub(crate) fn start(
     transport: &Arc<Transport>,
 ) -> Result<Running, EngineError> {
     let fail = |why: String| EngineError::Open { folder: folder.path().to_owned(), why };
-    let Stores { state: store, mut log } = stores;
+    let Stores { state: store, prompt, mut log } = stores;
     let images = log.load().map_err(|error| fail(describe(folder.path(), "the Raft log", &error)))?;
     let failure = Arc::new(Failure::new(folder.path().to_owned(), inbox.clone()));
     let seed = u64::from_le_bytes(crate::random_bytes()?);
@@ -85,22 +90,26 @@ pub(crate) fn start(
     let (disk, persist_work) = mpsc::channel();
     let (state, state_work) = mpsc::channel();
     let (flushes, flush_work) = mpsc::channel();
+    let (links, waker) = Links::new(transport.clone()).map_err(|error| fail(format!("no way to wait: {error}")))?;
+    inbox.set_waker(waker);
+    let (log, position) = (SharedLog::new(log), Arc::<Mutex<Position>>::default());
     let machine = Machine {
         node,
         inbox: inbox.clone(),
-        disk,
-        state,
+        log: LogWriter::new(log.clone(), disk, log_writes.clone()),
+        state: StateWriter::new(prompt, state),
+        links,
         transport: transport.clone(),
         board,
         failure: failure.clone(),
-        waiting: HashMap::new(),
-        unreachable: BTreeSet::new(),
+        position: position.clone(),
+        sends: Vec::new(),
     };
     let mut threads = Threads { folder, failure: &failure, handles: Vec::new() };
     threads.spawn("engine-machine", move || machine.run())?;
     threads.spawn("engine-disk", {
         let (inbox, failure) = (inbox.clone(), failure.clone());
-        move || workers::persist(log, persist_work, inbox, failure, log_writes)
+        move || workers::persist(Box::new(log), persist_work, inbox, failure, log_writes)
     })?;
     threads.spawn("engine-apply", {
         let (store, inbox, failure) = (store.clone(), inbox.clone(), failure.clone());
@@ -111,7 +120,7 @@ pub(crate) fn start(
         move || workers::flush(store, flush_work, inbox, failure)
     })?;
     let threads = threads.handles;
-    Ok(Running { failure, status, threads, disk_bytes, state: store })
+    Ok(Running { failure, status, position, threads, disk_bytes, state: store })
 }
 
 struct Threads<'a> {

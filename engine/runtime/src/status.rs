@@ -44,7 +44,7 @@ impl EngineStatus {
 pub struct PeerStatus {
     /// Where it listens.
     pub address: String,
-    /// Whether messages get through (on the stream for urgent ones).
+    /// Whether messages get through.
     pub connected: bool,
     /// Messages dropped because a queue was full or there was no connection.
     pub messages_dropped: u64,

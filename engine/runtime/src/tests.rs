@@ -15,7 +15,7 @@ async fn open(
     log: impl LogStore + 'static,
 ) -> Result<Engine, EngineError> {
     let options = EngineOptions { bootstrap: true, ..EngineOptions::new(folder.to_owned(), NodeId(1)) };
-    Engine::open_on(options, |_, _| Ok(Stores { state: Arc::new(state), log: Box::new(log) })).await
+    Engine::open_on(options, |_, _| Ok(Stores { prompt: None, state: Arc::new(state), log: Box::new(log) })).await
 }
 
 async fn write_until_failure(engine: &Engine) -> EngineError {

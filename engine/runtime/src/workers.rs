@@ -27,7 +27,7 @@ pub(crate) struct PersistWork {
 }
 
 impl PersistWork {
-    fn entry_bytes(&self) -> usize {
+    pub(crate) fn entry_bytes(&self) -> usize {
         self.batches.iter().flat_map(|batch| &batch.entries).map(|entry| entry.data.len()).sum()
     }
 }

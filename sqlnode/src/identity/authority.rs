@@ -251,7 +251,7 @@ impl NodeTls {
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_client_cert_verifier(verifier).with_single_cert(chain, key))
             .map_err(tls_error)?;
-        config.alpn_protocols.push(b"h2".to_vec());
+        config.alpn_protocols = vec![rockpool_runtime::LINK_PROTOCOL.to_vec(), b"h2".to_vec()];
         Ok(config)
     }
 

@@ -1,7 +1,7 @@
 //! The gRPC listener: one port for devices and nodes, TLS always, client certificates for nodes.
 //!
 //! ```text
-//!   Door ──> TLS ──┬── a node's certificate ──> many streams, no deadlines
+//!   Door ──> TLS ──┬── a node's certificate ──> the engine's link; or many streams, no deadlines
 //!                  └── none ──> Guest           some streams, deadlines, one bound on unfinished requests
 //! ```
 //!
@@ -24,6 +24,7 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use rockpool_proto::NodeId;
+use rockpool_runtime::{LINK_PROTOCOL, LinkAcceptor};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -113,6 +114,7 @@ pub struct GrpcServer {
     door: Arc<Door>,
     ledger: Arc<Ledger>,
     patience: Patience,
+    links: Option<LinkAcceptor>,
 }
 
 impl GrpcServer {
@@ -136,7 +138,13 @@ impl GrpcServer {
             door: Door::new("gRPC", places),
             ledger: Ledger::new(UNFINISHED_BYTES_MAX, UNFINISHED_BYTES_EACH),
             patience: Patience::default(),
+            links: None,
         })
+    }
+
+    /// Has other nodes' links handed to the engine.
+    pub fn with_links(self, links: LinkAcceptor) -> GrpcServer {
+        GrpcServer { links: Some(links), ..self }
     }
 
     /// Serves until `stop`, then until open calls have ended, or their time is over.
@@ -169,7 +177,13 @@ impl GrpcServer {
             Err(_) => return tracing::debug!(?from, "a TLS handshake took too long"),
         };
         let info = stream.connect_info();
-        if node_of(&info).is_some_and(|node| !self.table.is_former(node)) {
+        let is_node = node_of(&info).is_some_and(|node| !self.table.is_former(node));
+        if stream.get_ref().1.alpn_protocol() == Some(LINK_PROTOCOL) {
+            if is_node && let Some(links) = &self.links {
+                visit.recognize_node();
+                links.accept(stream);
+            }
+        } else if is_node {
             visit.recognize_node();
             let router = self.router.clone();
             let answer = move |request: Request| {

@@ -188,7 +188,8 @@ impl Node {
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&parts.changed));
         let routes = Routes::new(engine.grpc_service()).add_service(membership.server()).add_service(admin.server());
-        let grpc = GrpcServer::new(routes, parts.late.clone(), &tls, table, shares.grpc)?;
+        let grpc =
+            GrpcServer::new(routes, parts.late.clone(), &tls, table, shares.grpc)?.with_links(engine.link_acceptor());
 
         let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
         let node = Node {

@@ -7,14 +7,12 @@ use rockpool_runtime::{Class, Engine, EngineOptions, EngineStatus, GroupId, Node
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::time::timeout;
-use tokio_stream::wrappers::TcpListenerStream;
-use tonic::transport::Server;
 
 /// The engine's own tests make certificates for nodes, too.
 #[path = "../../../engine/runtime/tests/it/common/authority.rs"]
 mod authority;
 
-use authority::{Authority, server_tls};
+use authority::{Authority, serve_links};
 
 const GROUP: GroupId = GroupId(1);
 /// Longer than anything here should take on a busy machine.
@@ -53,8 +51,7 @@ impl Store {
         let engine = Engine::open(options).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let server = Server::builder().tls_config(server_tls(&tls)).unwrap().add_service(engine.grpc_service());
-        tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+        tokio::spawn(serve_links(listener, tls, engine.link_acceptor()));
         self.members.push(Member { node, engine, address: address.clone(), _folder: folder });
         self.connect(&[]);
         if node != NodeId(1) {

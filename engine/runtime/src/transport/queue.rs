@@ -1,4 +1,4 @@
-//! Messages that wait for a stream: bounded, and full means dropped. Raft repairs what is lost; it can't repair a machine
+//! Messages that wait for a link: bounded, and full means dropped. Raft repairs what is lost; it can't repair a machine
 //! that waits.
 
 use bytes::Bytes;
@@ -62,6 +62,15 @@ impl SendQueue {
             self.filled.notify_one();
         }
         Pushed::Taken
+    }
+
+    /// The message that has waited longest.
+    pub(super) fn pop(&self) -> Option<Bytes> {
+        let mut waiting = self.waiting.lock();
+        let message = waiting.messages.pop_front()?;
+        waiting.bytes -= message.len();
+        waiting.told = false;
+        Some(message)
     }
 
     /// Returns when something waits.

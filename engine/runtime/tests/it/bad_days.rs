@@ -112,7 +112,8 @@ async fn a_node_without_a_certificate_neither_calls_nor_listens_to_others() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_nodes_of_the_cluster_may_send_and_only_as_themselves() {
-    let cluster = Cluster::start(1).await;
+    let mut cluster = Cluster::start(1).await;
+    cluster.go_back_to_grpc().await;
     let address = cluster.nodes[0].address;
     let hello = |from, to| wire::Hello { from, to, class: wire::Class::Urgent as i32 };
     let two = cluster.authority.issue(NodeId(2));

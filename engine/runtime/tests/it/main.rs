@@ -3,3 +3,4 @@
 mod bad_days;
 mod cluster;
 mod common;
+mod links;

@@ -3,8 +3,11 @@
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
-use rockpool_runtime::{NodeId, TlsOptions};
-use tonic::transport::{Certificate, Identity, ServerTlsConfig};
+use rockpool_runtime::{LINK_PROTOCOL, LinkAcceptor, NodeId, TlsOptions};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::WebPkiClientVerifier;
+use std::sync::Arc;
 
 const SERVER_NAME: &str = "rockpool.internal";
 
@@ -46,10 +49,24 @@ fn node_of(certificate: &[u8]) -> Option<NodeId> {
     name.strip_prefix("node ")?.parse().ok().map(NodeId)
 }
 
-/// How a node with this certificate listens.
-pub(crate) fn server_tls(tls: &TlsOptions) -> ServerTlsConfig {
-    ServerTlsConfig::new()
-        .identity(Identity::from_pem(&tls.certificate_pem, &tls.key_pem))
-        .client_ca_root(Certificate::from_pem(&tls.authority_pem))
-        .client_auth_optional(true)
+/// Hands the links that come to a listener to an engine, for ever.
+pub(crate) async fn serve_links(listener: tokio::net::TcpListener, tls: TlsOptions, links: LinkAcceptor) {
+    let certificate = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(certificate(&tls.authority_pem)).unwrap();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+    let key = PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes()).unwrap();
+    let mut config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_client_cert_verifier(verifier.allow_unauthenticated().build().unwrap())
+        .with_single_cert(vec![certificate(&tls.certificate_pem)], key)
+        .unwrap();
+    config.alpn_protocols.push(LINK_PROTOCOL.to_vec());
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    while let Ok((socket, _)) = listener.accept().await {
+        let (handshake, links) = (acceptor.accept(socket), links.clone());
+        tokio::spawn(async move { handshake.await.map(|stream| links.accept(stream)) });
+    }
 }

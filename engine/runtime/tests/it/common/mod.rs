@@ -4,10 +4,10 @@
 
 mod authority;
 
-pub(crate) use authority::{Authority, server_tls};
+pub(crate) use authority::{Authority, serve_links};
 use rockpool_runtime::{
-    Class, Direction, Engine, EngineError, EngineOptions, EngineStatus, GroupId, NodeId, Timestamp, Transaction,
-    TransportOptions,
+    Class, Direction, Engine, EngineError, EngineOptions, EngineStatus, GroupId, NodeId, Timestamp, TlsOptions,
+    Transaction, TransportOptions,
 };
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::TcpListenerStream;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::Server;
+use tonic::transport::{Certificate, Identity, Server, ServerTlsConfig};
 
 pub(crate) const GROUP: GroupId = GroupId(1);
 /// Nothing that these tests wait for takes longer, even on a slow machine.
@@ -27,8 +27,10 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 pub(crate) struct TestNode {
     pub id: NodeId,
     pub address: SocketAddr,
+    /// It listens as a build does that knows no links.
+    pub grpc_only: bool,
     options: EngineOptions,
-    running: Option<(Engine, JoinHandle<()>, CancellationToken)>,
+    running: Option<(Engine, JoinHandle<Option<()>>, CancellationToken)>,
 }
 
 impl TestNode {
@@ -52,19 +54,15 @@ impl TestNode {
         };
         engine.set_peers(peers).unwrap();
         let stop = CancellationToken::new();
-        let mut server = Server::builder();
-        if let Some(tls) = &self.options.transport.tls {
-            server = server.tls_config(server_tls(tls)).unwrap();
-        }
-        let service = server.add_service(engine.grpc_service());
-        let stopped = stop.clone();
-        let serving = tokio::spawn(async move {
-            let incoming = TcpListenerStream::new(listener);
-            tokio::select! {
-                result = service.serve_with_incoming(incoming) => result.unwrap(),
-                () = stopped.cancelled() => {}
+        let tls = self.options.transport.tls.clone().expect("it has a certificate");
+        let (grpc_only, service, links) = (self.grpc_only, engine.grpc_service(), engine.link_acceptor());
+        let serving = tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
+            if !grpc_only {
+                return serve_links(listener, tls, links).await;
             }
-        });
+            let server = Server::builder().tls_config(server_tls(&tls)).unwrap().add_service(service);
+            server.serve_with_incoming(TcpListenerStream::new(listener)).await.unwrap();
+        }));
         self.running = Some((engine, serving, stop));
     }
 
@@ -127,7 +125,7 @@ impl Cluster {
         options.bootstrap = id == NodeId(1);
         options.transport = TransportOptions { tls: Some(self.authority.issue(id)) };
         (self.tune)(&mut options);
-        let mut node = TestNode { id, address, options, running: None };
+        let mut node = TestNode { id, address, grpc_only: false, options, running: None };
         node.start(listener, &self.peers()).await;
         self.nodes.push(node);
         let peers = self.peers();
@@ -174,6 +172,17 @@ impl Cluster {
         let node = self.node_mut(id);
         let listener = TcpListener::bind(node.address).await.unwrap();
         node.start(listener, &peers).await;
+    }
+
+    /// Starts all nodes anew, listening as builds do that know no links.
+    pub(crate) async fn go_back_to_grpc(&mut self) {
+        for node in &mut self.nodes {
+            node.kill().await;
+            node.grpc_only = true;
+        }
+        for id in self.peers().into_keys() {
+            self.restart(id).await;
+        }
     }
 
     /// A leader that knows it; waits for one.
@@ -253,4 +262,12 @@ pub(crate) async fn count(engine: &Engine, start: &str, end: &str) -> usize {
         transaction.scan(start.as_bytes(), end.as_bytes(), Direction::Forward).map(Result::unwrap).count()
     };
     transact(engine, scan).await.unwrap().0
+}
+
+/// How a node with this certificate listens for gRPC.
+fn server_tls(tls: &TlsOptions) -> ServerTlsConfig {
+    ServerTlsConfig::new()
+        .identity(Identity::from_pem(&tls.certificate_pem, &tls.key_pem))
+        .client_ca_root(Certificate::from_pem(&tls.authority_pem))
+        .client_auth_optional(true)
 }

@@ -1,9 +1,7 @@
-//! The sending end: one task per node and class, which connects when there is something to say and again when it breaks.
+//! Sending to a node of a build that knows no links: a gRPC stream for each class. Goes when cluster version 1 does.
 
 use super::{Peer, TlsOptions, Transport};
-use crate::clock;
-use rockpool_base::Backoff;
-use rockpool_engine::{Class, Input};
+use rockpool_engine::Class;
 use rockpool_proto::engine::v1 as wire;
 use rockpool_proto::engine::v1::transport_client::TransportClient;
 use rockpool_proto::limits::NODE_MESSAGE_BYTES_MAX;
@@ -11,16 +9,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
-/// Pauses between attempts to connect.
-const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// How long a connection may take, with all handshakes.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection that is silent this long is asked whether it still lives,
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// and given up when it does not answer in this time.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Bytes in flight on a stream before the receiver has taken them.
-const WINDOW_BYTES: u32 = 4 << 20;
 
 /// Settings of the connections to an address, "host:port".
 pub(super) fn endpoint(address: &str, tls: &TlsOptions) -> Result<Endpoint, tonic::transport::Error> {
@@ -32,56 +24,30 @@ pub(super) fn endpoint(address: &str, tls: &TlsOptions) -> Result<Endpoint, toni
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(WINDOW_BYTES)
-        .initial_connection_window_size(2 * WINDOW_BYTES);
+        .keep_alive_while_idle(true);
     endpoint.tls_config(config)
 }
 
-/// Carries one class of messages to one node until either is stopped.
-pub(super) async fn run(transport: &Transport, peer: &Peer, class: Class) {
-    let queue = &peer.queues[class as usize];
-    let mut failures = 0u32;
-    let work = async {
-        loop {
-            queue.filled().await;
-            // The endpoint's own timeout would end with TCP's handshake, which the system of a node that stands still makes.
-            let connected = tokio::time::timeout(CONNECT_TIMEOUT, connect(peer)).await;
-            let error = match connected {
-                Ok(Ok(client)) => {
-                    set_connected(peer, class, None);
-                    let begun = clock::now().time;
-                    let ended = deliver(transport, peer, class, client).await;
-                    // Whoever takes a connection and refuses the stream will do so again.
-                    if clock::now().time.since(begun) >= RECONNECT.max() {
-                        failures = 0;
-                    }
-                    ended.message().to_owned()
-                }
-                Ok(Err(error)) => error,
-                Err(_) => "no answer to the handshake".to_owned(),
-            };
-            tracing::debug!(node = %peer.node, address = %peer.address, ?class, error, "stream broken");
-            set_connected(peer, class, Some(error));
-            queue.clear();
-            transport.inbox.push_answer(Input::Unreachable { node: peer.node });
-            let chance = crate::random_bytes().map_or(0, u64::from_le_bytes);
-            tokio::time::sleep(RECONNECT.pause(failures, chance)).await;
-            failures = failures.saturating_add(1);
+/// Carries messages to one node until a stream breaks; why it did.
+pub(super) async fn run(transport: &Transport, peer: &Peer, connect_timeout: Duration) -> String {
+    let carry = |class: Class| async move {
+        peer.queues[class as usize].filled().await;
+        match tokio::time::timeout(connect_timeout, connect(peer)).await {
+            Ok(Ok(client)) => {
+                peer.streaming.store(true, Ordering::Relaxed);
+                deliver(transport, peer, class, client).await.message().to_owned()
+            }
+            Ok(Err(error)) => error,
+            Err(_) => "no answer to the handshake".to_owned(),
         }
     };
-    tokio::select! {
-        () = peer.stop.cancelled() => {}
-        () = work => {}
-    }
-    set_connected(peer, class, Some("stopped".to_owned()));
-}
-
-fn set_connected(peer: &Peer, class: Class, error: Option<String>) {
-    if class == Class::Urgent {
-        peer.connected.store(error.is_none(), Ordering::Relaxed);
-    }
-    *peer.last_error.lock() = error;
+    let error = tokio::select! {
+        error = carry(Class::Urgent) => error,
+        error = carry(Class::Log) => error,
+        error = carry(Class::Bulk) => error,
+    };
+    peer.streaming.store(false, Ordering::Relaxed);
+    error
 }
 
 async fn connect(peer: &Peer) -> Result<TransportClient<tonic::transport::Channel>, String> {

@@ -1,4 +1,4 @@
-//! The receiving end, mounted on the node's one gRPC listener.
+//! Receiving from a node of a build that knows no links, on the gRPC listener. Goes when cluster version 1 does.
 
 use super::Transport;
 use crate::inbox::Refused;

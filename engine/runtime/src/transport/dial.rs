@@ -1,0 +1,93 @@
+//! Calling another node: when there is something to say and no link, and again after a pause that grows.
+
+use super::link::Link;
+use super::{LINK_PROTOCOL, Peer, TlsOptions, Transport, grpc_sender};
+use crate::clock;
+use rockpool_base::Backoff;
+use rockpool_engine::Input;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use std::error::Error;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+
+/// Pauses between attempts to connect.
+const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+/// How long a connection may take, with all handshakes: the system of a node that stands still makes TCP's.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// What shows this node's certificate, trusts the cluster's authority alone, and asks for a link.
+pub(super) fn connector(tls: &TlsOptions) -> Result<TlsConnector, Box<dyn Error>> {
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(tls.authority_pem.as_bytes())?)?;
+    let chain = CertificateDer::pem_slice_iter(tls.certificate_pem.as_bytes()).collect::<Result<_, _>>()?;
+    let mut config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .with_protocol_versions(&[&rustls::version::TLS13])?
+        .with_root_certificates(roots)
+        .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(tls.key_pem.as_bytes())?)?;
+    config.alpn_protocols = vec![LINK_PROTOCOL.to_vec(), b"h2".to_vec()];
+    Ok(Arc::new(config).into())
+}
+
+/// Keeps a way to one node open. Never returns.
+pub(super) async fn run(transport: &Transport, peer: &Peer, tls: &TlsOptions) {
+    let mut failures = 0u32;
+    loop {
+        let [urgent, log, bulk] = &peer.queues;
+        tokio::select! {
+            () = urgent.filled() => {}
+            () = log.filled() => {}
+            () = bulk.filled() => {}
+            () = transport.until_linked(peer.node, true) => {}
+        }
+        let begun = clock::now().time;
+        let connected = tokio::select! {
+            biased;
+            () = transport.until_linked(peer.node, true) => None,
+            connected = tokio::time::timeout(CONNECT_TIMEOUT, connect(peer, tls)) => Some(connected),
+        };
+        let error = match connected {
+            None => None,
+            Some(Ok(Ok(Some(link)))) => {
+                transport.link_opened(link);
+                None
+            }
+            Some(Ok(Ok(None))) => Some(grpc_sender::run(transport, peer, CONNECT_TIMEOUT).await),
+            Some(Ok(Err(error))) => Some(error.to_string()),
+            Some(Err(_)) => Some("no answer to the handshake".to_owned()),
+        };
+        if let Some(error) = error {
+            tracing::debug!(node = %peer.node, address = %peer.address, error, "no way to a node");
+            *peer.last_error.lock() = Some(error);
+            transport.inbox.push_answer(Input::Unreachable { node: peer.node });
+        }
+        transport.until_linked(peer.node, false).await;
+        peer.queues.iter().for_each(|queue| queue.clear());
+        // Whoever takes a connection and ends it at once will do so again.
+        failures = if clock::now().time.since(begun) >= RECONNECT.max() { 0 } else { failures.saturating_add(1) };
+        let chance = crate::random_bytes().map_or(0, u64::from_le_bytes);
+        tokio::select! {
+            () = tokio::time::sleep(RECONNECT.pause(failures, chance)) => {}
+            () = transport.until_linked(peer.node, true) => failures = 0,
+        }
+    }
+}
+
+/// A link, or none if that node's build knows no links.
+async fn connect(peer: &Peer, tls: &TlsOptions) -> io::Result<Option<Link>> {
+    let name = ServerName::try_from(tls.server_name.clone()).map_err(io::Error::other)?;
+    let socket = TcpStream::connect(&peer.address).await?;
+    socket.set_nodelay(true)?;
+    let (socket, session) = peer.connector.connect(name, socket).await?.into_inner();
+    match tls.certified(&session) {
+        Some(node) if node != peer.node => Err(io::Error::other(format!("{node} listens there, not {}", peer.node))),
+        None => Err(io::Error::other("the certificate names no node")),
+        Some(node) if session.alpn_protocol() == Some(LINK_PROTOCOL) => {
+            Link::new(node, socket, session.into()).map(Some)
+        }
+        Some(_) => Ok(None),
+    }
+}

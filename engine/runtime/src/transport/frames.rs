@@ -1,0 +1,115 @@
+//! What travels on a link: messages, cut into frames so that an urgent one never waits for the end of a long one.
+//!
+//! ```text
+//!   [class: 1][more: 1][length: 2, big-endian][bytes]      more = 1: the class's next frame goes on with this message
+//! ```
+//!
+//! Urgent frames go first; the log's and snapshots' take turns. An empty message only says that the sender lives.
+
+use bytes::{Buf, Bytes, BytesMut};
+use rockpool_engine::Class;
+use rockpool_proto::limits::NODE_MESSAGE_BYTES_MAX;
+
+/// All classes, by their numbers.
+pub(super) const CLASSES: [Class; 3] = [Class::Urgent, Class::Log, Class::Bulk];
+const HEADER_BYTES: usize = 4;
+/// With its header, a frame fills one TLS record at most.
+const FRAME_BYTES_MAX: usize = (16 << 10) - HEADER_BYTES;
+/// The frame of an empty message.
+pub(super) const PING: [u8; HEADER_BYTES] = [0; HEADER_BYTES];
+
+/// Cuts messages into frames.
+#[derive(Default)]
+pub(super) struct Encoder {
+    /// What is left of each class's message.
+    rests: [Bytes; CLASSES.len()],
+}
+
+impl Encoder {
+    /// Appends frames of what `next` yields, until there is no more or `into` has about `bytes_max`.
+    pub(super) fn fill(&mut self, into: &mut Vec<u8>, bytes_max: usize, mut next: impl FnMut(Class) -> Option<Bytes>) {
+        let mut frame = |into: &mut Vec<u8>, class: Class| {
+            let rest = &mut self.rests[class as usize];
+            if rest.is_empty() {
+                let Some(message) = next(class) else { return false };
+                *rest = message;
+            }
+            let length = rest.len().min(FRAME_BYTES_MAX);
+            into.extend([class as u8, u8::from(length < rest.len())]);
+            into.extend((length as u16).to_be_bytes());
+            into.extend_from_slice(&rest.split_to(length));
+            true
+        };
+        while into.len() < bytes_max && frame(into, Class::Urgent) {}
+        while into.len() < bytes_max && (frame(into, Class::Log) | frame(into, Class::Bulk)) {}
+    }
+}
+
+/// Puts messages together again.
+#[derive(Default)]
+pub(super) struct Decoder {
+    arrived: BytesMut,
+    begun: [Vec<u8>; CLASSES.len()],
+}
+
+impl Decoder {
+    pub(super) fn push(&mut self, bytes: &[u8]) {
+        self.arrived.extend_from_slice(bytes);
+    }
+
+    /// The next message that is whole. After an error the link is of no use.
+    pub(super) fn next(&mut self) -> Result<Option<Bytes>, &'static str> {
+        while let Some(&[class, more, high, low]) = self.arrived.first_chunk() {
+            let end = HEADER_BYTES + usize::from(u16::from_be_bytes([high, low]));
+            let Some(bytes) = self.arrived.get(HEADER_BYTES..end) else { break };
+            let begun = self.begun.get_mut(usize::from(class)).ok_or("a frame of an unknown class")?;
+            if begun.len() + bytes.len() > NODE_MESSAGE_BYTES_MAX {
+                return Err("a message that is too long");
+            }
+            begun.extend_from_slice(bytes);
+            self.arrived.advance(end);
+            if more == 0 && !begun.is_empty() {
+                return Ok(Some(std::mem::take(begun).into()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_urgent_message_overtakes_long_ones_and_all_arrive_whole_however_the_bytes_come() {
+        let message = |length: usize| (0..length).map(|at| (at % 251) as u8).collect::<Bytes>();
+        let (urgent, log, bulk) = (message(9), message(900_000), message(3 * FRAME_BYTES_MAX));
+        let mut waiting = [None, Some(log.clone()), Some(bulk.clone())];
+        let (mut encoder, mut wire) = (Encoder::default(), Vec::new());
+        encoder.fill(&mut wire, 20_000, |class| waiting[class as usize].take());
+        wire.extend(PING);
+        waiting[0] = Some(urgent.clone());
+        encoder.fill(&mut wire, usize::MAX, |class| waiting[class as usize].take());
+        for piece_bytes in [3, 1_000, 70_000] {
+            let (mut decoder, mut arrived) = (Decoder::default(), Vec::new());
+            for piece in wire.chunks(piece_bytes) {
+                decoder.push(piece);
+                arrived.extend(std::iter::from_fn(|| decoder.next().unwrap()));
+            }
+            assert!(arrived == [&urgent, &bulk, &log], "in pieces of {piece_bytes}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_class_and_a_message_without_an_end_are_refused() {
+        let mut decoder = Decoder::default();
+        decoder.push(&[3, 0, 0, 0]);
+        assert!(decoder.next().is_err());
+        let (mut decoder, frame) = (Decoder::default(), [&[1, 1, 0x80, 0][..], &[0; 0x8000]].concat());
+        let refused = (0..=NODE_MESSAGE_BYTES_MAX / 0x8000).any(|_| {
+            decoder.push(&frame);
+            decoder.next().is_err()
+        });
+        assert!(refused);
+    }
+}

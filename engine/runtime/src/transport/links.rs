@@ -1,0 +1,101 @@
+//! All links of a node, as the machine's thread sees them: the one place where that thread sleeps.
+
+use super::Transport;
+use super::link::{BUFFER_BYTES, Link};
+use crate::clock;
+use mio::{Events, Interest, Poll, Token, Waker};
+use rockpool_engine::{Input, NodeId, Time};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Links kept to one node: both may have called at once. The newest is written to.
+const LINKS_PER_NODE_MAX: usize = 2;
+const WAKER: Token = Token(0);
+
+pub(crate) struct Links {
+    transport: Arc<Transport>,
+    poll: Poll,
+    events: Events,
+    /// Oldest first.
+    links: Vec<(Token, Link)>,
+    last_token: Token,
+    arrived: Box<[u8]>,
+    leaving: Vec<u8>,
+}
+
+impl Links {
+    /// No links yet; and what ends a [`Links::wait`] from another thread.
+    pub(crate) fn new(transport: Arc<Transport>) -> io::Result<(Links, Waker)> {
+        let poll = Poll::new()?;
+        let waker = Waker::new(poll.registry(), WAKER)?;
+        let (events, arrived) = (Events::with_capacity(64), vec![0; BUFFER_BYTES].into());
+        Ok((
+            Links { transport, poll, events, links: Vec::new(), last_token: WAKER, arrived, leaving: Vec::new() },
+            waker,
+        ))
+    }
+
+    /// Sleeps until something arrives, the waker is used, or the time is over.
+    pub(crate) fn wait(&mut self, timeout: Option<Duration>) {
+        let has_more = self.links.iter().any(|(_, link)| link.is_readable());
+        // It fails when a signal interrupts it, and then the caller comes back.
+        let _ = self.poll.poll(&mut self.events, if has_more { Some(Duration::ZERO) } else { timeout });
+        for event in &self.events {
+            self.links.iter_mut().filter(|(token, _)| *token == event.token()).for_each(|(_, link)| link.ready(event));
+        }
+    }
+
+    /// Adds what has arrived to `inputs`.
+    pub(crate) fn receive(&mut self, inputs: &mut Vec<Input>) {
+        let (opened, dismissed) = self.transport.take_changes();
+        while let Some(at) = self.links.iter().position(|(_, link)| dismissed.contains(&link.node)) {
+            self.close(at, &io::Error::other("it is no member"), inputs);
+        }
+        opened.into_iter().for_each(|link| self.open(link));
+        let now = clock::now().time;
+        for at in (0..self.links.len()).rev() {
+            let (_, link) = &mut self.links[at];
+            let from = link.node;
+            if let Err(error) = link.read(now, &mut self.arrived, |bytes| inputs.push(Input::Message { from, bytes })) {
+                self.close(at, &error, inputs);
+            }
+        }
+    }
+
+    /// Writes what waits in the peers' queues.
+    pub(crate) fn flush(&mut self, now: Time, inputs: &mut Vec<Input>) {
+        for at in (0..self.links.len()).rev() {
+            let node = self.links[at].1.node;
+            let peer = self.transport.peer(node).filter(|_| self.places_of(node).last() == Some(at));
+            let next = |class| peer.as_ref()?.queues[class as usize].pop();
+            if let Err(error) = self.links[at].1.write(now, &mut self.leaving, next) {
+                self.close(at, &error, inputs);
+            }
+        }
+    }
+
+    fn places_of(&self, node: NodeId) -> impl Iterator<Item = usize> {
+        (0..self.links.len()).filter(move |at| self.links[*at].1.node == node)
+    }
+
+    fn open(&mut self, mut link: Link) {
+        let others: Vec<usize> = self.places_of(link.node).collect();
+        if others.len() >= LINKS_PER_NODE_MAX {
+            self.links.remove(others[0]);
+            self.transport.link_closed(link.node, "a newer link took its place");
+        }
+        self.last_token.0 += 1;
+        match self.poll.registry().register(&mut link.socket, self.last_token, Interest::READABLE | Interest::WRITABLE)
+        {
+            Ok(()) => self.links.push((self.last_token, link)),
+            Err(error) => self.transport.link_closed(link.node, &error.to_string()),
+        }
+    }
+
+    fn close(&mut self, at: usize, why: &io::Error, inputs: &mut Vec<Input>) {
+        let (_, Link { node, .. }) = self.links.remove(at);
+        self.transport.link_closed(node, &why.to_string());
+        inputs.push(Input::Unreachable { node });
+    }
+}
