@@ -34,7 +34,9 @@ pub enum Input {
     TimedOut,
     /// Answers [`Output::LookAhead`].
     SyncFollows(bool),
-    /// Answers [`Output::Begin`].
+    /// Answers [`Output::Confirm`].
+    Confirmed(Result<bool, SqlError>),
+    /// Answers [`Output::Begin`] and [`Output::BeginLocal`].
     Began(Result<(), SqlError>),
     /// Answers [`Output::Prepare`].
     Prepared(Result<Arc<Prepared>, SqlError>),
@@ -63,12 +65,14 @@ pub struct Ran {
     pub left: bool,
     /// The transaction is gone, having done nothing; the next statement begins another.
     pub unbegun: bool,
+    /// The transaction has writes, so its commit checks what it has read.
+    pub wrote: bool,
 }
 
 impl Ran {
     /// A statement whose rows, if it has any, stand behind the replies.
     pub fn done(done: Result<CommandTag, SqlError>) -> Self {
-        Ran { done, kept: Kept::Nothing, memory: HeldMemory::default(), left: false, unbegun: false }
+        Ran { done, kept: Kept::Nothing, memory: HeldMemory::default(), left: false, unbegun: false, wrote: false }
     }
 }
 
@@ -125,6 +129,11 @@ pub enum Output {
     LookAhead,
     /// Begin a transaction of the store, in the place of any there is. Answered by [`Input::Began`].
     Begin,
+    /// The same, but at whatever state is at hand, as long as the session's own commits are in it.
+    BeginLocal,
+    /// Say whether a transaction that began now would see what the one from [`Output::BeginLocal`] saw. Answered by
+    /// [`Input::Confirmed`].
+    Confirm,
     /// Bind and plan a statement in the transaction. Answered by [`Input::Prepared`].
     Prepare {
         /// The parsed statement to plan.
@@ -227,4 +236,6 @@ pub struct Run<'a> {
     pub describe: bool,
     /// Where its rows go.
     pub rows: RowsTo,
+    /// It may be reading a stale state: rather than let a row leave, it fails with 40001.
+    pub tentative: bool,
 }

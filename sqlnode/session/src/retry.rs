@@ -24,6 +24,10 @@ impl Attempts {
         Attempts { since: now, failed: 0 }
     }
 
+    pub(crate) fn is_first(&self) -> bool {
+        self.failed == 0
+    }
+
     /// An attempt failed: the pause before the next one, if there is to be one. `chance` picks its length.
     pub(crate) fn next(&mut self, error: &SqlError, now: Time, chance: u64) -> Option<Duration> {
         let pause = BACK_OFF.pause(self.failed, chance);

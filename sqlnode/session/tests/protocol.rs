@@ -37,6 +37,8 @@ struct Driver {
     said_before: usize,
     /// Commits that are going to fail.
     losing: u32,
+    /// The next state that is asked about was not the latest.
+    behind: bool,
     copied: Vec<u8>,
 }
 
@@ -53,6 +55,7 @@ impl Driver {
             said: Vec::new(),
             said_before: 0,
             losing: 0,
+            behind: false,
             copied: Vec::new(),
         };
         driver.carry_out();
@@ -86,7 +89,8 @@ impl Driver {
             Output::LookAhead => {
                 return Some(Input::SyncFollows(matches!(self.messages.front(), Some(Frontend::Sync))));
             }
-            Output::Begin => {
+            Output::Confirm => return Some(Input::Confirmed(Ok(!std::mem::take(&mut self.behind)))),
+            Output::Begin | Output::BeginLocal => {
                 self.ask("begin");
                 return Some(Input::Began(Ok(())));
             }
@@ -106,7 +110,7 @@ impl Driver {
             }
             Output::Unsay => self.said.truncate(self.said_before),
             Output::Again(pause) => {
-                assert!(!pause.is_zero());
+                assert_eq!(pause.is_zero(), self.session.at_hand().unwrap().tentative);
                 self.store.rollback_to(Savepoint(0));
                 self.time = self.time.after(pause);
                 self.ask("again");
@@ -182,13 +186,14 @@ impl Driver {
             }
             RowsTo::Cursor { .. } => Kept::Rows(prepared, rows),
         };
-        Ran { kept, ..Ran::done(done) }
+        Ran { kept, wrote: matches!(done, Ok(CommandTag::Insert(1..) | CommandTag::Update(1..))), ..Ran::done(done) }
     }
 
     fn line(&mut self, line: &str) -> Vec<String> {
         for part in line.split(" / ") {
             let (word, rest) = part.trim().split_once(' ').unwrap_or((part.trim(), ""));
             match (word, rest.parse()) {
+                ("behind", _) => self.behind = true,
                 ("lose", Ok(count)) => self.losing = count,
                 ("wait", Ok(seconds)) => {
                     self.time = self.time.after(Duration::from_secs(u64::from(seconds)));

@@ -150,6 +150,7 @@ pub struct Prepared {
     sequences: Vec<(Arc<Sequence>, u32)>,
     /// What its plan takes beyond what the statement's length tells.
     plan_bytes: usize,
+    is_short: bool,
 }
 
 /// How a statement ended that did not fail.
@@ -236,9 +237,9 @@ impl Prepared {
         }
     }
 
-    /// Whether it reads one row by its primary key and calls no function: it is short, and waits for nobody.
-    pub fn is_point_read(&self) -> bool {
-        matches!(&self.action, Action::Query(plan) if plan.is_point_read())
+    /// Whether it reads or changes one row, found by its primary key, computes little and waits for nobody.
+    pub fn is_short(&self) -> bool {
+        self.is_short
     }
 
     /// The numbers of sequences that it will draw, as far as that can be said before it runs. It is not said twice: what it
@@ -325,8 +326,17 @@ fn prepare_with(
     });
     let reads = note_keys(&catalog, tables).into_iter().collect();
     let reads_all = asked || matches!(action, Action::Ddl);
+    let is_referred_to = |table| catalog.referrers(table).next().is_some();
+    let is_short = match &action {
+        Action::Query(plan) => plan.is_short(),
+        Action::Insert(insert) => insert.is_short(),
+        Action::Update(update) => update.is_short() && !is_referred_to(update.table.id),
+        Action::Delete(delete) => delete.is_short() && !is_referred_to(delete.table.id),
+        _ => false,
+    };
     let statement = statement.clone();
     Ok(Prepared {
+        is_short,
         statement,
         catalog,
         params,

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use rockpool_runtime::{Class, Engine, EngineError, Refusal, RetryReason, TransactionError};
+use rockpool_runtime::{Class, Engine, EngineError, Refusal, RetryReason, Timestamp, TransactionError};
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 
 use super::DbError;
@@ -22,11 +22,20 @@ struct Peeked {
 
 impl Transaction {
     pub(super) async fn begin(engine: &Engine) -> Result<Transaction, DbError> {
-        engine.begin().await.map(|inner| Transaction { inner, peeked: RefCell::default() }).map_err(not_begun)
+        Transaction::begun(engine.begin().await)
     }
 
-    pub(super) async fn commit(self, engine: &Engine) -> Result<(), DbError> {
-        engine.commit(self.inner).await.map(drop).map_err(database_error)
+    pub(super) fn begun(begun: Result<rockpool_runtime::Transaction, EngineError>) -> Result<Transaction, DbError> {
+        begun.map(|inner| Transaction { inner, peeked: RefCell::default() }).map_err(not_begun)
+    }
+
+    /// Up to when it sees commits.
+    pub(crate) fn read_timestamp(&self) -> Timestamp {
+        self.inner.read_timestamp()
+    }
+
+    pub(super) async fn commit(self, engine: &Engine) -> Result<Option<Timestamp>, DbError> {
+        engine.commit(self.inner).await.map_err(database_error)
     }
 
     /// How much it has read and written (so far), in keys and spans.

@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rockpool_base::Backoff;
-use rockpool_runtime::Engine;
+use rockpool_runtime::{Engine, Timestamp};
 use rockpool_sql::Caches;
 
 pub use engine::Transaction;
@@ -74,9 +74,14 @@ impl Database {
         Transaction::begin(&self.shared.engine).await
     }
 
+    /// Begins a transaction that counts only if it commits a write: see [`Engine::begin_local`].
+    pub(crate) async fn begin_local(&self, at_least: Timestamp) -> Result<Transaction, DbError> {
+        Transaction::begun(self.shared.engine.begin_local(at_least).await)
+    }
+
     /// Commits what [`Database::begin`] began. [`DbError::Conflict`], [`DbError::Unavailable`] and [`DbError::Overloaded`]
     /// promise that nothing was written.
-    pub async fn commit(&self, transaction: Transaction) -> Result<(), DbError> {
+    pub async fn commit(&self, transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
         transaction.commit(&self.shared.engine).await
     }
 

@@ -51,6 +51,8 @@ pub(super) struct Connection {
     pub(super) locks: Arc<SessionLocks>,
     /// What the store's transaction had read when it was begun.
     pub(super) touched_at_begin: usize,
+    /// The session's latest commit.
+    pub(super) last_commit: rockpool_runtime::Timestamp,
     /// Rows that come from the client.
     pub(super) copying: Option<CopyIn>,
     /// The timeout of the statement at hand.
@@ -96,6 +98,7 @@ pub(super) async fn serve(logged_in: LoggedIn, shared: &Arc<PgShared>) -> Ended 
         shared: Arc::clone(shared),
         locks,
         touched_at_begin: 0,
+        last_commit: Default::default(),
         copying: None,
         watch: None,
         said_before: 0,
@@ -171,7 +174,7 @@ impl Connection {
             self.input_memory.resize(long).map_err(Ended::Refused)?;
             let in_transaction = self.session.phase() != Phase::Idle;
             let idle_until = self.session.poll_timeout().map(|time| self.began + time.since(Time::default()));
-            let stopping = self.shared.stopping.clone();
+            let stopping = &self.shared.stopping;
             let stop = async {
                 stopping.cancelled().await;
                 if in_transaction {
@@ -215,8 +218,9 @@ impl Connection {
                 self.shared.metrics.statement_finished(statement.kind(), took);
             }
             Output::LookAhead => return Ok(Some(Input::SyncFollows(self.sync_follows().await?))),
-            Output::Begin => {
-                let begun = self.begin().await;
+            Output::Confirm => return Ok(Some(Input::Confirmed(self.confirm().await))),
+            Output::Begin | Output::BeginLocal => {
+                let begun = self.begin(matches!(output, Output::BeginLocal)).await;
                 return Ok(Some(Input::Began(statement_error(begun)?)));
             }
             Output::Prepare { statement, hints } => {

@@ -81,17 +81,15 @@ impl Connection {
         if only_locked {
             self.transaction = None;
         }
-        Ok(Ran { done, kept, memory, left, unbegun: only_locked })
+        let wrote = self.transaction.as_ref().is_some_and(|transaction| !transaction.is_read_only());
+        Ok(Ran { done, kept, memory, left, unbegun: only_locked, wrote })
     }
 
     /// Begins the store's transaction, in the place of any there is.
-    pub(super) async fn begin(&mut self) -> Result<(), Failed> {
+    pub(super) async fn begin(&mut self, local: bool) -> Result<(), Failed> {
         self.transaction = None;
-        let slot = Arc::clone(&self.registered.slot);
-        let mut begun = tokio::select! {
-            begun = self.shared.database.begin() => begun.map_err(sql_error)?,
-            () = slot.cancelled() => return Err(slot.error().into()),
-        };
+        // A stale state may not have the session's advisory locks yet.
+        let mut begun = self.new_transaction(local && !self.locks.holds_some()).await?;
         if !self.fence(&mut begun)? {
             self.locks.lose();
             return Err(locks_lost().into());
@@ -108,6 +106,22 @@ impl Connection {
         Ok(())
     }
 
+    async fn new_transaction(&mut self, local: bool) -> Result<Transaction, SqlError> {
+        let (database, slot, at_least) = (&self.shared.database, &self.registered.slot, self.last_commit);
+        let beginning = async { if local { database.begin_local(at_least).await } else { database.begin().await } };
+        tokio::select! {
+            biased;
+            begun = beginning => begun.map_err(sql_error),
+            () = slot.cancelled() => Err(slot.error()),
+        }
+    }
+
+    /// Whether nothing has been committed that the store's transaction does not see.
+    pub(super) async fn confirm(&mut self) -> Result<bool, SqlError> {
+        let latest = self.new_transaction(false).await?.read_timestamp();
+        Ok(self.transaction.as_ref().is_some_and(|transaction| transaction.read_timestamp() == latest))
+    }
+
     /// Commits the store's transaction, if there is one.
     pub(super) async fn commit(&mut self) -> Result<(), SqlError> {
         let Some(mut transaction) = self.transaction.take() else { return Ok(()) };
@@ -117,7 +131,9 @@ impl Connection {
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
         }
         self.check_deferred(&transaction)?;
-        self.shared.database.commit(transaction).await.map_err(sql_error)
+        let committed = self.shared.database.commit(transaction).await.map_err(sql_error)?;
+        self.last_commit = committed.unwrap_or(self.last_commit);
+        Ok(())
     }
 
     /// Has a transaction depend on the session's advisory locks.
@@ -194,8 +210,7 @@ impl Connection {
         let (info, caches) = (session.info(), shared.database.caches());
         let handle = Handle::current();
         let (mut broken, begun) = (None, output.buffer.len());
-        let is_short =
-            run.prepared.is_some_and(|it| it.is_point_read() && it.is_stale(store).is_ok_and(|stale| !stale));
+        let is_short = run.prepared.is_some_and(|it| it.is_short() && it.is_stale(store).is_ok_and(|stale| !stale));
         let mut work = || {
             let prepared = match run.prepared {
                 Some(prepared) => rockpool_sql::refreshed(prepared, store, info, caches)?,
@@ -214,6 +229,7 @@ impl Connection {
                 context: session.text_context(&*names),
                 output: if run.rows == RowsTo::Client { &mut *output } else { &mut waiting },
                 to: match run.rows {
+                    RowsTo::Client if run.tentative => To::Nowhere,
                     RowsTo::Client => To::Stream(stream),
                     RowsTo::Portal { bytes_max } => To::Portal { bytes_max },
                     RowsTo::Cursor { bytes_max } => To::Cursor { rows: &mut rows, bytes_left: bytes_max },
@@ -235,7 +251,7 @@ impl Connection {
                 (tag, kept, memory)
             }))
         };
-        // Handing this thread's tasks to another one costs more than a point read does.
+        // Handing this thread's tasks to another one costs more than a short statement does.
         let ran = if is_short { work() } else { tokio::task::block_in_place(work) };
         if let Ok(Attempt::Wants { .. }) = ran {
             self.output.buffer.truncate(begun);
@@ -262,9 +278,8 @@ impl Connection {
     pub(super) async fn pause(&mut self, pause: Duration) -> Result<(), SqlError> {
         self.shared.metrics.statement_retried();
         let slot = &self.registered.slot;
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = slot.cancelled() => return Err(slot.error()),
+        if !pause.is_zero() && tokio::time::timeout(pause, slot.cancelled()).await.is_ok() {
+            return Err(slot.error());
         }
         self.locks.begin_attempt(self.session.settings().lock_timeout(), true).await;
         Ok(())
@@ -324,8 +339,15 @@ pub(super) async fn send(stream: &mut dyn Stream, buffer: &mut BytesMut) -> std:
 /// Where a sink's rows go when enough have gathered.
 enum To<'a> {
     Stream(&'a mut Box<dyn Stream>),
-    Portal { bytes_max: usize },
-    Cursor { rows: &'a mut Vec<Row>, bytes_left: usize },
+    /// They may be stale.
+    Nowhere,
+    Portal {
+        bytes_max: usize,
+    },
+    Cursor {
+        rows: &'a mut Vec<Row>,
+        bytes_left: usize,
+    },
 }
 
 fn too_much_kept() -> SqlError {
@@ -380,6 +402,9 @@ impl WireSink<'_> {
                     *self.broken = Some(error);
                     return Ok(ControlFlow::Break(()));
                 }
+            }
+            To::Nowhere if self.output.buffer.len() >= FLUSH_BYTES => {
+                return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, "its rows need a begin before they leave"));
             }
             To::Portal { bytes_max } if self.output.buffer.len() > *bytes_max => {
                 return Err(too_much_kept());

@@ -16,7 +16,7 @@ use rockpool_types::{CatalogLookup, TextContext};
 
 use crate::block::{Block, Phase};
 use crate::frontend::{Frontend, Target};
-use crate::output::{Input, Now, Output, Reply, RowsTo, Run};
+use crate::output::{Input, Now, Output, Ran, Reply, RowsTo, Run};
 use crate::portal::{Portal, PreparedStatement};
 use crate::settings::{Reported, Settings};
 use statement::{Executed, Work};
@@ -38,6 +38,8 @@ enum Waits {
     Prepare(String, Arc<Statement>),
     /// The end of the statement at hand.
     Run,
+    /// Whether what it ran on was the latest state.
+    Confirm(Box<Ran>),
     /// The beginning of a COPY, or a part of its rows.
     Copied,
     /// A savepoint, under this name.
@@ -142,6 +144,7 @@ impl SqlSession {
                 self.parsed(name, Some(statement), Some(prepared))
             }),
             (Waits::Run, Input::Ran(ran)) => self.ran(ran),
+            (Waits::Confirm(ran), Input::Confirmed(latest)) => self.confirmed(*ran, latest),
             (Waits::Copied, Input::Copied(copied)) => copied.map(|()| self.waits = Waits::CopyData),
             (Waits::Mark(name), Input::Marked(marked)) => marked.and_then(|writes| {
                 self.block.marked(name, writes)?;
@@ -320,9 +323,10 @@ impl SqlSession {
 
     /// The statement that [`Output::Run`] is about.
     pub fn at_hand(&self) -> Option<Run<'_>> {
-        let Work { statement, executed, rows, .. } = self.work.as_ref()?;
+        let Work { statement, executed, rows, tentative, .. } = self.work.as_ref()?;
         let describe = executed.is_none() && !matches!(rows, RowsTo::Cursor { .. });
-        let run = Run { statement, prepared: None, params: &[], formats: &[], describe, rows: *rows };
+        let run =
+            Run { statement, prepared: None, params: &[], formats: &[], describe, rows: *rows, tentative: *tentative };
         Some(match executed {
             None => run,
             Some(Executed { portal, .. }) => Run {

@@ -26,6 +26,8 @@ pub(super) struct Work {
     pub(super) rows: RowsTo,
     /// Something of it has left for the client.
     pub(super) left: bool,
+    /// This attempt began at a state that may be stale.
+    pub(super) tentative: bool,
     pub(super) attempts: Attempts,
 }
 
@@ -58,7 +60,7 @@ impl SqlSession {
             _ => (RowsTo::Client, false),
         };
         let attempts = Attempts::new(self.now.time);
-        self.work = Some(Work { statement, executed, alone, rows, left: false, attempts });
+        self.work = Some(Work { statement, executed, alone, rows, left: false, tentative: false, attempts });
         match step {
             // A pipeline's only statement is its transaction.
             Step::Query | Step::Declare if alone && extended => {
@@ -166,6 +168,13 @@ impl SqlSession {
     }
 
     pub(super) fn ran(&mut self, ran: Ran) -> Result<(), SqlError> {
+        let is_unchecked =
+            ran.done.as_ref().map_or_else(|error| error.state != SqlState::QUERY_CANCELED, |_| !ran.wrote);
+        if is_unchecked && self.work.as_ref().is_some_and(|work| work.tentative) {
+            self.waits = Waits::Confirm(Box::new(ran));
+            self.outputs.push_back(Output::Confirm);
+            return Ok(());
+        }
         self.block.take_remarks();
         let changed = self.block.take_changed_settings();
         self.begun &= !ran.unbegun;

@@ -1,14 +1,20 @@
 //! The store's transaction: begun for whatever needs it first, committed by what ends it, and tried again where that is the
 //! session's own business.
+//!
+//! A change of rows that is a transaction by itself is first tried *tentatively*, without the round trip of a begin: its
+//! commit checks all that it read. If it fails or writes nothing there is no such check, so the round trip is made then, and
+//! the statement runs again unless nothing was committed meanwhile. A block always begins for real: its client sees each
+//! statement's answer before any commit could tell that it was stale.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use rand_chacha::rand_core::Rng;
-use rockpool_sql::{CommandTag, CopyStatement, HeldMemory, SqlError, Statement, Type};
+use rockpool_sql::{CommandTag, CopyStatement, HeldMemory, SqlError, SqlState, Statement, StatementKind, Type};
 
 use super::{SqlSession, Waits};
 use crate::cursors::Outcome;
-use crate::output::{Kept, Output};
+use crate::output::{Kept, Output, Ran};
 
 /// What a statement did.
 #[derive(Debug)]
@@ -46,8 +52,13 @@ impl SqlSession {
     /// Has something done in the store's transaction, which is begun first if there is none.
     pub(super) fn in_transaction(&mut self, then: Then) {
         if !self.begun {
+            let tentative = self.work.as_mut().is_some_and(|work| {
+                let changes_rows = matches!(work.statement.kind(), StatementKind::Dml);
+                work.tentative = changes_rows && work.alone && work.attempts.is_first();
+                work.tentative
+            });
             self.waits = Waits::Begin(then);
-            self.outputs.push_back(Output::Begin);
+            self.outputs.push_back(if tentative { Output::BeginLocal } else { Output::Begin });
             return;
         }
         self.stamp();
@@ -83,13 +94,26 @@ impl SqlSession {
         }
     }
 
+    /// A tentative attempt ended without writes: what came of it stands if it ran on the latest state.
+    pub(super) fn confirmed(&mut self, ran: Ran, latest: Result<bool, SqlError>) -> Result<(), SqlError> {
+        if matches!(latest, Ok(true)) {
+            self.work.iter_mut().for_each(|work| work.tentative = false);
+            return self.ran(ran);
+        }
+        self.block.take_remarks();
+        self.attempt_failed(latest.err().unwrap_or_else(stale))
+    }
+
     /// An attempt at the statement at hand failed. It is made again if it may be: then this is no error.
     pub(super) fn attempt_failed(&mut self, error: SqlError) -> Result<(), SqlError> {
         let chance = self.chance.next_u64();
         let Some(work) = self.work.as_mut().filter(|work| !work.left) else { return Err(error) };
         self.outputs.push_back(Output::Unsay);
+        // A constraint that was put off until the commit may fail for a stale state's sake.
+        let error = if work.tentative && error.state.as_str().starts_with("23") { stale() } else { error };
         let pause = if work.alone { work.attempts.next(&error, self.now.time, chance) } else { None };
         let Some(pause) = pause else { return Err(error) };
+        let pause = if work.tentative { Duration::ZERO } else { pause };
         // What it remarked, it is going to say again.
         self.block.take_notices();
         self.begun = false;
@@ -125,4 +149,8 @@ impl SqlSession {
         (self.begun, self.executed) = (false, false);
         self.outputs.push_back(Output::Rollback);
     }
+}
+
+fn stale() -> SqlError {
+    SqlError::new(SqlState::SERIALIZATION_FAILURE, "the statement ran on a state that was not the latest")
 }

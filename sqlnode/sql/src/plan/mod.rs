@@ -14,8 +14,8 @@ mod explain;
 mod expr;
 mod keys;
 mod output;
-mod point;
 mod resolve;
+mod short;
 mod stored;
 
 use std::collections::BTreeMap;

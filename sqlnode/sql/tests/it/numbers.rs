@@ -131,16 +131,21 @@ fn within_one_transaction_nothing_is_left_over() {
 }
 
 #[test]
-fn a_statement_says_whether_it_is_a_point_read() {
+fn a_statement_says_whether_it_is_short() {
     let db = Database::new(TABLES);
-    assert!(db.prepare("SELECT n FROM t WHERE id = $1").is_point_read());
+    for sql in
+        ["SELECT n FROM t WHERE id = $1", "UPDATE t SET n = n + 1 WHERE id = $1", "INSERT INTO t (n) VALUES ($1)"]
+    {
+        assert!(db.prepare(sql).is_short(), "{sql}");
+    }
     for sql in [
         "SELECT n FROM t WHERE id > $1",
         "SELECT id FROM t WHERE n = $1",
-        "SELECT nextval('s') FROM t WHERE id = $1",
+        "SELECT repeat('x', id::int) FROM t WHERE id = $1",
         "SELECT (SELECT max(n) FROM t) FROM t WHERE id = $1",
-        "DELETE FROM t WHERE id = $1",
+        "DELETE FROM t WHERE n = $1",
+        "INSERT INTO t (n) SELECT n FROM t",
     ] {
-        assert!(!db.prepare(sql).is_point_read(), "{sql}");
+        assert!(!db.prepare(sql).is_short(), "{sql}");
     }
 }

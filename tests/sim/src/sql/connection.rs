@@ -28,6 +28,8 @@ pub(super) enum Said {
 pub(super) enum Wants {
     /// A transaction of the store.
     Begin,
+    /// One at whatever the node has applied.
+    BeginLocal,
     /// The outcome of this one.
     Commit(Tables),
     /// A pause.
@@ -51,6 +53,10 @@ pub(super) struct Connection {
     /// Of the node: a process that dies takes its connections along.
     pub(super) life: u64,
     pub(super) witness: Option<Witness>,
+    /// The latest transaction may have read a stale state.
+    pub(super) tentative: bool,
+    /// A begin is under way to find out whether it has.
+    confirming: bool,
     session: SqlSession,
     store: Option<Tables>,
     messages: VecDeque<Frontend>,
@@ -72,6 +78,8 @@ impl Connection {
             node,
             life,
             witness: None,
+            tentative: false,
+            confirming: false,
             session: SqlSession::new("root", true, "rockpool", Settings::default(), seed),
             store: None,
             messages: VecDeque::new(),
@@ -97,9 +105,14 @@ impl Connection {
 
     /// The store's transaction has begun, or has not.
     pub(super) fn began(&mut self, now: Now, txn: TxnId, begun: Result<(Tables, Timestamp), SqlError>) {
+        if std::mem::take(&mut self.confirming) {
+            let latest = begun.map(|(_, latest)| self.witness.is_some_and(|witness| witness.read_timestamp == latest));
+            return self.session.handle_input(now, Input::Confirmed(latest));
+        }
         let begun = begun.map(|(tables, read_timestamp)| {
             self.witness = Some(Witness { txn, read_timestamp, fate: Fate::Aborted });
             self.store = Some(tables);
+            self.tentative = self.session.at_hand().is_some_and(|run| run.tentative);
         });
         self.session.handle_input(now, Input::Began(begun));
     }
@@ -145,6 +158,11 @@ impl Connection {
             Output::LookAhead => {
                 return Next::Answer(Input::SyncFollows(self.messages.front() == Some(&Frontend::Sync)));
             }
+            Output::BeginLocal => return Next::Wait(Wants::BeginLocal),
+            Output::Confirm => {
+                self.confirming = true;
+                return Next::Wait(Wants::Begin);
+            }
             Output::Begin => {
                 self.store = None;
                 return Next::Wait(Wants::Begin);
@@ -156,7 +174,11 @@ impl Connection {
                 };
                 return Next::Answer(Input::Prepared(prepared));
             }
-            Output::Run => return Next::Answer(Input::Ran(Ran::done(self.run(caches)))),
+            Output::Run => {
+                let ran = Ran::done(self.run(caches));
+                let wrote = self.store.as_ref().is_some_and(|store| !store.is_read_only());
+                return Next::Answer(Input::Ran(Ran { wrote, ..ran }));
+            }
             Output::Unsay => self.said.truncate(self.said_before),
             Output::Again(pause) => return Next::Wait(Wants::Pause(pause)),
             Output::Commit => return self.commit(caches),

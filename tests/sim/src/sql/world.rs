@@ -376,6 +376,10 @@ impl World<'_> {
             _ => {}
         }
         let (client_id, reads) = (it.id, notes.reads);
+        // What an attempt saw that nobody was told of may be as old as it likes.
+        let untold =
+            matches!(fate, Fate::Aborted | Fate::Unknown) && it.connection.as_ref().is_some_and(|it| it.tentative);
+        let invoked = if untold { Default::default() } else { invoked };
         let event = Event {
             client: client_id,
             what: program.name,
@@ -436,6 +440,12 @@ impl World<'_> {
             Wants::Client => {
                 let said = connection.take_said();
                 self.hear(client, said)
+            }
+            Wants::BeginLocal => {
+                let status = self.cluster.hosts.get(&node).and_then(|host| host.status(&self.cluster.plan));
+                let last_commit = status.filter(|status| status.initialized).map(|status| status.last_commit);
+                let absent = Reply::Refused(rockpool_engine::Refusal::NoGroup);
+                self.begun(client, last_commit.map_or(absent, |read_timestamp| Reply::Begun { read_timestamp }))
             }
             Wants::Begin => {
                 self.ask(client, node, life, Asked::Begin, |request| Input::Begin { request, group });

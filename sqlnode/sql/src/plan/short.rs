@@ -1,0 +1,85 @@
+//! Plans whose work is bounded before they run: one row, found by its primary key, and nothing dear to compute.
+
+use rockpool_types::Type;
+
+use super::{Access, Delete, Expr, Insert, OutputColumn, Plan, RowChecks, Shape, Update};
+
+/// Expressions in one operator of such a plan, all their parts counted.
+const EXPRS_MAX: usize = 64;
+/// Functions that take a moment, as long as they are given and yield what has a fixed size.
+const CHEAP_FUNCTIONS: [&str; 7] = ["+", "-", "*", "/", "now", "current_timestamp", "gen_random_uuid"];
+
+fn has_fixed_size(ty: &Type) -> bool {
+    use Type::*;
+    matches!(ty, Bool | Int2 | Int4 | Int8 | Float4 | Float8 | Uuid | Date | Timestamp(_) | Timestamptz(_))
+}
+
+fn are_cheap<'a>(exprs: impl IntoIterator<Item = &'a Expr>) -> bool {
+    let (mut count, mut are_cheap) = (0, true);
+    for expr in exprs {
+        expr.walk(&mut |expr| {
+            count += 1;
+            are_cheap &= match expr {
+                Expr::Constant(..) | Expr::Param(..) | Expr::Column { .. } | Expr::RowId | Expr::Sequence { .. } => {
+                    true
+                }
+                Expr::Compare { .. } | Expr::And(_) | Expr::Or(_) | Expr::Not(_) | Expr::IsNull(_) => true,
+                Expr::Cast { to, .. } => has_fixed_size(to) || matches!(to, Type::Varchar(_) | Type::Regclass),
+                Expr::Call { function, .. } => {
+                    CHEAP_FUNCTIONS.contains(&function.name) && has_fixed_size(&function.result)
+                }
+                _ => false,
+            };
+        });
+    }
+    are_cheap && count <= EXPRS_MAX
+}
+
+fn returned(returning: &Option<Vec<(OutputColumn, Expr)>>) -> impl Iterator<Item = &Expr> {
+    returning.iter().flatten().map(|(_, expr)| expr)
+}
+
+fn checked(checks: &RowChecks) -> impl Iterator<Item = &Expr> {
+    checks.checks.iter().map(|(_, condition)| condition).chain(checks.predicates.iter().flatten())
+}
+
+impl Plan {
+    pub(crate) fn is_short(&self) -> bool {
+        match self {
+            _ if !are_cheap(self.exprs()) => false,
+            Plan::Rows { rows, .. } => rows.len() == 1,
+            Plan::Project { input, .. } => input.is_short(),
+            Plan::Scan(scan) => {
+                let Access::Index { index, paths, .. } = &scan.access else { return false };
+                let (index, [path]) = (&scan.table.indexes[*index], &paths[..]) else { return false };
+                index.primary
+                    && path.parts.len() == index.columns.len()
+                    && path.parts.iter().all(|part| part.shape == Shape::One)
+            }
+            _ => false,
+        }
+    }
+}
+
+impl Insert {
+    pub(crate) fn is_short(&self) -> bool {
+        self.conflict.is_none()
+            && self.source.is_short()
+            && are_cheap(checked(&self.checks).chain(returned(&self.returning)))
+    }
+}
+
+impl Update {
+    /// Provided that no foreign key refers to its table.
+    pub(crate) fn is_short(&self) -> bool {
+        let values = self.assignments.iter().map(|assignment| &assignment.value);
+        self.source.is_short() && are_cheap(values.chain(checked(&self.checks)).chain(returned(&self.returning)))
+    }
+}
+
+impl Delete {
+    /// Provided that no foreign key refers to its table.
+    pub(crate) fn is_short(&self) -> bool {
+        self.source.is_short() && are_cheap(returned(&self.returning))
+    }
+}
