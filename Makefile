@@ -14,7 +14,7 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 
-.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign fuzz audit upgrade clients interop nat fresh bench clean
+.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign fuzz audit upgrade clients interop nat fresh bench bench-engine clean
 
 help: ## This list
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -91,6 +91,9 @@ fresh: ## The README's two commands on a minimal Debian 12 made for it (root, de
 
 bench: build ## Measure what docs/performance.md states
 	target/release/rockpool-bench all
+
+bench-engine: build ## The store against its goals, beside Debian's postgresql and etcd-server: ten minutes, into target/bench
+	target/release/rockpool-bench engine --against etcd,postgres
 
 clean: ## Remove what was built and what the demonstration left; the compiled RocksDB stays (scripts/rocksdb --path)
 	$(CARGO) clean

@@ -7,7 +7,7 @@
 //!   transfer   file to file between two devices, straight over WebRTC
 //!   idle       memory of a node and of a peer that have nothing to do
 //!   abuse      what a normal load and a node notice of floods of connections and calls
-//!   all        all of them, as docs/performance.md states them
+//!   all        all of the above, as docs/performance.md states them
 //!   engine     the store against its goals, beside PostgreSQL and etcd, which it starts itself
 //!   churn      thirty devices talk for ten minutes while some are killed and others start
 //! ```

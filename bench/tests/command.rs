@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use rockpool_e2e::{Process, wait_until};
 use rustix::process::Signal;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -83,5 +84,59 @@ fn without_the_other_binaries_it_names_them() -> Result<()> {
     let text = String::from_utf8_lossy(&output.stderr);
     assert!(!output.status.success() && text.contains("rockpool-node is not built. Run: make build"), "{text}");
     assert_eq!(entries(folder.path())?.len(), 1, "nothing but itself");
+    Ok(())
+}
+
+/// Runs `parts` of `engine` in their shortest form, with programs from `path`: its exit status and its results.
+fn engine(folder: &Path, parts: &str, path: &str) -> Result<(Option<i32>, Value)> {
+    let data = folder.join("data");
+    let mut command = bench();
+    command.args("engine --json --seconds 1 --rounds 1 --connections 3 --kills 1 --rows 9000".split(' '));
+    let output =
+        command.args(["--only", parts, "--out"]).arg(folder).arg("--data").arg(&data).env("PATH", path).output()?;
+    let said = String::from_utf8_lossy(&output.stderr).into_owned();
+    let results: Value = serde_json::from_slice(&output.stdout).context(said)?;
+    assert_eq!(results, serde_json::from_slice::<Value>(&std::fs::read(folder.join("engine.json"))?)?);
+    assert_eq!((entries(&data)?, processes_of(&data)?), (vec![], vec![]), "nothing is left");
+    Ok((output.status.code(), results))
+}
+
+#[test]
+fn without_rivals_the_engine_is_measured_and_not_judged() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (status, results) = engine(folder.path(), "selects,slow-sync", &std::env::var("PATH")?)?;
+    assert_eq!(status, Some(0), "{results:#}");
+    let page = std::fs::read_to_string(folder.path().join("engine.md"))?;
+    for (at, plot) in ["selects.svg", "slow-sync.svg"].into_iter().enumerate() {
+        let (goal, load) = (&results["goals"][at], &results["loads"][at]);
+        assert!(goal["ours"]["median"].is_number() && goal["verdict"] == "not measured", "{goal}");
+        assert!(load["switches_per_operation"].as_f64() > Some(0.0), "{load}");
+        assert!(page.contains(goal["what"].as_str().context("a name")?) && page.contains(plot), "{page}");
+        assert!(std::fs::read_to_string(folder.path().join(plot))?.contains("Rockpool over 3 nodes"));
+    }
+    Ok(())
+}
+
+#[test]
+fn a_part_that_fails_does_not_cost_the_others() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    // Slow syncs need a C compiler.
+    let (status, results) = engine(folder.path(), "slow-sync,failover,large", "/nowhere")?;
+    assert_eq!((status, results["failures"].as_array().map(Vec::len)), (Some(1), Some(1)), "{results:#}");
+    assert!(results["failures"][0].to_string().contains("slow-sync: can't run cc"), "{results:#}");
+    let goals = results["goals"].as_array().context("goals")?;
+    let ours = |what| goals.iter().find(|goal| goal["what"].to_string().contains(what))?["ours"]["min"].as_f64();
+    assert_eq!(ours("lost of"), Some(0.0));
+    for what in ["each gap", "loaded and read", "peak", "a follower", "all nodes"] {
+        assert!(ours(what) > Some(0.0), "{what}: {results:#}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_missing_rival_is_named_with_its_package() -> Result<()> {
+    let output = bench().args(["engine", "--against", "etcd"]).env("PATH", "/nowhere").output()?;
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && text.contains("apt-get install etcd-server"), "{text}");
     Ok(())
 }

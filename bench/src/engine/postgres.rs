@@ -109,16 +109,13 @@ impl Postgres {
             postgres.processes.push(Process::start("postgres", command, &data.with_extension("log"), false)?);
             postgres.await_standbys(number).map_err(|error| postgres.processes[number].complain(&error.to_string()))?;
         }
-        let mut create = client("createdb", &postgres.place)?;
-        create.arg("rockpool");
-        finish(create, folder)?;
         Ok(postgres)
     }
 
     /// Waits until the primary says that `count` standbys are in its quorum, over TLS.
     fn await_standbys(&self, count: usize) -> Result<()> {
         let mut ask = client("psql", &self.place)?;
-        ask.args(["-XAtw", "-d", "postgres", "-c"]).arg(
+        ask.args(["-XAtw", "-c"]).arg(
             "SELECT count(*) FROM pg_stat_replication JOIN pg_stat_ssl USING (pid) \
              WHERE ssl AND state = 'streaming' AND sync_state = 'quorum'",
         );
@@ -152,6 +149,15 @@ fn initialise(folder: &Path, servers: &[PathBuf]) -> Result<()> {
     initdb.args(["--username=root", "--auth=scram-sha-256", "--locale=C", "--encoding=UTF8", "--no-sync", "--pwfile"]);
     initdb.arg(folder.join("password")).arg(&servers[0]);
     finish(initdb, folder)?;
+    // Only one database stays: each is 300 files, and a disk that is told of freed blocks takes seconds to remove them.
+    let rename = "ALTER DATABASE postgres RENAME TO rockpool\nUPDATE pg_database SET datistemplate = false";
+    let remove = "DROP DATABASE template0\nDROP DATABASE template1";
+    for (database, statements) in [("template1", rename), ("rockpool", remove)] {
+        let mut alone = as_server("sh")?;
+        alone.args(["-c", "echo \"$0\" | \"$@\"", statements]).arg(program("postgres")?);
+        alone.args(["--single", "-F", "-c", "exit_on_error=on", "-D"]).arg(&servers[0]).arg(database);
+        finish(alone, folder)?;
+    }
     for standby in &servers[1..] {
         let mut copy = as_server("cp")?;
         copy.arg("-a").arg(&servers[0]).arg(standby);
