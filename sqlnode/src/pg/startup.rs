@@ -189,9 +189,26 @@ fn negotiate(packet: &StartupPacket, output: &mut Outbox) {
     }
 }
 
+/// What stands between spaces. A backslash makes the next character, a space too, part of the word.
+fn words(text: &str) -> Vec<String> {
+    let (mut words, mut word) = (Vec::new(), String::new());
+    let mut characters = text.chars();
+    while let Some(character) = characters.next() {
+        match character {
+            '\\' => word.extend(characters.next()),
+            _ if !character.is_ascii_whitespace() => word.push(character),
+            _ if word.is_empty() => {}
+            _ => words.push(std::mem::take(&mut word)),
+        }
+    }
+    words.extend((!word.is_empty()).then_some(word));
+    words
+}
+
 /// `-c name=value` and `--name=value`, as in `PGOPTIONS`.
 fn options(text: &str) -> Vec<(String, String)> {
-    let mut words = text.split_whitespace();
+    let words = words(text);
+    let mut words = words.iter().map(String::as_str);
     let mut settings = Vec::new();
     while let Some(word) = words.next() {
         let assignment = match word.strip_prefix("-c") {
@@ -287,5 +304,12 @@ mod tests {
         let expected: Vec<(String, String)> =
             expected.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         assert_eq!(parsed, expected);
+    }
+
+    #[test]
+    fn a_backslash_keeps_a_space_in_an_option() {
+        let parsed = options(r"-c  default_transaction_isolation=read\ committed --a=b\\ --c=d\");
+        let values: Vec<&str> = parsed.iter().map(|(_, value)| value.as_str()).collect();
+        assert_eq!(values, ["read committed", r"b\", "d"]);
     }
 }
