@@ -105,7 +105,7 @@ pub(super) struct Heat<'a> {
     pub connections: usize,
     /// Each of these is held against each of `rivals`.
     pub ours: Vec<Target<'a>>,
-    /// The goal against the first is marked in the plot.
+    /// The highest of their goals is marked in the plot.
     pub rivals: Vec<Yardstick<'a>>,
 }
 
@@ -188,7 +188,7 @@ impl Stage<'_> {
         for rival in &heat.rivals {
             let theirs = rival.target.and_then(|_| of_rivals.next()).map_or(&[][..], |series| &series.rates);
             let Some(least) = rival.least else { continue };
-            mark = mark.or((!theirs.is_empty()).then(|| least * spread(theirs).1));
+            mark = mark.into_iter().chain((!theirs.is_empty()).then(|| least * spread(theirs).1)).reduce(f64::max);
             self.results.rows.extend(heat.ours.iter().zip(&series).map(|(target, ours)| Row {
                 what: format!("{} {}", heat.title(), target.name()),
                 unit: "/s",

@@ -160,6 +160,7 @@ pub(super) struct Results {
 impl Results {
     /// Says that something failed, and keeps it for the end.
     pub(super) fn fail(&mut self, what: &str, error: &anyhow::Error) {
+        rockpool_e2e::process::halt_if_interrupted();
         eprintln!("  {what} failed: {error:#}");
         self.failures.push(format!("{what}: {error:#}"));
     }

@@ -135,6 +135,11 @@ pub fn on_interrupt(tidy: impl FnOnce() -> i32 + Send + 'static) -> Result<()> {
     Ok(())
 }
 
+/// Never returns once an interruption ends the children, so that their end is not reported as a failure.
+pub fn halt_if_interrupted() {
+    drop(children());
+}
+
 /// Removes a folder in which killed processes may still be writing their last.
 pub fn remove_folder(folder: &Path) {
     let gone = || std::fs::remove_dir_all(folder).is_ok() || !folder.exists();
