@@ -18,6 +18,18 @@ pub enum Fatal {
         /// What does not hold.
         what: String,
     },
+    /// The Raft log found at start is not the one that the state was written beside.
+    #[error(
+        "the Raft log of {group} does not fit this node's state: {what}. Going on could lose acknowledged writes. Put the \
+         right log back, or remove this node from the cluster and let it join again with an empty folder; a cluster of \
+         one node is restored from a backup"
+    )]
+    LogLost {
+        /// The group that the log belongs to.
+        group: GroupId,
+        /// What is the matter with the log.
+        what: String,
+    },
     /// The consensus library refuses to go on.
     #[error("consensus on {node} in {group} failed: {what}")]
     Consensus {

@@ -16,7 +16,7 @@
 //!              └────────────────────────────────────────────────────────────────┘   Flush ─────► StateStore ─► Flushed
 //! ```
 //!
-//! 1. [`Node::open`] on the stores: a [`StateStore`](kv::StateStore) and what the [`LogStore`](kv::LogStore) loaded.
+//! 1. [`Node::start`] on the stores: a [`StateStore`](kv::StateStore) and a [`LogStore`](kv::LogStore).
 //! 2. Hand in inputs with [`Node::handle_input`]. Inputs that are waiting together may be handed in together: they then share
 //!    one write to the disk and one message to each follower.
 //! 3. Poll [`Node::poll_output`] to `None`, and carry out what comes. None of it may block the loop: persisting and applying
@@ -69,8 +69,7 @@
 //! let (state, mut log) = (MemoryState::new(), MemoryLog::new());
 //! let now = Now { time: Time(0), wall_ms: 1_700_000_000_000 };
 //! let config = Config::new(NodeId(1), Start::Bootstrap, 7);
-//! let logs = log.load().unwrap();
-//! let mut node = Node::open(config, Arc::new(state.clone()), logs, now).unwrap();
+//! let mut node = Node::start(config, Arc::new(state.clone()), &mut log, now).unwrap();
 //! drive(&mut node, &state, &mut log, now);
 //!
 //! let group = Config::FIRST_GROUP;
@@ -131,7 +130,7 @@ mod version;
 pub use config::{Config, NodeLimits, Start, Timing};
 pub use error::{Fatal, TransactionError};
 pub use input::{Input, RequestId};
-pub use node::Node;
+pub use node::{Node, stored_version};
 pub use output::{Class, Notice, Output, Reply, RetryReason};
 pub use request::{CommitRequest, MembershipChange, ReadSet, Refusal, Span, Timestamp, TxnId};
 pub use rockpool_base::{Now, Time};

@@ -2,6 +2,7 @@
 
 use rockpool_engine::kv::StoreError;
 use rocksdb::{Error, ErrorKind};
+use std::io;
 use std::path::Path;
 
 /// Sorts an error: damage, or input/output that failed, with a full disk told apart.
@@ -21,6 +22,12 @@ pub(crate) fn open_error(folder: &Path, error: Error) -> StoreError {
         StoreError::Corrupt { what } => corrupt(format!("{}: {what}", folder.display())),
         other => other,
     }
+}
+
+/// Sorts what the operating system said of a file of our own.
+pub(crate) fn io_error(path: &Path, error: &io::Error) -> StoreError {
+    let full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+    StoreError::Io { text: format!("{}: {error}", path.display()), full }
 }
 
 /// RocksDB hands errors over as text alone; the operating system's words for ENOSPC and EDQUOT are part of it.

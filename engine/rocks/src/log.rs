@@ -1,8 +1,8 @@
-//! The Raft log store: RocksDB with a synced write-ahead log. The simplest store that is right.
+//! The Raft log store of cluster version 1: RocksDB with a synced write-ahead log. It holds no identity.
 //!
 //! Everything in a [`LogStore::write`] is one RocksDB batch, so one sync for however many groups and entries were waiting.
-//! It is skipped when only commit indexes moved or a flushed prefix is dropped: losing either loses nothing, and the next
-//! synced write carries them along, because the write-ahead log keeps its order.
+//! It is skipped when only a flushed prefix is dropped: losing that loses nothing, and the next
+//! synced write carries it along, because the write-ahead log keeps its order.
 //!
 //! A load reads every record, checks its checksum and that entries have no holes. RocksDB is told to tolerate a torn
 //! record at the end of its log (nobody was told of it) and to refuse any other damage.
@@ -55,6 +55,7 @@ impl RocksLog {
     pub fn open(folder: &Path) -> Result<Self, StoreError> {
         let mut options = common_options();
         options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+        options.set_track_and_verify_wals_in_manifest(true);
         options.set_compression_type(DBCompressionType::None);
         options.set_write_buffer_size(WRITE_BUFFER_BYTES);
         let db = DB::open(&options, folder).map_err(|error| open_error(folder, error))?;
@@ -121,9 +122,12 @@ impl RocksLog {
     /// Translates a batch and says whether somebody relies on it once it is written.
     fn stage(&self, writes: &mut WriteBatch, bounds: &mut Bounds, batch: &LogBatch) -> Result<bool, StoreError> {
         let group = batch.group;
+        if batch.identity.is_some() {
+            return Err(corrupt(format!("Raft log of {group}: a log of cluster version 1 can't hold an identity")));
+        }
         let mut must_sync = !batch.entries.is_empty();
         if let Some(hard_state) = batch.hard_state {
-            must_sync |= (hard_state.term, hard_state.vote) != (bounds.hard_state.term, bounds.hard_state.vote);
+            must_sync |= hard_state != bounds.hard_state;
             bounds.hard_state = hard_state;
             let key = record::key(group, Kind::HardState, LogIndex(0));
             writes.put(key, record::encode_hard_state(&key, &hard_state));

@@ -13,8 +13,8 @@ use crate::transport::{Links, Transport};
 use crate::workers;
 use parking_lot::Mutex;
 use rockpool_engine::kv::{LogStore, StateStore};
-use rockpool_engine::{Fatal, Node};
-use rockpool_rocks::{RocksLog, RocksState};
+use rockpool_engine::{Config, Fatal, Node, stored_version};
+use rockpool_rocks::{RocksState, open_log};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -46,8 +46,9 @@ pub(crate) fn stores(folder: &Folder, options: &EngineOptions) -> Result<Stores,
         why: describe(folder.path(), what, &error),
     };
     let state = RocksState::open(&folder.state(), options.state).map_err(|error| fail("the state", error))?;
-    let log = RocksLog::open(&folder.log()).map_err(|error| fail("the Raft log", error))?;
-    Ok(Stores { prompt: Some(state.without_waiting()), state: Arc::new(state), log: Box::new(log) })
+    let version = stored_version(&state, Config::FIRST_GROUP).map_err(|error| fail("the state", error))?;
+    let log = open_log(&folder.log(), version).map_err(|error| fail("the Raft log", error))?;
+    Ok(Stores { prompt: Some(state.without_waiting()), state: Arc::new(state), log })
 }
 
 /// Starts the machine on its stores, and its threads.
@@ -60,13 +61,14 @@ pub(crate) fn start(
 ) -> Result<Running, EngineError> {
     let fail = |why: String| EngineError::Open { folder: folder.path().to_owned(), why };
     let Stores { state: store, prompt, mut log } = stores;
-    let images = log.load().map_err(|error| fail(describe(folder.path(), "the Raft log", &error)))?;
     let failure = Arc::new(Failure::new(folder.path().to_owned(), inbox.clone()));
     let seed = u64::from_le_bytes(crate::random_bytes()?);
-    let node = Node::open(options.config(seed), store.clone(), images, clock::now()).map_err(|error| match error {
-        Fatal::Version(unknown) => EngineError::Version(unknown),
-        other => fail(other.to_string()),
-    })?;
+    let node =
+        Node::start(options.config(seed), store.clone(), &mut *log, clock::now()).map_err(|error| match error {
+            Fatal::Version(unknown) => EngineError::Version(unknown),
+            Fatal::Store(error) => fail(describe(folder.path(), "the store", &error)),
+            other => fail(other.to_string()),
+        })?;
 
     let disk_bytes = Arc::new(AtomicU64::new(size_bytes(&folder.stores())));
     let log_writes = Arc::new(WriteStats::default());

@@ -7,7 +7,6 @@ use crate::plan::Plan;
 use crate::world::Happening;
 use rockpool_base::Stream;
 use rockpool_directory::reconciler::Reconciler;
-use rockpool_engine::kv::LogStore;
 use rockpool_engine::{Fatal, Fingerprint, GroupStatus, Node, NodeId, Now, Time, fingerprint};
 use rockpool_stores::{MemoryLog, MemoryState};
 use std::collections::VecDeque;
@@ -144,11 +143,10 @@ impl Host {
         self.sync_ends = (time, time);
         self.apply_free = time;
         self.wake_at = None;
-        let logs = self.log.load()?;
         let now = self.now(time);
         let mut config = plan.config(self.id);
         config.versions = self.build.versions();
-        let node = Node::open(config, Arc::new(self.state.clone()), logs, now)?;
+        let node = Node::start(config, Arc::new(self.state.clone()), &mut self.log, now)?;
         self.machine = Some(Machine::new(node, plan.mutant));
         self.reconciler = Some(Reconciler::new(self.id));
         Ok(())

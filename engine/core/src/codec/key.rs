@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   [group: 8][0: 8]['m']                                   meta: applied index, membership, current generation
+//!   [group: 8][0: 8]['I' or 'L']                            notes about this replica's own log
 //!   [group: 8][generation: 8]['d'][escaped key][!time: 8]   a version of a key
 //!   [group: 8][generation: 8]['o'][transaction id: 16]      a transaction's outcome
 //! ```
@@ -29,8 +30,13 @@ fn prefix(group: GroupId, generation: u64) -> Vec<u8> {
 
 /// The key of a group's meta.
 pub(crate) fn meta_key(group: GroupId) -> Vec<u8> {
+    beside_meta(group, META)
+}
+
+/// A key of a group that belongs to no generation.
+pub(super) fn beside_meta(group: GroupId, kind: u8) -> Vec<u8> {
     let mut key = prefix(group, 0);
-    key.push(META);
+    key.push(kind);
     key
 }
 

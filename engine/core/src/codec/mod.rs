@@ -5,6 +5,7 @@
 mod command;
 mod frame;
 mod key;
+mod local;
 mod message;
 mod meta;
 mod value;
@@ -12,6 +13,7 @@ mod value;
 pub(crate) use command::{Command, CommitCommand, LogRecord};
 pub(crate) use frame::checksum;
 pub(crate) use key::{StateKeys, decode_data_suffix, encode_data_suffix, meta_key};
+pub(crate) use local::LogNote;
 pub(crate) use message::{Answer, Forwarded, NodeMessage, SnapshotAck, SnapshotChunk, StreamId, decode, encode};
 pub(crate) use meta::{Membership, StateMeta};
 pub(crate) use value::{Version, damaged, decode_outcome, encode_outcome, open, seal};

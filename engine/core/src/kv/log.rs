@@ -6,6 +6,7 @@
 use super::StoreError;
 use bytes::Bytes;
 use rockpool_proto::{GroupId, LogIndex, Term};
+use std::num::NonZeroU64;
 
 /// What an entry of the Raft log holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub struct HardState {
 pub struct LogBatch {
     /// The group that the log belongs to.
     pub group: GroupId,
+    /// New identity: the number by which the state knows its log.
+    pub identity: Option<NonZeroU64>,
     /// New hard state, if it changed.
     pub hard_state: Option<HardState>,
     /// Entries in index order, without holes. Everything stored from the first one's index on is replaced.
@@ -60,12 +63,12 @@ pub struct LogBatch {
 impl LogBatch {
     /// A batch without changes.
     pub fn new(group: GroupId) -> Self {
-        Self { group, hard_state: None, entries: Vec::new(), truncate_to: None }
+        Self { group, identity: None, hard_state: None, entries: Vec::new(), truncate_to: None }
     }
 
     /// Whether it changes nothing.
     pub fn is_empty(&self) -> bool {
-        self.hard_state.is_none() && self.entries.is_empty() && self.truncate_to.is_none()
+        self.identity.is_none() && self.hard_state.is_none() && self.entries.is_empty() && self.truncate_to.is_none()
     }
 }
 
@@ -74,6 +77,8 @@ impl LogBatch {
 pub struct LogImage {
     /// The group that the log belongs to.
     pub group: GroupId,
+    /// Last identity written.
+    pub identity: Option<NonZeroU64>,
     /// Last hard state written.
     pub hard_state: HardState,
     /// Index and term up to which entries were dropped; zeros for a log never truncated.
@@ -85,7 +90,13 @@ pub struct LogImage {
 impl LogImage {
     /// A log that nothing was written to.
     pub fn new(group: GroupId) -> Self {
-        Self { group, hard_state: HardState::default(), truncated_to: Default::default(), entries: Vec::new() }
+        Self {
+            group,
+            identity: None,
+            hard_state: HardState::default(),
+            truncated_to: Default::default(),
+            entries: Vec::new(),
+        }
     }
 
     /// Index of the last entry, or of the truncation when there is none.
@@ -97,6 +108,7 @@ impl LogImage {
     /// the truncation, are refused.
     pub fn carry_out(&mut self, batch: &LogBatch) -> Result<(), StoreError> {
         assert_eq!(self.group, batch.group, "a batch is carried out on its own group's log");
+        self.identity = batch.identity.or(self.identity);
         if let Some(hard_state) = batch.hard_state {
             self.hard_state = hard_state;
         }
@@ -143,6 +155,7 @@ pub trait LogStore: Send {
     /// acknowledged, is dropped.
     fn load(&mut self) -> Result<Vec<LogImage>, StoreError>;
 
-    /// Writes the batches in order, each of them whole, and returns when they would survive a crash.
+    /// Writes the batches in order, each of them whole, and returns when they would survive a crash. After
+    /// [`StoreError::Io`] they may or may not, and the call may be made again with the same batches, and more behind them.
     fn write(&mut self, batches: &[LogBatch]) -> Result<(), StoreError>;
 }

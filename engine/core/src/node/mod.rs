@@ -5,6 +5,7 @@
 
 mod gateway;
 mod group;
+mod identity;
 mod leader;
 mod leader_state;
 mod membership;
@@ -18,7 +19,7 @@ use crate::codec;
 use crate::config::Config;
 use crate::error::Fatal;
 use crate::input::{Input, RequestId};
-use crate::kv::{LogImage, StateStore};
+use crate::kv::{LogImage, LogStore, StateStore};
 use crate::output::{Class, Notice, Output, Reply};
 use crate::request::{Refusal, Timestamp};
 use crate::status::{ReadLease, Status};
@@ -28,6 +29,8 @@ use rockpool_base::{Now, Time, mix};
 use rockpool_proto::{GroupId, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+
+pub use identity::stored_version;
 
 /// Ticks caught up on after a pause. A node that slept must not hold an election at once: it has not listened.
 const TICKS_CAUGHT_UP_MAX: u32 = 2;
@@ -75,7 +78,18 @@ pub struct Node {
 }
 
 impl Node {
-    /// Opens the node on its stores. `logs` is what [`LogStore::load`](crate::kv::LogStore::load) found. Writes to the
+    /// Starts the node on its stores: loads the log, [opens](Node::open), and marks the two stores as belonging together, so
+    /// that the next start notices a log that was lost, swapped or put back from a copy. Waits for both disks.
+    pub fn start(config: Config, store: Arc<dyn StateStore>, log: &mut dyn LogStore, now: Now) -> Result<Node, Fatal> {
+        let logs = log.load()?;
+        let identity = |group| logs.iter().find(|log| log.group == group).and_then(|log| log.identity);
+        let found = config.groups.iter().map(|&group| (group, identity(group))).collect();
+        let node = Node::open(config, Arc::clone(&store), logs, now)?;
+        identity::renew(found, mix(node.boot, node.config.node.0), &*store, log)?;
+        Ok(node)
+    }
+
+    /// Opens the node on its stores. `logs` is what [`LogStore::load`] found. Writes to the
     /// state store only what clears up after a crash, and the first state of a new group, which it flushes.
     pub fn open(config: Config, store: Arc<dyn StateStore>, logs: Vec<LogImage>, now: Now) -> Result<Node, Fatal> {
         if let Some(stray) = logs.iter().find(|log| !config.groups.contains(&log.group)) {

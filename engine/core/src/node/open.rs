@@ -9,13 +9,17 @@
 //!   none     entries              the state was lost                         stop
 //!   @i       holds i              ordinary                                   replay after i
 //!   @i       ends before i, or    a snapshot was made durable, the           the log is reset to i
-//!            has another term     log's reset was not
+//!            has another term     log's reset was not: the state says so
+//!   @i       the same             the state does not: the log was lost       stop
+//!                                 or rolled back
+//!   any      another identity     see `identity`                             stop
 //!   @i       begins after i       state was lost, or the log was cut         stop
 //!                                 too far
 //! ```
 
 use super::group::Group;
-use crate::codec::{StateKeys, StateMeta, meta_key};
+use super::identity;
+use crate::codec::{LogNote, StateKeys, StateMeta, meta_key};
 use crate::config::{Config, Start};
 use crate::error::Fatal;
 use crate::kv::{HardState, LogBatch, LogImage, StateStore, WriteBatch};
@@ -39,8 +43,13 @@ pub(super) fn open_group(
         }
         None => first_state(config, group, &**store, log)?,
     };
+    identity::check(&*store.view()?, log)?;
+    // A group's first state stands for a snapshot too.
+    let installed = LogNote::Installed
+        .read(&*store.view()?, group)?
+        .map_or(StateMeta::bootstrap(config.node).applied_index, LogIndex);
     let (start, reset) = match &meta {
-        Some(meta) => fit(group, log, meta)?,
+        Some(meta) => fit(group, log, meta, installed)?,
         None => {
             let start = LogStart {
                 hard_state: log.hard_state,
@@ -94,8 +103,14 @@ fn first_state(
     }
 }
 
-/// Makes the log go on from the state; also the batch that makes the stored log do so.
-fn fit(group: GroupId, log: &LogImage, meta: &StateMeta) -> Result<(LogStart, Option<LogBatch>), Fatal> {
+/// Makes the log go on from the state; also the batch that makes the stored log do so. `installed` is the index of
+/// the last snapshot.
+fn fit(
+    group: GroupId,
+    log: &LogImage,
+    meta: &StateMeta,
+    installed: LogIndex,
+) -> Result<(LogStart, Option<LogBatch>), Fatal> {
     let (applied, term) = (meta.applied_index, meta.applied_term);
     let damaged = |what: String| Fatal::Log { group, what };
     let (cut, cut_term) = log.truncated_to;
@@ -116,6 +131,11 @@ fn fit(group: GroupId, log: &LogImage, meta: &StateMeta) -> Result<(LogStart, Op
         ahead => usize::try_from(ahead - 1).ok().and_then(|at| log.entries.get(at)).map(|entry| entry.term),
     };
     let fits = held == Some(term);
+    if !fits && applied != installed {
+        // Only what is durable in the log is ever applied.
+        let what = format!("it lacks entry {applied} of term {term}, which was applied from it, and ends at {last}");
+        return Err(Fatal::LogLost { group, what });
+    }
     let mut hard_state = log.hard_state;
     if hard_state.term < term {
         // The term came with a snapshot whose vote was never written: none was given in it.
@@ -156,6 +176,7 @@ mod tests {
         };
         LogImage {
             group: GROUP,
+            identity: None,
             hard_state: HardState { term: Term(hard.0), vote: 1, commit: LogIndex(hard.1) },
             truncated_to: (LogIndex(cut.0), Term(cut.1)),
             entries: (cut.0 + 1..).zip(terms).map(entry).collect(),
@@ -168,7 +189,7 @@ mod tests {
 
     /// What is made of a log and a state: where the log begins and ends, its term and commit index, whether it is reset.
     fn check(log: &LogImage, meta: &StateMeta) -> Result<(u64, u64, u64, u64, bool), Fatal> {
-        let (start, reset) = fit(GROUP, log, meta)?;
+        let (start, reset) = fit(GROUP, log, meta, meta.applied_index)?;
         let (first, hard) = (start.truncated_to.0.0, start.hard_state);
         Ok((first, first + start.entries.len() as u64, hard.term.0, hard.commit.0, reset.is_some()))
     }
@@ -186,6 +207,12 @@ mod tests {
         assert_eq!(check(&held, &state(9, 2)), Ok((9, 9, 2, 9, true)), "a snapshot ahead of the log");
         assert_eq!(check(&held, &state(6, 4)), Ok((6, 6, 4, 6, true)), "a snapshot of another term");
         assert_eq!(check(&held, &state(9, 5)), Ok((9, 9, 5, 9, true)), "a term that was never written down");
+        for ahead in [state(9, 2), state(6, 4)] {
+            assert!(
+                matches!(fit(GROUP, &held, &ahead, LogIndex(3)), Err(Fatal::LogLost { .. })),
+                "no snapshot led there"
+            );
+        }
         check(&held, &state(2, 1)).unwrap_err();
         check(&log((3, 1), &[1], (1, 8)), &state(4, 1)).unwrap_err();
         let mut holed = held.clone();

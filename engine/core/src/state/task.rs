@@ -5,7 +5,7 @@
 
 use super::apply::{ApplyItem, DecodedItem, DecodedKind, Effect, apply, decode_item, needs_own_view};
 use super::lookup::{Found, Lookup};
-use crate::codec::{StateKeys, StateMeta, StreamId, meta_key, seal};
+use crate::codec::{LogNote, StateKeys, StateMeta, StreamId, meta_key, seal};
 use crate::error::Fatal;
 use crate::kv::{StateStore, WriteBatch};
 use crate::version::VersionRange;
@@ -119,6 +119,7 @@ impl ApplyTask {
                 meta.generation = keys.generation;
                 let mut batch = WriteBatch::new();
                 put_meta(&mut batch, group, &meta);
+                LogNote::Installed.put(&mut batch, group, meta.applied_index.0);
                 store.write(&batch)?;
                 // The log is reset only after this: a log without the state that it continues would be lost for good.
                 store.flush()?;

@@ -14,12 +14,13 @@
 //!   hold nA persist|apply|flush  release nA                     crash nA [log=N state=N]  restart nA [knows=A..B]
 //!   transfer nA [nB]             leadership                     collect nA            versions nobody reads
 //!   upgrade nA VERSION           ask nA to raise the cluster's version
+//!   copy_log nA                  keep a copy of its log         swap_log nA           for the copy; an empty one if none
 //!   notices [WORD]               what was noticed
 //! ```
 
 use crate::common::{GROUP, Hold, World, describe};
 use goldenscript::{Argument, Command, Context};
-use rockpool_engine::kv::Direction;
+use rockpool_engine::kv::{Direction, LogBatch, LogStore};
 use rockpool_engine::{
     ClusterVersion, CommitRequest, Input, MembershipChange, NodeId, Reply, RequestId, Savepoint, Start, Timestamp,
     Transaction, TxnId, VersionRange,
@@ -56,6 +57,7 @@ scripts! {
         conflict_is_found_across_nodes
         command_of_a_later_version_is_not_proposed
         crash_between_state_and_log
+        log_lost log_rolled_back log_of_another_node
         crash_loses_unsynced_entries
         election_after_a_crash
         exactly_once_over_a_leader_change
@@ -356,6 +358,24 @@ impl Runner {
                 let mut keep = |key| args.take_key(key).map_or(Ok(0), str::parse);
                 let (log, state) = (keep("log")?, keep("state")?);
                 self.world.crash(node_arg(args.next_pos())?, log, state);
+                Ok(String::new())
+            }
+            "copy_log" => {
+                self.world.spare_log = Default::default();
+                for image in self.world.host(node_arg(args.next_pos())?).log.load()? {
+                    self.world.spare_log.write(&[LogBatch {
+                        group: image.group,
+                        identity: image.identity,
+                        hard_state: Some(image.hard_state),
+                        truncate_to: Some(image.truncated_to),
+                        entries: image.entries,
+                    }])?;
+                }
+                Ok(String::new())
+            }
+            "swap_log" => {
+                let host = self.world.hosts.get_mut(&node_arg(args.next_pos())?).ok_or("no such node")?;
+                std::mem::swap(&mut host.log, &mut self.world.spare_log);
                 Ok(String::new())
             }
             "wipe" => {

@@ -4,3 +4,4 @@ mod crash;
 mod point;
 mod random;
 mod scripts;
+mod segments;

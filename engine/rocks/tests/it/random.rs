@@ -3,7 +3,7 @@
 use proptest::prelude::*;
 use rockpool_engine::kv::{Direction, EntryKind, HardState, LogBatch, LogEntry, LogStore, StateStore, WriteBatch};
 use rockpool_proto::{GroupId, LogIndex, Term};
-use rockpool_rocks::{RocksLog, RocksState, StateOptions};
+use rockpool_rocks::{RocksLog, RocksState, SegmentLog, StateOptions};
 use rockpool_stores::{MemoryLog, MemoryState, Mirror};
 
 #[derive(Clone, Debug)]
@@ -80,7 +80,10 @@ proptest! {
     fn logs_agree(calls in proptest::collection::vec(proptest::collection::vec(log_step(), 1..4), 1..20)) {
         let folder = tempfile::tempdir().unwrap();
         let second = MemoryLog::new();
-        let open = || Mirror { first: RocksLog::open(folder.path()).unwrap(), second: second.clone() };
+        let open = || Mirror {
+            first: SegmentLog::open(&folder.path().join("segments")).unwrap(),
+            second: Mirror { first: RocksLog::open(&folder.path().join("rocks")).unwrap(), second: second.clone() },
+        };
         let mut log = open();
         // The model's own idea of the log, to make sensible batches.
         let mut model = rockpool_engine::kv::LogImage::new(GroupId(1));

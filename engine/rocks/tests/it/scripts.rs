@@ -8,7 +8,7 @@ use rockpool_engine::kv::{
     Direction, EntryKind, HardState, LogBatch, LogEntry, LogStore, StateStore, View, WriteBatch,
 };
 use rockpool_proto::{GroupId, LogIndex, Term};
-use rockpool_rocks::{RocksLog, RocksState, StateOptions};
+use rockpool_rocks::{RocksLog, RocksState, SegmentLog, StateOptions};
 use rockpool_stores::{MemoryLog, MemoryState, Mirror};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -253,6 +253,11 @@ fn log_in_memory() {
 #[test]
 fn log_in_rocksdb() {
     LogRunner::run_all(|folder| Box::new(move || Box::new(RocksLog::open(&folder).unwrap())));
+}
+
+#[test]
+fn log_in_segments() {
+    LogRunner::run_all(|folder| Box::new(move || Box::new(SegmentLog::open(&folder).unwrap())));
 }
 
 #[test]

@@ -5,7 +5,7 @@
 #![allow(dead_code)] // Each test binary uses its own part.
 
 use rockpool_base::Stream;
-use rockpool_engine::kv::{LogStore, StateStore};
+use rockpool_engine::kv::StateStore;
 use rockpool_engine::{
     ApplyTask, Class, Config, Fatal, Fingerprint, GroupId, GroupStatus, Input, LogIndex, Node, NodeId, Now, Output,
     Reply, RequestId, Role, Start, Time, Timestamp, Transaction, VersionRange, fingerprint,
@@ -81,6 +81,8 @@ pub(crate) struct World {
     delay_us: Box<dyn FnMut() -> u64>,
     /// How many inputs are handed in together.
     pub batches: Stream,
+    /// A log that no node has.
+    pub spare_log: MemoryLog,
 }
 
 impl World {
@@ -94,6 +96,7 @@ impl World {
             notices: Vec::new(),
             last_request: 0,
             duplicate: false,
+            spare_log: MemoryLog::new(),
             bulk_messages: 0,
             log_message_bytes: 0,
             tune: Box::new(|_| {}),
@@ -139,8 +142,7 @@ impl World {
     pub(crate) fn restart(&mut self, id: NodeId) -> Result<(), Fatal> {
         let now = self.now();
         let host = self.host(id);
-        let logs = host.log.load()?;
-        host.node = Some(Node::open(host.config.clone(), Arc::new(host.state.clone()), logs, now)?);
+        host.node = Some(Node::start(host.config.clone(), Arc::new(host.state.clone()), &mut host.log, now)?);
         host.fatal = None;
         host.boots += 1;
         self.drain(id);

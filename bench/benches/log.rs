@@ -1,0 +1,78 @@
+//! What a durable append and a start cost in each of the two Raft logs, on the disk that holds the build.
+//!
+//!     cargo bench -p rockpool-bench --bench log
+
+use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
+use rockpool_engine::kv::{EntryKind, HardState, LogBatch, LogEntry, LogStore};
+use rockpool_proto::{GroupId, LogIndex, Term};
+use rockpool_rocks::{RocksLog, SegmentLog};
+use std::path::Path;
+use tempfile::TempDir;
+
+/// About a single-row insert.
+static DATA: [u8; 300] = [0x5a; 300];
+/// Entries after which the log is cut, as a node does it.
+const CUT_ENTRIES: u64 = 48_000;
+
+type Open = fn(&Path) -> Box<dyn LogStore>;
+
+const LOGS: [(&str, Open); 2] = [
+    ("segments", |folder| Box::new(SegmentLog::open(folder).expect("the log opens"))),
+    ("rocksdb", |folder| Box::new(RocksLog::open(folder).expect("the log opens"))),
+];
+
+/// Not the system's folder for such things, which may be in memory.
+fn folder() -> TempDir {
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("the build's folder can be written")
+}
+
+fn append(log: &mut dyn LogStore, last: &mut u64, count: u64) {
+    let term = Term(1);
+    let entry = |index| LogEntry {
+        index: LogIndex(index),
+        term,
+        kind: EntryKind::Normal,
+        data: DATA.as_slice().into(),
+        context: Default::default(),
+    };
+    let batch = LogBatch {
+        hard_state: Some(HardState { term, vote: 1, commit: LogIndex(*last) }),
+        truncate_to: last.is_multiple_of(CUT_ENTRIES).then_some((LogIndex(*last), term)),
+        entries: (*last + 1..=*last + count).map(entry).collect(),
+        ..LogBatch::new(GroupId(1))
+    };
+    log.write(&[batch]).expect("the disk takes it");
+    *last += count;
+}
+
+fn appends(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("append entries");
+    for count in [1, 16, 64] {
+        for (name, open) in LOGS {
+            let folder = folder();
+            let (mut log, mut last) = (open(folder.path()), 0);
+            group.bench_function(BenchmarkId::new(name, count), |bencher| {
+                bencher.iter(|| append(&mut *log, &mut last, count))
+            });
+        }
+    }
+}
+
+fn loads(criterion: &mut Criterion) {
+    let mut group = criterion.benchmark_group("load entries");
+    group.sample_size(10);
+    for (name, open) in LOGS {
+        let folder = folder();
+        let (mut log, mut last) = (open(folder.path()), 0);
+        while last < CUT_ENTRIES {
+            append(&mut *log, &mut last, 64);
+        }
+        drop(log);
+        group.bench_function(BenchmarkId::new(name, last), |bencher| {
+            bencher.iter(|| open(folder.path()).load().expect("it is sound"))
+        });
+    }
+}
+
+criterion_group!(benches, appends, loads);
+criterion_main!(benches);

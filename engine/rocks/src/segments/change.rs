@@ -1,0 +1,152 @@
+//! What a write holds: for each batch, how its group's log stands afterwards, and the new entries.
+//!
+//! ```text
+//!   change   group, identity, term, vote, commit, cut index, cut term, last index, count     8 bytes each
+//!   entry    term (8), kind (1), length (4), data, length (4), context                       the last is at last index
+//! ```
+//!
+//! A change says what came of a batch, not what was asked for, so it can be replayed without the segments before it.
+
+use bytes::{Buf, BufMut, Bytes};
+use rockpool_engine::kv::{EntryKind, HardState, LogBatch, LogEntry, LogImage, StoreError, check_entries};
+use rockpool_proto::{GroupId, LogIndex, Term};
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+/// The highest index that a segment holds of each group. It can go when all are cut off.
+pub(super) type Reach = BTreeMap<GroupId, LogIndex>;
+
+/// Notes that a segment holds these entries.
+pub(super) fn extend_reach(reach: &mut Reach, group: GroupId, last: LogIndex) {
+    let highest = reach.entry(group).or_default();
+    *highest = last.max(*highest);
+}
+
+/// A group's log without its entries' bytes.
+#[derive(Clone, Default)]
+pub(super) struct Outline {
+    identity: Option<NonZeroU64>,
+    hard_state: HardState,
+    pub(super) truncated_to: (LogIndex, Term),
+    last_index: LogIndex,
+    /// Where each run of entries of one term begins. Shared, since every write works on a copy and few change it.
+    terms: Arc<Vec<(LogIndex, Term)>>,
+}
+
+impl Outline {
+    pub(super) fn of(image: &LogImage) -> Self {
+        let LogImage { identity, hard_state, truncated_to, .. } = *image;
+        let mut outline =
+            Outline { identity, hard_state, truncated_to, last_index: truncated_to.0, terms: Arc::default() };
+        outline.append(&image.entries);
+        outline
+    }
+
+    /// Follows a batch.
+    pub(super) fn carry_out(&mut self, batch: &LogBatch) -> Result<(), StoreError> {
+        self.identity = batch.identity.or(self.identity);
+        self.hard_state = batch.hard_state.unwrap_or(self.hard_state);
+        if let Some((index, term)) = batch.truncate_to
+            && index > self.truncated_to.0
+        {
+            let terms = Arc::make_mut(&mut self.terms);
+            match terms.iter().rposition(|(from, _)| *from <= index) {
+                Some(run) if index <= self.last_index && terms[run].1 == term => drop(terms.drain(..run)),
+                _ => {
+                    terms.clear();
+                    self.last_index = index;
+                }
+            }
+            self.truncated_to = (index, term);
+        }
+        check_entries(batch, self.truncated_to.0, self.last_index)?;
+        self.append(&batch.entries);
+        Ok(())
+    }
+
+    fn append(&mut self, entries: &[LogEntry]) {
+        for entry in entries {
+            if entry.index <= self.last_index {
+                Arc::make_mut(&mut self.terms).retain(|(from, _)| *from < entry.index);
+            }
+            if self.terms.last().is_none_or(|(_, term)| *term != entry.term) {
+                Arc::make_mut(&mut self.terms).push((entry.index, entry.term));
+            }
+            self.last_index = entry.index;
+        }
+    }
+
+    /// Adds the change that led here, by these entries, to a write.
+    pub(super) fn encode(&self, group: GroupId, entries: &[LogEntry], write: &mut Vec<u8>) {
+        let (HardState { term, vote, commit }, (cut, cut_term)) = (self.hard_state, self.truncated_to);
+        let (identity, count) = (self.identity.map_or(0, NonZeroU64::get), entries.len() as u64);
+        for number in [group.0, identity, term.0, vote, commit.0, cut.0, cut_term.0, self.last_index.0, count] {
+            write.put_u64_le(number);
+        }
+        for entry in entries {
+            write.put_u64_le(entry.term.0);
+            write.put_u8(match entry.kind {
+                EntryKind::Normal => 0,
+                EntryKind::Membership => 1,
+            });
+            for bytes in [&entry.data, &entry.context] {
+                write.put_u32_le(bytes.len() as u32);
+                write.put_slice(bytes);
+            }
+        }
+    }
+}
+
+/// The logs as far as their changes have been read, each with the index that it should end at.
+#[derive(Default)]
+pub(super) struct Replay(BTreeMap<GroupId, (LogImage, LogIndex)>);
+
+impl Replay {
+    /// Follows the changes of one write; none if it holds something else.
+    pub(super) fn follow(&mut self, mut write: Bytes, reach: &mut Reach) -> Option<()> {
+        while !write.is_empty() {
+            let mut next = || write.try_get_u64_le().ok();
+            let group = GroupId(next()?);
+            let (image, last) = self.0.entry(group).or_insert_with(|| (LogImage::new(group), LogIndex(0)));
+            image.identity = NonZeroU64::new(next()?);
+            image.hard_state = HardState { term: Term(next()?), vote: next()?, commit: LogIndex(next()?) };
+            image.truncated_to = (LogIndex(next()?), Term(next()?));
+            *last = LogIndex(next()?);
+            let kept = last.0.checked_sub(next()?)?;
+            while image.entries.pop_if(|entry| entry.index.0 > kept).is_some() {}
+            let cut = image.entries.iter().take_while(|entry| entry.index <= image.truncated_to.0).count();
+            image.entries.drain(..cut);
+            for before in kept..last.0 {
+                image.entries.push(decode_entry(LogIndex(before + 1), &mut write)?);
+            }
+            if kept < last.0 {
+                extend_reach(reach, group, *last);
+            }
+        }
+        Some(())
+    }
+
+    /// The logs, or the group that lacks entries.
+    pub(super) fn finish(self) -> Result<Vec<LogImage>, GroupId> {
+        let whole = |(image, last): (LogImage, LogIndex)| {
+            let due = (image.truncated_to.0.0..last.0).map(|before| before + 1);
+            if image.entries.iter().map(|entry| entry.index.0).eq(due) { Ok(image) } else { Err(image.group) }
+        };
+        self.0.into_values().map(whole).collect()
+    }
+}
+
+fn decode_entry(index: LogIndex, write: &mut Bytes) -> Option<LogEntry> {
+    let term = Term(write.try_get_u64_le().ok()?);
+    let kind = match write.try_get_u8().ok()? {
+        0 => EntryKind::Normal,
+        1 => EntryKind::Membership,
+        _ => return None,
+    };
+    let mut bytes = || {
+        let length = write.try_get_u32_le().ok()? as usize;
+        (length <= write.len()).then(|| write.split_to(length))
+    };
+    Some(LogEntry { index, term, kind, data: bytes()?, context: bytes()? })
+}

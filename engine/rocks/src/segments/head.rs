@@ -1,0 +1,63 @@
+//! The file `head`: one sector, overwritten in place, that says which segments the log consists of. Without it nobody would
+//! miss the newest segment.
+
+use super::file::read_durable;
+use super::sector::{SECTOR_BYTES, gather, spread};
+use crate::error::{corrupt, io_error};
+use bytes::Buf;
+use rockpool_engine::kv::StoreError;
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+/// The file's name.
+pub(super) const HEAD: &str = "head";
+/// Its name while the log is being made.
+pub(super) const HEAD_TO_BE: &str = "head.new";
+/// Its stamp, which names the format of the whole folder.
+const FORMAT: u64 = u64::from_le_bytes(*b"rplog\0\0\x01");
+
+/// What the file says.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Head {
+    /// Drawn when the log was made, so that another log's segments don't pass for its own.
+    pub(super) salt: u64,
+    /// The oldest segment.
+    pub(super) first: u64,
+    /// The newest segment.
+    pub(super) last: u64,
+    /// Sectors that the newest holds at least: all of them, after an orderly stop.
+    pub(super) end: u64,
+}
+
+impl Head {
+    /// What a segment's sectors are stamped with.
+    pub(super) fn stamp(&self, number: u64) -> u64 {
+        self.salt.wrapping_add(number)
+    }
+
+    pub(super) fn read(folder: &Path) -> Result<Head, StoreError> {
+        let path = folder.join(HEAD);
+        let bytes = read_durable(&path).map_err(|error| io_error(&path, &error))?;
+        let parse = || {
+            let mut write = gather(FORMAT, &bytes).ok()?.writes.pop()?;
+            let mut next = || write.try_get_u64_le().ok();
+            let head = Head { salt: next()?, first: next()?, last: next()?, end: next()? };
+            (head.first <= head.last && head.last < u64::MAX).then_some(head)
+        };
+        parse().ok_or_else(|| corrupt(format!("{} fails its check", path.display())))
+    }
+
+    pub(super) fn write(&self, file: &File) -> io::Result<()> {
+        let mut sector = [0; SECTOR_BYTES];
+        spread(
+            FORMAT,
+            0,
+            [self.salt, self.first, self.last, self.end].map(u64::to_le_bytes).as_flattened(),
+            &mut sector,
+        );
+        file.write_all_at(&sector, 0)?;
+        file.sync_data()
+    }
+}

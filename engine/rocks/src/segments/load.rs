@@ -1,0 +1,88 @@
+//! Reading a folder of segments, and noticing what it lacks.
+//!
+//! A segment's first write is its opening: the sectors that the segment before it holds, its own size, and how every group's
+//! log stands. So a segment that is missing, cut short, another log's or an earlier copy of itself is found out by the head
+//! or by its successor, and an earlier copy of the head by the segment that it does not name.
+
+use super::change::{Outline, Reach, Replay};
+use super::file::{SegmentFile, read_durable, segment_path};
+use super::head::Head;
+use super::sector::gather;
+use crate::error::{corrupt, io_error};
+use bytes::{Buf, BufMut};
+use rockpool_engine::kv::{LogImage, StoreError};
+use rockpool_proto::GroupId;
+use std::collections::{BTreeMap, VecDeque};
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// The first write of a segment.
+pub(super) fn opening(end_before: usize, size_bytes: usize, groups: &BTreeMap<GroupId, Outline>) -> Vec<u8> {
+    let mut write = Vec::new();
+    write.put_u64_le(end_before as u64);
+    write.put_u64_le(size_bytes as u64);
+    groups.iter().for_each(|(group, outline)| outline.encode(*group, &[], &mut write));
+    write
+}
+
+/// What a folder holds.
+pub(super) struct Loaded {
+    pub(super) images: Vec<LogImage>,
+    /// Of each segment, oldest first.
+    pub(super) reaches: VecDeque<Reach>,
+    pub(super) newest: SegmentFile,
+}
+
+/// Reads and checks everything that the head names. Changes nothing.
+pub(super) fn load(folder: &Path, head: &Head) -> Result<Loaded, StoreError> {
+    check_none_follows(folder, head)?;
+    let (mut replay, mut reaches, mut end_before) = (Replay::default(), VecDeque::new(), None);
+    let mut number = head.first;
+    let newest = loop {
+        let path = segment_path(folder, number);
+        let damaged = |what: &str| corrupt(format!("{}: {what}", path.display()));
+        let bytes = read(&path)?.ok_or_else(|| damaged("the file is missing"))?;
+        let mut found = gather(head.stamp(number), &bytes).map_err(|what| damaged(&what))?;
+        let opening = found.writes.first_mut().filter(|opening| opening.len() >= 16);
+        let opening = opening.ok_or_else(|| damaged("it is empty, or not this log's segment of that number"))?;
+        let (due_before, size_bytes) = (opening.get_u64_le(), opening.get_u64_le());
+        if end_before.replace(found.end as u64).is_some_and(|end| end != due_before) {
+            return Err(damaged("the segment before it has lost its last writes"));
+        }
+        if (bytes.len() as u64) < size_bytes {
+            return Err(damaged("the file was cut short"));
+        }
+        let mut reach = Reach::new();
+        for write in found.writes.drain(..) {
+            replay.follow(write, &mut reach).ok_or_else(|| damaged("a write can't be understood"))?;
+        }
+        reaches.push_back(reach);
+        if number == head.last {
+            if (found.end as u64) < head.end {
+                return Err(damaged("it has lost its last writes"));
+            }
+            break SegmentFile::resume(path.clone(), head.stamp(number), &bytes, &found)
+                .map_err(|error| io_error(&path, &error))?;
+        }
+        number += 1;
+    };
+    let lacking = |group| corrupt(format!("{}: entries of {group} are missing", folder.display()));
+    Ok(Loaded { images: replay.finish().map_err(lacking)?, reaches, newest })
+}
+
+/// Nothing but its opening is written to a segment before the head names it.
+fn check_none_follows(folder: &Path, head: &Head) -> Result<(), StoreError> {
+    let path = segment_path(folder, head.last + 1);
+    let bytes = read(&path)?.unwrap_or_default();
+    if gather(head.stamp(head.last + 1), &bytes).is_ok_and(|found| found.writes.len() > 1) {
+        return Err(corrupt(format!("{}: it is in use, but the file `head` is from before that", path.display())));
+    }
+    Ok(())
+}
+
+fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
+    match read_durable(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some).map_err(|error| io_error(path, &error)),
+    }
+}

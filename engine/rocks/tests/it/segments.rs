@@ -1,0 +1,201 @@
+//! The log in segments: what a crash may leave opens, and what only damage can leave does not.
+
+use rockpool_engine::kv::{EntryKind, HardState, LogBatch, LogEntry, LogImage, LogStore, StoreError};
+use rockpool_proto::{ClusterVersion, GroupId, LogIndex, Term};
+use rockpool_rocks::{RocksLog, SegmentLog, open_log};
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use tempfile::{TempDir, tempdir};
+
+const GROUP: GroupId = GroupId(1);
+const SECTOR_BYTES: usize = 512;
+const FIRST: &str = "000000000001.segment";
+const SECOND: &str = "000000000002.segment";
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+fn files(folder: &Path) -> Files {
+    let files = fs::read_dir(folder).unwrap().map(Result::unwrap);
+    files.map(|file| (file.file_name().into_string().unwrap(), fs::read(file.path()).unwrap())).collect()
+}
+
+fn folder_of(files: &Files) -> TempDir {
+    let folder = tempdir().unwrap();
+    files.iter().for_each(|(name, bytes)| fs::write(folder.path().join(name), bytes).unwrap());
+    folder
+}
+
+fn batch(index: u64, bytes: usize) -> LogBatch {
+    let (data, context) = (vec![index as u8; bytes].into(), "context".into());
+    let entry = LogEntry { index: LogIndex(index), term: Term(1), kind: EntryKind::Normal, data, context };
+    let hard_state = Some(HardState { term: Term(1), vote: 3, commit: LogIndex(index - 1) });
+    LogBatch { entries: vec![entry], hard_state, ..LogBatch::new(GROUP) }
+}
+
+fn last_index(files: &Files) -> Result<u64, StoreError> {
+    let folder = folder_of(files);
+    Ok(SegmentLog::open(folder.path())?.load()?[0].last_index().0)
+}
+
+/// Expects that these files, with one of them replaced or gone, are refused in these words.
+#[track_caller]
+fn refused(files: &Files, name: &str, bytes: Option<&[u8]>, words: &str) {
+    let mut files = files.clone();
+    files.remove(name);
+    files.extend(bytes.map(|bytes| (name.to_owned(), bytes.to_vec())));
+    let opened = last_index(&files);
+    assert!(matches!(&opened, Err(StoreError::Corrupt { what }) if what.contains(words)), "{opened:?}");
+}
+
+/// What a killed process leaves: the opening in sector 0, entry 1 in sector 1, entry 2 in sectors 2 to 4.
+fn killed() -> Files {
+    let folder = tempdir().unwrap();
+    let mut log = SegmentLog::open(folder.path()).unwrap();
+    log.write(&[batch(1, 10)]).unwrap();
+    log.write(&[batch(2, 1200)]).unwrap();
+    files(folder.path())
+}
+
+#[test]
+fn whichever_sectors_of_the_last_write_are_lost_it_is_dropped_and_the_log_goes_on() {
+    let whole = killed();
+    assert_eq!(last_index(&whole), Ok(2));
+    for lost in 1..8 {
+        let mut torn = whole.clone();
+        for sector in (0..3).filter(|sector| lost >> sector & 1 == 1) {
+            torn.get_mut(FIRST).unwrap()[(2 + sector) * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
+        }
+        let folder = folder_of(&torn);
+        let mut log = SegmentLog::open(folder.path()).unwrap();
+        assert_eq!(log.load().unwrap()[0].entries, batch(1, 10).entries);
+        log.write(&[batch(2, 5)]).unwrap();
+        assert_eq!(last_index(&files(folder.path())), Ok(2));
+    }
+}
+
+#[test]
+fn what_a_long_torn_write_left_is_wiped_before_a_short_one() {
+    let live = folder_of(&killed());
+    let mut log = SegmentLog::open(live.path()).unwrap();
+    log.write(&[batch(3, 20_000)]).unwrap();
+    let mut torn = files(live.path());
+    torn.get_mut(FIRST).unwrap()[5 * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
+    let folder = folder_of(&torn);
+    SegmentLog::open(folder.path()).unwrap().write(&[batch(3, 5)]).unwrap();
+    assert_eq!(last_index(&files(folder.path())), Ok(3));
+}
+
+#[test]
+fn a_flipped_bit_in_the_last_write_is_not_taken_for_a_torn_one() {
+    let whole = killed();
+    // In each sector: checksum, stamp, first sector, length, payload, last byte.
+    for at in (0..5).flat_map(|sector| [0, 4, 12, 17, 40, 511].map(|byte| sector * SECTOR_BYTES + byte)) {
+        let mut bytes = whole[FIRST].clone();
+        bytes[at] ^= 0x10;
+        refused(&whole, FIRST, Some(&bytes), &format!("{FIRST}: the sector at byte {} ", at - at % SECTOR_BYTES));
+    }
+}
+
+/// Why the test before this one matters.
+#[test]
+fn rocksdb_takes_a_flipped_length_for_a_torn_write() {
+    let folder = tempdir().unwrap();
+    let mut log = RocksLog::open(folder.path()).unwrap();
+    log.write(&[batch(1, 10)]).unwrap();
+    let (name, before) = files(folder.path()).into_iter().rfind(|(name, _)| name.ends_with(".log")).unwrap();
+    log.write(&[batch(2, 10)]).unwrap();
+    let mut left = files(folder.path());
+    left.get_mut(&name).unwrap()[before.len() + 5] ^= 0x10;
+    let left = folder_of(&left);
+    assert_eq!(RocksLog::open(left.path()).unwrap().load().unwrap()[0].last_index(), LogIndex(1));
+}
+
+#[test]
+fn a_lost_write_before_others_is_noticed() {
+    let whole = killed();
+    let mut bytes = whole[FIRST].clone();
+    bytes[SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
+    refused(&whole, FIRST, Some(&bytes), "later ones are there");
+}
+
+#[test]
+fn files_that_are_missing_stale_short_or_foreign_are_noticed() {
+    let early = killed();
+    let folder = folder_of(&early);
+    let mut log = SegmentLog::open(folder.path()).unwrap();
+    (3..=7).for_each(|index| log.write(&[batch(index, 66_000)]).unwrap());
+    drop(log);
+    let before_the_last = files(folder.path());
+    SegmentLog::open(folder.path()).unwrap().write(&[batch(8, 1)]).unwrap();
+    let whole = files(folder.path());
+    assert_eq!(last_index(&whole), Ok(8));
+    let written_last = |(name, bytes): &(&String, &Vec<u8>)| name.ends_with(".segment") && whole[*name] != **bytes;
+    let (newest, stale) = before_the_last.iter().find(written_last).unwrap();
+    refused(&whole, newest, Some(stale), newest);
+    for name in [FIRST, SECOND, newest, "head"] {
+        refused(&whole, name, None, &format!("{name}: the file is missing"));
+    }
+    refused(&whole, FIRST, Some(&early[FIRST]), "the segment before it has lost");
+    refused(&whole, FIRST, Some(&killed()[FIRST]), "not this log's");
+    refused(&whole, SECOND, Some(&whole[FIRST]), "not this log's");
+    refused(&whole, "head", Some(&early["head"]), "from before that");
+    refused(&early, FIRST, Some(&early[FIRST][..2 * SECTOR_BYTES]), "cut short");
+}
+
+#[test]
+fn segments_are_used_again_and_what_they_held_does_not_come_back() {
+    let folder = tempdir().unwrap();
+    let mut log = SegmentLog::open(folder.path()).unwrap();
+    let mut models = [LogImage::new(GROUP), LogImage::new(GroupId(2))];
+    // Written once, into a segment that goes.
+    let vote = LogBatch { group: GroupId(2), entries: Vec::new(), identity: 7.try_into().ok(), ..batch(1, 0) };
+    models[1].carry_out(&vote).unwrap();
+    log.write(&[vote]).unwrap();
+    for index in 1..=60u64 {
+        let truncate_to = index.checked_sub(3).map(|cut| (LogIndex(cut), Term(1)));
+        let batch = LogBatch { truncate_to, ..batch(index, 50_000) };
+        models[0].carry_out(&batch).unwrap();
+        log.write(&[batch]).unwrap();
+        if index % 6 == 0 {
+            drop(log);
+            log = SegmentLog::open(folder.path()).unwrap();
+            assert!(log.load().unwrap() == models, "after entry {index}");
+        }
+    }
+    drop(log);
+    let names: Vec<_> = files(folder.path()).into_keys().collect();
+    assert!(names.len() <= 4 && !names.contains(&FIRST.to_owned()), "{names:?}");
+}
+
+#[test]
+fn a_log_in_rocksdb_moves_at_version_2_wherever_a_crash_falls() {
+    let load =
+        |folder: &TempDir, version| open_log(folder.path(), Some(ClusterVersion(version))).unwrap().load().unwrap();
+    let folder = tempdir().unwrap();
+    let cut = LogBatch { truncate_to: Some((LogIndex(1), Term(1))), ..batch(3, 200_000) };
+    RocksLog::open(folder.path()).unwrap().write(&[batch(1, 10), batch(2, 10), cut]).unwrap();
+    let images = load(&folder, 1);
+    assert_eq!(images[0].entries.len(), 2);
+    assert!(RocksLog::open(folder.path()).unwrap().load().unwrap() == images, "an earlier build still reads it");
+    let old = files(folder.path());
+    assert!(load(&folder, 2) == images);
+    let new = files(folder.path());
+    assert_eq!(new.keys().collect::<Vec<_>>(), [FIRST, "head"]);
+
+    let half_copied = [("head.new".to_owned(), Vec::new()), (FIRST.to_owned(), new[FIRST][..9000].to_vec())];
+    let half_removed = old.clone().into_iter().filter(|(name, _)| !name.ends_with(".sst"));
+    for left in [old.into_iter().chain(half_copied).collect(), half_removed.chain(new.clone()).collect()] {
+        let folder = folder_of(&left);
+        assert!(load(&folder, 2) == images);
+        assert!(files(folder.path()).keys().eq(new.keys()));
+    }
+}
+
+#[test]
+fn an_earlier_build_does_not_take_segments_for_an_empty_log() {
+    let folder = tempdir().unwrap();
+    open_log(folder.path(), None).unwrap().write(&[batch(1, 10)]).unwrap();
+    assert!(RocksLog::open(folder.path()).is_err());
+    assert_eq!(open_log(folder.path(), Some(ClusterVersion(1))).unwrap().load().unwrap()[0].entries.len(), 1);
+}
