@@ -22,6 +22,9 @@ pub struct NodeLimits {
     pub log_keep_bytes: usize,
     /// Entries of Raft log kept behind the flushed index.
     pub log_keep_entries: u64,
+    /// Bytes that a follower may be behind and still have the log kept for it, as long as it is heard of. Half of
+    /// `log_bytes_max`, if that is less.
+    pub log_lag_bytes_max: usize,
     /// Bytes of applied but unflushed log that make the machine ask for a flush.
     pub log_flush_bytes: usize,
     /// Applied but unflushed entries that make the machine ask for a flush.
@@ -49,6 +52,8 @@ pub struct NodeLimits {
     pub snapshot_chunk_bytes: usize,
     /// Snapshot chunks in flight to one follower.
     pub snapshot_chunks_inflight_max: usize,
+    /// Bytes of a snapshot sent to one follower in a second.
+    pub snapshot_bytes_per_s: u64,
     /// Snapshots being sent at once.
     pub snapshots_max: usize,
 }
@@ -58,6 +63,7 @@ impl Default for NodeLimits {
         NodeLimits {
             log_keep_bytes: 16 << 20,
             log_keep_entries: 10_000,
+            log_lag_bytes_max: 256 << 20,
             log_flush_bytes: 64 << 20,
             log_flush_entries: 50_000,
             log_bytes_max: 512 << 20,
@@ -71,6 +77,7 @@ impl Default for NodeLimits {
             requests_bytes_max: 256 << 20,
             snapshot_chunk_bytes: 256 << 10,
             snapshot_chunks_inflight_max: 4,
+            snapshot_bytes_per_s: 64 << 20,
             snapshots_max: 2,
         }
     }
@@ -101,6 +108,14 @@ pub struct Timing {
     pub commit_deadline_us: u64,
     /// After how long an unanswered forward is sent again; the pause grows to four times that.
     pub forward_retry_us: u64,
+    /// For how long a silent follower has the log kept for it.
+    pub follower_silence_us: u64,
+    /// Ticks without an answer from the disk after which a node gives leadership up, and does not seek it.
+    pub disk_stall_ticks: usize,
+    /// A learner becomes a voter when it holds what was committed so many ticks ago.
+    pub promotion_lag_ticks: usize,
+    /// For how long a part of a snapshot is kept for another stream to build on.
+    pub snapshot_keep_us: u64,
     /// After how long an unacknowledged snapshot chunk is sent again, until it is known how long acks take.
     pub snapshot_retry_us: u64,
     /// After how long without progress a snapshot is given up.
@@ -113,7 +128,7 @@ impl Default for Timing {
             tick_us: 50_000,
             heartbeat_ticks: 2,
             election_ticks_min: 10,
-            election_ticks_max: 18,
+            election_ticks_max: 16,
             leases: true,
             follower_lease_us: 10_000,
             commit_notice_us: 500,
@@ -121,6 +136,10 @@ impl Default for Timing {
             read_index_retry_us: 100_000,
             commit_deadline_us: 10_000_000,
             forward_retry_us: 500_000,
+            follower_silence_us: 10_000_000,
+            disk_stall_ticks: 40,
+            promotion_lag_ticks: 20,
+            snapshot_keep_us: 600_000_000,
             snapshot_retry_us: 500_000,
             snapshot_deadline_us: 10_000_000,
         }
@@ -136,7 +155,7 @@ pub struct Config {
     pub groups: Vec<GroupId>,
     /// What to do when the store is empty.
     pub start: Start,
-    /// Spreads election timeouts; the same seed repeats a run.
+    /// Tells this life of the node from others; the same seed repeats a run.
     pub seed: u64,
     /// Periods and deadlines.
     pub timing: Timing,

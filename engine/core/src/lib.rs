@@ -136,6 +136,6 @@ pub use request::{CommitRequest, MembershipChange, ReadSet, Refusal, Span, Times
 pub use rockpool_base::{Now, Time};
 pub use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
 pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerprint};
-pub use status::{FollowerStatus, GroupStatus, ReadLease, Role, Status};
+pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
 pub use txn::{Savepoint, Transaction, TransactionScan};
 pub use version::{UnknownVersion, VERSION_2, VersionRange};

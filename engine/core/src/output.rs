@@ -4,7 +4,7 @@ use crate::input::RequestId;
 use crate::kv::LogBatch;
 use crate::request::{Refusal, Timestamp};
 use crate::state::ApplyTask;
-use crate::status::Role;
+use crate::status::{ElectionCause, Role};
 use bytes::Bytes;
 use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
 use std::fmt;
@@ -91,6 +91,18 @@ pub enum Notice {
         /// The replica's current Raft term.
         term: Term,
     },
+    /// Why leadership is about to change.
+    Election {
+        /// The group whose leadership is at stake.
+        group: GroupId,
+        /// What this node does, and why.
+        cause: ElectionCause,
+    },
+    /// A snapshot that is being received builds on what an earlier stream brought.
+    SnapshotResumed {
+        /// The group whose state the snapshot holds.
+        group: GroupId,
+    },
     /// The membership as applied here changed.
     Membership {
         /// The group whose members changed.
@@ -155,6 +167,8 @@ impl fmt::Display for Notice {
                 write!(f, "{group} {role} in term {term}, led by {leader}")
             }
             Notice::Leader { group, role, leader: None, term } => write!(f, "{group} {role} in term {term}, no leader"),
+            Notice::Election { group, cause } => write!(f, "{group} {cause}"),
+            Notice::SnapshotResumed { group } => write!(f, "{group} resumes a snapshot that broke off"),
             Notice::Membership { group, voters, learners } => {
                 write!(f, "{group} voters={voters:?} learners={learners:?}")
             }

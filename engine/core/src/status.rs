@@ -16,6 +16,39 @@ pub enum Role {
     PreCandidate,
 }
 
+/// Why a replica seeks leadership, or loses it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ElectionCause {
+    /// Nothing came from this leader for an election timeout.
+    LeaderSilent(NodeId),
+    /// It knows of no leader.
+    NoLeader,
+    /// Its last campaign found no majority in time.
+    Undecided,
+    /// This leader asked it to take over.
+    HandedOver(NodeId),
+    /// It led, and no majority answered for an election timeout.
+    MajoritySilent,
+    /// It led, and this node has a later term.
+    LaterTerm(NodeId),
+    /// It leads, its disk does not answer, and it asks this node to take over.
+    DiskStalled(NodeId),
+}
+
+impl fmt::Display for ElectionCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LeaderSilent(node) => write!(f, "campaigns because {node} fell silent"),
+            Self::NoLeader => write!(f, "campaigns because nobody leads"),
+            Self::Undecided => write!(f, "campaigns again because no majority voted in time"),
+            Self::HandedOver(node) => write!(f, "campaigns because {node} hands over"),
+            Self::MajoritySilent => write!(f, "steps down because no majority answers"),
+            Self::LaterTerm(node) => write!(f, "steps down because {node} has a later term"),
+            Self::DiskStalled(node) => write!(f, "hands over to {node} because the disk does not answer"),
+        }
+    }
+}
+
 impl fmt::Display for Role {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

@@ -119,6 +119,7 @@ impl Plan {
             // A log that is cut often, so that followers need snapshots.
             limits.log_keep_entries = draw.between(1, 40);
             limits.log_keep_bytes = draw.between(1_000, 20_000) as usize;
+            limits.log_lag_bytes_max = limits.log_keep_bytes / 2;
             limits.log_flush_entries = draw.between(5, 60);
             limits.snapshot_chunk_bytes = draw.between(64, 2_000) as usize;
         }

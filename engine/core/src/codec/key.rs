@@ -5,6 +5,7 @@
 //!   [group: 8][0: 8]['I' or 'L']                            notes about this replica's own log
 //!   [group: 8][generation: 8]['d'][escaped key][!time: 8]   a version of a key
 //!   [group: 8][generation: 8]['o'][transaction id: 16]      a transaction's outcome
+//!   [group: 8][generation: 8]['r']                          while it is being received: how far that is
 //! ```
 //!
 //! Numbers are big-endian. A key's zero bytes are written `00 ff` and it ends in `00 00`, so that keys sort as they did and
@@ -17,6 +18,7 @@ use rockpool_proto::GroupId;
 
 const DATA: u8 = b'd';
 const OUTCOME: u8 = b'o';
+const RECEIPT: u8 = b'r';
 const META: u8 = b'm';
 /// Bytes in front of what belongs to one generation.
 const PREFIX_BYTES: usize = 16;
@@ -131,6 +133,11 @@ impl StateKeys {
         let mut full = self.outcomes_start();
         full.extend_from_slice(&txn.0);
         full
+    }
+
+    /// The key that says how much of this generation has been received.
+    pub(crate) fn receipt(&self) -> Vec<u8> {
+        self.join(&[RECEIPT])
     }
 
     /// Before all outcomes.

@@ -58,6 +58,10 @@ pub(crate) enum Answer {
     Refused(Refusal),
     /// Not decided: ask again.
     Again,
+    /// The sending of this number was not taken up, and no copy of it will be: leadership is being handed over.
+    NotNow(u64),
+    /// The same, because its sender is no member.
+    NotMember(u64),
     /// The sending of this number was not taken up, and no copy of it will be: too much is waiting.
     NotTaken(u64),
 }
@@ -83,16 +87,31 @@ pub(crate) struct SnapshotChunk {
     pub(crate) announcement: Bytes,
     /// In the last chunk.
     pub(crate) meta: Option<StateMeta>,
+    /// In chunk 0 of a stream that can build on an earlier one: the meta of the state to come.
+    pub(crate) opening: Option<StateMeta>,
+    /// In chunk 1: what the stream leaves out.
+    pub(crate) builds_on: Held,
+}
+
+/// What a receiver has kept of earlier streams. By default, nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Held {
+    /// The keys behind the generation up to and with this one,
+    pub(crate) through: Bytes,
+    /// with all commits up to and with this one.
+    pub(crate) as_of: Timestamp,
 }
 
 /// How far a snapshot was received.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SnapshotAck {
     pub(crate) stream: StreamId,
     /// All chunks before this are written.
     pub(crate) next: u64,
     /// The receiver can't go on with it.
     pub(crate) refused: bool,
+    /// In answer to an opening.
+    pub(crate) held: Held,
 }
 
 /// What one node says to another about one group.
@@ -120,6 +139,8 @@ pub(crate) enum NodeMessage {
         id: u64,
         answer: Answer,
     },
+    /// What the sender's wall clock says.
+    Clock { wall_ms: u64 },
     /// A piece of a snapshot.
     SnapshotChunk(Box<SnapshotChunk>),
     /// The receiver's word about it.
@@ -137,6 +158,7 @@ pub(crate) fn encode(group: GroupId, versions: VersionRange, message: NodeMessag
         NodeMessage::ForwardReply { boot, id, answer } => {
             Body::ForwardReply(wire::ForwardReply { boot, id, answer: Some(answer_to_wire(answer)) })
         }
+        NodeMessage::Clock { wall_ms } => Body::Clock(wall_ms),
         NodeMessage::SnapshotChunk(chunk) => Body::SnapshotChunk(wire::SnapshotChunk {
             term: chunk.stream.term.0,
             stream: chunk.stream.number,
@@ -144,10 +166,15 @@ pub(crate) fn encode(group: GroupId, versions: VersionRange, message: NodeMessag
             pairs: chunk.pairs.into_iter().map(|(key, value)| wire::Pair { key, value }).collect(),
             announcement: chunk.announcement,
             meta: chunk.meta.map(|meta| meta.to_wire()),
+            held_through: chunk.builds_on.through,
+            held_as_of: chunk.builds_on.as_of.0,
+            opening: chunk.opening.map(|meta| meta.to_wire()),
         }),
         NodeMessage::SnapshotAck(ack) => Body::SnapshotAck(wire::SnapshotAck {
             term: ack.stream.term.0,
             stream: ack.stream.number,
+            held_through: ack.held.through,
+            held_as_of: ack.held.as_of.0,
             next: ack.next,
             refused: ack.refused,
         }),
@@ -179,23 +206,28 @@ pub(crate) fn decode(frame: Bytes) -> Result<(GroupId, VersionRange, NodeMessage
         Body::ForwardReply(reply) => {
             NodeMessage::ForwardReply { boot: reply.boot, id: reply.id, answer: answer_from_wire(reply.answer)? }
         }
+        Body::Clock(wall_ms) => NodeMessage::Clock { wall_ms },
         Body::SnapshotChunk(chunk) => NodeMessage::SnapshotChunk(Box::new(SnapshotChunk {
             stream: StreamId { term: Term(chunk.term), number: chunk.stream },
             seq: chunk.seq,
             pairs: chunk.pairs.into_iter().map(|pair| (pair.key, pair.value)).collect(),
             announcement: chunk.announcement,
-            meta: match chunk.meta {
-                Some(meta) => Some(StateMeta::from_wire(meta).ok_or_else(|| CodecError::new("an incomplete meta"))?),
-                None => None,
-            },
+            meta: meta_from_wire(chunk.meta)?,
+            builds_on: Held { through: chunk.held_through, as_of: Timestamp(chunk.held_as_of) },
+            opening: meta_from_wire(chunk.opening)?,
         })),
         Body::SnapshotAck(ack) => NodeMessage::SnapshotAck(SnapshotAck {
             stream: StreamId { term: Term(ack.term), number: ack.stream },
+            held: Held { through: ack.held_through, as_of: Timestamp(ack.held_as_of) },
             next: ack.next,
             refused: ack.refused,
         }),
     };
     Ok((group, versions, body))
+}
+
+fn meta_from_wire(meta: Option<wire::StateMeta>) -> Result<Option<StateMeta>, CodecError> {
+    meta.map(|meta| StateMeta::from_wire(meta).ok_or_else(|| CodecError::new("an incomplete meta"))).transpose()
 }
 
 pub(super) fn txn_id(bytes: &[u8]) -> Result<TxnId, CodecError> {
@@ -315,6 +347,8 @@ fn answer_to_wire(answer: Answer) -> wire::forward_reply::Answer {
                 return Wire::Again(nothing);
             }
         } as i32),
+        Answer::NotNow(sending) => Wire::NotNow(sending),
+        Answer::NotMember(sending) => Wire::NotMember(sending),
         Answer::Again => Wire::Again(nothing),
         Answer::NotTaken(sending) => Wire::NotTaken(sending),
     }
@@ -338,6 +372,8 @@ fn answer_from_wire(answer: Option<wire::forward_reply::Answer>) -> Result<Answe
             Ok(wire::Refusal::MemberSilent) => Refusal::MemberSilent,
             Ok(wire::Refusal::Unspecified) | Err(_) => return Err(CodecError::new("a refusal of an unknown kind")),
         }),
+        Wire::NotNow(sending) => Answer::NotNow(sending),
+        Wire::NotMember(sending) => Answer::NotMember(sending),
         Wire::Again(_) => Answer::Again,
         Wire::NotTaken(sending) => Answer::NotTaken(sending),
     })
@@ -387,6 +423,8 @@ mod tests {
             Answer::Done,
             Answer::Refused(Refusal::LastVoter),
             Answer::Again,
+            Answer::NotNow(7),
+            Answer::NotMember(8),
             Answer::NotTaken(9),
         ] {
             check(NodeMessage::ForwardReply { boot: 7, id: 8, answer });
@@ -398,8 +436,12 @@ mod tests {
             pairs: vec![(Bytes::from_static(b"k"), Bytes::from_static(b"v"))],
             announcement: Bytes::from_static(b"snap"),
             meta: Some(StateMeta::bootstrap(NodeId(1))),
+            builds_on: Held { through: Bytes::from_static(b"j"), as_of: Timestamp(3) },
+            opening: Some(StateMeta::bootstrap(NodeId(2))),
         })));
-        check(NodeMessage::SnapshotAck(SnapshotAck { stream, next: 2, refused: true }));
+        let held = Held { through: Bytes::from_static(b"k"), as_of: Timestamp(4) };
+        check(NodeMessage::SnapshotAck(SnapshotAck { stream, next: 2, refused: true, held }));
+        check(NodeMessage::Clock { wall_ms: 5 });
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub(crate) use command::{Command, CommitCommand, LogRecord};
 pub(crate) use frame::checksum;
 pub(crate) use key::{StateKeys, decode_data_suffix, encode_data_suffix, meta_key};
 pub(crate) use local::LogNote;
-pub(crate) use message::{Answer, Forwarded, NodeMessage, SnapshotAck, SnapshotChunk, StreamId, decode, encode};
+pub(crate) use message::{Answer, Forwarded, Held, NodeMessage, SnapshotAck, SnapshotChunk, StreamId, decode, encode};
 pub(crate) use meta::{Membership, StateMeta};
 pub(crate) use value::{Version, damaged, decode_outcome, encode_outcome, open, seal};
 

@@ -28,6 +28,19 @@ struct Waiting {
     open: BTreeSet<u64>,
 }
 
+impl Waiting {
+    /// The reply when no leader is going to decide it.
+    fn given_up(&self) -> Reply {
+        match self.wanted {
+            Forwarded::Commit(_) if self.open.is_empty() => Reply::Retry(RetryReason::NoLeader),
+            Forwarded::Commit(_) | Forwarded::Resolve { .. } => Reply::Unknown,
+            Forwarded::Membership(_) | Forwarded::Collect { .. } | Forwarded::Upgrade(_) => {
+                Reply::Refused(Refusal::NoLeader)
+            }
+        }
+    }
+}
+
 /// A request to be sent to the leader.
 #[derive(Debug, PartialEq)]
 pub(super) struct Sending {
@@ -99,6 +112,9 @@ impl Gateway {
     /// The leader answered a request: the reply to it, if that was the last word.
     pub(super) fn answered(&mut self, now: Time, id: u64, answer: Answer) -> Option<(RequestId, Reply)> {
         let waiting = self.waiting.get_mut(&id)?;
+        if let Answer::NotNow(sending) | Answer::NotMember(sending) = answer {
+            waiting.open.remove(&sending);
+        }
         if let Answer::NotTaken(sending) = answer {
             waiting.open.remove(&sending);
             if !waiting.open.is_empty() {
@@ -106,7 +122,7 @@ impl Gateway {
             }
         }
         let commits = matches!(waiting.wanted, Forwarded::Commit(_));
-        if answer == Answer::Again || (matches!(answer, Answer::NotTaken(_)) && !commits) {
+        if matches!(answer, Answer::Again | Answer::NotNow(_)) || (matches!(answer, Answer::NotTaken(_)) && !commits) {
             // At the next tick: whatever stands in the way needs a moment.
             waiting.resend_at = now;
             return None;
@@ -120,7 +136,9 @@ impl Gateway {
             Answer::NotTaken(_) => Reply::Retry(RetryReason::Overloaded),
             // What was sent once and comes too late has no copy that came in time.
             Answer::Forgotten if commits && waiting.sent == 1 => Reply::Retry(RetryReason::TooOld),
-            Answer::TooOld | Answer::Forgotten | Answer::Again => Reply::Unknown,
+            Answer::TooOld | Answer::Forgotten | Answer::Again | Answer::NotNow(_) => Reply::Unknown,
+            // No leader will serve this node again.
+            Answer::NotMember(_) => waiting.given_up(),
             Answer::Done => Reply::Done,
             Answer::Refused(refusal) => Reply::Refused(refusal),
         };
@@ -137,17 +155,11 @@ impl Gateway {
                 self.unsent.insert(id);
             }
         }
-        let given_up = expired.into_iter().filter_map(|id| self.remove(id)).map(|waiting| {
-            let reply = match waiting.wanted {
-                Forwarded::Commit(_) if waiting.open.is_empty() => Reply::Retry(RetryReason::NoLeader),
-                Forwarded::Commit(_) | Forwarded::Resolve { .. } => Reply::Unknown,
-                Forwarded::Membership(_) | Forwarded::Collect { .. } | Forwarded::Upgrade(_) => {
-                    Reply::Refused(Refusal::NoLeader)
-                }
-            };
-            (waiting.request, reply)
-        });
-        given_up.collect()
+        expired
+            .into_iter()
+            .filter_map(|id| self.remove(id))
+            .map(|waiting| (waiting.request, waiting.given_up()))
+            .collect()
     }
 
     fn remove(&mut self, id: u64) -> Option<Waiting> {

@@ -6,7 +6,9 @@ use super::leader::Handover;
 use super::leader_state::{LeaderState, Origin};
 use super::read_index::ReadIndexQueue;
 use super::snapshot::{SnapshotReceiver, SnapshotSenders};
+use super::stall::StallWatch;
 use super::upgrade::MemberVersions;
+use super::wall_clock::WallClocks;
 use crate::codec::{Answer, Forwarded, NodeMessage, StateMeta};
 use crate::config::Config;
 use crate::error::Fatal;
@@ -62,6 +64,8 @@ pub(super) struct Group {
     gateway: Gateway,
     pub(super) leader: Option<LeaderState>,
     pub(super) handover: Option<Handover>,
+    pub(super) stall: StallWatch,
+    pub(super) clocks: WallClocks,
     pub(super) senders: SnapshotSenders,
     pub(super) receiver: SnapshotReceiver,
     pub(super) member_versions: MemberVersions,
@@ -96,6 +100,8 @@ impl Group {
             gateway: Gateway::default(),
             leader: None,
             handover: None,
+            stall: StallWatch::default(),
+            clocks: WallClocks::default(),
             senders: SnapshotSenders::default(),
             receiver: SnapshotReceiver::default(),
             member_versions: MemberVersions::default(),
@@ -110,6 +116,13 @@ impl Group {
 
     /// A tick of the clock.
     pub(super) fn tick(&mut self, context: &mut Context<'_>) -> Result<(), Fatal> {
+        let write = self.pending.front().and_then(|front| match front.stage {
+            Stage::Written(seq) => Some(seq),
+            Stage::Held | Stage::Empty => None,
+        });
+        self.watch_disk(context, write, self.applying.front().map(|(last, _)| last.0));
+        self.tick_clocks(context);
+        self.tick_promotion(context);
         self.replica.tick();
         let now = context.now.time;
         for request in self.reads.expire(now) {
@@ -118,7 +131,7 @@ impl Group {
         for (request, reply) in self.gateway.expire(now) {
             context.reply(request, reply);
         }
-        self.tick_senders(context)?;
+        self.tick_senders(context);
         self.tick_receiver(context);
         self.tick_handover(context);
         self.step_collection();
@@ -143,8 +156,9 @@ impl Group {
                     self.answered(context, id, answer);
                 }
             }
+            NodeMessage::Clock { wall_ms } => self.hear_clock(context, from, wall_ms),
             NodeMessage::SnapshotChunk(chunk) => return Ok(self.receive_chunk(context, from, *chunk)),
-            NodeMessage::SnapshotAck(ack) => self.snapshot_acked(context, from, ack)?,
+            NodeMessage::SnapshotAck(ack) => self.snapshot_acked(context, from, ack),
         }
         Ok(Ok(()))
     }
@@ -248,6 +262,7 @@ impl Group {
                 worked = true;
                 self.carry_out(context, ready)?;
             }
+            self.order_snapshots(context);
             self.settle_receiver(context);
             self.hand_out(context);
             let front_done = self.pending.front().is_some_and(|front| front.stage == Stage::Empty);
@@ -282,7 +297,7 @@ impl Group {
             )));
         }
         for snapshot in ready.snapshots {
-            self.start_sending(context, snapshot)?;
+            self.start_sending(context, snapshot);
         }
         Ok(())
     }
@@ -362,7 +377,9 @@ impl Group {
                 self.ask_for_flush(context);
             }
             Done::Found { term, found } => self.looked_up(context, term, found),
-            Done::Chunk { stream, seq } => self.chunk_written(context, stream, seq)?,
+            Done::Source { to, source } => self.replica.offer_snapshot(to, source),
+            Done::Read { to, stream, chunk } => self.chunk_read(context, to, stream, chunk),
+            Done::Chunk { stream, seq, held } => self.chunk_written(context, stream, seq, held)?,
             Done::Installed { meta } => {
                 self.receiver.installed();
                 self.window.restart(meta.last_commit);
@@ -397,6 +414,15 @@ impl Group {
         {
             to = to.min(sending);
         }
+        // So will a follower that is merely behind, or has just got its snapshot.
+        let (now, patience_us) = (context.now.time, context.config.timing.follower_silence_us);
+        let lag_bytes_max = limits.log_lag_bytes_max.min(limits.log_bytes_max / 2);
+        let floor = || self.replica.truncation_point(self.replica.last_index(), lag_bytes_max, u64::MAX);
+        for (node, index) in self.replica.wanted_after() {
+            if index < to && self.member_versions.heard_within(now, patience_us, node) && index >= floor() {
+                to = index;
+            }
+        }
         // A snapshot that is being installed has reset the log already.
         if to < self.replica.first_index() {
             return;
@@ -423,6 +449,9 @@ impl Group {
 
     /// Notices who leads, and gives up or takes over what only a leader does.
     fn follow_leadership(&mut self, context: &mut Context<'_>) -> Result<(), Fatal> {
+        if let Some(cause) = self.replica.take_election_cause() {
+            context.notice(Notice::Election { group: self.id, cause });
+        }
         let (role, leader, term) = (self.replica.role(), self.replica.leader(), self.replica.term());
         if (role, leader, term) == self.told {
             return self.take_charge(context);

@@ -13,10 +13,11 @@ use crate::error::Fatal;
 use crate::input::RequestId;
 use crate::output::{Class, Notice, Output, Reply};
 use crate::raft::{NotProposed, Replica};
-use crate::request::{CommitRequest, Refusal, Timestamp, TxnId};
+use crate::request::{CommitRequest, MembershipChange, Refusal, Timestamp, TxnId};
 use crate::state::{ApplyTask, Effect, Found};
 use crate::status::Role;
 use crate::txn::{Verdict, against_proposals, lookup_for, validate};
+use crate::version::VERSION_2;
 use rockpool_base::Time;
 use rockpool_proto::{ClusterVersion, LogIndex, NodeId, Term};
 
@@ -72,9 +73,12 @@ impl Group {
             Admission::NotTaken => return Ok(Some(origin.not_taken())),
         };
         if !self.replica.is_member(origin.node) {
+            if wanted == Forwarded::Membership(MembershipChange::Remove(origin.node)) {
+                return Ok(Some(Answer::Done));
+            }
             let what = "a request of a node that is no member".to_owned();
             context.notice(Notice::BadMessage { from: origin.node, what });
-            return Ok(None);
+            return Ok(Some(Answer::NotMember(origin.sending)));
         }
         match wanted {
             Forwarded::Commit(commit) => Ok(self.serve_commit(context, origin, commit, None)),
@@ -123,7 +127,7 @@ impl Group {
         };
         match verdict {
             Verdict::Admitted => {
-                let wall_ms = context.now.wall_ms;
+                let wall_ms = self.clocks.now_ms(context.now);
                 let Some(timestamp) = leader.timestamp(meta.last_commit, commit.read_timestamp, wall_ms) else {
                     return Some(Answer::Aborted);
                 };
@@ -221,6 +225,11 @@ impl Group {
 
     /// Answers whoever asked, here or elsewhere.
     pub(super) fn answer(&mut self, context: &mut Context<'_>, origin: Origin, answer: Answer) {
+        let answer = match answer {
+            Answer::NotNow(_) if self.version() < VERSION_2 => Answer::Again,
+            Answer::NotMember(_) if self.version() < VERSION_2 => return,
+            answer => answer,
+        };
         if origin.node != self.node {
             self.replica.tell_commit(origin.node);
             let reply = NodeMessage::ForwardReply { boot: origin.boot, id: origin.id, answer };
@@ -294,7 +303,7 @@ pub(super) fn propose(
 /// The answer to a request that the log does not take.
 pub(super) fn not_proposed(origin: Origin, why: NotProposed) -> Answer {
     match why {
-        NotProposed::NotNow => Answer::Again,
+        NotProposed::NotNow => Answer::NotNow(origin.sending),
         NotProposed::Full => origin.not_taken(),
         NotProposed::NotYet => Answer::Refused(Refusal::NotYet),
     }

@@ -96,6 +96,8 @@ pub(super) struct LeaderState {
     pub(super) collecting: bool,
     /// What has been taken up of other nodes' sendings in this term.
     taken: Sendings,
+    /// The commit index at each of the last ticks, oldest first.
+    pub(super) committed_lately: VecDeque<LogIndex>,
     /// Changes of membership that were asked for.
     pub(super) wishes: Vec<(MembershipChange, Origin)>,
 }

@@ -19,8 +19,6 @@ use rockpool_proto::LogIndex;
 
 /// Wishes kept; more are asked to come again.
 const WISHES_MAX: usize = 16;
-/// A learner that lacks no more entries than this becomes a voter.
-const PROMOTION_LAG_ENTRIES_MAX: u64 = 100;
 
 impl Group {
     /// A change was asked for; the answer, unless it takes time.
@@ -41,6 +39,16 @@ impl Group {
             leader.wishes.push((change, origin));
         }
         None
+    }
+
+    /// Notes what is committed, to tell by how much time a learner is behind. By how many entries says nothing: under load
+    /// hundreds are always on their way over a long link.
+    pub(super) fn tick_promotion(&mut self, context: &Context<'_>) {
+        let Some(leader) = self.leader.as_mut().filter(|leader| leader.in_charge()) else { return };
+        leader.committed_lately.push_back(self.replica.committed());
+        if leader.committed_lately.len() > context.config.timing.promotion_lag_ticks {
+            leader.committed_lately.pop_front();
+        }
     }
 
     /// Takes the next step, if there is one and none is under way.
@@ -91,13 +99,14 @@ impl Group {
             }
             Some(MembershipChange::Remove(_)) | None => {}
         }
+        let needed = self.leader.as_ref()?.committed_lately.front().copied().unwrap_or(self.replica.committed());
         let followers = self.replica.followers();
         let caught_up = followers.iter().find(|follower| {
             membership.learners.contains(&follower.node)
                 && follower.recently_active
                 && !follower.in_snapshot
                 && follower.matched > LogIndex(0)
-                && follower.lag_entries <= PROMOTION_LAG_ENTRIES_MAX
+                && follower.matched >= needed
         });
         caught_up.map(|follower| Step::Propose(MembershipStep::Promote(follower.node)))
     }

@@ -13,7 +13,9 @@ mod open;
 mod read_index;
 mod sendings;
 mod snapshot;
+mod stall;
 mod upgrade;
+mod wall_clock;
 
 use crate::codec;
 use crate::config::Config;

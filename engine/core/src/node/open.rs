@@ -24,7 +24,7 @@ use crate::config::{Config, Start};
 use crate::error::Fatal;
 use crate::kv::{HardState, LogBatch, LogImage, StateStore, WriteBatch};
 use crate::raft::{LogStart, Replica};
-use crate::state::{clear_others, put_meta};
+use crate::state::{clear_leftovers, put_meta};
 use rockpool_proto::{GroupId, LogIndex};
 use std::sync::Arc;
 
@@ -61,13 +61,15 @@ pub(super) fn open_group(
         }
     };
     let keys = StateKeys { group, generation: meta.as_ref().map_or(0, |meta| meta.generation) };
-    store.write(&clear_others(keys))?;
+    let has_part = clear_leftovers(&**store, keys)?;
     let flushed = store.get_durable(&meta_key(group))?;
     let flushed = flushed.map(|value| StateMeta::from_value(group, &value)).transpose()?;
     let flushed = flushed.map_or(LogIndex(0), |meta| meta.applied_index);
     let applied = meta.as_ref().map_or(LogIndex(0), |meta| meta.applied_index);
-    let replica = Replica::open(config, group, start, applied, Arc::clone(store))?;
-    Ok(Group::new(config, group, replica, meta, flushed, reset))
+    let replica = Replica::open(config, group, start, applied)?;
+    let mut group = Group::new(config, group, replica, meta, flushed, reset);
+    group.receiver.has_part = has_part;
+    Ok(group)
 }
 
 /// The state of a group that has none: made here, or to come.

@@ -27,6 +27,11 @@ impl MemberVersions {
         self.heard.insert(from, (now, versions));
     }
 
+    /// Whether anything came from a member lately.
+    pub(super) fn heard_within(&self, now: Time, patience_us: u64, node: NodeId) -> bool {
+        self.heard.get(&node).is_some_and(|(heard, _)| now.since_us(*heard) <= patience_us)
+    }
+
     /// What keeps the cluster from being raised to a version, if anything does.
     fn obstacle(
         &self,

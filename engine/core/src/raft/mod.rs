@@ -12,12 +12,14 @@
 //! * A leader's appends go out while its own disk still syncs. What others rely on after a crash (votes, acknowledged
 //!   entries) waits for the disk.
 //! * The log is in memory from where it was cut ([`storage`]), so what was handed to the disk can always be read.
-//! * The library draws election timeouts from a thread's generator. After each step and tick they are replaced by a pure
-//!   function of seed, node and term, so that a seed repeats a run.
+//! * The library draws election timeouts from a thread's generator. Before each tick they are replaced by a pure
+//!   function of voters and term ([`election`]), so that a run can be repeated.
 //! * Where the library would panic on what a broken disk or a wiped node makes true, the wrapper looks first and refuses.
 
 mod commit_notice;
 mod convert;
+mod desk;
+mod election;
 mod lease;
 mod message;
 mod storage;
@@ -25,22 +27,23 @@ mod storage;
 use crate::codec::{Membership, StateMeta};
 use crate::config::Config;
 use crate::error::Fatal;
-use crate::kv::{HardState, LogBatch, StateStore};
+use crate::kv::{HardState, LogBatch};
 use crate::output::Class;
-use crate::state::{ApplyItem, ItemKind};
-use crate::status::{FollowerStatus, Role};
+use crate::state::{ApplyItem, ItemKind, SnapshotSource};
+use crate::status::{ElectionCause, FollowerStatus, Role};
 use ::raft::prelude::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, EntryType, MessageType};
 use ::raft::{ProgressState, RawNode, ReadOnlyOption, StateRole};
 use bytes::Bytes;
 use commit_notice::CommitNotices;
 use lease::Leases;
 use protobuf::Message as _;
-use rockpool_base::{Time, mix};
+use rockpool_base::Time;
 use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
-use std::sync::Arc;
 
-pub(crate) use storage::{LogStart, SnapshotSource};
-use storage::{LogStorage, SnapshotDesk};
+use desk::SnapshotDesk;
+use election::{Before, Elections};
+pub(crate) use storage::LogStart;
+use storage::LogStorage;
 
 /// A message for another node.
 #[derive(Clone, Debug)]
@@ -107,8 +110,7 @@ pub(crate) enum MembershipStep {
 pub(crate) struct Replica {
     node: NodeId,
     group: GroupId,
-    seed: u64,
-    election_ticks: (usize, usize),
+    elections: Elections,
     raw: RawNode<LogStorage>,
     now: Time,
     leases: Leases,
@@ -126,15 +128,9 @@ pub(crate) struct Replica {
 
 impl Replica {
     /// A replica over the log found at start.
-    pub(crate) fn open(
-        config: &Config,
-        group: GroupId,
-        start: LogStart,
-        applied: LogIndex,
-        store: Arc<dyn StateStore>,
-    ) -> Result<Self, Fatal> {
+    pub(crate) fn open(config: &Config, group: GroupId, start: LogStart, applied: LogIndex) -> Result<Self, Fatal> {
         let limits = &config.limits;
-        let desk = SnapshotDesk::new(store, group, limits.snapshots_max);
+        let desk = SnapshotDesk::new(limits.snapshots_max);
         let library = ::raft::Config {
             id: config.node.0,
             election_tick: config.timing.election_ticks_min,
@@ -162,8 +158,7 @@ impl Replica {
         let mut replica = Replica {
             node: config.node,
             group,
-            seed: config.seed,
-            election_ticks: (config.timing.election_ticks_min, config.timing.election_ticks_max),
+            elections: Elections::new(&config.timing, raw.raft.term),
             raw,
             now: Time::default(),
             leases: Leases::new(&config.timing),
@@ -179,17 +174,19 @@ impl Replica {
             // Nobody else could lead: no need to wait.
             let _ = replica.raw.campaign();
         }
-        replica.set_election_timeout();
         Ok(replica)
     }
 
     /// A tick of the clock has passed.
     pub(crate) fn tick(&mut self) {
-        let leads = self.role() == Role::Leader;
+        if !self.elections.before_tick(&mut self.raw.raft) {
+            return;
+        }
+        let (leads, before) = (self.role() == Role::Leader, Before::of(&self.raw.raft));
         // The library asserts that a sole voter's log is durable when it campaigns, and can't campaign in the middle of
         // an install at all.
         let sole = self.raw.raft.prs().is_singleton();
-        if !leads && (self.installing.is_some() || (sole && self.durable_ready < self.last_ready)) {
+        if !leads && (self.may_not_campaign() || (sole && self.durable_ready < self.last_ready)) {
             self.raw.raft.election_elapsed += 1;
         } else {
             self.raw.tick();
@@ -200,7 +197,11 @@ impl Replica {
             // membership to apply first). Let it forget the leader, or it would refuse its vote to everybody.
             self.raw.raft.leader_id = ::raft::INVALID_ID;
         }
-        self.set_election_timeout();
+        self.elections.after_tick(&self.raw.raft, before);
+    }
+
+    fn may_not_campaign(&self) -> bool {
+        self.installing.is_some() || self.elections.abstains
     }
 
     /// Whether the tick just made began an election that the library then refused to hold.
@@ -231,7 +232,7 @@ impl Replica {
                 }
             }
             MessageType::MsgSnapshot => return Ok(Err("a snapshot that did not come as a stream".to_owned())),
-            MessageType::MsgTimeoutNow if self.installing.is_some() => return Ok(Ok(())),
+            MessageType::MsgTimeoutNow if self.may_not_campaign() => return Ok(Ok(())),
             MessageType::MsgHeartbeat if message.term >= self.term().0 && message.commit > self.last_index().0 => {
                 // The leader has seen this node acknowledge what it no longer has.
                 let what = format!(
@@ -246,7 +247,7 @@ impl Replica {
             MessageType::MsgAppend if !message.get_entries().is_empty() && self.log_is_full() => return Ok(Ok(())),
             _ => {}
         }
-        self.step_message(message)?;
+        self.step_message(message);
         Ok(Ok(()))
     }
 
@@ -269,15 +270,16 @@ impl Replica {
         {
             return Ok(Err("a snapshot's announcement and its state do not belong together".to_owned()));
         }
-        self.step_message(message)?;
+        self.step_message(message);
         Ok(Ok(()))
     }
 
-    fn step_message(&mut self, message: ::raft::prelude::Message) -> Result<(), Fatal> {
+    fn step_message(&mut self, message: ::raft::prelude::Message) {
+        let (before, kind, from) = (Before::of(&self.raw.raft), message.get_msg_type(), NodeId(message.from));
+        self.elections.before_step(&mut self.raw.raft, &message);
         // An answer from a node that is no member, a proposal that can't be taken: nothing to do about either.
         let _ = self.raw.step(message);
-        self.set_election_timeout();
-        self.check_desk()
+        self.elections.after_step(&self.raw.raft, before, kind, from);
     }
 
     /// Whether the log takes up all the memory that it may: it is written faster than applied, flushed or sent.
@@ -416,14 +418,14 @@ impl Replica {
     /// What the library wants done, if anything.
     pub(crate) fn next_ready(&mut self) -> Result<Option<ReplicaReady>, Fatal> {
         while let Some(ack) = self.leases.released_ack() {
-            self.step_message(ack)?;
+            self.step_message(ack);
         }
         self.raw.raft.msgs.extend(self.leases.released_handover());
         if !self.raw.has_ready() {
             self.notices.rest(&mut self.raw.raft, self.now);
         }
         if !self.raw.has_ready() {
-            return self.check_desk().map(|()| None);
+            return Ok(None);
         }
         let mut ready = self.raw.ready();
         let number = ready.number();
@@ -474,7 +476,6 @@ impl Replica {
             return Err(Fatal::Log { group: self.group, what });
         }
         let (messages, waiting, snapshots) = self.sort_messages(messages);
-        self.check_desk()?;
         Ok(Some(ReplicaReady { number, messages, waiting, batch, install, committed, reads, snapshots }))
     }
 
@@ -545,7 +546,6 @@ impl Replica {
                 let term = self.raw.raft.term;
                 self.raw.raft.become_follower(term, ::raft::INVALID_ID);
             }
-            self.set_election_timeout();
         }
         Ok(ApplyItem { index, term, kind })
     }
@@ -571,18 +571,46 @@ impl Replica {
         self.raw.mut_store().truncate(index)
     }
 
-    fn check_desk(&mut self) -> Result<(), Fatal> {
-        match self.raw.raft.store().desk().take_error() {
-            Some(error) => Err(error.into()),
-            None => Ok(()),
-        }
+    /// A follower that the library wants a snapshot for; to be answered by [`Replica::offer_snapshot`].
+    pub(crate) fn next_snapshot_wanted(&mut self) -> Option<NodeId> {
+        self.raw.raft.store().desk().next_wanted().map(NodeId)
     }
 
-    fn set_election_timeout(&mut self) {
-        let (min, max) = self.election_ticks;
-        let spread = (max - min).max(1) as u64;
-        let draw = mix(mix(self.seed, self.node.0), self.raw.raft.term) % spread;
-        self.raw.raft.set_randomized_election_timeout(min + draw as usize);
+    /// The state for a follower. If the library still wants it, it is in the next ready.
+    pub(crate) fn offer_snapshot(&mut self, to: NodeId, source: Option<SnapshotSource>) {
+        if let Some(source) = source.filter(|_| self.role() == Role::Leader && self.is_member(to)) {
+            self.raw.raft.store().desk().offer(to.0, source);
+            self.raw.raft.send_append(to.0);
+        }
+        self.raw.raft.store().desk().withdraw(to.0);
+    }
+
+    /// For each follower of a leader, the index after which it will want the log.
+    pub(crate) fn wanted_after(&self) -> impl Iterator<Item = (NodeId, LogIndex)> {
+        let others = self.raw.raft.prs().iter().filter(|(id, _)| self.role() == Role::Leader && **id != self.node.0);
+        others.map(|(id, progress)| {
+            let index = match progress.state {
+                ProgressState::Replicate => progress.matched,
+                ProgressState::Probe => progress.next_idx.saturating_sub(1),
+                ProgressState::Snapshot => progress.pending_snapshot,
+            };
+            (NodeId(*id), LogIndex(index))
+        })
+    }
+
+    /// Whether entries are committed that this node's disk does not have yet: the others get on without it.
+    pub(crate) fn is_outrun(&self) -> bool {
+        self.raw.raft.raft_log.committed > self.raw.raft.raft_log.persisted
+    }
+
+    /// Whether to keep from campaigning, even when asked to.
+    pub(crate) fn abstain(&mut self, abstains: bool) {
+        self.elections.abstains = abstains;
+    }
+
+    /// Why it campaigned or stepped down, if it did since this was last asked.
+    pub(crate) fn take_election_cause(&mut self) -> Option<ElectionCause> {
+        self.elections.cause.take()
     }
 
     /// What this replica is.

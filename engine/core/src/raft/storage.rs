@@ -4,14 +4,13 @@
 //! index replaces everything from that index on.
 
 use super::convert;
-use crate::codec::{Membership, StateMeta};
-use crate::kv::{HardState, LogEntry, StateStore, StoreError, View};
+use super::desk::SnapshotDesk;
+use crate::codec::Membership;
+use crate::kv::{HardState, LogEntry};
 use ::raft::prelude::{ConfState, Entry, Snapshot};
 use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
-use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
-use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Arc;
+use rockpool_proto::{LogIndex, Term};
+use std::collections::VecDeque;
 
 /// What an entry costs beside its data.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
@@ -27,83 +26,6 @@ pub(crate) struct LogStart {
     pub(crate) entries: Vec<LogEntry>,
     /// The membership as applied.
     pub(crate) membership: Membership,
-}
-
-/// A state to be sent to a follower.
-pub(crate) struct SnapshotSource {
-    pub(crate) view: Arc<dyn View>,
-    pub(crate) meta: StateMeta,
-}
-
-/// Where the library asks for snapshots. It asks through `&self`, hence the cell.
-pub(super) struct SnapshotDesk {
-    store: Arc<dyn StateStore>,
-    group: GroupId,
-    sending_max: usize,
-    inner: RefCell<DeskState>,
-}
-
-#[derive(Default)]
-struct DeskState {
-    /// Views taken for followers, until the announcement comes out.
-    prepared: BTreeMap<u64, SnapshotSource>,
-    /// Followers that are being sent one.
-    sending: BTreeSet<u64>,
-    error: Option<StoreError>,
-}
-
-impl SnapshotDesk {
-    pub(super) fn new(store: Arc<dyn StateStore>, group: GroupId, sending_max: usize) -> Self {
-        SnapshotDesk { store, group, sending_max, inner: RefCell::default() }
-    }
-
-    /// The state announced to a follower, which is now being sent.
-    pub(super) fn take(&self, to: u64) -> Option<SnapshotSource> {
-        let mut inner = self.inner.borrow_mut();
-        let source = inner.prepared.remove(&to)?;
-        inner.sending.insert(to);
-        Some(source)
-    }
-
-    /// A stream has ended.
-    pub(super) fn finished(&self, to: u64) {
-        self.inner.borrow_mut().sending.remove(&to);
-    }
-
-    /// What the store said when a view was taken for the library, which can't be told.
-    pub(super) fn take_error(&self) -> Option<StoreError> {
-        self.inner.borrow_mut().error.take()
-    }
-
-    fn prepare(&self, request_index: u64, to: u64) -> Option<Snapshot> {
-        let mut inner = self.inner.borrow_mut();
-        if inner.sending.len() >= self.sending_max && !inner.sending.contains(&to) {
-            return None;
-        }
-        let read = || -> Result<Option<SnapshotSource>, StoreError> {
-            let view = self.store.view()?;
-            Ok(StateMeta::read(&*view, self.group)?.map(|meta| SnapshotSource { view, meta }))
-        };
-        match read() {
-            // Whoever does not find itself among the members of a snapshot can't take it: a change is still to be applied.
-            Ok(Some(source)) if !source.meta.membership.contains(NodeId(to)) => None,
-            Ok(Some(source)) if source.meta.applied_index.0 < request_index => None,
-            Ok(Some(source)) => {
-                let mut snapshot = Snapshot::default();
-                let metadata = snapshot.mut_metadata();
-                metadata.index = source.meta.applied_index.0;
-                metadata.term = source.meta.applied_term.0;
-                metadata.set_conf_state(convert::conf_state(&source.meta.membership));
-                inner.prepared.insert(to, source);
-                Some(snapshot)
-            }
-            Ok(None) => None,
-            Err(error) => {
-                inner.error = Some(error);
-                None
-            }
-        }
-    }
 }
 
 /// The log in memory. Inside, indexes and terms are the library's bare numbers.
@@ -276,7 +198,7 @@ impl Storage for LogStorage {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{EntryKind, MemoryState};
+    use crate::kv::EntryKind;
 
     fn entry(index: u64, term: u64) -> LogEntry {
         let (index, term) = (LogIndex(index), Term(term));
@@ -290,7 +212,7 @@ mod tests {
             entries: entries.iter().map(|&(index, term)| entry(index, term)).collect(),
             membership: Membership::default(),
         };
-        LogStorage::new(start, SnapshotDesk::new(Arc::new(MemoryState::new()), GroupId(1), 1))
+        LogStorage::new(start, SnapshotDesk::new(1))
     }
 
     fn terms(log: &LogStorage) -> Vec<u64> {

@@ -2,6 +2,7 @@
 //!
 //! Within a group they increase strictly in log order, because the leader gives each transaction the larger of its wall
 //! clock and "one more than the last". A clock that goes back, or a leader whose clock is behind, only makes the counter run.
+//! One that runs ahead is held back by the other voters' (`node/wall_clock.rs`).
 
 use std::fmt;
 

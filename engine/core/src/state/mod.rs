@@ -13,6 +13,7 @@ mod mvcc;
 mod outcome;
 mod since;
 mod task;
+mod transfer;
 
 pub(crate) use apply::{ApplyItem, Effect, ItemKind};
 pub use fingerprint::{Fingerprint, fingerprint};
@@ -20,4 +21,5 @@ pub(crate) use lookup::{Found, Lookup};
 pub use mvcc::{MvccScan, MvccView};
 pub(crate) use outcome::Outcome;
 pub use task::{ApplyDone, ApplyTask};
-pub(crate) use task::{Done, clear_others, put_meta};
+pub(crate) use task::{Done, put_meta};
+pub(crate) use transfer::{ChunkPairs, ChunkRead, SnapshotSource, clear_leftovers};

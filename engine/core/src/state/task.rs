@@ -5,12 +5,12 @@
 
 use super::apply::{ApplyItem, DecodedItem, DecodedKind, Effect, apply, decode_item, needs_own_view};
 use super::lookup::{Found, Lookup};
-use crate::codec::{LogNote, StateKeys, StateMeta, StreamId, meta_key, seal};
+use super::transfer::{ChunkPairs, ChunkRead, SnapshotSource, clear_leftovers, write_chunk};
+use crate::codec::{Held, LogNote, SnapshotChunk, StateKeys, StateMeta, StreamId, meta_key, seal};
 use crate::error::Fatal;
 use crate::kv::{StateStore, WriteBatch};
 use crate::version::VersionRange;
-use bytes::Bytes;
-use rockpool_proto::{GroupId, LogIndex, Term};
+use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
 use std::fmt;
 
 /// Work on the state store, to be run in the order in which it was handed out.
@@ -26,8 +26,12 @@ enum Work {
     Entries { versions: VersionRange, items: Vec<ApplyItem> },
     /// Answer a question of the leader of this term.
     Lookup { term: Term, lookup: Lookup },
-    /// Write a snapshot's chunk into the next generation; the first one clears it.
-    Chunk { stream: StreamId, seq: u64, pairs: Vec<(Bytes, Bytes)> },
+    /// Take a view of the state for a follower that needs a snapshot.
+    Source { to: NodeId },
+    /// Read a chunk of such a view.
+    Read { to: NodeId, stream: StreamId, read: Box<ChunkRead> },
+    /// Write a snapshot's chunk into the next generation.
+    Chunk(Box<SnapshotChunk>),
     /// Change over to the next generation and make that durable.
     Install { meta: StateMeta },
     /// Clear the next generation.
@@ -45,7 +49,9 @@ pub struct ApplyDone {
 pub(crate) enum Done {
     Entries { meta: StateMeta, effects: Vec<(LogIndex, Effect)> },
     Found { term: Term, found: Found },
-    Chunk { stream: StreamId, seq: u64 },
+    Source { to: NodeId, source: Option<SnapshotSource> },
+    Read { to: NodeId, stream: StreamId, chunk: ChunkPairs },
+    Chunk { stream: StreamId, seq: u64, held: Held },
     Installed { meta: StateMeta },
     Discarded,
 }
@@ -59,8 +65,16 @@ impl ApplyTask {
         ApplyTask { group, work: Work::Lookup { term, lookup } }
     }
 
-    pub(crate) fn chunk(group: GroupId, stream: StreamId, seq: u64, pairs: Vec<(Bytes, Bytes)>) -> Self {
-        ApplyTask { group, work: Work::Chunk { stream, seq, pairs } }
+    pub(crate) fn source(group: GroupId, to: NodeId) -> Self {
+        ApplyTask { group, work: Work::Source { to } }
+    }
+
+    pub(crate) fn read(group: GroupId, to: NodeId, stream: StreamId, read: ChunkRead) -> Self {
+        ApplyTask { group, work: Work::Read { to, stream, read: Box::new(read) } }
+    }
+
+    pub(crate) fn chunk(group: GroupId, chunk: SnapshotChunk) -> Self {
+        ApplyTask { group, work: Work::Chunk(Box::new(chunk)) }
     }
 
     pub(crate) fn install(group: GroupId, meta: StateMeta) -> Self {
@@ -98,32 +112,24 @@ impl ApplyTask {
         let group = self.group;
         let done = match self.work {
             Work::Entries { versions, items } => apply_entries(store, group, versions, items)?,
-            Work::Chunk { stream, seq, pairs } => {
-                let keys = next_generation(store, group)?;
-                let mut batch = WriteBatch::new();
-                if seq == 0 {
-                    let (start, end) = keys.bounds();
-                    batch.delete_range(start, end);
-                }
-                for (suffix, payload) in pairs {
-                    let key = keys.join(&suffix);
-                    let value = seal(&key, &payload);
-                    batch.put(key, value);
-                }
-                store.write(&batch)?;
-                Done::Chunk { stream, seq }
+            Work::Source { to } => Done::Source { to, source: SnapshotSource::take(store, group)? },
+            Work::Read { to, stream, read } => Done::Read { to, stream, chunk: read.run(group)? },
+            Work::Chunk(chunk) => {
+                let (stream, seq) = (chunk.stream, chunk.seq);
+                Done::Chunk { stream, seq, held: write_chunk(store, next_generation(store, group)?, *chunk)? }
             }
             Work::Lookup { term, lookup } => Done::Found { term, found: lookup.run(store.view()?, group)? },
             Work::Install { mut meta } => {
                 let keys = next_generation(store, group)?;
                 meta.generation = keys.generation;
                 let mut batch = WriteBatch::new();
+                batch.delete(keys.receipt());
                 put_meta(&mut batch, group, &meta);
                 LogNote::Installed.put(&mut batch, group, meta.applied_index.0);
                 store.write(&batch)?;
                 // The log is reset only after this: a log without the state that it continues would be lost for good.
                 store.flush()?;
-                store.write(&clear_others(keys))?;
+                clear_leftovers(store, keys)?;
                 Done::Installed { meta }
             }
             Work::Discard => {
@@ -143,17 +149,6 @@ pub(crate) fn put_meta(batch: &mut WriteBatch, group: GroupId, meta: &StateMeta)
     let key = meta_key(group);
     let value = seal(&key, &meta.encode());
     batch.put(key, value);
-}
-
-/// Removes what a replaced state or a snapshot given up left behind.
-pub(crate) fn clear_others(keys: StateKeys) -> WriteBatch {
-    let mut batch = WriteBatch::new();
-    for (start, end) in keys.other_generations() {
-        if start < end {
-            batch.delete_range(start, end);
-        }
-    }
-    batch
 }
 
 /// Where a snapshot is received.
@@ -206,7 +201,10 @@ impl fmt::Display for ApplyTask {
                 let index = |item: Option<&ApplyItem>| item.map_or(LogIndex(0), |item| item.index);
                 write!(f, "{} entries {}..{}", self.group, index(items.first()), index(items.last()))
             }
-            Work::Chunk { stream, seq, pairs } => {
+            Work::Source { to } => write!(f, "{} take a snapshot for {to}", self.group),
+            Work::Read { to, .. } => write!(f, "{} read a chunk for {to}", self.group),
+            Work::Chunk(chunk) => {
+                let SnapshotChunk { stream, seq, pairs, .. } = &**chunk;
                 write!(f, "{} chunk {seq} of {}.{}, {} pairs", self.group, stream.term, stream.number, pairs.len())
             }
             Work::Lookup { lookup, .. } => write!(f, "{} look up {}", self.group, lookup.txn),
@@ -220,7 +218,9 @@ impl fmt::Display for ApplyDone {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.done {
             Done::Entries { meta, .. } => write!(f, "{} to {}", self.group, meta.applied_index),
-            Done::Chunk { stream, seq } => {
+            Done::Source { to, .. } => write!(f, "{} took a snapshot for {to}", self.group),
+            Done::Read { to, chunk, .. } => write!(f, "{} read {} pairs for {to}", self.group, chunk.pairs.len()),
+            Done::Chunk { stream, seq, .. } => {
                 write!(f, "{} chunk {seq} of {}.{}", self.group, stream.term, stream.number)
             }
             Done::Found { .. } => write!(f, "{} looked up", self.group),

@@ -29,6 +29,7 @@ fn a_follower_that_cannot_apply_holds_a_bounded_log_and_catches_up() {
     world.tune = Box::new(|config| {
         config.limits.log_bytes_max = LOG_BYTES_MAX;
         config.limits.log_keep_bytes = 2_000;
+        config.limits.log_lag_bytes_max = 0;
         config.limits.log_flush_bytes = 4_000;
         config.limits.append_bytes_max = APPEND_BYTES;
     });
@@ -53,6 +54,7 @@ fn a_snapshot_under_way_neither_makes_every_commit_flush_nor_keeps_the_log_for_e
     world.tune = Box::new(|config| {
         config.limits.log_bytes_max = LOG_BYTES_MAX;
         config.limits.log_keep_bytes = 2_000;
+        config.limits.log_lag_bytes_max = 0;
         config.limits.log_flush_bytes = 8_000;
         config.limits.snapshot_chunk_bytes = 1_000;
     });
@@ -80,6 +82,7 @@ fn chunks_of_a_snapshot_are_not_sent_again_because_the_link_is_slow() {
     let mut world = World::new();
     world.tune = Box::new(|config| {
         config.limits.log_keep_bytes = 2_000;
+        config.limits.log_lag_bytes_max = 0;
         config.limits.log_flush_bytes = 4_000;
         config.limits.snapshot_chunk_bytes = 1_000;
     });
@@ -143,6 +146,7 @@ fn no_snapshot_is_sent_that_the_new_member_could_not_take() {
     let mut world = World::new();
     world.tune = Box::new(|config| {
         config.limits.log_keep_bytes = 2_000;
+        config.limits.log_lag_bytes_max = 0;
         config.limits.log_flush_bytes = 4_000;
     });
     world.cluster(1);

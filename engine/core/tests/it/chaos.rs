@@ -203,6 +203,7 @@ fn run(seed: u64) -> String {
     world.tune = Box::new(move |config| {
         config.seed = seed;
         config.limits.log_keep_entries = keep;
+        config.limits.log_lag_bytes_max = keep as usize * 300;
         config.limits.log_flush_entries = flush;
         config.limits.snapshot_chunk_bytes = 1_024;
         // Sometimes the window is short, sometimes next to nothing may wait.

@@ -251,6 +251,7 @@ impl Runner {
                 let (window, log) = (self.window as usize, self.log as usize);
                 self.world.tune = Box::new(move |config| {
                     config.limits.log_keep_entries = keep;
+                    config.limits.log_lag_bytes_max = 0;
                     config.limits.log_flush_entries = flush;
                     config.limits.snapshot_chunk_bytes = chunk;
                     config.limits.window_commits_max = window;

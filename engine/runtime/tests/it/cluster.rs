@@ -153,6 +153,7 @@ async fn who_joins_late_catches_up_by_snapshot_and_then_votes() {
         options.limits.log_flush_entries = 50;
         options.limits.log_keep_entries = 20;
         options.limits.log_keep_bytes = 64 << 10;
+        options.limits.log_lag_bytes_max = 0;
         options.limits.snapshot_chunk_bytes = 16 << 10;
     })
     .await;

@@ -4,8 +4,8 @@
 //!
 //! ```text
 //!   leader                                         follower
-//!   chunk 0 (announcement, pairs)  ───────────►    clears the next generation, writes
-//!                                  ◄───────────    ack: next is 1
+//!   chunk 0 (announcement, opening) ──────────►    keeps what counts of an earlier stream, or clears
+//!                                  ◄───────────    ack: next is 1, and what it holds
 //!   chunk n (pairs, meta)          ───────────►    writes; all there: steps the announcement
 //!                                  ◄───────────    ack: next is n+1       library takes it: one write changes over,
 //!   done                                           flush, then the log is reset. It does not: the generation is cleared
@@ -14,18 +14,19 @@
 //! Acks come when a chunk is written, so the window of chunks in flight is the follower's brake. When acks stay away for
 //! twice the time that the last one took, the oldest chunk that lacks one is sent again, and no other: on a slow link chunks
 //! are late, not lost, and copies of all of them would make it slower still. A stream with a higher (term, number) replaces
-//! the one being received; an older one is refused. A follower that restarts refuses the rest of a stream and gets a new one.
+//! the one being received; an older one is refused. A follower that restarts refuses the rest of a stream and gets a new one,
+//! which leaves out what it holds (`state/transfer.rs`). Chunks are read by tasks, no faster than a rate.
 
 mod receiver;
 mod sender;
 
 use super::Context;
 use super::group::Group;
-use crate::codec::{NodeMessage, SnapshotAck, SnapshotChunk, StreamId};
+use crate::codec::{Held, NodeMessage, SnapshotAck, SnapshotChunk, StreamId};
 use crate::error::Fatal;
 use crate::output::{Class, Notice, Output};
 use crate::raft::OutgoingSnapshot;
-use crate::state::ApplyTask;
+use crate::state::{ApplyTask, ChunkPairs};
 use rockpool_proto::{LogIndex, NodeId};
 
 pub(super) use receiver::SnapshotReceiver;
@@ -34,35 +35,49 @@ use sender::Acked;
 pub(super) use sender::SnapshotSenders;
 
 impl Group {
-    /// The library wants a snapshot sent.
-    pub(super) fn start_sending(&mut self, context: &mut Context<'_>, snapshot: OutgoingSnapshot) -> Result<(), Fatal> {
-        let (to, index) = (snapshot.to, snapshot.source.meta.applied_index);
-        context.notice(Notice::SnapshotSending { group: self.id, to, index });
-        self.senders.start(context.now.time, &context.config.timing, self.id, self.replica.term(), snapshot);
-        self.fill_window(context, to)
+    /// Has views taken for the followers that the library wants to send snapshots to.
+    pub(super) fn order_snapshots(&mut self, context: &mut Context<'_>) {
+        while let Some(to) = self.replica.next_snapshot_wanted() {
+            context.outputs.push_back(Output::Apply(ApplyTask::source(self.id, to)));
+        }
     }
 
-    /// Sends what the window has room for. Called at every tick and ack.
-    fn fill_window(&mut self, context: &mut Context<'_>, to: NodeId) -> Result<(), Fatal> {
-        for chunk in self.senders.fill_window(context.now.time, &context.config.limits, to)? {
+    /// The library wants a snapshot sent.
+    pub(super) fn start_sending(&mut self, context: &mut Context<'_>, snapshot: OutgoingSnapshot) {
+        let (to, index) = (snapshot.to, snapshot.source.meta.applied_index);
+        if self.leader.is_none() {
+            // It was deposed since. A stream in its successor's term would stand in the way of that one's own.
+            return self.replica.report_snapshot(to, false);
+        }
+        context.notice(Notice::SnapshotSending { group: self.id, to, index });
+        let opening = self.senders.start(context.now.time, &context.config.timing, self.replica.term(), snapshot);
+        self.send_and_read(context, to, opening);
+    }
+
+    /// Sends a chunk, if there is one, and has the next one read if it is due.
+    fn send_and_read(&mut self, context: &mut Context<'_>, to: NodeId, chunk: Option<SnapshotChunk>) {
+        if let Some(chunk) = chunk {
             context.send(self.id, to, Class::Bulk, NodeMessage::SnapshotChunk(Box::new(chunk)));
         }
-        Ok(())
+        let config = context.config;
+        if let Some((stream, read)) = self.senders.next_read(context.now.time, &config.timing, &config.limits, to) {
+            context.outputs.push_back(Output::Apply(ApplyTask::read(self.id, to, stream, read)));
+        }
+    }
+
+    /// A chunk was read.
+    pub(super) fn chunk_read(&mut self, context: &mut Context<'_>, to: NodeId, stream: StreamId, chunk: ChunkPairs) {
+        let chunk = self.senders.read(context.now.time, &context.config.limits, to, stream, chunk);
+        self.send_and_read(context, to, chunk);
     }
 
     /// A follower says how far it is.
-    pub(super) fn snapshot_acked(
-        &mut self,
-        context: &mut Context<'_>,
-        from: NodeId,
-        ack: SnapshotAck,
-    ) -> Result<(), Fatal> {
+    pub(super) fn snapshot_acked(&mut self, context: &mut Context<'_>, from: NodeId, ack: SnapshotAck) {
         match self.senders.acked(context.now.time, &context.config.timing, from, ack) {
-            Acked::Going => return self.fill_window(context, from),
+            Acked::Going => self.send_and_read(context, from, None),
             Acked::Complete => self.end_sending(context, from, true),
             Acked::Refused => self.end_sending(context, from, false),
         }
-        Ok(())
     }
 
     fn end_sending(&mut self, context: &mut Context<'_>, to: NodeId, complete: bool) {
@@ -78,19 +93,16 @@ impl Group {
     }
 
     /// Sends again what was lost, and gives up on who does not answer.
-    pub(super) fn tick_senders(&mut self, context: &mut Context<'_>) -> Result<(), Fatal> {
+    pub(super) fn tick_senders(&mut self, context: &mut Context<'_>) {
         let now = context.now.time;
         for to in self.senders.followers() {
             if self.senders.is_stuck(now, &context.config.timing, to) {
                 self.end_sending(context, to, false);
                 continue;
             }
-            if let Some(chunk) = self.senders.overdue(now, to) {
-                context.send(self.id, to, Class::Bulk, NodeMessage::SnapshotChunk(Box::new(chunk)));
-            }
-            self.fill_window(context, to)?;
+            let overdue = self.senders.overdue(now, to);
+            self.send_and_read(context, to, overdue);
         }
-        Ok(())
     }
 
     /// A chunk came in.
@@ -100,21 +112,29 @@ impl Group {
         from: NodeId,
         chunk: SnapshotChunk,
     ) -> Result<(), String> {
-        let stream = chunk.stream;
         let received = self.receiver.receive(context.now.time, self.replica.term(), from, chunk)?;
         if let Some(ack) = received.ack {
             context.send(self.id, from, Class::Log, NodeMessage::SnapshotAck(ack));
         }
         for chunk in received.write {
-            let task = ApplyTask::chunk(self.id, stream, chunk.seq, chunk.pairs);
+            let task = ApplyTask::chunk(self.id, chunk);
             context.outputs.push_back(Output::Apply(task));
         }
         Ok(())
     }
 
     /// A chunk is written.
-    pub(super) fn chunk_written(&mut self, context: &mut Context<'_>, stream: StreamId, seq: u64) -> Result<(), Fatal> {
-        let Some(Written { from, ack, complete }) = self.receiver.written(stream, seq) else { return Ok(()) };
+    pub(super) fn chunk_written(
+        &mut self,
+        context: &mut Context<'_>,
+        stream: StreamId,
+        seq: u64,
+        held: Held,
+    ) -> Result<(), Fatal> {
+        if !held.through.is_empty() {
+            context.notice(Notice::SnapshotResumed { group: self.id });
+        }
+        let Some(Written { from, ack, complete }) = self.receiver.written(stream, seq, held) else { return Ok(()) };
         context.send(self.id, from, Class::Log, NodeMessage::SnapshotAck(ack));
         if let Some((announcement, meta)) = complete {
             context.config.versions.check(meta.version)?;
@@ -144,7 +164,7 @@ impl Group {
 
     /// Gives up a stream whose sender fell silent.
     pub(super) fn tick_receiver(&mut self, context: &mut Context<'_>) {
-        if self.receiver.expire(context.now.time, context.config.timing.snapshot_deadline_us * 2) {
+        if self.receiver.expire(context.now.time, context.config.timing.snapshot_keep_us) {
             context.outputs.push_back(Output::Apply(ApplyTask::discard(self.id)));
         }
     }
@@ -156,7 +176,7 @@ mod tests {
     use crate::codec::{StateKeys, StateMeta, seal};
     use crate::config::{NodeLimits, Timing};
     use crate::kv::{MemoryState, StateStore, WriteBatch};
-    use crate::raft::SnapshotSource;
+    use crate::state::SnapshotSource;
     use bytes::Bytes;
     use rockpool_base::{Stream, Time};
     use rockpool_proto::{GroupId, Term};
@@ -179,7 +199,15 @@ mod tests {
         let meta = StateMeta { applied_index: LogIndex(9), ..StateMeta::bootstrap(LEADER) };
         let source = SnapshotSource { view: store.view().unwrap(), meta };
         let snapshot = OutgoingSnapshot { to: FOLLOWER, announcement: Bytes::from_static(b"announced"), source };
-        senders.start(now, &Timing::default(), GROUP, term, snapshot);
+        senders.start(now, &Timing::default(), term, snapshot);
+    }
+
+    fn fill_window(senders: &mut SnapshotSenders, now: Time) -> Vec<SnapshotChunk> {
+        let next = || {
+            let (stream, read) = senders.next_read(now, &Timing::default(), &limits(), FOLLOWER)?;
+            senders.read(now, &limits(), FOLLOWER, stream, read.run(GROUP).unwrap())
+        };
+        std::iter::from_fn(next).collect()
     }
 
     fn limits() -> NodeLimits {
@@ -203,7 +231,7 @@ mod tests {
                     start(&mut senders, now, Term(1));
                 }
                 chunks.extend(senders.overdue(now, FOLLOWER));
-                chunks.extend(senders.fill_window(now, &limits(), FOLLOWER).unwrap());
+                chunks.extend(fill_window(&mut senders, now));
                 if !chunks.is_empty() && !chance.permille(200) {
                     let at = chance.below(chunks.len() as u64) as usize;
                     let chunk: SnapshotChunk = chunks[at].clone();
@@ -217,7 +245,8 @@ mod tests {
                             keys.clear();
                         }
                         keys.extend(chunk.pairs.into_iter().map(|(key, _)| key[0]));
-                        let written = receiver.written(chunk.stream, chunk.seq).expect("it is the current one");
+                        let written =
+                            receiver.written(chunk.stream, chunk.seq, Held::default()).expect("it is the current one");
                         acks.push(written.ack);
                         meta = meta.or(written.complete);
                     }
@@ -243,7 +272,7 @@ mod tests {
         let mut senders = SnapshotSenders::default();
         let mut streams = [Term(1), Term(2), Term(3)].map(|term| {
             start(&mut senders, Time(0), term);
-            senders.fill_window(Time(0), &limits(), FOLLOWER).unwrap().into_iter()
+            fill_window(&mut senders, Time(0)).into_iter()
         });
         let mut receiver = SnapshotReceiver::default();
         let mut receive = |chunk: Option<SnapshotChunk>, term| {
@@ -260,10 +289,26 @@ mod tests {
     }
 
     #[test]
+    fn a_stream_that_leaves_out_more_than_is_held_is_refused() {
+        let mut senders = SnapshotSenders::default();
+        start(&mut senders, Time(0), Term(1));
+        let chunks = fill_window(&mut senders, Time(0));
+        let held = |through| Held { through: Bytes::from_static(through), ..Held::default() };
+        let mut receiver = SnapshotReceiver::default();
+        receiver.receive(Time(0), Term(1), LEADER, chunks[0].clone()).unwrap();
+        receiver.written(chunks[0].stream, 0, held(b"b"));
+        let mut receive = |builds_on| {
+            receiver.receive(Time(0), Term(1), LEADER, SnapshotChunk { builds_on, ..chunks[1].clone() }).unwrap()
+        };
+        assert!(receive(held(b"c")).ack.is_some_and(|ack| ack.refused));
+        assert_eq!(receive(held(b"b")).write.len(), 1);
+    }
+
+    #[test]
     fn a_follower_that_restarted_refuses_the_rest_and_a_silent_leader_is_given_up() {
         let mut senders = SnapshotSenders::default();
         start(&mut senders, Time(0), Term(1));
-        let mut chunks = senders.fill_window(Time(0), &limits(), FOLLOWER).unwrap().into_iter();
+        let mut chunks = fill_window(&mut senders, Time(0)).into_iter();
         let (first, second) = (chunks.next().unwrap(), chunks.next().unwrap());
         let mut receiver = SnapshotReceiver::default();
         let ack = receiver.receive(Time(0), Term(1), LEADER, second).unwrap().ack.expect("it says so");

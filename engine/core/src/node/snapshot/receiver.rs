@@ -5,7 +5,7 @@
 //!                                    └─► settle (the library did not take it)
 //! ```
 
-use crate::codec::{SnapshotAck, SnapshotChunk, StateMeta, StreamId};
+use crate::codec::{Held, SnapshotAck, SnapshotChunk, StateMeta, StreamId};
 use bytes::Bytes;
 use rockpool_base::Time;
 use rockpool_proto::{LogIndex, NodeId, Term};
@@ -27,7 +27,8 @@ struct Receiving {
     early: BTreeMap<u64, SnapshotChunk>,
     /// Came with the last chunk.
     meta: Option<StateMeta>,
-    heard: Time,
+    /// Goes with the ack of the chunk last written.
+    held: Held,
 }
 
 /// What follows from a chunk that came in.
@@ -40,12 +41,12 @@ pub(in crate::node) struct Received {
 }
 
 impl Received {
-    fn ack(stream: StreamId, next: u64) -> Received {
-        Received { ack: Some(SnapshotAck { stream, next, refused: false }), write: Vec::new() }
+    fn ack(stream: StreamId, next: u64, held: Held) -> Received {
+        Received { ack: Some(SnapshotAck { stream, next, refused: false, held }), write: Vec::new() }
     }
 
     fn refuse(stream: StreamId) -> Received {
-        Received { ack: Some(SnapshotAck { stream, next: 0, refused: true }), write: Vec::new() }
+        Received { ack: Some(SnapshotAck { stream, next: 0, refused: true, held: Held::default() }), write: Vec::new() }
     }
 }
 
@@ -62,6 +63,10 @@ pub(in crate::node) struct Written {
 #[derive(Default)]
 pub(in crate::node) struct SnapshotReceiver {
     current: Option<Receiving>,
+    /// The store holds a part of a snapshot, perhaps from before the node started.
+    pub(in crate::node) has_part: bool,
+    /// When the last chunk came.
+    heard: Option<Time>,
     /// The last stream that was received whole, and its number of chunks: its last ack may get lost.
     complete: Option<(StreamId, u64)>,
     /// The library was told of it; whether it takes it shows in its next ready.
@@ -84,7 +89,7 @@ impl SnapshotReceiver {
         }
         let stream = chunk.stream;
         if let Some((_, chunks)) = self.complete.filter(|(complete, _)| *complete == stream) {
-            return Ok(Received::ack(stream, chunks));
+            return Ok(Received::ack(stream, chunks, Held::default()));
         }
         let newer = self.current.as_ref().is_none_or(|current| current.stream < stream);
         if stream.term < term || (newer && chunk.seq > 0 && self.current.is_none()) {
@@ -102,7 +107,7 @@ impl SnapshotReceiver {
                 announcement: chunk.announcement.clone(),
                 early: BTreeMap::new(),
                 meta: None,
-                heard: now,
+                held: Held::default(),
             });
         }
         let Some(current) = self.current.as_mut().filter(|current| current.stream == stream) else {
@@ -111,10 +116,15 @@ impl SnapshotReceiver {
         if current.from != from {
             return Err("a chunk of another node's snapshot".to_owned());
         }
-        current.heard = now;
+        if (chunk.seq, current.next) == (1, 1) && !chunk.builds_on.through.is_empty() && chunk.builds_on != current.held
+        {
+            // The opening came twice, and the sender has the answer from before a crash, which took some of that away.
+            return Ok(Received::refuse(stream));
+        }
+        (self.has_part, self.heard) = (true, Some(now));
         let mut received = Received::default();
         if chunk.seq < current.next {
-            received = Received::ack(stream, current.written);
+            received = Received::ack(stream, current.written, current.held.clone());
         } else if chunk.seq < current.next + EARLY_CHUNKS_MAX {
             current.early.insert(chunk.seq, chunk);
         }
@@ -127,10 +137,11 @@ impl SnapshotReceiver {
     }
 
     /// A chunk is written. None if another stream took its place.
-    pub(in crate::node) fn written(&mut self, stream: StreamId, seq: u64) -> Option<Written> {
+    pub(in crate::node) fn written(&mut self, stream: StreamId, seq: u64, held: Held) -> Option<Written> {
         let current = self.current.as_mut().filter(|current| current.stream == stream)?;
         current.written = seq + 1;
-        let ack = SnapshotAck { stream, next: current.written, refused: false };
+        current.held = held.clone();
+        let ack = SnapshotAck { stream, next: current.written, refused: false, held };
         let meta = current.meta.clone().filter(|_| current.written == current.next);
         if meta.is_some() {
             self.complete = Some((stream, ack.next));
@@ -144,7 +155,7 @@ impl SnapshotReceiver {
     pub(in crate::node) fn take(&mut self, index: LogIndex) -> Option<StateMeta> {
         self.announced = false;
         let meta = self.current.take()?.meta.filter(|meta| meta.applied_index == index)?;
-        self.installing = true;
+        (self.installing, self.has_part) = (true, false);
         Some(meta)
     }
 
@@ -153,7 +164,7 @@ impl SnapshotReceiver {
     pub(in crate::node) fn settle(&mut self) -> bool {
         let refused = std::mem::take(&mut self.announced);
         if refused {
-            self.current = None;
+            (self.current, self.has_part) = (None, false);
         }
         refused
     }
@@ -163,9 +174,12 @@ impl SnapshotReceiver {
         self.installing = false;
     }
 
-    /// Gives up a stream whose sender has been silent for so long. True if there was one: what was written of it goes.
+    /// Gives up a part that nobody has added to for so long. True if there was one: it goes.
     pub(in crate::node) fn expire(&mut self, now: Time, patience_us: u64) -> bool {
-        let silent = |current: &mut Receiving| now.since_us(current.heard) >= patience_us;
-        !self.announced && self.current.take_if(silent).is_some()
+        let expired = self.has_part && !self.announced && now.since_us(*self.heard.get_or_insert(now)) >= patience_us;
+        if expired {
+            (self.current, self.has_part) = (None, false);
+        }
+        expired
     }
 }

@@ -1,12 +1,13 @@
 //! The sending end: streams to followers, each with a window of chunks in flight.
 
-use crate::codec::{SnapshotAck, SnapshotChunk, StateKeys, StreamId, damaged, open};
+use crate::codec::{Held, SnapshotAck, SnapshotChunk, StreamId};
 use crate::config::{NodeLimits, Timing};
-use crate::kv::{Direction, StoreError};
-use crate::raft::{OutgoingSnapshot, SnapshotSource};
+use crate::raft::OutgoingSnapshot;
+use crate::state::{ChunkPairs, ChunkRead, SnapshotSource};
+use crate::version::VERSION_2;
 use bytes::Bytes;
 use rockpool_base::Time;
-use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
+use rockpool_proto::{LogIndex, NodeId, Term};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A stream to one follower.
@@ -14,9 +15,12 @@ struct Sender {
     stream: StreamId,
     announcement: Bytes,
     source: SnapshotSource,
-    keys: StateKeys,
-    /// The next pair's full key.
-    cursor: Vec<u8>,
+    /// What the follower has already; none until it has said so.
+    held: Option<Held>,
+    /// Where the next chunk begins; none while one is being read, and after the last.
+    cursor: Option<Vec<u8>>,
+    /// When what was sent would have left at the rate allowed.
+    paced_until: Time,
     all_read: bool,
     next_seq: u64,
     /// Chunks in flight.
@@ -33,33 +37,20 @@ struct InFlight {
 }
 
 impl Sender {
-    /// Reads the next chunk, at least one pair of it.
-    fn read_chunk(&mut self, bytes_max: usize) -> Result<SnapshotChunk, StoreError> {
-        let (_, end) = self.keys.bounds();
-        let mut pairs = Vec::new();
-        let mut bytes = 0;
-        self.all_read = true;
-        for pair in self.source.view.scan(&self.cursor, &end, Direction::Forward) {
-            let (key, value) = pair?;
-            if bytes >= bytes_max {
-                self.cursor = key;
-                self.all_read = false;
-                break;
-            }
-            let payload = open(&key, &value)?;
-            let suffix = self.keys.suffix(&key).map_err(|error| damaged(&key, &error.to_string()))?;
-            bytes += suffix.len() + payload.len();
-            pairs.push((Bytes::copy_from_slice(suffix), Bytes::copy_from_slice(payload)));
-        }
-        let seq = self.next_seq;
-        self.next_seq += 1;
-        Ok(SnapshotChunk {
+    /// Makes the next chunk, and waits for its ack.
+    fn send(&mut self, now: Time, pairs: Vec<(Bytes, Bytes)>) -> SnapshotChunk {
+        let chunk = SnapshotChunk {
             stream: self.stream,
-            seq,
+            seq: self.next_seq,
             pairs,
-            announcement: if seq == 0 { self.announcement.clone() } else { Bytes::new() },
+            announcement: std::mem::take(&mut self.announcement),
             meta: self.all_read.then(|| self.source.meta.clone()),
-        })
+            builds_on: self.held.clone().filter(|_| self.next_seq == 1).unwrap_or_default(),
+            opening: self.held.is_none().then(|| self.source.meta.clone()),
+        };
+        self.next_seq += 1;
+        self.unacked.push_back(InFlight { chunk: chunk.clone(), first_sent: now, last_sent: now });
+        chunk
     }
 }
 
@@ -81,31 +72,33 @@ pub(in crate::node) struct SnapshotSenders {
 }
 
 impl SnapshotSenders {
-    /// Starts a stream; its chunks come from [`SnapshotSenders::fill_window`].
+    /// Starts a stream; its opening, if the cluster's version knows those.
     pub(in crate::node) fn start(
         &mut self,
         now: Time,
         timing: &Timing,
-        group: GroupId,
         term: Term,
         snapshot: OutgoingSnapshot,
-    ) {
+    ) -> Option<SnapshotChunk> {
         let OutgoingSnapshot { to, announcement, source } = snapshot;
         self.last_number += 1;
-        let keys = StateKeys { group, generation: source.meta.generation };
-        let sender = Sender {
+        let opens = source.meta.version >= VERSION_2;
+        let mut sender = Sender {
             stream: StreamId { term, number: self.last_number },
             announcement,
-            cursor: keys.bounds().0,
+            held: (!opens).then(Held::default),
+            cursor: Some(Vec::new()),
+            paced_until: now,
             source,
-            keys,
             all_read: false,
             next_seq: 0,
             unacked: VecDeque::new(),
             retry_us: timing.snapshot_retry_us,
             progressed: now,
         };
+        let opening = opens.then(|| sender.send(now, Vec::new()));
         self.streams.insert(to, sender);
+        opening
     }
 
     /// Followers that are being sent a snapshot.
@@ -118,21 +111,43 @@ impl SnapshotSenders {
         self.streams.values().map(|sender| sender.source.meta.applied_index).min()
     }
 
-    /// The next chunks to a follower, as many as the window has room for.
-    pub(in crate::node) fn fill_window(
+    /// The next chunk to be read for a follower, if window and rate have room for it. One at a time, so that entries are
+    /// applied in between. It may run a tick ahead of the rate, since nobody looks again before that.
+    pub(in crate::node) fn next_read(
+        &mut self,
+        now: Time,
+        timing: &Timing,
+        limits: &NodeLimits,
+        to: NodeId,
+    ) -> Option<(StreamId, ChunkRead)> {
+        let sender = self.streams.get_mut(&to)?;
+        if sender.unacked.len() >= limits.snapshot_chunks_inflight_max
+            || sender.paced_until > now.plus_us(timing.tick_us)
+        {
+            return None;
+        }
+        let (held, from) = (sender.held.clone()?, sender.cursor.take()?);
+        Some((
+            sender.stream,
+            ChunkRead { source: sender.source.clone(), from, held, bytes_max: limits.snapshot_chunk_bytes },
+        ))
+    }
+
+    /// A chunk was read: to be sent, unless its stream has ended.
+    pub(in crate::node) fn read(
         &mut self,
         now: Time,
         limits: &NodeLimits,
         to: NodeId,
-    ) -> Result<Vec<SnapshotChunk>, StoreError> {
-        let mut chunks = Vec::new();
-        let Some(sender) = self.streams.get_mut(&to) else { return Ok(chunks) };
-        while !sender.all_read && sender.unacked.len() < limits.snapshot_chunks_inflight_max {
-            let chunk = sender.read_chunk(limits.snapshot_chunk_bytes)?;
-            sender.unacked.push_back(InFlight { chunk: chunk.clone(), first_sent: now, last_sent: now });
-            chunks.push(chunk);
-        }
-        Ok(chunks)
+        stream: StreamId,
+        chunk: ChunkPairs,
+    ) -> Option<SnapshotChunk> {
+        let sender = self.streams.get_mut(&to).filter(|sender| sender.stream == stream)?;
+        let takes_us = chunk.bytes as u64 * 1_000_000 / limits.snapshot_bytes_per_s.max(1);
+        sender.paced_until = sender.paced_until.max(now).plus_us(takes_us);
+        sender.all_read = chunk.next.is_none();
+        sender.cursor = chunk.next;
+        Some(sender.send(now, chunk.pairs))
     }
 
     /// A follower says how far it is.
@@ -142,6 +157,9 @@ impl SnapshotSenders {
         };
         if ack.refused {
             return Acked::Refused;
+        }
+        if ack.next > 0 {
+            sender.held.get_or_insert(ack.held);
         }
         while let Some(acked) = sender.unacked.pop_front_if(|sent| sent.chunk.seq < ack.next) {
             sender.progressed = now;

@@ -4,6 +4,8 @@
 
 #![allow(dead_code)] // Each test binary uses its own part.
 
+mod watched;
+
 use rockpool_base::Stream;
 use rockpool_engine::kv::StateStore;
 use rockpool_engine::{
@@ -13,11 +15,12 @@ use rockpool_engine::{
 use rockpool_stores::{MemoryLog, MemoryState, PendingSync};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
+use watched::{Watched, without_reads};
 
 /// The only group.
 pub(crate) const GROUP: GroupId = Config::FIRST_GROUP;
 /// The wall clock at the start of each run.
-const WALL_START_MS: u64 = 1_000_000;
+pub(crate) const WALL_START_MS: u64 = 1_000_000;
 const NETWORK_DELAY_US: u64 = 1_000;
 const DISK_DELAY_US: u64 = 1_000;
 
@@ -51,6 +54,8 @@ pub(crate) struct Host {
     pub fatal: Option<Fatal>,
     /// How often its state was flushed.
     pub flushes: u64,
+    /// How far its wall clock is ahead.
+    pub ahead_ms: u64,
 }
 
 struct Packet {
@@ -72,6 +77,7 @@ pub(crate) struct World {
     pub duplicate: bool,
     /// Messages of the bulk class that were handed out: snapshot chunks.
     pub bulk_messages: u64,
+    pub bulk_bytes: usize,
     /// Bytes of the largest message of the log class.
     pub log_message_bytes: usize,
     /// Settings for nodes to come.
@@ -98,6 +104,7 @@ impl World {
             duplicate: false,
             spare_log: MemoryLog::new(),
             bulk_messages: 0,
+            bulk_bytes: 0,
             log_message_bytes: 0,
             tune: Box::new(|_| {}),
             versions: VersionRange::KNOWN,
@@ -111,8 +118,8 @@ impl World {
         self.delay_us = Box::new(delay_us);
     }
 
-    fn now(&self) -> Now {
-        Now { time: Time(self.now_us), wall_ms: WALL_START_MS + self.now_us / 1000 }
+    fn now(&self, id: NodeId) -> Now {
+        Now { time: Time(self.now_us), wall_ms: WALL_START_MS + self.now_us / 1000 + self.hosts[&id].ahead_ms }
     }
 
     /// Adds a node on empty disks.
@@ -133,6 +140,7 @@ impl World {
             held: BTreeSet::new(),
             fatal: None,
             flushes: 0,
+            ahead_ms: 0,
         };
         self.hosts.insert(id, host);
         self.restart(id).expect("a new node opens");
@@ -140,9 +148,9 @@ impl World {
 
     /// Opens a node that is down.
     pub(crate) fn restart(&mut self, id: NodeId) -> Result<(), Fatal> {
-        let now = self.now();
+        let now = self.now(id);
         let host = self.host(id);
-        host.node = Some(Node::start(host.config.clone(), Arc::new(host.state.clone()), &mut host.log, now)?);
+        host.node = Some(Node::start(host.config.clone(), Arc::new(Watched(host.state.clone())), &mut host.log, now)?);
         host.fatal = None;
         host.boots += 1;
         self.drain(id);
@@ -184,11 +192,11 @@ impl World {
 
     /// Hands a node so many of the inputs that wait, and carries out what follows.
     fn turn(&mut self, id: NodeId, count: usize) {
-        let now = self.now();
+        let now = self.now(id);
         let host = self.host(id);
         for input in host.inbox.drain(..count) {
             let Some(node) = &mut host.node else { break };
-            if let Err(fatal) = node.handle_input(now, input) {
+            if let Err(fatal) = without_reads(|| node.handle_input(now, input)) {
                 host.fatal = Some(fatal);
                 host.node = None;
             }
@@ -213,10 +221,11 @@ impl World {
     }
 
     fn drain(&mut self, id: NodeId) {
-        while let Some(output) = self.host(id).node.as_mut().and_then(Node::poll_output) {
+        while let Some(output) = self.host(id).node.as_mut().and_then(|node| without_reads(|| node.poll_output())) {
             match output {
                 Output::Send { to, class, bytes } => {
                     self.bulk_messages += u64::from(class == Class::Bulk);
+                    self.bulk_bytes += if class == Class::Bulk { bytes.len() } else { 0 };
                     if class == Class::Log {
                         self.log_message_bytes = self.log_message_bytes.max(bytes.len());
                     }
@@ -299,7 +308,7 @@ impl World {
             && let Some(work) = host.work.pop_front()
         {
             let input = match work {
-                Work::Task(task) => match task.run(&host.state) {
+                Work::Task(task) => match task.run(&Watched(host.state.clone())) {
                     Ok(done) => Input::Applied(done),
                     Err(fatal) => {
                         host.fatal = Some(fatal);
@@ -373,6 +382,33 @@ impl World {
     pub(crate) fn transaction_at(&mut self, id: NodeId, read_timestamp: Timestamp) -> Result<Transaction, String> {
         let view = self.host(id).state.view().map_err(|error| error.to_string())?;
         Transaction::new(view, GROUP, read_timestamp).map_err(|error| error.to_string())
+    }
+
+    /// Asks a node to commit a write of one key, or its removal, on what that node has applied.
+    pub(crate) fn submit_write(&mut self, id: NodeId, key: u64, value_bytes: Option<usize>) -> RequestId {
+        let applied = self.status(id).expect("it runs").last_commit;
+        let mut transaction = self.transaction_at(id, applied).expect("it has state");
+        let key = key.to_be_bytes().to_vec();
+        match value_bytes {
+            Some(bytes) => transaction.put(key, vec![0; bytes]).expect("small enough"),
+            None => transaction.delete(key).expect("small enough"),
+        }
+        let txn = |request: RequestId| rockpool_engine::TxnId(u128::from(request.0).to_le_bytes());
+        self.ask(id, |request| Input::Commit { request, commit: transaction.into_commit(txn(request)) })
+    }
+
+    /// The same, and waits until it is committed.
+    pub(crate) fn write(&mut self, id: NodeId, key: u64, value_bytes: Option<usize>) -> Timestamp {
+        let request = self.submit_write(id, key, value_bytes);
+        match self.wait(request) {
+            Some(Reply::Committed { timestamp }) => timestamp,
+            other => panic!("a write at {id}: {}", describe(other)),
+        }
+    }
+
+    /// How many notices say this.
+    pub(crate) fn noticed(&self, words: &str) -> usize {
+        self.notices.iter().filter(|notice| notice.contains(words)).count()
     }
 
     /// A node's state in short.

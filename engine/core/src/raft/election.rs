@@ -1,0 +1,122 @@
+//! When a replica campaigns, and why.
+//!
+//! Chance is not needed to keep voters apart. All of them work out the same order from the term, and each waits one tick
+//! longer than the one before it: 500 to 650 ms of silence among three, up to 750 among five. Ticks of different nodes are not
+//! in step, so two may still ask for pre-votes at the same moment. Each then sees the other's question before its answer, and
+//! the one with the shorter log, or else the later place, stands back before any term is spent.
+
+use crate::config::Timing;
+use crate::status::ElectionCause;
+use ::raft::prelude::{Message, MessageType};
+use ::raft::{INVALID_ID, Raft, StateRole, Storage};
+use rockpool_base::mix;
+use rockpool_proto::NodeId;
+use std::cmp::Reverse;
+
+/// Ticks after which pre-votes are asked for again, and after which the better of two candidates tries again.
+const RETRY_TICKS: usize = 3;
+/// Where term after term ends without a leader, votes take longer than the timeout. It is stretched, so many times at most.
+const STRETCH_MAX: u64 = 4;
+
+/// What a replica was before a tick or a message.
+#[derive(Clone, Copy)]
+pub(super) struct Before {
+    state: StateRole,
+    leader: u64,
+    term: u64,
+}
+
+impl Before {
+    pub(super) fn of(raft: &Raft<impl Storage>) -> Self {
+        Before { state: raft.state, leader: raft.leader_id, term: raft.term }
+    }
+}
+
+/// One replica's part in elections, beside what the library does.
+pub(super) struct Elections {
+    ticks_min: usize,
+    ticks_max: usize,
+    ticks: u64,
+    /// The last term in which a leader was known.
+    led_term: u64,
+    /// The last term in which it stood back. Only once: who is better may be deaf.
+    yielded_term: Option<u64>,
+    /// Its disk does not answer: it does not campaign.
+    pub(super) abstains: bool,
+    /// Not yet told.
+    pub(super) cause: Option<ElectionCause>,
+}
+
+impl Elections {
+    pub(super) fn new(timing: &Timing, term: u64) -> Self {
+        let (ticks_min, ticks_max) = (timing.election_ticks_min, timing.election_ticks_max);
+        Elections { ticks_min, ticks_max, ticks: 0, led_term: term, yielded_term: None, abstains: false, cause: None }
+    }
+
+    /// Ticks of silence before this replica campaigns. The first waits one more than the least, so that the others have
+    /// stopped believing in the leader when it asks them.
+    fn timeout(&self, raft: &Raft<impl Storage>) -> usize {
+        let voters = raft.prs().iter().map(|(id, _)| *id).filter(|id| raft.prs().conf().voters().contains(*id));
+        let place = voters.filter(|id| mix(raft.term, *id) < mix(raft.term, raft.id)).count();
+        self.ticks_min + (place + 1) % (self.ticks_max - self.ticks_min)
+    }
+
+    fn campaign_within(&self, raft: &mut Raft<impl Storage>, ticks: usize) {
+        raft.election_elapsed = raft.election_elapsed.max(self.timeout(raft).saturating_sub(ticks));
+    }
+
+    /// Replaces the timeout that the library drew. False if it is not to hear of this tick.
+    pub(super) fn before_tick(&mut self, raft: &mut Raft<impl Storage>) -> bool {
+        raft.set_randomized_election_timeout(self.timeout(raft));
+        if raft.leader_id != INVALID_ID {
+            self.led_term = raft.term;
+        }
+        if raft.state == StateRole::PreCandidate {
+            // Asking disturbs nobody, and answers to the question before still count.
+            self.campaign_within(raft, RETRY_TICKS);
+        }
+        self.ticks += 1;
+        let failed_terms = raft.term.saturating_sub(self.led_term).saturating_sub(1);
+        self.ticks.is_multiple_of(failed_terms.clamp(1, STRETCH_MAX))
+    }
+
+    pub(super) fn after_tick(&mut self, raft: &Raft<impl Storage>, before: Before) {
+        self.cause = Some(match before.state {
+            state if state == raft.state => return,
+            StateRole::Leader => ElectionCause::MajoritySilent,
+            StateRole::Follower if before.leader == INVALID_ID => ElectionCause::NoLeader,
+            StateRole::Follower => ElectionCause::LeaderSilent(NodeId(before.leader)),
+            StateRole::Candidate | StateRole::PreCandidate => ElectionCause::Undecided,
+        });
+    }
+
+    /// Settles it between two that campaign at once.
+    pub(super) fn before_step(&mut self, raft: &mut Raft<impl Storage>, message: &Message) {
+        let rival_is_better = || {
+            let own = (raft.raft_log.last_term(), raft.raft_log.last_index(), Reverse(mix(raft.term, raft.id)));
+            (message.log_term, message.index, Reverse(mix(raft.term, message.from))) > own
+        };
+        let term = raft.term;
+        match (raft.state, message.get_msg_type()) {
+            (StateRole::PreCandidate, MessageType::MsgRequestPreVote)
+                if message.term > term && self.yielded_term != Some(term) && rival_is_better() =>
+            {
+                self.yielded_term = Some(term);
+                raft.become_follower(term, INVALID_ID);
+                self.campaign_within(raft, 2 * RETRY_TICKS);
+            }
+            (StateRole::Candidate, MessageType::MsgRequestVote) if message.term == term && !rival_is_better() => {
+                self.campaign_within(raft, RETRY_TICKS);
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn after_step(&mut self, raft: &Raft<impl Storage>, before: Before, kind: MessageType, from: NodeId) {
+        if raft.term > before.term && kind == MessageType::MsgTimeoutNow {
+            self.cause = Some(ElectionCause::HandedOver(from));
+        } else if raft.term > before.term && before.state == StateRole::Leader {
+            self.cause = Some(ElectionCause::LaterTerm(from));
+        }
+    }
+}

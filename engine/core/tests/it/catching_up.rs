@@ -1,0 +1,157 @@
+//! Followers that are behind: the log that is kept for them, snapshots that break off, learners.
+
+use crate::common::{GROUP, Hold, World};
+use rockpool_engine::kv::StateStore;
+use rockpool_engine::{Input, MembershipChange, NodeId, Reply, Start};
+
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+const N3: NodeId = NodeId(3);
+const KEYS: u64 = 100;
+const VALUE_BYTES: usize = 1_000;
+const STATE_BYTES: usize = KEYS as usize * VALUE_BYTES;
+const LAG_BYTES_MAX: usize = STATE_BYTES / 2;
+
+/// Three nodes that cut their logs often, and take a second to send all keys.
+fn cluster() -> World {
+    let mut world = World::new();
+    world.tune = Box::new(|config| {
+        let limits = &mut config.limits;
+        (limits.log_keep_entries, limits.log_flush_entries, limits.log_lag_bytes_max) = (2, 4, LAG_BYTES_MAX);
+        (limits.snapshot_chunk_bytes, limits.snapshot_bytes_per_s) = (2_000, STATE_BYTES as u64);
+        config.timing.snapshot_keep_us = 5_000_000;
+    });
+    world.cluster(3);
+    world.notices.clear();
+    world
+}
+
+fn fill(world: &mut World, keys: u64) {
+    for key in 0..keys {
+        world.write(N1, key, Some(VALUE_BYTES));
+    }
+}
+
+fn needing_a_snapshot() -> World {
+    let mut world = cluster();
+    world.crash(N3, 0, 0);
+    fill(&mut world, KEYS);
+    world.restart(N3).expect("it starts");
+    world
+}
+
+/// n3 has most of a snapshot on its disk, and keys of that part have been changed and removed since.
+fn with_most_of_a_snapshot() -> World {
+    let mut world = needing_a_snapshot();
+    world.until(5_000, |world| world.bulk_bytes > STATE_BYTES * 9 / 10).expect("it is sent");
+    world.isolate(N3);
+    world.host(N3).state.flush().expect("memory flushes");
+    world.write(N1, 1, Some(7));
+    world.write(N1, 2, None);
+    world.bulk_bytes = 0;
+    world
+}
+
+fn catch_up(world: &mut World) {
+    world.heal();
+    world.settle().expect("it catches up");
+    world.check_states();
+}
+
+fn restart(world: &mut World) {
+    world.crash(N3, 0, 0);
+    world.restart(N3).expect("it starts");
+}
+
+#[test]
+fn the_log_is_kept_for_a_follower_that_lives_and_within_a_bound() {
+    for (silent_ms, keys, snapshots) in [(0, 30, 0), (0, KEYS, 1), (11_000, 30, 1)] {
+        let mut world = cluster();
+        world.isolate(N3);
+        world.advance(silent_ms);
+        fill(&mut world, keys);
+        assert!(world.status(N1).expect("it runs").log_bytes < LAG_BYTES_MAX);
+        catch_up(&mut world);
+        assert_eq!(world.noticed("installed snapshot"), snapshots, "snapshots for {keys} keys after {silent_ms} ms");
+    }
+}
+
+#[test]
+fn the_log_is_kept_while_a_snapshot_is_installed() {
+    let mut world = needing_a_snapshot();
+    world.until(5_000, |world| world.bulk_bytes > STATE_BYTES / 2).expect("it is sent");
+    world.host(N3).held.insert(Hold::Persist);
+    world.until(5_000, |world| world.noticed("to n3 complete") > 0).expect("it arrives");
+    fill(&mut world, 30);
+    world.host(N3).held.clear();
+    catch_up(&mut world);
+    assert_eq!(world.noticed("sending snapshot"), 1, "snapshots");
+}
+
+#[test]
+fn a_snapshot_keeps_to_its_rate() {
+    let took_ms = needing_a_snapshot().settle().expect("it catches up");
+    assert!((950..1_400).contains(&took_ms), "a second's worth took {took_ms} ms");
+}
+
+#[test]
+fn a_snapshot_resumes_over_a_restart_and_a_change_of_leader() {
+    for (restarts, changes) in [(true, false), (false, true), (true, true)] {
+        let mut world = with_most_of_a_snapshot();
+        if restarts {
+            restart(&mut world);
+        }
+        if changes {
+            world.crash(N1, 0, 0);
+        }
+        catch_up(&mut world);
+        assert!(world.bulk_bytes < STATE_BYTES / 3, "{} bytes for the rest of {STATE_BYTES}", world.bulk_bytes);
+        assert_eq!((world.noticed("resumes a snapshot"), world.leader() == Some(N2)), (1, changes));
+    }
+}
+
+#[test]
+fn a_snapshot_that_breaks_off_again_and_again_under_writes_ends_in_the_same_state() {
+    let mut world = needing_a_snapshot();
+    for round in 0..12 {
+        let enough = world.bulk_bytes + [30_000, 1_000, 3_000][round % 3];
+        world.until(2_000, |world| world.bulk_bytes > enough);
+        world.advance(2);
+        world.crash(N3, 0, if round % 4 == 3 { 2 } else { 1_000 });
+        world.host(N3).state.flush().expect("memory flushes");
+        fill(&mut world, 8);
+        world.restart(N3).expect("it starts");
+    }
+    catch_up(&mut world);
+    assert!(world.noticed("resumes a snapshot") >= 6, "{} times resumed", world.noticed("resumes a snapshot"));
+}
+
+#[test]
+fn a_part_is_not_built_on_once_the_safe_point_has_passed_it_or_it_has_expired() {
+    for collects in [true, false] {
+        let mut world = with_most_of_a_snapshot();
+        restart(&mut world);
+        if collects {
+            let safe_point = world.write(N1, 3, None);
+            let request = world.ask(N1, |request| Input::Collect { request, group: GROUP, safe_point });
+            assert_eq!(world.wait(request), Some(Reply::Done));
+        }
+        world.advance(if collects { 200 } else { 6_000 });
+        catch_up(&mut world);
+        assert_eq!((world.noticed("resumes a snapshot"), world.noticed("installed snapshot")), (0, 1));
+    }
+}
+
+#[test]
+fn a_far_learner_becomes_a_voter_under_load() {
+    let mut world = World::new();
+    world.cluster(1);
+    world.set_network_delay(|| 75_000);
+    world.start(N2, Start::Join);
+    world.ask(N1, |request| Input::ChangeMembership { request, group: GROUP, change: MembershipChange::Add(N2) });
+    let promoted = world.until(2_500, |world| {
+        world.submit_write(N1, world.now_us, Some(1));
+        world.status(N1).is_some_and(|status| status.voters.contains(&N2))
+    });
+    assert!(promoted.is_some(), "still a learner, with 150 entries always on their way");
+}

@@ -1,0 +1,54 @@
+//! A state store that counts what is read from it while a machine runs.
+
+use rockpool_engine::kv::{Direction, Scan, StateStore, StoreError, View, WriteBatch};
+use std::cell::Cell;
+use std::sync::Arc;
+
+thread_local! {
+    static READS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// Runs a call into a machine, which must not read any [`Watched`] store or a view of one.
+pub(super) fn without_reads<T>(call: impl FnOnce() -> T) -> T {
+    READS.set(0);
+    let result = call();
+    assert_eq!(READS.get(), 0, "reads of the store on the machine's thread");
+    result
+}
+
+pub(super) struct Watched<T>(pub(super) T);
+
+impl<T> Watched<T> {
+    fn read(&self) -> &T {
+        READS.set(READS.get() + 1);
+        &self.0
+    }
+}
+
+impl<T: StateStore> StateStore for Watched<T> {
+    fn view(&self) -> Result<Arc<dyn View>, StoreError> {
+        Ok(Arc::new(Watched(self.read().view()?)))
+    }
+
+    fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
+        self.0.write(batch)
+    }
+
+    fn flush(&self) -> Result<(), StoreError> {
+        self.0.flush()
+    }
+
+    fn get_durable(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read().get_durable(key)
+    }
+}
+
+impl View for Watched<Arc<dyn View>> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.read().get(key)
+    }
+
+    fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a> {
+        self.read().scan(start, end, direction)
+    }
+}

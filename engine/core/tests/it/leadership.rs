@@ -1,0 +1,131 @@
+//! Leaders that die, hang, hand over or have the wrong time.
+
+use crate::common::{GROUP, Hold, WALL_START_MS, World};
+use rockpool_base::Stream;
+use rockpool_engine::{Input, NodeId, Reply, RetryReason};
+
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+const N3: NodeId = NodeId(3);
+
+fn cluster(count: u64) -> World {
+    let mut world = World::new();
+    world.cluster(count);
+    world.notices.clear();
+    world
+}
+
+fn term(world: &World, id: NodeId) -> u64 {
+    world.status(id).expect("it runs").term.0
+}
+
+fn hand_over(world: &mut World, to: NodeId) -> Option<Reply> {
+    let leader = world.leader().expect("somebody leads");
+    let request = world.ask(leader, |request| Input::TransferLeadership { request, group: GROUP, to: Some(to) });
+    world.wait(request)
+}
+
+#[test]
+fn a_dead_leader_costs_one_term_and_less_than_a_second() {
+    // Restarts put the nodes' ticks out of step, and over slow links two often campaign at once.
+    for (count, delay_us, gap_ms_max) in [(3, 1_000, 700), (5, 1_000, 800), (3, 30_000, 1_000)] {
+        let (mut world, mut chance) = (cluster(count), Stream::new(count, "pauses"));
+        world.set_network_delay(move || delay_us);
+        for trial in 0..40 {
+            let leader = world.leader().expect("somebody leads");
+            let (other, before, killed_us) = (NodeId(leader.0 % count + 1), term(&world, leader), world.now_us);
+            world.notices.clear();
+            world.crash(leader, 0, 0);
+            world.write(other, trial, Some(1));
+            let (gap_ms, terms) = ((world.now_us - killed_us) / 1_000, term(&world, other) - before);
+            assert!(gap_ms <= gap_ms_max && terms == 1, "trial {trial} of {count} nodes: {gap_ms} ms, {terms} terms");
+            assert!(world.noticed(&format!("campaigns because {leader} fell silent")) > 0, "{:?}", world.notices);
+            world.advance(chance.below(50));
+            world.restart(leader).expect("it starts");
+            world.settle().expect("it catches up");
+            world.advance(chance.below(100));
+        }
+    }
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over_and_does_not_campaign_until_it_answers() {
+    for hold in [Hold::Persist, Hold::Apply] {
+        let mut world = cluster(3);
+        world.host(N1).held.insert(hold);
+        let began_us = world.now_us;
+        world.write(N1, 1, Some(1));
+        assert!(world.now_us - began_us < 2_500_000);
+        world.until(2_500, |world| world.leader().is_some_and(|leader| leader != N1)).expect("another leads");
+        assert_eq!(world.noticed("n1: g1 hands over to n2 because the disk does not answer"), 1);
+        assert_ne!(hand_over(&mut world, N1), Some(Reply::Done));
+        world.isolate(N1);
+        world.advance(2_000);
+        assert_eq!(world.noticed("n1: g1 campaigns"), 0);
+        world.heal();
+        world.host(N1).held.clear();
+        world.advance(1_000);
+        assert_eq!((hand_over(&mut world, N1), world.leader()), (Some(Reply::Done), Some(N1)));
+    }
+}
+
+#[test]
+fn a_leader_stays_when_all_disks_hang() {
+    let mut world = cluster(3);
+    world.hosts.values_mut().for_each(|host| host.held.extend([Hold::Persist]));
+    world.submit_write(N2, 1, Some(1));
+    world.advance(4_000);
+    assert_eq!(world.notices, Vec::<String>::new());
+    world.begin(N1).expect("reads go on");
+}
+
+#[test]
+fn the_log_says_why_leadership_changed() {
+    let mut world = cluster(3);
+    hand_over(&mut world, N2);
+    world.isolate(N2);
+    world.advance(2_000);
+    for words in [
+        "n2: g1 campaigns because n1 hands over",
+        "n1: g1 steps down because n2 has a later term",
+        "n2: g1 steps down because no majority answers",
+        "n2: g1 campaigns because nobody leads",
+    ] {
+        assert_eq!(world.noticed(words), 1, "{words}");
+    }
+}
+
+#[test]
+fn overload_is_told_also_to_who_first_met_a_hand_over() {
+    let mut world = World::new();
+    world.tune = Box::new(|config| config.limits.log_bytes_max = 2_000);
+    world.cluster(3);
+    world.write(N1, 1, Some(2_000));
+    world.isolate(N3);
+    world.ask(N1, |request| Input::TransferLeadership { request, group: GROUP, to: Some(N3) });
+    let request = world.submit_write(N2, 2, Some(1));
+    assert_eq!(world.wait(request), Some(Reply::Retry(RetryReason::Overloaded)));
+}
+
+#[test]
+fn a_leaders_clock_that_is_an_hour_ahead_does_not_take_timestamps_along() {
+    let mut world = cluster(3);
+    let check = |world: &mut World, bound_ms: u64| {
+        let stamped_ms = world.write(N1, world.now_us, Some(1)).wall_ms();
+        let off_ms = stamped_ms.abs_diff(WALL_START_MS + world.now_us / 1_000);
+        assert!(off_ms <= bound_ms, "a timestamp is {off_ms} ms off");
+    };
+    world.advance(100);
+    world.host(N1).ahead_ms = 3_600_000;
+    check(&mut world, 500);
+    // Started with that clock, it has only the others to tell it.
+    world.crash(N1, 0, 0);
+    world.write(N2, 0, Some(1));
+    world.restart(N1).expect("it starts");
+    world.settle().expect("it catches up");
+    assert_eq!(hand_over(&mut world, N1), Some(Reply::Done));
+    check(&mut world, 500);
+    world.host(N1).ahead_ms = 0;
+    world.advance(600);
+    check(&mut world, 10);
+}
