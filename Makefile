@@ -14,7 +14,7 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 
-.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign fuzz audit upgrade clients interop nat fresh bench bench-engine clean
+.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign storm squall convict fuzz audit upgrade clients interop nat fresh bench bench-engine clean
 
 help: ## This list
 	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
@@ -30,7 +30,7 @@ demo: build ## Show the whole thing working in two minutes; KEEP=1 leaves it run
 	@scripts/lab iproute2 nftables || echo "Going on without them."
 	target/release/rockpool-demo $(if $(KEEP),--keep)
 
-test: lint unit wasm simulate ## Everything that CI checks
+test: lint unit wasm simulate squall ## Everything that CI checks
 
 lint: setup
 	$(CARGO) fmt --all --check
@@ -66,6 +66,17 @@ history: build ## A device that comes late gets 100,000 messages from two, of wh
 
 campaign: build ## A longer simulation; MINUTES=10
 	target/release/rockpool-sim --minutes $(MINUTES)
+
+storm: build ## Real nodes under kills, partitions, power loss, full disks and clock jumps; MINUTES=10, ONLY=pause,kill
+	target/release/rockpool-storm --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY))
+
+# The storm's part of `make test`: that it sees, then a minute.
+squall: build
+	target/release/rockpool-storm --minutes 0 --nodes 3 --lying-disk --expect-anomaly
+	target/release/rockpool-storm --minutes 1
+
+convict: build ## The storm must convict NATS 2.12.1, which it installs, and Rockpool on disks that lie
+	@scripts/convict
 
 fuzz: setup ## Fuzz all that reads what others send; MINUTES=10 each, ONLY=sql,frames
 	@scripts/fuzz $(MINUTES) $$(tr , ' ' <<<'$(ONLY)')

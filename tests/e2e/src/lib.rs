@@ -8,7 +8,7 @@
 //!   sql       a PostgreSQL connection with the folder's pgpass and certificate authority
 //!   files     folders to share, and their fingerprints
 //!   disk      a disk that is soon full
-//!   preload   libraries that give a process a slow disk, or one that forgets what was not synced
+//!   preload   libraries that give a process another disk, as a slow one
 //!   lab       devices behind NATs, in a small internet made of `namespace`s
 //!   machine   what the machine itself can do
 //! ```

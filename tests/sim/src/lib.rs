@@ -29,7 +29,7 @@
 mod build;
 pub mod checker;
 mod client;
-mod history;
+pub mod history;
 mod host;
 mod inbox;
 mod invariants;

@@ -20,7 +20,8 @@ pub fn slow_syncs(folder: &Path, delay: Duration) -> Result<Environment> {
     ])
 }
 
-fn build(folder: &Path, name: &str, source: &str) -> Result<PathBuf> {
+/// Compiles `source`, which may include `real.h` and what lies in `folder`, to a library there.
+pub fn build(folder: &Path, name: &str, source: &str) -> Result<PathBuf> {
     std::fs::create_dir_all(folder)?;
     let file = folder.canonicalize()?.join(name).with_extension("c");
     let library = file.with_extension("so");

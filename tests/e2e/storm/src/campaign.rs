@@ -1,0 +1,243 @@
+//! A campaign is clusters, one after the other; a cluster lives for some rounds; a round is clients under a few gusts of faults, then
+//! a calm in which every node must serve, then the check. So memory, disk and the time of a check don't grow with its length.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
+use std::thread::{scope, sleep};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, anyhow, bail, ensure};
+use rockpool_base::Stream;
+use rockpool_e2e::process::{remove_folder, within};
+
+use crate::check::{Checker, agree};
+use crate::clients::{Clients, ROLES};
+use crate::faults::{Fault, Site};
+use crate::history::{Lists, Outcome};
+use crate::host::{self, Host, Knob};
+use crate::nats::Nats;
+use crate::options::Options;
+use crate::proxy::Proxy;
+use crate::rockpool::Rockpool;
+use crate::system::{System, lasting_port, persist};
+
+/// How long a cluster is used, at most.
+const CLUSTER_SECONDS_MAX: f64 = 300.0;
+const GUSTS_PER_ROUND: usize = 5;
+/// Acknowledged writes that are awaited before a gust, so that there is something to lose.
+const WRITES_BEFORE: u64 = 30;
+/// How often all nodes are read before lists that still grow are a failure.
+const FINAL_READS_MAX: usize = 20;
+
+pub(crate) struct Campaign<'a> {
+    options: &'a Options,
+    start: Instant,
+    chance: Stream,
+    /// Faults are dealt like cards: each kind comes once before any comes again.
+    deck: Vec<Fault>,
+    faults: BTreeMap<Fault, u64>,
+    /// By kind and [`Outcome`].
+    transactions: BTreeMap<&'static str, [u64; 3]>,
+    undone: usize,
+}
+
+impl Campaign<'_> {
+    pub(crate) fn new(options: &Options, seed: u64) -> Campaign<'_> {
+        Campaign {
+            options,
+            start: Instant::now(),
+            chance: Stream::new(seed, "storm"),
+            deck: Vec::new(),
+            faults: options.faults().into_iter().map(|fault| (fault, 0)).collect(),
+            transactions: BTreeMap::new(),
+            undone: 0,
+        }
+    }
+
+    /// Leaves the cluster that failed in `folder`.
+    pub(crate) fn run(&mut self, folder: &Path) -> Result<()> {
+        let Options { nodes, minutes, nats, .. } = self.options;
+        let library = host::library(&folder.join("library"), if nats.is_some() { host::WATCH } else { host::HOST })?;
+        let clusters = ((minutes * 60.0 / CLUSTER_SECONDS_MAX).ceil() as usize).max(1).next_multiple_of(nodes.len());
+        for (number, count) in (1..=clusters).zip(nodes.iter().cycle()) {
+            let end = self.start + Duration::try_from_secs_f64(minutes * 60.0 * number as f64 / clusters as f64)?;
+            let folder = folder.join(format!("cluster{number}"));
+            self.say(&format!("cluster {number} of {clusters}: {count} nodes"));
+            self.cluster(&folder, &library, usize::from(*count), end)?;
+            remove_folder(&folder);
+        }
+        Ok(())
+    }
+
+    fn say(&self, what: &str) {
+        println!("{:6.1} s  {what}", self.start.elapsed().as_secs_f64());
+    }
+
+    fn cluster(&mut self, folder: &Path, library: &Path, count: usize, end: Instant) -> Result<()> {
+        let ports = (0..count).map(|_| lasting_port()).collect::<Result<Vec<_>>>()?;
+        let proxy = Proxy::start(&ports)?;
+        let host = |node: usize| Host::new(folder.join(format!("node{}", node + 1)), library, &proxy.routes[node]);
+        let mut hosts = (0..count).map(host).collect::<Result<Vec<_>>>()?;
+        let system: Box<dyn System> = match &self.options.nats {
+            Some(program) => Box::new(Nats::new(program, self.options.nats_syncs, &hosts, &ports)?),
+            None => Box::new(Rockpool::new(&hosts, &ports)?),
+        };
+        system.found(&mut hosts)?;
+        hosts.iter().try_for_each(|host| host.turn(Knob::Lies, self.options.lying_disk.into()))?;
+        let mut site = Site { hosts, proxy, tears: !self.options.is_trial(), undone: 0 };
+        let diary = File::create(folder.join("faults.txt"))?;
+        let (mut checker, mut first) = (Checker::default(), 0);
+        loop {
+            let (clients, passed) = (Clients::new(self.start, first), site.proxy.bytes());
+            let state = self.round(&*system, &mut site, &clients, &diary, end);
+            let mut history = std::mem::take(&mut *clients.history());
+            history.sort_by_key(|txn| txn.began);
+            history.iter().for_each(|txn| self.transactions.entry(txn.what).or_default()[txn.outcome as usize] += 1);
+            self.undone += std::mem::take(&mut site.undone);
+            if let Err(error) = state.and_then(|state| Ok(checker.round(&history, first, state)?)) {
+                let mut file = BufWriter::new(File::create(folder.join("history.txt"))?);
+                history.iter().try_for_each(|txn| writeln!(file, "{txn}"))?;
+                file.flush()?;
+                return Err(error);
+            }
+            let proxied = site.proxy.bytes() - passed >= clients.written.load(Relaxed);
+            ensure!(proxied || self.options.nats.is_some(), "the nodes talk past the proxy, so its faults are none");
+            self.say(&format!("{} transactions are strictly serializable; all nodes serve and agree", history.len()));
+            first = clients.next_key();
+            if Instant::now() >= end {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Answers what all nodes hold in the end.
+    fn round(
+        &mut self,
+        system: &dyn System,
+        site: &mut Site,
+        clients: &Clients,
+        diary: &File,
+        end: Instant,
+    ) -> Result<Lists> {
+        let count = site.hosts.len();
+        let pause = Duration::from_secs((count * (ROLES.len() - 1)) as u64) / self.options.rate;
+        scope(|scope| {
+            for (node, role) in (0..count).flat_map(|node| ROLES.map(|role| (node, role))) {
+                let chance = Stream::new(self.chance.next_u64(), "client");
+                scope.spawn(move || clients.work(system, node, role, pause, chance));
+            }
+            let result = self.gusts(system, site, clients, diary, end);
+            clients.stop.store(true, Relaxed);
+            if result.is_err() {
+                // Their folders stay as they are, and no client waits for them.
+                site.hosts.clear();
+            }
+            result
+        })?;
+        let state = calm(system, &mut site.hosts, clients)?;
+        site.hosts.iter_mut().try_for_each(|host| host.check_alive().and(host.check_log()))?;
+        clients.wrong.get().map_or(Ok(state), |wrong| Err(anyhow!("an answer that no fault excuses: {wrong}")))
+    }
+
+    fn gusts(
+        &mut self,
+        system: &dyn System,
+        site: &mut Site,
+        clients: &Clients,
+        mut diary: &File,
+        end: Instant,
+    ) -> Result<()> {
+        let start = self.start;
+        let mut note = |what: &str| {
+            let day = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() % 86_400_000;
+            let clock =
+                format!("{:02}:{:02}:{:02}.{:03}", day / 3_600_000, day / 60_000 % 60, day / 1000 % 60, day % 1000);
+            writeln!(diary, "{:.6} {clock} {what}", start.elapsed().as_secs_f64())
+        };
+        let written = |count| (clients.written.load(Relaxed) >= count || clients.wrong.get().is_some()).then_some(());
+        persist("writes before any fault", &mut site.hosts, || {
+            written(WRITES_BEFORE).ok_or_else(|| anyhow!("too few"))
+        })?;
+        for _ in 0..GUSTS_PER_ROUND {
+            // A stream of its own: what a gust draws depends on what it meets, and the next ones shall not.
+            let mut chance = Stream::new(self.chance.next_u64(), "gust");
+            let (faults, lasts, hurry) = (chance.between(1, 3), chance.between(300, 3500), chance.permille(200));
+            // Where few write, leases are handed out.
+            let usual = clients.writes_permille.load(Relaxed);
+            if let Some(few) = [0, 10, 50].get(chance.below(7) as usize) {
+                clients.writes_permille.store(*few, Relaxed);
+                note(&format!("{few} of 1000 write"))?;
+                sleep(Duration::from_millis(700));
+            }
+            let leader = (0..site.hosts.len()).find(|node| system.leads(*node));
+            for _ in 0..faults {
+                let fault = self.deal();
+                note(&site.strike(fault, leader, &mut chance)?)?;
+                *self.faults.entry(fault).or_default() += 1;
+                clients.writes_permille.fetch_max(50, Relaxed);
+                if fault == Fault::Blackout {
+                    break;
+                }
+                sleep(Duration::from_millis(lasts / faults));
+            }
+            clients.healings.fetch_add(1, Relaxed);
+            sleep(Duration::from_millis(30));
+            site.heal(system)?;
+            note("healed")?;
+            clients.writes_permille.store(usual, Relaxed);
+            // Sometimes the next gust meets nodes that are still recovering.
+            let enough = clients.written.load(Relaxed) + WRITES_BEFORE;
+            within(Duration::from_millis(if hurry { chance.below(500) } else { 8000 }), || written(enough));
+            if Instant::now() >= end {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn deal(&mut self) -> Fault {
+        if self.deck.is_empty() {
+            self.deck = self.options.faults();
+        }
+        self.deck.swap_remove(self.chance.below(self.deck.len() as u64) as usize)
+    }
+
+    /// Prints what was done.
+    pub(crate) fn summarize(&self) {
+        println!("\n{:24}{:>9}", "faults", self.faults.values().sum::<u64>());
+        self.faults.iter().for_each(|(fault, count)| println!("  {:22}{count:>9}", fault.name()));
+        println!("{:24}{:>9}", "unsynced changes lost", self.undone);
+        println!("\n{:24}{:>9}{:>9}{:>9}", "transactions", "done", "refused", "unknown");
+        let all = [0, 1, 2].map(|outcome| self.transactions.values().map(|counts| counts[outcome]).sum());
+        for (what, [done, refused, unknown]) in self.transactions.iter().chain([(&"all", &all)]) {
+            println!("  {what:22}{done:>9}{refused:>9}{unknown:>9}");
+        }
+        println!();
+    }
+}
+
+/// Every node must take a write, and all must hold the same.
+fn calm(system: &dyn System, hosts: &mut [Host], clients: &Clients) -> Result<Lists> {
+    for node in 0..hosts.len() {
+        persist(&format!("a write at node{} after healing", node + 1), hosts, || {
+            let txn = clients.probe(system.connect(node)?.as_mut(), node);
+            ensure!(txn.outcome == Outcome::Done, txn.remark);
+            Ok(())
+        })?;
+    }
+    for _ in 0..FINAL_READS_MAX {
+        let mut states = Vec::new();
+        // The first one again: else one that lacks something would pass for having been read too early.
+        for node in (0..hosts.len()).chain([0]) {
+            let read = || system.connect(node)?.read_all().map_err(|failure| anyhow!("{failure:?}"));
+            states.push((node, persist(&format!("a read at node{} after healing", node + 1), hosts, read)?));
+        }
+        if agree(&states)? {
+            return Ok(states.swap_remove(0).1);
+        }
+    }
+    bail!("the lists keep growing though nobody writes")
+}

@@ -1,0 +1,108 @@
+//! Who must come before whom.
+//!
+//! Real time would take an edge for nearly every pair. Instead the moments at which transactions ended are vertices too, in a chain:
+//! a transaction leads to its end, and the last end before its start leads to it.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::fmt;
+
+use crate::history::Key;
+
+/// Why a transaction comes before another.
+#[derive(Clone, Copy)]
+pub(super) enum Because {
+    Overwritten(Key),
+    Seen(Key),
+    Missed(Key),
+    Ended,
+}
+
+impl fmt::Display for Because {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Because::Overwritten(key) => write!(f, "wrote k{key} before"),
+            Because::Seen(key) => write!(f, "wrote what was read in k{key} by"),
+            Because::Missed(key) => write!(f, "did not see what was written to k{key} by"),
+            Because::Ended => write!(f, "ended before the start of"),
+        }
+    }
+}
+
+pub(super) struct Graph {
+    /// The vertices from this one on are moments.
+    transactions: usize,
+    /// For each vertex, those that come before it.
+    before: Vec<Vec<(usize, Because)>>,
+}
+
+impl Graph {
+    /// From each transaction's start and, if it has one, its end.
+    pub(super) fn of_real_time(spans: &[(u64, Option<u64>)]) -> Graph {
+        let mut ends: Vec<_> = spans.iter().enumerate().filter_map(|(txn, (_, end))| Some(((*end)?, txn))).collect();
+        ends.sort_unstable();
+        let first = spans.len();
+        let mut graph = Graph { transactions: first, before: vec![Vec::new(); first + ends.len()] };
+        for (moment, (_, txn)) in ends.iter().enumerate() {
+            graph.add(*txn, first + moment, Because::Ended);
+            graph.add(first + moment.saturating_sub(1), first + moment, Because::Ended);
+        }
+        for (txn, (start, _)) in spans.iter().enumerate() {
+            if let Some(moment) = ends.partition_point(|(end, _)| end < start).checked_sub(1) {
+                graph.add(first + moment, txn, Because::Ended);
+            }
+        }
+        graph
+    }
+
+    pub(super) fn add(&mut self, earlier: usize, later: usize, because: Because) {
+        if earlier != later {
+            self.before[later].push((earlier, because));
+        }
+    }
+
+    /// The transactions in an order that all edges follow, or a circle.
+    pub(super) fn order(&self) -> Result<Vec<usize>, Vec<(usize, Because)>> {
+        let mut followers = vec![0; self.before.len()];
+        self.before.iter().flatten().for_each(|(earlier, _)| followers[*earlier] += 1);
+        let mut free: Vec<_> = (0..followers.len()).filter(|vertex| followers[*vertex] == 0).collect();
+        let mut backwards = Vec::new();
+        while let Some(vertex) = free.pop() {
+            backwards.push(vertex);
+            for &(earlier, _) in &self.before[vertex] {
+                followers[earlier] -= 1;
+                free.extend((followers[earlier] == 0).then_some(earlier));
+            }
+        }
+        let left = || (0..followers.len()).filter(|vertex| followers[*vertex] > 0);
+        let Some(mut vertex) = left().next() else {
+            return Ok(backwards.into_iter().rev().filter(|vertex| *vertex < self.transactions).collect());
+        };
+        // Whoever is left has a follower that is left, so following them ends on a circle.
+        let next: HashMap<_, _> =
+            left().flat_map(|later| self.before[later].iter().map(move |edge| (edge.0, later))).collect();
+        let mut passed = HashSet::new();
+        while passed.insert(vertex) {
+            vertex = next[&vertex];
+        }
+        Err(self.circle_through(vertex))
+    }
+
+    /// One with few transactions, for people to read.
+    fn circle_through(&self, start: usize) -> Vec<(usize, Because)> {
+        let (mut next, mut queue) = (vec![None; self.before.len()], VecDeque::from([start]));
+        while let Some(later) = queue.pop_front() {
+            for &(earlier, because) in &self.before[later] {
+                if next[earlier].is_none() {
+                    next[earlier] = Some((later, because));
+                    if earlier < self.transactions { queue.push_back(earlier) } else { queue.push_front(earlier) }
+                }
+            }
+        }
+        let (mut circle, mut vertex) = (Vec::new(), start);
+        while let Some((later, because)) = next[vertex].take() {
+            circle.extend((vertex < self.transactions).then_some((vertex, because)));
+            vertex = later;
+        }
+        circle
+    }
+}

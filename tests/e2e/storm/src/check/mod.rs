@@ -1,0 +1,216 @@
+//! Whether a history is strictly serializable, from what clients saw alone.
+//!
+//! A key's last list tells in which order it was written, and each read tells between which two writes it stands. That and real
+//! time say who must come before whom. A circle is an anomaly. Without one there is an order, which the simulator's checker replays.
+//!
+//! A transaction of unknown outcome counts as committed, at any time after it began, if any of its writes is there in the end; else
+//! as refused. What a refused one has read must be true all the same.
+
+mod graph;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+use std::fmt;
+
+use rockpool_engine::{Time, Timestamp, TxnId};
+use rockpool_sim::history::{Event, Fate, Read};
+
+use crate::history::{Element, Key, Lists, Outcome, Step, Transaction};
+use graph::{Because, Graph};
+
+/// What a history shows that must not be.
+#[derive(Debug)]
+pub(crate) struct Anomaly {
+    pub kind: &'static str,
+    pub proof: String,
+}
+
+impl fmt::Display for Anomaly {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.kind, self.proof)
+    }
+}
+
+impl std::error::Error for Anomaly {}
+
+fn convict<T>(kind: &'static str, proof: String) -> Result<T, Anomaly> {
+    Err(Anomaly { kind, proof })
+}
+
+fn list(lists: &Lists, key: Key) -> &[Element] {
+    lists.get(&key).map_or(&[], Vec::as_slice)
+}
+
+/// What earlier rounds left. Their keys are not written again, so their histories can be forgotten.
+#[derive(Default)]
+pub(crate) struct Checker {
+    settled: Lists,
+    /// Writes of unknown outcome that may still arrive.
+    open: HashSet<(Key, Element)>,
+}
+
+impl Checker {
+    /// Checks a round, whose keys begin at `first`. `end` is everything, read after all of `history` had ended.
+    pub(crate) fn round(&mut self, history: &[Transaction], first: Key, mut end: Lists) -> Result<(), Anomaly> {
+        let mut new = end.split_off(&first);
+        for key in self.settled.keys().chain(end.keys()).copied().collect::<HashSet<_>>() {
+            let (was, is) = (list(&self.settled, key), list(&end, key));
+            if !is.strip_prefix(was).is_some_and(|late| late.iter().all(|element| self.open.remove(&(key, *element)))) {
+                return convict("changed past", format!("an earlier round left k{key}={was:?}, now it is {is:?}"));
+            }
+        }
+        let writers = writers(history, &new)?;
+        let committed = committed(history, &new)?;
+        replay(history, &committed, &order(history, &new, &writers, &committed)?)?;
+        let open =
+            history.iter().zip(committed).filter(|(txn, committed)| txn.outcome == Outcome::Unknown && !committed);
+        self.open.extend(open.flat_map(|(txn, _)| txn.appends()));
+        end.append(&mut new);
+        self.settled = end;
+        Ok(())
+    }
+}
+
+/// Whether the nodes, read one after the other, hold the same. They may differ only by writes that arrived meanwhile.
+pub(crate) fn agree(states: &[(usize, Lists)]) -> Result<bool, Anomaly> {
+    for ((one, earlier), (other, later)) in states.iter().zip(&states[1..]) {
+        if let Some((key, was)) = earlier.iter().find(|(key, was)| !list(later, **key).starts_with(was)) {
+            let (one, other, is) = (one + 1, other + 1, list(later, *key));
+            return convict(
+                "nodes differ",
+                format!("node{one} has k{key}={was:?}, and after that node{other} has {is:?}"),
+            );
+        }
+    }
+    Ok(states.iter().all(|(_, state)| *state == states[0].1))
+}
+
+type Writers = HashMap<(Key, Element), usize>;
+
+/// Who wrote what; and that whatever was seen was written, once, by somebody who may have committed.
+fn writers(history: &[Transaction], end: &Lists) -> Result<Writers, Anomaly> {
+    let writers: Writers =
+        history.iter().enumerate().flat_map(|(number, txn)| txn.appends().map(move |write| (write, number))).collect();
+    end.iter().try_for_each(|(key, list)| explain(history, &writers, *key, list))?;
+    Ok(writers)
+}
+
+fn explain(history: &[Transaction], writers: &Writers, key: Key, list: &[Element]) -> Result<(), Anomaly> {
+    for (place, element) in list.iter().enumerate() {
+        let Some(txn) = writers.get(&(key, *element)).map(|writer| &history[*writer]) else {
+            return convict("write from nowhere", format!("{element} in k{key}={list:?}"));
+        };
+        if txn.outcome == Outcome::Refused {
+            return convict("aborted write", format!("k{key}={list:?} was seen in spite of\n  {txn}"));
+        }
+        if list[..place].contains(element) {
+            return convict("doubled write", format!("k{key}={list:?} was seen after\n  {txn}"));
+        }
+    }
+    Ok(())
+}
+
+/// Which transactions have written; and that all their writes are there, in their order.
+fn committed(history: &[Transaction], end: &Lists) -> Result<Vec<bool>, Anomaly> {
+    let place = |(key, element)| list(end, key).iter().position(|there| *there == element);
+    let acknowledged = || history.iter().filter(|txn| txn.outcome == Outcome::Done && txn.appends().next().is_some());
+    let mut lost = acknowledged().filter_map(|txn| Some((txn, txn.appends().find(|write| place(*write).is_none())?.0)));
+    if let Some((txn, key)) = lost.next() {
+        let (count, all, is) = (lost.count() + 1, acknowledged().count(), list(end, key));
+        return convict(
+            "lost write",
+            format!("{count} of {all} acknowledged. In the end k{key}={is:?}, in spite of\n  {txn}"),
+        );
+    }
+    let settle = |txn: &Transaction| {
+        let committed = txn.appends().any(|write| place(write).is_some());
+        let mut last = HashMap::new();
+        match txn.appends().find(|write| committed && last.insert(write.0, place(*write)).flatten() >= place(*write)) {
+            Some((key, _)) => {
+                convict("torn transaction", format!("in the end k{key}={:?}, after\n  {txn}", list(end, key)))
+            }
+            None => Ok(committed),
+        }
+    };
+    history.iter().map(settle).collect()
+}
+
+/// What a transaction read of others' writes.
+fn foreign_reads(txn: &Transaction) -> Result<Vec<(Key, &[Element])>, Anomaly> {
+    let (mut own, mut reads) = (Lists::new(), Vec::new());
+    for step in &txn.steps {
+        match step {
+            Step::Append(key, element) => own.entry(*key).or_default().push(*element),
+            Step::Read(key, seen) => match seen.strip_suffix(list(&own, *key)) {
+                Some(foreign) => reads.push((*key, foreign)),
+                None => return convict("own write unseen", txn.to_string()),
+            },
+        }
+    }
+    Ok(reads)
+}
+
+/// By when a transaction has taken effect, if that is known.
+fn over(txn: &Transaction, committed: bool) -> Option<u64> {
+    (!committed || txn.outcome == Outcome::Done).then_some(txn.ended)
+}
+
+fn order(history: &[Transaction], end: &Lists, writers: &Writers, committed: &[bool]) -> Result<Vec<usize>, Anomaly> {
+    let spans: Vec<_> =
+        history.iter().zip(committed).map(|(txn, committed)| (txn.began, over(txn, *committed))).collect();
+    let mut graph = Graph::of_real_time(&spans);
+    for (&key, list) in end {
+        for pair in list.windows(2) {
+            graph.add(writers[&(key, pair[0])], writers[&(key, pair[1])], Because::Overwritten(key));
+        }
+    }
+    for (reader, txn) in history.iter().enumerate() {
+        for (key, seen) in foreign_reads(txn)? {
+            let Some(missed) = list(end, key).strip_prefix(seen) else {
+                explain(history, writers, key, seen)?;
+                return convict(
+                    "read of what never lasted",
+                    format!("in the end k{key}={:?}, after\n  {txn}", list(end, key)),
+                );
+            };
+            if let Some(last) = seen.last() {
+                graph.add(writers[&(key, *last)], reader, Because::Seen(key));
+            }
+            if let Some(next) = missed.first() {
+                graph.add(reader, writers[&(key, *next)], Because::Missed(key));
+            }
+        }
+    }
+    graph.order().or_else(|circle| {
+        let timely = circle.iter().any(|(_, because)| matches!(because, Because::Ended));
+        let lines: Vec<_> =
+            circle.iter().map(|(txn, because)| format!("\n  {:.16}\n    {because}", history[*txn])).collect();
+        convict(if timely { "against real time" } else { "not serializable" }, lines.concat() + " the first")
+    })
+}
+
+/// To the simulator's checker a place in the order is a timestamp, and a list is its last element.
+fn replay(history: &[Transaction], committed: &[bool], order: &[usize]) -> Result<(), Anomaly> {
+    let name = |key: Key| format!("k{key}").into_bytes();
+    let value = |element: &Element| element.to_string().into_bytes();
+    let mut events = Vec::new();
+    for (place, &number) in order.iter().enumerate() {
+        let (txn, at) = (&history[number], Timestamp(place as u64 + 1));
+        events.push(Event {
+            client: txn.node as u64 + 1,
+            what: txn.what,
+            txn: TxnId((number as u128).to_be_bytes()),
+            read_timestamp: at,
+            invoked: Time(txn.began),
+            returned: over(txn, committed[number]).map(Time),
+            reads: foreign_reads(txn)?
+                .iter()
+                .map(|(key, seen)| Read::Key(name(*key), seen.last().map(value)))
+                .collect(),
+            writes: txn.appends().map(|(key, element)| (name(key), Some(value(&element)))).collect(),
+            fate: if committed[number] { Fate::Committed(at) } else { Fate::Read(at) },
+        });
+    }
+    rockpool_sim::checker::check(&events).map(drop).or_else(|violation| convict("replay differs", violation.0))
+}

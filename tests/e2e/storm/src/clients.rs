@@ -1,0 +1,213 @@
+//! The clients of one round, and what they do.
+//!
+//! All work on a few keys, so that they meet; the keys move on as they fill, so that lists stay short and rows keep being made.
+
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use rockpool_base::Stream;
+
+use crate::history::{Element, Key, Lists, Outcome, Step, Transaction};
+use crate::system::{Action, Connection, Failure, Plan, System};
+
+/// Keys in use at a time.
+const KEYS: Key = 8;
+/// Acknowledged transactions after which the oldest key is left for a new one.
+const WRITES_PER_KEY: u64 = 12;
+/// Clients rest when a round's history has so many; this bounds memory and the time of the check.
+const TRANSACTIONS_MAX: usize = 200_000;
+/// Between attempts to connect.
+const RECONNECT: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum Role {
+    Mixed,
+    /// Never waits for a write, so it goes on asking a node that is cut off while its lease runs out.
+    Reader,
+    /// Reads only just before a healing. All others at a paused node asked before the pause, and may be told old things.
+    Latecomer,
+}
+
+/// The clients of each node.
+pub(crate) const ROLES: [Role; 5] = [Role::Mixed, Role::Mixed, Role::Mixed, Role::Reader, Role::Latecomer];
+
+/// What the clients of a round share.
+pub(crate) struct Clients {
+    start: Instant,
+    first: Key,
+    elements: AtomicU64,
+    last_written: AtomicI64,
+    history: Mutex<Vec<Transaction>>,
+    /// Transactions that wrote and were acknowledged.
+    pub written: AtomicU64,
+    /// How many of a mixed client's transactions write.
+    pub writes_permille: AtomicU64,
+    /// Latecomers read when this changes.
+    pub healings: AtomicU64,
+    pub stop: AtomicBool,
+    /// The first answer that no fault excuses.
+    pub wrong: OnceLock<String>,
+}
+
+impl Clients {
+    /// Times count from `start`, keys from `first`.
+    pub(crate) fn new(start: Instant, first: Key) -> Clients {
+        Clients {
+            start,
+            first,
+            elements: 1.into(),
+            last_written: first.into(),
+            history: Mutex::default(),
+            written: 0.into(),
+            writes_permille: 700.into(),
+            healings: 0.into(),
+            stop: false.into(),
+            wrong: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn history(&self) -> MutexGuard<'_, Vec<Transaction>> {
+        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn oldest_key(&self) -> Key {
+        self.first + (self.written.load(Relaxed) / WRITES_PER_KEY) as Key
+    }
+
+    /// The first key that was never in use.
+    pub(crate) fn next_key(&self) -> Key {
+        self.oldest_key() + KEYS
+    }
+
+    fn element(&self) -> Element {
+        self.elements.fetch_add(1, Relaxed)
+    }
+
+    /// One client, until it is stopped. It rests for `pause` between transactions, on average.
+    pub(crate) fn work(&self, system: &dyn System, node: usize, role: Role, pause: Duration, mut chance: Stream) {
+        let (mut connection, mut known, mut healings) = (None, Lists::new(), 0);
+        while !self.stop.load(Relaxed) && self.history().len() < TRANSACTIONS_MAX {
+            let Some(open) = &mut connection else {
+                connection = system.connect(node).inspect_err(|_| sleep(RECONNECT)).ok();
+                continue;
+            };
+            if role == Role::Latecomer && std::mem::replace(&mut healings, self.healings.load(Relaxed)) == healings {
+                sleep(Duration::from_millis(10));
+                continue;
+            }
+            let (what, plan) = match role {
+                _ if !system.has_transactions() => {
+                    ("append", Plan::Alone(Action::Append(self.key(&mut chance), self.element())))
+                }
+                Role::Latecomer => ("late read", Plan::Alone(Action::Read(self.last_written.load(Relaxed)))),
+                Role::Mixed if chance.permille(self.writes_permille.load(Relaxed)) => self.writing(&mut chance, &known),
+                Role::Mixed | Role::Reader => self.reading(&mut chance),
+            };
+            let txn = self.run(open.as_mut(), node, what, &plan);
+            match txn.outcome {
+                Outcome::Unknown => connection = None,
+                Outcome::Refused => {}
+                Outcome::Done => known.extend(txn.steps.into_iter().filter_map(|step| match step {
+                    Step::Read(key, list) => Some((key, list)),
+                    Step::Append(..) => None,
+                })),
+            }
+            known = known.split_off(&self.oldest_key());
+            // In bursts: a race needs a statement right after another.
+            if chance.permille(250) {
+                sleep(pause * chance.below(9) as u32);
+            }
+        }
+    }
+
+    /// A write that shows whether a node serves.
+    pub(crate) fn probe(&self, connection: &mut dyn Connection, node: usize) -> Transaction {
+        self.run(
+            connection,
+            node,
+            "append after healing",
+            &Plan::Alone(Action::Append(self.oldest_key(), self.element())),
+        )
+    }
+
+    fn run(&self, connection: &mut dyn Connection, node: usize, what: &'static str, plan: &Plan) -> Transaction {
+        let now = || self.start.elapsed().as_micros() as u64;
+        let (began, mut steps) = (now(), Vec::new());
+        let (outcome, remark) = match connection.run(plan, &mut steps) {
+            Ok(()) => (Outcome::Done, String::new()),
+            Err(Failure::Refused(remark)) => (Outcome::Refused, remark),
+            Err(Failure::Unknown(remark)) => (Outcome::Unknown, remark),
+            Err(Failure::Wrong(remark)) => {
+                self.wrong.get_or_init(|| format!("node{}, {what}: {remark}", node + 1));
+                (Outcome::Unknown, remark)
+            }
+        };
+        let txn = Transaction { node, what, began, ended: now(), steps, outcome, remark };
+        if let (Outcome::Done, Some((key, _))) = (outcome, txn.appends().last()) {
+            self.last_written.store(key, Relaxed);
+            self.written.fetch_add(1, Relaxed);
+        }
+        self.history().push(txn.clone());
+        txn
+    }
+
+    /// Often the one written last: there a replica that is behind shows.
+    fn key(&self, chance: &mut Stream) -> Key {
+        if chance.permille(400) {
+            self.last_written.load(Relaxed)
+        } else {
+            self.oldest_key() + chance.below(KEYS as u64) as Key
+        }
+    }
+
+    fn scan(&self, chance: &mut Stream) -> Action {
+        Action::Scan(self.key(chance)..self.next_key())
+    }
+
+    fn reading(&self, chance: &mut Stream) -> (&'static str, Plan) {
+        let read = Action::Read(self.key(chance));
+        match chance.below(10) {
+            0 => ("range read", Plan::Alone(self.scan(chance))),
+            1 => {
+                let actions = vec![read, self.scan(chance), Action::Read(self.key(chance))];
+                ("block that reads", Plan::Block { actions, commits: true })
+            }
+            _ => ("point read", Plan::Alone(read)),
+        }
+    }
+
+    fn writing(&self, chance: &mut Stream, known: &Lists) -> (&'static str, Plan) {
+        let (key, element) = (self.key(chance), self.element());
+        match chance.below(100) {
+            0..30 => ("append", Plan::Alone(Action::Append(key, element))),
+            30..42 => ("update", Plan::Alone(Action::Update(key, element))),
+            42..60 => {
+                let known = known.get(&key).cloned().unwrap_or_default();
+                ("conditional update", Plan::Alone(Action::Unless { key, element, known, fails: chance.permille(500) }))
+            }
+            60..64 => ("ballast", Plan::Alone(Action::Ballast)),
+            64..76 => {
+                let mut actions = vec![Action::Rewrite { key, element, locks: true }];
+                actions.extend((0..chance.below(3)).map(|_| self.in_block(chance, true)));
+                ("block with FOR UPDATE", Plan::Block { actions, commits: chance.permille(900) })
+            }
+            _ => {
+                let actions = (0..chance.between(2, 4)).map(|_| self.in_block(chance, false)).collect();
+                ("block", Plan::Block { actions, commits: chance.permille(900) })
+            }
+        }
+    }
+
+    fn in_block(&self, chance: &mut Stream, locks: bool) -> Action {
+        let (key, element) = (self.key(chance), self.element());
+        match chance.below(6) {
+            0 | 1 => Action::Read(key),
+            2 => self.scan(chance),
+            3 => Action::Append(key, element),
+            4 => Action::Update(key, element),
+            _ => Action::Rewrite { key, element, locks },
+        }
+    }
+}

@@ -1,0 +1,137 @@
+//! What is done to a cluster, and how it is healed.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::ValueEnum;
+use rockpool_base::Stream;
+use rustix::process::Signal;
+
+use crate::host::{Host, Knob, SYNC_MICROS};
+use crate::proxy::{Proxy, Way};
+use crate::system::System;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
+pub(crate) enum Fault {
+    /// kill -9; what was not synced stays so
+    Kill,
+    /// SIGSTOP, later SIGCONT
+    Pause,
+    /// Some nodes and the others hear nothing of each other
+    Partition,
+    /// Some nodes are not heard, or hear nothing
+    OneWay,
+    /// Two sides hear nothing of each other, and one node hears both
+    Bridge,
+    /// Up to 400 ms, differently on each way
+    Delay,
+    /// Connections break, with bytes under way
+    Reset,
+    /// Some nodes die and forget what they had not synced, or a part of it
+    PowerLoss,
+    /// All nodes do, at the same moment
+    Blackout,
+    /// Writes fail with ENOSPC
+    FullDisk,
+    /// A sync takes up to 1.5 s
+    SlowDisk,
+    /// The wall clock is set wrong by seconds or by weeks, either way, and stays so
+    ClockJump,
+}
+
+impl Fault {
+    pub(crate) fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+}
+
+/// Nodes, and all that is under and between them.
+pub(crate) struct Site {
+    pub hosts: Vec<Host>,
+    pub proxy: Proxy,
+    /// Whether a loss of power may leave a part of what was not synced.
+    pub tears: bool,
+    /// Changes of files that losses of power have undone.
+    pub undone: usize,
+}
+
+impl Site {
+    /// Mostly a minority, so that the others go on; more often than not with the leader.
+    fn victims(&self, leader: Option<usize>, chance: &mut Stream) -> Vec<usize> {
+        let mut nodes: Vec<_> = (0..self.hosts.len()).collect();
+        let aim = leader.filter(|_| chance.permille(500));
+        nodes.sort_by_cached_key(|node| (Some(*node) != aim, chance.next_u64()));
+        let most = if chance.permille(150) { nodes.len() - 1 } else { nodes.len() / 2 };
+        nodes.truncate(1 + chance.below(most as u64) as usize);
+        nodes
+    }
+
+    /// Answers what it has done, for the history.
+    pub(crate) fn strike(&mut self, fault: Fault, leader: Option<usize>, chance: &mut Stream) -> Result<String> {
+        let all = 0..self.hosts.len();
+        let victims = if fault == Fault::Blackout { all.clone().collect() } else { self.victims(leader, chance) };
+        let hit = |node| victims.contains(&node);
+        let mut detail = String::new();
+        let mut turn = |knob, value, unit| {
+            detail = format!("{value} {unit}");
+            victims.iter().try_for_each(|node| self.hosts[*node].turn(knob, value))
+        };
+        let either = chance.permille(500);
+        match fault {
+            Fault::Kill => victims.iter().try_for_each(|node| self.hosts[*node].kill())?,
+            Fault::Pause => victims.iter().try_for_each(|node| self.hosts[*node].signal(Signal::STOP))?,
+            Fault::Partition => self.proxy.change(|from, to, way| way.cut |= hit(from) != hit(to)),
+            Fault::OneWay => {
+                self.proxy.change(|from, to, way| way.cut |= hit(from) == either && hit(to) != either);
+                detail = if either { "not heard" } else { "deaf" }.into();
+            }
+            Fault::Bridge => {
+                let bridge = all.clone().find(|node| !hit(*node)).unwrap_or_default();
+                self.proxy.change(|from, to, way| way.cut |= hit(from) != hit(to) && from != bridge && to != bridge);
+                detail = format!("over node{}", bridge + 1);
+            }
+            Fault::Delay => self.proxy.change(|from, to, way| {
+                if hit(from) || hit(to) {
+                    way.delay = Duration::from_millis(chance.between(1, if either { 40 } else { 400 }));
+                }
+            }),
+            Fault::Reset => {
+                self.proxy
+                    .change(|from, to, way| way.delay += Duration::from_millis(10) * u32::from(hit(from) || hit(to)));
+                sleep(Duration::from_millis(50));
+                self.proxy.change(|from, to, way| way.resets += u64::from(hit(from) || hit(to)));
+            }
+            Fault::PowerLoss | Fault::Blackout => {
+                // Slow syncs first, so that it comes in the middle of one.
+                turn(Knob::SyncMicros, if either { 20_000 } else { 300_000 }, "µs a sync")?;
+                sleep(Duration::from_millis(chance.between(50, 200)));
+                victims.iter().try_for_each(|node| self.hosts[*node].signal(Signal::STOP))?;
+                for node in &victims {
+                    let tears = self.tears && chance.permille(600);
+                    let undone = self.hosts[*node].lose_power(tears.then_some(&mut *chance))?;
+                    detail += &format!(", {undone} undone{}", if tears { " (torn)" } else { "" });
+                    self.undone += undone;
+                }
+            }
+            Fault::FullDisk if either => turn(Knob::Full, 1, "(nothing grows)")?,
+            Fault::FullDisk => turn(Knob::Full, 2, "(nothing is written)")?,
+            Fault::SlowDisk => turn(Knob::SyncMicros, 1_500_000 >> chance.below(7), "µs a sync")?,
+            Fault::ClockJump => turn(Knob::ClockSeconds, (if either { 1 } else { -1 }) << chance.below(22), "s")?,
+        }
+        let name = |node: &usize| format!("node{}{}", node + 1, if Some(*node) == leader { " (leader)" } else { "" });
+        Ok(format!("{} of {} {detail}", fault.name(), victims.iter().map(name).collect::<Vec<_>>().join(", ")))
+    }
+
+    /// Ends all faults but wrong clocks. The network comes last: a node that wakes up has a moment alone with its clients.
+    pub(crate) fn heal(&mut self, system: &dyn System) -> Result<()> {
+        for (node, host) in self.hosts.iter_mut().enumerate() {
+            host.turn(Knob::Full, 0)?;
+            host.turn(Knob::SyncMicros, SYNC_MICROS)?;
+            if host.is_up() { host.signal(Signal::CONT)? } else { host.start(system.command(node)?)? }
+        }
+        sleep(Duration::from_millis(20));
+        self.proxy.change(|_, _, way| *way = Way { resets: way.resets, ..Way::default() });
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! The machine under one node, as a preloaded library feigns it: its process, its disk, its wall clock.
+
+mod power;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use rockpool_base::Stream;
+use rockpool_e2e::Process;
+use rockpool_e2e::preload::{self, Environment};
+use rustix::process::Signal;
+
+/// The library for programs that call the C library.
+pub(crate) const HOST: &str = include_str!("host.c");
+/// The library for programs that don't. It knows no knobs and no routes.
+pub(crate) const WATCH: &str = include_str!("watch.c");
+/// What a sync takes on a healthy disk.
+pub(crate) const SYNC_MICROS: i64 = 500;
+
+/// Builds [`HOST`] or [`WATCH`] in `folder`.
+pub(crate) fn library(folder: &Path, source: &str) -> Result<PathBuf> {
+    fs::create_dir_all(folder)?;
+    fs::write(folder.join("journal.h"), include_str!("journal.h"))?;
+    preload::build(folder, "host", source)
+}
+
+/// What can be changed under a running process.
+#[derive(Clone, Copy)]
+pub(crate) enum Knob {
+    /// 1: files can't be made or grow. 2: nor be overwritten, as where the file system copies on write.
+    Full,
+    /// 1: syncs succeed and do nothing.
+    Lies,
+    SyncMicros,
+    /// How far the wall clock is ahead.
+    ClockSeconds,
+}
+
+pub(crate) struct Host {
+    pub data: PathBuf,
+    journals: PathBuf,
+    knobs: File,
+    environment: Environment,
+    process: Option<Process>,
+}
+
+impl Host {
+    /// `data` is a canonical path. Connections to the first port of a route go to its second.
+    pub(crate) fn new(data: PathBuf, library: &Path, routes: &[(u16, u16)]) -> Result<Host> {
+        let (journals, knobs) = (data.with_extension("unsynced"), data.with_extension("knobs"));
+        fs::create_dir_all(&journals)?;
+        let paths =
+            [("LD_PRELOAD", library), ("STORM_DATA", &data), ("STORM_JOURNALS", &journals), ("STORM_KNOBS", &knobs)];
+        let mut environment = paths.map(|(name, path)| (name.to_owned(), path.display().to_string())).to_vec();
+        environment.extend(routes.iter().map(|(port, instead)| (format!("STORM_ROUTE_{port}"), instead.to_string())));
+        let host = Host { data, journals, knobs: File::create(knobs)?, environment, process: None };
+        host.turn(Knob::SyncMicros, SYNC_MICROS)?;
+        host.turn(Knob::ClockSeconds, 0)?;
+        Ok(host)
+    }
+
+    pub(crate) fn turn(&self, knob: Knob, value: i64) -> Result<()> {
+        Ok(self.knobs.write_all_at(&value.to_ne_bytes(), knob as u64 * 8)?)
+    }
+
+    pub(crate) fn start(&mut self, mut command: Command) -> Result<()> {
+        command.envs(self.environment.clone());
+        let name = self.data.file_name().unwrap_or_default().to_string_lossy();
+        self.process = Some(Process::start(&name, command, &self.data.with_extension("log"), false)?);
+        Ok(())
+    }
+
+    pub(crate) fn is_up(&self) -> bool {
+        self.process.is_some()
+    }
+
+    pub(crate) fn signal(&mut self, signal: Signal) -> Result<()> {
+        self.check_alive()?;
+        self.process.as_ref().map_or(Ok(()), |process| process.signal(signal))
+    }
+
+    pub(crate) fn kill(&mut self) -> Result<()> {
+        self.check_alive()?;
+        self.process.take().map_or(Ok(()), |mut process| process.kill9())
+    }
+
+    /// Kills, and forgets all that was not synced, or with `luck` a part. Answers how many changes were undone.
+    pub(crate) fn lose_power(&mut self, luck: Option<&mut Stream>) -> Result<usize> {
+        self.kill()?;
+        let undone =
+            power::lose(&self.data, &self.journals, luck).context("the storm failed to undo what was not synced")?;
+        self.shut_down()?;
+        Ok(undone)
+    }
+
+    /// Kills, and lets everything reach the disk.
+    pub(crate) fn shut_down(&mut self) -> Result<()> {
+        self.kill()?;
+        rockpool_e2e::process::remove_folder(&self.journals);
+        Ok(fs::create_dir(&self.journals)?)
+    }
+
+    /// Fails if the process has ended by itself.
+    pub(crate) fn check_alive(&mut self) -> Result<()> {
+        let Some(process) = &mut self.process else { return Ok(()) };
+        if process.is_running() {
+            return Ok(());
+        }
+        let status = process.wait(Duration::ZERO)?;
+        Err(process.complain(&format!("ended by itself ({status})")))
+    }
+
+    /// Fails if a thread or a task has panicked, which a process can outlive.
+    pub(crate) fn check_log(&self) -> Result<()> {
+        let log = self.data.with_extension("log");
+        for line in String::from_utf8_lossy(&fs::read(&log)?).lines() {
+            ensure!(!line.contains("panicked"), "a panic in {}: {line}", log.display());
+        }
+        Ok(())
+    }
+}

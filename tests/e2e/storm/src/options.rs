@@ -1,0 +1,65 @@
+//! The command line.
+
+use std::path::PathBuf;
+
+use clap::{Parser, ValueEnum, value_parser};
+
+use crate::faults::Fault;
+
+const EXAMPLES: &str = "Examples:
+  rockpool-storm --minutes 20                       three and five nodes, all faults, a fresh seed
+  rockpool-storm --nodes 3 --only pause,one-way     hunt stale reads
+  rockpool-storm --lying-disk --expect-anomaly      see it convict a cluster whose disks don't sync
+
+The nodes are the rockpool-node beside this program, or in $ROCKPOOL_BIN_DIR. Their folders lie in $TMPDIR, and stay after a failure.
+No root is needed, and this machine's clock, disk and network stay as they are. More: docs/storm.md";
+
+/// Runs real nodes under faults, and checks that all that their clients saw is strictly serializable
+#[derive(Parser)]
+#[command(name = "rockpool-storm", version, after_help = EXAMPLES)]
+pub(crate) struct Options {
+    /// For how long; each cluster meets at least one fault
+    #[arg(long, default_value_t = 1.0)]
+    pub minutes: f64,
+    /// Chooses the faults; the timing of real processes is never the same twice [default: a fresh one]
+    #[arg(long)]
+    pub seed: Option<u64>,
+    /// Sizes of the clusters, which take turns
+    #[arg(long, value_delimiter = ',', default_value = "3,5", value_parser = value_parser!(u8).range(3..=5))]
+    pub nodes: Vec<u8>,
+    /// Transactions a second that all clients together attempt, at most
+    #[arg(long, default_value_t = 3000, value_parser = value_parser!(u32).range(10..))]
+    pub rate: u32,
+    /// Only these faults [default: all]
+    #[arg(long, value_delimiter = ',', value_name = "FAULTS")]
+    only: Vec<Fault>,
+    /// Blackouts of disks that acknowledge syncs and do none, which no system survives
+    #[arg(long, conflicts_with_all = ["nats", "only"])]
+    pub lying_disk: bool,
+    /// Blackouts of this nats-server instead of Rockpool; `make convict` installs one
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "only")]
+    pub nats: Option<PathBuf>,
+    /// The counter-check: tell NATS to sync before it acknowledges
+    #[arg(long, requires = "nats")]
+    pub nats_syncs: bool,
+    /// Succeed only if the checker finds an anomaly in the history
+    #[arg(long)]
+    pub expect_anomaly: bool,
+}
+
+impl Options {
+    /// Whether it is the storm that is tried. Then all that was not synced is lost whole, so that the nodes start again without
+    /// complaint and only the checker can tell.
+    pub(crate) fn is_trial(&self) -> bool {
+        self.lying_disk || self.nats.is_some()
+    }
+
+    /// Never none.
+    pub(crate) fn faults(&self) -> Vec<Fault> {
+        match &self.only[..] {
+            _ if self.is_trial() => vec![Fault::Blackout],
+            [] => Fault::value_variants().to_vec(),
+            only => only.to_vec(),
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Rockpool under test: a list is a row, and clients speak SQL as a driver does.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use rockpool_e2e::node::http_get;
+use rockpool_e2e::{Node, sql};
+use tokio::runtime::{Builder, Runtime};
+use tokio::time::timeout;
+use tokio_postgres::types::ToSql;
+use tokio_postgres::{Client, Row, Statement};
+
+use crate::history::{Element, Key, Lists, Step};
+use crate::host::Host;
+use crate::system::{ANSWER_WAIT, Action, Connection, Failure, Plan, System, lasting_port, persist};
+
+const TABLES: &str = "CREATE TABLE IF NOT EXISTS lists (k bigint PRIMARY KEY, v text NOT NULL);
+    CREATE TABLE IF NOT EXISTS ballast (k bigint PRIMARY KEY, v text)";
+const READ: &str = "SELECT v FROM lists WHERE k = $1";
+const LOCK: &str = "SELECT v FROM lists WHERE k = $1 FOR UPDATE";
+const SCAN: &str = "SELECT v, k FROM lists WHERE k >= $1 AND k < $2";
+const APPEND: &str = "INSERT INTO lists VALUES ($1, $2) ON CONFLICT (k) DO UPDATE SET v = lists.v || excluded.v";
+const UPDATE: &str = "UPDATE lists SET v = v || $2::text WHERE k = $1 RETURNING v";
+const SKIP_IF: &str = "UPDATE lists SET v = v || $2::text WHERE k = $1 AND v <> $3";
+const FAIL_IF: &str = "UPDATE lists SET v = nullif(v, $3::text) || $2::text WHERE k = $1";
+const INSERT: &str = "INSERT INTO lists VALUES ($1, $2)";
+const REPLACE: &str = "UPDATE lists SET v = $2 WHERE k = $1";
+const BALLAST: &str =
+    "INSERT INTO ballast VALUES (1, repeat('ballast ', 16000)) ON CONFLICT (k) DO UPDATE SET v = excluded.v";
+
+const NOT_NULL: &str = "23502";
+
+impl From<tokio_postgres::Error> for Failure {
+    /// Takes each SQLSTATE at the word of docs/sql.md.
+    fn from(error: tokio_postgres::Error) -> Failure {
+        let Some(error) = error.as_db_error() else { return Failure::Unknown(error.to_string()) };
+        let remark = format!("{} {}", error.code().code(), error.message());
+        match error.code().code() {
+            "40001" | "40P01" | "53000" | "53100" | "55P03" | "57P03" | "23505" | NOT_NULL => Failure::Refused(remark),
+            "40003" | "57P01" => Failure::Unknown(remark),
+            _ => Failure::Wrong(remark),
+        }
+    }
+}
+
+pub(crate) struct Rockpool(Vec<Node>);
+
+impl Rockpool {
+    /// `ports` are where the nodes listen for each other.
+    pub(crate) fn new(hosts: &[Host], ports: &[u16]) -> Result<Rockpool> {
+        let node = |(host, port): (&Host, &u16)| {
+            let (grpc, http) = (format!("127.0.0.1:{port}"), format!("127.0.0.1:{}", lasting_port()?));
+            Ok(Node { grpc, http, pg_port: lasting_port()?, ..Node::new(&host.data)? })
+        };
+        hosts.iter().zip(ports).map(node).collect::<Result<_>>().map(Rockpool)
+    }
+
+    fn metric(&self, node: usize, name: &str) -> Option<usize> {
+        let (_, metrics) = http_get(&self.0[node].http, "/metrics").ok()?;
+        metrics.lines().find(|line| line.starts_with(name))?.rsplit(' ').next()?.parse().ok()
+    }
+
+    fn open(&self, node: usize) -> Result<Sql> {
+        // A cheap question first: this is tried often while a node is down.
+        std::net::TcpStream::connect(&self.0[node].http)?;
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let client = runtime.block_on(async { timeout(ANSWER_WAIT, sql::connect(&self.0[node])).await })??;
+        Ok(Sql { session: Session { client, prepared: HashMap::new() }, runtime })
+    }
+}
+
+impl System for Rockpool {
+    fn found(&self, hosts: &mut [Host]) -> Result<()> {
+        for (number, node) in self.0.iter().enumerate() {
+            let mut command = node.start_command()?;
+            if number > 0 {
+                let token = persist("a token", hosts, || self.0[0].token())?;
+                command.args(["--join", &self.0[0].grpc]).env("ROCKPOOL_TOKEN", token);
+            }
+            hosts[number].start(command)?;
+            persist("a new node to be ready", hosts, || {
+                let (status, why) = http_get(&node.http, "/ready")?;
+                ensure!(status == 200, why);
+                Ok(())
+            })?;
+        }
+        persist("the tables", hosts, || {
+            ensure!(self.metric(0, "rockpool_raft_voters") == Some(self.0.len()), "not all nodes vote");
+            let Sql { session, runtime } = self.open(0)?;
+            Ok(runtime.block_on(async { timeout(ANSWER_WAIT, session.client.batch_execute(TABLES)).await })??)
+        })
+    }
+
+    fn command(&self, node: usize) -> Result<Command> {
+        self.0[node].start_command()
+    }
+
+    fn connect(&self, node: usize) -> Result<Box<dyn Connection>> {
+        let mut sql = self.open(node)?;
+        // So that a first read is one message, which can wait at a paused node.
+        patiently(&sql.runtime, sql.session.prepare(READ)).map_err(|failure| anyhow::anyhow!("{failure:?}"))?;
+        Ok(Box::new(sql))
+    }
+
+    fn has_transactions(&self) -> bool {
+        true
+    }
+
+    fn leads(&self, node: usize) -> bool {
+        self.metric(node, "rockpool_raft_is_leader") == Some(1)
+    }
+}
+
+struct Sql {
+    session: Session,
+    runtime: Runtime,
+}
+
+fn patiently<T>(runtime: &Runtime, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    runtime.block_on(async { timeout(ANSWER_WAIT, work).await.map_err(|_| Failure::Unknown("no answer".into()))? })
+}
+
+impl Connection for Sql {
+    fn run(&mut self, plan: &Plan, steps: &mut Vec<Step>) -> Result<(), Failure> {
+        match plan {
+            Plan::Alone(action) => patiently(&self.runtime, self.session.act(action, steps)),
+            Plan::Block { actions, commits } => patiently(&self.runtime, self.session.block(actions, *commits, steps)),
+        }
+    }
+
+    fn read_all(&mut self) -> Result<Lists, Failure> {
+        patiently(&self.runtime, self.session.scan(&(0..Key::MAX)))
+    }
+}
+
+fn text(list: &[Element]) -> String {
+    list.iter().flat_map(|element| [element.to_string(), " ".into()]).collect()
+}
+
+fn list(row: Option<&Row>) -> Result<Vec<Element>, Failure> {
+    let text = row.map_or(Ok(""), |row| row.try_get(0)).map_err(|error| Failure::Wrong(error.to_string()))?;
+    text.split_whitespace()
+        .map(|word| word.parse().map_err(|_| Failure::Wrong(format!("a row holds {text:?}"))))
+        .collect()
+}
+
+struct Session {
+    client: Client,
+    prepared: HashMap<&'static str, Statement>,
+}
+
+impl Session {
+    async fn prepare(&mut self, sql: &'static str) -> Result<Statement, Failure> {
+        if !self.prepared.contains_key(sql) {
+            self.prepared.insert(sql, self.client.prepare(sql).await?);
+        }
+        Ok(self.prepared[sql].clone())
+    }
+
+    async fn query(&mut self, sql: &'static str, values: &[&(dyn ToSql + Sync)]) -> Result<Vec<Row>, Failure> {
+        let statement = self.prepare(sql).await?;
+        Ok(self.client.query(&statement, values).await?)
+    }
+
+    async fn scan(&mut self, keys: &Range<Key>) -> Result<Lists, Failure> {
+        let mut lists = Lists::new();
+        for row in self.query(SCAN, &[&keys.start, &keys.end]).await? {
+            let key = row.try_get(1)?;
+            if !keys.contains(&key) || lists.insert(key, list(Some(&row))?).is_some() {
+                return Err(Failure::Wrong(format!("a scan of {keys:?} has k{key} once too often")));
+            }
+        }
+        Ok(lists)
+    }
+
+    async fn block(&mut self, actions: &[Action], commits: bool, steps: &mut Vec<Step>) -> Result<(), Failure> {
+        let attempt = async {
+            self.client.batch_execute("BEGIN").await?;
+            for action in actions {
+                self.act(action, steps).await?;
+            }
+            if commits {
+                Ok(self.client.batch_execute("COMMIT").await?)
+            } else {
+                Err(Failure::Refused("rolled back".into()))
+            }
+        };
+        let result = attempt.await;
+        if let Err(Failure::Refused(_)) = result {
+            self.client.batch_execute("ROLLBACK").await.map_err(|error| Failure::Unknown(error.to_string()))?;
+        }
+        result
+    }
+
+    async fn act(&mut self, action: &Action, steps: &mut Vec<Step>) -> Result<(), Failure> {
+        match *action {
+            Action::Read(key) => steps.push(Step::Read(key, list(self.query(READ, &[&key]).await?.first())?)),
+            Action::Scan(ref keys) => {
+                let mut lists = self.scan(keys).await?;
+                steps.extend(keys.clone().map(|key| Step::Read(key, lists.remove(&key).unwrap_or_default())));
+            }
+            Action::Append(key, element) => {
+                steps.push(Step::Append(key, element));
+                if element.is_multiple_of(2) {
+                    self.query(APPEND, &[&key, &text(&[element])]).await?;
+                } else {
+                    // As psql sends it, which takes another way through the node.
+                    self.client.batch_execute(&APPEND.replace("$1, $2", &format!("{key}, '{element} '"))).await?;
+                }
+            }
+            Action::Update(key, element) => {
+                steps.push(Step::Append(key, element));
+                let rows = self.query(UPDATE, &[&key, &text(&[element])]).await?;
+                if rows.is_empty() {
+                    steps.pop();
+                }
+                steps.push(Step::Read(key, list(rows.first())?));
+            }
+            Action::Unless { key, element, ref known, fails } => {
+                let statement = self.prepare(if fails { FAIL_IF } else { SKIP_IF }).await?;
+                steps.push(Step::Append(key, element));
+                let seen = match self.client.execute(&statement, &[&key, &text(&[element]), &text(known)]).await {
+                    Ok(0) if fails => Vec::new(),
+                    Ok(0) => known.clone(),
+                    Err(error) if error.code().is_some_and(|code| code.code() == NOT_NULL) => known.clone(),
+                    other => return Ok(other.map(drop)?),
+                };
+                steps.pop();
+                steps.push(Step::Read(key, seen));
+            }
+            Action::Rewrite { key, element, locks } => {
+                let old = list(self.query(if locks { LOCK } else { READ }, &[&key]).await?.first())?;
+                let (sql, new) = (if old.is_empty() { INSERT } else { REPLACE }, text(&old) + &text(&[element]));
+                steps.extend([Step::Read(key, old), Step::Append(key, element)]);
+                self.query(sql, &[&key, &new]).await?;
+            }
+            Action::Ballast => drop(self.query(BALLAST, &[]).await?),
+        }
+        Ok(())
+    }
+}
