@@ -1,6 +1,6 @@
 //! What the driver tells the machine.
 
-use crate::request::{CommitRequest, MembershipChange, Timestamp, TxnId};
+use crate::request::{CommitRequest, LockCall, MembershipChange, Timestamp, TxnId};
 use crate::state::ApplyDone;
 use bytes::Bytes;
 use rockpool_proto::{ClusterVersion, GroupId, NodeId};
@@ -59,6 +59,33 @@ pub enum Input {
         request: RequestId,
         /// The transaction's id, reads and writes.
         commit: CommitRequest,
+    },
+    /// Take, give back or list row locks. Answered by `Lock`, however long others hold them.
+    Lock {
+        /// Chosen by the driver; the reply carries it back.
+        request: RequestId,
+        /// The group that holds the keys.
+        group: GroupId,
+        /// What is asked.
+        call: LockCall,
+    },
+    /// A transaction that asked for locks has ended, other than by a commit with their ticket. Not answered.
+    Unlock {
+        /// The group that holds the keys.
+        group: GroupId,
+        /// The number under which it asked.
+        owner: u64,
+    },
+    /// Which keys were written between two read timestamps of this node's? Answered by `Written`.
+    Written {
+        /// Chosen by the driver; the reply carries it back.
+        request: RequestId,
+        /// The group that holds the keys.
+        group: GroupId,
+        /// After this.
+        since: Timestamp,
+        /// Up to and with this.
+        until: Timestamp,
     },
     /// What became of a transaction? When it has not committed yet, it never will after the answer: asking settles it.
     /// Answered by `Committed`, `Aborted` or `Unknown`.
@@ -123,6 +150,9 @@ impl fmt::Display for Input {
             Input::Flushed { group } => write!(f, "flushed {group}"),
             Input::Begin { request, group } => write!(f, "{request} begin {group}"),
             Input::Commit { request, commit } => write!(f, "{request} {commit}"),
+            Input::Lock { request, group, call } => write!(f, "{request} lock {group} {:?}", call.name()),
+            Input::Unlock { group, owner } => write!(f, "unlock {group} {owner}"),
+            Input::Written { request, group, since, .. } => write!(f, "{request} written {group} since {since}"),
             Input::QueryOutcome { request, group, txn, .. } => write!(f, "{request} outcome {group} {txn}"),
             Input::ChangeMembership { request, group, change } => write!(f, "{request} membership {group} {change}"),
             Input::TransferLeadership { request, group, to: Some(to) } => {

@@ -105,6 +105,7 @@
 //! | `request` | what is asked for, and why it may be refused: words that all others share |
 //! | `state` | applying commands, MVCC, collection: what the log builds |
 //! | `txn` | transactions, and `validate`, the commit check |
+//! | `locks` | row locks: a transaction's, a node's, the leader's |
 //! | `codec` | keys, values, log records, messages |
 //! | `version` | which builds can run beside each other |
 
@@ -118,6 +119,7 @@ mod codec;
 mod config;
 mod error;
 mod input;
+mod locks;
 mod node;
 mod output;
 mod raft;
@@ -131,8 +133,12 @@ pub use config::{Config, NodeLimits, Start, Timing};
 pub use error::{Fatal, TransactionError};
 pub use input::{Input, RequestId};
 pub use node::{Node, stored_version};
+pub use locks::{AfterLocking, LockMark, Locked, Need, RowLocks};
 pub use output::{Class, Notice, Output, Reply, RetryReason};
 pub use request::{CommitRequest, MembershipChange, ReadSet, Refusal, Span, Timestamp, TxnId};
+pub use request::{
+    IfLocked, ListedLock, LockCall, LockDenial, LockGrant, LockOutcome, LockRequest, LockStrength, LockTicket, LockWant,
+};
 pub use rockpool_base::{Now, Time};
 pub use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
 pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerprint};

@@ -2,7 +2,7 @@
 
 use crate::input::RequestId;
 use crate::kv::LogBatch;
-use crate::request::{Refusal, Timestamp};
+use crate::request::{LockOutcome, Refusal, Timestamp};
 use crate::state::ApplyTask;
 use crate::status::{ElectionCause, Role};
 use bytes::Bytes;
@@ -50,6 +50,15 @@ pub enum Reply {
         /// A key that was.
         key: Vec<u8>,
     },
+    /// What the leader says about row locks.
+    Lock {
+        /// Its answer.
+        outcome: LockOutcome,
+        /// A view taken after this reply shows, at this timestamp, the granted keys as their last holders left them.
+        read_timestamp: Timestamp,
+    },
+    /// The keys that were written; nothing if they are forgotten, or too many.
+    Written(Option<Vec<Vec<u8>>>),
     /// It took no effect; run it again from begin.
     Retry(RetryReason),
     /// It took no effect and never will.
@@ -69,6 +78,10 @@ impl fmt::Display for Reply {
             Reply::Committed { timestamp } => write!(f, "committed@{timestamp}"),
             Reply::Conflict { key } => write!(f, "conflict at \"{}\"", key.escape_ascii()),
             Reply::Retry(reason) => write!(f, "retry ({reason:?})"),
+            Reply::Lock { outcome: LockOutcome::Granted(_), read_timestamp } => write!(f, "locked@{read_timestamp}"),
+            Reply::Lock { outcome: LockOutcome::Denied(denial), .. } => write!(f, "not locked ({denial})"),
+            Reply::Lock { outcome: LockOutcome::Listed(locks), .. } => write!(f, "{} locks", locks.len()),
+            Reply::Written(keys) => write!(f, "written {:?}", keys.as_ref().map(Vec::len)),
             Reply::Aborted => write!(f, "aborted"),
             Reply::Unknown => write!(f, "unknown"),
             Reply::Done => write!(f, "done"),

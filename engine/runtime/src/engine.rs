@@ -1,5 +1,9 @@
 //! The embeddable engine.
 
+mod locks;
+
+pub use locks::LockOwner;
+
 use crate::clock;
 use crate::error::EngineError;
 use crate::failure::Failure;
@@ -452,8 +456,11 @@ fn unexpected(reply: Reply) -> EngineError {
         Reply::Aborted => EngineError::Aborted,
         Reply::Refused(refusal) => EngineError::Refused(refusal),
         // The good replies, where another was due, tell as little as none.
-        Reply::Unknown | Reply::Begun { .. } | Reply::Committed { .. } | Reply::Done => {
-            EngineError::Unknown("the answer was to another question".into())
-        }
+        Reply::Lock { .. }
+        | Reply::Written(_)
+        | Reply::Unknown
+        | Reply::Begun { .. }
+        | Reply::Committed { .. }
+        | Reply::Done => EngineError::Unknown("the answer was to another question".into()),
     }
 }

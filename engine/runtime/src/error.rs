@@ -30,7 +30,7 @@ pub enum EngineError {
     #[error("{}", retry_text(*.0))]
     Retry(RetryReason),
     /// The commit was never carried out and never will be.
-    #[error("the commit was lost on the way and has been called off")]
+    #[error("the commit was called off: it met another's row lock, or it or its own locks were lost on the way")]
     Aborted,
     /// Nobody could say what became of the commit, and why.
     #[error("the commit may have taken effect or not: {0}")]

@@ -45,10 +45,13 @@ mod tests;
 mod transport;
 mod workers;
 
-pub use engine::Engine;
+pub use engine::{Engine, LockOwner};
 pub use error::{Class, EngineError};
 pub use options::EngineOptions;
 pub use rockpool_engine::kv::Direction;
+pub use rockpool_engine::{
+    AfterLocking, IfLocked, ListedLock, LockDenial, LockMark, LockStrength, Locked, Need, RowLocks,
+};
 pub use rockpool_engine::{
     ClusterVersion, FollowerStatus, GroupId, GroupStatus, LogIndex, NodeId, NodeLimits, Refusal, RetryReason, Role,
     Savepoint, Term, Timestamp, Timing, Transaction, TransactionError, TransactionScan, UnknownVersion, VersionRange,

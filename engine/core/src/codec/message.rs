@@ -2,6 +2,7 @@
 
 use super::CodecError;
 use super::frame::{open_message, seal_message};
+use super::locks::{LockMessage, ticket_from_wire, ticket_to_wire};
 use super::meta::StateMeta;
 use crate::request::{CommitRequest, MembershipChange, ReadSet, Refusal, Span, Timestamp, TxnId};
 use crate::version::VersionRange;
@@ -119,6 +120,8 @@ pub(crate) struct SnapshotAck {
 pub(crate) enum NodeMessage {
     /// An encoded message of the Raft library.
     Raft(Bytes),
+    /// About row locks.
+    Lock(Box<LockMessage>),
     /// A request for the leader.
     Forward {
         /// Which life of the sender.
@@ -152,6 +155,7 @@ pub(crate) fn encode(group: GroupId, versions: VersionRange, message: NodeMessag
     use wire::node_message::Body;
     let body = match message {
         NodeMessage::Raft(bytes) => Body::Raft(bytes),
+        NodeMessage::Lock(message) => Body::Lock(message.into_wire()),
         NodeMessage::Forward { boot, id, term, sending, request } => {
             Body::Forward(wire::Forward { boot, id, term: term.0, sending, request: Some(forwarded_to_wire(*request)) })
         }
@@ -196,6 +200,7 @@ pub(crate) fn decode(frame: Bytes) -> Result<(GroupId, VersionRange, NodeMessage
         VersionRange { oldest: ClusterVersion(message.oldest_version), newest: ClusterVersion(message.newest_version) };
     let body = match message.body.ok_or_else(|| CodecError::new("a message of an unknown kind"))? {
         Body::Raft(bytes) => NodeMessage::Raft(bytes),
+        Body::Lock(message) => NodeMessage::Lock(Box::new(LockMessage::from_wire(message)?)),
         Body::Forward(forward) => NodeMessage::Forward {
             boot: forward.boot,
             id: forward.id,
@@ -257,6 +262,7 @@ fn forwarded_to_wire(request: Forwarded) -> wire::forward::Request {
                 .map(|span| wire::Span { start: span.start.into(), end: span.end.into() })
                 .collect(),
             writes: commit.writes.into_iter().map(write_to_wire).collect(),
+            ticket: commit.ticket.map(ticket_to_wire),
         }),
         Forwarded::Resolve { txn, read_timestamp } => Request::Resolve(wire::ResolveRequest {
             txn: Bytes::copy_from_slice(&txn.0),
@@ -292,6 +298,7 @@ fn forwarded_from_wire(group: GroupId, request: Option<wire::forward::Request>) 
                         .collect(),
                 },
                 writes: commit.writes.into_iter().map(write_from_wire).collect(),
+                ticket: commit.ticket.map(ticket_from_wire),
             };
             check_limits(&commit)?;
             Ok(Forwarded::Commit(commit))
@@ -395,6 +402,7 @@ mod tests {
     fn messages_come_back() {
         check(NodeMessage::Raft(Bytes::from_static(b"opaque")));
         let commit = CommitRequest {
+            ticket: None,
             group: GroupId(3),
             txn: TxnId([1; 16]),
             read_timestamp: Timestamp(4),
@@ -449,6 +457,7 @@ mod tests {
         for value in [None, Some(Vec::new()), Some(vec![1; 200])] {
             let writes = (0..10_000u32).map(|number| (number.to_be_bytes()[1..].to_vec(), value.clone())).collect();
             let commit = CommitRequest {
+                ticket: None,
                 group: GroupId(1),
                 txn: TxnId([1; 16]),
                 read_timestamp: Timestamp(4),
@@ -467,6 +476,7 @@ mod tests {
     #[test]
     fn writes_beyond_the_limits_are_refused() {
         let commit = CommitRequest {
+            ticket: None,
             group: GroupId(1),
             txn: TxnId([1; 16]),
             read_timestamp: Timestamp(4),

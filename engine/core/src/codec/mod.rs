@@ -6,6 +6,7 @@ mod command;
 mod frame;
 mod key;
 mod local;
+mod locks;
 mod message;
 mod meta;
 mod value;
@@ -15,6 +16,7 @@ pub(crate) use frame::checksum;
 pub(crate) use key::{StateKeys, decode_data_suffix, encode_data_suffix, meta_key};
 pub(crate) use local::LogNote;
 pub(crate) use message::{Answer, Forwarded, Held, NodeMessage, SnapshotAck, SnapshotChunk, StreamId, decode, encode};
+pub(crate) use locks::{LockAnswer, LockBody, LockMessage};
 pub(crate) use meta::{Membership, StateMeta};
 pub(crate) use value::{Version, damaged, decode_outcome, encode_outcome, open, seal};
 

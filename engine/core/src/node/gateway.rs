@@ -182,6 +182,7 @@ mod tests {
 
     fn commit(value_bytes: usize) -> Forwarded {
         Forwarded::Commit(CommitRequest {
+            ticket: None,
             group: GroupId(1),
             txn: TxnId([1; 16]),
             read_timestamp: Timestamp(1),

@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::error::Fatal;
 use crate::input::RequestId;
 use crate::kv::LogBatch;
+use crate::locks::Desk;
 use crate::output::{Class, Notice, Output, Reply, RetryReason};
 use crate::raft::{Outgoing, Replica, ReplicaReady};
 use crate::request::{CommitRequest, Refusal, Timestamp};
@@ -62,6 +63,7 @@ pub(super) struct Group {
     pub(super) window: Window,
     reads: ReadIndexQueue,
     gateway: Gateway,
+    pub(super) desk: Desk,
     pub(super) leader: Option<LeaderState>,
     pub(super) handover: Option<Handover>,
     pub(super) stall: StallWatch,
@@ -98,6 +100,7 @@ impl Group {
             window: Window::new(last_commit, config.limits.window_commits_max, config.limits.window_bytes_max),
             reads: ReadIndexQueue::default(),
             gateway: Gateway::default(),
+            desk: Desk::default(),
             leader: None,
             handover: None,
             stall: StallWatch::default(),
@@ -129,9 +132,11 @@ impl Group {
             context.reply(request, Reply::Retry(RetryReason::NoLeader));
         }
         for (request, reply) in self.gateway.expire(now) {
+            self.desk.commit_ended(request, false);
             context.reply(request, reply);
         }
         self.tick_senders(context);
+        self.tick_locks();
         self.tick_receiver(context);
         self.tick_handover(context);
         self.step_collection();
@@ -151,6 +156,7 @@ impl Group {
                 let origin = Origin { node: from, boot, id, sending };
                 self.take_sending(context, origin, term, *request)?;
             }
+            NodeMessage::Lock(message) => self.lock_message(context, from, *message),
             NodeMessage::ForwardReply { boot, id, answer } => {
                 if boot == context.boot {
                     self.answered(context, id, answer);
@@ -210,6 +216,9 @@ impl Group {
             // It saw one moment of the state, and that is where it took place.
             return context.reply(request, Reply::Committed { timestamp: commit.read_timestamp });
         }
+        if let Some(ticket) = commit.ticket {
+            self.desk.commits(request, ticket.owner);
+        }
         self.submit(context, request, Forwarded::Commit(commit));
     }
 
@@ -240,6 +249,7 @@ impl Group {
     /// The leader answered one of this node's requests.
     pub(super) fn answered(&mut self, context: &mut Context<'_>, id: u64, answer: Answer) {
         if let Some((request, reply)) = self.gateway.answered(context.now.time, id, answer) {
+            self.desk.commit_ended(request, matches!(reply, Reply::Committed { .. }));
             context.reply(request, reply);
         }
     }
@@ -254,7 +264,9 @@ impl Group {
         loop {
             self.finish_persisted(context, persisted_seq);
             self.follow_leadership(context)?;
+            self.send_lock_calls(context);
             self.send_requests(context)?;
+            self.answer_lock_calls(context);
             self.start_read_round(context);
             self.pursue_membership(context);
             let mut worked = false;
@@ -468,6 +480,7 @@ impl Group {
         if before.1 != leader || before.2 != term {
             self.reads.restart();
             self.gateway.resend_all();
+            self.desk.leader_changed();
         }
         context.notice(Notice::Leader { group: self.id, role, leader, term });
         self.finish_handover(context);

@@ -11,6 +11,7 @@ use super::leader_state::{Admission, Ask, Origin};
 use crate::codec::{Answer, Command, CommitCommand, Forwarded, LogRecord, NodeMessage};
 use crate::error::Fatal;
 use crate::input::RequestId;
+use crate::locks::Owner;
 use crate::output::{Class, Notice, Output, Reply};
 use crate::raft::{NotProposed, Replica};
 use crate::request::{CommitRequest, MembershipChange, Refusal, Timestamp, TxnId};
@@ -126,18 +127,25 @@ impl Group {
             None => validate(&self.window, &commit),
         };
         match verdict {
+            // Through the log: locks come and go, and no copy of the request may commit after a no.
+            Verdict::Admitted if !leader.locks.admits(leader.term(), origin.node, origin.boot, &commit) => {
+                Ok(self.end_transaction(origin, commit.txn, commit.read_timestamp, Ask::Commit))
+            }
             Verdict::Admitted => {
                 let wall_ms = self.clocks.now_ms(context.now);
                 let Some(timestamp) = leader.timestamp(meta.last_commit, commit.read_timestamp, wall_ms) else {
                     return Some(Answer::Aborted);
                 };
-                let CommitRequest { txn, read_timestamp, writes, .. } = commit;
+                let CommitRequest { txn, read_timestamp, writes, ticket, .. } = commit;
                 let keys = writes.keys().cloned().collect();
                 let command = Command::Commit(CommitCommand { txn, timestamp, read_timestamp, writes });
                 if let Err(why) = propose(&mut self.replica, meta.version, command) {
                     return Some(not_proposed(origin, why));
                 }
                 self.window.propose(timestamp, keys);
+                if let Some(ticket) = ticket {
+                    leader.locks.end(Owner { node: origin.node, boot: origin.boot, number: ticket.owner });
+                }
                 leader.proposed(txn, Some(timestamp), origin, Ask::Commit);
                 None
             }

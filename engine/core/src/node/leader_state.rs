@@ -11,8 +11,9 @@
 //! bounded together with the proposals.
 
 use super::sendings::Sendings;
-use crate::codec::{Answer, Forwarded};
+use crate::codec::{Answer, Forwarded, LockAnswer};
 use crate::config::NodeLimits;
+use crate::locks::{LockTable, Owner};
 use crate::request::{CommitRequest, MembershipChange, Timestamp, TxnId};
 use crate::state::{Effect, Outcome};
 use rockpool_proto::{LogIndex, NodeId, Term};
@@ -98,6 +99,10 @@ pub(super) struct LeaderState {
     taken: Sendings,
     /// The commit index at each of the last ticks, oldest first.
     pub(super) committed_lately: VecDeque<LogIndex>,
+    /// Row locks.
+    pub(super) locks: LockTable,
+    /// Answers about them, by owner and step, that wait for their index to be applied.
+    pub(super) lock_answers: BTreeMap<(Owner, u64), LockAnswer>,
     /// Changes of membership that were asked for.
     pub(super) wishes: Vec<(MembershipChange, Origin)>,
 }

@@ -8,6 +8,7 @@ mod group;
 mod identity;
 mod leader;
 mod leader_state;
+mod locking;
 mod membership;
 mod open;
 mod read_index;
@@ -231,6 +232,20 @@ impl Node {
             }
             Input::Commit { request, commit } => {
                 self.ask(request, commit.group, |group, context| group.commit(context, request, commit));
+                Ok(())
+            }
+            Input::Lock { request, group, call } => {
+                self.ask(request, group, |group, context| group.lock(context, request, call));
+                Ok(())
+            }
+            Input::Unlock { group, owner } => {
+                self.with_group(group, |group, _| group.desk.end(owner));
+                Ok(())
+            }
+            Input::Written { request, group, since, until } => {
+                self.ask(request, group, |group, context| {
+                    context.reply(request, Reply::Written(group.window.written_between(since, until)))
+                });
                 Ok(())
             }
             Input::QueryOutcome { request, group, txn, read_timestamp } => {

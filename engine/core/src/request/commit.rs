@@ -1,6 +1,6 @@
 //! What a transaction asks the leader to commit.
 
-use super::Timestamp;
+use super::{LockTicket, Timestamp};
 use rockpool_proto::GroupId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -52,6 +52,8 @@ pub struct CommitRequest {
     pub reads: ReadSet,
     /// What it writes: a value, or nothing for a removal.
     pub writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Of the row locks that it relies on and frees.
+    pub ticket: Option<LockTicket>,
 }
 
 /// What a write counts beside its key and value: at least what it takes up in a message, so that many small ones can't

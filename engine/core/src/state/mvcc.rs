@@ -43,6 +43,11 @@ impl MvccView {
         Ok(Some(stored))
     }
 
+    /// The view of the store that it reads.
+    pub(crate) fn store_view(&self) -> Arc<dyn View> {
+        self.view.clone()
+    }
+
     /// Pairs with `start <= key < end`, lazily.
     pub fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> MvccScan<'a> {
         let (from, to) = (self.keys.data_from(start), self.keys.data_from(end));

@@ -40,6 +40,11 @@ impl WrittenSince {
         Ok(keys.map(|keys| WrittenSince { view, keys, since, steps_left: STEPS_MAX }))
     }
 
+    /// Without the bound, for a thread that nothing else waits for.
+    pub(crate) fn unbounded(self) -> Self {
+        WrittenSince { steps_left: usize::MAX, ..self }
+    }
+
     /// Whether this key was.
     pub(crate) fn key(&mut self, key: &[u8]) -> Result<Written, StoreError> {
         self.range(&self.keys.data_from(key), &self.keys.data_after(key), true)

@@ -5,6 +5,7 @@ mod transaction;
 mod validate;
 mod window;
 
+pub(crate) use reads::region;
 pub use transaction::{Savepoint, Transaction, TransactionScan};
 pub(crate) use validate::{Verdict, against_proposals, lookup_for, validate};
 pub(crate) use window::Window;

@@ -72,6 +72,28 @@ impl Reads {
         }
     }
 
+    /// What another has gathered was read as well.
+    pub(super) fn absorb(&mut self, mut other: Reads) {
+        if self.count() < other.count() {
+            std::mem::swap(self, &mut other);
+        }
+        other.spans.into_iter().for_each(|(start, end)| self.span(start, end));
+        other.keys.iter().for_each(|key| self.key(key));
+    }
+
+    /// Whether a key counts as read.
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.keys.contains(key) || self.covered(key)
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.keys.iter()
+    }
+
+    pub(super) fn spans(&self) -> impl Iterator<Item = Span> {
+        self.spans.iter().map(|(start, end)| Span { start: start.clone(), end: end.clone() })
+    }
+
     /// The read set: keys that no span covers, and the spans.
     pub(super) fn into_set(mut self) -> ReadSet {
         let keys = std::mem::take(&mut self.keys);
@@ -122,7 +144,7 @@ impl Reads {
 }
 
 /// What a key has in common with its region; short keys are all of one.
-fn region(key: &[u8]) -> &[u8] {
+pub(crate) fn region(key: &[u8]) -> &[u8] {
     key.get(..REGION_BYTES).unwrap_or_default()
 }
 

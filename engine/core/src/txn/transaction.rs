@@ -6,11 +6,13 @@
 //!
 //! Every savepoint is a position in an undo list of the writes.
 
+mod advance;
+
 use super::reads::{Reads, after};
 use crate::codec::{StateKeys, StateMeta};
 use crate::error::TransactionError;
 use crate::kv::{Direction, Pair, StoreError, View};
-use crate::request::{CommitRequest, Timestamp, TxnId, write_bytes};
+use crate::request::{CommitRequest, LockTicket, Timestamp, TxnId, write_bytes};
 use crate::state::{MvccScan, MvccView};
 use rockpool_proto::{GroupId, limits};
 use std::cell::RefCell;
@@ -37,6 +39,9 @@ pub struct Transaction {
     group: GroupId,
     read_timestamp: Timestamp,
     reads: RefCell<Reads>,
+    /// Reads of earlier statements, where they are kept apart.
+    settled: Reads,
+    ticket: Option<LockTicket>,
     writes: BTreeMap<Vec<u8>, Write>,
     /// What stood in `writes` before each write; the outer none: nothing.
     undo: Vec<(Vec<u8>, Option<Write>)>,
@@ -61,6 +66,8 @@ impl Transaction {
             group,
             read_timestamp,
             reads: RefCell::default(),
+            settled: Reads::default(),
+            ticket: None,
             writes: BTreeMap::new(),
             undo: Vec::new(),
             marked: false,
@@ -110,7 +117,7 @@ impl Transaction {
 
     /// How much was read and written (so far): as long as it is nothing, the transaction might as well begin later.
     pub fn touched(&self) -> usize {
-        self.writes.len() + self.reads.borrow().count()
+        self.writes.len() + self.reads.borrow().count() + self.settled.count()
     }
 
     /// Pairs with `start <= key < end`, lazily, own writes included. Counts as read from where it begins to the last key
@@ -189,12 +196,14 @@ impl Transaction {
     }
 
     /// What to hand to [`Input::Commit`](crate::Input::Commit).
-    pub fn into_commit(self, txn: TxnId) -> CommitRequest {
+    pub fn into_commit(mut self, txn: TxnId) -> CommitRequest {
+        self.settle_reads();
         CommitRequest {
             group: self.group,
             txn,
             read_timestamp: self.read_timestamp,
-            reads: self.reads.into_inner().into_set(),
+            reads: self.settled.into_set(),
+            ticket: self.ticket,
             writes: self.writes,
         }
     }

@@ -69,6 +69,7 @@ mod tests {
     fn request(at: u64, keys: &[&str], spans: &[(&str, &str)], writes: &[&str]) -> CommitRequest {
         let bytes = |text: &&str| text.as_bytes().to_vec();
         CommitRequest {
+            ticket: None,
             group: GroupId(1),
             txn: TxnId([0; 16]),
             read_timestamp: Timestamp(at),

@@ -9,6 +9,9 @@ use std::collections::{BTreeMap, VecDeque};
 /// What remembering a key costs beside its bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
 
+/// Keys that are handed out as written between two timestamps.
+const KEYS_TOLD_MAX: usize = 16_384;
+
 /// Commits with the keys they wrote.
 #[derive(Debug, Default)]
 struct Layer {
@@ -119,18 +122,28 @@ impl Window {
         self.proposed = Layer::default();
     }
 
+    /// The keys of the commits after `since` and up to `until`, if all of them are here and they are not too many.
+    pub(crate) fn written_between(&self, since: Timestamp, until: Timestamp) -> Option<Vec<Vec<u8>>> {
+        let commits = &self.applied.commits;
+        let between =
+            commits.range(commits.partition_point(|(at, _)| *at <= since)..).take_while(|(at, _)| *at <= until);
+        let keys = between.flat_map(|(_, keys)| keys);
+        let known = self.reaches(since) && commits.back().is_some_and(|(last, _)| until <= *last);
+        (known && keys.clone().nth(KEYS_TOLD_MAX).is_none()).then(|| keys.cloned().collect())
+    }
+
     /// Whether all commits after `since` are remembered.
-    pub(super) fn reaches(&self, since: Timestamp) -> bool {
+    pub(crate) fn reaches(&self, since: Timestamp) -> bool {
         since >= self.complete_since
     }
 
     /// Whether an applied commit after `since` wrote the key.
-    pub(super) fn key_applied_since(&self, key: &[u8], since: Timestamp) -> bool {
+    pub(crate) fn key_applied_since(&self, key: &[u8], since: Timestamp) -> bool {
         self.applied.written_since(key, since)
     }
 
     /// Whether a proposed commit after `since` writes the key.
-    pub(super) fn key_proposed_since(&self, key: &[u8], since: Timestamp) -> bool {
+    pub(crate) fn key_proposed_since(&self, key: &[u8], since: Timestamp) -> bool {
         self.proposed.written_since(key, since)
     }
 

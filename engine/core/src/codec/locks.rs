@@ -1,0 +1,148 @@
+//! Messages about row locks.
+
+use super::CodecError;
+use crate::request::{
+    IfLocked, ListedLock, LockCall, LockDenial, LockGrant, LockOutcome, LockRequest, LockStrength, LockTicket,
+    LockWant, Timestamp,
+};
+use rockpool_proto::engine::v1::{self as wire, lock_answer::Outcome, lock_message::Body};
+use rockpool_proto::{LogIndex, Term};
+
+/// Between a life of a node that runs transactions, and the leader of a term.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LockMessage {
+    pub(crate) boot: u64,
+    pub(crate) term: Term,
+    pub(crate) body: LockBody,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum LockBody {
+    Call(LockCall),
+    /// Owners that are still there, and some that are not.
+    Beat {
+        alive: Vec<u64>,
+        ended: Vec<u64>,
+    },
+    Answer(LockAnswer),
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct LockAnswer {
+    pub(crate) owner: u64,
+    pub(crate) step: u64,
+    /// To be applied before the transaction hears of it.
+    pub(crate) index: LogIndex,
+    pub(crate) outcome: LockOutcome,
+}
+
+// In the order of their numbers in the schema, which begin at 1.
+const STRENGTHS: &[LockStrength] = &[
+    LockStrength::Claim,
+    LockStrength::KeyShare,
+    LockStrength::Share,
+    LockStrength::NoKeyUpdate,
+    LockStrength::Update,
+];
+const IF_LOCKED: &[IfLocked] = &[IfLocked::Wait, IfLocked::Skip, IfLocked::Fail];
+const DENIALS: &[LockDenial] =
+    &[LockDenial::Busy, LockDenial::Deadlock, LockDenial::Lost, LockDenial::Full, LockDenial::NotYet];
+
+fn number<T: PartialEq>(all: &[T], one: T) -> i32 {
+    all.iter().zip(1..).find(|(it, _)| **it == one).map_or(0, |(_, number)| number)
+}
+
+fn numbered<T: Copy>(all: &[T], number: i32) -> Result<T, CodecError> {
+    all.iter().zip(1..).find(|(_, it)| *it == number).map(|(one, _)| *one).ok_or_else(unknown)
+}
+
+fn unknown() -> CodecError {
+    CodecError::new("a message about locks of an unknown kind")
+}
+
+pub(super) fn ticket_to_wire(ticket: LockTicket) -> wire::LockTicket {
+    wire::LockTicket { term: ticket.term.0, owner: ticket.owner, number: ticket.number }
+}
+
+pub(super) fn ticket_from_wire(ticket: wire::LockTicket) -> LockTicket {
+    LockTicket { term: Term(ticket.term), owner: ticket.owner, number: ticket.number }
+}
+
+impl LockMessage {
+    pub(super) fn into_wire(self) -> wire::LockMessage {
+        let want = |want: LockWant| wire::LockWant {
+            key: want.key.into(),
+            strength: number(STRENGTHS, want.strength),
+            if_locked: number(IF_LOCKED, want.if_locked),
+        };
+        let body = match self.body {
+            LockBody::Call(LockCall::Step(LockRequest { owner, step, keep, ticket, since, label, wants })) => {
+                let (ticket, wants) = (ticket.map(ticket_to_wire), wants.into_iter().map(want).collect());
+                Body::Ask(wire::LockAsk { owner, step, keep, ticket, since: since.0, label, wants })
+            }
+            LockBody::Call(LockCall::List { owner }) => Body::List(owner),
+            LockBody::Beat { alive, ended } => Body::Beat(wire::LockBeat { alive, ended }),
+            LockBody::Answer(LockAnswer { owner, step, index, outcome }) => {
+                Body::Answer(wire::LockAnswer { owner, step, index: index.0, outcome: Some(outcome_to_wire(outcome)) })
+            }
+        };
+        wire::LockMessage { boot: self.boot, term: self.term.0, body: Some(body) }
+    }
+
+    pub(super) fn from_wire(message: wire::LockMessage) -> Result<Self, CodecError> {
+        let want = |want: wire::LockWant| {
+            let (strength, if_locked) = (numbered(STRENGTHS, want.strength)?, numbered(IF_LOCKED, want.if_locked)?);
+            Ok(LockWant { key: want.key.into(), strength, if_locked })
+        };
+        let body = match message.body.ok_or_else(unknown)? {
+            Body::Ask(wire::LockAsk { owner, step, keep, ticket, since, label, wants }) => {
+                let wants = wants.into_iter().map(want).collect::<Result<_, CodecError>>()?;
+                let (ticket, since) = (ticket.map(ticket_from_wire), Timestamp(since));
+                LockBody::Call(LockCall::Step(LockRequest { owner, step, keep, ticket, since, label, wants }))
+            }
+            Body::List(owner) => LockBody::Call(LockCall::List { owner }),
+            Body::Beat(wire::LockBeat { alive, ended }) => LockBody::Beat { alive, ended },
+            Body::Answer(wire::LockAnswer { owner, step, index, outcome }) => {
+                let outcome = outcome_from_wire(outcome.ok_or_else(unknown)?)?;
+                LockBody::Answer(LockAnswer { owner, step, index: LogIndex(index), outcome })
+            }
+        };
+        Ok(LockMessage { boot: message.boot, term: Term(message.term), body })
+    }
+}
+
+fn outcome_to_wire(outcome: LockOutcome) -> Outcome {
+    let listed = |ListedLock { region, strength, label, waits_since_ms }| wire::ListedLock {
+        region: region.into(),
+        strength: number(STRENGTHS, strength),
+        label,
+        waits_since_ms,
+    };
+    match outcome {
+        LockOutcome::Granted(LockGrant { ticket, changed, waited, skipped }) => {
+            let skipped = skipped.into_iter().map(Into::into).collect();
+            Outcome::Granted(wire::LockGrant { ticket: Some(ticket_to_wire(ticket)), changed, waited, skipped })
+        }
+        LockOutcome::Denied(denial) => Outcome::Denied(number(DENIALS, denial)),
+        LockOutcome::Listed(locks) => {
+            Outcome::Listed(wire::LockList { locks: locks.into_iter().map(listed).collect() })
+        }
+    }
+}
+
+fn outcome_from_wire(outcome: Outcome) -> Result<LockOutcome, CodecError> {
+    let listed = |wire::ListedLock { region, strength, label, waits_since_ms }| {
+        Ok(ListedLock { region: region.into(), strength: numbered(STRENGTHS, strength)?, label, waits_since_ms })
+    };
+    Ok(match outcome {
+        Outcome::Granted(wire::LockGrant { ticket, changed, waited, skipped }) => {
+            let ticket = ticket_from_wire(ticket.ok_or_else(unknown)?);
+            let skipped = skipped.into_iter().map(Into::into).collect();
+            LockOutcome::Granted(LockGrant { ticket, changed, waited, skipped })
+        }
+        Outcome::Denied(denial) => LockOutcome::Denied(numbered(DENIALS, denial)?),
+        Outcome::Listed(list) => {
+            LockOutcome::Listed(list.locks.into_iter().map(listed).collect::<Result<_, CodecError>>()?)
+        }
+    })
+}

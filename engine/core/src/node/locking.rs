@@ -1,0 +1,132 @@
+//! Row locks between a replica's desk and the leader's table.
+//!
+//! A commit frees its locks when it is proposed. Who gets them next is told when that commit is applied, here and at its own
+//! node, so that it finds the row as the holder left it.
+
+use super::Context;
+use super::group::Group;
+use crate::codec::{LockAnswer, LockBody, LockMessage, NodeMessage};
+use crate::input::RequestId;
+use crate::locks::Owner;
+use crate::output::{Class, Reply};
+use crate::request::{LockCall, LockDenial, LockOutcome, Timestamp};
+use crate::version::VERSION_2;
+use rockpool_proto::{LogIndex, NodeId};
+
+impl Group {
+    /// A call of one of this node's transactions.
+    pub(super) fn lock(&mut self, context: &mut Context<'_>, request: RequestId, call: LockCall) {
+        if self.version() < VERSION_2 {
+            return self.reply_about_locks(context, request, LockOutcome::Denied(LockDenial::NotYet));
+        }
+        self.desk.call(request, call);
+    }
+
+    pub(super) fn tick_locks(&mut self) {
+        self.desk.tick();
+        if let Some(leader) = &mut self.leader {
+            leader.locks.tick();
+        }
+    }
+
+    /// A message from another node, or from this one.
+    pub(super) fn lock_message(&mut self, context: &mut Context<'_>, node: NodeId, message: LockMessage) {
+        let LockMessage { boot, term, body } = message;
+        if term != self.replica.term() {
+            return;
+        }
+        let owner = |number| Owner { node, boot, number };
+        match (body, self.leader.as_mut().filter(|leader| leader.term() == term)) {
+            (LockBody::Answer(answer), _) if boot == context.boot && self.replica.leader() == Some(node) => {
+                self.desk.answered(answer);
+            }
+            (LockBody::Beat { alive, ended }, Some(leader)) if self.replica.is_member(node) => {
+                alive.into_iter().for_each(|number| leader.locks.hear(owner(number)));
+                ended.into_iter().for_each(|number| leader.locks.end(owner(number)));
+            }
+            (LockBody::Call(call), Some(leader)) => {
+                let (number, step) = call.name();
+                let lost = LockOutcome::Denied(LockDenial::Lost);
+                let outcome = match call {
+                    _ if !self.replica.is_member(node) => lost,
+                    LockCall::List { .. } => LockOutcome::Listed(leader.locks.list()),
+                    LockCall::Step(request) if request.ticket.is_some_and(|ticket| ticket.term != term) => lost,
+                    LockCall::Step(request) => match leader.locks.step(owner(number), request, context.now.wall_ms) {
+                        Ok(()) => return,
+                        Err(denial) => LockOutcome::Denied(denial),
+                    },
+                };
+                let answer = LockAnswer { owner: number, step, index: LogIndex(0), outcome };
+                self.send_about_locks(context, node, boot, LockBody::Answer(answer));
+            }
+            _ => {}
+        }
+    }
+
+    /// Sends what the desk has to say.
+    pub(super) fn send_lock_calls(&mut self, context: &mut Context<'_>) {
+        while let Some(leader) = self.replica.leader()
+            && let Some(body) = self.desk.next_message()
+        {
+            self.send_about_locks(context, leader, context.boot, body);
+        }
+    }
+
+    /// Answers what can be answered, as the leader and at the desk.
+    pub(super) fn answer_lock_calls(&mut self, context: &mut Context<'_>) {
+        for (owner, answer) in self.due_lock_answers() {
+            self.send_about_locks(context, owner.node, owner.boot, LockBody::Answer(answer));
+        }
+        while let Some((request, outcome)) = self.desk.next_reply(self.applied_index()) {
+            self.reply_about_locks(context, request, outcome);
+        }
+    }
+
+    fn due_lock_answers(&mut self) -> Vec<(Owner, LockAnswer)> {
+        let (applied, window) = (self.applied_index(), &self.window);
+        // Before it is in charge, the window lacks what the leader before it committed.
+        let Some(leader) = self.leader.as_mut().filter(|leader| leader.in_charge()) else { return Vec::new() };
+        loop {
+            let mut proposed = false;
+            let written = |key: &[u8], since| {
+                proposed |= window.key_proposed_since(key, since);
+                proposed || !window.reaches(since) || window.key_applied_since(key, since)
+            };
+            let Some((owner, step, ended)) = leader.locks.next_finished(leader.term(), written) else { break };
+            let index = match &ended {
+                Ok(grant) if proposed || grant.waited => self.replica.last_index(),
+                Ok(grant) if grant.changed => applied,
+                _ => LogIndex(0),
+            };
+            let outcome = ended.map_or_else(LockOutcome::Denied, LockOutcome::Granted);
+            leader.lock_answers.entry((owner, step)).or_insert(LockAnswer {
+                owner: owner.number,
+                step,
+                index,
+                outcome,
+            });
+        }
+        let due = leader.lock_answers.extract_if(.., |_, answer| answer.index <= applied);
+        due.map(|((owner, _), answer)| (owner, answer)).collect()
+    }
+
+    fn send_about_locks(&mut self, context: &mut Context<'_>, to: NodeId, boot: u64, body: LockBody) {
+        // That a transaction lives must not wait behind a large commit.
+        let urgent = matches!(&body, LockBody::Beat { alive, .. } if !alive.is_empty());
+        let message = LockMessage { boot, term: self.replica.term(), body };
+        if to == self.node {
+            return self.lock_message(context, to, message);
+        }
+        context.send(
+            self.id,
+            to,
+            if urgent { Class::Urgent } else { Class::Log },
+            NodeMessage::Lock(Box::new(message)),
+        );
+    }
+
+    fn reply_about_locks(&self, context: &mut Context<'_>, request: RequestId, outcome: LockOutcome) {
+        let read_timestamp = self.meta.as_ref().map_or(Timestamp::ZERO, |meta| meta.last_commit);
+        context.reply(request, Reply::Lock { outcome, read_timestamp });
+    }
+}
