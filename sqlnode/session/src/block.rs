@@ -16,7 +16,9 @@
 //!
 //! [`Block::plan`] answers what is to be done for a statement; the session has it done and reports how it went. BEGIN
 //! opens nothing: the store's transaction begins with the first statement that reads, as PostgreSQL's view does, so an
-//! empty block costs nothing. Every isolation level is served as SERIALIZABLE, which the standard allows.
+//! empty block costs nothing. Of the isolation levels there are two: see `isolation`.
+
+mod isolation;
 
 use rockpool_sql::{
     CopyStatement, Discard, FetchCursor, HeldMemory, RoleStatement, Savepoint, SessionInfo, SetValue, SqlError,
@@ -136,6 +138,8 @@ pub(crate) struct Block {
     read_only: bool,
     /// `DEFERRABLE` is noted and shown. It asks to wait for a state in which reading cannot fail, which every state here is.
     deferrable: bool,
+    /// READ COMMITTED rather than SERIALIZABLE.
+    reads_committed: bool,
     /// A statement of the transaction has read or written: what it may do is settled.
     settled: bool,
     /// `AND CHAIN`: the next block opens at once.
@@ -165,6 +169,7 @@ impl Block {
             settings_before: None,
             read_only: false,
             deferrable: false,
+            reads_committed: false,
             settled: false,
             chain: false,
             notices: Vec::new(),
@@ -180,7 +185,10 @@ impl Block {
         use StatementKind as Kind;
         self.refuse_if_failed(kind)?;
         match kind {
-            Kind::Begin { start, read_only, deferrable, .. } => self.begin(*start, *read_only, *deferrable),
+            Kind::Begin { start, read_only, deferrable, isolation } => {
+                let step = self.begin(*start, *read_only, *deferrable)?;
+                self.ask_for_isolation(*isolation, false).map(|()| step)
+            }
             Kind::Commit { chain: true } if !self.in_block() => Err(only_in_blocks("COMMIT AND CHAIN")),
             Kind::Rollback { chain: true } if !self.in_block() => Err(only_in_blocks("ROLLBACK AND CHAIN")),
             Kind::Commit { chain } => Ok(self.commit(*chain)),
@@ -190,7 +198,8 @@ impl Block {
             Kind::RollbackTo(name) => self.rollback_to(name),
             Kind::Release(name) => self.release(name),
             Kind::Set { name, value, local } => self.set(name, value, *local),
-            Kind::SetTransaction { read_only, deferrable, session, .. } => {
+            Kind::SetTransaction { read_only, deferrable, session, isolation } => {
+                self.ask_for_isolation(*isolation, *session)?;
                 self.set_transaction(*read_only, *deferrable, *session)
             }
             Kind::Show(name) if name == "all" => Ok(Step::ShowAll),
@@ -435,6 +444,10 @@ impl Block {
                 _ => self.set_transaction(None, Some(on), false),
             };
         }
+        if name == isolation::SETTING {
+            self.set_isolation(value)?;
+            return self.set_transaction(None, None, false);
+        }
         if name == "session_authorization" {
             // A session acts for the role that opened it. Pools and dumps reset this without ever having changed it.
             return match value {
@@ -480,6 +493,7 @@ impl Block {
         match name {
             "transaction_read_only" => Ok(on_off(self.read_only)),
             "transaction_deferrable" => Ok(on_off(self.deferrable)),
+            isolation::SETTING => Ok(self.isolation_name().to_owned()),
             _ => self.settings.show(name),
         }
     }
@@ -532,6 +546,7 @@ impl Block {
         self.settings_version += 1;
         self.settings = settings;
         self.info.settings = self.settings.exported();
+        self.export_isolation();
         self.info.search_path = self.settings.search_path(&self.info.user);
         if self.phase == Phase::Idle {
             self.take_default_modes();
@@ -539,6 +554,7 @@ impl Block {
     }
 
     fn take_default_modes(&mut self) {
+        self.take_default_isolation();
         self.set_read_only(self.settings.is_on("default_transaction_read_only"));
         self.deferrable = self.settings.is_on("default_transaction_deferrable");
     }
@@ -569,7 +585,7 @@ impl Block {
         self.marks.clear();
         self.cursors.transaction_ended(outcome);
         self.phase = Phase::Idle;
-        let (read_only, deferrable) = (self.read_only, self.deferrable);
+        let (read_only, deferrable, reads_committed) = (self.read_only, self.deferrable, self.reads_committed);
         self.take_default_modes();
         self.settled = false;
         if std::mem::take(&mut self.chain) {
@@ -577,6 +593,7 @@ impl Block {
             self.phase = Phase::Open;
             self.set_read_only(read_only);
             self.deferrable = deferrable;
+            self.put_isolation(reads_committed);
         }
     }
 

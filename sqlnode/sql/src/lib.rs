@@ -63,8 +63,8 @@ pub use parse::{
 pub use plan::{Column, Touched};
 pub use prepare::{Caches, Outcome, Prepared, check_deferred, execute, execute_with, prepare, refreshed, stored_role};
 pub use session::{
-    BATCH_ROWS, CommandTag, HeldMemory, Limits, Memory, Notice, Row, RowSink, SessionInfo, SessionState,
-    forget_deferred, has_deferred,
+    BATCH_ROWS, CommandTag, HeldMemory, Limits, Memory, Notice, Row, RowSink, SessionInfo, SessionState, count_remarks,
+    forget_deferred, forget_remarks, has_deferred,
 };
 
 /// What this crate's own signatures are made of. Who reads and prints values takes the rest from `rockpool-types`.

@@ -146,6 +146,7 @@ pub struct Prepared {
     reads_all: bool,
     /// It calls `nextval`.
     draws_numbers: bool,
+    names_locks: bool,
     /// How many numbers it draws of which sequences, as far as that can be said before it runs.
     sequences: Vec<(Arc<Sequence>, u32)>,
     /// What its plan takes beyond what the statement's length tells.
@@ -248,6 +249,11 @@ impl Prepared {
         self.sequences.iter().map(|(sequence, count)| Wanted::new(sequence, *count, store)).collect()
     }
 
+    /// Whether it says `FOR UPDATE` or the like, at any level.
+    pub fn names_locks(&self) -> bool {
+        self.names_locks
+    }
+
     /// True if running it writes nothing (a sequence may still count).
     pub fn is_read_only(&self) -> bool {
         matches!(self.action, Action::Query(_) | Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..))
@@ -310,12 +316,14 @@ fn prepare_with(
     session: &SessionInfo,
     hints: &[Option<Type>],
 ) -> Result<Prepared> {
+    let names_locks;
     let (params, touched, columns, action, asked, draws_numbers, sequences, plan_bytes) = {
         let runtime = Runtime::new(&catalog, session, &[]);
         let mut binder = Binder::new(&catalog, session, &runtime, statement.source(), hints);
         let (columns, action) = plan_action(statement, &mut binder, &runtime)?;
         let asked = runtime.asked_about_catalog();
         let draws_numbers = binder.draws_numbers;
+        names_locks = binder.names_locks;
         let sequences = if draws_numbers { sequences_of(&action, &runtime) } else { vec![] };
         let (params, touched) = binder.finish();
         (params, touched, columns, action, asked, draws_numbers, sequences, runtime.used_bytes())
@@ -346,6 +354,7 @@ fn prepare_with(
         reads,
         reads_all,
         draws_numbers,
+        names_locks,
         sequences,
         plan_bytes,
     })

@@ -1,17 +1,23 @@
 //! The replicated engine under the database: the one place where the engine's words become the database's.
 
+mod locks;
+
 use std::cell::RefCell;
 
 use rockpool_runtime::{Class, Engine, EngineError, Refusal, RetryReason, Timestamp, TransactionError};
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 
+use rockpool_types::{LockReason, RowLocked, RowStrength};
+
 use super::DbError;
+pub(crate) use locks::Locking;
 
 /// A view of the store and what is to be written over it, for SQL to run in. Dropping it rolls it back.
 pub struct Transaction {
     inner: rockpool_runtime::Transaction,
     /// Each step of a statement asks for the catalog's version: the store is asked once.
     peeked: RefCell<Option<Peeked>>,
+    locks: locks::Locks,
 }
 
 /// The last key that was peeked at, until something is written or rolled back.
@@ -26,7 +32,9 @@ impl Transaction {
     }
 
     pub(super) fn begun(begun: Result<rockpool_runtime::Transaction, EngineError>) -> Result<Transaction, DbError> {
-        begun.map(|inner| Transaction { inner, peeked: RefCell::default() }).map_err(not_begun)
+        begun
+            .map(|inner| Transaction { inner, peeked: RefCell::default(), locks: Default::default() })
+            .map_err(not_begun)
     }
 
     /// Up to when it sees commits.
@@ -35,6 +43,9 @@ impl Transaction {
     }
 
     pub(super) async fn commit(self, engine: &Engine) -> Result<Option<Timestamp>, DbError> {
+        if self.holds_locks() {
+            return Box::pin(self.commit_with_locks(engine)).await;
+        }
         engine.commit(self.inner).await.map_err(database_error)
     }
 
@@ -87,17 +98,20 @@ fn store_error(error: TransactionError) -> StoreError {
     }
 }
 
+fn way(direction: Direction) -> rockpool_runtime::Direction {
+    match direction {
+        Direction::Forward => rockpool_runtime::Direction::Forward,
+        Direction::Backward => rockpool_runtime::Direction::Backward,
+    }
+}
+
 impl Store for Transaction {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.inner.get(key).map_err(store_error)
     }
 
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
-        let direction = match direction {
-            Direction::Forward => rockpool_runtime::Direction::Forward,
-            Direction::Backward => rockpool_runtime::Direction::Backward,
-        };
-        Ok(Box::new(self.inner.scan(start, end, direction).map(|pair| pair.map_err(store_error))))
+        Ok(Box::new(self.inner.scan(start, end, way(direction)).map(|pair| pair.map_err(store_error))))
     }
 
     fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
@@ -118,6 +132,21 @@ impl Store for Transaction {
     fn note(&self, key: &[u8]) -> Result<(), StoreError> {
         self.inner.note_read(key);
         Ok(())
+    }
+
+    fn glance(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        if self.locks.reads_loosely() { self.inner.peek(key).map_err(store_error) } else { self.get(key) }
+    }
+
+    fn glance_scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
+        if !self.locks.reads_loosely() {
+            return self.scan(start, end, direction);
+        }
+        Ok(Box::new(self.inner.peek_scan(start, end, way(direction)).map(|pair| pair.map_err(store_error))))
+    }
+
+    fn lock(&self, key: &[u8], strength: RowStrength, reason: LockReason) -> Result<RowLocked, StoreError> {
+        self.locks.want(key, strength, reason)
     }
 
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {

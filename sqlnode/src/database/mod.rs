@@ -26,6 +26,7 @@ use rockpool_base::Backoff;
 use rockpool_runtime::{Engine, Timestamp};
 use rockpool_sql::Caches;
 
+pub(crate) use engine::Locking;
 pub use engine::Transaction;
 pub use environment::{Environment, SystemEnvironment};
 pub(crate) use error::sql_error;

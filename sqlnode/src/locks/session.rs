@@ -329,6 +329,10 @@ impl AdvisoryLocks for SessionLocks {
         Ok(())
     }
 
+    fn list_rows(&self) -> Result<Vec<rockpool_types::LockedRow>, SqlError> {
+        Handle::current().block_on(self.locks.0.database.locked_rows()).map_err(sql_error)
+    }
+
     fn list(&self) -> Result<Vec<LockRow>, SqlError> {
         Handle::current().block_on(self.locks.list()).map_err(sql_error)
     }

@@ -33,7 +33,7 @@ const SESSION_SHARE: usize = 2;
 /// answer, but shall not wait for ever for what it does.
 const SYNC_WAIT: Duration = Duration::from_millis(50);
 /// How long a block may go on while the node stops.
-const STOPPING_GRACE: Duration = Duration::from_secs(3);
+pub(super) const STOPPING_GRACE: Duration = Duration::from_secs(3);
 
 pub(super) struct Connection {
     pub(super) stream: Box<dyn Stream>,
@@ -55,6 +55,8 @@ pub(super) struct Connection {
     pub(super) last_commit: rockpool_runtime::Timestamp,
     /// Rows that come from the client.
     pub(super) copying: Option<CopyIn>,
+    /// The store's transaction was begun for the statement at hand.
+    pub(super) just_begun: bool,
     /// The timeout of the statement at hand.
     watch: Option<Watch>,
     /// How much had gathered when that began.
@@ -100,6 +102,7 @@ pub(super) async fn serve(logged_in: LoggedIn, shared: &Arc<PgShared>) -> Ended 
         touched_at_begin: 0,
         last_commit: Default::default(),
         copying: None,
+        just_begun: false,
         watch: None,
         said_before: 0,
     };
@@ -224,7 +227,8 @@ impl Connection {
                 return Ok(Some(Input::Began(statement_error(begun)?)));
             }
             Output::Prepare { statement, hints } => {
-                return Ok(Some(Input::Prepared(self.prepare(&statement, &hints))));
+                let prepared = self.catch_up().await.and_then(|()| self.prepare(&statement, &hints));
+                return Ok(Some(Input::Prepared(prepared)));
             }
             Output::Run => return Ok(Some(Input::Ran(self.run().await?))),
             Output::Fetch { rows, formats, describe } => {
@@ -261,25 +265,34 @@ impl Connection {
                 return Ok(Some(Input::Committed(committed)));
             }
             Output::Rollback => {
+                self.transaction.iter_mut().for_each(|it| it.forget_lock_marks(None, false));
+                self.free_rows().await;
                 (self.transaction, self.copying) = (None, None);
                 self.locks.transaction_ended().await;
             }
             Output::BlockFailed => {
                 self.copying = None;
+                self.free_rows().await;
                 self.locks.block_failed().await;
             }
             Output::Mark(name) => {
                 let marked = self.transaction.as_mut().map(|transaction| transaction.savepoint());
+                self.transaction.iter_mut().for_each(|it| it.mark_locks(&name));
                 self.locks.mark(&name);
                 return Ok(Some(Input::Marked(marked.ok_or_else(|| SqlError::internal("no transaction was begun")))));
             }
             Output::RollbackTo(name, writes) => {
                 if let Some(transaction) = &mut self.transaction {
                     transaction.rollback_to(writes);
+                    transaction.forget_lock_marks(Some(&name), true);
                 }
+                self.free_rows().await;
                 self.locks.roll_back_to(&name).await;
             }
-            Output::Release(name) => self.locks.forget_mark(&name),
+            Output::Release(name) => {
+                self.transaction.iter_mut().for_each(|it| it.forget_lock_marks(Some(&name), false));
+                self.locks.forget_mark(&name);
+            }
             Output::Unlock => self.locks.unlock_all().await,
             Output::Close(why) => return Err(why.map_or(Ended::Closed, |why| Ended::Refused(*why))),
         }
@@ -310,6 +323,7 @@ impl Connection {
 
     /// Arms the switch of the statement that begins, and its timeout.
     fn start(&mut self, timeout: Option<Duration>) {
+        self.just_begun = false;
         self.said_before = self.output.buffer.len();
         self.session.info_mut().limits.cancel = Some(self.registered.slot.arm());
         self.watch = timeout.into_iter().chain(self.open.standing.quota.statement_time).min().map(|limit| {

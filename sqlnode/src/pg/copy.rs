@@ -77,7 +77,11 @@ impl Connection {
 
     /// Copies rows to the client.
     pub(super) async fn copy_out(&mut self, copy: &CopyStatement) -> Result<CommandTag, Failed> {
+        self.catch_up().await?;
         let prepared = self.prepare_part(&copy.select_sql())?;
+        if prepared.names_locks() {
+            return Err(SqlError::unsupported("FOR UPDATE or FOR SHARE in COPY").into());
+        }
         self.output.copy_begins(b'H', format_of(copy), prepared.columns().map_or(0, <[Column]>::len));
         let tag = self.with_numbers(|connection, numbers| connection.copy_rows(copy, &prepared, numbers)).await?;
         self.output.copy_done();

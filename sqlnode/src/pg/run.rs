@@ -1,8 +1,10 @@
 //! What a session asks the store for: to begin, run, commit.
 //!
-//! Only begin and commit wait for the network; the statement itself is synchronous code on this thread, and its rows go to
+//! Only begin, locks and commit wait for the network; the statement itself is synchronous code on this thread, and its rows go to
 //! the socket from there, so a slow client slows its own statement only. Numbers of sequences are taken before, or between
 //! two runs of a statement that wanted more.
+
+mod row_locks;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -68,7 +70,7 @@ impl Connection {
     /// Runs the statement at hand in the store's transaction.
     pub(super) async fn run(&mut self) -> Result<Ran, Ended> {
         let mut left = false;
-        let ran = self.with_numbers(|connection, numbers| connection.execute(numbers, &mut left)).await;
+        let ran = self.run_locking(&mut left).await;
         let (done, kept, memory) = match ran {
             Ok((tag, kept, memory)) => (Ok(tag), kept, memory),
             Err(Failed::Statement(error)) => (Err(error), Kept::Nothing, HeldMemory::default()),
@@ -77,6 +79,7 @@ impl Connection {
         // A block that begins by taking a lock means to see what the holder before it has done.
         let only_locked = done.is_ok()
             && self.locks.attempt_took()
+            && !self.transaction.as_ref().is_some_and(Transaction::holds_locks)
             && self.transaction.as_ref().is_some_and(|transaction| transaction.touched() == self.touched_at_begin);
         if only_locked {
             self.transaction = None;
@@ -102,6 +105,7 @@ impl Connection {
             });
         }
         self.touched_at_begin = begun.touched();
+        self.just_begun = true;
         self.transaction = Some(begun);
         Ok(())
     }
@@ -223,6 +227,7 @@ impl Connection {
             }
             let (mut waiting, mut rows) = (Outbox::default(), Vec::new());
             let names = prepared.names(info);
+            let may_lock = prepared.names_locks() || (store.locks_changes() && !prepared.is_read_only());
             let mut sink = WireSink {
                 columns,
                 formats: run.formats,
@@ -230,6 +235,8 @@ impl Connection {
                 output: if run.rows == RowsTo::Client { &mut *output } else { &mut waiting },
                 to: match run.rows {
                     RowsTo::Client if run.tentative => To::Nowhere,
+                    // Its rows count only once it has its locks.
+                    RowsTo::Client if may_lock => To::Portal { bytes_max: usize::MAX },
                     RowsTo::Client => To::Stream(stream),
                     RowsTo::Portal { bytes_max } => To::Portal { bytes_max },
                     RowsTo::Cursor { bytes_max } => To::Cursor { rows: &mut rows, bytes_left: bytes_max },

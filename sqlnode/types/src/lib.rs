@@ -36,5 +36,5 @@ pub use datum::{
     is_immutable_cast, name_parts, quote_identifier, time_zone_of_offset, time_zone_setting,
 };
 pub use error::{Class, ErrorFields, Result, SqlError, SqlState};
-pub use locks::{AdvisoryLocks, LockKey, LockMode, LockRow, LockScope};
-pub use store::{Direction, Pair, Savepoint, Scan, Store, StoreError};
+pub use locks::{AdvisoryLocks, LockKey, LockMode, LockRow, LockScope, LockedRow};
+pub use store::{Direction, LockReason, Pair, RowLocked, RowStrength, Savepoint, Scan, Store, StoreError};

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::error::Result;
+use crate::store::RowStrength;
 
 /// What is locked: a number, or two, which are never the same lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,6 +67,19 @@ pub struct LockRow {
     pub waits_since_us: Option<i64>,
 }
 
+/// The lock of a row, held or waited for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LockedRow {
+    /// As much of its key as says the table.
+    pub key_prefix: Vec<u8>,
+    /// Whom it keeps out.
+    pub strength: RowStrength,
+    /// The process number of the session, at its node.
+    pub pid: i32,
+    /// Since when it is waited for, microseconds since the Unix epoch; nothing if it is held.
+    pub waits_since_us: Option<i64>,
+}
+
 /// A session's locks. Everything here may block, and is called while a statement runs.
 pub trait AdvisoryLocks: fmt::Debug + Send + Sync {
     /// Takes a lock; false if others have it and `wait` is not set.
@@ -76,4 +90,6 @@ pub trait AdvisoryLocks: fmt::Debug + Send + Sync {
     fn release_all(&self) -> Result<()>;
     /// All locks, of whatever session on whatever node.
     fn list(&self) -> Result<Vec<LockRow>>;
+    /// The locks of rows, which `pg_locks` shows beside them.
+    fn list_rows(&self) -> Result<Vec<LockedRow>>;
 }

@@ -42,6 +42,47 @@ pub enum StoreError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Savepoint(pub usize);
 
+/// Whom the lock of a row keeps out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowStrength {
+    /// Of a unique value that is about to be taken: those who would take it too.
+    Claim,
+    /// `FOR KEY SHARE`
+    KeyShare,
+    /// `FOR SHARE`
+    Share,
+    /// `FOR NO KEY UPDATE`
+    NoKeyUpdate,
+    /// `FOR UPDATE`
+    Update,
+}
+
+/// Why a row is to be locked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockReason {
+    /// The query says so.
+    Wait,
+    /// The query says so, with `NOWAIT`.
+    NoWait,
+    /// The query says so, with `SKIP LOCKED`.
+    SkipLocked,
+    /// It is about to be changed.
+    Change,
+    /// A unique or foreign key depends on it.
+    Constraint,
+}
+
+/// What a statement may assume of a row that it wants locked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowLocked {
+    /// It is locked, and as the statement sees it.
+    Yes,
+    /// It is not locked: if anything depends on it, it has to count as read.
+    No,
+    /// Somebody else has it, and it is to be passed over.
+    Skipped,
+}
+
 /// One transaction's view and write set.
 pub trait Store {
     /// The value of `key`, if there is one.
@@ -64,6 +105,22 @@ pub trait Store {
     /// Counts `key` as read without reading it.
     fn note(&self, key: &[u8]) -> Result<(), StoreError> {
         self.get(key).map(drop)
+    }
+
+    /// As [`Store::get`], for what a query finds: under READ COMMITTED that does not count as read.
+    fn glance(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.get(key)
+    }
+
+    /// As [`Store::scan`], for what a query finds.
+    fn glance_scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
+        self.scan(start, end, direction)
+    }
+
+    /// Notes that `key` is to be locked. It never waits: whoever hands the store in takes the locks after the statement, and
+    /// runs it again if what was answered here turns out wrong.
+    fn lock(&self, _key: &[u8], _strength: RowStrength, _reason: LockReason) -> Result<RowLocked, StoreError> {
+        Ok(RowLocked::No)
     }
 
     /// Writes a pair into the write set.

@@ -129,7 +129,7 @@ impl Group {
         match verdict {
             // Through the log: locks come and go, and no copy of the request may commit after a no.
             Verdict::Admitted if !leader.locks.admits(leader.term(), origin.node, origin.boot, &commit) => {
-                Ok(self.end_transaction(origin, commit.txn, commit.read_timestamp, Ask::Commit))
+                self.end_transaction(origin, commit.txn, commit.read_timestamp, Ask::Commit)
             }
             Verdict::Admitted => {
                 let wall_ms = self.clocks.now_ms(context.now);

@@ -75,6 +75,9 @@ impl Group {
     /// Answers what can be answered, as the leader and at the desk.
     pub(super) fn answer_lock_calls(&mut self, context: &mut Context<'_>) {
         for (owner, answer) in self.due_lock_answers() {
+            if owner.node != self.node && answer.index > LogIndex(0) {
+                self.replica.tell_commit(owner.node);
+            }
             self.send_about_locks(context, owner.node, owner.boot, LockBody::Answer(answer));
         }
         while let Some((request, outcome)) = self.desk.next_reply(self.applied_index()) {

@@ -20,6 +20,7 @@ pub use fingerprint::{Fingerprint, fingerprint};
 pub(crate) use lookup::{Found, Lookup};
 pub use mvcc::{MvccScan, MvccView};
 pub(crate) use outcome::Outcome;
+pub(crate) use since::{Written, WrittenSince};
 pub use task::{ApplyDone, ApplyTask};
 pub(crate) use task::{Done, put_meta};
 pub(crate) use transfer::{ChunkPairs, ChunkRead, SnapshotSource, clear_leftovers};

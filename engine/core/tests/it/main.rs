@@ -6,4 +6,5 @@ mod chaos;
 mod common;
 mod leadership;
 mod leases;
+mod locks;
 mod scripts;

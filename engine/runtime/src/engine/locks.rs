@@ -72,14 +72,12 @@ impl Engine {
 
     /// The same up to a timestamp that [`Engine::lock`] named.
     pub async fn advance_to(&self, transaction: &mut Transaction, at: Timestamp) -> Result<(), EngineError> {
-        let store = self.shared.store.lock().clone().ok_or(EngineError::ShuttingDown)?;
-        let view = store.view().map_err(|error| self.store_failed(&error))?;
-        let newer = Transaction::new(view, self.shared.group, at).map_err(|error| self.not_begun(error))?;
+        let newer = self.transaction_at(at)?;
         self.move_on(transaction, newer).await
     }
 
     async fn move_on(&self, transaction: &mut Transaction, newer: Transaction) -> Result<(), EngineError> {
-        let (group, since, until) = (self.shared.group, transaction.view_timestamp(), newer.view_timestamp());
+        let (group, since, until) = (self.shared.group, transaction.read_timestamp(), newer.read_timestamp());
         let mut written = None;
         if since < until
             && !transaction.advances_cheaply()

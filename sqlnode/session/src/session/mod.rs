@@ -343,6 +343,21 @@ impl SqlSession {
         self.block.remark(SqlState::WARNING, message);
     }
 
+    /// Whether the statement at hand is a transaction by itself.
+    pub fn is_alone(&self) -> bool {
+        self.work.as_ref().is_some_and(|work| work.alone)
+    }
+
+    /// Whether the statement at hand has lost against another transaction before.
+    pub fn is_repeated(&self) -> bool {
+        self.work.as_ref().is_some_and(|work| !work.attempts.is_first())
+    }
+
+    /// Whether the transaction is READ COMMITTED.
+    pub fn reads_committed(&self) -> bool {
+        self.block.reads_committed()
+    }
+
     /// Where the session stands.
     pub fn phase(&self) -> Phase {
         self.block.phase()

@@ -16,6 +16,7 @@ mod call;
 mod dml;
 mod expr;
 mod from;
+mod lock;
 mod nested;
 mod query;
 mod referrers;
@@ -123,6 +124,8 @@ pub(crate) struct Binder<'a> {
     touched: Vec<Touched>,
     /// `nextval` was called, at any level.
     pub(crate) draws_numbers: bool,
+    /// `FOR UPDATE` or its like was said, at any level.
+    pub(crate) names_locks: bool,
 }
 
 enum Aggregates {
@@ -172,6 +175,7 @@ impl<'a> Binder<'a> {
             set_functions: SetFunctions::Refused("this clause"),
             touched: vec![],
             draws_numbers: false,
+            names_locks: false,
         }
     }
 

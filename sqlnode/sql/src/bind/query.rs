@@ -11,6 +11,9 @@ use super::{Aggregates, Around, Binder, BoundQuery, CTES_BOUND_MAX, Cte, OutputC
 use crate::name::fold;
 use crate::plan::{Bounds, Expr, JoinKind, Plan, Position, Recursion, SetOperation, SharedQuery, SortKey};
 
+/// `FOR UPDATE` and its like in one query: each makes its plan deeper.
+const LOCK_CLAUSES_MAX: usize = 4;
+
 /// Types of columns of which nothing is expected.
 static UNTYPED: [Type; super::select::OUTPUT_COLUMNS_MAX] =
     [const { Type::Unknown }; super::select::OUTPUT_COLUMNS_MAX];
@@ -92,13 +95,22 @@ impl Binder<'_> {
         if let Some(lock) = query.locks.first()
             && !matches!(query.body.as_ref(), SetExpr::Select(_))
         {
-            return Err(SqlError::unsupported(format!("{lock} with UNION, INTERSECT, EXCEPT or VALUES")));
+            return Err(SqlError::unsupported(format!(
+                "FOR {} with UNION, INTERSECT, EXCEPT or VALUES",
+                lock.lock_type
+            )));
         }
         let bound = self.bind_body(&query.body, order, expected)?;
         let BoundSelect { mut plan, columns, order } = bound;
         if !order.is_empty() {
             plan = Plan::Sort { input: Box::new(plan), keys: order, top: None };
         }
+        if query.locks.len() > LOCK_CLAUSES_MAX {
+            let message = format!("a query may have at most {LOCK_CLAUSES_MAX} locking clauses");
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+        }
+        self.names_locks |= !query.locks.is_empty();
+        plan = query.locks.iter().try_fold(plan, super::lock::lock_rows)?;
         if let Some(bounds) = self.bind_bounds(query)? {
             plan = Plan::Limit { input: Box::new(plan), bounds };
         }

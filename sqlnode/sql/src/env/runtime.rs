@@ -120,7 +120,10 @@ impl<'a> Runtime<'a> {
             ctes: RefCell::default(),
             work: RefCell::default(),
             doubles: RefCell::default(),
-            row_ids: Cell::new(session.statement_time_us.saturating_mul(4096).max(1)),
+            // Sessions that insert in the same microsecond shall not meet at their commits.
+            row_ids: Cell::new(
+                session.statement_time_us.saturating_mul(4096).max(1) | i64::from(session.backend_pid & 4095),
+            ),
         }
     }
 

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use rockpool_types::{Result, SqlError, SqlState, Store, Value};
+use rockpool_types::{LockReason, Result, RowStrength, SqlError, SqlState, Store, Value};
 
 use super::deferred;
 use super::eval::{Env, eval, holds};
 use super::foreign::{ForeignChecks, Removed};
+use super::lock::{changes_keys, lock_for_change};
 use super::{Context, Runtime, collect};
 use crate::catalog::{Table, decode_stored, encode_stored, entry_key, index_prefix, key_suffix, primary_key};
 use crate::plan::{ConflictAction, Delete, Expr, Insert, OnConflict, OutputColumn, RowChecks, Update};
@@ -91,15 +92,22 @@ fn find_conflict(
             continue;
         }
         let (key, exclusive) = entry_key(table, index, row, &suffix)?;
-        if exclusive && let Some(found) = ctx.store.get(&key)? {
+        if exclusive && let Some(found) = ctx.store.glance(&key)? {
             return Ok(Some((at, if at == 0 { suffix } else { found })));
         }
     }
     Ok(None)
 }
 
-/// Writes a row and its index entries; it must conflict with none.
-fn put_row(store: &mut dyn Store, table: &Table, checks: &RowChecks, row: &Row, runtime: &Runtime<'_>) -> Result<()> {
+/// Writes a row and its index entries; it must conflict with none. With a reason, its unique values are claimed.
+fn put_row(
+    store: &mut dyn Store,
+    table: &Table,
+    checks: &RowChecks,
+    row: &Row,
+    claim: Option<LockReason>,
+    runtime: &Runtime<'_>,
+) -> Result<()> {
     let suffix = key_suffix(table, row)?;
     for (at, index) in table.indexes.iter().enumerate() {
         let ctx = Context::new(&*store, runtime);
@@ -107,6 +115,9 @@ fn put_row(store: &mut dyn Store, table: &Table, checks: &RowChecks, row: &Row, 
             continue;
         }
         let (key, exclusive) = entry_key(table, index, row, &suffix)?;
+        if let Some(reason) = claim.filter(|_| exclusive && (at > 0 || table.has_primary_key())) {
+            ctx.store.lock(&key, RowStrength::Claim, reason)?;
+        }
         if exclusive && ctx.store.get(&key)?.is_some() {
             return Err(duplicate(table, at, row, &ctx));
         }
@@ -143,8 +154,10 @@ pub(super) fn replace_row(
     runtime: &Runtime<'_>,
 ) -> Result<()> {
     check_row(table, checks, new, &Context::new(&*store, runtime))?;
+    let rekeyed = changes_keys(table, old, new);
+    lock_for_change(store, &primary_key(table, old)?, rekeyed)?;
     remove_row(store, table, old)?;
-    put_row(store, table, checks, new, runtime)
+    put_row(store, table, checks, new, rekeyed.then_some(LockReason::Constraint), runtime)
 }
 
 /// Collects what RETURNING says and hands it on in batches.
@@ -224,7 +237,8 @@ pub(crate) fn run_insert(
             }
         };
         let Some(row) = stored else { continue };
-        put_row(store, table, &insert.checks, &row, runtime)?;
+        let reason = if insert.conflict.is_some() { LockReason::Change } else { LockReason::Constraint };
+        put_row(store, table, &insert.checks, &row, Some(reason), runtime)?;
         if insert.conflict.is_some() {
             touched.insert(primary_key(table, &row)?);
         }
@@ -271,6 +285,7 @@ fn resolve_conflict(
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
             .with_hint("Ensure that no rows proposed for insertion have duplicate constrained values."));
     }
+    lock_for_change(store, &key, false)?;
     let bytes = store.get(&key)?.ok_or_else(|| SqlError::corrupted("an index entry has no row"))?;
     let old = decode_stored(table, &bytes)?;
     let mut both = old.clone();
@@ -287,10 +302,8 @@ fn resolve_conflict(
         for assignment in assignments {
             new[assignment.column] = eval(&assignment.value, env, &ctx)?;
         }
-        check_row(table, &insert.checks, &new, &ctx)?;
     }
-    remove_row(store, table, &old)?;
-    put_row(store, table, &insert.checks, &new, runtime)?;
+    replace_row(store, table, &insert.checks, &old, &new, runtime)?;
     touched.insert(primary_key(table, &new)?);
     foreign.changed(table, old, &new, runtime.catalog);
     Ok(Some(new))
@@ -311,13 +324,19 @@ pub(crate) fn run_update(
         let mut seen = BTreeSet::new();
         for row in collect(&update.source, None, &ctx)? {
             // A row joined with several others is changed once.
-            if !seen.insert(primary_key(table, &row)?) {
+            let key = primary_key(table, &row)?;
+            if seen.contains(&key) {
                 continue;
             }
+            lock_for_change(ctx.store, &key, false)?;
             let mut new = row.clone();
             for assignment in &update.assignments {
                 new[assignment.column] = eval(&assignment.value, Env::new(&row, None), &ctx)?;
             }
+            if changes_keys(table, &row, &new) {
+                lock_for_change(ctx.store, &key, true)?;
+            }
+            seen.insert(key);
             check_row(table, &update.checks, &new[..width].to_vec(), &ctx)?;
             returned.add(&new, &ctx)?;
             ctx.runtime.hold(&new)?;
@@ -331,7 +350,8 @@ pub(crate) fn run_update(
     let count = changes.len() as u64;
     for (old, new) in changes {
         let stored = new[..width].to_vec();
-        put_row(store, table, &update.checks, &stored, runtime)?;
+        let claim = changes_keys(table, &old, &stored).then_some(LockReason::Constraint);
+        put_row(store, table, &update.checks, &stored, claim, runtime)?;
         foreign.changed(table, old, &stored, runtime.catalog);
     }
     foreign.run(store, runtime)?;
@@ -353,7 +373,9 @@ pub(crate) fn run_delete(
         let ctx = Context::new(&*store, runtime);
         let mut seen = BTreeSet::new();
         for row in collect(&delete.source, None, &ctx)? {
-            if seen.insert(primary_key(table, &row)?) {
+            let key = primary_key(table, &row)?;
+            lock_for_change(ctx.store, &key, true)?;
+            if seen.insert(key) {
                 returned.add(&row, &ctx)?;
                 removed.push(row[..width].to_vec());
             }

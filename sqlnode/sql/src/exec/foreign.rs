@@ -8,10 +8,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use rockpool_types::codec::{KeyOrder, encode_key, prefix_end};
-use rockpool_types::{Direction, Result, SqlError, SqlState, Store, Type, Value};
+use rockpool_types::{Direction, LockReason, Result, RowLocked, RowStrength, SqlError, SqlState, Store, Type, Value};
 
 use super::change::{remove_row, replace_row, show_key};
 use super::deferred;
+use super::lock::lock_for_change;
 use super::{Context, Runtime};
 use crate::catalog::{Catalog, ForeignKey, ReferentialAction, Table, decode_stored, index_prefix, primary_key};
 use crate::plan::Referrers;
@@ -137,6 +138,7 @@ impl<'a> ForeignChecks<'a> {
             }
             (ReferentialAction::Cascade, None) => {
                 for row in rows {
+                    lock_for_change(store, &primary_key(child, &row)?, true)?;
                     remove_row(store, child, &row)?;
                     self.removed.push_back(Removed { table: child.id, old: row, new: None });
                 }
@@ -232,7 +234,17 @@ pub(super) fn find_parent(parent: &Table, columns: &[usize], values: &[Value], c
         let Some(value) = same_type(&values[at], &parent.columns[*column].ty) else { return Ok(false) };
         encode_key(&value, KeyOrder::ASCENDING, &mut key)?;
     }
-    Ok(ctx.store.get(&key)?.is_some())
+    let Some(found) = ctx.store.glance(&key)? else {
+        ctx.store.note(&key)?;
+        return Ok(false);
+    };
+    // A lock lets the parent's other columns change, which having read it does not.
+    let place = (!index.primary).then(|| [index_prefix(parent.id, parent.primary().id), found].concat());
+    if ctx.store.lock(place.as_ref().unwrap_or(&key), RowStrength::KeyShare, LockReason::Constraint)? != RowLocked::Yes
+    {
+        ctx.store.note(&key)?;
+    }
+    Ok(true)
 }
 
 /// A referring integer may be narrower or wider than the one referred to; keys are stored by type. Nothing, if the value

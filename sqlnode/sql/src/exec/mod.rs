@@ -11,6 +11,7 @@ mod eval;
 mod foreign;
 mod join;
 mod kept;
+mod lock;
 mod operators;
 mod preimage;
 mod recursive;
@@ -92,6 +93,12 @@ pub(super) fn open<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Co
         Plan::Kept(kept) => kept::open_kept(kept, frame, ctx),
         Plan::Aggregate { input, groups, aggregates } => {
             aggregate::open_aggregate(input, groups, aggregates, frame, ctx)
+        }
+        Plan::Lock { input, tables, strength, reason } => {
+            let locked = move |row: Row| {
+                Ok(lock::lock_sources(tables, *strength, *reason, Env::new(&row, frame), ctx)?.then_some(row))
+            };
+            Ok(Box::new(open(input, frame, ctx)?.filter_map(move |row| row.and_then(locked).transpose())))
         }
         Plan::Distinct { input, keys } => operators::open_distinct(input, keys, frame, ctx),
         Plan::Sort { input, keys, top } => operators::open_sort(input, keys, top.as_ref(), frame, ctx),

@@ -53,13 +53,13 @@ fn read<'a>(scan: &'a Scan, index: usize, span: Span, ctx: &'a Context<'a>) -> R
     let fetch = move |suffix: &[u8]| -> Result<Vec<u8>> {
         let mut key = index_prefix(scan.table.id, scan.table.primary().id);
         key.extend(suffix);
-        ctx.store.get(&key)?.ok_or_else(|| {
+        ctx.store.glance(&key)?.ok_or_else(|| {
             let index = &scan.table.indexes[index].name;
             SqlError::corrupted(format!("an entry of index \"{index}\" has no row"))
         })
     };
     if span.single {
-        let found = ctx.store.get(&span.start)?;
+        let found = ctx.store.glance(&span.start)?;
         let row = match found {
             None => None,
             Some(bytes) if index == 0 => Some(decode(&bytes)),
@@ -67,7 +67,7 @@ fn read<'a>(scan: &'a Scan, index: usize, span: Span, ctx: &'a Context<'a>) -> R
         };
         return Ok(Box::new(row.into_iter()));
     }
-    let pairs = ctx.store.scan(&span.start, &span.end, scan.direction)?;
+    let pairs = ctx.store.glance_scan(&span.start, &span.end, scan.direction)?;
     Ok(Box::new(pairs.map(move |pair| {
         let (_, value) = pair?;
         match index {

@@ -242,7 +242,10 @@ fn estimate(plan: &Plan) -> f64 {
         Plan::Kept(kept) if kept.keys.is_empty() => estimate(&kept.input),
         Plan::Kept(kept) => estimate(&kept.input).min(10.0),
         Plan::Filter { input, conditions } => estimate(input) * 0.5f64.powi(conditions.len().min(8) as i32),
-        Plan::Project { input, .. } | Plan::Sort { input, .. } | Plan::Distinct { input, .. } => estimate(input),
+        Plan::Project { input, .. }
+        | Plan::Sort { input, .. }
+        | Plan::Distinct { input, .. }
+        | Plan::Lock { input, .. } => estimate(input),
         Plan::Join(join) => {
             let (left, right) = (estimate(&join.left), estimate(&join.right));
             // A hash join holds its conditions as keys.

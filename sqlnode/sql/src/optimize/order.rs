@@ -32,7 +32,7 @@ fn rewrite(mut plan: Plan, limited: bool) -> Plan {
         }
         Plan::SetOperation { .. } | Plan::Recursive { .. } => plan,
         _ => {
-            let through = limited && matches!(plan, Plan::Project { .. });
+            let through = limited && matches!(plan, Plan::Project { .. } | Plan::Lock { .. });
             for input in plan.inputs_mut() {
                 let taken = std::mem::replace(input, Plan::unit());
                 *input = rewrite(taken, through);

@@ -42,6 +42,10 @@ fn push(plan: Plan, conditions: Vec<Expr>) -> Plan {
             let (movable, fixed) = split(conditions, |condition| !condition.is_volatile());
             Plan::Sort { input: Box::new(push(*input, movable)), keys, top: None }.filter(fixed)
         }
+        Plan::Lock { input, tables, strength, reason } => {
+            let (movable, fixed) = split(conditions, |condition| !condition.is_volatile());
+            Plan::Lock { input: Box::new(push(*input, movable)), tables, strength, reason }.filter(fixed)
+        }
         Plan::Distinct { input, keys } => {
             let is_key =
                 |id: &ColumnId| keys.iter().any(|key| matches!(key, Expr::Column { id: key, .. } if key == id));

@@ -31,6 +31,7 @@ use fault::{near, syntax_error};
 pub use kind::{Discard, Isolation, RoleAction, RoleSetting, RoleStatement, SetValue, StatementKind};
 pub(crate) use own::{AlterSequence, SequenceChange, Tree};
 pub(crate) use rewrite::Overriding;
+pub(crate) use rewrite::WEAKER_LOCK;
 use rewrite::{Asides, rewrite};
 use rockpool_types::{Result, SqlError, SqlState};
 

@@ -13,6 +13,9 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Whitespace};
 use super::dialect::Language;
 use super::{PARSE_DEPTH_MAX, Source, fault};
 
+/// Stands for `NO KEY` or `KEY` among the tables of a locking clause. No statement can spell it.
+pub(crate) const WEAKER_LOCK: &str = "\0";
+
 /// What stands beside the syntax tree.
 #[derive(Debug, Default)]
 pub(crate) struct Asides {
@@ -200,6 +203,26 @@ impl Rewriter<'_> {
         self.out.push(TokenWithSpan { token, span: self.tokens[at].span });
     }
 
+    /// From FOR to the tables of a locking clause. The parser knows two strengths and one name behind OF, and keeps no place
+    /// to hang an aside on: so the parts of that name are the tables, and [`WEAKER_LOCK`].
+    fn lock(&mut self, at: usize, strength: usize) -> usize {
+        self.keep(at..at + 1);
+        self.keep(strength..strength + 1);
+        let (mut next, mut before) = (strength + 1, Token::make_keyword("OF"));
+        if strength > at + 1 {
+            self.write_token(std::mem::replace(&mut before, Token::Period), strength);
+            self.write_token(Token::make_word(WEAKER_LOCK, Some('"')), strength);
+        }
+        let mut more = self.keyword(next) == Keyword::OF;
+        while more && self.is_word(next + 1) {
+            self.write_token(std::mem::replace(&mut before, Token::Period), next);
+            self.keep(next + 1..next + 2);
+            next += 2;
+            more = self.is(next, &Token::Comma);
+        }
+        next
+    }
+
     /// Takes or changes what stands here; answers where to go on.
     fn step(&mut self, at: usize) -> Result<usize> {
         match &self.tokens[at].token {
@@ -266,22 +289,10 @@ impl Rewriter<'_> {
                 self.keep(at..at + 2);
                 return Ok(Some(at + 3));
             }
-            K::FOR if self.keywords(at + 1, &[K::NO, K::KEY, K::UPDATE]) => {
-                self.keep(at..at + 1);
-                return Ok(Some(at + 3));
-            }
-            K::FOR if self.keywords(at + 1, &[K::KEY, K::SHARE]) => {
-                self.keep(at..at + 1);
-                return Ok(Some(at + 2));
-            }
-            // Nothing is locked, so it is all one which of the tables are meant.
-            K::OF if at > 1 && matches!(self.keyword(at - 1), K::UPDATE | K::SHARE) && self.is_word(at + 1) => {
-                self.keep(at..at + 2);
-                let mut next = at + 2;
-                while self.is(next, &Token::Comma) && self.is_word(next + 1) {
-                    next += 2;
-                }
-                return Ok(Some(next));
+            K::FOR if self.keywords(at + 1, &[K::NO, K::KEY, K::UPDATE]) => return Ok(Some(self.lock(at, at + 3))),
+            K::FOR if self.keywords(at + 1, &[K::KEY, K::SHARE]) => return Ok(Some(self.lock(at, at + 2))),
+            K::FOR if matches!(self.keyword(at + 1), K::UPDATE | K::SHARE) && self.keyword(at + 2) == K::OF => {
+                return Ok(Some(self.lock(at, at + 1)));
             }
             K::TABLE if self.is_word(at + 1) && self.is_query(at) => {
                 self.write(&["SELECT"], at);

@@ -151,6 +151,7 @@ fn show(plan: &Plan, depth: usize, names: &Names, shown: &mut Shown) {
                 false => format!("Aggregate: {} by {}", calls.join(", "), by.join(", ")),
             }
         }
+        Plan::Lock { .. } => "LockRows".to_string(),
         Plan::Distinct { keys, .. } => format!("Distinct: {}", list(keys, names, ", ")),
         Plan::Sort { keys, top, .. } => {
             let keys: Vec<String> = keys.iter().map(|key| show_key(key, names)).collect();

@@ -33,7 +33,7 @@ pub(crate) use resolve::{OnceNumbers, resolve, resolve_over};
 pub(crate) use stored::{load, load_tree, store};
 
 use rockpool_types::func::Resolved;
-use rockpool_types::{Direction, Type};
+use rockpool_types::{Direction, LockReason, RowStrength, Type};
 
 use crate::catalog::Table;
 use crate::system::SystemTable;
@@ -80,6 +80,13 @@ pub(crate) enum Plan {
         input: Box<Plan>,
         keys: Vec<SortKey>,
         top: Option<Bounds>,
+    },
+    /// Locks the stored rows that each of its rows was made of.
+    Lock {
+        input: Box<Plan>,
+        tables: Vec<LockedTable>,
+        strength: RowStrength,
+        reason: LockReason,
     },
     Limit {
         input: Box<Plan>,
@@ -151,6 +158,15 @@ pub(crate) struct Kept {
     pub(crate) probes: Vec<Expr>,
     /// Over the rows and those around.
     pub(crate) conditions: Vec<Expr>,
+}
+
+/// A table whose rows are locked.
+#[derive(Clone, Debug)]
+pub(crate) struct LockedTable {
+    pub(crate) table: Arc<Table>,
+    pub(crate) alias: String,
+    /// The columns of its primary index.
+    pub(crate) key: Vec<Expr>,
 }
 
 /// Reads a stored table.
@@ -278,6 +294,7 @@ impl Plan {
             }
             Plan::Filter { input, .. }
             | Plan::Distinct { input, .. }
+            | Plan::Lock { input, .. }
             | Plan::Sort { input, .. }
             | Plan::Limit { input, .. } => input.columns(),
             Plan::Project { columns, .. } => columns.iter().map(|(id, _)| *id).collect(),
@@ -305,6 +322,7 @@ impl Plan {
             | Plan::Project { input, .. }
             | Plan::Aggregate { input, .. }
             | Plan::Distinct { input, .. }
+            | Plan::Lock { input, .. }
             | Plan::Sort { input, .. }
             | Plan::Limit { input, .. } => vec![input],
             Plan::Join(join) => vec![&join.left, &join.right],
@@ -326,6 +344,7 @@ impl Plan {
             | Plan::Project { input, .. }
             | Plan::Aggregate { input, .. }
             | Plan::Distinct { input, .. }
+            | Plan::Lock { input, .. }
             | Plan::Sort { input, .. }
             | Plan::Limit { input, .. } => vec![input],
             Plan::Join(join) => {
@@ -362,6 +381,7 @@ impl Plan {
                 groups.iter().map(|(_, expr)| expr).chain(calls).collect()
             }
             Plan::Distinct { keys, .. } => keys.iter().collect(),
+            Plan::Lock { tables, .. } => tables.iter().flat_map(|table| &table.key).collect(),
             Plan::Sort { keys, top, .. } => {
                 keys.iter().map(|key| &key.expr).chain(top.iter().flat_map(Bounds::exprs)).collect()
             }
@@ -399,6 +419,7 @@ impl Plan {
                 groups.iter_mut().map(|(_, expr)| expr).chain(calls).collect()
             }
             Plan::Distinct { keys, .. } => keys.iter_mut().collect(),
+            Plan::Lock { tables, .. } => tables.iter_mut().flat_map(|table| &mut table.key).collect(),
             Plan::Sort { keys, top, .. } => {
                 let bounds = top.iter_mut().flat_map(|bounds| bounds.limit.iter_mut().chain(&mut bounds.offset));
                 keys.iter_mut().map(|key| &mut key.expr).chain(bounds).collect()

@@ -136,6 +136,10 @@ impl Resolver<'_> {
                 }
                 Ok(())
             }
+            Plan::Lock { input, tables, .. } => {
+                self.plan(input)?;
+                self.exprs(tables.iter_mut().flat_map(|table| &mut table.key), &input.columns())
+            }
             Plan::Distinct { input, keys } => {
                 self.plan(input)?;
                 self.exprs(keys, &input.columns())

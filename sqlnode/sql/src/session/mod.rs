@@ -17,7 +17,8 @@ pub(crate) use deferred::{Broken, Deferred, Details, Side};
 pub use deferred::{forget_deferred, has_deferred};
 pub use memory::{HeldMemory, Memory};
 pub use state::{Notice, SessionState};
-pub(crate) use state::{count_remarks, forget_remarks, lock, remark};
+pub use state::{count_remarks, forget_remarks};
+pub(crate) use state::{lock, remark};
 
 use rockpool_types::{AdvisoryLocks, Result, Value};
 

@@ -48,13 +48,13 @@ pub(crate) fn remark(session: &SessionInfo, state: SqlState, message: String) {
 }
 
 /// How much a session's statements have left behind that it has not taken: remarks, and changed settings.
-pub(crate) fn count_remarks(session: &SessionInfo) -> (usize, usize) {
+pub fn count_remarks(session: &SessionInfo) -> (usize, usize) {
     let state = lock(&session.state);
     (state.notices.len(), state.changed_settings.len())
 }
 
 /// Forgets what came since they were counted, by a statement that is going to say it again.
-pub(crate) fn forget_remarks(session: &SessionInfo, (notices, settings): (usize, usize)) {
+pub fn forget_remarks(session: &SessionInfo, (notices, settings): (usize, usize)) {
     let mut state = lock(&session.state);
     state.notices.truncate(notices);
     state.changed_settings.truncate(settings);

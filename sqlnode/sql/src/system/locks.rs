@@ -1,10 +1,10 @@
-//! `pg_locks`: advisory locks are the only ones that there are.
+//! `pg_locks`: advisory locks, and those of rows.
 
-use rockpool_types::{DATABASE, EvalContext, Result, UNIX_OFFSET_MICROS, Value};
+use rockpool_types::{DATABASE, EvalContext, LockedRow, Result, RowStrength, UNIX_OFFSET_MICROS, Value};
 
 use super::Definition;
 use super::row::{int4, oid, text, yes};
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, table_of_key};
 use crate::session::Row;
 
 pub(super) const ROWS: &[Definition] = &[("pg_locks", pg_locks)];
@@ -34,5 +34,21 @@ fn pg_locks(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             since,
         ]
     };
-    Ok(locks.list()?.into_iter().map(row).collect())
+    Ok(locks.list()?.into_iter().map(row).chain(locks.list_rows()?.into_iter().map(of_row)).collect())
+}
+
+/// With the modes by which PostgreSQL shows those who queue for a tuple.
+fn of_row(lock: LockedRow) -> Row {
+    let mode = match lock.strength {
+        RowStrength::KeyShare => "AccessShareLock",
+        RowStrength::Share => "RowShareLock",
+        RowStrength::Claim | RowStrength::NoKeyUpdate => "ExclusiveLock",
+        RowStrength::Update => "AccessExclusiveLock",
+    };
+    let since = lock.waits_since_us.map_or(Value::Null, |at| Value::Timestamptz(at - UNIX_OFFSET_MICROS));
+    let mut row = vec![text("tuple"), oid(DATABASE), table_of_key(&lock.key_prefix).map_or(Value::Null, oid)];
+    // From `page` to `objsubid`.
+    row.extend(std::iter::repeat_n(Value::Null, 7));
+    row.extend([text(format!("{}/0", lock.pid)), int4(lock.pid), text(mode), yes(since.is_null()), yes(false), since]);
+    row
 }

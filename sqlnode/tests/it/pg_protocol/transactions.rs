@@ -51,9 +51,8 @@ async fn conflicting_blocks_are_told_to_retry_and_single_statements_retry_themse
     let (one, two) = (server.connect().await, server.connect().await);
     one.batch_execute("CREATE TABLE t (id int4 PRIMARY KEY, n int8 NOT NULL)").await.unwrap();
     one.batch_execute("INSERT INTO t VALUES (1, 0)").await.unwrap();
-    for client in [&one, &two] {
-        client.batch_execute("BEGIN; UPDATE t SET n = n + 1 WHERE id = 1").await.unwrap();
-    }
+    one.batch_execute("BEGIN; UPDATE t SET n = n + 1 WHERE id = 1").await.unwrap();
+    two.batch_execute("BEGIN; INSERT INTO t SELECT 2, n FROM t WHERE id = 1").await.unwrap();
     one.batch_execute("COMMIT").await.unwrap();
     assert_eq!(code(two.batch_execute("COMMIT").await), "40001");
     assert_eq!(code(two.batch_execute("SAVEPOINT x").await), "25P01");

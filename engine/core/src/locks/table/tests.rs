@@ -1,1 +1,103 @@
+use super::*;
+use LockStrength::{Claim, KeyShare, NoKeyUpdate, Share, Update};
+use proptest::prelude::*;
 
+fn owner(number: u64) -> Owner {
+    Owner { node: NodeId(1), boot: 1, number }
+}
+
+fn request(step: u64, keep: u64, wants: &[(u8, LockStrength, IfLocked)]) -> LockRequest {
+    let wants =
+        wants.iter().map(|&(key, strength, if_locked)| LockWant { key: vec![key], strength, if_locked }).collect();
+    LockRequest { owner: 0, step, keep, ticket: None, since: Timestamp::ZERO, label: 0, wants }
+}
+
+fn finished(table: &mut LockTable) -> Vec<(u64, Option<LockDenial>)> {
+    let ended = std::iter::from_fn(|| table.next_finished(Term(1), |_, _| false));
+    ended.map(|(owner, _, outcome)| (owner.number, outcome.err())).collect()
+}
+
+/// Whose steps end when somebody asks for one more key.
+fn ask(table: &mut LockTable, who: u64, key: u8, strength: LockStrength) -> Vec<(u64, Option<LockDenial>)> {
+    let last = table.accounts.get(&owner(who)).map_or(0, |account| account.step.number);
+    table.step(owner(who), request(last + 1, last, &[(key, strength, IfLocked::Wait)]), 0).unwrap();
+    finished(table)
+}
+
+#[test]
+fn sharers_do_not_overtake_a_writer_but_a_holder_does() {
+    let table = &mut LockTable::default();
+    assert_eq!(ask(table, 1, 0, Share), [(1, None)]);
+    for (who, strength) in [(2, Update), (3, Share), (4, KeyShare)] {
+        assert_eq!(ask(table, who, 0, strength), []);
+    }
+    assert_eq!(ask(table, 1, 0, Update), [(1, None)]);
+    table.end(owner(1));
+    assert_eq!(finished(table), [(2, None)]);
+    table.end(owner(2));
+    assert_eq!(finished(table), [(3, None), (4, None)]);
+}
+
+#[test]
+fn a_circle_fails_who_closes_it_unless_only_the_order_of_a_queue_makes_it() {
+    let table = &mut LockTable::default();
+    ask(table, 1, 0, Share);
+    ask(table, 3, 1, Update);
+    assert_eq!(ask(table, 2, 0, Update), []);
+    assert_eq!(ask(table, 1, 1, Update), []);
+    assert_eq!(ask(table, 3, 0, Share), [(3, None)]);
+    assert_eq!(ask(table, 3, 0, Update), [(3, Some(LockDenial::Deadlock))]);
+}
+
+#[test]
+fn a_late_copy_does_not_make_a_lost_ticket_good() {
+    let (table, first) = (&mut LockTable::default(), request(1, 0, &[(0, Update, IfLocked::Wait)]));
+    table.step(owner(1), first.clone(), 0).unwrap();
+    let ticket = Some(table.next_finished(Term(1), |_, _| false).unwrap().2.unwrap().ticket);
+    (0..=SILENCE_TICKS).for_each(|_| table.tick());
+    table.step(owner(1), first, 0).unwrap();
+    assert_eq!(table.step(owner(1), LockRequest { ticket, ..request(2, 1, &[]) }, 0), Err(LockDenial::Lost));
+}
+
+#[test]
+fn a_full_table_refuses_until_there_is_room() {
+    let table = &mut LockTable::default();
+    for key in 0..TABLE_BYTES_MAX / lock_bytes(&[0]) {
+        assert_eq!(ask(table, 1, key as u8, Update), [(1, None)]);
+    }
+    assert_eq!(ask(table, 2, 255, Update), [(2, Some(LockDenial::Full))]);
+    table.end(owner(1));
+    assert_eq!(ask(table, 2, 255, Update), [(2, None)]);
+}
+
+fn wants() -> impl Strategy<Value = Vec<(u8, LockStrength, IfLocked)>> {
+    let strength = prop::sample::select(vec![Claim, KeyShare, Share, NoKeyUpdate, Update]);
+    let if_locked = prop_oneof![6 => Just(IfLocked::Wait), 1 => Just(IfLocked::Skip), 1 => Just(IfLocked::Fail)];
+    prop::collection::vec((0..4u8, strength, if_locked), 0..3)
+}
+
+proptest! {
+    #[test]
+    fn holders_never_conflict_and_every_wait_ends(steps in prop::collection::vec((0..6u64, 0..40u64, wants()), 0..50)) {
+        let table = &mut LockTable::default();
+        for (step, (who, chance, wants)) in (1u64..).zip(steps) {
+            match chance {
+                0..4 => table.end(owner(who)),
+                4..8 => table.step(owner(who), request(step / 2, 0, &wants), 0).unwrap(),
+                8..12 => table.step(owner(who), request(step, step / 2, &wants), 0).unwrap(),
+                _ => table.step(owner(who), request(step, step - 1, &wants), 0).unwrap(),
+            }
+            for lock in table.locks.values() {
+                for (one, its) in &lock.holders {
+                    prop_assert!(lock.holders.iter().all(|(other, theirs)| one == other || !its.conflicts(*theirs)));
+                }
+                prop_assert!(lock.queue.iter().all(|&(waiter, strength)| lock.blockers(waiter, strength).next().is_some()));
+            }
+        }
+        // If all who do not wait come to their end, nobody is left.
+        while let Some((&free, _)) = table.accounts.iter().find(|(_, account)| account.step.wants.is_empty()) {
+            table.end(free);
+        }
+        prop_assert_eq!((table.accounts.len(), table.locks.len(), table.bytes), (0, 0, 0));
+    }
+}

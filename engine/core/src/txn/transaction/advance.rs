@@ -6,16 +6,11 @@
 use super::{Transaction, alarmed};
 use crate::error::TransactionError;
 use crate::kv::StoreError;
-use crate::request::{LockTicket, Timestamp};
+use crate::request::LockTicket;
 use crate::state::{Written, WrittenSince};
 use crate::txn::reads::Reads;
 
 impl Transaction {
-    /// It sees every commit up to this one.
-    pub fn view_timestamp(&self) -> Timestamp {
-        self.read_timestamp
-    }
-
     /// Its commit is to fail if the locks of this ticket are lost, and to free them otherwise.
     pub fn rely_on(&mut self, ticket: Option<LockTicket>) {
         self.ticket = ticket;

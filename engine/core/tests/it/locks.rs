@@ -1,0 +1,173 @@
+//! Row locks over a network that loses, doubles and reorders, and with nodes that die.
+
+use crate::common::{GROUP, World};
+use rockpool_base::Stream;
+use rockpool_engine::{
+    AfterLocking, IfLocked, Input, LockDenial, LockStrength, Locked, Need, NodeId, Reply, RequestId, RowLocks,
+    Transaction, TxnId,
+};
+
+const KEY: &[u8] = b"counter";
+const LEADER: NodeId = NodeId(1);
+
+struct Client {
+    node: NodeId,
+    number: u8,
+    transaction: Transaction,
+    locks: RowLocks,
+}
+
+impl Client {
+    fn begin(world: &mut World, node: u64, number: u8) -> Client {
+        let node = NodeId(node);
+        Client { node, number, transaction: world.transaction(node).unwrap(), locks: RowLocks::default() }
+    }
+
+    fn holding(world: &mut World, node: u64, number: u8) -> Client {
+        let mut client = Client::begin(world, node, number);
+        let request = client.ask(world, KEY);
+        assert_eq!(client.hear(world, request), Ok(AfterLocking::Stands));
+        client
+    }
+
+    fn ask(&mut self, world: &mut World, key: &[u8]) -> RequestId {
+        self.locks.want(key, LockStrength::Update, Need::Named(IfLocked::Wait)).unwrap();
+        let call = self.locks.call(self.number.into(), 0, self.transaction.read_timestamp());
+        world.ask(self.node, |request| Input::Lock { request, group: GROUP, call })
+    }
+
+    fn hear(&mut self, world: &mut World, request: RequestId) -> Result<AfterLocking, LockDenial> {
+        let Some(Reply::Lock { outcome, read_timestamp }) = world.wait(request) else {
+            panic!("no answer about locks")
+        };
+        let after = self.locks.answered(outcome)?;
+        if after == AfterLocking::Stale {
+            let newer = world.transaction_at(self.node, read_timestamp).unwrap();
+            assert_eq!(self.transaction.advance(newer, None), Ok(None));
+        }
+        Ok(after)
+    }
+
+    fn count_up(mut self, world: &mut World) -> RequestId {
+        let count = self.transaction.get(KEY).unwrap().map_or(0, |value| value[0]);
+        self.transaction.put(KEY.to_vec(), vec![count + 1]).unwrap();
+        self.transaction.rely_on(self.locks.ticket());
+        let commit = self.transaction.into_commit(TxnId([self.number; 16]));
+        world.ask(self.node, |request| Input::Commit { request, commit })
+    }
+
+    fn commits(self, world: &mut World) -> bool {
+        let request = self.count_up(world);
+        match world.wait(request) {
+            Some(Reply::Committed { .. }) => true,
+            Some(Reply::Aborted) => false,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn three() -> World {
+    let mut world = World::new();
+    world.cluster(3);
+    world
+}
+
+#[test]
+fn a_hot_key_queues_without_a_conflict_whatever_the_network_does() {
+    const CLIENTS: u8 = 12;
+    for seed in 0..8 {
+        let world = &mut three();
+        let clients: Vec<_> =
+            (0..CLIENTS).map(|number| Client::begin(world, u64::from(number % 3 + 1), number)).collect();
+        let mut chance = Stream::new(seed, "network");
+        world.duplicate = seed % 2 == 0;
+        // One in ten comes after the end.
+        world.set_network_delay(move || if chance.between(0, 9) == 0 { 1 << 40 } else { chance.between(1, 30_000) });
+        let mut waiting: Vec<_> = clients.into_iter().map(|mut client| (client.ask(world, KEY), client)).collect();
+        let mut commits = Vec::new();
+        let served = world.until(60_000, |world| {
+            if let Some(at) = waiting.iter().position(|(request, _)| world.replies.contains_key(request)) {
+                let (request, mut client) = waiting.remove(at);
+                client.hear(world, request).unwrap();
+                commits.push(client.count_up(world));
+            }
+            waiting.is_empty()
+        });
+        assert!(served.is_some(), "seed {seed}");
+        assert!(
+            commits.into_iter().all(|commit| matches!(world.wait(commit), Some(Reply::Committed { .. }))),
+            "seed {seed}"
+        );
+        assert_eq!(world.transaction(LEADER).unwrap().get(KEY), Ok(Some(vec![CLIENTS])));
+    }
+}
+
+#[test]
+fn a_lock_lasts_and_no_commit_overtakes_it() {
+    let world = &mut three();
+    let holder = Client::holding(world, 2, 1);
+    world.advance(10_000);
+    assert!(!Client::begin(world, 3, 2).commits(world));
+    assert!(holder.commits(world));
+    assert!(Client::begin(world, 3, 3).commits(world));
+}
+
+#[test]
+fn the_locks_of_a_silent_node_are_freed_and_its_commit_fails() {
+    let world = &mut three();
+    let (holder, mut next) = (Client::holding(world, 2, 1), Client::begin(world, 3, 2));
+    world.isolate(holder.node);
+    let request = next.ask(world, KEY);
+    assert_eq!(next.hear(world, request), Ok(AfterLocking::Waited));
+    world.ask(next.node, |_| Input::Unlock { group: GROUP, owner: 2 });
+    world.heal();
+    world.advance(500);
+    assert!(!holder.commits(world));
+    assert!(Client::begin(world, 3, 3).commits(world));
+}
+
+#[test]
+fn a_new_leader_fails_the_holders_and_serves_who_only_waited() {
+    let world = &mut three();
+    let (mut holder, mut next) = (Client::holding(world, 2, 1), Client::begin(world, 3, 2));
+    let waiting = next.ask(world, KEY);
+    world.advance(10);
+    world.crash(LEADER, 0, 0);
+    let more = holder.ask(world, b"other");
+    assert_eq!(holder.hear(world, more), Err(LockDenial::Lost));
+    next.hear(world, waiting).unwrap();
+    assert!(!holder.commits(world));
+    assert!(next.commits(world));
+}
+
+#[test]
+fn a_view_moves_on_unless_what_counts_as_read_has_changed() {
+    let world = &mut three();
+    for (number, (by_window, undone)) in (0..).zip([(false, false), (false, true), (true, false), (true, true)]) {
+        let mut reader = world.transaction(LEADER).unwrap();
+        reader.get(b"other").unwrap();
+        reader.settle_reads();
+        reader.scan(b"a", b"d", rockpool_engine::kv::Direction::Forward).for_each(drop);
+        if undone {
+            reader.forget_unsettled_reads();
+        }
+        assert!(Client::begin(world, 2, number).commits(world));
+        let newer = world.transaction(LEADER).unwrap();
+        let (since, until) = (reader.read_timestamp(), newer.read_timestamp());
+        let request = world.ask(LEADER, |request| Input::Written { request, group: GROUP, since, until });
+        let Some(Reply::Written(Some(keys))) = world.wait(request) else { panic!("the window has it") };
+        assert_eq!(reader.advance(newer, by_window.then_some(keys)), Ok((!undone).then(|| KEY.to_vec())));
+        assert_eq!(reader.read_timestamp(), if undone { until } else { since });
+    }
+}
+
+#[test]
+fn beyond_the_bounds_a_change_does_without_and_a_named_lock_is_refused() {
+    let mut locks = RowLocks::default();
+    let mut first_no = |need| {
+        let mut answers = (0..100_000u32).map(|key| locks.want(&key.to_be_bytes(), LockStrength::Update, need));
+        answers.find(|answer| *answer != Ok(Locked::Yes))
+    };
+    assert_eq!(first_no(Need::Implied), Some(Ok(Locked::No)));
+    assert_eq!(first_no(Need::Named(IfLocked::Wait)), Some(Err(LockDenial::Full)));
+}

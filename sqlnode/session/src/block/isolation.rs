@@ -1,0 +1,77 @@
+//! A transaction's isolation level. There are two: READ UNCOMMITTED is served as READ COMMITTED and REPEATABLE READ as
+//! SERIALIZABLE, which the standard allows. What is shown is what is served.
+
+use rockpool_sql::{Isolation, SetValue, SqlError, SqlState};
+
+use super::Block;
+
+pub(super) const SETTING: &str = "transaction_isolation";
+const DEFAULT: &str = "default_transaction_isolation";
+
+fn name(level: Isolation) -> &'static str {
+    match level {
+        Isolation::ReadUncommitted => "read uncommitted",
+        Isolation::ReadCommitted => "read committed",
+        Isolation::RepeatableRead => "repeatable read",
+        Isolation::Serializable => "serializable",
+    }
+}
+
+fn is_read_committed(name: &str) -> bool {
+    matches!(name, "read committed" | "read uncommitted")
+}
+
+impl Block {
+    /// Whether the transaction, or between two the next one, is READ COMMITTED.
+    pub(crate) fn reads_committed(&self) -> bool {
+        self.reads_committed
+    }
+
+    pub(super) fn isolation_name(&self) -> &'static str {
+        name(if self.reads_committed { Isolation::ReadCommitted } else { Isolation::Serializable })
+    }
+
+    /// `ISOLATION LEVEL`, for the block or for the `session`.
+    pub(super) fn ask_for_isolation(&mut self, level: Option<Isolation>, session: bool) -> Result<(), SqlError> {
+        match level.map(name) {
+            Some(name) if session => {
+                self.change_settings(|settings| settings.set(DEFAULT, &SetValue::Values(vec![name.to_owned()]), false))
+            }
+            Some(name) => self.change_isolation(is_read_committed(name)),
+            None => Ok(()),
+        }
+    }
+
+    /// `SET transaction_isolation`
+    pub(super) fn set_isolation(&mut self, value: &SetValue) -> Result<(), SqlError> {
+        let mut checked = self.settings.clone();
+        checked.set(SETTING, value, true)?;
+        self.change_isolation(checked.get(SETTING).is_some_and(is_read_committed))
+    }
+
+    fn change_isolation(&mut self, reads_committed: bool) -> Result<(), SqlError> {
+        if self.settled && reads_committed != self.reads_committed {
+            let message = "SET TRANSACTION ISOLATION LEVEL must be called before any query";
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        if self.in_block() {
+            self.put_isolation(reads_committed);
+        }
+        Ok(())
+    }
+
+    pub(super) fn take_default_isolation(&mut self) {
+        self.put_isolation(self.settings.get(DEFAULT).is_some_and(is_read_committed));
+    }
+
+    pub(super) fn put_isolation(&mut self, reads_committed: bool) {
+        if std::mem::replace(&mut self.reads_committed, reads_committed) != reads_committed {
+            self.export_isolation();
+        }
+    }
+
+    /// For `current_setting()`.
+    pub(super) fn export_isolation(&mut self) {
+        self.info.settings.insert(SETTING.to_owned(), self.isolation_name().to_owned());
+    }
+}

@@ -1,0 +1,64 @@
+//! `FOR UPDATE` and its like: the keys of the tables' rows travel up beside the select list, to be locked after sorting and
+//! before LIMIT. So no more is locked than is given, and a row that is skipped makes room for the next.
+
+use rockpool_types::{LockReason, Result, RowStrength, SqlError, SqlState};
+use sqlparser::ast::{LockClause, LockType, NonBlock};
+
+use crate::name::fold;
+use crate::parse::WEAKER_LOCK;
+use crate::plan::{Expr, LockedTable, Plan};
+
+/// Puts the locking of one clause on top of a plan.
+pub(super) fn lock_rows(mut plan: Plan, clause: &LockClause) -> Result<Plan> {
+    let parts = clause.of.iter().flat_map(|name| &name.0).filter_map(|part| part.as_ident());
+    let (weaker, names): (Vec<String>, Vec<String>) = parts.map(fold).partition(|name| name == WEAKER_LOCK);
+    let strength = match (&clause.lock_type, weaker.is_empty()) {
+        (LockType::Update, true) => RowStrength::Update,
+        (LockType::Update, false) => RowStrength::NoKeyUpdate,
+        (LockType::Share, true) => RowStrength::Share,
+        (LockType::Share, false) => RowStrength::KeyShare,
+    };
+    let reason = match clause.nonblock {
+        None => LockReason::Wait,
+        Some(NonBlock::Nowait) => LockReason::NoWait,
+        Some(NonBlock::SkipLocked) => LockReason::SkipLocked,
+    };
+    let tables = expose_keys(&mut plan, &names)?;
+    if let Some(name) = names.iter().find(|name| !tables.iter().any(|table| table.alias == **name)) {
+        let message = format!("relation \"{name}\" in FOR {} clause not found in FROM clause", clause.lock_type);
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint("OF names tables, not subqueries."));
+    }
+    Ok(if tables.is_empty() { plan } else { Plan::Lock { input: Box::new(plan), tables, strength, reason } })
+}
+
+/// Has a plan give the keys of the tables of these names, or of all.
+fn expose_keys(plan: &mut Plan, names: &[String]) -> Result<Vec<LockedTable>> {
+    let mut tables = Vec::new();
+    for input in plan.inputs_mut() {
+        tables.extend(expose_keys(input, names)?);
+    }
+    match plan {
+        Plan::Scan(scan) if names.is_empty() || names.contains(&scan.alias) => {
+            let column = |&at: &usize| Expr::column(scan.columns[at].0, scan.table.columns[at].ty.clone());
+            let key = scan.table.primary().columns.iter().map(column).collect();
+            tables.push(LockedTable { table: scan.table.clone(), alias: scan.alias.clone(), key });
+        }
+        Plan::Project { columns, .. } => {
+            for part in tables.iter().flat_map(|table| &table.key) {
+                if let Expr::Column { id, .. } = part
+                    && !columns.iter().any(|(column, _)| column == id)
+                {
+                    columns.push((*id, part.clone()));
+                }
+            }
+        }
+        Plan::Aggregate { .. } | Plan::Distinct { .. } | Plan::SetOperation { .. } | Plan::Recursive { .. }
+            if !tables.is_empty() =>
+        {
+            let message = "rows cannot be locked through DISTINCT, GROUP BY, aggregate functions or set operations";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        _ => {}
+    }
+    Ok(tables)
+}

@@ -1,0 +1,200 @@
+//! A transaction's row locks: what SQL asks for while a statement runs, and the calls to the engine between statements.
+
+use std::cell::RefCell;
+
+use rockpool_runtime::{
+    AfterLocking, Engine, IfLocked, LockDenial, LockMark, LockOwner, LockStrength, Locked, Need, RowLocks, Timestamp,
+};
+use rockpool_sql::{SqlError, SqlState, StoreError};
+use rockpool_types::{LockReason, LockedRow, RowLocked, RowStrength};
+
+use super::{Transaction, database_error, not_begun};
+use crate::database::{Database, DbError};
+
+/// What a statement locks besides the rows that it names with `FOR`, and what counts as read.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Locking {
+    /// The rows that it changes.
+    pub(crate) changes: bool,
+    /// The unique values that it takes, and the rows that it refers to.
+    pub(crate) constraints: bool,
+    /// READ COMMITTED: the rows that its queries find do not count as read.
+    pub(crate) loose: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Locks {
+    /// Of the statement that runs. Without one nothing is locked, and everything counts as read.
+    locking: Option<Locking>,
+    rows: RefCell<RowLocks>,
+    owner: Option<LockOwner>,
+    /// The session's process number.
+    label: i32,
+    savepoints: Vec<(String, LockMark)>,
+}
+
+impl Locks {
+    pub(super) fn reads_loosely(&self) -> bool {
+        self.locking.is_some_and(|locking| locking.loose)
+    }
+
+    pub(super) fn want(&self, key: &[u8], strength: RowStrength, reason: LockReason) -> Result<RowLocked, StoreError> {
+        let Some(locking) = self.locking else { return Ok(RowLocked::No) };
+        let need = match reason {
+            LockReason::Wait => Need::Named(IfLocked::Wait),
+            LockReason::NoWait => Need::Named(IfLocked::Fail),
+            LockReason::SkipLocked => Need::Named(IfLocked::Skip),
+            LockReason::Change if locking.changes => Need::Implied,
+            LockReason::Change => Need::Upgrade,
+            LockReason::Constraint if locking.constraints => Need::Implied,
+            LockReason::Constraint => return Ok(RowLocked::No),
+        };
+        let strength = match strength {
+            RowStrength::Claim => LockStrength::Claim,
+            RowStrength::KeyShare => LockStrength::KeyShare,
+            RowStrength::Share => LockStrength::Share,
+            RowStrength::NoKeyUpdate => LockStrength::NoKeyUpdate,
+            RowStrength::Update => LockStrength::Update,
+        };
+        match self.rows.borrow_mut().want(key, strength, need) {
+            Ok(Locked::Yes) => Ok(RowLocked::Yes),
+            Ok(Locked::No) => Ok(RowLocked::No),
+            Ok(Locked::Skipped) => Ok(RowLocked::Skipped),
+            Err(denial) => Err(StoreError::Limit(format!("{denial} by one transaction; lock fewer at a time"))),
+        }
+    }
+}
+
+impl Transaction {
+    /// A statement of the session with that process number begins. What was read before it stays read, unless it is `alone`.
+    pub(crate) fn begin_statement(&mut self, process: i32, alone: bool) {
+        self.locks.label = process;
+        self.locks.rows.get_mut().begin_statement();
+        if !alone {
+            self.inner.settle_reads();
+        }
+    }
+
+    /// How the statement that runs locks; nothing when it has ended.
+    pub(crate) fn set_locking(&mut self, locking: Option<Locking>) {
+        self.locks.locking = locking;
+    }
+
+    /// Whether the statement that runs locks what it changes.
+    pub(crate) fn locks_changes(&self) -> bool {
+        self.locks.locking.is_some_and(|locking| locking.changes)
+    }
+
+    /// Whether the statement that has run counts only once it has its locks.
+    pub(crate) fn wants_locks(&self) -> bool {
+        self.locks.rows.borrow().wants_more()
+    }
+
+    pub(crate) fn holds_locks(&self) -> bool {
+        self.locks.rows.borrow().ticket().is_some()
+    }
+
+    /// Nobody learns what the statement at hand has read.
+    pub(crate) fn forget_statement_reads(&mut self) {
+        self.inner.forget_unsettled_reads();
+    }
+
+    /// What was read so far stays read if the statement at hand is undone.
+    pub(crate) fn settle_reads(&mut self) {
+        self.inner.settle_reads();
+    }
+
+    /// Nothing depends on what it has read so far.
+    pub(crate) fn forget_reads(&mut self) {
+        self.inner.forget_reads();
+    }
+
+    /// Waits for the locks that are wanted: what becomes of the statement, and from when on its rows are as they stay.
+    pub(crate) async fn take_locks(&mut self, database: &Database) -> Result<(AfterLocking, Timestamp), DbError> {
+        self.call_leader(&database.shared.engine).await
+    }
+
+    async fn call_leader(&mut self, engine: &Engine) -> Result<(AfterLocking, Timestamp), DbError> {
+        let Locks { rows, owner, label, .. } = &mut self.locks;
+        let (rows, owner) = (rows.get_mut(), owner.get_or_insert_with(|| engine.lock_owner()).number());
+        let call = rows.call(owner, *label, self.inner.read_timestamp());
+        let (outcome, at) = engine.lock(call).await.map_err(database_error)?;
+        Ok((rows.answered(outcome).map_err(denied)?, at))
+    }
+
+    /// Goes on in a newer view: at that timestamp, or the latest.
+    pub(crate) async fn advance(&mut self, database: &Database, to: Option<Timestamp>) -> Result<(), DbError> {
+        self.peeked.take();
+        let engine = &database.shared.engine;
+        let advanced = match to {
+            Some(at) => engine.advance_to(&mut self.inner, at).await,
+            None => engine.advance(&mut self.inner).await,
+        };
+        advanced.map_err(|error| match error {
+            rockpool_runtime::EngineError::Conflict { .. } => database_error(error),
+            _ => not_begun(error),
+        })
+    }
+
+    /// `SAVEPOINT`
+    pub(crate) fn mark_locks(&mut self, name: &str) {
+        self.locks.savepoints.push((name.to_owned(), self.locks.rows.get_mut().mark()));
+    }
+
+    /// Forgets the savepoints after the one of that name, and unless it `stays` that one. Without a name, all.
+    pub(crate) fn forget_lock_marks(&mut self, name: Option<&str>, stays: bool) {
+        let at = self.locks.savepoints.iter().rposition(|(its, _)| Some(its.as_str()) == name);
+        self.locks.savepoints.truncate(at.map_or(0, |at| at + usize::from(stays)));
+    }
+
+    /// Gives up what was locked since the last savepoint. True if [`Transaction::take_locks`] has to tell the leader.
+    pub(crate) fn return_locks(&mut self) -> bool {
+        let mark = self.locks.savepoints.last().map(|(_, mark)| *mark).unwrap_or_default();
+        self.locks.rows.get_mut().return_to(mark)
+    }
+
+    /// Commits, which frees the locks. It fails if they were lost, even where nothing is written.
+    pub(super) async fn commit_with_locks(mut self, engine: &Engine) -> Result<Option<Timestamp>, DbError> {
+        if self.is_read_only() {
+            self.locks.rows.get_mut().return_to(LockMark::default());
+            return self.call_leader(engine).await.map(|_| None);
+        }
+        self.inner.rely_on(self.locks.rows.get_mut().ticket());
+        let committed = engine.commit(self.inner).await.map_err(database_error)?;
+        self.locks.owner.into_iter().for_each(LockOwner::committed);
+        Ok(committed)
+    }
+}
+
+impl Database {
+    /// The row locks of all sessions on all nodes.
+    pub(crate) async fn locked_rows(&self) -> Result<Vec<LockedRow>, DbError> {
+        let locks = self.shared.engine.locks().await.map_err(database_error)?;
+        let row = |lock: rockpool_runtime::ListedLock| LockedRow {
+            key_prefix: lock.region,
+            strength: match lock.strength {
+                LockStrength::Claim => RowStrength::Claim,
+                LockStrength::KeyShare => RowStrength::KeyShare,
+                LockStrength::Share => RowStrength::Share,
+                LockStrength::NoKeyUpdate => RowStrength::NoKeyUpdate,
+                LockStrength::Update => RowStrength::Update,
+            },
+            pid: lock.label,
+            waits_since_us: lock.waits_since_ms.map(|ms| i64::try_from(ms.saturating_mul(1000)).unwrap_or(i64::MAX)),
+        };
+        Ok(locks.into_iter().map(row).collect())
+    }
+}
+
+fn denied(denial: LockDenial) -> DbError {
+    let (state, hint) = match denial {
+        LockDenial::Busy => (SqlState::LOCK_NOT_AVAILABLE, "Another transaction holds it: pg_locks shows whose."),
+        LockDenial::Deadlock => (
+            SqlState::DEADLOCK_DETECTED,
+            "Run the transaction again. Those that lock rows in one order never deadlock.",
+        ),
+        LockDenial::Full => (SqlState::OUT_OF_MEMORY, "Run the transaction again when others have ended."),
+        LockDenial::Lost | LockDenial::NotYet => return DbError::Conflict(denial.to_string()),
+    };
+    DbError::Sql(SqlError::new(state, denial.to_string()).with_hint(hint))
+}

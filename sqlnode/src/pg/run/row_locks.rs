@@ -1,0 +1,139 @@
+//! A statement and its row locks.
+//!
+//! It runs as if it had them, its rows held back. Then the leader is asked for all at once, and no thread waits meanwhile.
+//! If a row has changed by the time that they are granted, the statement is undone and runs again in a newer view.
+
+use std::time::Duration;
+
+use rockpool_runtime::{AfterLocking, Timestamp};
+use rockpool_session::Kept;
+use rockpool_sql::{CommandTag, HeldMemory, SqlError, SqlState, StatementKind, Store};
+
+use super::{Connection, Failed};
+use crate::database::{DbError, Locking, Transaction, sql_error};
+
+/// How long a rollback waits to hear that its locks are free. They are freed all the same.
+const FREED_WITHIN: Duration = Duration::from_secs(1);
+
+fn begun(transaction: &mut Option<Transaction>) -> Result<&mut Transaction, SqlError> {
+    transaction.as_mut().ok_or_else(|| SqlError::internal("no transaction was begun"))
+}
+
+impl Connection {
+    /// Runs the statement at hand until it has run with the locks that it wants.
+    pub(super) async fn run_locking(&mut self, left: &mut bool) -> Result<(CommandTag, Kept, HeldMemory), Failed> {
+        let (alone, repeated) = (self.session.is_alone(), self.session.is_repeated());
+        let is_about_rows = |kind: &StatementKind| {
+            matches!(kind, StatementKind::Query { .. } | StatementKind::Dml | StatementKind::Declare(_))
+        };
+        // A statement by itself first tries without asking anybody.
+        let changes = !alone || repeated;
+        let loose = changes
+            && self.session.reads_committed()
+            && self.session.at_hand().is_some_and(|run| is_about_rows(run.statement.kind()));
+        let locking = Locking { changes, constraints: loose || repeated, loose };
+        if !alone {
+            self.catch_up().await?;
+        }
+        let (said, remarks) = (self.output.buffer.len(), rockpool_sql::count_remarks(self.session.info()));
+        let transaction = begun(&mut self.transaction)?;
+        transaction.begin_statement(self.registered.process, alone);
+        let savepoint = transaction.savepoint();
+        loop {
+            begun(&mut self.transaction)?.set_locking(Some(locking));
+            let ran = self.with_numbers(|connection, numbers| connection.execute(numbers, left)).await;
+            let transaction = begun(&mut self.transaction)?;
+            transaction.set_locking(None);
+            // An error may come of a row that is about to change, as a result may.
+            let depends_on_rows = match &ran {
+                Ok(_) => true,
+                Err(Failed::Statement(error)) => error.state.as_str().starts_with('2'),
+                Err(Failed::Connection(_)) => false,
+            };
+            if loose && ran.is_err() {
+                transaction.forget_statement_reads();
+            }
+            if !depends_on_rows || !transaction.wants_locks() {
+                return ran;
+            }
+            let taken = Box::pin(self.wait_for_locks()).await;
+            match taken {
+                Ok((AfterLocking::Stands, _)) => return ran,
+                Ok((AfterLocking::Waited, _)) if !loose && !alone => return ran,
+                _ => drop(ran),
+            }
+            self.output.buffer.truncate(said);
+            rockpool_sql::forget_remarks(self.session.info(), remarks);
+            let transaction = begun(&mut self.transaction)?;
+            transaction.rollback_to(savepoint);
+            transaction.forget_statement_reads();
+            let (after, at) = taken?;
+            if after != AfterLocking::Again {
+                Box::pin(self.advance(Some(at))).await?;
+            }
+            if alone {
+                self.depend_on_role()?;
+            }
+            self.locks.begin_attempt(self.session.settings().lock_timeout(), true).await;
+        }
+    }
+
+    /// Under READ COMMITTED each statement sees what was committed before it.
+    pub(in crate::pg) async fn catch_up(&mut self) -> Result<(), SqlError> {
+        if std::mem::take(&mut self.just_begun) || !self.session.reads_committed() {
+            return Ok(());
+        }
+        Box::pin(self.advance(None)).await
+    }
+
+    async fn advance(&mut self, to: Option<Timestamp>) -> Result<(), SqlError> {
+        let (transaction, slot) = (begun(&mut self.transaction)?, &self.registered.slot);
+        let afresh = self.session.reads_committed() && transaction.is_read_only();
+        if afresh {
+            transaction.forget_reads();
+        }
+        let advanced = tokio::select! {
+            biased;
+            advanced = transaction.advance(&self.shared.database, to) => advanced.map_err(sql_error),
+            () = slot.cancelled() => Err(slot.error()),
+        };
+        if afresh {
+            self.depend_on_role()?;
+            begun(&mut self.transaction)?.settle_reads();
+        }
+        advanced
+    }
+
+    /// What was read at the transaction's beginning was forgotten with the rest.
+    fn depend_on_role(&mut self) -> Result<(), SqlError> {
+        self.open.standing.check(begun(&mut self.transaction)?, self.shared.database.caches())
+    }
+
+    async fn wait_for_locks(&mut self) -> Result<(AfterLocking, Timestamp), SqlError> {
+        let (transaction, slot) = (begun(&mut self.transaction)?, &self.registered.slot);
+        let timeout = self.session.settings().lock_timeout();
+        let stopped = async {
+            self.shared.stopping.cancelled().await;
+            tokio::time::sleep(crate::pg::connection::STOPPING_GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            () = slot.cancelled() => Err(slot.error()),
+            taken = transaction.take_locks(&self.shared.database) => taken.map_err(sql_error),
+            () = tokio::time::sleep(timeout.unwrap_or_default()), if timeout.is_some() => {
+                Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"))
+            }
+            () = stopped => Err(sql_error(DbError::Stopping)),
+        }
+    }
+
+    /// Frees the rows that were locked since the last savepoint, and gives up a place in a queue.
+    pub(in crate::pg) async fn free_rows(&mut self) {
+        if let Some(transaction) = &mut self.transaction
+            && transaction.return_locks()
+        {
+            // If the locks are lost, the next step or the commit says so.
+            let _ = Box::pin(tokio::time::timeout(FREED_WITHIN, transaction.take_locks(&self.shared.database))).await;
+        }
+    }
+}
