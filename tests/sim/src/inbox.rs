@@ -62,3 +62,21 @@ impl Inbox {
         self.waking = false;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn a_turn_takes_one_input_or_some_or_all_that_wait() {
+        let taken = |seed| {
+            let mut inbox = Inbox::new(seed, NodeId(1));
+            for class in [Class::Log, Class::Urgent, Class::Bulk] {
+                inbox.push(class, Input::Timeout);
+            }
+            inbox.take().len()
+        };
+        assert_eq!((0..100).map(taken).collect::<BTreeSet<_>>(), BTreeSet::from([1, 2, 3]));
+    }
+}
