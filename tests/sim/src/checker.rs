@@ -22,7 +22,7 @@ pub struct Violation(pub String);
 pub type State = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Checks a history; the answer is the state that it ends with.
-pub fn check(history: &[Event]) -> Result<State, Violation> {
+pub fn check<'a>(history: impl IntoIterator<Item = &'a Event>) -> Result<State, Violation> {
     let mut order: Vec<(Timestamp, bool, &Event)> = Vec::new();
     for event in history {
         match event.fate {

@@ -38,6 +38,8 @@ pub(crate) struct Client {
     pub(crate) last: Option<Work>,
     /// It does: a mutant.
     pub(crate) again: bool,
+    /// Its transaction started without a begin: what it saw counts only if it commits.
+    pub(crate) local: bool,
     next_value: u64,
 }
 
@@ -50,6 +52,7 @@ impl Client {
             step: 0,
             last: None,
             again: false,
+            local: false,
             next_value: 0,
         }
     }

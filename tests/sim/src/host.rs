@@ -1,13 +1,14 @@
 //! One node: its machine, while it runs, and its disks, which outlive it.
 
 use crate::build::Build;
+use crate::disk::Disk;
 use crate::inbox::Inbox;
 use crate::mutant::Machine;
 use crate::plan::Plan;
 use crate::world::Happening;
 use rockpool_base::Stream;
 use rockpool_directory::reconciler::Reconciler;
-use rockpool_engine::{Fatal, Fingerprint, GroupStatus, Node, NodeId, Now, Time, fingerprint};
+use rockpool_engine::{Fatal, Fingerprint, GroupId, GroupStatus, Node, NodeId, Now, Time, fingerprint};
 use rockpool_stores::{MemoryLog, MemoryState};
 use std::collections::VecDeque;
 use std::fmt;
@@ -15,6 +16,8 @@ use std::sync::Arc;
 
 /// Wall clocks begin somewhere in 2026, apart from each other.
 pub(crate) const WALL_START_MS: u64 = 1_780_000_000_000;
+/// How fast clocks run, in thousandths of the true rate. The extremes are what tries a lease.
+const RATES_PERMILLE: [u64; 6] = [920, 920, 999, 1_000, 1_080, 1_080];
 
 /// What a crash left of the batches that were not durable: how many of how many.
 pub(crate) struct Kept {
@@ -43,6 +46,11 @@ pub(crate) struct Host {
     pub(crate) reconciler: Option<Reconciler>,
     pub(crate) inbox: Inbox,
     pub(crate) state: MemoryState,
+    /// The same store, with its defects.
+    pub(crate) disk: Disk,
+    /// A defect has struck in this life, so it may stop.
+    pub(crate) harmed: bool,
+    pub(crate) rate_permille: u64,
     pub(crate) log: MemoryLog,
     /// Counts starts: what was under way for an earlier life is dropped.
     pub(crate) life: u64,
@@ -71,12 +79,16 @@ impl Host {
     pub(crate) fn new(plan: &Plan, id: NodeId) -> Host {
         let mut draw = Stream::new(plan.seed, &format!("host {id}"));
         let wall_offset_us = draw.below(2_000_000) as i64 - 1_000_000;
+        let state = MemoryState::new();
         Host {
             id,
             machine: None,
             reconciler: None,
             inbox: Inbox::new(plan.seed, id),
-            state: MemoryState::new(),
+            disk: Disk::new(state.clone()),
+            state,
+            harmed: false,
+            rate_permille: *draw.pick(&RATES_PERMILLE).expect("the list is not empty"),
             log: MemoryLog::new(),
             life: 0,
             removed: false,
@@ -93,7 +105,17 @@ impl Host {
         }
     }
 
-    /// The clocks that the machine is shown.
+    /// The clocks that the engine is shown: its time runs at a rate of its own.
+    pub(crate) fn clock(&self, time: Time) -> Now {
+        Now { time: Time(time.0 * self.rate_permille / 1000), ..self.now(time) }
+    }
+
+    /// When the engine wants to be woken, in true time.
+    pub(crate) fn timeout(&self) -> Option<Time> {
+        Some(Time((self.machine.as_ref()?.poll_timeout()?.0 * 1000).div_ceil(self.rate_permille)))
+    }
+
+    /// The clocks that the machines around the engine are shown.
     pub(crate) fn now(&self, time: Time) -> Now {
         let wall_ms = WALL_START_MS + time.0 / 1000;
         Now { time, wall_ms: wall_ms.saturating_add_signed(self.wall_offset_us / 1000) }
@@ -133,20 +155,22 @@ impl Host {
         self.paused_until = time;
         self.disk_slow = (time, 1);
         self.disk_full_until = time;
+        self.disk.disarm();
     }
 
     /// Starts it on its disks.
     pub(crate) fn start(&mut self, plan: &Plan, time: Time) -> Result<(), Fatal> {
         self.life += 1;
+        self.harmed = false;
         // Its thread may have been waking up when the last life ended, for a turn that never comes.
         self.inbox.clear();
         self.sync_ends = (time, time);
         self.apply_free = time;
         self.wake_at = None;
-        let now = self.now(time);
+        let now = self.clock(time);
         let mut config = plan.config(self.id);
         config.versions = self.build.versions();
-        let node = Node::start(config, Arc::new(self.state.clone()), &mut self.log, now)?;
+        let node = Node::start(config, Arc::new(self.disk.clone()), &mut self.log, now)?;
         self.machine = Some(Machine::new(node, plan.mutant));
         self.reconciler = Some(Reconciler::new(self.id));
         Ok(())
@@ -160,16 +184,26 @@ impl Host {
         self.stalled.clear();
         self.paused_until = Time::default();
         let (log, state) = (self.log.unsynced(), self.state.unflushed());
-        let (keep_log, keep_state) = (self.draw.between(0, log as u64), self.draw.between(0, state as u64));
+        // Nothing and everything are as likely as all that lies between.
+        let mut keep = |all: usize| self.draw.between(0, 3 * all as u64).saturating_sub(all as u64).min(all as u64);
+        let (keep_log, keep_state) = (keep(log), keep(state));
         self.log.crash(keep_log as usize)?;
         self.state.crash(keep_state as usize);
         Ok(Kept { log: (keep_log, log as u64), state: (keep_state, state as u64) })
     }
 
-    /// How its replica of the one group is doing.
+    /// How its replica of the first group is doing.
     pub(crate) fn status(&self, plan: &Plan) -> Option<GroupStatus> {
-        let group = plan.group();
-        self.machine.as_ref()?.status().groups.into_iter().find(|status| status.group == group)
+        self.status_in(plan.group())
+    }
+
+    pub(crate) fn status_in(&self, group: GroupId) -> Option<GroupStatus> {
+        self.statuses().into_iter().find(|status| status.group == group)
+    }
+
+    /// How all its replicas are doing, while it runs.
+    pub(crate) fn statuses(&self) -> Vec<GroupStatus> {
+        self.machine.as_ref().map(|machine| machine.status().groups).unwrap_or_default()
     }
 
     /// The state that it holds, in short.

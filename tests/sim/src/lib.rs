@@ -29,6 +29,7 @@
 mod build;
 pub mod checker;
 mod client;
+mod disk;
 pub mod history;
 mod host;
 mod inbox;
@@ -41,10 +42,11 @@ mod pool;
 mod run;
 mod sql;
 mod trace;
+mod wire;
 mod workload;
 mod world;
 
 pub use mutant::Mutant;
 pub use plan::Plan;
 pub use run::{Kind, Outcome, Settings, run};
-pub use trace::say;
+pub use trace::{FAULTS, say};

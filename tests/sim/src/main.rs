@@ -1,13 +1,13 @@
 //! Runs seeds of the simulator. See the library's head and `docs/simulator.md`.
 
 use clap::Parser;
-use rockpool_sim::{Kind, Mutant, Outcome, Settings, run, say};
+use rockpool_sim::{FAULTS, Kind, Mutant, Outcome, Settings, run, say};
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 /// Run a simulated cluster from a seed, or many of them.
 #[derive(Parser, Debug)]
@@ -25,9 +25,12 @@ struct Cli {
     /// Run seeds for this long
     #[arg(long, value_name = "N", conflicts_with = "seeds")]
     minutes: Option<u64>,
-    /// The first seed of many
-    #[arg(long, value_name = "SEED", default_value_t = 1)]
-    from: u64,
+    /// The first seed of many [default: 1; with --minutes a fresh one, from the clock]
+    #[arg(long, value_name = "SEED")]
+    from: Option<u64>,
+    /// Begin no more seeds once one has failed
+    #[arg(long)]
+    fail_fast: bool,
     /// Run each seed twice and compare the traces; with N, every Nth of many
     #[arg(long, value_name = "N", num_args = 0..=1, default_missing_value = "1")]
     twice: Option<NonZeroU64>,
@@ -69,13 +72,29 @@ fn main() -> ExitCode {
     many(&cli, settings)
 }
 
+/// Milliseconds since 1970: they pass faster than seeds are run, so no campaign repeats an earlier one's.
+fn fresh_seed() -> u64 {
+    SystemTime::UNIX_EPOCH.elapsed().map_or(1, |since| since.as_millis() as u64)
+}
+
+fn report(marks: &BTreeMap<&'static str, u64>) {
+    for (title, faults) in [("faults", true), ("what was visited", false)] {
+        say!("{title}:");
+        let listed = marks.iter().filter(|(what, count)| **count > 0 && FAULTS.contains(what) == faults);
+        listed.for_each(|(what, count)| say!("  {count:>8}  {what}"));
+    }
+    marks.iter().filter(|(_, count)| **count == 0).for_each(|(what, _)| say!("no seed reached: {what}"));
+}
+
 fn many(cli: &Cli, settings: Settings) -> ExitCode {
     let start = Instant::now();
     let budget = cli.minutes.map(|minutes| Duration::from_secs(minutes * 60));
-    let count = if budget.is_some() { u64::MAX } else { cli.seeds.unwrap_or(200) };
+    let count = if budget.is_some() { u64::from(u32::MAX) } else { cli.seeds.unwrap_or(200) };
     let workers = std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
     let (sender, outcomes) = std::sync::mpsc::channel::<(Outcome, bool)>();
-    let (from, twice) = (cli.from, cli.twice);
+    let from = cli.from.unwrap_or_else(|| if budget.is_some() { fresh_seed() } else { 1 });
+    say!("seeds from {from} on");
+    let (twice, fail_fast) = (cli.twice, cli.fail_fast);
     let next = Arc::new(AtomicU64::new(0));
     let threads: Vec<_> = (0..workers)
         .map(|_| {
@@ -87,6 +106,9 @@ fn many(cli: &Cli, settings: Settings) -> ExitCode {
                     let outcome = run(seed, settings);
                     let same = twice.is_none_or(|every| at % every != 0)
                         || run(seed, settings).trace_hash == outcome.trace_hash;
+                    if fail_fast && outcome.failure.is_some() {
+                        next.store(count, Ordering::Relaxed);
+                    }
                     if sender.send((outcome, same)).is_err() {
                         return;
                     }
@@ -121,8 +143,8 @@ fn many(cli: &Cli, settings: Settings) -> ExitCode {
             say!("a run panicked");
         }
     }
-    say!("{transactions} transactions in {:.0} s; what was visited:", start.elapsed().as_secs_f64());
-    marks.iter().for_each(|(what, count)| say!("  {count:>8}  {what}"));
+    say!("{transactions} transactions in {:.0} s", start.elapsed().as_secs_f64());
+    report(&marks);
     if let Some(mutant) = cli.mutant {
         say!("{mutant:?}: convicted by {} of {} seeds", failed.len(), passed + failed.len() as u64);
         return if failed.is_empty() { ExitCode::FAILURE } else { ExitCode::SUCCESS };

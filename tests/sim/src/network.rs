@@ -1,12 +1,24 @@
 //! What becomes of a message.
 
+use crate::disk::flipped;
 use crate::plan::Plan;
+use crate::trace::{Trace, mark};
+use bytes::Bytes;
 use rockpool_base::Stream;
-use rockpool_engine::NodeId;
-use std::collections::BTreeSet;
+use rockpool_engine::{Class, NodeId};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// How often a message into a cut link makes the sender notice. It sends on without a word otherwise.
 const BREAKS_PERMILLE: u64 = 100;
+/// The latest that a copy of a message comes.
+const ECHO_US_MAX: u64 = 6_000_000;
+/// The longest delay while the nodes are near each other.
+const NEAR_US_MAX: u64 = 600;
+/// Messages to a node that are remembered.
+const REMEMBERED: usize = 48;
+
+/// A message, with its sender.
+type Letter = (NodeId, Class, Bytes);
 
 /// The links between nodes.
 pub(crate) struct Network {
@@ -15,6 +27,12 @@ pub(crate) struct Network {
     slow_permille: u64,
     loss_permille: u64,
     duplicate_permille: u64,
+    echo_permille: u64,
+    flip_permille: u64,
+    queue_full_permille: u64,
+    /// For now, messages take less than a millisecond.
+    pub(crate) near: bool,
+    last: BTreeMap<NodeId, VecDeque<Letter>>,
     /// Each partition alive by its number: the nodes on one side.
     partitions: Vec<(u64, BTreeSet<NodeId>)>,
     /// Each clog alive by its number: from whom to whom nothing gets; anybody, where nobody is named.
@@ -29,6 +47,11 @@ impl Network {
             slow_permille: plan.slow_permille,
             loss_permille: plan.loss_permille,
             duplicate_permille: plan.duplicate_permille,
+            echo_permille: plan.echo_permille,
+            flip_permille: plan.flip_permille,
+            queue_full_permille: plan.queue_full_permille,
+            near: false,
+            last: BTreeMap::new(),
             partitions: Vec::new(),
             clogs: Vec::new(),
         }
@@ -52,6 +75,7 @@ impl Network {
         self.partitions.clear();
         self.clogs.clear();
         (self.slow_permille, self.loss_permille, self.duplicate_permille) = (0, 0, 0);
+        (self.echo_permille, self.flip_permille, self.queue_full_permille) = (0, 0, 0);
         self.delay_us.1 = self.delay_us.1.min(5_000);
     }
 
@@ -71,15 +95,48 @@ impl Network {
         self.is_cut(from, to) && self.draw.permille(BREAKS_PERMILLE)
     }
 
+    /// Whether a message finds the sender's queue full.
+    pub(crate) fn queue_is_full(&mut self) -> bool {
+        self.draw.permille(self.queue_full_permille)
+    }
+
+    /// The last messages to a node, in order.
+    pub(crate) fn last_to(&mut self, node: NodeId) -> VecDeque<Letter> {
+        self.last.remove(&node).unwrap_or_default()
+    }
+
+    /// What arrives of a message, and after how long.
+    pub(crate) fn carry(&mut self, trace: &mut Trace, to: NodeId, (from, class, bytes): Letter) -> Vec<(u64, Bytes)> {
+        let mut copies: Vec<_> = self.delays(from, to).into_iter().map(|delay| (delay, bytes.clone())).collect();
+        match copies.first_mut() {
+            None => trace.mark(mark::MESSAGE_LOST),
+            Some((_, first)) if self.draw.permille(self.flip_permille) => {
+                trace.mark(mark::MESSAGE_FLIPPED);
+                *first = flipped(first, self.draw.next_u64()).into();
+            }
+            Some(_) => {}
+        }
+        if self.draw.permille(self.echo_permille) {
+            trace.mark(mark::ECHO);
+            copies.push((self.draw.below(ECHO_US_MAX), bytes.clone()));
+        }
+        let last = self.last.entry(to).or_default();
+        if last.len() == REMEMBERED {
+            last.pop_front();
+        }
+        last.push_back((from, class, bytes));
+        copies
+    }
+
     /// After how long each copy of a message arrives.
-    pub(crate) fn delays(&mut self, from: NodeId, to: NodeId) -> Vec<u64> {
+    fn delays(&mut self, from: NodeId, to: NodeId) -> Vec<u64> {
         if self.is_cut(from, to) || self.draw.permille(self.loss_permille) {
             return Vec::new();
         }
         let copies = if self.draw.permille(self.duplicate_permille) { 2 } else { 1 };
         (0..copies)
             .map(|_| {
-                let delay = self.draw.between(self.delay_us.0, self.delay_us.1);
+                let delay = self.draw.between(self.delay_us.0, if self.near { NEAR_US_MAX } else { self.delay_us.1 });
                 if self.draw.permille(self.slow_permille) { delay + self.draw.below(500_000) } else { delay }
             })
             .collect()

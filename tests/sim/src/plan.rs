@@ -2,8 +2,12 @@
 //!
 //! Calm runs are as likely as wild ones: a bug that hides behind constant elections shows only where there are none.
 
+mod hardships;
+
 use crate::build::Build;
+use crate::disk::Defect;
 use crate::mutant::Mutant;
+pub(crate) use hardships::{Blow, LONG_PAUSE_US, Moment};
 use rockpool_base::Stream;
 use rockpool_engine::{Config, GroupId, NodeId, NodeLimits, Start, Timing};
 
@@ -60,6 +64,14 @@ pub(crate) enum Fault {
     Exchange { node: NodeId, build: Build, down_us: u64 },
     /// The operator wants the cluster to run the next version, and asks until it does.
     Upgrade,
+    /// The next node to come to this moment is struck.
+    Ambush { moment: Moment, blow: Blow, for_us: u64 },
+    /// A follower campaigns against a leader that is well, among others that have just started.
+    Mutiny { node: NodeId },
+    /// Reads every millisecond, and hardly a write.
+    Lull { for_us: u64 },
+    /// One of the next calls to a node's state store goes wrong.
+    Defect { node: NodeId, defect: Defect },
 }
 
 /// Everything that a seed decides in advance.
@@ -87,6 +99,18 @@ pub struct Plan {
     pub(crate) mutant: Option<Mutant>,
     /// The cluster is upgraded to the next build; otherwise it is never heard of.
     pub(crate) upgrades: bool,
+    pub(crate) groups: Vec<GroupId>,
+    pub(crate) leases: bool,
+    /// Messages of which a copy comes seconds later, in another term perhaps.
+    pub(crate) echo_permille: u64,
+    pub(crate) flip_permille: u64,
+    pub(crate) queue_full_permille: u64,
+    /// The safe point passes transactions that are under way.
+    pub(crate) collects_ruthlessly: bool,
+    /// Commits whose fate is asked for while they are still on their way.
+    pub(crate) hasty_permille: u64,
+    /// Transactions that start at what their replica has applied, without a begin.
+    pub(crate) local_permille: u64,
 }
 
 impl Plan {
@@ -103,6 +127,8 @@ impl Plan {
         if plan.nodes > 1 && draw.permille(200) {
             plan.faults.push((draw.between(FIRST_FAULT_US, plan.safety_phase_us - SHRINKING_US), Fault::Shrink));
         }
+        plan.aim_faults();
+        plan.add_hardships();
         plan.faults.sort_by_key(|(at, _)| *at);
         plan
     }
@@ -146,12 +172,25 @@ impl Plan {
             safety_phase_us: span.safety_phase_us,
             mutant,
             upgrades: false,
+            groups: vec![Config::FIRST_GROUP],
+            leases: true,
+            echo_permille: 0,
+            flip_permille: 0,
+            queue_full_permille: 0,
+            collects_ruthlessly: false,
+            hasty_permille: 0,
+            local_permille: 0,
         };
         plan.faults = faults(&mut draw, &plan, bad, span.fault_us_max);
         plan
     }
 
-    /// The group that everything is in.
+    /// The group that a client works in.
+    pub(crate) fn group_of(&self, client: u64) -> GroupId {
+        self.groups[client as usize % self.groups.len()]
+    }
+
+    /// The first group, and in most runs the only one.
     pub(crate) fn group(&self) -> GroupId {
         Config::FIRST_GROUP
     }
@@ -161,6 +200,7 @@ impl Plan {
         let start = if node == NodeId(1) { Start::Bootstrap } else { Start::Join };
         let mut config = Config::new(node, start, self.seed);
         config.limits = self.limits;
+        config.groups.clone_from(&self.groups);
         config.timing = Timing { commit_deadline_us: 4_000_000, begin_deadline_us: 2_000_000, ..Timing::default() };
         config
     }

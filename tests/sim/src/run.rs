@@ -9,8 +9,8 @@ use crate::sql;
 use crate::trace::Trace;
 use crate::world::{Failure, World};
 use clap::ValueEnum;
-use rockpool_engine::Time;
 use rockpool_engine::kv::Direction;
+use rockpool_engine::{GroupId, NodeId, Time};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -117,9 +117,15 @@ fn play(world: &mut World) -> Result<(), Failure> {
     if world.plan.upgrades && !world.upgraded() {
         return Err(format!("the cluster's version is not raised {LIVENESS_US} us after all nodes know the next one"));
     }
-    let expected = checker::check(&world.history).map_err(|violation| violation.0)?;
+    world.plan.groups.iter().try_for_each(|group| judge(world, *group))
+}
+
+/// Holds a group's history against itself, and against what every member is left with.
+fn judge(world: &World, group: GroupId) -> Result<(), Failure> {
+    let history = world.history.iter().filter(|event| world.plan.group_of(event.client) == group);
+    let expected = checker::check(history).map_err(|violation| format!("history: {}", violation.0))?;
     for node in world.members() {
-        let holds = contents(world, node)?;
+        let holds = contents(world, group, node)?;
         if holds != expected {
             return Err(format!(
                 "{node} holds something else than the history's outcome: {} keys, not {}",
@@ -133,14 +139,16 @@ fn play(world: &mut World) -> Result<(), Failure> {
 
 /// A leader stands, the group is what the list of members says, and every member has applied what the leader has.
 pub(crate) fn agrees(world: &World) -> bool {
-    let Some(leader) = world.leader().and_then(|leader| world.hosts.get(&leader)?.status(&world.plan)) else {
-        return false;
-    };
+    world.membership_stands() && world.plan.groups.iter().all(|group| agrees_in(world, *group))
+}
+
+fn agrees_in(world: &World, group: GroupId) -> bool {
+    let Some((_, leader)) = world.leader_of(group) else { return false };
     leader.voters_outgoing.is_empty()
         && leader.applied == leader.last_index
-        && world.membership_stands()
+        && leader.learners.is_empty()
         && world.members().iter().all(|node| {
-            let status = world.hosts.get(node).and_then(|host| host.status(&world.plan));
+            let status = world.hosts.get(node).and_then(|host| host.status_in(group));
             status.is_some_and(|status| status.applied == leader.applied)
         })
 }
@@ -158,8 +166,9 @@ pub(crate) fn must_agree(world: &World) -> Result<(), Failure> {
     Err(format!("the nodes do not agree {LIVENESS_US} us after everything was healed: {standing}"))
 }
 
-fn contents(world: &World, node: rockpool_engine::NodeId) -> Result<State, String> {
-    let transaction = world.newest(node)?;
+fn contents(world: &World, group: GroupId, node: NodeId) -> Result<State, String> {
+    let transaction = world.transaction_in(group, node, world.invariants.ledger(group).newest().last_commit)?;
+    let transaction = transaction.ok_or_else(|| format!("{node}'s newest state can't be read"))?;
     transaction.scan(b"", b"\xff", Direction::Forward).collect::<Result<_, _>>().map_err(|error| error.to_string())
 }
 

@@ -29,59 +29,82 @@ pub(crate) struct Trace {
     marks: BTreeMap<&'static str, u64>,
 }
 
-/// The rare things that are counted, each with its line in the report.
+/// The rare things that are counted, each with its line in the report: first faults, then all else.
 macro_rules! marks {
-    ($($name:ident: $what:literal,)*) => {
+    ($($fault:ident: $harm:literal,)* ; $($name:ident: $what:literal,)*) => {
         /// What can be counted.
         pub(crate) mod mark {
+            $(pub(crate) const $fault: &str = $harm;)*
             $(pub(crate) const $name: &str = $what;)*
         }
 
         /// All of them, so that one that never happens is printed as such.
-        const MARKS: &[&str] = &[$(mark::$name),*];
+        const MARKS: &[&str] = &[$(mark::$fault,)* $(mark::$name),*];
+
+        /// Those that are done to a run; the others come of it.
+        pub const FAULTS: &[&str] = &[$(mark::$fault),*];
     };
 }
 
 marks! {
-    ANNOUNCED: "somebody was told of an announcement",
+    AMBUSHED: "a node was struck at a chosen moment",
     ANSWER_LOST: "a device's call broke, and was carried out all the same",
-    BATCHED: "a machine was handed several inputs together",
-    COLLECTED: "old versions were collected",
-    CONFLICT: "a transaction met a conflict",
     DEAFENED: "a node heard nobody",
     DEVICE_KILLED: "a device's program was killed",
     DEVICE_LOST: "a device was lost for good",
-    DOWNLOADED: "a download ended",
-    ELECTED: "a leader was elected",
-    EARLIER_BUILD_STOPPED: "an earlier build stopped at a later version",
-    EPOCH_LOST: "a commit lost the race for its epoch",
+    DRIFT: "a clock ran fast or slow",
+    ECHO: "a message came seconds late",
     EXCHANGED: "a node came back as another build",
+    FULL_DISK: "a full disk stopped a node",
+    HANDED_OVER: "leadership was handed over",
+    JOINED: "a node joined under load",
+    JUMPED: "a clock jumped",
+    KILLED: "a node was killed",
+    LINK_CUT: "two devices were kept apart",
+    MESSAGE_FLIPPED: "a bit flipped in a message",
+    MESSAGE_LOST: "a message was lost",
+    MUTINY: "a follower campaigned against a leader that was well",
+    ONE_WAY: "a link worked one way only",
+    PARTED: "the network was parted",
+    PAUSED: "a node was paused",
+    PAUSED_LONG: "a node was paused for 30 s",
+    QUEUE_FULL: "a message found its queue full",
+    READ_ERROR: "a read of the state failed",
+    REMOVED: "a node was removed under load",
+    SILENCED: "a node was heard by nobody",
+    SLOW_DISK: "a disk was slow",
+    STATE_FLIPPED: "a bit flipped in what was read of the state",
+    WRITES_LOST: "a kill lost writes",
+    WRITE_ERROR: "a write or flush of the state failed",
+    ;
+    ANNOUNCED: "somebody was told of an announcement",
+    BATCHED: "a machine was handed several inputs together",
+    COLLECTED: "old versions were collected",
+    CONFLICT: "a transaction met a conflict",
+    DOWNLOADED: "a download ended",
+    EARLIER_BUILD_STOPPED: "an earlier build stopped at a later version",
+    ELECTED: "a leader was elected",
+    EPOCH_LOST: "a commit lost the race for its epoch",
     FATE_ABORTED: "a lost outcome was: aborted",
     FATE_ASKED: "a lost outcome was asked for",
     FATE_COMMITTED: "a lost outcome was: committed",
+    FATE_FORGOTTEN: "a lost outcome was: forgotten",
     FENCED: "a stream was fenced by a newer one",
-    FULL_DISK: "a full disk stopped a node",
     GHOST: "a device went to another pool and left a stream behind",
-    HANDED_OVER: "leadership was handed over",
-    SUSPENDED: "three reports suspended a cheat",
-    IMPATIENT: "a client ran out of patience",
+    HELD_OVER_COLLECTION: "a block stayed open over a collection",
+    HELD_OVER_SNAPSHOT: "a block stayed open over a snapshot's install",
     HISTORY_HIDDEN: "somebody joined who may not read what was before",
-    JOINED: "a node joined under load",
-    JUMPED: "a clock jumped",
+    IMPATIENT: "a client ran out of patience",
     KEPT_FROM_FORMER: "an entry was sealed beyond a former member's reach",
-    KILLED: "a node was killed",
     LINE_DIED: "a partition cut a stream from its room",
-    LINK_CUT: "two devices were kept apart",
+    LOCAL: "a transaction committed without a begin",
     LOG_CUT: "a log was cut",
+    LULL: "much was read and little written",
     MEMBER_REMOVED: "a member was removed",
-    ONE_WAY: "a link worked one way only",
     PACKAGE_ARRIVED: "an addressed package arrived",
     PACKAGE_LOST: "a copy of a package was lost with a link or a device",
-    PARTED: "the network was parted",
     PASSED: "a proposal passed",
-    PAUSED: "a node was paused",
     REKEYED: "a pool got a new key",
-    REMOVED: "a node was removed under load",
     REPLAYED: "a whisper was played again",
     RETRIED: "a transaction was told to run again",
     REVOKED: "a device was revoked",
@@ -89,13 +112,12 @@ marks! {
     ROOM_TAKEN_OVER: "a room was taken over",
     SAID: "a message was answered",
     SAVED: "a saved message was opened",
-    SILENCED: "a node was heard by nobody",
-    SLOW_DISK: "a disk was slow",
     SNAPSHOT_GIVEN_UP: "a snapshot was given up",
     SNAPSHOT_INSTALLED: "a snapshot was installed",
     SNAPSHOT_SENT: "a snapshot was sent",
     STATEMENT_RETRIED: "a session ran a statement again",
     STATES_COMPARED: "two replicas' states were compared",
+    SUSPENDED: "three reports suspended a cheat",
     TOO_OLD: "a transaction came too late to read",
     TURNED_AWAY: "a device was turned away, being no member",
     UNADMITTED: "people were warned of somebody whom the ledger lacked",
@@ -105,7 +127,6 @@ marks! {
     UPGRADE_REFUSED: "an upgrade was refused, as a member was not ready",
     WENT_ELSEWHERE: "a presence ended one in another pool",
     WHISPERED: "something was whispered",
-    WRITES_LOST: "a kill lost writes",
 }
 
 impl Trace {

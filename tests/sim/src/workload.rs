@@ -10,9 +10,14 @@ use crate::history::Read;
 use rockpool_base::Stream;
 use rockpool_engine::kv::{Direction, Pair};
 use rockpool_engine::{Transaction, TransactionError};
+use std::collections::BTreeMap;
 
 /// What each account begins with.
 const OPENING_AMOUNT: i64 = 100;
+/// Where the keys begin and end.
+const KEYS: (&[u8], &[u8]) = (b"key/", b"key0");
+/// More than a read set holds singly.
+const WIDE_KEYS: u16 = 4_200;
 
 /// A kind of transaction, with its draws already made, so that running it again does the same.
 #[derive(Clone, Debug)]
@@ -35,6 +40,14 @@ pub(crate) enum Work {
     Skew { one: u64, other: u64, value: u64 },
     /// Reads all keys in a range, writes one outside of it.
     ListAndSet { key: u64, value: u64 },
+    /// Reads the first few keys from one end, and writes one.
+    Page { backward: bool, count: usize, key: u64, value: u64 },
+    /// Writes, goes back to a savepoint, and looks at what is left.
+    Regret { kept: u64, undone: u64, read: u64, value: u64 },
+    /// Reads a key among more than a transaction remembers one by one, and writes another.
+    Wide { read: u64, key: u64, value: u64 },
+    /// Reads all keys, by a scan and one by one.
+    Survey { keys: u64, backward: bool },
     /// Removes a key.
     Remove { key: u64 },
     /// Writes what only the next build can read.
@@ -52,7 +65,12 @@ impl Work {
     /// The next thing that a client does. `value` is used once in a run.
     pub(crate) fn draw(draw: &mut Stream, keys: u64, accounts: u64, value: u64) -> Work {
         let (one, other) = (draw.below(keys), draw.below(keys));
-        match draw.below(20) {
+        if draw.permille(2) {
+            return Work::Wide { read: other, key: one, value };
+        }
+        match draw.below(26) {
+            20..=23 => Work::Page { backward: draw.permille(500), count: draw.between(1, 3) as usize, key: one, value },
+            24 | 25 => Work::Regret { kept: one, undone: other, read: draw.below(keys), value },
             0..=4 => {
                 let amount = draw.between(1, 20) as i64;
                 Work::Transfer { from: draw.below(accounts), to: draw.below(accounts), amount }
@@ -79,6 +97,10 @@ impl Work {
             Work::Swap { .. } => "swap",
             Work::Skew { .. } => "skew",
             Work::ListAndSet { .. } => "list and set",
+            Work::Page { .. } => "page",
+            Work::Regret { .. } => "regret",
+            Work::Wide { .. } => "wide",
+            Work::Survey { .. } => "survey",
             Work::Remove { .. } => "remove",
             Work::NewRecord { .. } => "new record",
         }
@@ -141,6 +163,36 @@ impl Work {
                 scan(t, &mut seen, b"key/", b"key/05")?;
                 put(t, &mut seen, name(key + 5), text(*value))?;
             }
+            Work::Page { backward, count, key, value } => {
+                page(t, &mut seen, *backward, *count)?;
+                put(t, &mut seen, name(*key), text(*value))?;
+            }
+            Work::Regret { kept, undone, read, value } => {
+                let mut due: BTreeMap<_, _> =
+                    t.peek_scan(KEYS.0, KEYS.1, Direction::Forward).collect::<Result<_, _>>()?;
+                due.insert(name(*kept), text(*value));
+                put(t, &mut seen, name(*kept), text(*value))?;
+                let savepoint = t.savepoint();
+                if read != kept {
+                    get(t, &mut seen, name(*read))?;
+                }
+                t.put(name(*undone), b"undone".to_vec())?;
+                t.delete(name(*kept))?;
+                t.rollback_to(savepoint);
+                let left: Vec<Pair> = t.peek_scan(KEYS.0, KEYS.1, Direction::Backward).collect::<Result<_, _>>()?;
+                if !left.into_iter().rev().eq(due) {
+                    return Ok(Err("back at a savepoint, it does not see what it saw there".to_owned()));
+                }
+            }
+            Work::Wide { read, key, value } => {
+                get(t, &mut seen, name(*read))?;
+                (0..WIDE_KEYS).for_each(|number| t.note_read(&[&b"key/-----"[..], &number.to_be_bytes()].concat()));
+                put(t, &mut seen, name(*key), text(*value))?;
+            }
+            Work::Survey { keys, backward } => {
+                page(t, &mut seen, *backward, usize::MAX)?;
+                (0..*keys).try_for_each(|key| get(t, &mut seen, name(key)).map(drop))?;
+            }
             Work::Remove { key } => write(t, &mut seen, name(*key), None)?,
             Work::NewRecord { value } => put(t, &mut seen, NEW_RECORD.to_vec(), text(*value))?,
         }
@@ -178,6 +230,22 @@ fn scan(t: &Transaction, seen: &mut Seen, start: &[u8], end: &[u8]) -> Result<Ve
     let all = t.scan(start, end, Direction::Forward).collect::<Result<Vec<_>, _>>()?;
     seen.reads.push(Read::Span(start.to_vec(), end.to_vec(), all.clone()));
     Ok(all)
+}
+
+/// A scan that stops early has seen all from its end to its last key.
+fn page(t: &Transaction, seen: &mut Seen, backward: bool, count: usize) -> Result<(), TransactionError> {
+    let direction = if backward { Direction::Backward } else { Direction::Forward };
+    let mut pairs: Vec<Pair> = t.scan(KEYS.0, KEYS.1, direction).take(count).collect::<Result<_, _>>()?;
+    let (start, end) = match pairs.get(count - 1) {
+        Some((last, _)) if backward => (last.clone(), KEYS.1.to_vec()),
+        Some((last, _)) => (KEYS.0.to_vec(), [last, &[0][..]].concat()),
+        None => (KEYS.0.to_vec(), KEYS.1.to_vec()),
+    };
+    if backward {
+        pairs.reverse();
+    }
+    seen.reads.push(Read::Span(start, end, pairs));
+    Ok(())
 }
 
 fn put(t: &mut Transaction, seen: &mut Seen, key: Vec<u8>, value: Vec<u8>) -> Result<(), TransactionError> {

@@ -1,27 +1,31 @@
 //! The world: events in a heap, nodes, network, clients, one thread.
 
+mod ambush;
 mod clients;
 mod faults;
 mod membership;
+mod readers;
 mod upgrade;
 
 use crate::build::Build;
 use crate::client::{Client, PATIENCE_US, Phase};
+use crate::disk::Defect;
 use crate::history::{Event, Fate, Requests};
 use crate::host::Host;
 use crate::invariants::Invariants;
 use crate::mutant::Mutant;
 use crate::network::Network;
-use crate::plan::{Fault, Plan};
+use crate::plan::{Blow, Fault, Moment, Plan};
 use crate::trace::{Trace, mark};
+use crate::wire;
 use crate::workload::Work;
 use bytes::Bytes;
 use rockpool_base::Stream;
 use rockpool_directory::reconciler::{Input as Told, Membership};
 use rockpool_engine::kv::StateStore;
 use rockpool_engine::{
-    ApplyTask, Class, Fatal, Input, MembershipChange, NodeId, Notice, Output, Refusal, Reply, RequestId, Role, Time,
-    Timestamp, Transaction, TransactionError, TxnId, UnknownVersion,
+    ApplyTask, Class, Fatal, GroupId, GroupStatus, Input, MembershipChange, NodeId, Notice, Output, Refusal, Reply,
+    RequestId, Role, Time, Timestamp, Transaction, TransactionError, TxnId, UnknownVersion,
 };
 use rockpool_stores::{PendingFlush, PendingSync};
 use std::cmp::Reverse;
@@ -33,6 +37,10 @@ const OBSERVED_INDEX_STEP: u64 = 64;
 const TRANSACTIONS_AT_FULL_SPEED: usize = 6_000;
 /// How long clients rest from then on.
 const REST_US: u64 = 100_000;
+/// The longest that a thread takes to wake up in a lull.
+const LULL_WAKE_US: u64 = 100;
+/// How long a node stays down that a defect has stopped.
+const RESTART_US: u64 = 50_000;
 
 /// Something that will happen. Those that carry a `life` are dropped when the node has been started anew since.
 pub(crate) enum Happening {
@@ -67,10 +75,12 @@ pub(crate) enum Happening {
         task: ApplyTask,
     },
     FlushBegin {
+        group: GroupId,
         node: NodeId,
         life: u64,
     },
     FlushEnd {
+        group: GroupId,
         node: NodeId,
         life: u64,
         pending: PendingFlush,
@@ -113,6 +123,17 @@ pub(crate) enum Happening {
         question: RequestId,
     },
     Upgrade,
+    /// Somebody asks a node for a read timestamp.
+    Read {
+        node: NodeId,
+    },
+    /// The next read of a lull.
+    Lull,
+    LateRead {
+        node: NodeId,
+        life: u64,
+        reader: Box<readers::Reader>,
+    },
 }
 
 impl Happening {
@@ -127,6 +148,8 @@ impl Happening {
             | Happening::Apply { node, .. }
             | Happening::FlushBegin { node, .. }
             | Happening::FlushEnd { node, .. }
+            | Happening::Read { node }
+            | Happening::LateRead { node, .. }
             | Happening::Reconcile { node, .. }
             | Happening::NoAnswer { node, .. } => Some(*node),
             Happening::Start { .. }
@@ -137,6 +160,7 @@ impl Happening {
             | Happening::Impatience { .. }
             | Happening::Enlist { .. }
             | Happening::Dismiss { .. }
+            | Happening::Lull
             | Happening::Upgrade => None,
         }
     }
@@ -185,6 +209,8 @@ pub(crate) struct World {
     pub(crate) pinned: BTreeMap<TxnId, Timestamp>,
     /// Faults strike no more; clients settle what is open and begin nothing.
     pub(crate) healed: bool,
+    ambushes: Vec<(Moment, Blow, u64)>,
+    lull_until: Time,
 }
 
 /// Why a run failed.
@@ -206,7 +232,7 @@ impl World {
             askers: BTreeMap::new(),
             answers: VecDeque::new(),
             history: Vec::new(),
-            invariants: Invariants::default(),
+            invariants: Invariants::new(&plan.groups, plan.leases),
             trace: Trace::new(print),
             operator,
             membership: Membership::default(),
@@ -214,6 +240,8 @@ impl World {
             safe_point: Timestamp::ZERO,
             pinned: BTreeMap::new(),
             healed: false,
+            ambushes: Vec::new(),
+            lull_until: Time::default(),
             plan,
         };
         for number in 1..=world.plan.nodes {
@@ -317,7 +345,9 @@ impl World {
                 else {
                     return Ok(());
                 };
-                let done = task.run(&host.state);
+                let group = task.group();
+                let done = task.run(&host.disk);
+                self.invariants.ledger(group).explains(node, &wire::meta(&host.state, group))?;
                 match done {
                     Ok(done) => {
                         self.input(node, Some(life), Class::Log, Input::Applied(done));
@@ -326,17 +356,16 @@ impl World {
                     Err(fatal) => self.died(node, &fatal),
                 }
             }
-            Happening::FlushBegin { node, life } => {
+            Happening::FlushBegin { group, node, life } => {
                 let Some(host) = self.hosts.get_mut(&node).filter(|host| host.life == life) else { return Ok(()) };
                 let pending = host.state.begin_flush();
                 let delay = host.draw.between(self.plan.sync_us.0, self.plan.sync_us.1 * 4);
-                self.after(delay, Happening::FlushEnd { node, life, pending });
+                self.after(delay, Happening::FlushEnd { group, node, life, pending });
                 Ok(())
             }
-            Happening::FlushEnd { node, life, pending } => {
+            Happening::FlushEnd { group, node, life, pending } => {
                 let Some(host) = self.hosts.get_mut(&node).filter(|host| host.life == life) else { return Ok(()) };
                 host.state.finish_flush(pending);
-                let group = self.plan.group();
                 self.input(node, Some(life), Class::Log, Input::Flushed { group });
                 Ok(())
             }
@@ -370,7 +399,16 @@ impl World {
             Happening::NoAnswer { node, life, question } if self.lives(node, life) => {
                 self.other_answers(node, question, None)
             }
-            Happening::Reconcile { .. } | Happening::NoAnswer { .. } => Ok(()),
+            Happening::LateRead { node, life, reader } if self.lives(node, life) => self.read_late(node, *reader),
+            Happening::Reconcile { .. } | Happening::NoAnswer { .. } | Happening::LateRead { .. } => Ok(()),
+            Happening::Read { node } => {
+                self.read_at(node);
+                Ok(())
+            }
+            Happening::Lull => {
+                self.read_in_lull();
+                Ok(())
+            }
             Happening::Upgrade => {
                 self.upgrade();
                 Ok(())
@@ -396,9 +434,10 @@ impl World {
 
     /// Lets the machine's thread take a turn soon.
     fn wake(&mut self, node: NodeId) {
+        let wake_us_max = if self.is_lull() { self.plan.wake_us_max.min(LULL_WAKE_US) } else { self.plan.wake_us_max };
         let Some(host) = self.hosts.get_mut(&node) else { return };
         let life = host.life;
-        if let Some(delay) = host.inbox.wake(self.plan.wake_us_max) {
+        if let Some(delay) = host.inbox.wake(wake_us_max) {
             self.after(delay, Happening::Turn { node, life });
         }
     }
@@ -430,24 +469,29 @@ impl World {
     fn handle(&mut self, node: NodeId, input: Input) -> Result<(), Failure> {
         let now = self.now;
         let Some(host) = self.hosts.get_mut(&node) else { return Ok(()) };
-        let clocks = host.now(now);
+        let clocks = host.clock(now);
         let Some(machine) = &mut host.machine else { return Ok(()) };
         if let Input::Message { bytes, .. } = &input {
             self.trace.bytes(bytes);
         }
         self.trace.line(now, node, format_args!("< {input}"));
+        self.invariants.takes(node, clocks.time, &input);
         machine.handle_input(clocks, input).or_else(|fatal| self.died(node, &fatal))
     }
 
     fn timeout(&self, node: NodeId) -> Option<Time> {
-        self.hosts.get(&node)?.machine.as_ref()?.poll_timeout()
+        self.hosts.get(&node)?.timeout()
     }
 
     fn drain(&mut self, node: NodeId) -> Result<(), Failure> {
-        while let Some(output) =
-            self.hosts.get_mut(&node).and_then(|host| host.machine.as_mut()).and_then(|m| m.poll_output())
-        {
-            match &output {
+        let Some(machine) = self.hosts.get_mut(&node).and_then(|host| host.machine.as_mut()) else { return Ok(()) };
+        let outputs: Vec<Output> = std::iter::from_fn(|| machine.poll_output()).collect();
+        if machine.poll_timeout() == Some(Time::default()) {
+            // It has to stop, and says why at the next input.
+            self.handle(node, Input::Timeout)?;
+        }
+        for output in &outputs {
+            match output {
                 Output::Send { bytes, .. } => self.trace.bytes(bytes),
                 Output::Persist { batches, .. } => {
                     let entries = batches.iter().flat_map(|batch| &batch.entries);
@@ -456,14 +500,21 @@ impl World {
                 _ => {}
             }
             self.trace.line(self.now, node, format_args!("> {output}"));
+        }
+        self.invariants.turned(&self.hosts, node, self.now, &outputs)?;
+        for output in outputs {
+            if self.hosts[&node].machine.is_none() {
+                break;
+            }
+            let ambush = self.ambush_at(&output);
             self.carry_out(node, output)?;
+            if let Some((blow, for_us)) = ambush {
+                self.strike(node, blow, for_us)?;
+            }
         }
         let timeout = self.timeout(node);
         let Some(host) = self.hosts.get_mut(&node) else { return Ok(()) };
         let life = host.life;
-        if let Some(status) = host.status(&self.plan) {
-            self.invariants.observe(node, life, &status)?;
-        }
         if let Some(wake) = timeout {
             let wake = wake.max(self.now.plus_us(1));
             if host.wake_at.is_none_or(|at| wake < at) {
@@ -479,9 +530,13 @@ impl World {
         let Some(host) = self.hosts.get_mut(&node) else { return Ok(()) };
         let life = host.life;
         match output {
+            Output::Send { to, .. } if self.network.queue_is_full() => {
+                self.trace.mark(mark::QUEUE_FULL);
+                self.input(node, Some(life), Class::Log, Input::Unreachable { node: to });
+            }
             Output::Send { to, class, bytes } => {
-                for delay in self.network.delays(node, to) {
-                    self.after(delay, Happening::Arrive { to, from: node, class, bytes: bytes.clone() });
+                for (delay, bytes) in self.network.carry(&mut self.trace, to, (node, class, bytes)) {
+                    self.after(delay, Happening::Arrive { to, from: node, class, bytes });
                 }
                 if self.network.breaks(node, to) {
                     self.trace.mark(mark::UNREACHABLE);
@@ -513,9 +568,9 @@ impl World {
                 host.apply_free = done;
                 self.at(done, Happening::Apply { node, life, task });
             }
-            Output::Flush { .. } => {
+            Output::Flush { group } => {
                 let at = host.apply_free.max(now).plus_us(1);
-                self.at(at, Happening::FlushBegin { node, life });
+                self.at(at, Happening::FlushBegin { group, node, life });
             }
             Output::Reply { request, reply } => match self.askers.remove(&request) {
                 Some(Asker::Client(client)) => self.client_hears(client, node, request, reply)?,
@@ -566,6 +621,10 @@ impl World {
         }
         match host.start(&self.plan, self.now) {
             Ok(()) => {
+                self.invariants.started(host);
+                if host.life == 1 && host.rate_permille != 1000 {
+                    self.trace.mark(mark::DRIFT);
+                }
                 self.trace.line(self.now, node, format_args!("starts"));
                 self.drain(node)?;
                 self.reconcile(node, None)
@@ -574,7 +633,7 @@ impl World {
         }
     }
 
-    /// A machine that gives up is a failure of the run: disks here do not fail on their own. But an earlier build has to stop
+    /// A machine that gives up is a failure of the run, unless its disk has failed it. And an earlier build has to stop
     /// where a later version begins.
     fn died(&mut self, node: NodeId, fatal: &Fatal) -> Result<(), Failure> {
         if let Fatal::Version(UnknownVersion { version, .. }) = fatal
@@ -582,7 +641,26 @@ impl World {
         {
             return self.take_next_build(node);
         }
+        if matches!(fatal, Fatal::Store(_) | Fatal::Log { .. }) && self.is_harmed(node) {
+            self.trace.line(self.now, node, format_args!("stops: {fatal}"));
+            self.after(RESTART_US, Happening::Start { node });
+            return self.crash(node);
+        }
         Err(format!("{node} stopped: {fatal}"))
+    }
+
+    /// Whether a defect has struck a node in this life.
+    fn is_harmed(&mut self, node: NodeId) -> bool {
+        let Some(host) = self.hosts.get_mut(&node) else { return false };
+        if let Some(defect) = host.disk.take_struck() {
+            host.harmed = true;
+            self.trace.mark(match defect {
+                Defect::ReadError => mark::READ_ERROR,
+                Defect::BitFlip => mark::STATE_FLIPPED,
+                Defect::WriteError | Defect::FlushError => mark::WRITE_ERROR,
+            });
+        }
+        host.harmed
     }
 
     /// Compares replicas at the indexes that all of them look at. Reading a whole state at every index would take most of
@@ -607,9 +685,19 @@ impl World {
 
     /// A transaction at a node; none if what it would read there was collected.
     pub(crate) fn transaction(&self, node: NodeId, read_timestamp: Timestamp) -> Result<Option<Transaction>, Failure> {
+        self.transaction_in(self.plan.group(), node, read_timestamp)
+    }
+
+    /// The same in any group.
+    pub(crate) fn transaction_in(
+        &self,
+        group: GroupId,
+        node: NodeId,
+        read_timestamp: Timestamp,
+    ) -> Result<Option<Transaction>, Failure> {
         let host = self.hosts.get(&node).ok_or_else(|| format!("{node} is a member that never was"))?;
         let view = host.state.view().map_err(|error| error.to_string())?;
-        match Transaction::new(view, self.plan.group(), read_timestamp) {
+        match Transaction::new(view, group, read_timestamp) {
             Ok(transaction) => Ok(Some(transaction)),
             Err(TransactionError::TooOld) => Ok(None),
             Err(error) => Err(format!("no transaction can begin at {node}: {error}")),
@@ -641,11 +729,13 @@ impl World {
 
     /// The node that leads in the highest term.
     pub(crate) fn leader(&self) -> Option<NodeId> {
-        let leading = self.hosts.values().filter_map(|host| Some((host.id, host.status(&self.plan)?)));
-        leading
-            .filter(|(_, status)| status.role == Role::Leader)
-            .max_by_key(|(_, status)| status.term)
-            .map(|(id, _)| id)
+        self.leader_of(self.plan.group()).map(|(node, _)| node)
+    }
+
+    /// The same in any group, with how it is doing.
+    pub(crate) fn leader_of(&self, group: GroupId) -> Option<(NodeId, GroupStatus)> {
+        let all = self.hosts.values().filter_map(|host| Some((host.id, host.status_in(group)?)));
+        all.filter(|(_, status)| status.role == Role::Leader).max_by_key(|(_, status)| status.term)
     }
 
     /// Nodes that belong to the cluster, as the leader sees it.

@@ -320,6 +320,11 @@ impl MemoryLog {
         Ok(())
     }
 
+    /// Looks at what a crash at this moment would certainly leave of a group's log.
+    pub fn durable<T>(&self, group: GroupId, look: impl FnOnce(&LogImage) -> T) -> T {
+        look(lock(&self.shared).durable.get(&group).unwrap_or(&LogImage::new(group)))
+    }
+
     /// Batches handed over and not synced.
     pub fn unsynced(&self) -> usize {
         lock(&self.shared).pending.len()

@@ -35,6 +35,7 @@ use world::World;
 /// Runs a seed.
 pub(crate) fn run(seed: u64, settings: Settings) -> Outcome {
     let mut plan = Plan::spanning(seed, settings.mutant, Span::OF_STORE);
+    plan.aim_faults();
     let mut sessions = Sessions::new(&mut plan);
     let mut cluster = crate::world::World::new(plan, settings.print);
     let failure = guard(|| play(&mut sessions.on(&mut cluster)));

@@ -2,6 +2,16 @@
 
 use super::*;
 
+/// Transactions beside which a block is opened that reads much later.
+const HELD_PERMILLE: u64 = 20;
+/// Transactions that take long enough for a restart, a snapshot or an election to come between their reads and their commit.
+const DAWDLES_PERMILLE: u64 = 10;
+const DAWDLES_US_MAX: u64 = 2_000_000;
+/// How soon a client goes on that has given up on a node.
+const ASKS_WITHIN_US: u64 = 100_000;
+/// The longest between two transactions, of whichever client, in a lull.
+const LULL_REST_US: u64 = 50_000;
+
 impl World {
     pub(super) fn running_node(&mut self, client: usize) -> Option<NodeId> {
         let running: Vec<NodeId> = self.running().map(|host| host.id).collect();
@@ -16,7 +26,7 @@ impl World {
             self.after(100_000, Happening::Client { client, step });
             return Ok(());
         };
-        let group = self.plan.group();
+        let group = self.plan.group_of(self.clients[client].id);
         let request = self.requests.next();
         let (keys, accounts, now) = (self.plan.keys, self.plan.accounts, self.now);
         let new_records = self.writes_new_records(node);
@@ -25,7 +35,7 @@ impl World {
             Phase::Idle if self.healed => return Ok(()),
             Phase::Idle => {
                 let value = it.fresh_value();
-                let first = it.id == 1 && value == 1_000_001;
+                let first = client < self.plan.groups.len() && it.last.is_none();
                 let again = it.again.then(|| it.last.take()).flatten();
                 it.again = false;
                 let work = match again {
@@ -35,13 +45,15 @@ impl World {
                     None => Work::draw(&mut it.draw, keys, accounts, value),
                 };
                 it.last = Some(work.clone());
-                if self.plan.mutant == Some(Mutant::StaleReads)
-                    && let Some(status) = self.hosts.get(&node).and_then(|host| host.status(&self.plan))
+                it.local = !first && it.draw.permille(self.plan.local_permille);
+                if (it.local || self.plan.mutant == Some(Mutant::StaleReads))
+                    && let Some(status) = self.hosts.get(&node).and_then(|host| host.status_in(group))
                     && status.initialized
                 {
                     it.step += 1;
                     return self.client_works(client, node, work, now, status.last_commit);
                 }
+                it.local = false;
                 it.phase = Phase::Beginning { request, node, work, invoked: now };
                 Input::Begin { request, group }
             }
@@ -70,13 +82,14 @@ impl World {
                 self.askers.remove(&request);
                 self.take_for_a_failure(client);
             }
-            self.client_rests(client, 100_000);
+            self.client_rests(client, ASKS_WITHIN_US);
         }
     }
 
     /// Lets a client act again after a while.
     pub(super) fn client_rests(&mut self, client: usize, at_most_us: u64) {
         let rest = if self.history.len() > TRANSACTIONS_AT_FULL_SPEED { REST_US } else { 0 };
+        let at_most_us = if self.is_lull() { LULL_REST_US * self.plan.clients } else { at_most_us };
         let it = &mut self.clients[client];
         let (step, pause) = (it.step, rest + it.draw.below(at_most_us));
         self.after(pause, Happening::Client { client, step });
@@ -95,6 +108,8 @@ impl World {
             return Ok(());
         }
         it.step += 1;
+        let ledger = self.invariants.ledger(self.plan.group_of(it.id));
+        let local = it.local;
         let asked = matches!(it.phase, Phase::Unsettled { .. });
         match std::mem::replace(&mut it.phase, Phase::Idle) {
             Phase::Idle => {}
@@ -108,15 +123,24 @@ impl World {
                     if asked {
                         self.trace.mark(mark::FATE_COMMITTED);
                     }
+                    if local {
+                        self.trace.mark(mark::LOCAL);
+                    }
                     self.settle(event, Fate::Committed(timestamp));
                 }
                 Reply::Conflict { .. } => {
                     self.trace.mark(mark::CONFLICT);
-                    self.settle(event, Fate::Aborted);
+                    self.conclude(client, event, Fate::Aborted);
                 }
                 Reply::Retry(_) | Reply::Aborted => {
                     self.trace.mark(if asked { mark::FATE_ABORTED } else { mark::RETRIED });
-                    self.settle(event, Fate::Aborted);
+                    self.conclude(client, event, Fate::Aborted);
+                }
+                // The engine may have forgotten, and says so. The history's checker has to know all the same.
+                _ if asked && event.read_timestamp < ledger.newest().safe_point => {
+                    let fate = ledger.effect(event.txn).map_or(Fate::Aborted, Fate::Committed);
+                    self.trace.mark(mark::FATE_FORGOTTEN);
+                    self.conclude(client, event, fate);
                 }
                 _ => {
                     self.clients[client].phase = Phase::Unsettled { request: None, event };
@@ -138,23 +162,31 @@ impl World {
         invoked: Time,
         read_timestamp: Timestamp,
     ) -> Result<(), Failure> {
-        let Some(mut transaction) = self.transaction(node, read_timestamp)? else {
-            self.trace.mark(mark::TOO_OLD);
-            self.client_rests(client, self.plan.think_us);
-            return Ok(());
-        };
-        let seen = match work.run(&mut transaction) {
-            Ok(Ok(seen)) => seen,
-            Ok(Err(wrong)) => {
+        let group = self.plan.group_of(self.clients[client].id);
+        if self.clients[client].draw.permille(HELD_PERMILLE) {
+            self.hold_reader(client, node, read_timestamp)?;
+        }
+        let view = self.hosts[&node].disk.view().map_err(|error| error.to_string())?;
+        let ran = Transaction::new(view, group, read_timestamp).and_then(|mut it| Ok((work.run(&mut it)?, it)));
+        let (seen, transaction) = match ran {
+            Ok((Ok(seen), transaction)) => (seen, transaction),
+            Err(TransactionError::TooOld) if read_timestamp < self.safe_point => {
+                self.trace.mark(mark::TOO_OLD);
+                self.client_rests(client, self.plan.think_us);
+                return Ok(());
+            }
+            Err(TransactionError::Store(_)) if self.is_harmed(node) => {
+                self.client_rests(client, self.plan.think_us);
+                return Ok(());
+            }
+            Ok((Err(wrong), _)) => {
                 return Err(format!("client {} at {node}, reading at {read_timestamp}: {wrong}", client + 1));
             }
             Err(error) => return Err(format!("client {}'s {} failed: {error}", client + 1, work.name())),
         };
         let life = self.hosts.get(&node).map_or(0, |host| host.life);
         let it = &mut self.clients[client];
-        // A begin that took long may answer a timestamp from before the safe point. What is read there is true as long as it
-        // is there, but the outcome of a commit might be forgotten before it is asked for: production waits half a minute.
-        let only_reads = transaction.is_read_only() || read_timestamp < self.safe_point;
+        let only_reads = transaction.is_read_only();
         let txn = if only_reads { TxnId([0xff; 16]) } else { it.fresh_txn() };
         let event = Event {
             client: it.id,
@@ -164,12 +196,12 @@ impl World {
             invoked,
             returned: None,
             reads: seen.reads,
-            writes: if only_reads { Vec::new() } else { seen.writes },
+            writes: seen.writes,
             fate: Fate::Unknown,
         };
         if only_reads {
             it.step += 1;
-            self.settle(event, Fate::Read(read_timestamp));
+            self.conclude(client, event, Fate::Read(read_timestamp));
             self.client_rests(client, self.plan.think_us);
             return Ok(());
         }
@@ -177,11 +209,27 @@ impl World {
         let commit = transaction.into_commit(txn);
         it.step += 1;
         it.phase = Phase::Committing { request, node, event };
-        let (step, took) = (it.step, it.draw.between(1, self.plan.work_us));
+        let (step, mut took) = (it.step, it.draw.between(1, self.plan.work_us));
+        let mut patience = took + PATIENCE_US;
+        if it.draw.permille(self.plan.hasty_permille) {
+            // The question for its fate, which comes within this time, may overtake it.
+            (patience, took) = (0, it.draw.below(ASKS_WITHIN_US));
+        } else if it.draw.permille(DAWDLES_PERMILLE) {
+            took = it.draw.below(DAWDLES_US_MAX);
+            patience += took;
+        }
         self.askers.insert(request, Asker::Client(client));
-        self.after(took + PATIENCE_US, Happening::Impatience { client, step });
+        self.after(patience, Happening::Impatience { client, step });
         self.after(took, Happening::Request { node, life, input: Input::Commit { request, commit } });
         Ok(())
+    }
+
+    fn conclude(&mut self, client: usize, mut event: Event, fate: Fate) {
+        if self.clients[client].local && !matches!(fate, Fate::Committed(_)) {
+            // What it saw was true once, but need not be recent.
+            event.invoked = Time::default();
+        }
+        self.settle(event, fate);
     }
 
     pub(crate) fn settle(&mut self, event: Event, fate: Fate) {

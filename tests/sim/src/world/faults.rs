@@ -1,7 +1,7 @@
 //! Faults as they strike, what ends them, and what an operator asks for meanwhile.
 
 use super::*;
-use crate::plan::SHRINKING_US;
+use crate::plan::{LONG_PAUSE_US, SHRINKING_US};
 
 impl World {
     pub(crate) fn fault(&mut self, fault: Fault) -> Result<(), Failure> {
@@ -10,7 +10,17 @@ impl World {
         }
         let number = self.next_number;
         self.trace.line(self.now, "", format_args!("fault {fault:?}"));
+        let group = self.operator.pick(&self.plan.groups).copied().unwrap_or(self.plan.group());
         match fault {
+            Fault::Ambush { moment, blow, for_us } => self.ambushes.push((moment, blow, for_us)),
+            Fault::Mutiny { node } => self.mutiny(node)?,
+            Fault::Lull { for_us } => self.lull(for_us),
+            Fault::Defect { node, defect } => {
+                if let Some(host) = self.hosts.get_mut(&node) {
+                    let good_calls = if defect == Defect::FlushError { 0 } else { host.draw.below(50) };
+                    host.disk.arm(defect, good_calls, host.draw.next_u64());
+                }
+            }
             Fault::Crash { node, down_us } => {
                 self.crash(node)?;
                 self.after(down_us, Happening::Start { node });
@@ -19,7 +29,7 @@ impl World {
                 let until = self.now.plus_us(for_us);
                 if let Some(host) = self.hosts.get_mut(&node).filter(|host| host.machine.is_some()) {
                     host.paused_until = host.paused_until.max(until);
-                    self.trace.mark(mark::PAUSED);
+                    self.trace.mark(if for_us >= LONG_PAUSE_US { mark::PAUSED_LONG } else { mark::PAUSED });
                 }
                 self.at(until, Happening::Resume { node });
             }
@@ -61,22 +71,18 @@ impl World {
                 }
             }
             Fault::Transfer => {
-                let group = self.plan.group();
-                if let Some(leader) = self.leader() {
+                if let Some((leader, _)) = self.leader_of(group) {
                     let what = Some(mark::HANDED_OVER);
                     self.operate(leader, what, |request| Input::TransferLeadership { request, group, to: None });
                 }
             }
             Fault::Collect { age_us } => {
-                let group = self.plan.group();
-                let Some(leader) = self.leader() else { return Ok(()) };
-                let last =
-                    self.hosts.get(&leader).and_then(|host| host.status(&self.plan)).map(|status| status.last_commit);
+                let Some((leader, status)) = self.leader_of(group) else { return Ok(()) };
                 // Half a minute in production. Here as late as it may be: never past a transaction whose fate somebody may
-                // still ask for, since behind the safe point outcomes are forgotten.
-                let aged = last.unwrap_or(Timestamp::ZERO).0.saturating_sub((age_us / 1000) << 16);
+                // still ask for, since behind the safe point outcomes are forgotten. In ruthless runs past those too.
+                let aged = status.last_commit.0.saturating_sub((age_us / 1000) << 16);
                 let open = self.clients.iter().filter_map(Client::open_read_timestamp);
-                let open = open.chain(self.pinned.values().copied()).min();
+                let open = open.chain(self.pinned.values().copied()).min().filter(|_| !self.plan.collects_ruthlessly);
                 let safe_point = Timestamp(aged).min(open.unwrap_or(Timestamp::MAX));
                 self.safe_point = self.safe_point.max(safe_point);
                 let what = Some(mark::COLLECTED);

@@ -100,16 +100,20 @@ impl World {
         Ok(())
     }
 
-    /// What a node knows of the group.
+    /// What a node knows of its groups.
     fn replicas(&self, node: NodeId) -> Vec<Replica> {
-        let Some(status) = self.hosts.get(&node).and_then(|host| host.status(&self.plan)) else { return Vec::new() };
+        let statuses = self.hosts.get(&node).map(Host::statuses).unwrap_or_default();
+        statuses.iter().map(|status| self.replica(node, status)).collect()
+    }
+
+    fn replica(&self, node: NodeId, status: &GroupStatus) -> Replica {
         let leads = status.role == Role::Leader;
         let mut nodes: BTreeSet<NodeId> =
             [&status.voters, &status.voters_outgoing, &status.learners].into_iter().flatten().copied().collect();
         if self.plan.mutant == Some(Mutant::RemovedAtOnce) && !leads {
             nodes.remove(&node);
         }
-        vec![Replica { group: status.group, leads, nodes }]
+        Replica { group: status.group, leads, nodes }
     }
 
     fn change_group(&mut self, node: NodeId, change: &Change) {

@@ -1,0 +1,119 @@
+//! A node's state store as the engine sees it: now and then a call fails, or a read comes back with a bit flipped.
+//!
+//! The engine may stop then, and is started again. It may never go on with what it read, or without what it wrote.
+
+use rockpool_engine::kv::{Direction, Scan, StateStore, StoreError, View, WriteBatch};
+use rockpool_stores::MemoryState;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// What goes wrong, once.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Defect {
+    ReadError,
+    BitFlip,
+    /// Tears a task that writes several times.
+    WriteError,
+    FlushError,
+}
+
+#[derive(Default)]
+struct Fuse {
+    /// With the calls that go well before, and which bit it is.
+    armed: Option<(Defect, u64, u64)>,
+    struck: Option<Defect>,
+}
+
+/// A store, or a view of one. Clones share their defects.
+#[derive(Clone)]
+pub(crate) struct Disk<S = MemoryState> {
+    inner: S,
+    fuse: Arc<Mutex<Fuse>>,
+}
+
+impl<S> Disk<S> {
+    pub(crate) fn new(inner: S) -> Self {
+        Disk { inner, fuse: Arc::default() }
+    }
+
+    pub(crate) fn arm(&self, defect: Defect, good_calls: u64, bit: u64) {
+        self.fuse().armed = Some((defect, good_calls, bit));
+    }
+
+    pub(crate) fn disarm(&self) {
+        self.fuse().armed = None;
+    }
+
+    /// What has gone wrong since this was last asked.
+    pub(crate) fn take_struck(&self) -> Option<Defect> {
+        self.fuse().struck.take()
+    }
+
+    fn fuse(&self) -> MutexGuard<'_, Fuse> {
+        self.fuse.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn strikes(&self, defect: Defect) -> Option<u64> {
+        let mut fuse = self.fuse();
+        let (_, good_calls, bit) = fuse.armed.filter(|(armed, ..)| *armed == defect)?;
+        fuse.armed = good_calls.checked_sub(1).map(|left| (defect, left, bit));
+        fuse.armed.is_none().then(|| {
+            fuse.struck = Some(defect);
+            bit
+        })
+    }
+
+    fn call(&self, defect: Defect) -> Result<(), StoreError> {
+        self.strikes(defect).map_or(Ok(()), |_| Err(StoreError::Io { text: format!("{defect:?}"), full: false }))
+    }
+
+    fn read(&self, value: Vec<u8>) -> Result<Vec<u8>, StoreError> {
+        self.call(Defect::ReadError)?;
+        Ok(match self.strikes(Defect::BitFlip) {
+            Some(bit) => flipped(&value, bit),
+            None => value,
+        })
+    }
+}
+
+/// The bytes with one bit flipped, counted round and round.
+pub(crate) fn flipped(bytes: &[u8], bit: u64) -> Vec<u8> {
+    let mut flipped = bytes.to_vec();
+    if let Some(at) = (bit / 8).checked_rem(bytes.len() as u64) {
+        flipped[at as usize] ^= 1 << (bit % 8);
+    }
+    flipped
+}
+
+impl StateStore for Disk {
+    fn view(&self) -> Result<Arc<dyn View>, StoreError> {
+        Ok(Arc::new(Disk { inner: self.inner.view()?, fuse: Arc::clone(&self.fuse) }))
+    }
+
+    fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
+        self.call(Defect::WriteError)?;
+        self.inner.write(batch)
+    }
+
+    fn flush(&self) -> Result<(), StoreError> {
+        self.call(Defect::FlushError)?;
+        self.inner.flush()
+    }
+
+    fn get_durable(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.inner.get_durable(key)?.map(|value| self.read(value)).transpose()
+    }
+}
+
+impl View for Disk<Arc<dyn View>> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.inner.get(key)?.map(|value| self.read(value)).transpose()
+    }
+
+    fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a> {
+        let pairs = self.inner.scan(start, end, direction);
+        if self.fuse().armed.is_none() {
+            return pairs;
+        }
+        Box::new(pairs.map(|pair| pair.and_then(|(key, value)| Ok((key, self.read(value)?)))))
+    }
+}

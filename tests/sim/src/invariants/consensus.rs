@@ -1,0 +1,156 @@
+//! Raft's promises in one group, held against what nodes send, what they write, and what their disks would keep.
+
+use super::ledger::Ledger;
+use super::{Checked, ensure};
+use crate::host::Host;
+use crate::wire::{self, Said, Says};
+use bytes::Bytes;
+use rockpool_engine::kv::{LogBatch, LogEntry, LogImage};
+use rockpool_engine::{GroupId, GroupStatus, LogIndex, NodeId, Role, Term};
+use std::collections::BTreeMap;
+
+/// One replica in its present life.
+struct Replica {
+    /// Its log with all that it has handed to the disk.
+    written: LogImage,
+    /// As of its last turn.
+    status: Option<GroupStatus>,
+}
+
+#[derive(Default)]
+pub(super) struct Consensus {
+    pub(super) ledger: Ledger,
+    replicas: BTreeMap<NodeId, Replica>,
+    leaders: BTreeMap<Term, NodeId>,
+    /// For whom each node has spoken in a term, in whichever life.
+    votes: BTreeMap<(NodeId, Term), NodeId>,
+    /// Every entry ever written, with the term of the one before it.
+    entries: BTreeMap<(LogIndex, Term), (Bytes, Option<Term>)>,
+    /// How far the log was committed by the end of each term.
+    commits: BTreeMap<Term, LogIndex>,
+}
+
+impl Consensus {
+    pub(super) fn started(&mut self, node: NodeId, written: LogImage) {
+        self.replicas.insert(node, Replica { written, status: None });
+    }
+
+    pub(super) fn status(&self, node: NodeId) -> Option<&GroupStatus> {
+        self.replicas.get(&node)?.status.as_ref()
+    }
+
+    /// A batch goes to a node's disk, where it may be durable at once.
+    pub(super) fn writes(&mut self, host: &Host, batch: &LogBatch) -> Checked {
+        let node = host.id;
+        let log = &mut self.replicas.get_mut(&node).expect("it was started").written;
+        if let Some(new) = batch.hard_state {
+            let old = log.hard_state;
+            let kept = new.term > old.term || (new.term == old.term && [0, new.vote].contains(&old.vote));
+            ensure!(kept, "votes are kept: {node} writes {new:?} over {old:?}");
+        }
+        if let Some((cut, _)) = batch.truncate_to {
+            let durable = wire::durable_meta(&host.state, batch.group).applied_index;
+            ensure!(cut.0 <= durable, "log covers state: {node} cuts to {cut}, with a state durable to {durable}");
+        }
+        log.carry_out(batch).map_err(|error| format!("log matching: {node}: {error}"))?;
+        for LogEntry { index, term, data, .. } in &batch.entries {
+            let this = (data.clone(), term_at(log, LogIndex(index.0 - 1)));
+            let first = self.entries.entry((*index, *term)).or_insert_with(|| this.clone());
+            ensure!(*first == this, "log matching: {node}'s entry {index}@{term}, or the one before it, is another");
+        }
+        Ok(())
+    }
+
+    /// A message leaves: what it promises must outlast a crash at this moment. A later term on the disk ends all promises.
+    pub(super) fn sends(&mut self, host: &Host, to: NodeId, group: GroupId, said: &Said) -> Checked {
+        let (node, term, index) = (host.id, Term(said.term), LogIndex(said.index));
+        let (hard, last, held) = host.log.durable(group, |log| (log.hard_state, log.last_index(), term_at(log, index)));
+        match said.kind() {
+            Says::Campaign | Says::Vote if !said.reject => {
+                let chosen = if said.kind() == Says::Vote { to } else { node };
+                let durable = hard.term > term || (hard.term, hard.vote) == (term, chosen.0);
+                ensure!(durable, "durable votes: {node} votes for {chosen} in term {term}, its disk says {hard:?}");
+                let first = *self.votes.entry((node, term)).or_insert(chosen);
+                ensure!(first == chosen, "one vote a term: {node} votes for {first} and {chosen} in term {term}");
+            }
+            Says::Appended if !said.reject && hard.term <= term => {
+                let written = &self.replicas[&node].written;
+                let meant = term_at(written, index).filter(|_| written.hard_state.term == term);
+                let durable = hard.term == term && index <= last && (meant.is_none() || meant == held);
+                ensure!(durable, "durable acks: {node} acknowledges {index} in term {term} before its disk has it");
+            }
+            Says::Append | Says::Heartbeat => {
+                ensure!(hard.term >= term, "durable votes: {node} leads in term {term}, its disk says {hard:?}");
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// A replica has taken a turn.
+    pub(super) fn stands(&mut self, hosts: &BTreeMap<NodeId, Host>, node: NodeId, now: GroupStatus) -> Checked {
+        let Replica { written, status } = self.replicas.get_mut(&node).expect("it was started");
+        let before = status.as_ref().unwrap_or(&now);
+        let GroupStatus { group, term, committed, applied, .. } = now;
+        ensure!(applied <= committed, "progress: {node} has applied {applied} but only {committed} is committed");
+        let grows = before.term <= term && before.committed <= committed && before.applied <= applied;
+        ensure!(grows, "progress: {node} went back from {before} to {now}");
+        ensure!(term >= written.hard_state.term, "votes are kept: {node} is back in term {term}");
+        ensure!(
+            status.is_some() || now.last_index >= written.last_index() || now.last_index == applied,
+            "durable acks: {node} starts without the end of its log"
+        );
+        // The members may have changed in this turn.
+        let majority = |agrees: &dyn Fn(NodeId) -> bool| is_majority(before, agrees) || is_majority(&now, agrees);
+        if now.role == Role::Leader {
+            if let Some(other) = self.leaders.insert(term, node) {
+                ensure!(other == node, "one leader a term: {other} and {node} both lead in term {term}");
+            } else {
+                let elected = majority(&|voter| voter == node || self.votes.get(&(voter, term)) == Some(&node));
+                ensure!(elected, "elected by a majority: {node} is not, in term {term}");
+                let due = self.commits.range(..term).map(|(_, index)| *index).max().unwrap_or_default();
+                let complete = due <= applied || holds(written, &self.ledger, due);
+                ensure!(complete, "leader completeness: {node} leads in term {term} without entry {due}");
+            }
+        }
+        if committed > self.ledger.committed() {
+            for index in (self.ledger.committed().0 + 1..=committed.0).map(LogIndex) {
+                let lacks = || format!("durable majority: {node} commits {index}, which it has not written");
+                self.ledger.push(entry_at(written, index).ok_or_else(lacks)?)?;
+            }
+            let keeps = |host: &Host| host.log.durable(group, |log| holds(log, &self.ledger, committed));
+            let durable = majority(&|voter| hosts.get(&voter).is_some_and(keeps));
+            ensure!(durable, "durable majority: {node} commits {committed}, which too few voters' disks hold: {now}");
+            let of = self.ledger.newest().term;
+            let own = self.leaders.get(&of) == Some(&node) && of >= before.term;
+            ensure!(own, "leaders commit: {node} is the first to commit {committed}@{of}: {now}");
+            self.commits.insert(of, committed);
+        }
+        // Behind a snapshot that is being installed, nothing is handed to the disk.
+        if now.first_index == written.truncated_to.0.next() && now.last_index == written.last_index() {
+            let same = holds(written, &self.ledger, committed);
+            ensure!(same, "commits never change: {node} has committed another entry {committed}");
+        }
+        *status = Some(now);
+        Ok(())
+    }
+}
+
+/// Whether more than half of the voters agree, and in a joint state of the former ones too.
+pub(super) fn is_majority(status: &GroupStatus, agrees: &dyn Fn(NodeId) -> bool) -> bool {
+    let most = |voters: &[NodeId]| voters.iter().filter(|voter| agrees(**voter)).count() * 2 > voters.len();
+    most(&status.voters) && (status.voters_outgoing.is_empty() || most(&status.voters_outgoing))
+}
+
+/// Whether a log has a committed entry, or has left it to its state. By log matching, it then has all before it.
+fn holds(log: &LogImage, ledger: &Ledger, index: LogIndex) -> bool {
+    index < log.truncated_to.0 || term_at(log, index) == ledger.at(index).map(|standing| standing.term)
+}
+
+fn entry_at(log: &LogImage, index: LogIndex) -> Option<&LogEntry> {
+    log.entries.get(index.0.checked_sub(log.truncated_to.0.0 + 1)? as usize)
+}
+
+fn term_at(log: &LogImage, index: LogIndex) -> Option<Term> {
+    if index == log.truncated_to.0 { Some(log.truncated_to.1) } else { entry_at(log, index).map(|entry| entry.term) }
+}

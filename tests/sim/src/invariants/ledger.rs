@@ -1,0 +1,115 @@
+//! The one log that a group has committed, and what it means: a second, plain account of the state, which forgets nothing.
+
+use super::{Checked, ensure};
+use bytes::Bytes;
+use prost::Message;
+use rockpool_engine::kv::{EntryKind, LogEntry};
+use rockpool_engine::{LogIndex, NodeId, Term, Timestamp, TxnId};
+use rockpool_proto::engine::v1::{CommitCommand, LogRecord, StateMeta, command};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How things stand after an entry.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub(crate) term: Term,
+    pub(crate) last_commit: Timestamp,
+    pub(crate) safe_point: Timestamp,
+}
+
+pub(crate) struct Ledger {
+    /// By index.
+    standings: Vec<Standing>,
+    /// Transactions that have ended, with the timestamp of those that took effect.
+    outcomes: BTreeMap<TxnId, Option<Timestamp>>,
+    /// Those of which somebody was told that they never take effect.
+    denied: BTreeSet<TxnId>,
+    last_writes: BTreeMap<Bytes, u64>,
+}
+
+impl Default for Ledger {
+    /// A group's first state stands for entry 1 of term 1.
+    fn default() -> Ledger {
+        let standings = vec![Standing::default(), Standing { term: Term(1), ..Standing::default() }];
+        Ledger { standings, outcomes: BTreeMap::new(), denied: BTreeSet::new(), last_writes: BTreeMap::new() }
+    }
+}
+
+impl Ledger {
+    pub(super) fn committed(&self) -> LogIndex {
+        LogIndex(self.standings.len() as u64 - 1)
+    }
+
+    pub(super) fn at(&self, index: LogIndex) -> Option<Standing> {
+        self.standings.get(index.0 as usize).copied()
+    }
+
+    pub(crate) fn newest(&self) -> Standing {
+        self.standings.last().copied().unwrap_or_default()
+    }
+
+    /// When a transaction took effect, if it has.
+    pub(crate) fn effect(&self, txn: TxnId) -> Option<Timestamp> {
+        self.outcomes.get(&txn).copied().flatten()
+    }
+
+    /// The next entry is committed.
+    pub(super) fn push(&mut self, entry: &LogEntry) -> Checked {
+        let mut now = Standing { term: entry.term, ..self.newest() };
+        let data = if entry.kind == EntryKind::Normal { entry.data.clone() } else { Bytes::new() };
+        let record = LogRecord::decode(data).map_err(|error| format!("entry {}: {error}", entry.index))?;
+        for command in record.commands.into_iter().filter_map(|command| command.kind) {
+            match command {
+                command::Kind::Commit(commit) => self.commit(&mut now, commit)?,
+                command::Kind::Resolve(resolve) => {
+                    self.outcomes.entry(txn_id(&resolve.txn)).or_default();
+                }
+                command::Kind::Collect(collect) => {
+                    now.safe_point = now.safe_point.max(Timestamp(collect.safe_point).min(now.last_commit));
+                }
+                _ => {}
+            }
+        }
+        self.standings.push(now);
+        Ok(())
+    }
+
+    fn commit(&mut self, now: &mut Standing, commit: CommitCommand) -> Checked {
+        let (txn, at) = (txn_id(&commit.txn), Timestamp(commit.timestamp));
+        if self.outcomes.contains_key(&txn) || commit.read_timestamp < now.safe_point.0 {
+            return Ok(());
+        }
+        ensure!(!self.denied.contains(&txn), "true answers: {txn} takes effect, and was told that it never would");
+        ensure!(at > now.last_commit, "timestamps grow: {txn} commits at {at}, after one at {}", now.last_commit);
+        for write in commit.writes {
+            let before = self.last_writes.insert(write.key, at.0).unwrap_or(0);
+            ensure!(before <= commit.read_timestamp, "first writer wins: {txn} overwrites what it has not seen");
+        }
+        self.outcomes.insert(txn, Some(at));
+        now.last_commit = at;
+        Ok(())
+    }
+
+    /// A node says when a transaction took effect, or that it never does.
+    pub(super) fn told(&mut self, node: NodeId, txn: TxnId, told: Option<Timestamp>) -> Checked {
+        let truth = self.effect(txn);
+        ensure!(told == truth, "true answers: {node} says that {txn} took effect at {told:?}, the log says {truth:?}");
+        if told.is_none() {
+            self.denied.insert(txn);
+        }
+        Ok(())
+    }
+
+    /// A state is what the committed log makes of it.
+    pub(crate) fn explains(&self, node: NodeId, meta: &StateMeta) -> Checked {
+        let (last_commit, safe_point) = (Timestamp(meta.last_commit), Timestamp(meta.safe_point));
+        let holds = Standing { term: Term(meta.applied_term), last_commit, safe_point };
+        let index = LogIndex(meta.applied_index);
+        let due = self.at(index);
+        ensure!(Some(holds) == due, "state follows log: at {index} {node} holds {holds:?}, the log makes {due:?}");
+        Ok(())
+    }
+}
+
+fn txn_id(bytes: &[u8]) -> TxnId {
+    TxnId(bytes.try_into().unwrap_or_default())
+}

@@ -1,0 +1,175 @@
+//! What must hold at every step, whatever has happened.
+//!
+//! Most mistakes in consensus do harm only when a crash hits a window of one sync, and an election goes a certain way after
+//! it. So nothing here waits for harm: each message, write and answer is held against what would be left if every node died
+//! at that moment. All is seen from outside: inputs, outputs, status, disks. A failure begins with the name of its rule.
+
+mod consensus;
+mod ledger;
+mod reads;
+
+use crate::host::Host;
+use crate::wire::{Said, Says};
+use consensus::Consensus;
+use ledger::Ledger;
+use reads::Reads;
+use rockpool_engine::{
+    Fingerprint, GroupId, GroupStatus, Input, LogIndex, NodeId, Output, Reply, RequestId, Time, Timestamp, TxnId,
+};
+use std::collections::BTreeMap;
+
+/// Nothing, or the rule that is broken.
+type Checked = Result<(), String>;
+
+macro_rules! ensure {
+    ($holds:expr, $($words:tt)*) => {
+        let holds: bool = $holds;
+        if !holds {
+            return Err(format!($($words)*));
+        }
+    };
+}
+use ensure;
+
+/// What a request was for.
+enum Asked {
+    /// With the last commit anywhere at that moment.
+    Begin(Timestamp),
+    Fate(TxnId),
+}
+
+#[derive(Default)]
+struct Group {
+    consensus: Consensus,
+    reads: Reads,
+}
+
+/// What has been seen so far.
+pub(crate) struct Invariants {
+    groups: BTreeMap<GroupId, Group>,
+    /// A leader may answer for the read index without asking anybody.
+    leases: bool,
+    asked: BTreeMap<RequestId, (GroupId, Asked)>,
+    states: BTreeMap<LogIndex, (NodeId, Fingerprint)>,
+}
+
+impl Invariants {
+    pub(crate) fn new(groups: &[GroupId], leases: bool) -> Invariants {
+        let groups = groups.iter().map(|group| (*group, Group::default())).collect();
+        Invariants { groups, leases, asked: BTreeMap::new(), states: BTreeMap::new() }
+    }
+
+    pub(crate) fn ledger(&self, group: GroupId) -> &Ledger {
+        &self.groups[&group].consensus.ledger
+    }
+
+    fn group(&mut self, group: GroupId) -> &mut Group {
+        self.groups.entry(group).or_default()
+    }
+
+    /// A node begins a life, on what its disk has kept.
+    pub(crate) fn started(&mut self, host: &Host) {
+        for (id, group) in &mut self.groups {
+            group.consensus.started(host.id, host.log.durable(*id, Clone::clone));
+        }
+    }
+
+    /// A machine is handed an input.
+    pub(crate) fn takes(&mut self, node: NodeId, clock: Time, input: &Input) {
+        let (request, group, asked) = match input {
+            Input::Begin { request, group } => (request, group, Asked::Begin(self.ledger(*group).newest().last_commit)),
+            Input::Commit { request, commit } if !commit.writes.is_empty() => {
+                (request, &commit.group, Asked::Fate(commit.txn))
+            }
+            Input::QueryOutcome { request, group, txn, .. } => (request, group, Asked::Fate(*txn)),
+            Input::Message { from, bytes } => {
+                if let Some((group, said)) = Said::read(bytes)
+                    && let Some(group) = self.groups.get_mut(&group)
+                {
+                    group.reads.hears(node, clock, *from, &said);
+                }
+                return;
+            }
+            _ => return,
+        };
+        self.asked.insert(*request, (*group, asked));
+    }
+
+    /// A machine has taken a turn, and none of its outputs is carried out yet.
+    pub(crate) fn turned(
+        &mut self,
+        hosts: &BTreeMap<NodeId, Host>,
+        node: NodeId,
+        now: Time,
+        outputs: &[Output],
+    ) -> Checked {
+        let host = &hosts[&node];
+        let statuses = host.statuses();
+        for output in outputs {
+            match output {
+                Output::Persist { batches, .. } => {
+                    batches.iter().try_for_each(|batch| self.group(batch.group).consensus.writes(host, batch))?;
+                }
+                Output::Send { to, bytes, .. } => {
+                    if let Some((group, said)) = Said::read(bytes)
+                        && let Some(status) = statuses.iter().find(|status| status.group == group)
+                    {
+                        self.sends(host, now, status, *to, &said)?;
+                    }
+                }
+                _ => {}
+            }
+        }
+        for status in statuses {
+            self.group(status.group).consensus.stands(hosts, node, status)?;
+        }
+        outputs.iter().try_for_each(|output| match output {
+            Output::Reply { request, reply } => self.answers(node, *request, reply),
+            _ => Ok(()),
+        })
+    }
+
+    fn sends(&mut self, host: &Host, now: Time, status: &GroupStatus, to: NodeId, said: &Said) -> Checked {
+        let (node, leases) = (host.id, self.leases);
+        let Group { consensus, reads } = self.group(status.group);
+        consensus.sends(host, to, status.group, said)?;
+        reads.sends(node, host.clock(now).time, said, consensus.ledger.committed())?;
+        if said.kind() == Says::ReadIndex && !leases {
+            let mut views = consensus.status(node).into_iter().chain([status]);
+            let confirmed = views.any(|status| reads.is_confirmed(node, status, to, said));
+            ensure!(confirmed, "confirmed reads: {node} answers {to} without a majority's word in term {}", said.term);
+        }
+        Ok(())
+    }
+
+    fn answers(&mut self, node: NodeId, request: RequestId, reply: &Reply) -> Checked {
+        let Some((group, asked)) = self.asked.remove(&request) else { return Ok(()) };
+        let ledger = &mut self.group(group).consensus.ledger;
+        match (asked, reply) {
+            (Asked::Begin(due), Reply::Begun { read_timestamp: at }) => {
+                let fresh = (due..=ledger.newest().last_commit).contains(at);
+                ensure!(fresh, "fresh reads: {node} begins {request} at {at}, when {due} was committed");
+                Ok(())
+            }
+            (Asked::Fate(txn), Reply::Committed { timestamp }) => ledger.told(node, txn, Some(*timestamp)),
+            (Asked::Fate(txn), Reply::Conflict { .. } | Reply::Retry(_) | Reply::Aborted) => {
+                ledger.told(node, txn, None)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Looks at a replica's state; answers whether there was another one to compare it with.
+    pub(crate) fn observe_state(&mut self, node: NodeId, print: Fingerprint) -> Result<bool, String> {
+        match self.states.get(&print.applied_index) {
+            Some((other, same)) if *same != print => Err(format!(
+                "equal states: {node} holds another state than {other} at the same index: {print} and {same}"
+            )),
+            Some((other, _)) => Ok(*other != node),
+            None => {
+                self.states.insert(print.applied_index, (node, print));
+                Ok(false)
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Why a read may be trusted: who has confirmed a read index, and what was promised for a lease.
+//!
+//! A stale read takes several misfortunes at once. A reason that is missing shows without any.
+
+use super::consensus::is_majority;
+use super::{Checked, ensure};
+use crate::wire::{Said, Says};
+use bytes::Bytes;
+use rockpool_engine::{GroupStatus, LogIndex, NodeId, Time};
+use std::collections::{BTreeMap, BTreeSet};
+
+struct Question {
+    term: u64,
+    /// What was committed, anywhere, when it was asked.
+    committed: LogIndex,
+    /// When it first reached the leader; counted in messages.
+    arrived: Option<u64>,
+}
+
+/// Of one group.
+#[derive(Default)]
+pub(super) struct Reads {
+    questions: BTreeMap<Bytes, Question>,
+    arrivals: u64,
+    /// The last answer to a heartbeat that a node has got of another in a term.
+    confirmed: BTreeMap<(NodeId, NodeId, u64), u64>,
+    /// In which term a node has promised to elect nobody else, and until when by its own clock.
+    promises: BTreeMap<NodeId, (u64, Time)>,
+    /// When each node was last given a heartbeat, by its own clock, and of which term.
+    heartbeats: BTreeMap<(NodeId, u64), Time>,
+    /// Terms whose leader has handed over, which releases from promises.
+    handed_over: BTreeSet<u64>,
+}
+
+impl Reads {
+    pub(super) fn hears(&mut self, node: NodeId, clock: Time, from: NodeId, said: &Said) {
+        self.arrivals += 1;
+        match said.kind() {
+            Says::Heartbeat => drop(self.heartbeats.insert((node, said.term), clock)),
+            Says::HeartbeatAnswer => drop(self.confirmed.insert((node, from, said.term), self.arrivals)),
+            Says::Question => {
+                if let Some(question) = self.questions.get_mut(&said.question()) {
+                    question.arrived.get_or_insert(self.arrivals);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn sends(&mut self, node: NodeId, clock: Time, said: &Said, committed: LogIndex) -> Checked {
+        let term = said.term;
+        match said.kind() {
+            Says::Question => {
+                let before = self.questions.insert(said.question(), Question { term, committed, arrived: None });
+                ensure!(before.is_none(), "confirmed reads: {node} asks under a name that was used before");
+            }
+            Says::ReadIndex => {
+                let (index, due) = (said.index, self.questions.get(&said.question()).map_or(0, |it| it.committed.0));
+                ensure!(index >= due, "fresh reads: {node} answers read index {index}, when {due} was committed");
+            }
+            Says::HeartbeatAnswer if said.promise_us > 0 => {
+                let heard = self.heartbeats.get(&(node, term)).copied().unwrap_or_default();
+                self.promises.insert(node, (term, heard.plus_us(said.promise_us)));
+            }
+            Says::HandOver => drop(self.handed_over.insert(term)),
+            Says::Campaign | Says::Vote if !said.reject && !self.handed_over.contains(&(term - 1)) => {
+                let (given, until) = self.promises.get(&node).copied().unwrap_or_default();
+                ensure!(
+                    term <= given || clock >= until,
+                    "promises are kept: {node} votes in term {term}, {} us early",
+                    until.since_us(clock)
+                );
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Whether a majority has confirmed the leader's term since a question reached it. Who asked in that term has.
+    pub(super) fn is_confirmed(&self, leader: NodeId, status: &GroupStatus, asker: NodeId, answer: &Said) -> bool {
+        let Some(question) = self.questions.get(&answer.question()) else { return false };
+        is_majority(status, &|voter| {
+            voter == leader
+                || (voter, question.term) == (asker, answer.term)
+                || self.confirmed.get(&(leader, voter, answer.term)).copied() > question.arrived
+        })
+    }
+}

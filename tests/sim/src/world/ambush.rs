@@ -1,0 +1,121 @@
+//! Faults that wait for their moment, and reads that come at the worst one. The invariants judge what these are answered.
+
+use super::*;
+use crate::wire::{Said, Says};
+
+/// The longest that a reboot takes.
+const REBOOT_US: u64 = 20_000;
+/// How long a sleeper stays cut off after it woke up.
+const DAZED_US: u64 = 400_000;
+/// The longest between two reads in a lull.
+const READS_APART_US: u64 = 1_500;
+/// How long a mutineer hears nothing of the leader: time for several elections.
+const MUTINY_US: u64 = 2_500_000;
+
+fn moment_of(output: &Output) -> Option<Moment> {
+    Some(match output {
+        Output::Send { class: Class::Bulk, .. } => Moment::SentSnapshot,
+        Output::Send { bytes, .. } => match Said::read(bytes).filter(|(_, said)| !said.reject)?.1.kind() {
+            Says::Vote => Moment::Voted,
+            Says::Campaign => Moment::Campaigned,
+            Says::Append => Moment::Appended,
+            Says::Appended => Moment::Acknowledged,
+            Says::Heartbeat => Moment::SentHeartbeat,
+            Says::Question => Moment::AskedToRead,
+            Says::HandOver => Moment::HandedOver,
+            _ => return None,
+        },
+        Output::Reply { reply: Reply::Committed { .. }, .. } => Moment::AnsweredCommit,
+        Output::Notice(Notice::Leader { role: Role::Leader, .. }) => Moment::Elected,
+        Output::Notice(Notice::SnapshotInstalled { .. }) => Moment::Installed,
+        Output::Notice(Notice::Membership { .. }) => Moment::ChangedMembers,
+        Output::Persist { batches, .. } if batches.iter().any(|batch| batch.truncate_to.is_some()) => Moment::CutLog,
+        _ => return None,
+    })
+}
+
+impl World {
+    /// The blow that has waited for this output.
+    pub(super) fn ambush_at(&mut self, output: &Output) -> Option<(Blow, u64)> {
+        if self.ambushes.is_empty() || self.healed {
+            return None;
+        }
+        let moment = moment_of(output)?;
+        let at = self.ambushes.iter().position(|(awaited, ..)| *awaited == moment)?;
+        let (_, blow, for_us) = self.ambushes.remove(at);
+        Some((blow, for_us))
+    }
+
+    pub(super) fn strike(&mut self, node: NodeId, blow: Blow, for_us: u64) -> Result<(), Failure> {
+        self.trace.mark(mark::AMBUSHED);
+        let down_us = self.operator.below(REBOOT_US);
+        match blow {
+            Blow::Reboot => self.fault(Fault::Crash { node, down_us }),
+            Blow::Blackout => {
+                let all: Vec<NodeId> = self.running().map(|host| host.id).collect();
+                all.into_iter().try_for_each(|node| self.fault(Fault::Crash { node, down_us }))
+            }
+            Blow::Isolate => self.fault(Fault::Partition { side: vec![node], for_us }),
+            Blow::Deafen => self.fault(Fault::Deafen { node, for_us }),
+            Blow::Sleep => {
+                self.fault(Fault::Partition { side: vec![node], for_us: for_us + DAZED_US })?;
+                self.fault(Fault::Pause { node, for_us })?;
+                self.after(for_us, Happening::Read { node });
+                let mut delay = for_us + 2 * self.plan.wake_us_max;
+                for (from, class, bytes) in self.network.last_to(node) {
+                    delay += 100;
+                    self.after(delay, Happening::Arrive { to: node, from, class, bytes });
+                }
+                self.after(delay, Happening::Read { node });
+                Ok(())
+            }
+        }
+    }
+
+    /// A follower hears nothing of a leader that is well, and the others forget that leader again and again.
+    pub(super) fn mutiny(&mut self, node: NodeId) -> Result<(), Failure> {
+        let Some(leader) = self.leader().filter(|leader| *leader != node) else { return Ok(()) };
+        self.trace.mark(mark::MUTINY);
+        let at = self.operator.between(MUTINY_US / 5, MUTINY_US / 2);
+        for other in self.members().into_iter().filter(|other| ![leader, node].contains(other)) {
+            self.after(at, Happening::Fault(Fault::Crash { node: other, down_us: 1_000 }));
+            self.after(at, Happening::Fault(Fault::Clog { from: leader, to: other, for_us: DAZED_US }));
+        }
+        self.fault(Fault::Clog { from: leader, to: node, for_us: at + DAZED_US })
+    }
+
+    /// Much is read over a fast network and little is written, so followers get leases; half of the time one pays for it.
+    pub(super) fn lull(&mut self, for_us: u64) {
+        self.trace.mark(mark::LULL);
+        self.lull_until = self.lull_until.max(self.now.plus_us(for_us));
+        self.after(0, Happening::Lull);
+        let trouble = match self.operator.below(4) {
+            0 => Fault::Transfer,
+            1 => Fault::Ambush { moment: Moment::AskedToRead, blow: Blow::Reboot, for_us },
+            _ => return,
+        };
+        let delay = self.operator.below(for_us);
+        self.after(delay, Happening::Fault(trouble));
+    }
+
+    pub(super) fn is_lull(&self) -> bool {
+        self.now < self.lull_until && !self.healed
+    }
+
+    pub(super) fn read_in_lull(&mut self) {
+        self.network.near = self.is_lull();
+        if self.is_lull() {
+            if let Some(node) = self.any_running() {
+                self.read_at(node);
+            }
+            let delay = self.operator.between(1, READS_APART_US);
+            self.after(delay, Happening::Lull);
+        }
+    }
+
+    pub(super) fn read_at(&mut self, node: NodeId) {
+        for group in self.plan.groups.clone() {
+            self.operate(node, None, |request| Input::Begin { request, group });
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Readers of the past: blocks that stay open while versions are collected and snapshots installed beneath them, and
+//! reads at the very edge of what a replica still keeps. The history's checker judges what they see.
+
+use super::*;
+
+/// The longest that a block stays open.
+const HELD_US_MAX: u64 = 4_000_000;
+
+/// A block that has begun and not read yet.
+pub(crate) struct Reader {
+    client: usize,
+    transaction: Transaction,
+    read_timestamp: Timestamp,
+    generation: u64,
+}
+
+impl World {
+    pub(super) fn hold_reader(
+        &mut self,
+        client: usize,
+        node: NodeId,
+        read_timestamp: Timestamp,
+    ) -> Result<(), Failure> {
+        let group = self.plan.group_of(self.clients[client].id);
+        let Some(transaction) = self.transaction_in(group, node, read_timestamp)? else { return Ok(()) };
+        let (life, generation) = (self.hosts[&node].life, wire::meta(&self.hosts[&node].state, group).generation);
+        let reader = Box::new(Reader { client, transaction, read_timestamp, generation });
+        let delay = self.clients[client].draw.below(HELD_US_MAX);
+        self.after(delay, Happening::LateRead { node, life, reader });
+        Ok(())
+    }
+
+    pub(super) fn read_late(&mut self, node: NodeId, reader: Reader) -> Result<(), Failure> {
+        let Reader { client, transaction, read_timestamp, generation } = reader;
+        let group = self.plan.group_of(self.clients[client].id);
+        let meta = wire::meta(&self.hosts[&node].state, group);
+        if meta.safe_point > read_timestamp.0 {
+            self.trace.mark(mark::HELD_OVER_COLLECTION);
+        }
+        if meta.generation != generation {
+            self.trace.mark(mark::HELD_OVER_SNAPSHOT);
+        }
+        self.survey(client, transaction, read_timestamp)?;
+        // A view of today shows the truth or refuses, also of what the replica has not applied yet.
+        for at in [read_timestamp, Timestamp(meta.safe_point), self.invariants.ledger(group).newest().last_commit] {
+            match self.transaction_in(group, node, at)? {
+                Some(transaction) => self.survey(client, transaction, at)?,
+                None => self.trace.mark(mark::TOO_OLD),
+            }
+        }
+        Ok(())
+    }
+
+    fn survey(&mut self, client: usize, mut transaction: Transaction, at: Timestamp) -> Result<(), Failure> {
+        let it = &mut self.clients[client];
+        let work = Work::Survey { keys: self.plan.keys, backward: it.draw.permille(500) };
+        let seen = work.run(&mut transaction).map_err(|error| format!("a survey at {at} failed: {error}"))??;
+        let event = Event {
+            client: it.id,
+            what: work.name(),
+            txn: TxnId([0xff; 16]),
+            read_timestamp: at,
+            // It makes no claim to be recent.
+            invoked: Time::default(),
+            returned: None,
+            reads: seen.reads,
+            writes: Vec::new(),
+            fate: Fate::Unknown,
+        };
+        self.settle(event, Fate::Read(at));
+        Ok(())
+    }
+}
