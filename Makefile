@@ -64,7 +64,7 @@ overlay: build ## 10,000 simulated sequences of churn with up to 300 devices, an
 history: build ## A device that comes late gets 100,000 messages from two, of which one leaves half way
 	ROCKPOOL_HISTORY=100000 $(CARGO) test --release --locked --workspace --lib a_late_device_gets_a_long_history -- --nocapture
 
-campaign: build ## A longer simulation; MINUTES=10
+campaign: build ## A longer simulation, from fresh seeds; counts the faults of each kind; MINUTES=10
 	target/release/rockpool-sim --minutes $(MINUTES)
 
 storm: build ## Real nodes under kills, partitions, power loss, full disks and clock jumps; MINUTES=10, ONLY=pause,kill
@@ -77,6 +77,10 @@ squall: build
 
 convict: build ## The storm must convict NATS 2.12.1, which it installs, and Rockpool on disks that lie
 	@scripts/convict
+
+.PHONY: mutants
+mutants: setup ## Plant mistakes in a copy of the engine; the simulator must convict each; ONLY=vote-forgotten
+	@scripts/mutants --seeds $(SEEDS) $$(tr , ' ' <<<'$(ONLY)')
 
 fuzz: setup ## Fuzz all that reads what others send; MINUTES=10 each, ONLY=sql,frames
 	@scripts/fuzz $(MINUTES) $$(tr , ' ' <<<'$(ONLY)')

@@ -1,0 +1,94 @@
+//! Mistakes planted in a copy of the engine, which the simulator has to convict. `scripts/mutants` runs both steps, with
+//! one build between them; `docs/simulator.md` says how a mutant is written.
+
+mod patch;
+
+use clap::Parser;
+use patch::{Mutant, SWITCH};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
+/// How much of a conviction is printed.
+const CHARGE_CHARS_MAX: usize = 110;
+
+/// The steps of `make mutants`.
+#[derive(Parser)]
+#[command(name = "rockpool-mutants", version)]
+enum Step {
+    /// Copy the engine's sources into a folder, with every mutant behind its switch
+    Plant {
+        /// Where to
+        folder: PathBuf,
+    },
+    /// Run a simulator that was built on that copy: once as it is, then with each mutant until a seed fails
+    Judge {
+        /// Its path
+        simulator: PathBuf,
+        /// Only these mutants
+        only: Vec<String>,
+        /// Runs of the store within which each must be convicted
+        #[arg(long, default_value_t = 200)]
+        seeds: u64,
+    },
+}
+
+fn main() -> ExitCode {
+    let done = match Step::parse() {
+        Step::Plant { folder } => plant(&folder),
+        Step::Judge { simulator, only, seeds } => judge(&simulator, &only, seeds),
+    };
+    done.inspect_err(|error| eprintln!("mutants: {error}")).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+}
+
+fn plant(folder: &Path) -> Result<()> {
+    for (file, text) in patch::planted(&patch::mutants()?)? {
+        let path = folder.join(file);
+        // What is not touched is not compiled again.
+        if std::fs::read_to_string(&path).ok().as_ref() != Some(&text) {
+            std::fs::create_dir_all(path.parent().unwrap_or(folder))?;
+            std::fs::write(path, text)?;
+        }
+    }
+    Ok(())
+}
+
+fn judge(simulator: &Path, only: &[String], seeds: u64) -> Result<()> {
+    let mut mutants = patch::mutants()?;
+    if let Some(unknown) = only.iter().find(|name| mutants.iter().all(|mutant| mutant.name != **name)) {
+        return Err(format!("there is no mutant {unknown}; tests/sim/mutants/engine.txt has their names").into());
+    }
+    mutants.retain(|mutant| only.is_empty() || only.contains(&mutant.name));
+    println!("The control: {seeds} seeds without a mutant");
+    if let Some((seed, charge)) = first_failure(simulator, "", seeds)? {
+        return Err(format!("seed {seed} fails without a mutant, so a conviction would prove nothing: {charge}").into());
+    }
+    let mut convicted = 0;
+    for Mutant { name, mistake, .. } in &mutants {
+        match first_failure(simulator, name, seeds)? {
+            Some((seed, charge)) => {
+                convicted += 1;
+                println!("{name:<30} seed {seed:>3}  {charge:.CHARGE_CHARS_MAX$}");
+            }
+            None => println!("{name:<30} SURVIVED  {mistake}"),
+        }
+    }
+    println!("{convicted} of {} convicted", mutants.len());
+    println!("again: {SWITCH}=NAME {} --kind store --seed SEED --trace", simulator.display());
+    if convicted == mutants.len() { Ok(()) } else { Err(format!("some survived {seeds} seeds").into()) }
+}
+
+/// The lowest seed that fails, and why.
+fn first_failure(simulator: &Path, mutant: &str, seeds: u64) -> Result<Option<(u64, String)>> {
+    let flags = ["--kind", "store", "--fail-fast", "--seeds", &seeds.to_string()];
+    let ran = Command::new(simulator).args(flags).env(SWITCH, mutant).output()?;
+    let failure = |line: &str| {
+        let (seed, charge) = line.strip_prefix("seed ")?.split_once(" FAILED: ")?;
+        Some((seed.parse().ok()?, charge.to_owned()))
+    };
+    match String::from_utf8_lossy(&ran.stdout).lines().filter_map(failure).min() {
+        None if !ran.status.success() => Err(format!("the simulator ended without a verdict: {}", ran.status).into()),
+        first => Ok(first),
+    }
+}

@@ -1,0 +1,94 @@
+//! The mutants of `engine.txt`, whose head says how they are written, and the engine's sources with all of them in.
+
+use crate::Result;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// The variable of the environment that names the one mutant that is on.
+pub(crate) const SWITCH: &str = "ROCKPOOL_MUTANT";
+
+pub(crate) struct Mutant {
+    pub(crate) name: String,
+    pub(crate) mistake: String,
+    /// File, text to find, text to put there.
+    edits: Vec<(PathBuf, String, String)>,
+}
+
+fn here() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+pub(crate) fn mutants() -> Result<Vec<Mutant>> {
+    let text = std::fs::read_to_string(here().join("mutants/engine.txt"))?;
+    let mut mutants: Vec<Mutant> = Vec::new();
+    let mut lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    while let Some(line) = lines.next() {
+        let odd = || format!("engine.txt can't be read at: {line}");
+        let (head, rest) = line.split_once(": ").ok_or_else(odd)?;
+        if let Some(file) = head.strip_prefix("  ") {
+            let new = lines.next().and_then(|line| line.strip_prefix("  => ")).ok_or_else(odd)?;
+            mutants.last_mut().ok_or_else(odd)?.edits.push((file.into(), rest.into(), new.into()));
+        } else {
+            mutants.push(Mutant { name: head.into(), mistake: rest.into(), edits: Vec::new() });
+        }
+    }
+    Ok(mutants)
+}
+
+/// The engine's files, without their tests.
+pub(crate) fn planted(mutants: &[Mutant]) -> Result<BTreeMap<PathBuf, String>> {
+    let mut files = BTreeMap::new();
+    read(&here().join("../../engine/core/src"), Path::new(""), &mut files)?;
+    let mut misfits = String::new();
+    for Mutant { name, edits, .. } in mutants {
+        for (file, old, new) in edits {
+            let text = files.entry(file.clone()).or_default();
+            let new = new.replace("$ON", &format!("crate::mutant({name:?})")).replace("$IT", old);
+            match text.matches(old).count() {
+                1 => *text = text.replace(old, &new),
+                times => misfits += &format!("\n  {name}: `{old}` stands {times} times in {}", file.display()),
+            }
+        }
+    }
+    if !misfits.is_empty() {
+        return Err(format!("the engine has changed; let tests/sim/mutants/engine.txt follow:{misfits}").into());
+    }
+    *files.entry("lib.rs".into()).or_default() += &format!(
+        "fn mutant(name: &str) -> bool {{
+            static ON: std::sync::OnceLock<String> = std::sync::OnceLock::new();
+            ON.get_or_init(|| std::env::var({SWITCH:?}).unwrap_or_default()) == name
+        }}"
+    );
+    Ok(files)
+}
+
+fn read(root: &Path, folder: &Path, files: &mut BTreeMap<PathBuf, String>) -> Result<()> {
+    for entry in std::fs::read_dir(root.join(folder))? {
+        let file = folder.join(entry?.file_name());
+        if root.join(&file).is_dir() {
+            read(root, &file, files)?;
+        } else {
+            let mut text = std::fs::read_to_string(root.join(&file))?;
+            text.truncate(text.find("#[cfg(test)]\nmod tests {").unwrap_or(text.len()));
+            files.insert(file, text);
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_mutant_still_fits_the_engine_and_is_behind_its_switch() {
+        let mutants = mutants().unwrap();
+        assert!(mutants.len() >= 25);
+        for Mutant { name, edits, .. } in &mutants {
+            assert!(!edits.is_empty() && edits.iter().all(|(.., new)| new.contains("$ON")), "{name} has no switch");
+        }
+        if let Err(error) = planted(&mutants) {
+            panic!("{error}");
+        }
+    }
+}
