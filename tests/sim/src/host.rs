@@ -112,7 +112,12 @@ impl Host {
 
     /// When the engine wants to be woken, in true time.
     pub(crate) fn timeout(&self) -> Option<Time> {
-        Some(Time((self.machine.as_ref()?.poll_timeout()?.0 * 1000).div_ceil(self.rate_permille)))
+        Some(Time(self.true_us(self.machine.as_ref()?.poll_timeout()?.0)))
+    }
+
+    /// How long it takes the engine's clock to count so far.
+    pub(crate) fn true_us(&self, own_us: u64) -> u64 {
+        (own_us * 1000).div_ceil(self.rate_permille)
     }
 
     /// The clocks that the machines around the engine are shown.

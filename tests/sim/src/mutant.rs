@@ -6,7 +6,9 @@
 use crate::run::Kind;
 use prost::Message;
 use rockpool_engine::kv::LogBatch;
-use rockpool_engine::{Fatal, Input, Node, Now, Output, ReadSet, Reply, RequestId, Status, Time, Timestamp, TxnId};
+use rockpool_engine::{
+    Fatal, GroupId, Input, Node, Now, Output, ReadLease, ReadSet, Reply, RequestId, Status, Time, Timestamp, TxnId,
+};
 use rockpool_proto::engine::v1::{LogRecord, command};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -119,6 +121,10 @@ impl Machine {
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         self.node.poll_timeout()
+    }
+
+    pub(crate) fn read_lease(&self, group: GroupId) -> Option<ReadLease> {
+        self.node.read_lease(group)
     }
 
     pub(crate) fn status(&self) -> Status {

@@ -202,6 +202,7 @@ impl Plan {
         config.limits = self.limits;
         config.groups.clone_from(&self.groups);
         config.timing = Timing { commit_deadline_us: 4_000_000, begin_deadline_us: 2_000_000, ..Timing::default() };
+        config.timing.leases = self.leases;
         config
     }
 }

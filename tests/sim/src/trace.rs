@@ -96,6 +96,8 @@ marks! {
     HISTORY_HIDDEN: "somebody joined who may not read what was before",
     IMPATIENT: "a client ran out of patience",
     KEPT_FROM_FORMER: "an entry was sealed beyond a former member's reach",
+    LEASE_OF_FOLLOWER: "a follower ended a turn with a lease",
+    LEASE_OF_LEADER: "a leader ended a turn with a lease",
     LINE_DIED: "a partition cut a stream from its room",
     LOCAL: "a transaction committed without a begin",
     LOG_CUT: "a log was cut",

@@ -33,10 +33,10 @@ use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
 /// Replicas are compared at multiples of this index.
 const OBSERVED_INDEX_STEP: u64 = 64;
-/// Transactions after which clients slow down: a run of eager clients on fast disks would take minutes and show no more.
-const TRANSACTIONS_AT_FULL_SPEED: usize = 6_000;
-/// How long clients rest from then on.
-const REST_US: u64 = 100_000;
+/// Beyond this, clients work in bursts: a run of eager clients on fast disks would take minutes and show no more.
+const TRANSACTIONS_PER_SECOND: u64 = 200;
+/// How long they rest between two bursts.
+const REST_US: u64 = 300_000;
 /// The longest that a thread takes to wake up in a lull.
 const LULL_WAKE_US: u64 = 100;
 /// How long a node stays down that a defect has stopped.
@@ -475,7 +475,7 @@ impl World {
             self.trace.bytes(bytes);
         }
         self.trace.line(now, node, format_args!("< {input}"));
-        self.invariants.takes(node, clocks.time, &input);
+        self.invariants.takes(node, now, &input);
         machine.handle_input(clocks, input).or_else(|fatal| self.died(node, &fatal))
     }
 
@@ -502,6 +502,12 @@ impl World {
             self.trace.line(self.now, node, format_args!("> {output}"));
         }
         self.invariants.turned(&self.hosts, node, self.now, &outputs)?;
+        let group = self.plan.group();
+        match self.invariants.lease_of(group, node) {
+            Some(Role::Leader) => self.trace.mark(mark::LEASE_OF_LEADER),
+            Some(_) => self.trace.mark(mark::LEASE_OF_FOLLOWER),
+            None => {}
+        }
         for output in outputs {
             if self.hosts[&node].machine.is_none() {
                 break;

@@ -14,7 +14,7 @@ use consensus::Consensus;
 use ledger::Ledger;
 use reads::Reads;
 use rockpool_engine::{
-    Fingerprint, GroupId, GroupStatus, Input, LogIndex, NodeId, Output, Reply, RequestId, Time, Timestamp, TxnId,
+    Fingerprint, GroupId, GroupStatus, Input, LogIndex, NodeId, Output, Reply, RequestId, Role, Time, Timestamp, TxnId,
 };
 use std::collections::BTreeMap;
 
@@ -47,7 +47,7 @@ struct Group {
 /// What has been seen so far.
 pub(crate) struct Invariants {
     groups: BTreeMap<GroupId, Group>,
-    /// A leader may answer for the read index without asking anybody.
+    /// A leader may answer a question of its own term without asking anybody.
     leases: bool,
     asked: BTreeMap<RequestId, (GroupId, Asked)>,
     states: BTreeMap<LogIndex, (NodeId, Fingerprint)>,
@@ -63,6 +63,11 @@ impl Invariants {
         &self.groups[&group].consensus.ledger
     }
 
+    /// As what a node holds a lease, if it does.
+    pub(crate) fn lease_of(&self, group: GroupId, node: NodeId) -> Option<Role> {
+        self.groups[&group].reads.leases.get(&node).map(|(role, _)| *role)
+    }
+
     fn group(&mut self, group: GroupId) -> &mut Group {
         self.groups.entry(group).or_default()
     }
@@ -75,7 +80,7 @@ impl Invariants {
     }
 
     /// A machine is handed an input.
-    pub(crate) fn takes(&mut self, node: NodeId, clock: Time, input: &Input) {
+    pub(crate) fn takes(&mut self, node: NodeId, now: Time, input: &Input) {
         let (request, group, asked) = match input {
             Input::Begin { request, group } => (request, group, Asked::Begin(self.ledger(*group).newest().last_commit)),
             Input::Commit { request, commit } if !commit.writes.is_empty() => {
@@ -86,7 +91,7 @@ impl Invariants {
                 if let Some((group, said)) = Said::read(bytes)
                     && let Some(group) = self.groups.get_mut(&group)
                 {
-                    group.reads.hears(node, clock, *from, &said);
+                    group.reads.hears(node, now, *from, &said);
                 }
                 return;
             }
@@ -121,7 +126,10 @@ impl Invariants {
             }
         }
         for status in statuses {
-            self.group(status.group).consensus.stands(hosts, node, status)?;
+            let Group { consensus, reads } = self.group(status.group);
+            reads.leases(host, &status)?;
+            consensus.stands(hosts, node, status)?;
+            reads.leases_are_fresh(hosts, now, consensus.ledger.newest().last_commit)?;
         }
         outputs.iter().try_for_each(|output| match output {
             Output::Reply { request, reply } => self.answers(node, *request, reply),
@@ -133,8 +141,10 @@ impl Invariants {
         let (node, leases) = (host.id, self.leases);
         let Group { consensus, reads } = self.group(status.group);
         consensus.sends(host, to, status.group, said)?;
-        reads.sends(node, host.clock(now).time, said, consensus.ledger.committed())?;
-        if said.kind() == Says::ReadIndex && !leases {
+        reads.sends(host, now, said, consensus.ledger.committed())?;
+        // An answer to no question tells the commit index.
+        let answers = said.kind() == Says::ReadIndex && !said.question().is_empty();
+        if answers && !(leases && reads.is_of_term(said)) {
             let mut views = consensus.status(node).into_iter().chain([status]);
             let confirmed = views.any(|status| reads.is_confirmed(node, status, to, said));
             ensure!(confirmed, "confirmed reads: {node} answers {to} without a majority's word in term {}", said.term);

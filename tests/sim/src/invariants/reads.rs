@@ -4,9 +4,10 @@
 
 use super::consensus::is_majority;
 use super::{Checked, ensure};
+use crate::host::Host;
 use crate::wire::{Said, Says};
 use bytes::Bytes;
-use rockpool_engine::{GroupStatus, LogIndex, NodeId, Time};
+use rockpool_engine::{GroupStatus, LogIndex, NodeId, ReadLease, Role, Time, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 struct Question {
@@ -24,19 +25,21 @@ pub(super) struct Reads {
     arrivals: u64,
     /// The last answer to a heartbeat that a node has got of another in a term.
     confirmed: BTreeMap<(NodeId, NodeId, u64), u64>,
-    /// In which term a node has promised to elect nobody else, and until when by its own clock.
+    /// In which term a node has promised to elect nobody else, and until when.
     promises: BTreeMap<NodeId, (u64, Time)>,
-    /// When each node was last given a heartbeat, by its own clock, and of which term.
+    /// When each node was last given a heartbeat of a term.
     heartbeats: BTreeMap<(NodeId, u64), Time>,
     /// Terms whose leader has handed over, which releases from promises.
     handed_over: BTreeSet<u64>,
+    /// What each node would let anybody read at, without a turn, and until when in true time.
+    pub(super) leases: BTreeMap<NodeId, (Role, ReadLease)>,
 }
 
 impl Reads {
-    pub(super) fn hears(&mut self, node: NodeId, clock: Time, from: NodeId, said: &Said) {
+    pub(super) fn hears(&mut self, node: NodeId, now: Time, from: NodeId, said: &Said) {
         self.arrivals += 1;
         match said.kind() {
-            Says::Heartbeat => drop(self.heartbeats.insert((node, said.term), clock)),
+            Says::Heartbeat => drop(self.heartbeats.insert((node, said.term), now)),
             Says::HeartbeatAnswer => drop(self.confirmed.insert((node, from, said.term), self.arrivals)),
             Says::Question => {
                 if let Some(question) = self.questions.get_mut(&said.question()) {
@@ -47,8 +50,8 @@ impl Reads {
         }
     }
 
-    pub(super) fn sends(&mut self, node: NodeId, clock: Time, said: &Said, committed: LogIndex) -> Checked {
-        let term = said.term;
+    pub(super) fn sends(&mut self, host: &Host, now: Time, said: &Said, committed: LogIndex) -> Checked {
+        let (node, term) = (host.id, said.term);
         match said.kind() {
             Says::Question => {
                 let before = self.questions.insert(said.question(), Question { term, committed, arrived: None });
@@ -60,20 +63,51 @@ impl Reads {
             }
             Says::HeartbeatAnswer if said.promise_us > 0 => {
                 let heard = self.heartbeats.get(&(node, term)).copied().unwrap_or_default();
-                self.promises.insert(node, (term, heard.plus_us(said.promise_us)));
+                self.promises.insert(node, (term, heard.plus_us(host.true_us(said.promise_us - 1))));
             }
             Says::HandOver => drop(self.handed_over.insert(term)),
             Says::Campaign | Says::Vote if !said.reject && !self.handed_over.contains(&(term - 1)) => {
                 let (given, until) = self.promises.get(&node).copied().unwrap_or_default();
                 ensure!(
-                    term <= given || clock >= until,
+                    term <= given || now >= until,
                     "promises are kept: {node} votes in term {term}, {} us early",
-                    until.since_us(clock)
+                    until.since_us(now)
                 );
             }
             _ => {}
         }
         Ok(())
+    }
+
+    /// A node has taken a turn. A leader's lease must end before the promises of a majority do.
+    pub(super) fn leases(&mut self, host: &Host, status: &GroupStatus) -> Checked {
+        let (node, term) = (host.id, status.term.0);
+        let Some(lease) = host.machine.as_ref().and_then(|machine| machine.read_lease(status.group)) else {
+            self.leases.remove(&node);
+            return Ok(());
+        };
+        let until = Time(host.true_us(lease.until.0));
+        self.leases.insert(node, (status.role, ReadLease { until, ..lease }));
+        if status.role == Role::Leader && status.voters != [node] {
+            let bound = |voter| voter == node || self.promises.get(&voter).is_some_and(|(_, end)| until <= *end);
+            ensure!(is_majority(status, &bound), "covered leases: {node}'s outlasts what a majority has promised");
+            ensure!(!self.handed_over.contains(&term), "covered leases: {node} has one after its hand-over");
+        }
+        Ok(())
+    }
+
+    /// No lease that runs, be its holder asleep, is behind what is committed.
+    pub(super) fn leases_are_fresh(&self, hosts: &BTreeMap<NodeId, Host>, now: Time, due: Timestamp) -> Checked {
+        for (node, (role, ReadLease { until, read_timestamp: at })) in &self.leases {
+            let fresh = *at == due || *until <= now || hosts[node].machine.is_none();
+            ensure!(fresh, "fresh leases: {role} {node} reads at {at}, when {due} is committed");
+        }
+        Ok(())
+    }
+
+    /// Whether an answer is to a question of its own term.
+    pub(super) fn is_of_term(&self, answer: &Said) -> bool {
+        self.questions.get(&answer.question()).is_some_and(|question| question.term == answer.term)
     }
 
     /// Whether a majority has confirmed the leader's term since a question reached it. Who asked in that term has.

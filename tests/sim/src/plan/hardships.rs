@@ -125,6 +125,7 @@ impl Plan {
             limits.apply_bytes_max = draw.between(200, 1_000);
             limits.snapshots_max = 1;
         }
+        limits.append_bytes_max = limits.append_bytes_max.min(limits.uncommitted_bytes_max);
         if draw.permille(300) {
             limits.window_bytes_max = draw.between(100, 1_000) as usize;
         }

@@ -1,6 +1,7 @@
 //! Clients in the world: they begin, read, write and commit at whatever node runs, lose their node, and hear late.
 
 use super::*;
+use crate::plan::Span;
 
 /// Transactions beside which a block is opened that reads much later.
 const HELD_PERMILLE: u64 = 20;
@@ -88,7 +89,8 @@ impl World {
 
     /// Lets a client act again after a while.
     pub(super) fn client_rests(&mut self, client: usize, at_most_us: u64) {
-        let rest = if self.history.len() > TRANSACTIONS_AT_FULL_SPEED { REST_US } else { 0 };
+        let due = TRANSACTIONS_PER_SECOND * self.now.0.min(Span::OF_STORE.safety_phase_us) / 1_000_000;
+        let rest = if self.history.len() as u64 > due { REST_US } else { 0 };
         let at_most_us = if self.is_lull() { LULL_REST_US * self.plan.clients } else { at_most_us };
         let it = &mut self.clients[client];
         let (step, pause) = (it.step, rest + it.draw.below(at_most_us));
