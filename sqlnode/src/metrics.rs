@@ -60,6 +60,9 @@ pub struct Metrics {
     applied: IntFamily<GroupLabel>,
     voters: IntFamily<GroupLabel>,
     lag: IntFamily<FollowerLabel>,
+    scrubs: Counter<u64, AtomicU64>,
+    scrub_repairs: Counter<u64, AtomicU64>,
+    state_damaged: Gauge<i64, AtomicI64>,
     disk_bytes: Gauge<i64, AtomicI64>,
     log_syncs: Counter<u64, AtomicU64>,
     log_sync_seconds: Counter<f64, AtomicU64>,
@@ -114,6 +117,9 @@ impl Metrics {
             applied: Family::default(),
             voters: Family::default(),
             lag: Family::default(),
+            scrubs: Counter::default(),
+            scrub_repairs: Counter::default(),
+            state_damaged: Gauge::default(),
             disk_bytes: Gauge::default(),
             log_syncs: Counter::default(),
             log_sync_seconds: Counter::default(),
@@ -140,6 +146,9 @@ impl Metrics {
         registry.register("raft_applied_index", "Highest log index applied here", self.applied.clone());
         registry.register("raft_voters", "Nodes that vote in the group", self.voters.clone());
         registry.register("raft_follower_lag_entries", "Entries a node is behind its leader", self.lag.clone());
+        registry.register("scrubs", "Scrubs of this node that came to their end", self.scrubs.clone());
+        registry.register("scrub_repairs", "Values and stretches fetched from others", self.scrub_repairs.clone());
+        registry.register("state_damaged", "1 while damage is known and not repaired", self.state_damaged.clone());
         registry.register_with_unit("disk", "Bytes of the data folder", Unit::Bytes, self.disk_bytes.clone());
         registry.register("raft_log_syncs", "Writes of the Raft log, each with one sync", self.log_syncs.clone());
         let log_sync_seconds = self.log_sync_seconds.clone();
@@ -184,6 +193,13 @@ impl Metrics {
         for (node, behind) in &replica.lags {
             self.lag.get_or_create(&FollowerLabel { group: replica.group, node: *node }).set(gauge(*behind));
         }
+    }
+
+    /// Sets what the scrub shows.
+    pub fn set_scrub(&self, passes: u64, repairs: u64, damaged: bool) {
+        self.scrubs.inner().store(passes, Ordering::Relaxed);
+        self.scrub_repairs.inner().store(repairs, Ordering::Relaxed);
+        self.state_damaged.set(damaged.into());
     }
 
     /// Sets what the disk shows.

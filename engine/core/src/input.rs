@@ -29,6 +29,15 @@ pub enum Input {
         /// What its machine handed out as [`Output::Send`](crate::Output::Send).
         bytes: Bytes,
     },
+    /// This node's [scrub](crate::scrub) has something to say to another's.
+    Scrub {
+        /// The group that is scrubbed.
+        group: GroupId,
+        /// The node that is to hear it.
+        to: NodeId,
+        /// What the scrub handed out.
+        bytes: Bytes,
+    },
     /// Messages to this node get lost: no connection, or a queue that is full.
     Unreachable {
         /// The node that could not be reached.
@@ -144,6 +153,7 @@ impl fmt::Display for Input {
         match self {
             Input::Timeout => write!(f, "timeout"),
             Input::Message { from, bytes } => write!(f, "message from {from} {} bytes", bytes.len()),
+            Input::Scrub { group, to, bytes } => write!(f, "scrub {group} to {to} {} bytes", bytes.len()),
             Input::Unreachable { node } => write!(f, "unreachable {node}"),
             Input::Persisted { seq } => write!(f, "persisted {seq}"),
             Input::Applied(done) => write!(f, "applied {done}"),

@@ -51,6 +51,7 @@
 //!                 Input::Persisted { seq }
 //!             }
 //!             Output::Apply(task) => Input::Applied(task.run(state).unwrap()),
+//!             Output::Scrub { .. } => {}
 //!             Output::Flush { group } => {
 //!                 state.flush().unwrap();
 //!                 Input::Flushed { group }
@@ -110,6 +111,7 @@
 //! | `version` | which builds can run beside each other |
 
 pub mod kv;
+pub mod scrub;
 
 // The stores in memory name this crate from outside; its own unit tests compile them too.
 #[cfg(test)]
@@ -132,8 +134,8 @@ mod version;
 pub use config::{Config, NodeLimits, Start, Timing};
 pub use error::{Fatal, TransactionError};
 pub use input::{Input, RequestId};
-pub use node::{Node, stored_version};
 pub use locks::{AfterLocking, LockMark, Locked, Need, RowLocks};
+pub use node::{Node, stored_version};
 pub use output::{Class, Notice, Output, Reply, RetryReason};
 pub use request::{CommitRequest, MembershipChange, ReadSet, Refusal, Span, Timestamp, TxnId};
 pub use request::{
@@ -142,6 +144,7 @@ pub use request::{
 pub use rockpool_base::{Now, Time};
 pub use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
 pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerprint};
+pub use state::{Fate, Garbage, GarbageFilter, Sweep, Swept};
 pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
 pub use txn::{Savepoint, Transaction, TransactionScan};
 pub use version::{UnknownVersion, VERSION_2, VersionRange};

@@ -231,6 +231,15 @@ pub enum Output {
         /// The result of the request.
         reply: Reply,
     },
+    /// For this node's [scrub](crate::scrub), from a member's. May be dropped.
+    Scrub {
+        /// The group that is scrubbed.
+        group: GroupId,
+        /// The node that says it.
+        from: NodeId,
+        /// What its scrub handed out.
+        bytes: Bytes,
+    },
     /// For logs and metrics.
     Notice(Notice),
 }
@@ -258,6 +267,7 @@ impl fmt::Display for Output {
             Output::Apply(task) => write!(f, "apply {task}"),
             Output::Flush { group } => write!(f, "flush {group}"),
             Output::Reply { request, reply } => write!(f, "{request} {reply}"),
+            Output::Scrub { group, from, bytes } => write!(f, "scrub {group} from {from} {} bytes", bytes.len()),
             Output::Notice(notice) => write!(f, "notice {notice}"),
         }
     }

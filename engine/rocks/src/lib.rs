@@ -10,12 +10,15 @@
 //! This crate knows nothing of Raft or transactions. It alone names `rocksdb`; what RocksDB reports becomes a
 //! [`StoreError`](rockpool_engine::kv::StoreError) here, sorted by what the caller does about it.
 
+mod edition;
 mod error;
+mod filter;
 mod log;
 mod migrate;
 mod record;
 mod segments;
 mod state;
+mod view;
 
 pub use log::RocksLog;
 pub use migrate::open_log;

@@ -9,17 +9,20 @@
 //! passes over what has no version of it. Scans go in total order and ask no filter. A table file says what its filter
 //! was made of, and one that was made otherwise is searched without it.
 
-use crate::error::{open_error, store_error};
-use rockpool_engine::kv::{
-    Direction, KIND_BYTES, Pair, Scan, StateStore, StoreError, View, WriteBatch, WriteOp, after_stem, stem,
-};
+use crate::edition::Edition;
+use crate::error::store_error;
+use crate::filter::Horizon;
+use crate::view::RocksView;
+use rockpool_engine::kv::{KIND_BYTES, Rebuild, StateStore, StoreError, View, WriteBatch, WriteOp, stem};
+use rockpool_engine::{Garbage, GroupId, Sweep};
 use rocksdb::{
-    BlockBasedOptions, Cache, DB, DBCompressionType, FlushOptions, IteratorMode, LruCacheOptions, Options, ReadOptions,
-    ReadTier, SliceTransform, Snapshot, WriteOptions,
+    BlockBasedOptions, Cache, CompactOptions, DBCompressionType, LruCacheOptions, Options, ReadOptions, ReadTier,
+    SliceTransform, WriteOptions,
 };
 use rustix::process::{Resource, getrlimit};
+use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Sizes of a [`RocksState`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,13 +49,27 @@ const MEMTABLES_MAX: i32 = 3;
 const TABLE_BYTES: u64 = 32 << 20;
 /// The block cache has two to the power of this many parts: few, so that a filter does not crowd out all else in its part.
 const CACHE_SHARD_BITS: i32 = 3;
+/// Bytes of pairs that one call of `collect` sweeps.
+const SWEEP_BYTES: usize = 32 << 20;
+/// What was swept is compacted at once when more than one byte in so many is garbage.
+const GARBAGE_ONE_IN: usize = 4;
 
 /// An ordered key/value store on disk.
 pub struct RocksState {
-    db: Arc<DB>,
+    shared: Arc<Shared>,
     /// Whether reads and writes may wait for the disk.
     waits: bool,
     writing: WriteOptions,
+}
+
+struct Shared {
+    edition: Mutex<Arc<Edition>>,
+    /// The edition in the making, if any. Locked for the length of a write.
+    next: Mutex<Option<Arc<Edition>>>,
+    options: Options,
+    horizon: Horizon,
+    /// Each with the rule that was in force at the last compaction that it caused.
+    sweeps: Mutex<BTreeMap<GroupId, (Sweep, Option<Garbage>)>>,
 }
 
 impl RocksState {
@@ -85,27 +102,46 @@ impl RocksState {
         db.set_write_buffer_size(options.write_buffer_bytes);
         db.set_max_write_buffer_number(MEMTABLES_MAX);
         db.set_level_compaction_dynamic_level_bytes(true);
-        let db = DB::open(&db, folder).map_err(|error| open_error(folder, error))?;
-        Ok(Self::over(Arc::new(db), true))
+        let horizon = Horizon::default();
+        db.set_compaction_filter_factory(horizon.clone());
+        let edition = Mutex::new(Arc::new(Edition::in_use(folder, &db)?));
+        let shared = Shared { edition, next: Mutex::default(), options: db, horizon, sweeps: Mutex::default() };
+        Ok(Self::over(Arc::new(shared), true))
     }
 
     /// The same store for a thread that must not wait for the disk. A read of what is not in memory, a write that would be
     /// held up, a flush: each fails with [`StoreError::Io`] and has done nothing. Its views fail so too, whoever holds them.
     pub fn without_waiting(&self) -> Arc<dyn StateStore> {
-        Arc::new(Self::over(self.db.clone(), false))
+        Arc::new(Self::over(self.shared.clone(), false))
     }
 
-    fn over(db: Arc<DB>, waits: bool) -> Self {
+    fn over(shared: Arc<Shared>, waits: bool) -> Self {
         let mut writing = WriteOptions::default();
         writing.disable_wal(true);
         writing.set_no_slowdown(!waits);
-        Self { db, waits, writing }
+        Self { shared, waits, writing }
     }
 
     fn may_wait(&self) -> Result<(), StoreError> {
-        self.waits
-            .then_some(())
-            .ok_or_else(|| StoreError::Io { text: "it would wait for the disk".into(), full: false })
+        self.waits.then_some(()).ok_or_else(would_wait)
+    }
+
+    fn edition(&self) -> Arc<Edition> {
+        lock(&self.shared.edition).clone()
+    }
+
+    fn write_to(&self, edition: &Edition, batch: &WriteBatch) -> Result<(), StoreError> {
+        let mut writes = rocksdb::WriteBatch::with_capacity_bytes(batch.size_bytes() + 16 * batch.ops().len());
+        for op in batch.ops() {
+            match op {
+                WriteOp::Put(key, value) => writes.put(key, value),
+                WriteOp::Delete(key) => writes.delete(key),
+                // RocksDB refuses bounds in the wrong order; to us they are an empty range.
+                WriteOp::DeleteRange(start, end) if start < end => writes.delete_range(start, end),
+                WriteOp::DeleteRange(..) => {}
+            }
+        }
+        edition.db.write_opt(writes, &self.writing).map_err(|error| edition.error(error))
     }
 }
 
@@ -133,93 +169,128 @@ pub(crate) fn common_options() -> Options {
     options
 }
 
+fn would_wait() -> StoreError {
+    StoreError::Io { text: "it would wait for the disk".to_owned(), full: false }
+}
+
+/// Whoever panicked has left whole values behind.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn flush(edition: &Edition) -> Result<(), StoreError> {
+    edition.db.flush().map_err(|error| edition.error(error))
+}
+
 impl StateStore for RocksState {
     fn view(&self) -> Result<Arc<dyn View>, StoreError> {
-        Ok(Arc::new(RocksView { cell: SnapshotCell::new(self.db.clone(), |db| db.snapshot()), waits: self.waits }))
+        Ok(Arc::new(RocksView::new(self.shared.horizon.hold(), self.edition(), self.waits)))
     }
 
     fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
-        let mut writes = rocksdb::WriteBatch::with_capacity_bytes(batch.size_bytes() + 16 * batch.ops().len());
-        for op in batch.ops() {
-            match op {
-                WriteOp::Put(key, value) => writes.put(key, value),
-                WriteOp::Delete(key) => writes.delete(key),
-                // RocksDB refuses bounds in the wrong order; to us they are an empty range.
-                WriteOp::DeleteRange(start, end) if start < end => writes.delete_range(start, end),
-                WriteOp::DeleteRange(..) => {}
-            }
-        }
-        self.db.write_opt(writes, &self.writing).map_err(store_error)
+        let mut next = match self.waits {
+            true => lock(&self.shared.next),
+            false => self.shared.next.try_lock().ok().filter(|next| next.is_none()).ok_or_else(would_wait)?,
+        };
+        self.write_to(&self.edition(), batch)?;
+        // A copy that missed a write is given up; its maker hears of it.
+        next.take_if(|next| self.write_to(next, batch).is_err());
+        Ok(())
     }
 
     fn flush(&self) -> Result<(), StoreError> {
         self.may_wait()?;
-        let mut options = FlushOptions::default();
-        options.set_wait(true);
-        self.db.flush_opt(&options).map_err(store_error)
+        flush(&self.edition())
     }
 
     fn get_durable(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.may_wait()?;
         let mut options = ReadOptions::default();
         options.set_read_tier(ReadTier::Persisted);
-        self.db.get_opt(key, &options).map_err(store_error)
+        let edition = self.edition();
+        edition.db.get_opt(key, &options).map_err(|error| edition.error(error))
     }
-}
 
-self_cell::self_cell!(
-    /// A snapshot together with the database that it borrows.
-    struct SnapshotCell {
-        owner: Arc<DB>,
-        #[covariant]
-        dependent: Snapshot,
-    }
-);
-
-/// A consistent picture: a RocksDB snapshot that keeps its database open.
-struct RocksView {
-    cell: SnapshotCell,
-    waits: bool,
-}
-
-impl RocksView {
-    fn reading(&self) -> ReadOptions {
-        let mut options = ReadOptions::default();
-        if !self.waits {
-            options.set_read_tier(ReadTier::BlockCache);
+    fn collect(&self, group: GroupId) -> Result<(), StoreError> {
+        self.may_wait()?;
+        if self.is_damaged() {
+            return Ok(());
         }
-        options
+        let mut sweeps = lock(&self.shared.sweeps);
+        let (sweep, compacted_by) = sweeps.entry(group).or_default();
+        let swept = sweep.step(self, group, SWEEP_BYTES)?;
+        let littered = swept.filter(|swept| swept.garbage_bytes > swept.bytes / GARBAGE_ONE_IN);
+        if littered.is_some() {
+            // On an idle node nothing else makes the safe point durable.
+            self.flush()?;
+        }
+        if let Some(rule) = Garbage::read(group, |key| self.get_durable(key))? {
+            self.shared.horizon.publish(group, rule);
+        }
+        let Some(littered) = littered else { return Ok(()) };
+        let in_force = self.shared.horizon.in_force().get(&group).copied();
+        if in_force != Some(littered.rule) {
+            // A view holds the filter back. While it is the same one, compacting again would gain nothing.
+            sweep.again();
+            if in_force == *compacted_by {
+                return Ok(());
+            }
+        }
+        *compacted_by = in_force;
+        let mut options = CompactOptions::default();
+        options.set_exclusive_manual_compaction(false);
+        self.edition().db.compact_range_opt(Some(&littered.start), Some(&littered.end), &options);
+        Ok(())
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.edition().is_damaged()
+    }
+
+    fn rebuild(&self, start: &[u8], end: &[u8]) -> Result<Box<dyn Rebuild>, StoreError> {
+        self.may_wait()?;
+        let edition = Arc::new(self.edition().next(&self.shared.options)?);
+        // What lies outside is little and gets overwritten, so writers wait while it is copied.
+        let mut next = lock(&self.shared.next);
+        let view = self.view()?;
+        for pair in view.scan_once(&[], start).chain(view.scan_once(end, &[0xff; KIND_BYTES])) {
+            let (key, value) = pair?;
+            edition.db.put_opt(key, value, &self.writing).map_err(store_error)?;
+        }
+        *next = Some(edition.clone());
+        Ok(Box::new(NextEdition { store: Self::over(self.shared.clone(), true), edition }))
     }
 }
 
-impl View for RocksView {
-    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        self.cell.borrow_dependent().get_opt(key, self.reading()).map_err(store_error)
+/// The store being written anew.
+struct NextEdition {
+    store: RocksState,
+    edition: Arc<Edition>,
+}
+
+impl Rebuild for NextEdition {
+    fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
+        self.store.write_to(&self.edition, batch)
     }
 
-    fn version_from(&self, version: &[u8]) -> Result<Option<Pair>, StoreError> {
-        let mut options = self.reading();
-        options.set_prefix_same_as_start(true);
-        options.set_iterate_upper_bound(after_stem(version));
-        let mut versions = self.cell.borrow_dependent().raw_iterator_opt(options);
-        versions.seek(version);
-        versions.status().map_err(store_error)?;
-        Ok(versions.item().map(|(key, value)| (key.to_vec(), value.to_vec())))
-    }
-
-    fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a> {
-        if start >= end {
-            return Box::new(std::iter::empty());
+    fn finish(self: Box<Self>) -> Result<(), StoreError> {
+        // Most of it, before writers have to wait.
+        flush(&self.edition)?;
+        let old = self.store.edition();
+        let mut next = lock(&self.store.shared.next);
+        next.take()
+            .ok_or_else(|| StoreError::Io { text: "a write to the new files failed".to_owned(), full: false })?;
+        flush(&self.edition)?;
+        let replaced = self.edition.replace(&old);
+        if self.edition.is_named() {
+            *lock(&self.store.shared.edition) = self.edition.clone();
         }
-        let mut options = self.reading();
-        options.set_total_order_seek(true);
-        options.set_iterate_lower_bound(start);
-        options.set_iterate_upper_bound(end);
-        let mode = match direction {
-            Direction::Forward => IteratorMode::Start,
-            Direction::Backward => IteratorMode::End,
-        };
-        let pairs = self.cell.borrow_dependent().iterator_opt(mode, options);
-        Box::new(pairs.map(|pair| pair.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(store_error)))
+        replaced
+    }
+}
+
+impl Drop for NextEdition {
+    fn drop(&mut self) {
+        lock(&self.store.shared.next).take();
     }
 }

@@ -13,10 +13,12 @@ use crate::machine::Position;
 use crate::open::{self, Stores};
 use crate::options::EngineOptions;
 use crate::past::Past;
+use crate::scrubber::Scrubber;
 use crate::status::EngineStatus;
 use crate::transport::{LinkAcceptor, Transport, TransportService};
 use parking_lot::Mutex;
 use rockpool_engine::kv::{StateStore, StoreError};
+use rockpool_engine::scrub::{ScrubReport, ScrubStatus};
 use rockpool_engine::{
     ClusterVersion, Config, GroupId, Input, MembershipChange, NodeId, Reply, RequestId, RetryReason, Timestamp,
     Transaction, TransactionError, TxnId,
@@ -53,6 +55,7 @@ struct Shared {
     transport: Arc<Transport>,
     status: watch::Receiver<Arc<EngineStatus>>,
     position: Arc<Mutex<Position>>,
+    scrubber: Arc<Scrubber>,
     next_request: AtomicU64,
     /// Counts on from a number by chance.
     next_txn: AtomicU64,
@@ -109,6 +112,7 @@ impl Engine {
             failure: running.failure,
             transport,
             status: running.status,
+            scrubber: running.scrubber,
             position: running.position,
             next_request: AtomicU64::new(1),
             next_txn: AtomicU64::new(first_txn),
@@ -171,8 +175,8 @@ impl Engine {
         let view = store.view().map_err(|error| self.store_failed(&error))?;
         let transaction =
             Transaction::new(view, shared.group, read_timestamp).map_err(|error| self.not_begun(error))?;
-        let failure = shared.failure.clone();
-        Ok(transaction.with_alarm(move |error| failure.store("the state", error)))
+        let scrubber = shared.scrubber.clone();
+        Ok(transaction.with_alarm(move |error| scrubber.alarm(error)))
     }
 
     /// Commits a transaction. Returns its timestamp, or nothing for one that wrote nothing: it saw a consistent picture,
@@ -240,6 +244,23 @@ impl Engine {
     pub async fn transfer_leadership(&self, to: Option<NodeId>) -> Result<(), EngineError> {
         let group = self.shared.group;
         done(self.request(|request| Input::TransferLeadership { request, group, to }).await?)
+    }
+
+    /// Has this replica checked against the others now, and repaired where it differs. Returns the number of the pass.
+    pub fn begin_scrub(&self) -> u64 {
+        self.shared.scrubber.begin()
+    }
+
+    /// Waits for the end of that pass. The report is of a later one if that has ended too.
+    pub async fn scrubbed(&self, pass: u64) -> Result<ScrubReport, EngineError> {
+        let mut status = self.shared.scrubber.status.clone();
+        let ended = status.wait_for(|status| status.ended.pass >= pass).await;
+        ended.map(|status| status.ended.clone()).map_err(|_| self.shared.failure.error())
+    }
+
+    /// How the scrub is doing.
+    pub fn scrub_status(&self) -> ScrubStatus {
+        self.shared.scrubber.status.borrow().clone()
     }
 
     /// How the engine is doing.

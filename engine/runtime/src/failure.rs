@@ -32,6 +32,11 @@ impl Failure {
         }
     }
 
+    /// The scrub found damage that it can't mend.
+    pub(crate) fn beyond_repair(&self, why: &str) {
+        self.stop(format!("the state in {} is damaged: {why}", self.data_dir.display()));
+    }
+
     /// A thread of the engine died of a fault of our own.
     pub(crate) fn fault(&self, thread: &str) {
         self.stop(format!(

@@ -46,5 +46,6 @@ impl Folder {
 /// Bytes of all files in both stores. Files come and go meanwhile; what is gone counts nothing.
 pub(crate) fn size_bytes(stores: &[PathBuf]) -> u64 {
     let files = stores.iter().filter_map(|store| std::fs::read_dir(store).ok()).flatten().flatten();
-    files.filter_map(|file| file.metadata().ok()).filter(|file| file.is_file()).map(|file| file.len()).sum()
+    let found = files.filter_map(|file| Some((file.path(), file.metadata().ok()?)));
+    found.map(|(path, file)| if file.is_dir() { size_bytes(&[path]) } else { file.len() }).sum()
 }

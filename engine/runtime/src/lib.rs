@@ -39,6 +39,7 @@ mod machine;
 mod open;
 mod options;
 mod past;
+mod scrubber;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -49,6 +50,7 @@ pub use engine::{Engine, LockOwner};
 pub use error::{Class, EngineError};
 pub use options::EngineOptions;
 pub use rockpool_engine::kv::Direction;
+pub use rockpool_engine::scrub::{ScrubReport, ScrubSettings, ScrubStatus};
 pub use rockpool_engine::{
     AfterLocking, IfLocked, ListedLock, LockDenial, LockMark, LockStrength, Locked, Need, RowLocks,
 };

@@ -12,6 +12,7 @@ use crate::clock;
 use crate::failure::Failure;
 use crate::inbox::Inbox;
 use crate::inline::{LogWriter, StateWriter};
+use crate::scrubber::ScrubLine;
 use crate::status::{EngineStatus, WriteStats};
 use crate::transport::{Links, Transport};
 use parking_lot::Mutex;
@@ -34,6 +35,7 @@ pub(crate) struct Machine {
     pub(crate) state: StateWriter,
     pub(crate) links: Links,
     pub(crate) transport: Arc<Transport>,
+    pub(crate) scrub: ScrubLine,
     pub(crate) board: StatusBoard,
     pub(crate) failure: Arc<Failure>,
     pub(crate) position: Arc<Mutex<Position>>,
@@ -125,6 +127,7 @@ impl Machine {
                     Output::Apply(task) => inputs.extend(self.state.apply(task)),
                     Output::Flush { group } => self.state.flush(group),
                     Output::Reply { request, reply } => replies.push((request, reply)),
+                    Output::Scrub { from, bytes, .. } => self.scrub.deliver(from, bytes),
                     Output::Notice(notice) => self.notice(notice),
                 }
             }

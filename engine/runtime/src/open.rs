@@ -8,6 +8,7 @@ use crate::inbox::Inbox;
 use crate::inline::{LogWriter, SharedLog, StateWriter};
 use crate::machine::{Machine, Position, StatusBoard};
 use crate::options::EngineOptions;
+use crate::scrubber::{ScrubLine, Scrubber};
 use crate::status::{EngineStatus, WriteStats};
 use crate::transport::{Links, Transport};
 use crate::workers;
@@ -34,6 +35,7 @@ pub(crate) struct Running {
     pub(crate) failure: Arc<Failure>,
     pub(crate) status: watch::Receiver<Arc<EngineStatus>>,
     pub(crate) position: Arc<Mutex<Position>>,
+    pub(crate) scrubber: Arc<Scrubber>,
     pub(crate) threads: Vec<JoinHandle<()>>,
     pub(crate) disk_bytes: Arc<AtomicU64>,
     pub(crate) state: Arc<dyn StateStore>,
@@ -95,6 +97,7 @@ pub(crate) fn start(
     let (links, waker) = Links::new(transport.clone()).map_err(|error| fail(format!("no way to wait: {error}")))?;
     inbox.set_waker(waker);
     let (log, position) = (SharedLog::new(log), Arc::<Mutex<Position>>::default());
+    let (scrubber, scrub) = Scrubber::new(options, seed, store.clone(), inbox.clone(), failure.clone(), status.clone());
     let machine = Machine {
         node,
         inbox: inbox.clone(),
@@ -102,6 +105,7 @@ pub(crate) fn start(
         state: StateWriter::new(prompt, state),
         links,
         transport: transport.clone(),
+        scrub: ScrubLine(scrubber.clone()),
         board,
         failure: failure.clone(),
         position: position.clone(),
@@ -121,8 +125,9 @@ pub(crate) fn start(
         let (store, inbox, failure) = (store.clone(), inbox.clone(), failure.clone());
         move || workers::flush(store, flush_work, inbox, failure)
     })?;
+    threads.spawn("engine-scrub", scrub)?;
     let threads = threads.handles;
-    Ok(Running { failure, status, position, threads, disk_bytes, state: store })
+    Ok(Running { failure, status, position, scrubber, threads, disk_bytes, state: store })
 }
 
 struct Threads<'a> {

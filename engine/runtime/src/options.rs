@@ -1,6 +1,7 @@
 //! What an engine is opened with.
 
 use crate::transport::TransportOptions;
+use rockpool_engine::scrub::ScrubSettings;
 use rockpool_engine::{Config, NodeId, NodeLimits, Start, Timing};
 use rockpool_rocks::StateOptions;
 use std::path::PathBuf;
@@ -20,6 +21,8 @@ pub struct EngineOptions {
     pub transport: TransportOptions,
     /// Sizes of the state store.
     pub state: StateOptions,
+    /// When and how fast the state is checked.
+    pub scrub: ScrubSettings,
     /// Bounds of the machine.
     pub limits: NodeLimits,
     /// Periods and deadlines of the machine.
@@ -39,6 +42,7 @@ impl EngineOptions {
             bootstrap: false,
             transport: TransportOptions::default(),
             state: StateOptions::default(),
+            scrub: ScrubSettings::default(),
             limits: NodeLimits::default(),
             timing: Timing::default(),
             requests_max: 10_000,

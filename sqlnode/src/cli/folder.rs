@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use rockpool_proto::NodeId;
+
 use crate::cluster::{Addresses, NodeClient, no_member, read_members};
 use crate::error::StartError;
 use crate::identity::{NodeTls, check_closed, read_identity};
@@ -14,6 +16,12 @@ pub(super) struct KnownNodes {
 }
 
 impl KnownNodes {
+    /// A way to each member, this folder's node first.
+    pub(super) fn clients(&self) -> Result<Vec<(NodeId, NodeClient)>, StartError> {
+        let members = std::iter::once(&self.own).chain(&self.others);
+        members.map(|member| Ok((member.node_id, NodeClient::new(&member.grpc, &self.tls)?))).collect()
+    }
+
     pub(super) fn read(folder: &Path) -> Result<KnownNodes, StartError> {
         check_closed(folder)?;
         let record = read_identity(folder)?.ok_or_else(|| StartError::Damaged {

@@ -10,6 +10,7 @@
 
 mod folder;
 mod remove;
+mod scrub;
 mod start;
 mod status;
 mod token;
@@ -64,6 +65,7 @@ pub fn run() -> ExitCode {
     };
     let result = match matches.subcommand() {
         Some(("start", matches)) => start::run(matches),
+        Some(("scrub", matches)) => scrub::run(matches),
         Some(("token", matches)) => token::run(matches),
         Some(("remove", matches)) => remove::run(matches),
         Some(("upgrade", matches)) => upgrade::run(matches),
@@ -117,6 +119,12 @@ fn command() -> Command {
                     .value_name("DURATION")
                     .help("How long it is good, as 30min or 2h; at most seven days [default: 1h]"),
             ),
+        )
+        .subcommand(
+            Command::new("scrub")
+                .about("Checks every node's data against the others now, and repairs what is damaged")
+                .after_help(scrub::AFTER)
+                .arg(data()),
         )
         .subcommand(
             Command::new("remove")

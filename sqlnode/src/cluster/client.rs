@@ -6,6 +6,7 @@ use rockpool_proto::cluster::v1 as wire;
 use rockpool_proto::cluster::v1::admin_client::AdminClient;
 use rockpool_proto::cluster::v1::membership_client::MembershipClient;
 use rockpool_proto::{ClusterVersion, NodeId};
+use rockpool_runtime::ScrubReport;
 use rockpool_runtime::VersionRange;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity as TlsIdentity};
 use tonic::{Code, Status};
@@ -137,6 +138,14 @@ impl NodeClient {
         let reply = AdminClient::new(self.channel.clone()).upgrade(wire::UpgradeRequest { check }).await;
         let reply = reply.map_err(|status| refused(&self.address, &status))?.into_inner();
         Ok(Upgrade { from: ClusterVersion(reply.from), to: ClusterVersion(reply.to) })
+    }
+
+    /// Has the node begin a scrub, or asks after that pass: how far it is, and whether it has ended.
+    pub async fn scrub(&self, pass: Option<u64>) -> Result<(ScrubReport, bool), StartError> {
+        let reply = AdminClient::new(self.channel.clone()).scrub(wire::ScrubRequest { pass: pass.unwrap_or(0) }).await;
+        let wire::ScrubReply { pass, ended, pairs, bytes, repairs, findings, failure } =
+            reply.map_err(|status| refused(&self.address, &status))?.into_inner();
+        Ok((ScrubReport { pass, pairs, bytes, repairs, findings, failure }, ended))
     }
 
     /// Asks the node about every member.

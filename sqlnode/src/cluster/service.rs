@@ -9,6 +9,7 @@ use rockpool_proto::cluster::v1::admin_server::{Admin, AdminServer};
 use rockpool_proto::cluster::v1::membership_server::{Membership, MembershipServer};
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::{ClusterVersion, NodeId};
+use rockpool_runtime::ScrubReport;
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
@@ -43,6 +44,9 @@ pub trait LocalNode: Send + Sync + 'static {
 
     /// The members as they were last known: an answer even without a majority.
     fn known_members(&self) -> Vec<Addresses>;
+
+    /// Begins a scrub, or looks after that pass: how far it is a moment later, and whether it has ended.
+    async fn scrub(&self, pass: Option<u64>) -> Result<(ScrubReport, bool), String>;
 
     /// The cluster's version; none while the node holds no state.
     fn cluster_version(&self) -> Option<ClusterVersion>;
@@ -290,6 +294,14 @@ impl Admin for AdminService {
         self.node.take_members(left);
         self.changed.notify_one();
         Ok(Response::new(wire::RemoveNodeReply {}))
+    }
+
+    async fn scrub(&self, request: Request<wire::ScrubRequest>) -> Result<Response<wire::ScrubReply>, Status> {
+        require_member(&*self.node, &request)?;
+        let pass = Some(request.into_inner().pass).filter(|pass| *pass > 0);
+        let (report, ended) = self.node.scrub(pass).await.map_err(Status::unavailable)?;
+        let ScrubReport { pass, pairs, bytes, repairs, findings, failure } = report;
+        Ok(Response::new(wire::ScrubReply { pass, ended, pairs, bytes, repairs, findings, failure }))
     }
 
     async fn upgrade(&self, request: Request<wire::UpgradeRequest>) -> Result<Response<wire::UpgradeReply>, Status> {

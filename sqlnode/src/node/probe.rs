@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use rockpool_runtime::{ClusterVersion, Engine, GroupStatus, NodeId, Role, VersionRange};
+use rockpool_runtime::{ClusterVersion, Engine, GroupStatus, NodeId, Role, ScrubReport, VersionRange};
 use tokio::sync::watch;
 
 use super::keeper::{hear, is_in_group, take_members};
@@ -113,6 +113,8 @@ impl Probe for NodeProbe {
     fn metrics(&self) -> String {
         let status = self.engine.status();
         self.metrics.set_connections(self.pg.connections());
+        let scrub = self.engine.scrub_status();
+        self.metrics.set_scrub(scrub.passes, scrub.repairs, scrub.damaged);
         self.metrics.set_disk(status.disk_bytes, status.log_writes.writes, status.log_writes.total_us);
         for group in &status.groups {
             self.metrics.set_replica(&ReplicaGauges {
@@ -170,6 +172,15 @@ impl LocalNode for NodeProbe {
 
     fn known_members(&self) -> Vec<Addresses> {
         self.table.all().to_vec()
+    }
+
+    async fn scrub(&self, pass: Option<u64>) -> Result<(ScrubReport, bool), String> {
+        const PROGRESS_PERIOD: std::time::Duration = std::time::Duration::from_secs(1);
+        let pass = pass.unwrap_or_else(|| self.engine.begin_scrub());
+        match tokio::time::timeout(PROGRESS_PERIOD, self.engine.scrubbed(pass)).await {
+            Ok(ended) => ended.map(|report| (report, true)).map_err(|error| error.to_string()),
+            Err(_) => Ok((ScrubReport { pass, ..self.engine.scrub_status().current }, false)),
+        }
     }
 
     fn cluster_version(&self) -> Option<ClusterVersion> {

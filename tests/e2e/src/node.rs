@@ -123,7 +123,8 @@ impl Node {
         Ok(())
     }
 
-    fn run(&self, words: &[&str]) -> Result<std::process::Output> {
+    /// Runs a command of the program on its folder.
+    pub fn run(&self, words: &[&str]) -> Result<std::process::Output> {
         let (command, rest) = words.split_first().context("a command")?;
         let mut process = Command::new(binary("rockpool-node")?);
         process.arg(command).arg("--data").arg(&self.data).args(rest);

@@ -92,6 +92,7 @@ impl Host {
                         inputs.push_back(Input::Persisted { seq });
                     }
                     Output::Apply(task) => inputs.push_back(Input::Applied(task.run(&self.state)?)),
+                    Output::Scrub { .. } => {}
                     Output::Flush { group } => inputs.push_back(Input::Flushed { group }),
                     Output::Reply { .. } | Output::Notice(_) => {}
                 }

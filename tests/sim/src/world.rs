@@ -574,6 +574,7 @@ impl World {
                 host.apply_free = done;
                 self.at(done, Happening::Apply { node, life, task });
             }
+            Output::Scrub { .. } => {}
             Output::Flush { group } => {
                 let at = host.apply_free.max(now).plus_us(1);
                 self.at(at, Happening::FlushBegin { group, node, life });

@@ -16,12 +16,16 @@
 //! at the flushed number, and a crash cuts the versions behind a number. Versions that no view and no possible crash can
 //! reach are dropped as writes go on.
 //!
+//! The engine's [`Garbage`] goes after each flush, as unkindly as RocksDB may drop it: from under open views, whatever a crash
+//! leaves, and by a filter that is shown only some of the pairs.
+//!
 //! Each store is a handle: clones share the same disk, so that a harness keeps one while a node that holds the other dies
 //! and comes back.
 
 use rockpool_engine::kv::{
     Direction, LogBatch, LogImage, LogStore, Pair, Scan, StateStore, StoreError, View, WriteBatch, WriteOp,
 };
+use rockpool_engine::{Fate, Garbage, Sweep};
 use rockpool_proto::GroupId;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
@@ -29,6 +33,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Pairs that a scan fetches under one lock.
 const SCAN_CHUNK_PAIRS: usize = 64;
+/// Bytes that the sweep passes after a flush: few, so that it is often caught halfway.
+const SWEEP_BYTES: usize = 4 << 10;
 
 /// Unlocks what a panicking test left locked: the maps are consistent between statements.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -73,6 +79,11 @@ impl MemoryState {
     /// was either kept, and is durable, or lost.
     pub fn finish_flush(&self, flush: PendingFlush) {
         lock(&self.shared).flush(flush.0);
+        let groups = lock(&self.shared).groups();
+        for group in groups {
+            // Damage is for readers to come upon.
+            let _ = self.collect(group);
+        }
     }
 
     /// Keys and values, for comparisons of whole stores.
@@ -104,6 +115,14 @@ impl StateStore for MemoryState {
         let versions = lock(&self.shared);
         Ok(versions.get(key, versions.flushed))
     }
+
+    fn collect(&self, group: GroupId) -> Result<(), StoreError> {
+        lock(&self.shared).compact(group)?;
+        let mut sweep = lock(&self.shared).sweeps.remove(&group).unwrap_or_default();
+        sweep.step(self, group, SWEEP_BYTES)?;
+        lock(&self.shared).sweeps.insert(group, sweep);
+        Ok(())
+    }
 }
 
 /// Versions of one key, oldest first: write number and value, nothing for a removal.
@@ -126,6 +145,7 @@ struct Versions {
     pins: BTreeMap<u64, usize>,
     /// Keys whose chain can shrink once nothing reads below the number.
     shadowed: VecDeque<(u64, Vec<u8>)>,
+    sweeps: BTreeMap<GroupId, Sweep>,
 }
 
 impl Versions {
@@ -191,14 +211,40 @@ impl Versions {
             chain.retain(|(number, _)| *number <= survives);
             !chain.is_empty()
         });
+        self.sweeps.clear();
         // Numbers are not used twice, so a view of the dead process can't mistake a later version for one of its own.
         self.flushed = self.written;
         self.collect();
     }
 
+    /// The oldest write number that a view or a crash can show.
+    fn floor(&self) -> u64 {
+        self.pins.first_key_value().map_or(self.flushed, |(at, _)| self.flushed.min(*at))
+    }
+
+    /// The groups that have keys here.
+    fn groups(&self) -> Vec<GroupId> {
+        let from = |group: u64| {
+            let first = self.map.range(group.to_be_bytes().to_vec()..).find_map(|(key, _)| key.first_chunk());
+            first.map(|bytes| GroupId(u64::from_be_bytes(*bytes)))
+        };
+        std::iter::successors(from(0), |group| from(group.0.checked_add(1)?)).collect()
+    }
+
+    /// Shows the filter three in four of the durable pairs; the others lie in another level, as it were.
+    fn compact(&mut self, group: GroupId) -> Result<(), StoreError> {
+        let Some(rule) = Garbage::read(group, |key| Ok(self.get(key, self.floor())))? else { return Ok(()) };
+        let (mut filter, flushed, mut turn) = (rule.filter(), self.flushed, self.written);
+        self.map.retain(|key, chain| {
+            turn += 1;
+            turn.is_multiple_of(4) || read(chain, flushed).is_none_or(|value| filter.judge(key, value) != Fate::Dead)
+        });
+        Ok(())
+    }
+
     /// Drops the versions that neither a view nor a crash can reach any more.
     fn collect(&mut self) {
-        let floor = self.pins.first_key_value().map_or(self.flushed, |(at, _)| self.flushed.min(*at));
+        let floor = self.floor();
         while self.shadowed.front().is_some_and(|(number, _)| *number <= floor) {
             let (_, key) = self.shadowed.pop_front().expect("the front was just looked at");
             let Some(chain) = self.map.get_mut(&key) else { continue };

@@ -20,8 +20,6 @@ const DATA: u8 = b'd';
 const OUTCOME: u8 = b'o';
 const RECEIPT: u8 = b'r';
 const META: u8 = b'm';
-/// Bytes in front of what belongs to one generation.
-const PREFIX_BYTES: usize = 16;
 
 fn prefix(group: GroupId, generation: u64) -> Vec<u8> {
     let mut key = Vec::with_capacity(80);
@@ -82,6 +80,19 @@ pub(crate) fn decode_data_suffix(suffix: &[u8]) -> Result<(Vec<u8>, Timestamp), 
     Ok((key, Timestamp(!u64::from_be_bytes(*time))))
 }
 
+/// What all versions of its key share, and its timestamp, if this stands behind the generation for a version.
+pub(crate) fn split_version(suffix: &[u8]) -> Option<(&[u8], Timestamp)> {
+    match suffix.split_last_chunk::<8>()? {
+        (stem @ [DATA, .., 0, 0], time) => Some((stem, Timestamp(!u64::from_be_bytes(*time)))),
+        _ => None,
+    }
+}
+
+/// The transaction, if this stands behind the generation for an outcome.
+pub(crate) fn outcome_of(suffix: &[u8]) -> Option<TxnId> {
+    suffix.strip_prefix(&[OUTCOME])?.try_into().ok().map(TxnId)
+}
+
 /// The keys of one generation of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StateKeys {
@@ -100,10 +111,9 @@ impl StateKeys {
 
     /// What stands behind the generation.
     pub(crate) fn suffix<'a>(&self, key: &'a [u8]) -> Result<&'a [u8], CodecError> {
-        if key.len() < PREFIX_BYTES || key[..PREFIX_BYTES] != prefix(self.group, self.generation)[..] {
-            return Err(CodecError::new("the key of another group or generation"));
-        }
-        Ok(&key[PREFIX_BYTES..])
+        let in_group = key.strip_prefix(&self.group.0.to_be_bytes());
+        let suffix = in_group.and_then(|rest| rest.strip_prefix(&self.generation.to_be_bytes()));
+        suffix.ok_or_else(|| CodecError::new("the key of another group or generation"))
     }
 
     /// The key of a version.

@@ -122,6 +122,8 @@ pub(crate) enum NodeMessage {
     Raft(Bytes),
     /// About row locks.
     Lock(Box<LockMessage>),
+    /// An encoded message of the scrub.
+    Scrub(Bytes),
     /// A request for the leader.
     Forward {
         /// Which life of the sender.
@@ -156,6 +158,7 @@ pub(crate) fn encode(group: GroupId, versions: VersionRange, message: NodeMessag
     let body = match message {
         NodeMessage::Raft(bytes) => Body::Raft(bytes),
         NodeMessage::Lock(message) => Body::Lock(message.into_wire()),
+        NodeMessage::Scrub(bytes) => Body::Scrub(bytes),
         NodeMessage::Forward { boot, id, term, sending, request } => {
             Body::Forward(wire::Forward { boot, id, term: term.0, sending, request: Some(forwarded_to_wire(*request)) })
         }
@@ -201,6 +204,7 @@ pub(crate) fn decode(frame: Bytes) -> Result<(GroupId, VersionRange, NodeMessage
     let body = match message.body.ok_or_else(|| CodecError::new("a message of an unknown kind"))? {
         Body::Raft(bytes) => NodeMessage::Raft(bytes),
         Body::Lock(message) => NodeMessage::Lock(Box::new(LockMessage::from_wire(message)?)),
+        Body::Scrub(bytes) => NodeMessage::Scrub(bytes),
         Body::Forward(forward) => NodeMessage::Forward {
             boot: forward.boot,
             id: forward.id,

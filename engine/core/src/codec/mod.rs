@@ -9,15 +9,17 @@ mod local;
 mod locks;
 mod message;
 mod meta;
+mod scrub;
 mod value;
 
 pub(crate) use command::{Command, CommitCommand, LogRecord};
 pub(crate) use frame::checksum;
-pub(crate) use key::{StateKeys, decode_data_suffix, encode_data_suffix, meta_key};
+pub(crate) use key::{StateKeys, decode_data_suffix, encode_data_suffix, meta_key, outcome_of, split_version};
 pub(crate) use local::LogNote;
-pub(crate) use message::{Answer, Forwarded, Held, NodeMessage, SnapshotAck, SnapshotChunk, StreamId, decode, encode};
 pub(crate) use locks::{LockAnswer, LockBody, LockMessage};
+pub(crate) use message::{Answer, Forwarded, Held, NodeMessage, SnapshotAck, SnapshotChunk, StreamId, decode, encode};
 pub(crate) use meta::{Membership, StateMeta};
+pub(crate) use scrub::{Digest, Payloads, ScrubAnswer, ScrubMessage, Slice, Summary};
 pub(crate) use value::{Version, damaged, decode_outcome, encode_outcome, open, seal};
 
 /// Bytes that are not what they should be.

@@ -27,6 +27,7 @@ pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogImage, LogStore, chec
 pub use memory::{MemoryLog, MemoryState, PendingFlush, PendingSync};
 pub use stem::{KIND_BYTES, after_stem, stem};
 
+use rockpool_proto::GroupId;
 use std::sync::Arc;
 
 /// Key and value bytes of one pair.
@@ -63,7 +64,7 @@ pub enum StoreError {
     },
 }
 
-/// An ordered key/value store. Keys sort as unsigned bytes. One writer at a time; any number of views.
+/// An ordered key/value store. Keys sort as unsigned bytes. Writes take turns; any number of views.
 pub trait StateStore: Send + Sync {
     /// A consistent picture of everything written so far, which later writes do not change.
     fn view(&self) -> Result<Arc<dyn View>, StoreError>;
@@ -77,6 +78,32 @@ pub trait StateStore: Send + Sync {
 
     /// The value that `key` would have after a crash at this moment.
     fn get_durable(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
+
+    /// Does a bounded piece of the work of dropping a group's [`Garbage`](crate::Garbage). To be called now and then, by a
+    /// thread that may wait. A store that has nothing to be reminded of does nothing.
+    fn collect(&self, _group: GroupId) -> Result<(), StoreError> {
+        Ok(())
+    }
+
+    /// Whether one of its files was found damaged. No write heals that: it takes a [`StateStore::rebuild`].
+    fn is_damaged(&self) -> bool {
+        false
+    }
+
+    /// Begins a copy in new files, with all pairs but those with `start <= key < end`, which the caller supplies. From now
+    /// on every write goes to the copy as well.
+    fn rebuild(&self, _start: &[u8], _end: &[u8]) -> Result<Box<dyn Rebuild>, StoreError> {
+        Err(StoreError::Io { text: "this store has no files to rebuild".to_owned(), full: false })
+    }
+}
+
+/// A copy of a [`StateStore`] in the making. Dropping it, or a crash, leaves the store as it was.
+pub trait Rebuild: Send {
+    /// Writes to the copy alone.
+    fn write(&self, batch: &WriteBatch) -> Result<(), StoreError>;
+
+    /// Makes the copy durable and puts it in the store's place. Views taken before go on reading the old files.
+    fn finish(self: Box<Self>) -> Result<(), StoreError>;
 }
 
 /// A consistent picture of a [`StateStore`].
@@ -86,6 +113,11 @@ pub trait View: Send + Sync {
 
     /// Pairs with `start <= key < end`, lazily.
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a>;
+
+    /// A forward scan by somebody who reads everything once: it pushes nothing out of a cache.
+    fn scan_once<'a>(&'a self, start: &[u8], end: &[u8]) -> Scan<'a> {
+        self.scan(start, end, Direction::Forward)
+    }
 
     /// The first pair at or after `version` with the same [`stem`]: the newest version of a key that is not newer than
     /// this one. A store that keeps filters over stems finds out cheaply that there is none.

@@ -163,6 +163,10 @@ impl Group {
                 }
             }
             NodeMessage::Clock { wall_ms } => self.hear_clock(context, from, wall_ms),
+            NodeMessage::Scrub(bytes) if self.replica.is_member(from) => {
+                context.outputs.push_back(Output::Scrub { group: self.id, from, bytes });
+            }
+            NodeMessage::Scrub(_) => return Ok(Err("the scrub of a node that is no member".to_owned())),
             NodeMessage::SnapshotChunk(chunk) => return Ok(self.receive_chunk(context, from, *chunk)),
             NodeMessage::SnapshotAck(ack) => self.snapshot_acked(context, from, ack),
         }

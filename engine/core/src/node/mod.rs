@@ -222,6 +222,10 @@ impl Node {
                 let id = done.group;
                 self.with_group(id, |group, context| group.applied(context, done.done)).unwrap_or(Ok(()))
             }
+            Input::Scrub { group: id, to, bytes } => {
+                self.with_group(id, |_, context| context.send(id, to, Class::Bulk, codec::NodeMessage::Scrub(bytes)));
+                Ok(())
+            }
             Input::Flushed { group } => {
                 self.with_group(group, Group::flushed);
                 Ok(())

@@ -4,12 +4,13 @@
 //! [`Effect`]. What fails on this one alone is [`Fatal`].
 
 use super::collect::collect_step;
-use super::outcome::{Outcome, read_outcome, write_outcome};
+use super::garbage::Garbage;
+use super::outcome::{Outcome, stored_outcome, write_outcome};
 use crate::codec::{Command, CommitCommand, LogRecord, Membership, StateKeys, StateMeta, Version, seal};
 use crate::error::Fatal;
 use crate::kv::{View, WriteBatch};
 use crate::request::{Timestamp, TxnId};
-use crate::version::VersionRange;
+use crate::version::{VERSION_2, VersionRange};
 use bytes::Bytes;
 use rockpool_proto::{GroupId, LogIndex, Term};
 use std::collections::BTreeMap;
@@ -67,7 +68,7 @@ pub(super) struct Applier<'a> {
     meta: StateMeta,
     batch: WriteBatch,
     /// Outcomes in `batch`, which `view` does not show.
-    fresh: BTreeMap<TxnId, Outcome>,
+    fresh: BTreeMap<TxnId, (Outcome, Timestamp)>,
 }
 
 /// What a step makes: the state's writes, its new meta, and the effects with the index of their entry.
@@ -162,12 +163,17 @@ impl Applier<'_> {
                     self.meta.safe_point = safe_point;
                     // A collection under way goes on where it is: one that began anew each time would never come to the
                     // end of a large state, where the outcomes are.
-                    self.meta.collect_from.get_or_insert_default();
+                    if self.meta.version < VERSION_2 {
+                        self.meta.collect_from.get_or_insert_default();
+                    }
                 }
                 Ok(Effect::Set)
             }
             Command::Upgrade { version } => {
                 self.meta.version = self.meta.version.max(version);
+                if self.meta.version >= VERSION_2 {
+                    self.meta.collect_from = None;
+                }
                 Ok(Effect::Set)
             }
             Command::CollectStep { versions_max } => {
@@ -201,14 +207,17 @@ impl Applier<'_> {
     }
 
     fn outcome(&self, txn: &TxnId) -> Result<Option<Outcome>, Fatal> {
-        if let Some(&outcome) = self.fresh.get(txn) {
-            return Ok(Some(outcome));
-        }
-        Ok(read_outcome(self.view, self.keys, txn)?)
+        let record = match self.fresh.get(txn) {
+            Some(&record) => Some(record),
+            None => stored_outcome(self.view, self.keys, txn)?,
+        };
+        // Garbage counts as gone: on another replica it is.
+        let kept_from = Garbage::of(self.group, &self.meta).safe_point;
+        Ok(record.filter(|(_, marked)| kept_from <= *marked).map(|(outcome, _)| outcome))
     }
 
     fn record(&mut self, txn: &TxnId, outcome: Outcome, marked: Timestamp) {
         write_outcome(&mut self.batch, self.keys, txn, outcome, marked);
-        self.fresh.insert(*txn, outcome);
+        self.fresh.insert(*txn, (outcome, marked));
     }
 }

@@ -1,4 +1,4 @@
-//! Collecting versions that nobody can read any more, a bounded piece per command.
+//! Collecting versions that nobody can read any more, a bounded piece per command: cluster version 1 only.
 //!
 //! Behind the safe point only the newest version of a key can be seen; older ones go, and so does that one itself when it
 //! is a tombstone. Outcomes go when the safe point has passed them. Where to go on stands in the meta, so that every

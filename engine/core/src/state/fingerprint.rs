@@ -1,8 +1,9 @@
 //! A short name for a group's state, to compare replicas by.
 
+use super::garbage::{Fate, Garbage};
 use crate::codec::{StateKeys, StateMeta, checksum, damaged, open};
 use crate::error::Fatal;
-use crate::kv::{Direction, View};
+use crate::kv::View;
 use crate::request::Timestamp;
 use rockpool_proto::{GroupId, LogIndex};
 use std::fmt;
@@ -14,7 +15,7 @@ pub struct Fingerprint {
     pub applied_index: LogIndex,
     /// Last commit timestamp.
     pub last_commit: Timestamp,
-    /// Versions and outcomes.
+    /// Versions and outcomes that are not [`Garbage`].
     pub pairs: u64,
     /// A running checksum over them.
     pub checksum: u32,
@@ -33,8 +34,12 @@ pub fn fingerprint(view: &dyn View, group: GroupId) -> Result<Option<Fingerprint
     let (start, end) = keys.bounds();
     let mut print =
         Fingerprint { applied_index: meta.applied_index, last_commit: meta.last_commit, pairs: 0, checksum: 0 };
-    for pair in view.scan(&start, &end, Direction::Forward) {
+    let mut filter = Garbage::of(group, &meta).filter();
+    for pair in view.scan_once(&start, &end) {
         let (key, value) = pair?;
+        if filter.judge(&key, &value) != Fate::Live {
+            continue;
+        }
         let payload = open(&key, &value)?;
         let suffix = keys.suffix(&key).map_err(|error| damaged(&key, &error.to_string()))?;
         print.pairs += 1;

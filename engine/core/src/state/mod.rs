@@ -6,6 +6,7 @@
 mod apply;
 mod collect;
 mod fingerprint;
+mod garbage;
 mod lookup;
 #[cfg(test)]
 mod model;
@@ -17,6 +18,7 @@ mod transfer;
 
 pub(crate) use apply::{ApplyItem, Effect, ItemKind};
 pub use fingerprint::{Fingerprint, fingerprint};
+pub use garbage::{Fate, Garbage, GarbageFilter, Sweep, Swept};
 pub(crate) use lookup::{Found, Lookup};
 pub use mvcc::{MvccScan, MvccView};
 pub(crate) use outcome::Outcome;

@@ -8,7 +8,7 @@ use crate::codec::{Command, CommitCommand, LogRecord, StateKeys, StateMeta};
 use crate::kv::{Direction, MemoryState, Pair, StateStore, WriteBatch};
 use crate::request::{Timestamp, TxnId};
 use crate::txn::Transaction;
-use crate::version::VersionRange;
+use crate::version::{VERSION_2, VersionRange};
 use proptest::prelude::*;
 use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
 use std::collections::BTreeMap;
@@ -186,6 +186,55 @@ proptest! {
         for (timestamp, _) in model.commits.iter().filter(|(timestamp, _)| *timestamp >= safe_point) {
             let outcome = read_outcome(&*view, keys, &txn(timestamp.0)).unwrap();
             prop_assert_eq!(outcome, Some(Outcome::Committed(*timestamp)), "outcomes stay up to the safe point");
+        }
+    }
+
+    /// One replica never drops anything; the other does at every flush, and crashes and replays.
+    #[test]
+    fn nothing_depends_on_whether_garbage_is_still_there(
+        ops in proptest::collection::vec((op(), 0u8..8), 1..60),
+        upgrade_at in 0usize..10,
+    ) {
+        let (hoarder, tidy) = (MemoryState::new(), MemoryState::new());
+        start(&hoarder);
+        start(&tidy);
+        tidy.flush().unwrap();
+        let meta = |store: &MemoryState| StateMeta::read(&*store.view().unwrap(), GROUP).unwrap().unwrap();
+        let all = |reader: &Transaction| -> Vec<Pair> { reader.scan(b"", b"z", Direction::Forward).map(Result::unwrap).collect() };
+        let oldest = |store: &MemoryState| Transaction::new(store.view().unwrap(), GROUP, meta(store).safe_point).unwrap();
+        let (mut items, mut effects, mut commits, mut held) = (Vec::new(), Vec::new(), Vec::new(), None);
+        for (op, event) in ops {
+            let read_timestamp = meta(&hoarder).last_commit;
+            let timestamp = Timestamp(read_timestamp.0 + 10);
+            let command = match op {
+                _ if items.len() == upgrade_at => Command::Upgrade { version: VERSION_2 },
+                Op::Commit(pairs) => {
+                    let writes = pairs.into_iter().map(|(name, value)| (key(name), value.map(|value| vec![value]))).collect();
+                    commits.push(Command::Commit(CommitCommand { txn: txn(timestamp.0), timestamp, read_timestamp, writes }));
+                    commits[commits.len() - 1].clone()
+                }
+                Op::Again(ago) if 3 * ago < commits.len() => commits[commits.len() - 1 - 3 * ago].clone(),
+                Op::Again(_) | Op::Resolve => Command::Resolve { txn: txn(1), read_timestamp: Timestamp::ZERO },
+                Op::Collect(ago) => Command::Collect { safe_point: Timestamp(read_timestamp.0.saturating_sub(ago * 10)) },
+                Op::Step(versions_max) => Command::CollectStep { versions_max },
+            };
+            items.push(entry(items.len() as u64 + 2, command));
+            effects.extend(apply_all(&hoarder, &items[items.len() - 1..], &[1]));
+            let applied = meta(&tidy).applied_index.0 as usize - 1;
+            prop_assert_eq!(&apply_all(&tidy, &items[applied..], &[5])[..], &effects[applied..]);
+            prop_assert_eq!(fingerprint(&*tidy.view().unwrap(), GROUP), fingerprint(&*hoarder.view().unwrap(), GROUP));
+            prop_assert_eq!(all(&oldest(&tidy)), all(&oldest(&hoarder)));
+            match event {
+                0 => held = Some((oldest(&tidy), all(&oldest(&hoarder)))),
+                1 => {
+                    held = None;
+                    tidy.collect(GROUP).unwrap();
+                    tidy.crash(0);
+                }
+                2..5 => tidy.flush().unwrap(),
+                _ => {}
+            }
+            prop_assert!(held.as_ref().is_none_or(|(reader, pairs)| all(reader) == *pairs));
         }
     }
 

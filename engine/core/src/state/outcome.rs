@@ -1,5 +1,6 @@
 //! What became of a transaction, as recorded in the state.
 
+use super::garbage::Garbage;
 use crate::codec::{StateKeys, decode_outcome, encode_outcome, open, seal};
 use crate::kv::{StoreError, View, WriteBatch};
 use crate::request::{Timestamp, TxnId};
@@ -13,12 +14,23 @@ pub(crate) enum Outcome {
     Aborted,
 }
 
-/// The record of a transaction, if there is one.
+/// The record of a transaction, if there is one that is not garbage.
 pub(crate) fn read_outcome(view: &dyn View, keys: StateKeys, txn: &TxnId) -> Result<Option<Outcome>, StoreError> {
+    let Some((outcome, marked)) = stored_outcome(view, keys, txn)? else { return Ok(None) };
+    let rule = Garbage::read(keys.group, |key| view.get(key))?;
+    Ok(rule.is_none_or(|rule| rule.safe_point <= marked).then_some(outcome))
+}
+
+/// The record of a transaction, garbage or not, and the timestamp that it is kept for.
+pub(super) fn stored_outcome(
+    view: &dyn View,
+    keys: StateKeys,
+    txn: &TxnId,
+) -> Result<Option<(Outcome, Timestamp)>, StoreError> {
     let key = keys.outcome(txn);
     let Some(value) = view.get(&key)? else { return Ok(None) };
-    let (committed, _) = decode_outcome(&key, open(&key, &value)?)?;
-    Ok(Some(committed.map_or(Outcome::Aborted, Outcome::Committed)))
+    let (committed, marked) = decode_outcome(&key, open(&key, &value)?)?;
+    Ok(Some((committed.map_or(Outcome::Aborted, Outcome::Committed), marked)))
 }
 
 /// Records an outcome, to be collected once the safe point has passed `marked`.

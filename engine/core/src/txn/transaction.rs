@@ -77,7 +77,7 @@ impl Transaction {
     }
 
     /// Has `alarm` told of damage that a read comes upon: whoever asked is answered with the error, but it is the replica
-    /// that has to stop.
+    /// that has to be repaired, or to stop.
     pub fn with_alarm(mut self, alarm: impl Fn(&StoreError) + Send + Sync + 'static) -> Self {
         self.alarm = Some(Arc::new(alarm));
         self

@@ -4,3 +4,4 @@ mod bad_days;
 mod cluster;
 mod common;
 mod links;
+mod scrub;

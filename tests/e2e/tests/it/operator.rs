@@ -69,6 +69,20 @@ fn who_starts_a_node_again_without_its_flags_finds_it_where_it_was() -> Result<(
 }
 
 #[test]
+fn a_scrub_says_what_it_found_and_fails_where_it_could_not_look() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut node = Node::new(&folder.path().join("node"))?;
+    node.start(None)?;
+    node.wait_ready()?;
+    let output = node.run(&["scrub"])?;
+    assert!(output.status.success() && output.stdout.ends_with(b"MiB: sound\n"), "{output:?}");
+    node.kill9()?;
+    let output = node.run(&["scrub"])?;
+    assert!(output.status.code() == Some(4) && output.stdout.starts_with(b"n1: not scrubbed"), "{output:?}");
+    Ok(())
+}
+
+#[test]
 fn a_setting_that_cannot_be_is_named_with_its_line() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let config = folder.path().join("node.toml");

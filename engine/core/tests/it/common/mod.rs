@@ -244,6 +244,7 @@ impl World {
                     host.persists.push_back((due_us, seq, sync));
                 }
                 Output::Apply(task) => self.host(id).work.push_back(Work::Task(task)),
+                Output::Scrub { .. } => {}
                 Output::Flush { group } => self.host(id).work.push_back(Work::Flush(group)),
                 Output::Reply { request, reply } => {
                     let before = self.replies.insert(request, reply);

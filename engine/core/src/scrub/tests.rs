@@ -1,0 +1,226 @@
+//! Scrubs on stores in memory, over a network that loses and doubles messages.
+
+use super::{Scrub, ScrubInput, ScrubOutput, ScrubReport, ScrubSettings, ScrubWorker};
+use crate::codec::{Command, CommitCommand, LogRecord, StateKeys, StateMeta, seal};
+use crate::kv::{MemoryState, StateStore, WriteBatch};
+use crate::request::{Timestamp, TxnId};
+use crate::state::{ApplyItem, ApplyTask, Fingerprint, ItemKind, fingerprint, put_meta};
+use crate::version::{VERSION_2, VersionRange};
+use rand::{RngExt, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use rockpool_base::Time;
+use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+const GROUP: GroupId = GroupId(1);
+const KEYS: StateKeys = StateKeys { group: GROUP, generation: 1 };
+const SETTINGS: ScrubSettings = ScrubSettings {
+    first_us: 1 << 40,
+    period_us: 1 << 40,
+    bytes_per_second: 10,
+    urgent_bytes_per_second: 1_000,
+    collect_us: 1 << 40,
+};
+
+struct World {
+    stores: Vec<MemoryState>,
+    log: Vec<ApplyItem>,
+    last_commit: Timestamp,
+    chance: ChaCha8Rng,
+    /// Whether the log grows during a scrub, and replicas apply and collect each at its own pace.
+    busy: bool,
+    away: Option<usize>,
+    stopped: bool,
+    now: Time,
+}
+
+impl World {
+    fn new(size: u64, seed: u64) -> World {
+        let mut meta = StateMeta { version: VERSION_2, ..StateMeta::bootstrap(NodeId(1)) };
+        meta.membership.voters = (1..=size).map(NodeId).collect();
+        let mut batch = WriteBatch::new();
+        put_meta(&mut batch, GROUP, &meta);
+        let stores = (0..size).map(|_| MemoryState::new()).inspect(|store| store.write(&batch).unwrap()).collect();
+        let (chance, last_commit) = (ChaCha8Rng::seed_from_u64(seed), Timestamp::ZERO);
+        let mut world = World {
+            stores,
+            log: Vec::new(),
+            last_commit,
+            chance,
+            busy: false,
+            away: None,
+            stopped: false,
+            now: Time(0),
+        };
+        world.commit(b"jam", Some(b"plum"));
+        (0..60).for_each(|_| world.grow());
+        (0..size as usize).for_each(|at| world.catch_up(at));
+        world
+    }
+
+    fn append(&mut self, command: Command) {
+        let kind = ItemKind::Record(LogRecord { commands: vec![command] }.encode());
+        self.log.push(ApplyItem { index: LogIndex(self.log.len() as u64 + 2), term: Term(1), kind });
+    }
+
+    fn commit(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let (read_timestamp, txn) = (self.last_commit, TxnId(self.chance.random()));
+        self.last_commit.0 += 1;
+        let writes = [(key.to_vec(), value.map(<[u8]>::to_vec))].into();
+        self.append(Command::Commit(CommitCommand { txn, timestamp: self.last_commit, read_timestamp, writes }));
+    }
+
+    fn grow(&mut self) {
+        let (key, bytes) = ([self.chance.random_range(0..8u8)], self.chance.random());
+        match self.chance.random_range(0..12) {
+            0 => self.append(Command::Collect { safe_point: Timestamp(self.last_commit.0.saturating_sub(15)) }),
+            1 if self.busy => self.append(Command::Resolve { txn: TxnId(bytes), read_timestamp: self.last_commit }),
+            2..5 => self.commit(&key, None),
+            _ => self.commit(&key, Some(&bytes)),
+        }
+    }
+
+    fn catch_up(&self, at: usize) {
+        let meta = StateMeta::read(&*self.stores[at].view().unwrap(), GROUP).unwrap().unwrap();
+        let items = self.log[meta.applied_index.0 as usize - 1..].to_vec();
+        ApplyTask::entries(GROUP, VersionRange::KNOWN, items).run(&self.stores[at]).unwrap();
+    }
+
+    fn print(&self, at: usize) -> Option<Fingerprint> {
+        fingerprint(&*self.stores[at].view().unwrap(), GROUP).ok().flatten()
+    }
+
+    fn set(&self, at: usize, key: &[u8], value: Option<&[u8]>) {
+        let mut batch = WriteBatch::new();
+        match value {
+            Some(value) => batch.put(key.to_vec(), value.to_vec()),
+            None => batch.delete(key.to_vec()),
+        }
+        self.stores[at].write(&batch).unwrap();
+    }
+
+    /// One pass of one replica, begun by `input` or by time. The others only answer.
+    fn scrub(&mut self, at: usize, input: ScrubInput) -> ScrubReport {
+        let node = |at: usize| NodeId(at as u64 + 1);
+        let mut scrub = Scrub::new(node(at), SETTINGS, 0, self.now);
+        let mut worker = ScrubWorker::new(Arc::new(self.stores[at].clone()), GROUP);
+        let mut inputs = VecDeque::from([input]);
+        for _ in 0..100_000 {
+            if self.busy && self.chance.random_ratio(1, 2) {
+                self.grow();
+                let other = self.chance.random_range(0..self.stores.len());
+                self.catch_up(other);
+                self.stores[other].flush().unwrap();
+            }
+            if inputs.is_empty() {
+                self.now = self.now.max(scrub.poll_timeout().expect("no task is out"));
+            }
+            scrub.handle_input(self.now, inputs.pop_front().unwrap_or(ScrubInput::Timeout));
+            while let Some(output) = scrub.poll_output() {
+                match output {
+                    ScrubOutput::Run(task) => inputs.push_back(ScrubInput::Done(worker.run(task))),
+                    ScrubOutput::Send(to, _) if self.away.map(node) == Some(to) => {}
+                    ScrubOutput::Send(to, bytes) => {
+                        let answer = self.answer(to, ScrubInput::Message(node(at), bytes));
+                        let copies = [0, 2].get(self.chance.random_range(0..10usize)).unwrap_or(&1);
+                        inputs.extend((0..*copies).map(|_| ScrubInput::Message(to, answer.clone())));
+                    }
+                    ScrubOutput::Stop(_) => self.stopped = true,
+                    ScrubOutput::Finding(_) => {}
+                }
+            }
+            if scrub.status().ended.pass > 0 {
+                return scrub.status().ended.clone();
+            }
+        }
+        panic!("the pass does not end");
+    }
+
+    fn answer(&self, node: NodeId, question: ScrubInput) -> bytes::Bytes {
+        let mut scrub = Scrub::new(node, SETTINGS, 0, self.now);
+        scrub.handle_input(self.now, question);
+        let Some(ScrubOutput::Run(task)) = scrub.poll_output() else { panic!("a question is looked into") };
+        let done = ScrubWorker::new(Arc::new(self.stores[node.0 as usize - 1].clone()), GROUP).run(task);
+        scrub.handle_input(self.now, ScrubInput::Done(done));
+        let sent = |output| if let ScrubOutput::Send(_, bytes) = output { Some(bytes) } else { None };
+        std::iter::from_fn(|| scrub.poll_output()).find_map(sent).expect("and answered")
+    }
+}
+
+fn jam() -> Vec<u8> {
+    KEYS.data(b"jam", Timestamp(1))
+}
+
+#[test]
+fn sound_replicas_agree_however_far_each_has_applied_and_collected() {
+    for seed in 0..40 {
+        let mut world = World { busy: true, ..World::new(3, seed) };
+        let report = world.scrub(0, ScrubInput::Begin);
+        assert!(report.pairs > 15 && report.findings.is_empty() && report.failure.is_none(), "seed {seed}: {report:?}");
+    }
+}
+
+#[test]
+fn whatever_is_damaged_on_a_minority_comes_back_though_every_replica_has_damage() {
+    for seed in 0..60 {
+        let size = if seed % 4 == 0 { 5 } else { 3 };
+        let mut world = World::new(size as u64, seed);
+        let sound = world.print(0);
+        let (start, _) = KEYS.bounds();
+        for (key, value) in world.stores[0].dump().into_iter().filter(|(key, _)| *key > start) {
+            let at = world.chance.random_range(0..size);
+            // Without a tombstone that the others have swept, an old version would look like a last copy.
+            let tombstone = value.len() == 5;
+            match world.chance.random_range(0..12) {
+                0 => world.set(at, &key, Some(b"rubbish")),
+                1 if !tombstone => world.set(at, &key, None),
+                2 if !tombstone && key < KEYS.outcomes_start() => world.set(at, &key, Some(&seal(&key, b"\x01other"))),
+                _ => {}
+            }
+        }
+        for at in 0..size {
+            let was_sound = world.print(at) == sound;
+            let report = world.scrub(at, ScrubInput::Begin);
+            assert_eq!((world.print(at), &report.failure), (sound, &None), "seed {seed}, replica {at}: {report:?}");
+            assert_eq!(report.repairs == 0, was_sound, "seed {seed}: {report:?}");
+        }
+    }
+}
+
+#[test]
+fn what_a_majority_lacks_or_has_damaged_is_named_and_its_last_copy_stays() {
+    for (value, stops) in [(Some(&b"rubbish"[..]), 0), (None, 2)] {
+        let mut world = World::new(3, 1);
+        let sound = world.print(2);
+        (0..2).for_each(|at| world.set(at, &jam(), value));
+        let other = world.scrub(2 - stops, ScrubInput::Begin);
+        assert!(!world.stopped && !other.findings.is_empty(), "{other:?}");
+        let why = world.scrub(stops, ScrubInput::Begin).failure.unwrap();
+        assert!(world.stopped && why.starts_with("\"jam\"@") && why.contains("is lost"), "{why}");
+        assert_eq!(world.print(2), sound);
+    }
+}
+
+#[test]
+fn silence_is_neither_loss_nor_agreement() {
+    let mut world = World { away: Some(2), ..World::new(3, 1) };
+    let report = world.scrub(0, ScrubInput::Begin);
+    assert!(report.failure.is_none() && report.findings[0].starts_with("n3 did not answer"), "{report:?}");
+    world.set(0, &jam(), Some(b"rubbish"));
+    assert!(world.scrub(0, ScrubInput::Damage).failure.unwrap().contains("too few") && !world.stopped);
+    world.away = None;
+    assert_eq!(world.scrub(0, ScrubInput::Damage).repairs, 1);
+}
+
+#[test]
+fn a_pass_begins_by_itself_and_keeps_to_its_rate() {
+    let mut world = World::new(1, 1);
+    let report = world.scrub(0, ScrubInput::Timeout);
+    let seconds = (world.now.0 - SETTINGS.first_us) / 1_000_000;
+    // No pause follows the last slice.
+    assert!(
+        (report.bytes - 400..=report.bytes).contains(&(seconds * SETTINGS.bytes_per_second)),
+        "{seconds} s, {report:?}"
+    );
+}

@@ -1,0 +1,141 @@
+//! One set of the state's files.
+//!
+//! A table file with a bad block can't be healed in place: the compaction that would replace it has to read it. So a
+//! damaged state is written anew, as the next edition, and one rename puts that in its place.
+//!
+//! ```text
+//!   state/              edition 0, as long as there was no damage
+//!   state/edition-1/    the next
+//!   state/EDITION       the number of the one in use, unless that is 0; the others are removed
+//!   .../DAMAGED         in an edition: it is not compacted, as a compaction that meets damage ends all writing
+//! ```
+
+use crate::error::{corrupt, open_error, store_error};
+use rockpool_engine::kv::StoreError;
+use rocksdb::{DB, ErrorKind, Options};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const IN_USE: &str = "EDITION";
+const DAMAGED: &str = "DAMAGED";
+const FOLDER_PREFIX: &str = "edition-";
+
+/// An open database.
+pub(crate) struct Edition {
+    pub(crate) db: DB,
+    root: PathBuf,
+    number: u64,
+    damaged: AtomicBool,
+    /// Dropped after the database is closed.
+    files: Files,
+}
+
+/// Removes an edition's files in the end, unless it is in use.
+struct Files {
+    folder: PathBuf,
+    keep: AtomicBool,
+}
+
+impl Drop for Files {
+    fn drop(&mut self) {
+        if !*self.keep.get_mut() {
+            remove(&self.folder);
+        }
+    }
+}
+
+/// What stays is tried again at the next start.
+fn remove(folder: &Path) {
+    let _ = fs::remove_file(folder.join(DAMAGED));
+    let _ = DB::destroy(&Options::default(), folder);
+}
+
+fn folder_of(root: &Path, number: u64) -> PathBuf {
+    if number == 0 { root.to_owned() } else { root.join(format!("{FOLDER_PREFIX}{number}")) }
+}
+
+fn io_error(path: &Path, error: &io::Error) -> StoreError {
+    StoreError::Io { text: format!("{}: {error}", path.display()), full: error.kind() == io::ErrorKind::StorageFull }
+}
+
+impl Edition {
+    /// Opens the one in use, and clears away the others.
+    pub(crate) fn in_use(root: &Path, options: &Options) -> Result<Edition, StoreError> {
+        let path = root.join(IN_USE);
+        let number = match fs::read_to_string(&path) {
+            Ok(text) => {
+                let number = text.trim().parse().ok().filter(|number| *number > 0 && folder_of(root, *number).exists());
+                number.ok_or_else(|| corrupt(format!("{} names no folder that is there", path.display())))?
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            Err(error) => return Err(io_error(&path, &error)),
+        };
+        if number == 0 && !root.join("CURRENT").exists() && later_editions(root).next().is_some() {
+            return Err(corrupt(format!("{} is missing", path.display())));
+        }
+        let edition = Edition::open(root, number, options.clone(), true)?;
+        let all = later_editions(root).chain([root.to_owned()]);
+        all.filter(|folder| *folder != edition.files.folder).for_each(|folder| remove(&folder));
+        Ok(edition)
+    }
+
+    /// An empty one to follow this one.
+    pub(crate) fn next(&self, options: &Options) -> Result<Edition, StoreError> {
+        let mut options = options.clone();
+        options.set_error_if_exists(true);
+        Edition::open(&self.root, self.number + 1, options, false)
+    }
+
+    fn open(root: &Path, number: u64, mut options: Options, keep: bool) -> Result<Edition, StoreError> {
+        let files = Files { folder: folder_of(root, number), keep: keep.into() };
+        let damaged = files.folder.join(DAMAGED).exists();
+        options.set_disable_auto_compactions(damaged);
+        let db = DB::open(&options, &files.folder).map_err(|error| open_error(&files.folder, error))?;
+        Ok(Edition { db, root: root.to_owned(), number, damaged: damaged.into(), files })
+    }
+
+    /// From here on the next start opens this one. After a failure it may open either.
+    pub(crate) fn replace(&self, old: &Edition) -> Result<(), StoreError> {
+        let path = self.root.join(IN_USE);
+        let write = || {
+            let draft = path.with_extension("new");
+            let mut file = File::create(&draft)?;
+            writeln!(file, "{}", self.number)?;
+            file.sync_all()?;
+            let root = File::open(&self.root)?;
+            root.sync_all()?;
+            fs::rename(draft, &path)?;
+            self.files.keep.store(true, Ordering::SeqCst);
+            root.sync_all()
+        };
+        write().map_err(|error| io_error(&path, &error))?;
+        old.files.keep.store(false, Ordering::SeqCst);
+        Ok(())
+    }
+
+    /// Whether the next start may open this one.
+    pub(crate) fn is_named(&self) -> bool {
+        self.files.keep.load(Ordering::SeqCst)
+    }
+
+    pub(crate) fn is_damaged(&self) -> bool {
+        self.damaged.load(Ordering::SeqCst)
+    }
+
+    /// Sorts an error of this database, and remembers damage.
+    pub(crate) fn error(&self, error: rocksdb::Error) -> StoreError {
+        if error.kind() == ErrorKind::Corruption && !self.damaged.swap(true, Ordering::SeqCst) {
+            // If either fails, the damage is met once more.
+            let _ = self.db.set_options(&[("disable_auto_compactions", "true")]);
+            let _ = fs::write(self.files.folder.join(DAMAGED), format!("{error}\n"));
+        }
+        store_error(error)
+    }
+}
+
+fn later_editions(root: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = fs::read_dir(root).into_iter().flatten().flatten();
+    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(FOLDER_PREFIX)).map(|entry| entry.path())
+}

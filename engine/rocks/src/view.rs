@@ -1,0 +1,87 @@
+//! Reading the state store.
+
+use crate::edition::Edition;
+use crate::filter::Rules;
+use rockpool_engine::kv::{Direction, Pair, Scan, StoreError, View, after_stem};
+use rocksdb::{IteratorMode, ReadOptions, ReadTier, Snapshot};
+use std::sync::Arc;
+
+self_cell::self_cell!(
+    /// A snapshot together with the database that it borrows.
+    struct SnapshotCell {
+        owner: Arc<Edition>,
+        #[covariant]
+        dependent: Snapshot,
+    }
+);
+
+/// A consistent picture: a RocksDB snapshot that keeps its database open.
+pub(crate) struct RocksView {
+    cell: SnapshotCell,
+    waits: bool,
+    /// Keeps the compaction filter from what this view can read.
+    _rules: Rules,
+}
+
+impl RocksView {
+    pub(crate) fn new(rules: Rules, edition: Arc<Edition>, waits: bool) -> Self {
+        RocksView { cell: SnapshotCell::new(edition, |edition| edition.db.snapshot()), waits, _rules: rules }
+    }
+
+    fn error(&self, error: rocksdb::Error) -> StoreError {
+        self.cell.borrow_owner().error(error)
+    }
+
+    fn pairs(&self, start: &[u8], end: &[u8], direction: Direction, mut options: ReadOptions) -> Scan<'_> {
+        if start >= end {
+            return Box::new(std::iter::empty());
+        }
+        options.set_total_order_seek(true);
+        options.set_iterate_lower_bound(start);
+        options.set_iterate_upper_bound(end);
+        let mode = match direction {
+            Direction::Forward => IteratorMode::Start,
+            Direction::Backward => IteratorMode::End,
+        };
+        let pairs = self.cell.borrow_dependent().iterator_opt(mode, options);
+        Box::new(
+            pairs.map(|pair| {
+                pair.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(|error| self.error(error))
+            }),
+        )
+    }
+
+    fn reading(&self) -> ReadOptions {
+        let mut options = ReadOptions::default();
+        if !self.waits {
+            options.set_read_tier(ReadTier::BlockCache);
+        }
+        options
+    }
+}
+
+impl View for RocksView {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.cell.borrow_dependent().get_opt(key, self.reading()).map_err(|error| self.error(error))
+    }
+
+    fn version_from(&self, version: &[u8]) -> Result<Option<Pair>, StoreError> {
+        let mut options = self.reading();
+        options.set_prefix_same_as_start(true);
+        options.set_iterate_upper_bound(after_stem(version));
+        let mut versions = self.cell.borrow_dependent().raw_iterator_opt(options);
+        versions.seek(version);
+        versions.status().map_err(|error| self.error(error))?;
+        Ok(versions.item().map(|(key, value)| (key.to_vec(), value.to_vec())))
+    }
+
+    fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a> {
+        self.pairs(start, end, direction, self.reading())
+    }
+
+    fn scan_once<'a>(&'a self, start: &[u8], end: &[u8]) -> Scan<'a> {
+        let mut options = self.reading();
+        options.fill_cache(false);
+        self.pairs(start, end, Direction::Forward, options)
+    }
+}

@@ -1,0 +1,118 @@
+//! The compaction filter and the sweep under a real node, and the writing of new files.
+
+use rockpool_engine::kv::{Direction, StateStore, WriteBatch};
+use rockpool_engine::{
+    Config, GroupId, Input, Node, NodeId, Now, Output, Reply, RequestId, Start, Time, Timestamp, Transaction, TxnId,
+    fingerprint,
+};
+use rockpool_rocks::{RocksState, StateOptions};
+use std::sync::Arc;
+
+const GROUP: GroupId = Config::FIRST_GROUP;
+
+/// A cluster of one, whose log is not kept.
+struct Lone {
+    node: Node,
+    store: Arc<RocksState>,
+    now: Now,
+    last: Timestamp,
+}
+
+impl Lone {
+    fn ask(&mut self, input: impl FnOnce(RequestId) -> Input) -> Reply {
+        let mut input = input(RequestId(self.now.time.0));
+        loop {
+            self.now.time = self.now.time.plus_us(1_000);
+            self.node.handle_input(self.now, input).unwrap();
+            input = match self.node.poll_output() {
+                Some(Output::Persist { seq, .. }) => Input::Persisted { seq },
+                Some(Output::Apply(task)) => Input::Applied(task.run(&*self.store).unwrap()),
+                Some(Output::Reply { reply, .. }) => return reply,
+                _ => Input::Timeout,
+            };
+        }
+    }
+
+    fn begin(&self) -> Transaction {
+        Transaction::new(self.store.view().unwrap(), GROUP, self.last).unwrap()
+    }
+
+    /// Writes or removes rows, and moves the safe point there.
+    fn write(&mut self, rows: std::ops::Range<u8>, value: Option<u8>) {
+        let mut transaction = self.begin();
+        for row in rows {
+            match value {
+                Some(value) => transaction.put(vec![row], vec![value; 100]).unwrap(),
+                None => transaction.delete(vec![row]).unwrap(),
+            }
+        }
+        let commit = transaction.into_commit(TxnId(u128::from(self.last.0).to_be_bytes()));
+        let Reply::Committed { timestamp } = self.ask(|request| Input::Commit { request, commit }) else {
+            panic!("no commit")
+        };
+        self.last = timestamp;
+        assert_eq!(self.ask(|request| Input::Collect { request, group: GROUP, safe_point: timestamp }), Reply::Done);
+    }
+}
+
+fn keys(store: &RocksState) -> Vec<Vec<u8>> {
+    store.view().unwrap().scan(&[], &[0xff], Direction::Forward).map(|pair| pair.unwrap().0).collect()
+}
+
+fn values(reader: &Transaction) -> Vec<u8> {
+    reader.scan(&[], &[0xff], Direction::Forward).map(|pair| pair.unwrap().1[0]).collect()
+}
+
+#[test]
+fn garbage_goes_on_an_idle_node_but_not_from_under_a_reader() {
+    let folder = tempfile::tempdir().unwrap();
+    let store = Arc::new(RocksState::open(folder.path(), StateOptions::default()).unwrap());
+    let now = Now { time: Time(0), wall_ms: 1_700_000_000_000 };
+    let node = Node::open(Config::new(NodeId(1), Start::Bootstrap, 1), store.clone(), Vec::new(), now).unwrap();
+    let mut lone = Lone { node, store: store.clone(), now, last: Timestamp::ZERO };
+    let stored = |kind: u8| keys(&store).iter().filter(|key| key[16] == kind).count();
+    lone.write(0..100, Some(1));
+    lone.write(0..100, Some(2));
+    store.collect(GROUP).unwrap();
+    assert_eq!((stored(b'd'), stored(b'o')), (100, 1));
+
+    let reader = lone.begin();
+    lone.write(0..100, Some(3));
+    lone.write(60..100, None);
+    let print = fingerprint(&*store.view().unwrap(), GROUP).unwrap();
+    store.collect(GROUP).unwrap();
+    assert_eq!(values(&reader), [2; 100]);
+
+    drop(reader);
+    store.collect(GROUP).unwrap();
+    assert_eq!((stored(b'd'), stored(b'o')), (60, 1));
+    assert_eq!(values(&lone.begin()), [3; 60]);
+    assert_eq!(fingerprint(&*store.view().unwrap(), GROUP).unwrap(), print);
+}
+
+#[test]
+fn a_rebuild_counts_only_when_finished_and_misses_no_write() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || RocksState::open(folder.path(), StateOptions::default()).unwrap();
+    let put = |keys: &[u8]| {
+        let mut batch = WriteBatch::new();
+        keys.iter().for_each(|key| batch.put(vec![*key], Vec::new()));
+        batch
+    };
+    let store = open();
+    for _ in 0..2 {
+        store.write(&put(b"amz")).unwrap();
+        store.flush().unwrap();
+        store.rebuild(b"k", b"p").unwrap().write(&put(b"l")).unwrap();
+        let (before, rebuild) = (store.view().unwrap(), store.rebuild(b"k", b"p").unwrap());
+        rebuild.write(&put(b"n")).unwrap();
+        store.write(&put(b"o")).unwrap();
+        assert!(store.without_waiting().write(&put(b"x")).is_err());
+        rebuild.finish().unwrap();
+        assert_eq!(keys(&store).concat(), b"anoz");
+        assert!(store.get_durable(b"o").unwrap().is_some() && before.get(b"m").unwrap().is_some());
+    }
+    drop(store);
+    assert_eq!(keys(&open()).concat(), b"anoz");
+    assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 2, "the last edition and its name");
+}

@@ -1,0 +1,139 @@
+//! The scrub's thread: it owns the [`Scrub`] machine and runs its tasks, so that nobody else waits for them.
+
+use crate::clock;
+use crate::failure::Failure;
+use crate::inbox::Inbox;
+use crate::options::EngineOptions;
+use crate::status::EngineStatus;
+use bytes::Bytes;
+use parking_lot::{Condvar, Mutex};
+use rockpool_engine::kv::{StateStore, StoreError};
+use rockpool_engine::scrub::{Scrub, ScrubInput, ScrubOutput, ScrubStatus, ScrubWorker};
+use rockpool_engine::{Config, GroupId, Input, NodeId, Time};
+use std::collections::VecDeque;
+use std::sync::Arc;
+use tokio::sync::watch;
+
+/// Other nodes' messages that may wait. More are dropped, and asked for again.
+const MESSAGES_MAX: usize = 16;
+const GROUP: GroupId = Config::FIRST_GROUP;
+
+/// The way to the scrub's thread. No call waits for it.
+pub(crate) struct Scrubber {
+    waiting: Mutex<Waiting>,
+    arrived: Condvar,
+    failure: Arc<Failure>,
+    engine: watch::Receiver<Arc<EngineStatus>>,
+    pub(crate) status: watch::Receiver<ScrubStatus>,
+}
+
+#[derive(Default)]
+struct Waiting {
+    messages: VecDeque<(NodeId, Bytes)>,
+    begin: bool,
+    damage: Option<StoreError>,
+    closed: bool,
+}
+
+/// The machine's end of a [`Scrubber`]. Dropping it ends the thread.
+pub(crate) struct ScrubLine(pub(crate) Arc<Scrubber>);
+
+impl ScrubLine {
+    /// Passes on what another node's scrub says.
+    pub(crate) fn deliver(&self, from: NodeId, bytes: Bytes) {
+        self.0.tell(|waiting| {
+            if waiting.messages.len() < MESSAGES_MAX {
+                waiting.messages.push_back((from, bytes));
+            }
+        });
+    }
+}
+
+impl Drop for ScrubLine {
+    fn drop(&mut self) {
+        self.0.tell(|waiting| waiting.closed = true);
+    }
+}
+
+impl Scrubber {
+    /// A scrubber, and what its thread is to run.
+    pub(crate) fn new(
+        options: &EngineOptions,
+        seed: u64,
+        store: Arc<dyn StateStore>,
+        inbox: Arc<Inbox>,
+        failure: Arc<Failure>,
+        engine: watch::Receiver<Arc<EngineStatus>>,
+    ) -> (Arc<Scrubber>, impl FnOnce() + Send + use<>) {
+        let (board, status) = watch::channel(ScrubStatus::default());
+        let scrubber =
+            Arc::new(Scrubber { waiting: Mutex::default(), arrived: Condvar::new(), failure, engine, status });
+        let scrub = Scrub::new(options.node, options.scrub, seed, clock::now().time);
+        (scrubber.clone(), move || scrubber.run(scrub, ScrubWorker::new(store, GROUP), &inbox, &board))
+    }
+
+    /// Asks for a pass, and says which number it will have.
+    pub(crate) fn begin(&self) -> u64 {
+        let pass = self.status.borrow().current.pass + 1;
+        self.tell(|waiting| waiting.begin = true);
+        pass
+    }
+
+    /// A transaction's read failed: the scrub sees to it, or the engine stops.
+    pub(crate) fn alarm(&self, error: &StoreError) {
+        if self.engine.borrow().group(GROUP).is_some_and(|replica| Scrub::can_repair(replica, error)) {
+            self.tell(|waiting| waiting.damage = Some(error.clone()));
+        } else {
+            self.failure.store("the state", error);
+        }
+    }
+
+    fn tell(&self, change: impl FnOnce(&mut Waiting)) {
+        change(&mut self.waiting.lock());
+        self.arrived.notify_one();
+    }
+
+    /// Waits for the next input; none when the engine has stopped.
+    fn next(&self, deadline: Time) -> Option<ScrubInput> {
+        let mut waiting = self.waiting.lock();
+        loop {
+            if waiting.closed {
+                return None;
+            } else if std::mem::take(&mut waiting.begin) {
+                return Some(ScrubInput::Begin);
+            } else if let Some((from, bytes)) = waiting.messages.pop_front() {
+                return Some(ScrubInput::Message(from, bytes));
+            } else if let Some(error) = waiting.damage.take() {
+                drop(waiting);
+                if !self.status.borrow().damaged {
+                    tracing::error!(%error, "a read met damage; the scrub will repair it from the other nodes");
+                }
+                return Some(ScrubInput::Damage);
+            } else if self.arrived.wait_for(&mut waiting, clock::until(deadline)).timed_out() {
+                return Some(ScrubInput::Timeout);
+            }
+        }
+    }
+
+    fn run(&self, mut scrub: Scrub, mut worker: ScrubWorker, inbox: &Inbox, board: &watch::Sender<ScrubStatus>) {
+        while let Some(input) = self.next(scrub.poll_timeout().unwrap_or_default()) {
+            scrub.handle_input(clock::now().time, input);
+            while let Some(output) = scrub.poll_output() {
+                match output {
+                    ScrubOutput::Run(_) if self.waiting.lock().closed => break,
+                    ScrubOutput::Run(task) => {
+                        let done = worker.run(task);
+                        scrub.handle_input(clock::now().time, ScrubInput::Done(done));
+                    }
+                    ScrubOutput::Send(to, bytes) => inbox.push_answer(Input::Scrub { group: GROUP, to, bytes }),
+                    ScrubOutput::Finding(finding) => tracing::warn!(%finding, "scrub"),
+                    ScrubOutput::Stop(why) => self.failure.beyond_repair(&why),
+                }
+            }
+            let ended = &scrub.status().ended;
+            if board.send_replace(scrub.status().clone()).ended.pass != ended.pass {
+                tracing::info!(ended.pairs, ended.repairs, ended.failure, "a scrub has ended");
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! Damage in real stores: found, named, and fetched from the others, or refused.
+
+use crate::common::{Cluster, DEADLINE, count, get, put, transact};
+use rockpool_engine::kv::{Direction, StateStore, WriteBatch};
+use rockpool_rocks::RocksState;
+use rockpool_runtime::{Class, Engine, NodeId, ScrubReport, StateOptions};
+use std::path::PathBuf;
+
+const ROWS: usize = 1_200;
+const VICTIM: NodeId = NodeId(3);
+
+fn value(row: usize) -> String {
+    format!("{row:05}").repeat(200)
+}
+
+/// Three nodes, each with rows for two slices.
+async fn filled() -> Cluster {
+    let cluster = Cluster::start(3).await;
+    let fill = transact(cluster.nodes[0].engine(), |transaction| {
+        (0..ROWS).for_each(|row| transaction.put(format!("row {row:04}").into(), value(row).into()).unwrap());
+    });
+    fill.await.unwrap();
+    for node in &cluster.nodes {
+        assert_eq!(get(node.engine(), "row 0000").await, Some(value(0)));
+    }
+    cluster
+}
+
+/// Flips a bit in one row and drops others, in a way that RocksDB's own checksums can't see.
+async fn tamper(cluster: &mut Cluster, node: NodeId, flipped: &str, dropped: &[&str]) {
+    cluster.node_mut(node).stop().await;
+    let store = RocksState::open(&cluster.folder(node).join("state"), StateOptions::default()).unwrap();
+    let mut batch = WriteBatch::new();
+    for (key, mut value) in store.view().unwrap().scan(&[], &[0xff], Direction::Forward).map(Result::unwrap) {
+        let name = String::from_utf8_lossy(&key);
+        if name.contains(flipped) {
+            value[100] ^= 1;
+            batch.put(key, value);
+        } else if dropped.iter().any(|row| name.contains(row)) {
+            batch.delete(key);
+        }
+    }
+    store.write(&batch).unwrap();
+    store.flush().unwrap();
+    drop(store);
+    cluster.restart(node).await;
+}
+
+/// Flips a bit so many tenths into the largest table file.
+async fn rot(cluster: &mut Cluster, node: NodeId, tenths: usize) -> PathBuf {
+    cluster.node_mut(node).stop().await;
+    let files = std::fs::read_dir(cluster.folder(node).join("state")).unwrap().map(|file| file.unwrap().path());
+    let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
+    let path = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
+    let mut bytes = std::fs::read(&path).unwrap();
+    let at = bytes.len() * tenths / 10;
+    bytes[at] ^= 4;
+    std::fs::write(&path, bytes).unwrap();
+    cluster.restart(node).await;
+    path
+}
+
+async fn ended(engine: &Engine, pass: u64) -> ScrubReport {
+    tokio::time::timeout(DEADLINE, engine.scrubbed(pass)).await.expect("the pass ends").unwrap()
+}
+
+async fn scrub(engine: &Engine) -> ScrubReport {
+    ended(engine, engine.begin_scrub()).await
+}
+
+fn says(report: &ScrubReport, words: [&str; 2]) -> bool {
+    report.findings.iter().any(|finding| words.iter().all(|word| finding.contains(word)))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_read_that_meets_damage_has_damaged_and_missing_values_fetched_and_named() {
+    let mut cluster = filled().await;
+    tamper(&mut cluster, VICTIM, "row 0017", &["row 1150"]).await;
+    let engine = cluster.node(VICTIM).engine();
+    let (read, _) = transact(engine, |transaction| transaction.get(b"row 0017")).await.unwrap();
+    assert!(read.unwrap_err().to_string().contains("row 0017"), "damage is never served");
+    let report = ended(engine, 1).await;
+    assert_eq!((report.repairs, &report.failure), (2, &None), "{report:?}");
+    assert!(says(&report, ["row 0017", "damaged"]) && says(&report, ["row 1150", "missing"]), "{report:?}");
+    assert_eq!((get(engine, "row 0017").await, get(engine, "row 1150").await), (Some(value(17)), Some(value(1150))));
+    assert_eq!(scrub(engine).await.findings, [""; 0]);
+    assert!(!engine.scrub_status().damaged);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn table_files_with_a_flipped_bit_are_replaced_while_the_nodes_serve() {
+    let mut cluster = filled().await;
+    // In different blocks, so that each row is sound on two nodes.
+    let (file, _) = (rot(&mut cluster, VICTIM, 3).await, rot(&mut cluster, NodeId(2), 4).await);
+    let engine = cluster.node(VICTIM).engine();
+    let (pass, mut written) = (engine.begin_scrub(), 0);
+    while engine.scrub_status().ended.pass < pass && written < 2_000 {
+        // Before all rows: where the copy has been already.
+        put(engine, &format!("meanwhile {written}"), "value").await;
+        written += 1;
+    }
+    let report = ended(engine, pass).await;
+    let name = file.file_name().unwrap().to_str().unwrap();
+    assert!(report.failure.is_none() && says(&report, [name, "fetched from"]), "{report:?}");
+    // The other one noticed when it was asked.
+    assert_eq!(ended(cluster.node(NodeId(2)).engine(), 1).await.failure, None);
+    cluster.node_mut(VICTIM).kill().await;
+    assert!(!file.exists());
+    cluster.restart(VICTIM).await;
+    for node in &cluster.nodes {
+        assert_eq!(count(node.engine(), "a", "z").await, ROWS + written);
+    }
+    assert_eq!(scrub(cluster.node(VICTIM).engine()).await.findings, [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_on_a_majority_stops_a_node_which_says_what_is_lost() {
+    let mut cluster = filled().await;
+    for node in [NodeId(2), VICTIM] {
+        tamper(&mut cluster, node, "row 0017", &[]).await;
+    }
+    let (two, three) = (cluster.node(NodeId(2)).engine(), cluster.node(VICTIM).engine());
+    // Being asked makes the other one look as well, and either may be first.
+    let first = tokio::select! {
+        _ = scrub(three) => three,
+        _ = ended(two, 1) => two,
+    };
+    let error = first.begin().await.err().expect("it refuses");
+    let text = error.to_string();
+    assert!(["\"row 0017\"", "is lost", "n2: damaged, n3: damaged"].iter().all(|words| text.contains(words)), "{text}");
+    assert_eq!(error.class(), Class::Fatal);
+}

@@ -1,0 +1,60 @@
+//! `rockpool-node scrub`.
+
+use std::io::Write;
+
+use clap::ArgMatches;
+use rockpool_proto::NodeId;
+use rockpool_runtime::ScrubReport;
+
+use super::folder::KnownNodes;
+use super::{block_on, data_of, say};
+use crate::cluster::NodeClient;
+use crate::error::StartError;
+
+pub(super) const AFTER: &str = "\
+One node after the other reads all it holds, checks the checksums and compares with the other replicas. What is damaged or
+missing on a minority is fetched from the others and named. A node that finds something lost on a majority stops and says what.
+
+Each node does this by itself once a day, slowly. Run it after trouble with a disk, and before you take a node away. The cluster
+serves meanwhile. Ctrl-C ends the waiting; the node at work goes on to its end.
+
+The exit status is 0 when every node is sound afterwards.";
+
+pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
+    let nodes = KnownNodes::read(&data_of(matches))?;
+    block_on(async {
+        let mut first_failure = None;
+        for (node, client) in nodes.clients()? {
+            let report = scrub(node, &client).await;
+            say(&report
+                .as_ref()
+                .map_or_else(|error| format!("{node}: not scrubbed: {error}\n"), |report| told(node, report)))?;
+            let unfinished = |_| StartError::Refused(format!("the scrub of {node} did not come to its end"));
+            first_failure = first_failure.or(report.map_or_else(Some, |report| report.failure.map(unfinished)));
+        }
+        first_failure.map_or(Ok(()), Err)
+    })
+}
+
+/// Has a node make a pass. It answers about once a second.
+async fn scrub(node: NodeId, client: &NodeClient) -> Result<ScrubReport, StartError> {
+    let mut pass = None;
+    loop {
+        let (report, ended) = client.scrub(pass).await?;
+        if ended {
+            return Ok(report);
+        }
+        pass = Some(report.pass);
+        let _ = writeln!(std::io::stderr(), "{node}: {} values, {} MiB so far", report.pairs, report.bytes >> 20);
+    }
+}
+
+fn told(node: NodeId, report: &ScrubReport) -> String {
+    let result = match (&report.failure, report.repairs) {
+        (Some(why), _) => format!("not finished: {why}"),
+        (None, 0) => "sound".to_owned(),
+        (None, repairs) => format!("{repairs} repaired, sound now"),
+    };
+    let head = format!("{node}: {} values, {} MiB: {result}\n", report.pairs, report.bytes >> 20);
+    report.findings.iter().fold(head, |text, finding| text + "  " + finding + "\n")
+}
