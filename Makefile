@@ -107,7 +107,7 @@ fresh: ## The README's two commands on a minimal Debian 12 made for it (root, de
 bench: build ## Measure what docs/performance.md states
 	target/release/rockpool-bench all
 
-bench-engine: build ## The store against its goals, beside Debian's postgresql and etcd-server: ten minutes, into target/bench
+bench-engine: build ## The store against its goals, beside Debian's postgresql and etcd-server: 15 minutes, into target/bench
 	target/release/rockpool-bench engine --against etcd,postgres
 
 clean: ## Remove what was built and what the demonstration left; the compiled RocksDB stays (scripts/rocksdb --path)

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub(crate) const EXAMPLES: &str = "\
 Examples:
   rockpool-bench engine --against etcd,postgres
-      everything: about ten minutes, and 15 GB of disk
+      everything: about 15 minutes, and 15 GB of disk
   rockpool-bench engine --against postgres --only inserts,selects --seconds 1 --rounds 1
       a quick look
 
