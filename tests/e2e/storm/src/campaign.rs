@@ -42,6 +42,8 @@ pub(crate) struct Campaign<'a> {
     /// By kind and [`Outcome`].
     transactions: BTreeMap<&'static str, [u64; 3]>,
     undone: usize,
+    /// Gusts that met another leader than the one before them in their round.
+    new_leaders: usize,
 }
 
 impl Campaign<'_> {
@@ -54,6 +56,7 @@ impl Campaign<'_> {
             faults: options.faults().into_iter().map(|fault| (fault, 0)).collect(),
             transactions: BTreeMap::new(),
             undone: 0,
+            new_leaders: 0,
         }
     }
 
@@ -161,10 +164,13 @@ impl Campaign<'_> {
         persist("writes before any fault", &mut site.hosts, || {
             written(WRITES_BEFORE).ok_or_else(|| anyhow!("too few"))
         })?;
+        let mut former = None;
         for _ in 0..GUSTS_PER_ROUND {
             // A stream of its own: what a gust draws depends on what it meets, and the next ones shall not.
             let mut chance = Stream::new(self.chance.next_u64(), "gust");
-            let (faults, lasts, hurry) = (chance.between(1, 3), chance.between(300, 3500), chance.permille(200));
+            let (faults, long, hurry) = (chance.between(1, 3), chance.permille(60), chance.permille(200));
+            // Mostly about as long as an election; now and then longer than requests and connections wait.
+            let lasts = if long { chance.between(8000, 16_000) } else { chance.between(300, 4000) };
             // Where few write, leases are handed out.
             let usual = clients.writes_permille.load(Relaxed);
             if let Some(few) = [0, 10, 50].get(chance.below(7) as usize) {
@@ -173,6 +179,8 @@ impl Campaign<'_> {
                 sleep(Duration::from_millis(700));
             }
             let leader = (0..site.hosts.len()).find(|node| system.leads(*node));
+            self.new_leaders +=
+                usize::from(leader.is_some_and(|now| former.replace(now).is_some_and(|was| was != now)));
             for _ in 0..faults {
                 let fault = self.deal();
                 note(&site.strike(fault, leader, &mut chance)?)?;
@@ -210,6 +218,7 @@ impl Campaign<'_> {
         println!("\n{:24}{:>9}", "faults", self.faults.values().sum::<u64>());
         self.faults.iter().for_each(|(fault, count)| println!("  {:22}{count:>9}", fault.name()));
         println!("{:24}{:>9}", "unsynced changes lost", self.undone);
+        println!("{:24}{:>9}", "new leaders, at least", self.new_leaders);
         println!("\n{:24}{:>9}{:>9}{:>9}", "transactions", "done", "refused", "unknown");
         let all = [0, 1, 2].map(|outcome| self.transactions.values().map(|counts| counts[outcome]).sum());
         for (what, [done, refused, unknown]) in self.transactions.iter().chain([(&"all", &all)]) {

@@ -18,6 +18,8 @@ const KEYS: Key = 8;
 const WRITES_PER_KEY: u64 = 12;
 /// Clients rest when a round's history has so many; this bounds memory and the time of the check.
 const TRANSACTIONS_MAX: usize = 200_000;
+/// Between large writes, at least; this bounds what a fast machine puts on its disk.
+const BALLAST_MILLIS: u64 = 250;
 /// Between attempts to connect.
 const RECONNECT: Duration = Duration::from_millis(100);
 
@@ -39,6 +41,7 @@ pub(crate) struct Clients {
     first: Key,
     elements: AtomicU64,
     last_written: AtomicI64,
+    last_ballast: AtomicU64,
     history: Mutex<Vec<Transaction>>,
     /// Transactions that wrote and were acknowledged.
     pub written: AtomicU64,
@@ -59,6 +62,7 @@ impl Clients {
             first,
             elements: 1.into(),
             last_written: first.into(),
+            last_ballast: 0.into(),
             history: Mutex::default(),
             written: 0.into(),
             writes_permille: 700.into(),
@@ -180,6 +184,7 @@ impl Clients {
 
     fn writing(&self, chance: &mut Stream, known: &Lists) -> (&'static str, Plan) {
         let (key, element) = (self.key(chance), self.element());
+        let turn = self.start.elapsed().as_millis() as u64 / BALLAST_MILLIS;
         match chance.below(100) {
             0..30 => ("append", Plan::Alone(Action::Append(key, element))),
             30..42 => ("update", Plan::Alone(Action::Update(key, element))),
@@ -187,8 +192,8 @@ impl Clients {
                 let known = known.get(&key).cloned().unwrap_or_default();
                 ("conditional update", Plan::Alone(Action::Unless { key, element, known, fails: chance.permille(500) }))
             }
-            60..64 => ("ballast", Plan::Alone(Action::Ballast)),
-            64..76 => {
+            60..64 if self.last_ballast.fetch_max(turn, Relaxed) < turn => ("ballast", Plan::Alone(Action::Ballast)),
+            60..76 => {
                 let mut actions = vec![Action::Rewrite { key, element, locks: true }];
                 actions.extend((0..chance.below(3)).map(|_| self.in_block(chance, true)));
                 ("block with FOR UPDATE", Plan::Block { actions, commits: chance.permille(900) })
