@@ -84,6 +84,9 @@ pub enum StartError {
     /// The cluster runs a version that this program does not know.
     #[error(transparent)]
     Version(UnknownVersion),
+    /// Long work was interrupted, or failed on its way.
+    #[error("{0}")]
+    Unfinished(String),
     /// Certificates can't be made or read.
     #[error("TLS: {0}")]
     Tls(String),
@@ -111,7 +114,11 @@ impl StartError {
             StartError::Listen { .. } | StartError::Unreachable(_) | StartError::Undecided(_) => 4,
             StartError::Database(DbError::Stopping) => 4,
             StartError::Database(error) if error.is_retryable() => 4,
-            StartError::Database(_) | StartError::Io { .. } | StartError::Store(_) | StartError::Tls(_) => 1,
+            StartError::Database(_)
+            | StartError::Io { .. }
+            | StartError::Store(_)
+            | StartError::Unfinished(_)
+            | StartError::Tls(_) => 1,
         }
     }
 }

@@ -12,12 +12,13 @@
 //!   locks       advisory locks over the cluster      ice         STUN and TURN servers for devices
 //!   error       why a node does not start            address     hosts and ports as people write them
 //!   buckets     who may do something how often        budgets     what accounts and devices may ask for
-//!   door        who may be connected to a listener
+//!   door        who may be connected to a listener  backup      the store in files, and back
 //! ```
 //!
 //! RocksDB's and raft's types stop below the engine; pgwire's stay in `pg`.
 
 mod address;
+mod backup;
 mod buckets;
 mod budgets;
 mod cancel;

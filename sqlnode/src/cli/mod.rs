@@ -8,6 +8,7 @@
 //! | 3 | the data folder or the cluster refuses |
 //! | 4 | may work later: a port is taken, nobody answers |
 
+mod backup;
 mod folder;
 mod remove;
 mod scrub;
@@ -69,6 +70,8 @@ pub fn run() -> ExitCode {
         Some(("token", matches)) => token::run(matches),
         Some(("remove", matches)) => remove::run(matches),
         Some(("upgrade", matches)) => upgrade::run(matches),
+        Some(("backup", matches)) => backup::run(matches),
+        Some(("restore", matches)) => backup::restore(matches),
         Some(("status", matches)) => status::run(matches),
         _ => unreachable!("clap refuses what isn't listed in command()"),
     };
@@ -151,6 +154,7 @@ fn command() -> Command {
                     Arg::new("json").long("json").action(ArgAction::SetTrue).help("One JSON object instead of a table"),
                 ),
         )
+        .subcommands(backup::commands(data()))
 }
 
 /// Writes to stdout. That nobody reads on is no failure: `| head` took what it wanted.

@@ -124,7 +124,7 @@ const OPEN_FILES_MAX: u64 = 1 << 20;
 const OPEN_FILES_OF_STORE: u64 = 1_024;
 
 /// A word for a shell, quoted where that is needed.
-fn shell_word(text: &str) -> String {
+pub(super) fn shell_word(text: &str) -> String {
     let plain = |letter: char| letter.is_alphanumeric() || "_-./:@%+=,".contains(letter);
     if !text.is_empty() && text.chars().all(plain) {
         text.to_owned()

@@ -78,6 +78,11 @@ impl NodeClient {
         self.channel
     }
 
+    /// What the failure of a call on that channel means to the operator.
+    pub(crate) fn failure(&self, status: &Status) -> StartError {
+        refused(&self.address, status)
+    }
+
     /// Tells the cluster where this node listens; answers the members.
     pub async fn announce(&self, cluster_id: ClusterId, own: &Addresses) -> Result<MemberList, StartError> {
         let request = wire::AnnounceRequest {

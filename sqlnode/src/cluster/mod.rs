@@ -22,6 +22,7 @@ pub use client::{NodeClient, join};
 pub use convert::{Addresses, Joined, MemberList, NodeReport, NodeStatus, ReplicaReport, ReplicaRole, StatusReport};
 pub use members::{Members, prepare_database};
 pub(crate) use members::{TOKEN_TTL_MAX, no_member};
+pub(crate) use service::require_member;
 pub use service::{AdminService, LocalNode, MembershipService, require_node};
 pub use table::{MemberTable, read_members};
 pub use upgrade::Upgrade;

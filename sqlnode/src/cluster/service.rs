@@ -86,7 +86,7 @@ pub fn require_node<T>(request: &Request<T>) -> Result<NodeId, Status> {
 }
 
 /// A member makes the call. A certificate outlives its node's membership, so the members are asked as well.
-fn require_member<T>(node: &dyn LocalNode, request: &Request<T>) -> Result<NodeId, Status> {
+pub(crate) fn require_member<T>(node: &dyn LocalNode, request: &Request<T>) -> Result<NodeId, Status> {
     let caller = require_node(request)?;
     if node.known_members().iter().any(|member| member.node_id == caller) {
         return Ok(caller);

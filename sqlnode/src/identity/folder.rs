@@ -12,6 +12,8 @@ use crate::error::StartError;
 
 /// The layout's version; a newer one is refused.
 const FORMAT: u32 = 1;
+/// The file that marks a folder whose store holds only a part of a backup.
+const RESTORING: &str = "RESTORING";
 /// Bytes in any of the small files of a folder.
 const SMALL_FILE_BYTES_MAX: u64 = 1024 * 1024;
 
@@ -101,6 +103,37 @@ impl DataFolder {
         write_whole(&self.path.join("identity.toml"), text.as_bytes(), 0o644)
     }
 
+    /// Marks the folder so that no node starts on it, unless it is a node's. What an earlier restore left is thrown away.
+    pub(crate) fn begin_restore(&self) -> Result<(), StartError> {
+        let (mark, store) = (self.path.join(RESTORING), self.store_path());
+        if read_small(&mark)?.is_none() {
+            let remains = ["identity.toml", "nodes.toml"].iter().any(|name| self.path.join(name).exists());
+            if remains || holds_data(&store) {
+                return Err(StartError::Foreign(format!(
+                    "{} belongs to a node, and a restore overwrites nothing: it makes a new cluster. Choose an empty \
+                     folder with --data",
+                    self.path.display()
+                )));
+            }
+            return write_whole(&mark, b"A restore into this folder has not finished.\n", 0o644);
+        }
+        // The store itself may be a link to another disk. Its folders were empty when the mark was made.
+        let clear = |entry: fs::DirEntry| {
+            let filled = fs::read_dir(entry.path()).is_ok_and(|mut entries| entries.next().is_some());
+            if filled { fs::remove_dir_all(entry.path()) } else { Ok(()) }
+        };
+        let cleared = fs::read_dir(&store).and_then(|mut entries| entries.try_for_each(|entry| clear(entry?)));
+        cleared.map_err(StartError::io("empty", &store))
+    }
+
+    /// Makes a restored folder a node's.
+    pub(crate) fn end_restore(&self, record: &IdentityRecord) -> Result<(), StartError> {
+        self.write_identity(record)?;
+        let mark = self.path.join(RESTORING);
+        let removed = fs::remove_file(&mark).and_then(|()| File::open(&self.path)?.sync_all());
+        removed.map_err(StartError::io("remove", &mark))
+    }
+
     /// Refuses a folder whose identity has acknowledged things that its store no longer holds.
     pub fn check_store(&self, record: &IdentityRecord) -> Result<(), StartError> {
         let empty = !holds_data(&self.store_path());
@@ -131,6 +164,10 @@ fn holds_data(store: &Path) -> bool {
 
 /// Reads `identity.toml` of a folder that another process may hold.
 pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, StartError> {
+    if read_small(&folder.join(RESTORING))?.is_some() {
+        let reason = "a restore into this folder has not finished; run `rockpool-node restore` again".to_owned();
+        return Err(StartError::Damaged { path: folder.to_owned(), reason });
+    }
     let path = folder.join("identity.toml");
     let Some(text) = read_small(&path)? else {
         if holds_data(&folder.join("store")) {

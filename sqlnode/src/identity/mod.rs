@@ -7,6 +7,7 @@
 //!   DIR/pgpass          root's password, for PGPASSFILE (0600)
 //!   DIR/ca.crt          the certificate authority, for clients that verify: sslrootcert
 //!   DIR/tls/            ca.key, node.pem, node.key (0600)
+//!   DIR/RESTORING       there until a restore into the folder has finished
 //!   DIR/store/          the engine's
 //! ```
 //!

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
+use crate::backup::BackupService;
 use crate::cluster::{Addresses, AdminService, MemberTable, Members, MembershipService};
 use crate::config::Config;
 use crate::database::{Database, SystemEnvironment};
@@ -185,9 +186,13 @@ impl Node {
             Arc::clone(&parts.root_password),
             Arc::clone(&parts.changed),
         );
+        let backups = BackupService::server(Arc::clone(&probe) as _, engine.clone(), parts.stopping.clone());
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&parts.changed));
-        let routes = Routes::new(engine.grpc_service()).add_service(membership.server()).add_service(admin.server());
+        let routes = Routes::new(engine.grpc_service())
+            .add_service(membership.server())
+            .add_service(admin.server())
+            .add_service(backups);
         let grpc =
             GrpcServer::new(routes, parts.late.clone(), &tls, table, shares.grpc)?.with_links(engine.link_acceptor());
 

@@ -3,6 +3,7 @@
 mod abuse;
 mod accounts;
 mod architecture;
+mod backup;
 mod circles;
 mod clients;
 mod conversation;

@@ -1,0 +1,166 @@
+//! A backup's folder. Each file is written once and whole; the manifest comes last, and without it there is no backup.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use zeroize::Zeroizing;
+
+use super::keys::Keys;
+use super::manifest::{DAMAGED, Listed, Manifest, Summary};
+use super::{FILE_BYTES, FILE_BYTES_MAX, Progress, records};
+use crate::error::StartError;
+
+const MANIFEST: &str = "manifest.toml";
+
+fn refusal(path: &Path, reason: &str) -> StartError {
+    StartError::Damaged { path: path.to_owned(), reason: reason.to_owned() }
+}
+
+/// The system's own words: the advice that goes with a data folder's errors doesn't fit a backup's.
+fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StartError {
+    move |error| StartError::io(action, path)(io::Error::other(error))
+}
+
+/// A backup that is being written. Dropped before it is finished, it takes its files away again.
+pub(super) struct Writer {
+    folder: PathBuf,
+    unfinished: Vec<PathBuf>,
+    data: Vec<Listed>,
+    /// Records that are in no file yet.
+    pending: Vec<u8>,
+    fingerprint: blake3::Hasher,
+}
+
+impl Writer {
+    /// Begins in a folder that is empty or not there.
+    pub(super) fn create(folder: &Path) -> Result<Writer, StartError> {
+        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(failed("make the folder", folder))?;
+        if fs::read_dir(folder).map_err(failed("read", folder))?.next().is_some() {
+            return Err(refusal(
+                folder,
+                "it is not empty, and a backup overwrites nothing; name a new folder with --to",
+            ));
+        }
+        let (unfinished, data, pending, fingerprint) = Default::default();
+        Ok(Writer { folder: folder.to_owned(), unfinished, data, pending, fingerprint })
+    }
+
+    /// Adds whole records; answers the bytes so far.
+    pub(super) fn add(&mut self, records: &[u8]) -> Result<u64, StartError> {
+        if self.pending.len() >= FILE_BYTES {
+            self.close_file()?;
+        }
+        self.pending.extend_from_slice(records);
+        Ok(self.fingerprint.update(records).count())
+    }
+
+    /// Makes it a backup, on disk, if the records are those that the node has read.
+    pub(super) fn finish(mut self, summary: Summary, keys: Option<&Keys>) -> Result<Manifest, StartError> {
+        if self.fingerprint.finalize() != summary.fingerprint {
+            return Err(refusal(&self.folder, "what arrived is not what the node has read; check both hosts' memory"));
+        }
+        self.close_file()?;
+        let keys = keys.map(|keys| self.write("keys", &keys.encode())).transpose()?;
+        let manifest = Manifest { summary, keys, data: std::mem::take(&mut self.data) };
+        sync_folder(&self.folder)?;
+        self.write(MANIFEST, manifest.encode().as_bytes())?;
+        sync_folder(&self.folder)?;
+        sync_folder(&self.folder.join(".."))?;
+        self.unfinished.clear();
+        Ok(manifest)
+    }
+
+    fn close_file(&mut self) -> Result<(), StartError> {
+        let records = std::mem::take(&mut self.pending);
+        let file = self.write(&format!("data-{:06}", self.data.len() + 1), &records)?;
+        self.data.push(file);
+        Ok(())
+    }
+
+    fn write(&mut self, name: &str, content: &[u8]) -> Result<Listed, StartError> {
+        let path = self.folder.join(name);
+        let bytes = u32::try_from(content.len()).ok().filter(|bytes| u64::from(*bytes) <= FILE_BYTES_MAX);
+        let bytes = bytes.ok_or_else(|| refusal(&path, "the file would be larger than a backup's format allows"))?;
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&path);
+        let mut file = file.map_err(failed("write", &path))?;
+        self.unfinished.push(path.clone());
+        file.write_all(content).and_then(|()| file.sync_all()).map_err(failed("write", &path))?;
+        Ok(Listed { name: name.to_owned(), bytes, checksum: blake3::hash(content) })
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        for path in self.unfinished.iter().rev() {
+            // What stays is no backup to any reader, and the failure that led here is the one to be told.
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+fn sync_folder(folder: &Path) -> Result<(), StartError> {
+    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("write", folder))
+}
+
+/// A backup that was found whole. Its files are checked again whenever they are read.
+pub(crate) struct Archive {
+    folder: PathBuf,
+    pub(crate) manifest: Manifest,
+}
+
+impl Archive {
+    /// Reads every byte of a backup: checksums, the form and order of its records, their fingerprint, the keys.
+    pub(crate) fn verified(folder: &Path, progress: Progress<'_>) -> Result<Archive, StartError> {
+        let path = folder.join(MANIFEST);
+        let manifest = Manifest::decode(&read(&path)?).map_err(|reason| refusal(&path, reason))?;
+        let archive = Archive { folder: folder.to_owned(), manifest };
+        archive.keys()?;
+        let (mut fingerprint, mut last_key) = (blake3::Hasher::new(), None::<Vec<u8>>);
+        for file in &archive.manifest.data {
+            let content = archive.content(file)?;
+            let (mut rest, mut last) = (&content[..], last_key.as_deref());
+            while !rest.is_empty() {
+                let record = records::pop(&mut rest).filter(|(key, _)| last < Some(*key));
+                last = Some(record.ok_or_else(|| archive.malformed(&file.name))?.0);
+            }
+            last_key = last.map(<[u8]>::to_vec);
+            progress("verified", fingerprint.update(&content).count());
+        }
+        if fingerprint.finalize() != archive.manifest.summary.fingerprint {
+            return Err(archive.malformed(MANIFEST));
+        }
+        Ok(archive)
+    }
+
+    pub(super) fn keys(&self) -> Result<Option<Keys>, StartError> {
+        let Some(file) = &self.manifest.keys else { return Ok(None) };
+        Keys::decode(&Zeroizing::new(self.content(file)?)).map(Some).ok_or_else(|| self.malformed(&file.name))
+    }
+
+    pub(super) fn content(&self, file: &Listed) -> Result<Vec<u8>, StartError> {
+        let path = self.folder.join(&file.name);
+        let content = read(&path)?;
+        if u32::try_from(content.len()) != Ok(file.bytes) || blake3::hash(&content) != file.checksum {
+            return Err(refusal(&path, DAMAGED));
+        }
+        Ok(content)
+    }
+
+    fn malformed(&self, name: &str) -> StartError {
+        refusal(&self.folder.join(name), "its checksum is right, but not its content; use another backup")
+    }
+}
+
+/// A file's bytes; of one that is too long, enough for its checksum to be wrong.
+fn read(path: &Path) -> Result<Vec<u8>, StartError> {
+    let mut content = Vec::new();
+    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)) {
+        Ok(_) => Ok(content),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(refusal(path, "the file is missing: this is no backup, or it was not written or copied to its end"))
+        }
+        Err(error) => Err(failed("read", path)(error)),
+    }
+}

@@ -1,0 +1,44 @@
+//! What a cluster keeps beside its store, and needs in order to be recognized by devices and SQL clients.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use zeroize::Zeroizing;
+
+use super::records;
+use crate::error::StartError;
+use crate::identity::{Authority, read_pgpass};
+
+const CERTIFICATE: &[u8] = b"authority certificate";
+const KEY: &[u8] = b"authority key";
+const PASSWORD: &[u8] = b"root password";
+
+/// The cluster's authority and root's password.
+pub(crate) struct Keys {
+    pub(super) authority: Authority,
+    pub(super) root_password: Option<Zeroizing<String>>,
+}
+
+impl Keys {
+    /// Those in a node's folder. They are never asked for over the network.
+    pub(crate) fn of_folder(folder: &Path) -> Result<Keys, StartError> {
+        Ok(Keys { authority: Authority::read(folder)?, root_password: read_pgpass(folder)?.map(Zeroizing::new) })
+    }
+
+    pub(super) fn encode(&self) -> Zeroizing<Vec<u8>> {
+        let mut bytes = Zeroizing::new(Vec::new());
+        records::push(&mut bytes, CERTIFICATE, self.authority.certificate());
+        records::push(&mut bytes, KEY, self.authority.key());
+        if let Some(password) = &self.root_password {
+            records::push(&mut bytes, PASSWORD, password.as_bytes());
+        }
+        bytes
+    }
+
+    pub(super) fn decode(mut bytes: &[u8]) -> Option<Keys> {
+        let named: BTreeMap<_, _> = std::iter::from_fn(|| records::pop(&mut bytes)).collect();
+        let authority = Authority::from_parts(named.get(CERTIFICATE)?.to_vec(), named.get(KEY)?.to_vec()).ok()?;
+        let password = named.get(PASSWORD).map(|bytes| String::from_utf8(bytes.to_vec())).transpose().ok()?;
+        Some(Keys { authority, root_password: password.map(Zeroizing::new) })
+    }
+}

@@ -1,0 +1,136 @@
+//! What belongs to a backup. It is TOML whose first line is the checksum of the rest, in every format to come: so damage is
+//! told apart from a later release's work.
+
+use blake3::Hash;
+use rockpool_proto::{ClusterVersion, NodeId};
+use rockpool_runtime::{Timestamp, VersionRange};
+use toml::{Table, Value};
+
+use crate::identity::ClusterId;
+
+/// Raised for whatever an earlier reader must not pass over. Keys that a reader doesn't know are passed over.
+const FORMAT: u64 = 1;
+/// A backup that needs no other.
+const KIND: &str = "full";
+
+/// Which state of which cluster a backup holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Summary {
+    pub(crate) cluster: ClusterId,
+    /// Says what the keys and values mean.
+    pub(crate) cluster_version: ClusterVersion,
+    pub(crate) highest_node: NodeId,
+    pub(crate) timestamp: Timestamp,
+    pub(crate) taken_at_us: i64,
+    /// Of all records, however they are cut into files.
+    pub(crate) fingerprint: Hash,
+}
+
+/// A file of a backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Listed {
+    pub(super) name: String,
+    pub(super) bytes: u32,
+    pub(super) checksum: Hash,
+}
+
+/// What a backup holds, and in which files.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Manifest {
+    pub(crate) summary: Summary,
+    pub(super) keys: Option<Listed>,
+    /// In the order of their records.
+    pub(super) data: Vec<Listed>,
+}
+
+fn checksum_line(rest: &[u8]) -> String {
+    format!("checksum = \"{}\"\n", blake3::hash(rest))
+}
+
+impl Manifest {
+    /// Bytes of all records.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.data.iter().map(|file| u64::from(file.bytes)).sum()
+    }
+
+    /// Whether the authority and root's password are part of it.
+    pub(crate) fn has_keys(&self) -> bool {
+        self.keys.is_some()
+    }
+
+    pub(super) fn encode(&self) -> String {
+        let Summary { cluster, cluster_version, highest_node, timestamp, taken_at_us, fingerprint } = self.summary;
+        // A timestamp may be larger than TOML's integers.
+        let mut text = format!(
+            "format = {FORMAT}\nkind = \"{KIND}\"\ncluster = \"{cluster}\"\ncluster_version = {}\nhighest_node = {}\n\
+             timestamp = \"{}\"\ntaken_at_us = {taken_at_us}\nfingerprint = \"{fingerprint}\"\n",
+            cluster_version.0, highest_node.0, timestamp.0
+        );
+        for (heading, files) in [("[keys]", self.keys.as_slice()), ("[[data]]", &self.data)] {
+            for Listed { name, bytes, checksum } in files {
+                text += &format!("\n{heading}\nname = \"{name}\"\nbytes = {bytes}\nchecksum = \"{checksum}\"\n");
+            }
+        }
+        checksum_line(text.as_bytes()) + &text
+    }
+
+    /// Reads a manifest, or says why not and what to do.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Manifest, &'static str> {
+        const MALFORMED: &str = "this is no manifest that rockpool-node has written; use another backup";
+        const LATER: &str =
+            "a later release of rockpool-node has written this backup; use that release, or a later one";
+        let (_, rest) = bytes
+            .split_at_checked(checksum_line(&[]).len())
+            .filter(|(first, rest)| *first == checksum_line(rest).as_bytes())
+            .ok_or(DAMAGED)?;
+        let table = str::from_utf8(rest).ok().and_then(|text| text.parse::<Table>().ok()).ok_or(MALFORMED)?;
+        let table = Value::Table(table);
+        if number(&table, "format") != Some(FORMAT) || text(&table, "kind") != Some(KIND) {
+            return Err(LATER);
+        }
+        let manifest = fields(&table).ok_or(MALFORMED)?;
+        if manifest.summary.cluster_version > VersionRange::KNOWN.newest {
+            return Err(LATER);
+        }
+        Ok(manifest)
+    }
+}
+
+/// What is said of a file whose checksum is wrong.
+pub(super) const DAMAGED: &str =
+    "the file is damaged: it doesn't match its checksum. Fetch it from another copy, or use another backup";
+
+fn fields(table: &Value) -> Option<Manifest> {
+    let summary = Summary {
+        cluster: ClusterId(hex::decode(text(table, "cluster")?).ok()?.try_into().ok()?),
+        cluster_version: ClusterVersion(number(table, "cluster_version")?),
+        highest_node: NodeId(number::<u32>(table, "highest_node")?.into()),
+        timestamp: Timestamp(text(table, "timestamp")?.parse().ok()?),
+        taken_at_us: number(table, "taken_at_us")?,
+        fingerprint: text(table, "fingerprint")?.parse().ok()?,
+    };
+    let keys = match table.get("keys") {
+        Some(keys) => Some(listed(keys)?),
+        None => None,
+    };
+    let data = table.get("data")?.as_array()?.iter().map(listed).collect::<Option<_>>()?;
+    Some(Manifest { summary, keys, data })
+}
+
+fn listed(table: &Value) -> Option<Listed> {
+    // No name leads out of the folder.
+    let plain = |name: &&str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    Some(Listed {
+        name: text(table, "name").filter(plain)?.to_owned(),
+        bytes: number(table, "bytes")?,
+        checksum: text(table, "checksum")?.parse().ok()?,
+    })
+}
+
+fn text<'a>(table: &'a Value, key: &str) -> Option<&'a str> {
+    table.get(key)?.as_str()
+}
+
+fn number<T: TryFrom<i64>>(table: &Value, key: &str) -> Option<T> {
+    table.get(key)?.as_integer()?.try_into().ok()
+}

@@ -1,0 +1,43 @@
+//! Keys and values as bytes: each record is a key and a value, and each of those has its length (u32, big-endian) before it.
+
+use rockpool_proto::limits::KEY_BYTES_MAX;
+use rockpool_runtime::{Direction, Transaction, TransactionError};
+
+use super::BATCH_BYTES;
+
+/// Appends a record.
+pub(super) fn push(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    for field in [key, value] {
+        let length = u32::try_from(field.len()).expect("the store bounds keys and values");
+        records.extend_from_slice(&length.to_be_bytes());
+        records.extend_from_slice(field);
+    }
+}
+
+/// Takes the first record off; none where the bytes hold no whole one.
+pub(super) fn pop<'a>(records: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+    let field = |bytes: &'a [u8]| {
+        let (length, rest) = bytes.split_first_chunk()?;
+        rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
+    };
+    let (key, rest) = field(records)?;
+    let (value, rest) = field(rest)?;
+    *records = rest;
+    Some((key, value))
+}
+
+/// Everything that a transaction sees, a batch of records at a time.
+pub(super) fn of_store(transaction: &Transaction) -> impl Iterator<Item = Result<Vec<u8>, TransactionError>> {
+    let mut pairs = transaction.peek_scan(&[], &[u8::MAX; KEY_BYTES_MAX + 1], Direction::Forward).fuse();
+    std::iter::from_fn(move || {
+        let mut batch = Vec::new();
+        while batch.len() < BATCH_BYTES {
+            match pairs.next() {
+                Some(Ok((key, value))) => push(&mut batch, &key, &value),
+                Some(Err(error)) => return Some(Err(error)),
+                None => break,
+            }
+        }
+        (!batch.is_empty()).then_some(Ok(batch))
+    })
+}

@@ -1,0 +1,82 @@
+//! What a restored cluster must not inherit: the old one's members, tokens, locks, leases and presences.
+
+use rockpool_proto::NodeId;
+use rockpool_sql::Value;
+use zeroize::Zeroizing;
+
+use crate::cluster::{Addresses, prepare_database};
+use crate::database::{Database, DbError, Environment, count, time};
+use crate::identity::{Identity, generate_password};
+use crate::meta::schema::migrate;
+use crate::roles::{self, Verifier};
+
+/// A restored cluster's nodes are numbered from a multiple of this on.
+const NUMBERS_APART: u64 = 1_000;
+/// Among so many multiples one is drawn.
+const NUMBERS_DRAWN_FROM: u64 = 999;
+
+/// Counters that devices have seen grow since the backup, and would not follow backwards. They leap to `$1`. Each statement
+/// is run until it finds nothing, as one transaction can't hold all rows of a large cluster.
+const LEAPS: [&str; 3] = [
+    "UPDATE meta.presence SET pool_id = NULL, presence_epoch = $1
+     WHERE device_id IN (SELECT device_id FROM meta.presence WHERE presence_epoch < $1 LIMIT 20000)",
+    "UPDATE meta.coordinator_leases SET node_id = NULL, incarnation = NULL, lease_epoch = $1
+     WHERE pool_id IN (SELECT pool_id FROM meta.coordinator_leases WHERE lease_epoch < $1 LIMIT 20000)",
+    "UPDATE meta.pools SET change_number = $1
+     WHERE pool_id IN (SELECT pool_id FROM meta.pools WHERE change_number < $1 LIMIT 20000)",
+];
+/// Who was present may have stayed until now.
+const END_PRESENCES: &str = "UPDATE meta.presence_intervals SET left_at = $1 WHERE left_at IS NULL
+     AND device_id IN (SELECT device_id FROM meta.presence_intervals WHERE left_at IS NULL LIMIT 20000)";
+
+/// The number of a restored cluster's first node. Old nodes may live on and hold good certificates, but nodes only take
+/// messages that are meant for their own number: so it lies far from those of the old cluster, whose highest is `highest`,
+/// and most likely from those of another restore of the same backup.
+pub(super) fn first_node(highest: NodeId, environment: &dyn Environment) -> NodeId {
+    let drawn = u64::from_le_bytes(environment.random()) % NUMBERS_DRAWN_FROM;
+    NodeId((highest.0 / NUMBERS_APART + 2 + drawn) * NUMBERS_APART + 1)
+}
+
+/// Makes restored tables those of a new cluster of one node. Answers a new password of root's, unless `password` fits.
+pub(super) async fn renew(
+    database: &Database,
+    identity: Identity,
+    password: Option<&str>,
+) -> Result<Option<Zeroizing<String>>, DbError> {
+    let environment = database.environment();
+    let stored = roles::root_verifier(database).await?.and_then(|stored| Verifier::parse(&stored));
+    let fits = stored.zip(password).is_some_and(|(stored, password)| stored.accepts(password));
+    let fresh = Zeroizing::new(generate_password(environment.random()));
+    let verifier = Verifier::of_password(&fresh, environment.random());
+    let now_us = environment.now_us();
+    database
+        .transaction(|tx| {
+            if !fits {
+                let verifier = Value::text(verifier.to_string());
+                tx.execute("UPDATE system.roles SET verifier = $1 WHERE name = 'root'", &[verifier])?;
+            }
+            // Their rows stay, so that their certificates open nothing.
+            tx.execute("UPDATE system.nodes SET removed_at = $1 WHERE removed_at IS NULL", &[time(now_us)])?;
+            tx.execute_script(
+                "DELETE FROM system.cluster WHERE name IN ('id', 'next_node');
+                 DELETE FROM system.join_tokens;
+                 DELETE FROM system.advisory_locks;
+                 DELETE FROM system.lock_beats;
+                 DELETE FROM system.lock_runs;",
+            )
+        })
+        .await?;
+    // It says where it listens when it starts.
+    let first = Addresses { node_id: identity.node_id, grpc: String::new(), pg: String::new(), http: String::new() };
+    prepare_database(database, identity.cluster_id, &first, &verifier).await?;
+
+    migrate(database).await?;
+    database.transaction(|tx| tx.execute("DELETE FROM meta.coordinators", &[])).await?;
+    // None of them counts a thousand a second for long, so this is ahead even of an earlier restore's.
+    let now_ms = count(now_us.unsigned_abs() / 1_000);
+    let leaps = LEAPS.map(|statement| (statement, [now_ms.clone()]));
+    for (statement, parameters) in leaps.into_iter().chain([(END_PRESENCES, [time(now_us)])]) {
+        while database.transaction(|tx| tx.execute(statement, &parameters)).await? > 0 {}
+    }
+    Ok((!fits).then_some(fresh))
+}

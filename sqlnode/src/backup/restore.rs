@@ -1,0 +1,128 @@
+//! Makes the folder of a new cluster's first node out of a backup, while nothing listens.
+//!
+//! ```text
+//!   folder marked -> records committed -> store read back and compared -> tables renewed -> keys, identity -> mark removed
+//! ```
+//!
+//! No node starts on a marked folder, and the next restore begins there afresh.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rockpool_runtime::{Class, Engine, EngineError, EngineOptions};
+use rockpool_sql::Caches;
+
+use super::archive::Archive;
+use super::keys::Keys;
+use super::renew::{first_node, renew};
+use super::{BATCH_BYTES, Progress, records};
+use crate::database::{Database, Environment, SystemEnvironment};
+use crate::error::StartError;
+use crate::identity::{Authority, ClusterId, DataFolder, Identity, IdentityRecord, StoreState, write_pgpass};
+
+/// How often a batch is tried: a slow disk may make the engine say "later", or leave an outcome open.
+const TRIES_MAX: u32 = 10;
+/// The pause after the first try; each later one is longer by as much.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// What a restore has made.
+pub(crate) struct Restored {
+    pub(crate) identity: Identity,
+    pub(crate) new_authority: bool,
+    pub(crate) new_password: bool,
+}
+
+/// Restores a backup into a folder that belongs to no node; with its keys if they are wanted and there.
+pub(crate) async fn restore(
+    archive: &Archive,
+    data: &Path,
+    with_keys: bool,
+    progress: Progress<'_>,
+) -> Result<Restored, StartError> {
+    let environment: &dyn Environment = &SystemEnvironment;
+    let node_id = first_node(archive.manifest.summary.highest_node, environment);
+    let identity = Identity { cluster_id: ClusterId(environment.random()), node_id };
+    let kept = archive.keys()?.filter(|_| with_keys);
+    let new_authority = kept.is_none();
+    let keys = match kept {
+        Some(keys) => keys,
+        None => Keys { authority: Authority::generate(&identity.cluster_id.to_string())?, root_password: None },
+    };
+
+    let folder = DataFolder::open(data)?;
+    folder.begin_restore()?;
+    let options = EngineOptions { bootstrap: true, ..EngineOptions::new(folder.store_path(), node_id) };
+    let engine = Engine::open(options).await.map_err(broken)?;
+    let filled = async {
+        let database = Database::new(engine.clone(), Caches::default(), Arc::new(SystemEnvironment));
+        load(&engine, archive, progress).await?;
+        compare(&engine, archive, progress).await?;
+        renew(&database, identity, keys.root_password.as_deref().map(String::as_str)).await.map_err(broken)
+    };
+    let filled = filled.await;
+    engine.shutdown().await;
+    let fresh_password = filled?;
+
+    keys.authority.write(data)?;
+    if let Some(password) = fresh_password.as_ref().or(keys.root_password.as_ref()) {
+        write_pgpass(data, password)?;
+    }
+    folder.end_restore(&IdentityRecord { identity, store: StoreState::Opened })?;
+    Ok(Restored { identity, new_authority, new_password: fresh_password.is_some() })
+}
+
+fn broken(error: impl std::fmt::Display) -> StartError {
+    StartError::Unfinished(format!("the restore did not finish: {error}. No node starts on the folder; restore again"))
+}
+
+async fn load(engine: &Engine, archive: &Archive, progress: Progress<'_>) -> Result<(), StartError> {
+    let mut done = 0;
+    for file in &archive.manifest.data {
+        let content = archive.content(file)?;
+        let (mut rest, mut tries) = (&content[..], 1);
+        while !rest.is_empty() {
+            match commit_batch(engine, rest).await {
+                Ok(bytes) => {
+                    (rest, tries, done) = (&rest[bytes..], 1, done + bytes as u64);
+                    progress("restored", done);
+                }
+                // Writing the same twice does no harm.
+                Err(error) if matches!(error.class(), Class::Retry | Class::Unknown) && tries < TRIES_MAX => {
+                    tokio::time::sleep(PAUSE * tries).await;
+                    tries += 1;
+                }
+                Err(error) => return Err(broken(error)),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Commits the first of some verified records; answers how many bytes they took.
+async fn commit_batch(engine: &Engine, records: &[u8]) -> Result<usize, EngineError> {
+    let mut transaction = engine.begin().await?;
+    let mut rest = records;
+    while records.len() - rest.len() < BATCH_BYTES
+        && let Some((key, value)) = records::pop(&mut rest)
+    {
+        transaction.put(key.to_vec(), value.to_vec()).map_err(EngineError::Transaction)?;
+    }
+    engine.commit(transaction).await?;
+    Ok(records.len() - rest.len())
+}
+
+/// The new store must have the fingerprint that the old one had.
+async fn compare(engine: &Engine, archive: &Archive, progress: Progress<'_>) -> Result<(), StartError> {
+    let transaction = engine.begin().await.map_err(broken)?;
+    let mut fingerprint = blake3::Hasher::new();
+    for batch in records::of_store(&transaction) {
+        progress("compared", fingerprint.update(&batch.map_err(broken)?).count());
+        // So that a signal is heard.
+        tokio::task::yield_now().await;
+    }
+    if fingerprint.finalize() != archive.manifest.summary.fingerprint {
+        return Err(broken("the new store doesn't hold what was written into it; check this host's disk and memory"));
+    }
+    Ok(())
+}

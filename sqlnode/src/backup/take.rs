@@ -1,0 +1,58 @@
+//! Takes a backup: a node's stream into a folder. The command writes the files, so a node never writes where it is told to.
+
+use std::path::Path;
+
+use rockpool_proto::cluster::v1 as wire;
+use rockpool_proto::cluster::v1::backup_part::Part;
+use rockpool_proto::cluster::v1::backups_client::BackupsClient;
+use rockpool_proto::{ClusterVersion, NodeId};
+use rockpool_runtime::Timestamp;
+use tonic::{Code, Status};
+
+use super::archive::Writer;
+use super::keys::Keys;
+use super::manifest::{Manifest, Summary};
+use super::{MESSAGE_BYTES_MAX, Progress, SILENCE_MAX};
+use crate::cluster::NodeClient;
+use crate::error::StartError;
+
+/// Writes what the node holds into a new folder. If that fails or is dropped, the folder is left empty.
+pub(crate) async fn take(
+    node: NodeClient,
+    folder: &Path,
+    keys: Option<&Keys>,
+    progress: Progress<'_>,
+) -> Result<Manifest, StartError> {
+    let mut writer = Writer::create(folder)?;
+    // Errors of this kind have the next member asked.
+    let elsewhere = |why: &str| node.failure(&Status::unavailable(why));
+    let mut client = BackupsClient::new(node.clone().into_channel()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+    let reply = client.read(wire::BackupRequest {}).await.map_err(|status| match status.code() {
+        Code::Unimplemented => elsewhere("its release knows no backups; start it with this one"),
+        Code::ResourceExhausted => elsewhere(status.message()),
+        _ => node.failure(&status),
+    })?;
+    let mut parts = reply.into_inner();
+    let broken = |why: &str| elsewhere(&format!("the backup broke off ({why}); nothing was kept, take it again"));
+    loop {
+        let part = tokio::time::timeout(SILENCE_MAX, parts.message()).await.map_err(|_| broken("silence"))?;
+        match part.map_err(|status| broken(status.message()))?.and_then(|part| part.part) {
+            Some(Part::Records(records)) => progress("written", writer.add(&records)?),
+            Some(Part::Summary(summary)) => {
+                return writer.finish(from_wire(&summary).ok_or_else(|| broken("a malformed summary"))?, keys);
+            }
+            None => return Err(broken("the node stops, or has waited too long")),
+        }
+    }
+}
+
+fn from_wire(summary: &wire::BackupSummary) -> Option<Summary> {
+    Some(Summary {
+        cluster: summary.cluster_id[..].try_into().ok()?,
+        cluster_version: ClusterVersion(summary.cluster_version),
+        highest_node: NodeId(summary.highest_node),
+        timestamp: Timestamp(summary.timestamp),
+        taken_at_us: summary.taken_at_us,
+        fingerprint: blake3::Hash::from_bytes(summary.fingerprint[..].try_into().ok()?),
+    })
+}

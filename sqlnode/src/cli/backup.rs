@@ -1,0 +1,152 @@
+//! `rockpool-node backup`, `backup verify` and `restore`.
+
+use std::cell::Cell;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
+use tokio::signal::unix::{SignalKind, signal};
+
+use super::folder::KnownNodes;
+use super::start::shell_word;
+use super::{block_on, data_of, say};
+use crate::backup::{self, Archive, Keys, Manifest};
+use crate::database::{Environment, SystemEnvironment};
+use crate::error::StartError;
+
+/// Between two lines that say how far the work is.
+const PROGRESS_EVERY: Duration = Duration::from_secs(3);
+
+const BACKUP_AFTER: &str = "\
+Examples:
+  rockpool-node backup --data /var/lib/rockpool --to /backups/monday
+  rockpool-node backup verify /backups/monday
+
+The cluster goes on meanwhile. The backup holds every write that was acknowledged before the command, and no transaction in part.
+It is not encrypted, and as secret as a data folder. `rockpool-node restore` makes a new cluster of it.";
+
+const RESTORE_AFTER: &str = "\
+Example:
+  rockpool-node restore --from /backups/monday --data /var/lib/rockpool
+  rockpool-node start --data /var/lib/rockpool       then `token`, and the other nodes join with empty folders
+
+Stop the old cluster for good before the new one takes its addresses. To rehearse, or to fetch a dropped table while the cluster
+goes on, restore --without-keys and start on other ports: no device takes that copy for its cluster.";
+
+const AFTERMATH: &str = "\
+What happened after the backup is undone, changed passwords and revocations too, and people may have to log in again.
+A pool whose ledger has moved since (members, devices, invites, keys) must be made anew: its devices warn that the cluster holds
+back a change, and fall silent once it signs another. Tell people before you start it: docs/operations.md, \"Backups\".";
+
+/// The commands; `data` is the flag that names a node's folder.
+pub(super) fn commands(data: Arg) -> [Command; 2] {
+    let folder = || Arg::new("folder").value_name("DIR").value_parser(value_parser!(PathBuf)).required(true);
+    let without_keys = || Arg::new("without-keys").long("without-keys").action(ArgAction::SetTrue);
+    let verify = Command::new("verify")
+        .about("Reads a whole backup and checks it against its checksums; needs no cluster")
+        .arg(folder().help("The backup's folder"));
+    let backup = Command::new("backup")
+        .about("Copies everything that a running cluster holds, as of one moment, into a folder")
+        .after_help(BACKUP_AFTER)
+        .subcommand_negates_reqs(true)
+        .args_conflicts_with_subcommands(true)
+        .subcommand(verify)
+        .arg(folder().long("to").help("A folder that is empty or not there yet"))
+        .arg(data.clone())
+        .arg(without_keys().help("Leave out the authority and root's password: a restore then makes new ones"));
+    let restore = Command::new("restore")
+        .about("Makes the first node of a new cluster out of a backup")
+        .after_help(RESTORE_AFTER)
+        .arg(folder().long("from").help("The backup's folder"))
+        .arg(data.help("The new node's data folder; one that belongs to a node is refused"))
+        .arg(without_keys().help("Make a new authority and a new password for root, instead of the backup's"));
+    [backup, restore]
+}
+
+fn folder_of(matches: &ArgMatches) -> &Path {
+    matches.get_one::<PathBuf>("folder").expect("clap requires it")
+}
+
+pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
+    let progress = progress();
+    if let Some(matches) = matches.subcommand_matches("verify") {
+        let folder = folder_of(matches);
+        let archive = Archive::verified(folder, &progress)?;
+        return say(&format!("{} is whole\n{}", folder.display(), described(&archive.manifest)));
+    }
+    let (data, folder) = (data_of(matches), folder_of(matches));
+    let nodes = KnownNodes::read(&data)?;
+    let keys = (!matches.get_flag("without-keys")).then(|| Keys::of_folder(&data)).transpose()?;
+    let taking = nodes.ask(|node| backup::take(node, folder, keys.as_ref(), &progress));
+    let manifest = until_signal(taking, "nothing of the backup was kept")?;
+    say(&format!("{} is written. Keep it as secret as a data folder\n{}", folder.display(), described(&manifest)))
+}
+
+pub(super) fn restore(matches: &ArgMatches) -> Result<(), StartError> {
+    let (data, progress) = (data_of(matches), progress());
+    let archive = Archive::verified(folder_of(matches), &progress)?;
+    let restoring = backup::restore(&archive, &data, !matches.get_flag("without-keys"), &progress);
+    let restored = until_signal(restoring, "no node starts on the folder until a restore into it has finished")?;
+    let authority = if restored.new_authority {
+        "The authority is new: devices don't trust this cluster, and SQL clients need its ca.crt."
+    } else {
+        "The authority is the old one: devices and SQL clients trust this cluster. Stop the old nodes for good."
+    };
+    let password = if restored.new_password { "Root has a new password, in pgpass.\n" } else { "" };
+    let folder = shell_word(&data.display().to_string());
+    say(&format!(
+        "{folder} is node {} of the new cluster {}, restored from\n{}\n{authority}\n{password}{AFTERMATH}\n\n\
+         Next, with your settings: rockpool-node start --data {folder}\n",
+        restored.identity.node_id,
+        restored.identity.cluster_id,
+        described(&archive.manifest),
+    ))
+}
+
+fn described(manifest: &Manifest) -> String {
+    let summary = &manifest.summary;
+    let minutes = SystemEnvironment.now_us().saturating_sub(summary.taken_at_us).max(0) / 60_000_000;
+    format!(
+        "  cluster      {}\n  timestamp    {}, taken {} h {} min ago\n  data         {}, {} the cluster's keys\n  \
+         fingerprint  {}\n",
+        summary.cluster,
+        summary.timestamp.0,
+        minutes / 60,
+        minutes % 60,
+        mebibytes(manifest.bytes()),
+        if manifest.has_keys() { "with" } else { "without" },
+        summary.fingerprint,
+    )
+}
+
+fn mebibytes(bytes: u64) -> String {
+    format!("{:.2} MiB", bytes as f64 / f64::from(1 << 20))
+}
+
+fn progress() -> impl Fn(&str, u64) {
+    let told = Cell::new(Instant::now());
+    move |what, bytes| {
+        if told.get().elapsed() >= PROGRESS_EVERY {
+            told.set(Instant::now());
+            // The work goes on when nobody reads this.
+            let _ = writeln!(std::io::stderr(), "{} {what}", mebibytes(bytes));
+        }
+    }
+}
+
+/// Runs `work`, or drops it at SIGINT or SIGTERM and says what is `left`.
+fn until_signal<T>(work: impl Future<Output = Result<T, StartError>>, left: &str) -> Result<T, StartError> {
+    block_on(async {
+        let deaf = |error| StartError::Unfinished(format!("signals can't be received: {error}"));
+        let mut interrupt = signal(SignalKind::interrupt()).map_err(deaf)?;
+        let mut terminate = signal(SignalKind::terminate()).map_err(deaf)?;
+        tokio::select! {
+            biased;
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+            done = work => return done,
+        }
+        Err(StartError::Unfinished(format!("interrupted; {left}")))
+    })
+}

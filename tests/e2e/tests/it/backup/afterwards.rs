@@ -1,0 +1,95 @@
+//! A restored cluster takes the old one's place: who goes on, and who doesn't.
+
+use super::{backup, ends, restore, restored, value};
+use anyhow::{Context, Result};
+use rockpool_e2e::{Cluster, Device, Node, sql};
+use std::time::Duration;
+
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// A node with an empty folder at the addresses of another.
+fn in_place_of(old: &Node) -> Result<Node> {
+    Ok(Node { grpc: old.grpc.clone(), pg_port: old.pg_port, ..Node::new(&old.data.with_file_name("restored"))? })
+}
+
+#[tokio::test]
+async fn clients_go_on_and_nodes_join_but_old_nodes_tokens_and_locks_are_worth_nothing() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut old = Cluster::start(folder.path(), 2)?;
+    let holder = sql::connect(&old.nodes[1]).await?;
+    holder.batch_execute("CREATE TABLE notes (id int PRIMARY KEY); INSERT INTO notes VALUES (1)").await?;
+    holder.batch_execute("SELECT pg_advisory_lock(7)").await?;
+    let (old_token, to) = (old.nodes[0].token()?, folder.path().join("backup"));
+    ends(backup(&old.nodes[1], &to)?, 0, "is written")?;
+    holder.batch_execute("INSERT INTO notes VALUES (2)").await?;
+
+    // The second node lives on, and calls the address that the restored one takes.
+    old.nodes[0].kill9()?;
+    let first = restored(&to, in_place_of(&old.nodes[0])?)?;
+    let client = sql::connect_at(&old.nodes[0].data, first.pg_port).await?;
+    assert_eq!(value(&client, "SELECT count(*) FROM system.advisory_locks").await?, "0");
+
+    let mut second = Node::new(&folder.path().join("second"))?;
+    second.start(Some((&first.grpc, &old_token)))?;
+    assert!(second.wait_ready().unwrap_err().to_string().contains("the token is unknown"));
+    second.start(Some((&first.grpc, &first.token()?)))?;
+    second.wait_ready()?;
+    let new = Cluster { nodes: vec![first, second] };
+    new.wait_voters(2)?;
+    assert_eq!(new.nodes[0].status()?["members"].as_array().map(Vec::len), Some(2));
+    client.batch_execute("INSERT INTO notes VALUES (3)").await?;
+    assert_eq!(value(&sql::connect(&new.nodes[1]).await?, "SELECT sum(id) FROM notes").await?, "4");
+
+    ends(backup(&old.nodes[0], &folder.path().join("by a stranger"))?, 3, "doesn't belong")?;
+    old.nodes[1].kill9()?;
+    old.nodes[1].start(None)?;
+    assert!(old.nodes[1].wait_ready().unwrap_err().to_string().contains("the cluster refuses"));
+
+    let copy = folder.path().join("copy");
+    let mut rehearsal = restore(&to, &copy)?;
+    rehearsal.arg("--without-keys");
+    ends(rehearsal, 0, "authority is new")?;
+    for name in ["ca.crt", "pgpass"] {
+        assert!(std::fs::read(copy.join(name))? != std::fs::read(old.nodes[0].data.join(name))?, "{name}");
+    }
+    Ok(())
+}
+
+#[test]
+fn devices_go_on_and_are_warned_where_a_ledger_has_moved_since() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut old = Cluster::start(folder.path(), 1)?;
+    let address = old.address()?;
+    let person = |name| {
+        let device = Device::new(folder.path(), name, &address)?;
+        device.sign_up(name, name, "correct horse battery")?;
+        anyhow::Ok(device)
+    };
+    let join = |host: &Device, guest: &Device| {
+        let invite = host.must(&["pool", "invite", "reef"])?;
+        guest.must_with(&["pool", "join", "-"], invite["invite"].as_str().context("an invite")?)
+    };
+    let (ann, bob) = (person("ann")?, person("bob")?);
+    ann.must(&["pool", "create", "reef"])?;
+    bob.must(&["pool", "create", "moved"])?;
+    let mut at_ann = ann.open("reef")?;
+    ann.must(&["say", "before"])?;
+    let to = folder.path().join("backup");
+    ends(backup(&old.nodes[0], &to)?, 0, "is written")?;
+    bob.must(&["pool", "invite", "moved"])?;
+
+    old.nodes[0].kill9()?;
+    let _new = restored(&to, in_place_of(&old.nodes[0])?)?;
+    // Ann's pool has been open all the time.
+    let cid = person("cid")?;
+    join(&ann, &cid)?;
+    let mut at_cid = cid.open("reef")?;
+    at_cid.wait_message("before")?;
+    cid.must(&["say", "after"])?;
+    at_ann.wait_message("after")?;
+
+    let warns = |event: &serde_json::Value| event["text"].as_str().is_some_and(|text| text.contains("old copy"));
+    bob.open("moved")?.wait_for("a warning", DEADLINE, warns)?;
+    assert!(!at_ann.seen().any(warns));
+    Ok(())
+}

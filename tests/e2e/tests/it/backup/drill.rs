@@ -1,0 +1,132 @@
+//! Ten backups under load, each restored and compared with a model that knows nothing of the store.
+//!
+//! A writer's n-th transaction follows from n, so a moment of the cluster is a count for each writer. A restored cluster must
+//! hold exactly the rows of its counts, and the counts must be those of a moment at which the command ran.
+
+use super::{backup, ends, restored, value};
+use anyhow::{Result, ensure};
+use rockpool_e2e::{Cluster, Node, sql, wait_until};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::time::Duration;
+use tokio_postgres::Client;
+
+const WRITERS: usize = 3;
+const BACKUPS: usize = 10;
+const SLOTS: usize = 31;
+
+/// The ballast lies between what a transaction writes, so that its parts travel in different messages.
+const TABLES: &str = "
+    CREATE TABLE counts (writer int PRIMARY KEY, done int NOT NULL);
+    CREATE TABLE ballast (id int PRIMARY KEY, filler text);
+    CREATE TABLE slots (writer int, slot int, step int NOT NULL, PRIMARY KEY (writer, slot));
+    INSERT INTO counts VALUES (0, 0), (1, 0), (2, 0);
+    INSERT INTO ballast SELECT n, repeat('x', 100000) FROM generate_series(1, 22) AS n;";
+
+type Counts = [usize; WRITERS];
+
+#[derive(Default)]
+struct Load {
+    acknowledged: [AtomicUsize; WRITERS],
+    over: AtomicBool,
+}
+
+impl Load {
+    fn counts(&self) -> Counts {
+        self.acknowledged.each_ref().map(|count| count.load(SeqCst))
+    }
+}
+
+/// The slot that a step empties, and the one that it fills.
+fn slots_of(step: usize) -> (usize, usize) {
+    (step * step % SLOTS, step * 7 % SLOTS)
+}
+
+/// Answers, for each of its steps, what had been acknowledged before it began.
+async fn write(client: Client, writer: usize, load: Arc<Load>) -> Result<Vec<Counts>> {
+    let mut earlier = vec![Counts::default()];
+    while !load.over.load(SeqCst) {
+        let step = earlier.len();
+        let (emptied, filled) = slots_of(step);
+        earlier.push(load.counts());
+        let transaction = format!(
+            "UPDATE counts SET done = {step} WHERE writer = {writer};
+             DELETE FROM slots WHERE writer = {writer} AND slot = {emptied};
+             INSERT INTO slots VALUES ({writer}, {filled}, {step}) ON CONFLICT (writer, slot) DO UPDATE SET step = {step}"
+        );
+        // On a crowded machine the leader may change. A step may be done twice.
+        while let Err(error) = client.batch_execute(&transaction).await {
+            ensure!(error.code().is_some_and(|state| state.code().starts_with("40")), error);
+        }
+        load.acknowledged[writer].store(step, SeqCst);
+    }
+    Ok(earlier)
+}
+
+/// A writer's rows after so many steps.
+fn model(done: usize) -> String {
+    let mut slots = BTreeMap::new();
+    for step in 1..=done {
+        let (emptied, filled) = slots_of(step);
+        slots.remove(&emptied);
+        slots.insert(filled, step);
+    }
+    slots.iter().map(|(slot, step)| format!("{slot}={step}")).collect::<Vec<_>>().join(" ")
+}
+
+/// The counts of a restored node, whose rows must be the model's.
+async fn moment_of(node: &Node) -> Result<Counts> {
+    let client = sql::connect(node).await?;
+    assert_eq!(value(&client, "SELECT count(*) FROM ballast WHERE filler = repeat('x', 100000)").await?, "22");
+    let mut counts = Counts::default();
+    for (writer, done) in counts.iter_mut().enumerate() {
+        *done = value(&client, &format!("SELECT done FROM counts WHERE writer = {writer}")).await?.parse()?;
+        let rows =
+            format!("SELECT string_agg(slot || '=' || step, ' ' ORDER BY slot) FROM slots WHERE writer = {writer}");
+        assert_eq!(value(&client, &rows).await?, model(*done), "writer {writer} after {done} steps");
+    }
+    Ok(counts)
+}
+
+fn within(earlier: Counts, later: Counts) -> bool {
+    earlier.iter().zip(later).all(|(earlier, later)| *earlier <= later)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ten_backups_under_load_each_restore_to_one_moment() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let cluster = Cluster::start(folder.path(), WRITERS)?;
+    sql::connect(&cluster.nodes[0]).await?.batch_execute(TABLES).await?;
+    let (load, mut writers) = (Arc::new(Load::default()), Vec::new());
+    for (writer, node) in cluster.nodes.iter().enumerate() {
+        writers.push(tokio::spawn(write(sql::connect(node).await?, writer, load.clone())));
+    }
+    let mut backups = Vec::new();
+    for number in 0..BACKUPS {
+        let further = load.counts().map(|count| count + 5);
+        let moved = || Some(load.counts()).filter(|counts| within(further, *counts));
+        let before = wait_until("every writer to get further", Duration::from_secs(10), moved)?;
+        let to = folder.path().join(format!("backup{number}"));
+        ends(backup(&cluster.nodes[number % WRITERS], &to)?, 0, "is written")?;
+        // One more of each may be on its way.
+        backups.push((to, before, load.counts().map(|count| count + 1)));
+    }
+    load.over.store(true, SeqCst);
+    let mut histories = Vec::new();
+    for writer in writers {
+        histories.push(writer.await??);
+    }
+    drop(cluster);
+
+    for (from, before, after) in backups {
+        let place = tempfile::tempdir()?;
+        let moment = moment_of(&restored(&from, Node::new(&place.path().join("node"))?)?).await?;
+        assert!(within(before, moment) && within(moment, after), "{moment:?} is not from {before:?} to {after:?}");
+        for (earlier, done) in histories.iter().zip(moment) {
+            assert!(within(earlier[done], moment), "{moment:?} holds a step without {:?} before it", earlier[done]);
+        }
+    }
+    Ok(())
+}

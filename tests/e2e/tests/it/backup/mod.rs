@@ -1,0 +1,54 @@
+//! Backups: the drill under load, what may happen to the files, and life after a restore.
+
+mod afterwards;
+mod drill;
+mod files;
+
+use anyhow::{Result, ensure};
+use rockpool_e2e::Node;
+use rockpool_e2e::process::binary;
+use std::path::Path;
+use std::process::Command;
+use tokio_postgres::Client;
+
+fn command(words: [&str; 2], backup: &Path, data: Option<&Path>) -> Result<Command> {
+    let mut command = Command::new(binary("rockpool-node")?);
+    command.args(words).arg(backup);
+    if let Some(data) = data {
+        command.arg("--data").arg(data);
+    }
+    Ok(command)
+}
+
+fn backup(node: &Node, to: &Path) -> Result<Command> {
+    command(["backup", "--to"], to, Some(&node.data))
+}
+
+fn verify(backup: &Path) -> Result<Command> {
+    command(["backup", "verify"], backup, None)
+}
+
+fn restore(from: &Path, data: &Path) -> Result<Command> {
+    command(["restore", "--from"], from, Some(data))
+}
+
+/// The command ends with that status, and says these words.
+fn ends(mut command: Command, status: i32, words: &str) -> Result<()> {
+    let output = command.output()?;
+    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.code() == Some(status) && said.contains(words), "{command:?}, {}: {said}", output.status);
+    Ok(())
+}
+
+/// That node, restored and serving.
+fn restored(from: &Path, mut node: Node) -> Result<Node> {
+    ends(restore(from, &node.data)?, 0, "new cluster")?;
+    node.start(None)?;
+    node.wait_ready()?;
+    Ok(node)
+}
+
+/// The one value that a query answers, as text.
+async fn value(client: &Client, query: &str) -> Result<String> {
+    Ok(client.query_one(&format!("SELECT ({query})::text"), &[]).await?.try_get(0)?)
+}
