@@ -35,6 +35,12 @@ fn is_full(text: &str) -> bool {
     text.contains("No space left on device") || text.contains("Disk quota exceeded")
 }
 
+/// Whether RocksDB gets over an error. Out of space, it keeps its memtables, looks every five seconds for room for one, and
+/// writes them to new files. It also puts a flush off while it is behind. After any other error it writes no more.
+pub(crate) fn passes(error: &StoreError) -> bool {
+    matches!(error, StoreError::Io { text, .. } if text.contains("No space left on device") || text.contains("Try again"))
+}
+
 /// Damage that we found ourselves.
 pub(crate) fn corrupt(what: impl Into<String>) -> StoreError {
     StoreError::Corrupt { what: what.into() }

@@ -176,6 +176,10 @@ impl RocksLog {
 }
 
 impl LogStore for RocksLog {
+    fn recovers_from(&self, _: &StoreError) -> bool {
+        false
+    }
+
     fn load(&mut self) -> Result<Vec<LogImage>, StoreError> {
         match self.opened.take() {
             Some(images) => Ok(images),

@@ -10,7 +10,7 @@
 //! was made of, and one that was made otherwise is searched without it.
 
 use crate::edition::Edition;
-use crate::error::store_error;
+use crate::error::{passes, store_error};
 use crate::filter::Horizon;
 use crate::view::RocksView;
 use rockpool_engine::kv::{KIND_BYTES, Rebuild, StateStore, StoreError, View, WriteBatch, WriteOp, stem};
@@ -201,6 +201,10 @@ impl StateStore for RocksState {
     fn flush(&self) -> Result<(), StoreError> {
         self.may_wait()?;
         flush(&self.edition())
+    }
+
+    fn recovers_from(&self, error: &StoreError) -> bool {
+        passes(error)
     }
 
     fn get_durable(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {

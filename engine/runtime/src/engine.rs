@@ -150,7 +150,8 @@ impl Engine {
         }
         match self.request(|request| Input::Begin { request, group }).await? {
             Reply::Begun { read_timestamp } => self.transaction_at(read_timestamp),
-            other => Err(unexpected(other)),
+            // A replica that can't write falls behind, and then can't serve reads either.
+            other => Err(self.outage().unwrap_or_else(|| unexpected(other))),
         }
     }
 
@@ -185,6 +186,9 @@ impl Engine {
         if transaction.is_read_only() {
             return Ok(None);
         }
+        if let Some(cause) = self.outage() {
+            return Err(cause);
+        }
         let txn = self.new_txn();
         let commit = transaction.into_commit(txn);
         let (group, read_timestamp) = (commit.group, commit.read_timestamp);
@@ -213,7 +217,8 @@ impl Engine {
     }
 
     fn unknown_outcome(&self) -> EngineError {
-        let why = self.shared.failure.text().unwrap_or_else(|| "nobody who knows answered in time".into());
+        let why = self.shared.failure.text().or_else(|| Some(self.outage()?.to_string().into()));
+        let why = why.unwrap_or_else(|| "nobody who knows answered in time".into());
         EngineError::Unknown(why)
     }
 
@@ -275,6 +280,11 @@ impl Engine {
         }
     }
 
+    /// Why this node's disk takes no writes just now, if so: an [`EngineError::Disk`].
+    pub fn outage(&self) -> Option<EngineError> {
+        self.shared.failure.outage.cause()
+    }
+
     /// The status as it changes; leaders, members and failures without delay.
     pub fn subscribe(&self) -> watch::Receiver<Arc<EngineStatus>> {
         self.shared.status.clone()
@@ -329,6 +339,7 @@ impl Engine {
         }
         shared.inbox.close();
         shared.stop.cancel();
+        shared.failure.outage.give_up();
         shared.transport.cancel();
         let threads = std::mem::take(&mut *shared.threads.lock());
         let store = shared.store.lock().take();
@@ -449,6 +460,7 @@ impl Drop for Shared {
     fn drop(&mut self) {
         self.inbox.close();
         self.stop.cancel();
+        self.failure.outage.give_up();
         self.transport.cancel();
         join(std::mem::take(self.threads.get_mut()));
     }

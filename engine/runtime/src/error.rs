@@ -41,6 +41,14 @@ pub enum EngineError {
     /// The transaction can't be begun or read here.
     #[error(transparent)]
     Transaction(TransactionError),
+    /// This node's disk takes no writes just now. Nothing happened; the engine goes on by itself when the cause is gone.
+    #[error("{why}")]
+    Disk {
+        /// Whether for want of space.
+        full: bool,
+        /// What is the matter, and what helps.
+        why: Arc<str>,
+    },
     /// The engine is being shut down.
     #[error("the node is shutting down")]
     ShuttingDown,
@@ -98,7 +106,7 @@ impl EngineError {
                 TransactionError::Store(_) => Class::Fatal,
                 _ => Class::Limit,
             },
-            EngineError::Address { .. } => Class::Limit,
+            EngineError::Disk { .. } | EngineError::Address { .. } => Class::Limit,
             EngineError::ShuttingDown
             | EngineError::Stopped(_)
             | EngineError::InUse(_)

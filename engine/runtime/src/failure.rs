@@ -2,6 +2,7 @@
 
 use crate::error::EngineError;
 use crate::inbox::Inbox;
+use crate::outage::Outage;
 use rockpool_engine::Fatal;
 use rockpool_engine::kv::StoreError;
 use std::path::PathBuf;
@@ -12,11 +13,13 @@ pub(crate) struct Failure {
     data_dir: PathBuf,
     inbox: Arc<Inbox>,
     text: OnceLock<Arc<str>>,
+    /// Trouble that may pass.
+    pub(crate) outage: Outage,
 }
 
 impl Failure {
     pub(crate) fn new(data_dir: PathBuf, inbox: Arc<Inbox>) -> Self {
-        Failure { data_dir, inbox, text: OnceLock::new() }
+        Failure { outage: Outage::new(data_dir.clone()), data_dir, inbox, text: OnceLock::new() }
     }
 
     /// A store failed.
@@ -50,6 +53,7 @@ impl Failure {
         // Whoever is second failed because of the first, or as well: one sentence is enough.
         let _ = self.text.set(text.into());
         self.inbox.close();
+        self.outage.give_up();
     }
 
     /// The sentence, once there is one.

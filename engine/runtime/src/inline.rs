@@ -53,6 +53,10 @@ impl SharedLog {
 }
 
 impl LogStore for SharedLog {
+    fn recovers_from(&self, error: &StoreError) -> bool {
+        self.0.lock().0.recovers_from(error)
+    }
+
     fn load(&mut self) -> Result<Vec<LogImage>, StoreError> {
         self.0.lock().0.load()
     }

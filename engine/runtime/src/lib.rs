@@ -38,6 +38,7 @@ mod inline;
 mod machine;
 mod open;
 mod options;
+mod outage;
 mod past;
 mod scrubber;
 mod status;

@@ -1,10 +1,11 @@
-//! The engine on a disk that fails: it stops, and says why.
+//! The engine on a disk that fails: it waits or stops, and says why.
 
 use crate::open::Stores;
 use crate::{Class, Engine, EngineError, EngineOptions, GroupId, NodeId};
 use rockpool_engine::kv::{Direction, LogStore, StateStore, StoreError, WriteBatch};
 use rockpool_stores::{Fault, MemoryLog, MemoryState};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -18,51 +19,73 @@ async fn open(
     Engine::open_on(options, |_, _| Ok(Stores { prompt: None, state: Arc::new(state), log: Box::new(log) })).await
 }
 
-async fn write_until_failure(engine: &Engine) -> EngineError {
-    let writing = async {
-        for number in 0u32.. {
-            let attempt = async {
-                let mut transaction = engine.begin().await?;
-                transaction.put(number.to_be_bytes().to_vec(), vec![0; 100]).map_err(EngineError::Transaction)?;
-                engine.commit(transaction).await
-            };
-            match attempt.await {
-                Err(error) if error.class() == Class::Fatal => return error,
-                // The one that was on its way.
-                Err(EngineError::Unknown(why)) => return EngineError::Stopped(why),
-                _ => {}
-            }
+async fn put(engine: &Engine, number: u32) -> Result<(), EngineError> {
+    let mut transaction = engine.begin_local(Default::default()).await?;
+    transaction.put(number.to_be_bytes().to_vec(), b"value".to_vec()).map_err(EngineError::Transaction)?;
+    engine.commit(transaction).await.map(drop)
+}
+
+/// Begins a write that the disk is going to refuse, and returns when it has.
+async fn run_into_outage(engine: &Engine, number: u32) -> tokio::task::JoinHandle<Result<(), EngineError>> {
+    let writer = engine.clone();
+    let writing = tokio::spawn(async move { put(&writer, number).await });
+    until_outage_is(engine, true).await;
+    writing
+}
+
+async fn until_outage_is(engine: &Engine, wanted: bool) {
+    let changed = async {
+        while engine.outage().is_some() != wanted {
+            tokio::time::sleep(Duration::from_millis(2)).await;
         }
-        unreachable!("numbers don't run out before the disk does")
     };
-    tokio::time::timeout(DEADLINE, writing).await.expect("the disk fails in the end")
+    tokio::time::timeout(DEADLINE, changed).await.expect("the disk's state is noticed");
 }
 
 #[tokio::test]
-async fn a_full_disk_stops_the_engine_with_a_sentence_that_helps() {
-    let full = StoreError::Io { text: "No space left on device".to_owned(), full: true };
-    // The disk fills up at each of the first writes of the log, then of the state.
-    for good_calls in [0, 1, 2, 3, 5, 8, 20] {
-        let folder = tempfile::tempdir().unwrap();
-        let log = Fault::new(MemoryLog::new(), good_calls, full.clone());
-        let engine = open(folder.path(), MemoryState::new(), log).await.unwrap();
-        let error = write_until_failure(&engine).await;
-        assert!(error.to_string().contains("disk is full"), "{error}");
-        assert_eq!(engine.begin().await.err(), Some(error), "from then on everybody hears the same");
-        assert!(engine.status().failure.as_ref().is_some_and(|text| text.contains("Make room")));
-        engine.shutdown().await;
-
-        let folder = tempfile::tempdir().unwrap();
-        let state = Fault::new(MemoryState::new(), good_calls, full.clone());
-        match open(folder.path(), state, MemoryLog::new()).await {
-            // The very first writes happen while it opens.
-            Err(error) => assert_eq!(error.class(), Class::Fatal),
-            Ok(engine) => {
-                let error = write_until_failure(&engine).await;
-                assert!(error.to_string().contains("disk is full"), "{error}");
-                engine.shutdown().await;
-            }
+async fn writes_stop_while_the_disk_refuses_and_go_on_by_themselves() {
+    for (full, words) in [(true, "the disk is full"), (false, "cable")] {
+        let (folder, error) = (tempfile::tempdir().unwrap(), StoreError::Io { text: "cable".to_owned(), full });
+        let state = Fault::new(MemoryState::new(), u64::MAX, error.clone());
+        let log = Fault::new(MemoryLog::new(), u64::MAX, error);
+        let disks = [(1, "the Raft log", log.good_calls()), (2, "the state", state.good_calls())];
+        let engine = open(folder.path(), state, log).await.unwrap();
+        put(&engine, 0).await.unwrap();
+        for (number, store, good_calls) in disks {
+            // Waits until everything so far is applied.
+            engine.begin().await.unwrap();
+            good_calls.store(0, Ordering::Relaxed);
+            let under_way = run_into_outage(&engine, number).await;
+            let error = put(&engine, 99).await.unwrap_err();
+            assert!(
+                matches!(&error, EngineError::Disk { full: said, why } if *said == full && why.contains(words) && why.contains(store)),
+                "{error}"
+            );
+            good_calls.store(u64::MAX, Ordering::Relaxed);
+            under_way.await.unwrap().unwrap();
+            until_outage_is(&engine, false).await;
         }
+        put(&engine, 3).await.unwrap();
+        let transaction = engine.begin().await.unwrap();
+        let held = [0u32, 1, 2, 3, 99].map(|number| transaction.get(&number.to_be_bytes()).unwrap().is_some());
+        assert_eq!(held, [true, true, true, true, false]);
+        engine.shutdown().await;
+    }
+}
+
+#[tokio::test]
+async fn a_start_that_fails_at_any_of_its_writes_says_why_and_the_next_one_works() {
+    let full = StoreError::Io { text: "No space left on device".to_owned(), full: true };
+    for (state_calls, log_calls) in [(0, 9), (1, 9), (2, 9), (9, 0), (3, 9), (4, 9)] {
+        let (folder, state, log) = (tempfile::tempdir().unwrap(), MemoryState::new(), MemoryLog::new());
+        let failing =
+            (Fault::new(state.clone(), state_calls, full.clone()), Fault::new(log.clone(), log_calls, full.clone()));
+        let error = open(folder.path(), failing.0, failing.1).await.err().expect("a start writes to both");
+        assert!(error.to_string().contains("disk is full"), "{error}");
+        state.crash(0);
+        let engine = open(folder.path(), state, log).await.unwrap();
+        put(&engine, 0).await.unwrap();
+        engine.shutdown().await;
     }
 }
 
@@ -70,23 +93,17 @@ async fn a_full_disk_stops_the_engine_with_a_sentence_that_helps() {
 async fn what_was_acknowledged_before_the_disk_failed_is_there_after_a_restart() {
     let folder = tempfile::tempdir().unwrap();
     let (state, log) = (MemoryState::new(), MemoryLog::new());
-    let failing = Fault::new(log.clone(), 30, StoreError::Io { text: "gone".to_owned(), full: false });
+    let failing = Fault::new(log.clone(), u64::MAX, StoreError::Io { text: "gone".to_owned(), full: false });
+    let good_calls = failing.good_calls();
     let engine = open(folder.path(), state.clone(), failing).await.unwrap();
-    let mut acknowledged = Vec::new();
-    for number in 0u32.. {
-        let attempt = async {
-            let mut transaction = engine.begin().await?;
-            transaction.put(number.to_be_bytes().to_vec(), b"value".to_vec()).map_err(EngineError::Transaction)?;
-            engine.commit(transaction).await
-        };
-        match attempt.await {
-            Ok(_) => acknowledged.push(number),
-            Err(error) if matches!(error.class(), Class::Fatal | Class::Unknown) => break,
-            Err(_) => {}
-        }
+    let acknowledged = 0..20;
+    for number in acknowledged.clone() {
+        put(&engine, number).await.unwrap();
     }
-    engine.shutdown().await;
-    assert!(!acknowledged.is_empty());
+    good_calls.store(0, Ordering::Relaxed);
+    let under_way = run_into_outage(&engine, 20).await;
+    tokio::time::timeout(DEADLINE, engine.shutdown()).await.expect("a shutdown does not wait for the disk");
+    assert_eq!(under_way.await.unwrap().unwrap_err().class(), Class::Unknown);
     state.crash(0);
     log.crash(0).unwrap();
     let engine = open(folder.path(), state, log).await.unwrap();

@@ -7,10 +7,12 @@
 //! ```
 //!
 //! Their queues have no bound of their own: the machine hands out no more than its limits allow before the answers come.
+//! A write that the disk refuses is made again: see `outage`.
 
 use crate::clock;
 use crate::failure::Failure;
 use crate::inbox::Inbox;
+use crate::outage::PatientState;
 use crate::status::WriteStats;
 use rockpool_engine::kv::{LogBatch, LogStore, StateStore};
 use rockpool_engine::{ApplyTask, GroupId, Input};
@@ -50,7 +52,13 @@ pub(crate) fn persist(
             batches.extend(next.batches);
         }
         let begun = clock::now().time;
-        if let Err(error) = log.write(&batches) {
+        let written = failure.outage.outlast(
+            "the Raft log",
+            &mut log,
+            |log| log.write(&batches),
+            |log, error| log.recovers_from(error),
+        );
+        if let Err(error) = written {
             failure.store("the Raft log", &error);
             return;
         }
@@ -72,9 +80,10 @@ pub(crate) fn apply(
     inbox: Arc<Inbox>,
     failure: Arc<Failure>,
 ) {
+    let store = PatientState { store, outage: &failure.outage };
     while let Ok(work) = work.recv() {
         match work {
-            StateWork::Apply(task) => match task.run(&*store) {
+            StateWork::Apply(task) => match task.run(&store) {
                 Ok(done) => inbox.push_answer(Input::Applied(done)),
                 Err(error) => return failure.fatal(&error),
             },
@@ -88,6 +97,7 @@ pub(crate) fn apply(
 }
 
 pub(crate) fn flush(store: Arc<dyn StateStore>, work: Receiver<GroupId>, inbox: Arc<Inbox>, failure: Arc<Failure>) {
+    let store = PatientState { store, outage: &failure.outage };
     while let Ok(group) = work.recv() {
         if let Err(error) = store.flush() {
             return failure.store("the state", &error);

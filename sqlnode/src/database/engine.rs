@@ -74,6 +74,7 @@ fn not_begun(error: EngineError) -> DbError {
 fn database_error(error: EngineError) -> DbError {
     let text = error.to_string();
     match (error.class(), &error) {
+        (_, EngineError::Disk { full, .. }) => DbError::Disk { full: *full, why: text },
         (_, EngineError::ShuttingDown) => DbError::Stopping,
         (_, EngineError::Retry(RetryReason::TooOld)) => DbError::Conflict(text),
         (_, EngineError::Retry(RetryReason::Overloaded) | EngineError::Refused(Refusal::Overloaded)) => {
@@ -191,6 +192,9 @@ mod tests {
         assert_eq!(again(database_error(EngineError::Aborted)), expect("40001", true));
         assert_eq!(again(database_error(EngineError::Unknown("why".into()))), expect("40003", false));
         assert_eq!(again(database_error(EngineError::ShuttingDown)), expect("57P01", false));
+        let disk = |full| database_error(EngineError::Disk { full, why: "why".into() });
+        assert_eq!(again(disk(true)), expect("53100", false));
+        assert_eq!(again(disk(false)), expect("58000", false));
         let too_old = EngineError::Transaction(TransactionError::TooOld);
         assert_eq!(again(not_begun(too_old)), expect("40001", true));
         assert_eq!(again(not_begun(EngineError::Retry(RetryReason::Overloaded))), expect("53000", false));

@@ -16,6 +16,14 @@ pub enum DbError {
     /// Too much is waiting, here or at the leader; nothing was written. Come back when there is less to do.
     #[error("the cluster is overloaded: {0}")]
     Overloaded(String),
+    /// This node's disk takes no writes just now; nothing was written. Another node may serve.
+    #[error("{why}")]
+    Disk {
+        /// Whether for want of space.
+        full: bool,
+        /// What is the matter, and what helps.
+        why: String,
+    },
     /// This node is stopping; nothing was written. Another node may serve; here nothing will come of trying again.
     #[error("this node is stopping")]
     Stopping,
@@ -66,6 +74,8 @@ pub(crate) fn sql_error(error: DbError) -> SqlError {
         DbError::Conflict(_) => SqlState::SERIALIZATION_FAILURE,
         DbError::Unavailable(_) => SqlState::CANNOT_CONNECT_NOW,
         DbError::Overloaded(_) => SqlState::INSUFFICIENT_RESOURCES,
+        DbError::Disk { full: true, .. } => SqlState::DISK_FULL,
+        DbError::Disk { full: false, .. } => SqlState::SYSTEM_ERROR,
         DbError::Stopping => SqlState::ADMIN_SHUTDOWN,
         DbError::OutcomeUnknown(_) => SqlState::STATEMENT_COMPLETION_UNKNOWN,
         DbError::Limit(_) => SqlState::PROGRAM_LIMIT_EXCEEDED,

@@ -70,6 +70,10 @@ impl From<DbError> for Status {
                     "The cluster has too much to do just now. Nothing was changed; try again in a moment.",
                 )
             }
+            DbError::Disk { .. } => told(
+                RefusalKind::Unavailable,
+                "This node can't write to its disk. Nothing was changed; ask another one.",
+            ),
             DbError::Stopping => {
                 told(RefusalKind::Unavailable, "This node is stopping. Nothing was changed; ask another one.")
             }

@@ -87,6 +87,9 @@ impl Probe for NodeProbe {
         if self.stopping.is_cancelled() {
             return ReadyState::NotReady("the node is stopping".to_owned());
         }
+        if let Some(cause) = self.engine.outage() {
+            return ReadyState::NotReady(cause.to_string());
+        }
         if !self.ready.load(Ordering::SeqCst) {
             return ReadyState::NotReady(match &*self.stage.borrow() {
                 Stage::Waiting(why) => why.clone(),

@@ -6,18 +6,23 @@ use rockpool_engine::kv::{LogBatch, LogImage, LogStore, StateStore, StoreError, 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A store that works `good_calls` times and then reports `error` for ever.
+/// A store that works `good_calls` times and then reports `error` until it is given more.
 #[derive(Debug)]
 pub struct Fault<S> {
     inner: S,
-    good_calls: AtomicU64,
+    good_calls: Arc<AtomicU64>,
     error: StoreError,
 }
 
 impl<S> Fault<S> {
     /// Wraps a store.
     pub fn new(inner: S, good_calls: u64, error: StoreError) -> Self {
-        Self { inner, good_calls: AtomicU64::new(good_calls), error }
+        Self { inner, good_calls: Arc::new(AtomicU64::new(good_calls)), error }
+    }
+
+    /// How many more calls will work, for whoever wants to break the disk or mend it later.
+    pub fn good_calls(&self) -> Arc<AtomicU64> {
+        self.good_calls.clone()
     }
 
     fn call(&self) -> Result<(), StoreError> {

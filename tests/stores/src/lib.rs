@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`MemoryState`], [`MemoryLog`] | a crash on purpose loses what was not flushed or synced |
 //! | [`Mirror`] | two stores: every answer of one is compared with the other's |
-//! | [`Fault`] | works so many times, then fails for ever, as a full disk does |
+//! | [`Fault`] | works so many times, then fails until it is mended, as a full disk does |
 //! | [`MemoryStore`] | SQL without an engine: one transaction on a map |
 //!
 //! `memory.rs` is compiled into the engine's own unit tests as well, which can't import a crate that imports the engine.

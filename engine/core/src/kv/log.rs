@@ -158,4 +158,9 @@ pub trait LogStore: Send {
     /// Writes the batches in order, each of them whole, and returns when they would survive a crash. After
     /// [`StoreError::Io`] they may or may not, and the call may be made again with the same batches, and more behind them.
     fn write(&mut self, batches: &[LogBatch]) -> Result<(), StoreError>;
+
+    /// Whether a write that failed like this can succeed once the cause is gone, without the store being opened again.
+    fn recovers_from(&self, error: &StoreError) -> bool {
+        matches!(error, StoreError::Io { .. })
+    }
 }

@@ -45,7 +45,7 @@ pub enum Direction {
     Backward,
 }
 
-/// A store that cannot go on. All of these stop the replica: a store that answers wrongly is worse than one that stops.
+/// A store that cannot go on. Unless it recovers, the replica stops: a store that answers wrongly is worse than one that stops.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
     /// The operating system refused; `full` when for want of space.
@@ -75,6 +75,11 @@ pub trait StateStore: Send + Sync {
 
     /// Returns when everything written before the call would survive a crash.
     fn flush(&self) -> Result<(), StoreError>;
+
+    /// Whether a write or flush that failed like this can succeed once the cause is gone, without the store being opened again.
+    fn recovers_from(&self, error: &StoreError) -> bool {
+        matches!(error, StoreError::Io { .. })
+    }
 
     /// The value that `key` would have after a crash at this moment.
     fn get_durable(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;

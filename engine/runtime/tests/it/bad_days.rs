@@ -67,6 +67,37 @@ async fn a_damaged_log_is_refused_and_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_log_that_is_lost_rolled_back_or_another_nodes_is_refused() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = |name: &str| folder.path().join(name);
+    let open = |name| Engine::open(EngineOptions { bootstrap: true, ..EngineOptions::new(path(name), NodeId(1)) });
+    for (name, copy) in [("other", "foreign"), ("own", "first run"), ("own", "second run")] {
+        let engine = open(name).await.unwrap();
+        put(&engine, "key", "before the copy").await;
+        std::fs::create_dir(path(copy)).unwrap();
+        for file in std::fs::read_dir(path(name).join("log")).unwrap().map(Result::unwrap) {
+            std::fs::copy(file.path(), path(copy).join(file.file_name())).unwrap();
+        }
+        put(&engine, "key", "after it").await;
+        // Waits until that is applied.
+        engine.begin().await.unwrap();
+        engine.shutdown().await;
+    }
+    std::fs::create_dir(path("empty")).unwrap();
+    std::fs::rename(path("own/log"), path("right")).unwrap();
+    for (log, words) in
+        [("empty", "is gone"), ("foreign", "another node"), ("first run", "last start"), ("second run", "lacks entry")]
+    {
+        std::fs::rename(path(log), path("own/log")).unwrap();
+        let error = open("own").await.err().expect("it has forgotten what it acknowledged");
+        assert!(error.to_string().contains(words), "{log}: {error}");
+        std::fs::remove_dir_all(path("own/log")).unwrap();
+    }
+    std::fs::rename(path("right"), path("own/log")).unwrap();
+    open("own").await.expect("it was refused, not harmed").shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn addresses_that_make_no_sense_are_refused_and_named() {
     let cluster = Cluster::start(1).await;
     let peers = BTreeMap::from([(NodeId(2), "not an address".to_owned())]);

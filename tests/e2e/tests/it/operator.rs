@@ -2,6 +2,7 @@
 //! tell apart, and nothing that was acknowledged is lost.
 
 use anyhow::{Context, Result};
+use rockpool_e2e::node::http_get;
 use rockpool_e2e::process::within;
 use rockpool_e2e::{Cluster, Node, Process, SmallDisk, sql, wait_until};
 use std::net::TcpListener;
@@ -192,9 +193,19 @@ fn a_terminal_that_closes_stops_the_node_in_order_and_costs_nobody_a_panic() -> 
 }
 
 #[test]
-fn a_full_disk_ends_the_node_with_a_sentence_and_keeps_what_was_acknowledged() -> Result<()> {
+fn a_full_disk_under_the_log_stops_writes_until_there_is_room() -> Result<()> {
+    fill_the_disk(12 << 20, "the Raft log in")
+}
+
+/// The log still fits, and the first memtable does not.
+#[test]
+fn a_full_disk_under_the_state_stops_writes_until_there_is_room() -> Result<()> {
+    fill_the_disk(56 << 20, "the state in")
+}
+
+fn fill_the_disk(disk_bytes: u64, words: &str) -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let mut disk = SmallDisk::new(&folder.path().join("disk"), 48 << 20, 6 << 20)?;
+    let mut disk = SmallDisk::new(&folder.path().join("disk"), disk_bytes, 6 << 20)?;
     let mut node = Node::new(&disk.path.join("node"))?;
     node.log = folder.path().join("node.log");
     node.file_bytes_max = disk.file_bytes_max();
@@ -202,28 +213,51 @@ fn a_full_disk_ends_the_node_with_a_sentence_and_keeps_what_was_acknowledged() -
     node.wait_ready()?;
 
     let runtime = runtime()?;
-    let (acknowledged, said) = runtime.block_on(async {
-        let client = sql::connect(&node).await?;
-        client.batch_execute("CREATE TABLE heap (id int8 PRIMARY KEY, content bytea NOT NULL)").await?;
-        let mut content = vec![0; 256 << 10];
-        for id in 0..1024i64 {
-            blake3::Hasher::new().update(&id.to_le_bytes()).finalize_xof().fill(&mut content);
-            if let Err(error) = client.execute("INSERT INTO heap VALUES ($1, $2)", &[&id, &content]).await {
-                let text = error.as_db_error().map_or_else(|| error.to_string(), ToString::to_string);
-                return anyhow::Ok((id, text));
+    let (filler, other) = (runtime.block_on(sql::connect(&node))?, runtime.block_on(sql::connect(&node))?);
+    runtime.block_on(other.batch_execute(
+        "CREATE TABLE heap (id int8 PRIMARY KEY, content bytea); CREATE TABLE notes (id int8 PRIMARY KEY)",
+    ))?;
+    let enough = Arc::new(AtomicBool::new(false));
+    let filling = runtime.spawn({
+        let enough = enough.clone();
+        async move {
+            let (mut content, mut id) = (vec![0; 256 << 10], 0i64);
+            while id < 1024 && !enough.load(Ordering::SeqCst) {
+                blake3::Hasher::new().update(&id.to_le_bytes()).finalize_xof().fill(&mut content);
+                match filler.execute("INSERT INTO heap VALUES ($1, $2)", &[&id, &content]).await {
+                    Ok(_) => id += 1,
+                    // The log may be short of room for a moment while the state tries to write.
+                    Err(error) if error.code().is_some_and(|state| state.code() == "53100") => {}
+                    Err(_) => break,
+                }
             }
+            id
         }
-        anyhow::bail!("256 MiB went onto a small disk")
+    });
+    let is_mounted = node.file_bytes_max.is_none();
+    let said = wait_until("the node says that it can't write", Duration::from_secs(30), || {
+        let (status, text) = http_get(&node.http, "/ready").ok()?;
+        (status == 503 && (text.contains(words) || !is_mounted && text.contains(disk.full_text()))).then_some(text)
     })?;
-    assert!(acknowledged > 0);
-    let mut process = node.process.take().context("it was started")?;
-    let status = process.wait(Duration::from_secs(15))?;
-    let log = std::fs::read_to_string(&node.log)?;
-    assert!(log.contains(disk.full_text()), "{log}");
-    assert!(log.contains("nothing that was acknowledged is lost"), "{log}");
-    assert_eq!(status.code(), Some(1), "the client was told {said:?}\n{log}");
+    enough.store(true, Ordering::SeqCst);
+    assert!(said.contains(disk.full_text()) && said.contains("goes on by itself"), "{said}");
+    let note = || runtime.block_on(other.batch_execute("INSERT INTO notes VALUES (1)"));
+    let refusal = note().err().context("nothing is written meanwhile")?;
+    assert_eq!(
+        refusal.code().map(|state| state.code()),
+        Some(if is_mounted { "53100" } else { "58000" }),
+        "{refusal:?}"
+    );
 
     disk.make_room()?;
+    // A limit on the length of files stays with the process.
+    if is_mounted {
+        wait_until("writes go on", Duration::from_secs(10), || note().ok())?;
+    }
+    node.kill9()?;
+    let acknowledged = runtime.block_on(filling)?;
+    assert!(acknowledged > 0);
+    assert!(std::fs::read_to_string(&node.log)?.contains("writes have stopped"));
     node.file_bytes_max = None;
     node.start(None)?;
     node.wait_ready()?;

@@ -1,0 +1,142 @@
+//! Waiting for a disk that refuses writes.
+//!
+//! A worker whose write fails makes the same write again, with growing pauses, for as long as the store can get over the
+//! error. To the machine that is a slow disk: nothing is acknowledged or lost, and its limits bound what piles up. Meanwhile
+//! new commits are refused at the door, with the reason.
+
+use crate::error::EngineError;
+use parking_lot::{Condvar, Mutex};
+use rockpool_engine::GroupId;
+use rockpool_engine::kv::{Rebuild, StateStore, StoreError, View, WriteBatch};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// The pause before the second try. It doubles up to the longest.
+const PAUSE_MIN: Duration = Duration::from_millis(10);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Whether workers wait for the disk, and why.
+#[derive(Default)]
+pub(crate) struct Outage {
+    data_dir: PathBuf,
+    /// Workers that wait: all that a commit looks at on a good day.
+    waiting: AtomicUsize,
+    cause: Mutex<Option<EngineError>>,
+    given_up: Mutex<bool>,
+    wake: Condvar,
+}
+
+impl Outage {
+    pub(crate) fn new(data_dir: PathBuf) -> Self {
+        Outage { data_dir, ..Outage::default() }
+    }
+
+    /// Why nothing can be written just now, if so.
+    pub(crate) fn cause(&self) -> Option<EngineError> {
+        if self.waiting.load(Ordering::Acquire) == 0 { None } else { self.cause.lock().clone() }
+    }
+
+    /// The engine stops: nobody waits any longer.
+    pub(crate) fn give_up(&self) {
+        *self.given_up.lock() = true;
+        self.wake.notify_all();
+    }
+
+    /// Tries a write to `store` until it works, fails in a way that the store does not recover from, or the engine stops.
+    pub(crate) fn outlast<S>(
+        &self,
+        what: &str,
+        mut store: S,
+        write: impl Fn(&mut S) -> Result<(), StoreError>,
+        recovers_from: impl Fn(&S, &StoreError) -> bool,
+    ) -> Result<(), StoreError> {
+        let (mut result, mut pause, mut waits) = (write(&mut store), PAUSE_MIN, false);
+        while let Err(error @ StoreError::Io { text, full }) = &result
+            && recovers_from(&store, error)
+        {
+            let cause = self.describe(what, text, *full);
+            *self.cause.lock() = Some(cause.clone());
+            if !std::mem::replace(&mut waits, true) {
+                self.waiting.fetch_add(1, Ordering::Release);
+                tracing::error!(%cause, "writes have stopped");
+            }
+            if !self.pause(pause) {
+                break;
+            }
+            pause = (pause * 2).min(PAUSE_MAX);
+            result = write(&mut store);
+        }
+        if waits && self.waiting.fetch_sub(1, Ordering::Release) == 1 && result.is_ok() {
+            tracing::info!("the disk takes writes again");
+        }
+        result
+    }
+
+    /// Waits, and says whether to go on.
+    fn pause(&self, pause: Duration) -> bool {
+        let mut given_up = self.given_up.lock();
+        self.wake.wait_while_for(&mut given_up, |given_up| !*given_up, pause);
+        !*given_up
+    }
+
+    fn describe(&self, what: &str, text: &str, full: bool) -> EngineError {
+        let folder = self.data_dir.display();
+        let trouble = match full {
+            true => format!("the disk is full, {what} in {folder} can't be written. Make room"),
+            false => format!("{what} in {folder} can't be written: {text}. See to the disk"),
+        };
+        let why = format!("{trouble}, and the node goes on by itself; nothing that was acknowledged is lost");
+        EngineError::Disk { full, why: why.into() }
+    }
+}
+
+/// The state for a worker: writes and flushes outlast an outage. A task may write several times, so it is each write that is
+/// made again, never the task.
+pub(crate) struct PatientState<'a> {
+    pub(crate) store: Arc<dyn StateStore>,
+    pub(crate) outage: &'a Outage,
+}
+
+impl PatientState<'_> {
+    fn outlast(&self, write: impl Fn() -> Result<(), StoreError>) -> Result<(), StoreError> {
+        self.outage.outlast("the state", &self.store, |_| write(), |store, error| store.recovers_from(error))
+    }
+}
+
+// A method that fell back to the contract's default would pass the store by.
+#[deny(clippy::missing_trait_methods)]
+impl StateStore for PatientState<'_> {
+    fn recovers_from(&self, error: &StoreError) -> bool {
+        self.store.recovers_from(error)
+    }
+
+    fn view(&self) -> Result<Arc<dyn View>, StoreError> {
+        self.store.view()
+    }
+
+    fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
+        self.outlast(|| self.store.write(batch))
+    }
+
+    fn flush(&self) -> Result<(), StoreError> {
+        self.outlast(|| self.store.flush())
+    }
+
+    fn get_durable(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.store.get_durable(key)
+    }
+
+    fn collect(&self, group: GroupId) -> Result<(), StoreError> {
+        self.store.collect(group)
+    }
+
+    fn is_damaged(&self) -> bool {
+        self.store.is_damaged()
+    }
+
+    fn rebuild(&self, start: &[u8], end: &[u8]) -> Result<Box<dyn Rebuild>, StoreError> {
+        self.store.rebuild(start, end)
+    }
+}
