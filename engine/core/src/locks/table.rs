@@ -5,6 +5,7 @@
 //! A circle can only be closed by somebody who begins to wait, so it is looked for then, and that one is refused.
 
 use super::{HINTS_MAX, LISTED_MAX, OWNERS_MAX, SILENCE_TICKS, TABLE_BYTES_MAX};
+use crate::codec::checksum;
 use crate::request::{
     CommitRequest, IfLocked, ListedLock, LockDenial, LockGrant, LockRequest, LockStrength, LockTicket, LockWant,
     Timestamp, lock_bytes,
@@ -66,6 +67,10 @@ struct Step {
     denial: Option<LockDenial>,
 }
 
+fn hash(key: &[u8]) -> u16 {
+    checksum(&[key]) as u16
+}
+
 /// All locks of one term.
 #[derive(Default)]
 pub(crate) struct LockTable {
@@ -75,6 +80,8 @@ pub(crate) struct LockTable {
     woken: VecDeque<Owner>,
     /// Owners whose step has ended, and who are to be told.
     finished: VecDeque<Owner>,
+    /// By a hash of the key: the last commit of somebody who referred to the row.
+    referred: BTreeMap<u16, Timestamp>,
     bytes: usize,
     tickets: u64,
     ticks: u64,
@@ -120,6 +127,17 @@ impl LockTable {
         if let Some(account) = self.accounts.get_mut(&owner) {
             account.heard_at_tick = self.ticks;
         }
+    }
+
+    /// An owner's commit was proposed. Who removes a row that it referred to, from an older view, has missed the reference just
+    /// as if it had waited for it, and is told so.
+    pub(crate) fn committed(&mut self, owner: Owner, at: Timestamp) {
+        for (_, key) in self.accounts.get(&owner).into_iter().flat_map(|account| &account.held) {
+            if self.locks.get(key).is_some_and(|lock| lock.holders.contains(&(owner, LockStrength::KeyShare))) {
+                self.referred.insert(hash(key), at);
+            }
+        }
+        self.end(owner);
     }
 
     /// An owner is gone.
@@ -227,6 +245,8 @@ impl LockTable {
             if !skipped && lock.blockers(owner, want.strength).next().is_none() {
                 lock.queue.retain(|(waiter, _)| *waiter != owner);
                 lock.holders.push((owner, want.strength));
+                step.waited |=
+                    want.strength == LockStrength::Update && self.referred.get(&hash(&want.key)) > Some(&step.since);
                 held.push((step.number, want.key));
             } else if skipped || want.if_locked == IfLocked::Skip {
                 self.bytes -= lock_bytes(&want.key);

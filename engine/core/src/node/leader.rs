@@ -144,7 +144,9 @@ impl Group {
                 }
                 self.window.propose(timestamp, keys);
                 if let Some(ticket) = ticket {
-                    leader.locks.end(Owner { node: origin.node, boot: origin.boot, number: ticket.owner });
+                    leader
+                        .locks
+                        .committed(Owner { node: origin.node, boot: origin.boot, number: ticket.owner }, timestamp);
                 }
                 leader.proposed(txn, Some(timestamp), origin, Ask::Commit);
                 None

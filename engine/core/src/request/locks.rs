@@ -112,7 +112,7 @@ pub struct LockGrant {
     pub(crate) ticket: LockTicket,
     /// One of the keys may have been written since the transaction's read timestamp.
     pub(crate) changed: bool,
-    /// It stood in a queue.
+    /// It stood in a queue, or would have at its read timestamp behind somebody who referred to the row.
     pub(crate) waited: bool,
     /// Keys that were skipped, and others near them that would be.
     pub(crate) skipped: Vec<Vec<u8>>,

@@ -171,3 +171,16 @@ fn beyond_the_bounds_a_change_does_without_and_a_named_lock_is_refused() {
     assert_eq!(first_no(Need::Implied), Some(Ok(Locked::No)));
     assert_eq!(first_no(Need::Named(IfLocked::Wait)), Some(Err(LockDenial::Full)));
 }
+
+#[test]
+fn the_next_in_the_queue_hears_as_soon_as_the_holder_does() {
+    for (first, second) in [(1, 1), (2, 2), (2, 3), (2, 1)] {
+        let world = &mut three();
+        let (holder, mut next) = (Client::holding(world, first, 1), Client::begin(world, second, 2));
+        let waiting = next.ask(world, KEY);
+        world.advance(5);
+        assert!(holder.commits(world));
+        assert!(world.replies.contains_key(&waiting), "from n{first} to n{second}");
+        assert_eq!(next.hear(world, waiting), Ok(AfterLocking::Stale));
+    }
+}

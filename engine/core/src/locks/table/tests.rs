@@ -70,6 +70,18 @@ fn a_full_table_refuses_until_there_is_room() {
     assert_eq!(ask(table, 2, 255, Update), [(2, None)]);
 }
 
+#[test]
+fn who_removes_a_row_hears_of_a_reference_that_its_view_lacks() {
+    let table = &mut LockTable::default();
+    ask(table, 1, 0, KeyShare);
+    table.committed(owner(1), Timestamp(5));
+    for (step, since, missed) in [(1, 4, true), (2, 5, false)] {
+        let request = LockRequest { since: Timestamp(since), ..request(step, 0, &[(0, Update, IfLocked::Wait)]) };
+        table.step(owner(2), request, 0).unwrap();
+        assert_eq!(table.next_finished(Term(1), |_, _| false).unwrap().2.unwrap().waited, missed);
+    }
+}
+
 fn wants() -> impl Strategy<Value = Vec<(u8, LockStrength, IfLocked)>> {
     let strength = prop::sample::select(vec![Claim, KeyShare, Share, NoKeyUpdate, Update]);
     let if_locked = prop_oneof![6 => Just(IfLocked::Wait), 1 => Just(IfLocked::Skip), 1 => Just(IfLocked::Fail)];
