@@ -49,6 +49,9 @@ const MEMTABLES_MAX: i32 = 3;
 const TABLE_BYTES: u64 = 32 << 20;
 /// The block cache has two to the power of this many parts: few, so that a filter does not crowd out all else in its part.
 const CACHE_SHARD_BITS: i32 = 3;
+/// RocksDB writes a file with nothing below it once more as soon as no view is older than it, which here is at once. So long
+/// it waits with that: by then most such files have been compacted anyway.
+const REWRITE_DELAY_SECONDS: u32 = 3_600;
 /// Bytes of pairs that one call of `collect` sweeps.
 const SWEEP_BYTES: usize = 32 << 20;
 /// What was swept is compacted at once when more than one byte in so many is garbage.
@@ -87,9 +90,10 @@ impl RocksState {
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_format_version(5);
 
-        // An insert starts its search where the last one of its kind ended. The option has no setter.
+        // An insert starts its search where the last one of its kind ended. These two options have no setter.
         let hints = format!("memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.{KIND_BYTES}");
-        let mut db = common_options().get_options_from_string(hints).map_err(store_error)?;
+        let by_name = format!("{hints};bottommost_file_compaction_delay={REWRITE_DELAY_SECONDS}");
+        let mut db = common_options().get_options_from_string(by_name).map_err(store_error)?;
         db.set_allow_concurrent_memtable_write(false);
         db.set_prefix_extractor(SliceTransform::create("rockpool.stem.1", stem, None));
         db.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);

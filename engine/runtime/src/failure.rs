@@ -81,7 +81,8 @@ pub(crate) fn describe(data_dir: &std::path::Path, what: &str, error: &StoreErro
         ),
         StoreError::Corrupt { what: place } => format!(
             "{what} in {folder} is damaged: {place}. Remove this node from the cluster, then let it join again with an \
-             empty folder, so that it is repaired from the others"
+             empty folder, so that it is repaired from the others. If a table file (.sst) is named, first start it once \
+             more: it may repair itself"
         ),
     }
 }

@@ -116,3 +116,26 @@ fn a_rebuild_counts_only_when_finished_and_misses_no_write() {
     assert_eq!(keys(&open()).concat(), b"anoz");
     assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 2, "the last edition and its name");
 }
+
+#[test]
+fn damage_that_a_compaction_met_first_is_known_at_the_next_start_and_stops_no_write_then() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || RocksState::open(folder.path(), StateOptions::default()).unwrap();
+    let mut batch = WriteBatch::new();
+    (0..5_000u32).for_each(|row| batch.put(row.to_be_bytes().to_vec(), row.to_le_bytes().repeat(8)));
+    let add_file = |store: &RocksState| store.write(&batch).and_then(|()| store.flush());
+    add_file(&open()).unwrap();
+    let mut files = std::fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().path());
+    let table = files.find(|path| path.extension().is_some_and(|extension| extension == "sst")).unwrap();
+    let mut bytes = std::fs::read(&table).unwrap();
+    bytes[10_000] ^= 1;
+    std::fs::write(table, bytes).unwrap();
+
+    // Writes wait for a compaction when they are 36 files ahead of it.
+    let store = open();
+    assert!((0..50).any(|_| add_file(&store).is_err()));
+    drop(store);
+    let store = open();
+    assert!(store.is_damaged());
+    (0..50).for_each(|_| add_file(&store).unwrap());
+}

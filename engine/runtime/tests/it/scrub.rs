@@ -46,16 +46,23 @@ async fn tamper(cluster: &mut Cluster, node: NodeId, flipped: &str, dropped: &[&
     cluster.restart(node).await;
 }
 
-/// Flips a bit so many tenths into the largest table file.
-async fn rot(cluster: &mut Cluster, node: NodeId, tenths: usize) -> PathBuf {
+/// Flips a bit so many tenths into the table file. If it is `met`, a read comes upon it before the node starts.
+async fn rot(cluster: &mut Cluster, node: NodeId, tenths: usize, met: bool) -> PathBuf {
     cluster.node_mut(node).stop().await;
-    let files = std::fs::read_dir(cluster.folder(node).join("state")).unwrap().map(|file| file.unwrap().path());
+    let state = cluster.folder(node).join("state");
+    let open = || RocksState::open(&state, StateOptions::default()).unwrap();
+    // All in one file, so that no compaction is due, which would stop the node.
+    open().rebuild(&[], &[]).unwrap().finish().unwrap();
+    let files = std::fs::read_dir(state.join("edition-1")).unwrap().map(|file| file.unwrap().path());
     let tables = files.filter(|path| path.extension().is_some_and(|extension| extension == "sst"));
     let path = tables.max_by_key(|path| path.metadata().unwrap().len()).unwrap();
     let mut bytes = std::fs::read(&path).unwrap();
     let at = bytes.len() * tenths / 10;
     bytes[at] ^= 4;
     std::fs::write(&path, bytes).unwrap();
+    if met {
+        assert!(open().view().unwrap().scan_once(&[], &[0xff]).any(|pair| pair.is_err()));
+    }
     cluster.restart(node).await;
     path
 }
@@ -91,9 +98,10 @@ async fn a_read_that_meets_damage_has_damaged_and_missing_values_fetched_and_nam
 async fn table_files_with_a_flipped_bit_are_replaced_while_the_nodes_serve() {
     let mut cluster = filled().await;
     // In different blocks, so that each row is sound on two nodes.
-    let (file, _) = (rot(&mut cluster, VICTIM, 3).await, rot(&mut cluster, NodeId(2), 4).await);
+    let (file, _) = (rot(&mut cluster, VICTIM, 3, false).await, rot(&mut cluster, NodeId(2), 4, true).await);
     let engine = cluster.node(VICTIM).engine();
-    let (pass, mut written) = (engine.begin_scrub(), 0);
+    // Nobody asks for a scrub: one node remembers its damage, and the other notices its own when it answers.
+    let (pass, mut written) = (1, 0);
     while engine.scrub_status().ended.pass < pass && written < 2_000 {
         // Before all rows: where the copy has been already.
         put(engine, &format!("meanwhile {written}"), "value").await;
@@ -102,7 +110,6 @@ async fn table_files_with_a_flipped_bit_are_replaced_while_the_nodes_serve() {
     let report = ended(engine, pass).await;
     let name = file.file_name().unwrap().to_str().unwrap();
     assert!(report.failure.is_none() && says(&report, [name, "fetched from"]), "{report:?}");
-    // The other one noticed when it was asked.
     assert_eq!(ended(cluster.node(NodeId(2)).engine(), 1).await.failure, None);
     cluster.node_mut(VICTIM).kill().await;
     assert!(!file.exists());
