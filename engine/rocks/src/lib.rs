@@ -15,6 +15,7 @@ mod error;
 mod filter;
 mod log;
 mod migrate;
+mod newest;
 mod record;
 mod segments;
 mod state;

@@ -12,6 +12,7 @@
 use crate::edition::Edition;
 use crate::error::{passes, store_error};
 use crate::filter::Horizon;
+use crate::newest::{CachedView, Newest};
 use crate::view::RocksView;
 use rockpool_engine::kv::{KIND_BYTES, Rebuild, StateStore, StoreError, View, WriteBatch, WriteOp, stem};
 use rockpool_engine::{Garbage, GroupId, Sweep};
@@ -71,6 +72,9 @@ struct Shared {
     next: Mutex<Option<Arc<Edition>>>,
     options: Options,
     horizon: Horizon,
+    newest: Arc<Newest>,
+    /// One view serves all who come before the next write.
+    latest: Mutex<Option<Arc<CachedView<RocksView>>>>,
     /// Each with the rule that was in force at the last compaction that it caused.
     sweeps: Mutex<BTreeMap<GroupId, (Sweep, Option<Garbage>)>>,
 }
@@ -109,7 +113,15 @@ impl RocksState {
         let horizon = Horizon::default();
         db.set_compaction_filter_factory(horizon.clone());
         let edition = Mutex::new(Arc::new(Edition::in_use(folder, &db)?));
-        let shared = Shared { edition, next: Mutex::default(), options: db, horizon, sweeps: Mutex::default() };
+        let shared = Shared {
+            edition,
+            next: Mutex::default(),
+            options: db,
+            horizon,
+            newest: Newest::new(),
+            latest: Mutex::default(),
+            sweeps: Mutex::default(),
+        };
         Ok(Self::over(Arc::new(shared), true))
     }
 
@@ -188,7 +200,18 @@ fn flush(edition: &Edition) -> Result<(), StoreError> {
 
 impl StateStore for RocksState {
     fn view(&self) -> Result<Arc<dyn View>, StoreError> {
-        Ok(Arc::new(RocksView::new(self.shared.horizon.hold(), self.edition(), self.waits)))
+        let Shared { newest, horizon, latest, .. } = &*self.shared;
+        let holds = newest.written();
+        let take = || {
+            let view = RocksView::new(horizon.hold(), self.edition(), self.waits);
+            Arc::new(CachedView { newest: newest.clone(), holds, view })
+        };
+        if !self.waits {
+            return Ok(take());
+        }
+        let mut latest = lock(latest);
+        latest.take_if(|latest| latest.holds < holds);
+        Ok(latest.get_or_insert_with(take).clone())
     }
 
     fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
@@ -196,7 +219,7 @@ impl StateStore for RocksState {
             true => lock(&self.shared.next),
             false => self.shared.next.try_lock().ok().filter(|next| next.is_none()).ok_or_else(would_wait)?,
         };
-        self.write_to(&self.edition(), batch)?;
+        self.shared.newest.write(batch, || self.write_to(&self.edition(), batch))?;
         // A copy that missed a write is given up; its maker hears of it.
         next.take_if(|next| self.write_to(next, batch).is_err());
         Ok(())
@@ -234,6 +257,8 @@ impl StateStore for RocksState {
         }
         if let Some(rule) = Garbage::read(group, |key| self.get_durable(key))? {
             self.shared.horizon.publish(group, rule);
+            // It would hold the filter back.
+            lock(&self.shared.latest).take();
         }
         let Some(littered) = littered else { return Ok(()) };
         let in_force = self.shared.horizon.in_force().get(&group).copied();
@@ -291,7 +316,9 @@ impl Rebuild for NextEdition {
         flush(&self.edition)?;
         let replaced = self.edition.replace(&old);
         if self.edition.is_named() {
-            *lock(&self.store.shared.edition) = self.edition.clone();
+            let shared = &self.store.shared;
+            shared.newest.replace(|| *lock(&shared.edition) = self.edition.clone());
+            lock(&shared.latest).take();
         }
         replaced
     }
