@@ -369,7 +369,7 @@ impl Group {
     /// The apply thread has done a task.
     pub(super) fn applied(&mut self, context: &mut Context<'_>, done: Done) -> Result<(), Fatal> {
         match done {
-            Done::Entries { meta, effects } => {
+            Done::Entries { meta, mut effects } => {
                 let membership_changed = self.meta.as_ref().is_none_or(|before| before.membership != meta.membership);
                 if self.version() != meta.version {
                     context.notice(Notice::Version { group: self.id, version: meta.version });
@@ -379,9 +379,9 @@ impl Group {
                     self.unflushed_bytes += bytes;
                 }
                 self.meta = Some(meta);
-                for (_, effect) in &effects {
+                for (_, effect) in &mut effects {
                     if let Effect::Committed { txn, timestamp, keys } = effect {
-                        self.window.apply(*timestamp, keys.clone());
+                        self.window.apply(*timestamp, std::mem::take(keys));
                         self.window.name(*timestamp, *txn);
                     }
                 }

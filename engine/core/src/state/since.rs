@@ -47,7 +47,12 @@ impl WrittenSince {
 
     /// Whether this key was.
     pub(crate) fn key(&mut self, key: &[u8]) -> Result<Written, StoreError> {
-        self.range(&self.keys.data_from(key), &self.keys.data_after(key), true)
+        let Some(left) = self.steps_left.checked_sub(STEPS_PER_SEEK) else { return Ok(Written::TooMuch) };
+        self.steps_left = left;
+        // Newer versions sort first.
+        let newest = self.view.version_from(&self.keys.data(key, Timestamp::MAX))?;
+        let is_newer = newest.is_some_and(|(full, _)| full < self.keys.data(key, self.since));
+        Ok(if is_newer { Written::Key(key.to_vec()) } else { Written::Nothing })
     }
 
     /// A key of the span that was.
@@ -55,11 +60,7 @@ impl WrittenSince {
         if span.start >= span.end {
             return Ok(Written::Nothing);
         }
-        self.range(&self.keys.data_from(&span.start), &self.keys.data_from(&span.end), false)
-    }
-
-    /// Looks through versions; when they are of one key, its newest says it all.
-    fn range(&mut self, from: &[u8], to: &[u8], one_key: bool) -> Result<Written, StoreError> {
+        let (from, to) = (&self.keys.data_from(&span.start), &self.keys.data_from(&span.end));
         let Some(left) = self.steps_left.checked_sub(STEPS_PER_SEEK) else { return Ok(Written::TooMuch) };
         self.steps_left = left;
         for version in self.view.scan(from, to, Direction::Forward) {
@@ -67,9 +68,6 @@ impl WrittenSince {
             let (key, timestamp) = encoded_timestamp(self.keys, &full)?;
             if timestamp > self.since {
                 return Ok(Written::Key(key));
-            }
-            if one_key {
-                break;
             }
             let Some(left) = self.steps_left.checked_sub(1) else { return Ok(Written::TooMuch) };
             self.steps_left = left;

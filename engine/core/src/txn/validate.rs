@@ -37,10 +37,10 @@ pub(crate) fn validate(window: &Window, request: &CommitRequest) -> Verdict {
     let spans = &request.reads.spans;
     let conflict = touched(request)
         .find(|key| window.key_applied_since(key, since))
-        .map(Vec::as_slice)
+        .cloned()
         .or_else(|| spans.iter().find_map(|span| window.span_applied_since(span, since)));
     match conflict {
-        Some(key) => Verdict::Conflict(key.to_vec()),
+        Some(key) => Verdict::Conflict(key),
         None => against_proposals(window, request),
     }
 }

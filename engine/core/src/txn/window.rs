@@ -4,7 +4,9 @@
 //! not applied lies on top; when it is deposed that part is dropped, because the new leader decides what becomes of it.
 
 use crate::request::{Span, Timestamp, TxnId};
+use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Bound, RangeBounds};
 
 /// What remembering a key costs beside its bytes.
 const KEY_OVERHEAD_BYTES: usize = 64;
@@ -12,49 +14,81 @@ const KEY_OVERHEAD_BYTES: usize = 64;
 /// Keys that are handed out as written between two timestamps.
 const KEYS_TOLD_MAX: usize = 16_384;
 
+/// Commits that are looked through one by one; for a question about more, an index is made.
+const COMMITS_SCANNED_MAX: usize = if cfg!(test) { 1 } else { 128 };
+/// Classes of keys, by their checksum, of which the last write is noted.
+const STRIPES: usize = 4_096;
+
 /// Commits with the keys they wrote.
 #[derive(Debug, Default)]
 struct Layer {
-    /// The last commit of each key.
-    by_key: BTreeMap<Vec<u8>, Timestamp>,
-    /// The keys that each commit wrote, oldest commit first.
+    /// The keys that each commit wrote, in order; oldest commit first.
     commits: VecDeque<(Timestamp, Vec<Vec<u8>>)>,
+    /// Brought up to date when it is needed, which at a follower is never.
+    index: RefCell<Index>,
     bytes: usize,
+}
+
+#[derive(Debug, Default)]
+struct Index {
+    /// The last commit of each key, among the oldest so many.
+    by_key: BTreeMap<Vec<u8>, Timestamp>,
+    commits: usize,
+}
+
+fn size_bytes(keys: &[Vec<u8>]) -> usize {
+    keys.iter().map(|key| key.len() + KEY_OVERHEAD_BYTES).sum()
+}
+
+fn stripe(key: &[u8]) -> usize {
+    crc32fast::hash(key) as usize % STRIPES
 }
 
 impl Layer {
     fn push(&mut self, timestamp: Timestamp, keys: Vec<Vec<u8>>) {
-        for key in &keys {
-            self.bytes += key.len() + KEY_OVERHEAD_BYTES;
-            self.by_key.insert(key.clone(), timestamp);
-        }
+        debug_assert!(keys.is_sorted(), "they come out of a map");
+        self.bytes += size_bytes(&keys);
         self.commits.push_back((timestamp, keys));
     }
 
     fn pop(&mut self) -> Option<(Timestamp, Vec<Vec<u8>>)> {
         let (timestamp, keys) = self.commits.pop_front()?;
+        self.bytes -= size_bytes(&keys);
+        let index = self.index.get_mut();
+        index.commits = index.commits.saturating_sub(1);
         for key in &keys {
-            self.bytes -= key.len() + KEY_OVERHEAD_BYTES;
-            if self.by_key.get(key) == Some(&timestamp) {
-                self.by_key.remove(key);
+            if index.by_key.get(key) == Some(&timestamp) {
+                index.by_key.remove(key);
             }
         }
         Some((timestamp, keys))
     }
 
-    fn written_since(&self, key: &[u8], since: Timestamp) -> bool {
-        self.by_key.get(key).is_some_and(|&at| at > since)
+    /// The lowest key from `start` up to `end` that was written after `since`.
+    fn first_written(&self, start: &[u8], end: Bound<&[u8]>, since: Timestamp) -> Option<Vec<u8>> {
+        let range = (Bound::Included(start), end);
+        let later = self.commits.range(self.commits.partition_point(|(at, _)| *at <= since)..);
+        if later.len() <= COMMITS_SCANNED_MAX {
+            let lowest = later.filter_map(|(_, keys)| keys.get(keys.partition_point(|key| **key < *start))).min();
+            return lowest.filter(|key| RangeBounds::<[u8]>::contains(&range, key.as_slice())).cloned();
+        }
+        let index = &mut *self.index.borrow_mut();
+        for (at, keys) in self.commits.range(index.commits..) {
+            index.by_key.extend(keys.iter().map(|key| (key.clone(), *at)));
+        }
+        index.commits = self.commits.len();
+        index.by_key.range::<[u8], _>(range).find(|(_, at)| **at > since).map(|(key, _)| key.clone())
     }
 
-    fn span_written_since(&self, span: &Span, since: Timestamp) -> Option<&[u8]> {
+    fn written_since(&self, key: &[u8], since: Timestamp) -> bool {
+        self.first_written(key, Bound::Included(key), since).is_some()
+    }
+
+    fn span_written_since(&self, span: &Span, since: Timestamp) -> Option<Vec<u8>> {
         if span.start >= span.end {
             return None;
         }
-        let mut range = self.by_key.range::<[u8], _>((
-            std::ops::Bound::Included(span.start.as_slice()),
-            std::ops::Bound::Excluded(span.end.as_slice()),
-        ));
-        range.find(|(_, at)| **at > since).map(|(key, _)| key.as_slice())
+        self.first_written(&span.start, Bound::Excluded(&span.end), since)
     }
 }
 
@@ -63,6 +97,8 @@ impl Layer {
 pub(crate) struct Window {
     applied: Layer,
     proposed: Layer,
+    /// No key of a stripe was written or proposed after this, which answers most questions.
+    stripes: Vec<Timestamp>,
     /// Whose the applied commits are, oldest first.
     txns: VecDeque<(Timestamp, TxnId)>,
     /// Every commit after this is remembered.
@@ -77,6 +113,7 @@ impl Window {
         Window {
             applied: Layer::default(),
             proposed: Layer::default(),
+            stripes: vec![Timestamp::ZERO; STRIPES],
             txns: VecDeque::new(),
             complete_since,
             commits_max,
@@ -89,8 +126,16 @@ impl Window {
         *self = Window::new(complete_since, self.commits_max, self.bytes_max);
     }
 
+    fn mark_stripes(&mut self, timestamp: Timestamp, keys: &[Vec<u8>]) {
+        for key in keys {
+            let last = &mut self.stripes[stripe(key)];
+            *last = timestamp.max(*last);
+        }
+    }
+
     /// The leader proposed a commit.
     pub(crate) fn propose(&mut self, timestamp: Timestamp, keys: Vec<Vec<u8>>) {
+        self.mark_stripes(timestamp, &keys);
         self.proposed.push(timestamp, keys);
     }
 
@@ -99,6 +144,7 @@ impl Window {
         while self.proposed.commits.front().is_some_and(|(at, _)| *at <= timestamp) {
             self.proposed.pop();
         }
+        self.mark_stripes(timestamp, &keys);
         self.applied.push(timestamp, keys);
         while self.applied.commits.len() > self.commits_max || self.applied.bytes > self.bytes_max {
             let Some((dropped, _)) = self.applied.pop() else { break };
@@ -139,21 +185,45 @@ impl Window {
 
     /// Whether an applied commit after `since` wrote the key.
     pub(crate) fn key_applied_since(&self, key: &[u8], since: Timestamp) -> bool {
-        self.applied.written_since(key, since)
+        self.stripes[stripe(key)] > since && self.applied.written_since(key, since)
     }
 
     /// Whether a proposed commit after `since` writes the key.
     pub(crate) fn key_proposed_since(&self, key: &[u8], since: Timestamp) -> bool {
-        self.proposed.written_since(key, since)
+        self.stripes[stripe(key)] > since && self.proposed.written_since(key, since)
     }
 
     /// A key of the span that an applied commit after `since` wrote.
-    pub(super) fn span_applied_since(&self, span: &Span, since: Timestamp) -> Option<&[u8]> {
+    pub(super) fn span_applied_since(&self, span: &Span, since: Timestamp) -> Option<Vec<u8>> {
         self.applied.span_written_since(span, since)
     }
 
     /// Whether a proposed commit after `since` writes a key of the span.
     pub(super) fn span_proposed_since(&self, span: &Span, since: Timestamp) -> bool {
         self.proposed.span_written_since(span, since).is_some()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn scan_and_index_answer_as_a_list_of_all_commits_does(
+            steps in prop::collection::vec((prop::collection::btree_set(0u8..12, 1..4), 0u64..6, 0u8..12, 0u8..13), 1..40),
+        ) {
+            let (mut window, mut all) = (Window::new(Timestamp::ZERO, 5, usize::MAX), Vec::new());
+            for (at, (keys, back, start, end)) in (1u64..).zip(steps) {
+                all.extend(keys.iter().map(|key| (at, *key)));
+                window.apply(Timestamp(at), keys.into_iter().map(|key| vec![key]).collect());
+                let since = Timestamp(at.saturating_sub(back));
+                let later = all.iter().filter(|(at, _)| *at > since.0).map(|(_, key)| *key);
+                prop_assert_eq!(window.key_applied_since(&[start], since), later.clone().any(|key| key == start));
+                let lowest = later.filter(|key| (start..end).contains(key)).min().map(|key| vec![key]);
+                prop_assert_eq!(window.span_applied_since(&Span { start: vec![start], end: vec![end] }, since), lowest);
+            }
+        }
     }
 }
