@@ -278,7 +278,7 @@ impl Settings {
         }
     }
 
-    fn changed(&self, name: &str) -> Option<&str> {
+    pub(crate) fn changed(&self, name: &str) -> Option<&str> {
         let maps = [&self.local, &self.session, &self.initial];
         maps.into_iter().find_map(|map| map.get(name)).map(String::as_str)
     }
@@ -288,9 +288,9 @@ impl Settings {
         self.changed(name).or_else(|| find(name).map(|known| known.default))
     }
 
-    /// Whether a setting is on.
+    /// Whether a setting that is off by default is on.
     pub(crate) fn is_on(&self, name: &str) -> bool {
-        self.get(name) == Some("on")
+        self.changed(name) == Some("on")
     }
 
     /// `SHOW name`.
@@ -345,7 +345,9 @@ impl Settings {
     }
 
     fn duration(&self, name: &str) -> Option<Duration> {
-        self.get(name).and_then(|text| duration(text).ok()).filter(|duration| !duration.is_zero())
+        // Asked at every statement; none of them has a limit by default.
+        let text = self.changed(name).filter(|text| *text != "0")?;
+        duration(text).ok().filter(|duration| !duration.is_zero())
     }
 }
 

@@ -72,3 +72,4 @@ pub use rockpool_types::{
     AdvisoryLocks, Class, Direction, ErrorFields, LockKey, LockMode, LockRow, LockScope, Pair, Result, Role, Savepoint,
     Scan, SqlError, SqlState, Store, StoreError, Type, Value,
 };
+pub use system::StoredRole;

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use rockpool_types::{CatalogLookup, Result, Role, SqlError, SqlState, Store, Type, Value};
+use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type, Value};
 use sqlparser::ast::{self, SetExpr, Statement as Ast};
 
 use crate::bind::{Binder, BoundQuery};
@@ -262,7 +262,7 @@ impl Prepared {
 
 /// A role as this transaction sees it, with the time when it was made; nothing if it is not there. The transaction depends on
 /// it: if somebody else changes the role meanwhile, it can't commit what it wrote.
-pub fn stored_role(name: &str, store: &dyn Store, caches: &Caches) -> Result<Option<(Role, Value)>> {
+pub fn stored_role(name: &str, store: &dyn Store, caches: &Caches) -> Result<Option<system::StoredRole>> {
     let catalog = caches.catalog(store)?;
     system::stored_role(name, store, &catalog)
 }

@@ -55,6 +55,8 @@ pub struct Config {
     pub sql_memory: Option<usize>,
     /// How long one SQL statement may run, unless its session says otherwise; zero: no limit.
     pub statement_timeout: Duration,
+    /// Whether reads may rely on leases.
+    pub leases: bool,
     /// How long an open transaction may wait for its client; zero: no limit.
     pub idle_in_transaction_timeout: Duration,
     /// How long a guest's account lasts.
@@ -98,6 +100,7 @@ impl Default for Config {
             pg_connections_max: 512,
             sql_memory: None,
             statement_timeout: Duration::ZERO,
+            leases: true,
             idle_in_transaction_timeout: Duration::from_secs(600),
             guest_stay: Duration::from_secs(rockpool_proto::limits::GUEST_STAY_SECONDS),
             passkey_origin: None,

@@ -174,6 +174,21 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "leases",
+        value_name: "on|off",
+        help: "Whether reads may rely on time instead of messages. Turn it off on a virtual machine whose clock stands \
+               still while it is paused or moved [default: on]",
+        secret: false,
+        set: |config, value| {
+            config.leases = match value {
+                "on" | "true" => true,
+                "off" | "false" => false,
+                _ => return Err("on or off is expected".to_owned()),
+            };
+            Ok(())
+        },
+    },
+    Setting {
         key: "statement_timeout",
         value_name: "DURATION",
         help: "How long a SQL statement may run, as 500ms, 30s or 5min; 0 for ever. Sessions may SET their own [default: 0]",

@@ -126,7 +126,7 @@ impl Node {
             identify::identify(&config, &folder, own).await?;
         let identity = record.identity;
 
-        let engine = open_engine(&folder, &record, &tls).await?;
+        let engine = open_engine(&folder, &record, &tls, config.leases).await?;
         folder.write_identity(&IdentityRecord { identity, store: StoreState::Opened })?;
         let table = MemberTable::open(folder.path(), identity, addresses.clone(), tls.clone(), joined)?;
         let table = Arc::new(table);
@@ -350,10 +350,16 @@ async fn listen_stun(config: &Config) -> Result<Option<(UdpSocket, String)>, Sta
     Ok(Some((socket, url)))
 }
 
-async fn open_engine(folder: &DataFolder, record: &IdentityRecord, tls: &NodeTls) -> Result<Engine, StartError> {
+async fn open_engine(
+    folder: &DataFolder,
+    record: &IdentityRecord,
+    tls: &NodeTls,
+    leases: bool,
+) -> Result<Engine, StartError> {
     let mut options = EngineOptions::new(folder.store_path(), record.identity.node_id);
     // Only the first node of a cluster, and only while there is no store, may make one out of nothing.
     options.bootstrap = record.identity.node_id == identify::FIRST_NODE && record.store == StoreState::Absent;
+    options.timing.leases = leases;
     options.transport.tls = Some(TlsOptions {
         authority_pem: tls.authority_pem(),
         certificate_pem: tls.chain_pem(),

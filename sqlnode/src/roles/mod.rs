@@ -200,7 +200,7 @@ fn is_superuser(tx: &mut Tx<'_>, name: &str) -> Result<Option<bool>, DbError> {
 
 /// Whether a role is there and a superuser, as a session's transaction sees it.
 pub(crate) fn is_superuser_in(store: &dyn Store, caches: &Caches, name: &str) -> Result<bool, SqlError> {
-    Ok(rockpool_sql::stored_role(name, store, caches)?.is_some_and(|(role, _)| role.superuser))
+    Ok(rockpool_sql::stored_role(name, store, caches)?.is_some_and(|stored| stored.role.superuser))
 }
 
 fn create(tx: &mut Tx<'_>, name: &str, statement: &RoleStatement, verifier: Option<&str>) -> Result<(), DbError> {

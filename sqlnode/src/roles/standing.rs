@@ -4,7 +4,7 @@
 //! on a dependency. So nothing that begins after `DROP ROLE` or `NOLOGIN` runs, on whichever node, and nothing that began
 //! before it is written. Sessions that are idle, or read in an old transaction, are ended by the look-out in `pg::sessions`.
 
-use rockpool_sql::{Caches, SqlError, Store, Value};
+use rockpool_sql::{Caches, SqlError, Store, StoredRole};
 
 use super::quota::Quota;
 use super::settings;
@@ -16,8 +16,7 @@ use crate::database::{Database, sql_error};
 pub(crate) struct Standing {
     pub(crate) name: String,
     pub(crate) superuser: bool,
-    /// When the role was made: one of the same name that was made later is another.
-    made: Value,
+    stored: StoredRole,
     /// Sessions that it may have at once at a node.
     pub(crate) connection_limit: Option<usize>,
     pub(crate) quota: Quota,
@@ -29,10 +28,11 @@ impl Standing {
     /// The role of that name, if it may log in.
     pub(crate) async fn of(database: &Database, name: &str) -> Result<Option<Standing>, SqlError> {
         let view = database.begin().await.map_err(sql_error)?;
-        let Some((role, made)) = rockpool_sql::stored_role(name, &view, database.caches())? else { return Ok(None) };
+        let Some(stored) = rockpool_sql::stored_role(name, &view, database.caches())? else { return Ok(None) };
+        let role = stored.role.clone();
         let settings = settings::pairs(&role.settings);
         Ok(role.login.then(|| Standing {
-            made,
+            stored,
             superuser: role.superuser,
             connection_limit: role.connection_limit.and_then(|limit| usize::try_from(limit).ok()),
             quota: Quota::of(&settings),
@@ -43,8 +43,11 @@ impl Standing {
 
     /// Refuses if this transaction sees that the role is gone, or may not log in any more.
     pub(crate) fn check(&self, store: &dyn Store, caches: &Caches) -> Result<(), SqlError> {
+        if self.stored.is_unchanged(store)? {
+            return Ok(());
+        }
         match rockpool_sql::stored_role(&self.name, store, caches)? {
-            Some((role, made)) if role.login && made == self.made => Ok(()),
+            Some(now) if now.role.login && now.made == self.stored.made => Ok(()),
             _ => Err(role_lost()),
         }
     }

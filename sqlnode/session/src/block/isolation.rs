@@ -61,7 +61,7 @@ impl Block {
     }
 
     pub(super) fn take_default_isolation(&mut self) {
-        self.put_isolation(self.settings.get(DEFAULT).is_some_and(is_read_committed));
+        self.put_isolation(self.settings.changed(DEFAULT).is_some_and(is_read_committed));
     }
 
     pub(super) fn put_isolation(&mut self, reads_committed: bool) {

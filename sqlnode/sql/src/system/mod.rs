@@ -29,6 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub(crate) use operators::{function_name, operator_class};
+pub use roles::StoredRole;
 pub(crate) use roles::{role_id, roles, stored_role};
 pub(crate) use signature::{function_oid, procedure_oid, procedure_signature};
 

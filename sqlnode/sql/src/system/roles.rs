@@ -31,16 +31,34 @@ fn role(name: &str, login: bool, superuser: bool) -> Role {
     Role { oid: role_id(name), name: name.to_string(), login, superuser, ..Role::default() }
 }
 
-/// A role as the transaction sees it, with the time when it was made; nothing if it is not there. The transaction depends on
+/// A role as it was found.
+#[derive(Clone, Debug)]
+pub struct StoredRole {
+    /// What it may do.
+    pub role: Role,
+    /// When it was made: one of the same name that was made later is another.
+    pub made: Value,
+    key: Vec<u8>,
+    bytes: Vec<u8>,
+}
+
+impl StoredRole {
+    /// Whether a transaction sees the very same, and depends on that from now on. Cheaper than looking the role up.
+    pub fn is_unchanged(&self, store: &dyn Store) -> Result<bool> {
+        Ok(store.get(&self.key)?.is_some_and(|bytes| bytes == self.bytes))
+    }
+}
+
+/// A role as the transaction sees it; nothing if it is not there. The transaction depends on
 /// it: whoever changes the role has it fail.
-pub(crate) fn stored_role(name: &str, store: &dyn Store, catalog: &Catalog) -> Result<Option<(Role, Value)>> {
+pub(crate) fn stored_role(name: &str, store: &dyn Store, catalog: &Catalog) -> Result<Option<StoredRole>> {
     let Some(Relation::Table(table)) = catalog.relation(TABLE.0, TABLE.1) else { return Ok(None) };
     let mut key = index_prefix(table.id, table.primary().id);
     encode_key(&Value::text(name), KeyOrder::ASCENDING, &mut key)?;
     let Some(bytes) = store.get(&key)? else { return Ok(None) };
     let row = decode_stored(table, &bytes)?;
     let made = table.column("created_at").map_or(Value::Null, |at| row[at].clone());
-    Ok(role_of(table, &row).map(|role| (role, made)))
+    Ok(role_of(table, &row).map(|role| StoredRole { role, made, key, bytes }))
 }
 
 /// The role of a row.
