@@ -108,6 +108,7 @@
 //! | `txn` | transactions, and `validate`, the commit check |
 //! | `locks` | row locks: a transaction's, a node's, the leader's |
 //! | `codec` | keys, values, log records, messages |
+//! | `rare` | counts of branches that are seldom taken |
 //! | `version` | which builds can run beside each other |
 
 pub mod kv;
@@ -125,6 +126,7 @@ mod locks;
 mod node;
 mod output;
 mod raft;
+mod rare;
 mod request;
 mod state;
 mod status;
@@ -137,6 +139,7 @@ pub use input::{Input, RequestId};
 pub use locks::{AfterLocking, LockMark, Locked, Need, RowLocks};
 pub use node::{Node, stored_version};
 pub use output::{Class, Notice, Output, Reply, RetryReason};
+pub use rare::take_rare_branches;
 pub use request::{CommitRequest, MembershipChange, ReadSet, Refusal, Span, Timestamp, TxnId};
 pub use request::{
     IfLocked, ListedLock, LockCall, LockDenial, LockGrant, LockOutcome, LockRequest, LockStrength, LockTicket, LockWant,

@@ -90,7 +90,7 @@ pub struct GroupStatus {
     pub voters: Vec<NodeId>,
     /// Nodes that still vote until the joint state is left; empty outside of it.
     pub voters_outgoing: Vec<NodeId>,
-    /// Nodes that only follow.
+    /// Nodes that only follow; also a removed voter, until its removal would outlast a crash of this node.
     pub learners: Vec<NodeId>,
     /// First index in the log.
     pub first_index: LogIndex,

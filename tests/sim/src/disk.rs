@@ -1,9 +1,9 @@
-//! A node's state store as the engine sees it: now and then a call fails, or a read comes back with a bit flipped.
+//! A node's stores as the engine sees them: now and then a call fails, or a read comes back with a bit flipped.
 //!
 //! The engine may stop then, and is started again. It may never go on with what it read, or without what it wrote.
 
-use rockpool_engine::kv::{Direction, Scan, StateStore, StoreError, View, WriteBatch};
-use rockpool_stores::MemoryState;
+use rockpool_engine::kv::{Direction, LogBatch, LogImage, LogStore, Scan, StateStore, StoreError, View, WriteBatch};
+use rockpool_stores::{MemoryLog, MemoryState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// What goes wrong, once.
@@ -115,5 +115,25 @@ impl View for Disk<Arc<dyn View>> {
             return pairs;
         }
         Box::new(pairs.map(|pair| pair.and_then(|(key, value)| Ok((key, self.read(value)?)))))
+    }
+}
+
+/// A log of which one entry is loaded with a bit flipped, after the store has checked it.
+pub(crate) struct RottenLog {
+    pub(crate) log: MemoryLog,
+    pub(crate) bit: Option<u64>,
+}
+
+impl LogStore for RottenLog {
+    fn load(&mut self) -> Result<Vec<LogImage>, StoreError> {
+        let mut logs = self.log.load()?;
+        if let Some((entry, bit)) = logs.first_mut().and_then(|log| log.entries.last_mut()).zip(self.bit) {
+            entry.data = flipped(&entry.data, bit).into();
+        }
+        Ok(logs)
+    }
+
+    fn write(&mut self, batches: &[LogBatch]) -> Result<(), StoreError> {
+        self.log.write(batches)
     }
 }

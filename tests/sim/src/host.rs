@@ -1,14 +1,14 @@
 //! One node: its machine, while it runs, and its disks, which outlive it.
 
 use crate::build::Build;
-use crate::disk::Disk;
+use crate::disk::{Disk, RottenLog};
 use crate::inbox::Inbox;
 use crate::mutant::Machine;
 use crate::plan::Plan;
 use crate::world::Happening;
 use rockpool_base::Stream;
 use rockpool_directory::reconciler::Reconciler;
-use rockpool_engine::{Fatal, Fingerprint, GroupId, GroupStatus, Node, NodeId, Now, Time, fingerprint};
+use rockpool_engine::{Config, Fatal, Fingerprint, GroupId, GroupStatus, Node, NodeId, Now, Time, fingerprint};
 use rockpool_stores::{MemoryLog, MemoryState};
 use std::collections::VecDeque;
 use std::fmt;
@@ -163,19 +163,33 @@ impl Host {
         self.disk.disarm();
     }
 
-    /// Starts it on its disks.
-    pub(crate) fn start(&mut self, plan: &Plan, time: Time) -> Result<(), Fatal> {
+    pub(crate) fn config(&self, plan: &Plan) -> Config {
+        let mut versions = self.build.versions();
+        if plan.runs_oldest_version {
+            versions.newest = versions.oldest;
+        }
+        Config { versions, ..plan.config(self.id) }
+    }
+
+    /// Neither store answers until then.
+    pub(crate) fn hang(&mut self, until: Time) {
+        let until = until.max(self.sync_ends.1);
+        self.sync_ends = (until, until);
+        self.apply_free = self.apply_free.max(until);
+    }
+
+    /// Starts it on its disks; `rotten` flips a bit in what it loads of its log.
+    pub(crate) fn start(&mut self, plan: &Plan, time: Time, rotten: bool) -> Result<(), Fatal> {
         self.life += 1;
-        self.harmed = false;
+        self.harmed = rotten;
         // Its thread may have been waking up when the last life ended, for a turn that never comes.
         self.inbox.clear();
         self.sync_ends = (time, time);
         self.apply_free = time;
         self.wake_at = None;
         let now = self.clock(time);
-        let mut config = plan.config(self.id);
-        config.versions = self.build.versions();
-        let node = Node::start(config, Arc::new(self.disk.clone()), &mut self.log, now)?;
+        let mut log = RottenLog { log: self.log.clone(), bit: rotten.then(|| self.draw.next_u64()) };
+        let node = Node::start(self.config(plan), Arc::new(self.disk.clone()), &mut log, now)?;
         self.machine = Some(Machine::new(node, plan.mutant));
         self.reconciler = Some(Reconciler::new(self.id));
         Ok(())

@@ -8,7 +8,7 @@ use crate::build::Build;
 use crate::disk::Defect;
 use crate::mutant::Mutant;
 pub(crate) use hardships::{Blow, LONG_PAUSE_US, Moment};
-use rockpool_base::Stream;
+use rockpool_base::{Stream, mix};
 use rockpool_engine::{Config, GroupId, NodeId, NodeLimits, Start, Timing};
 
 /// Faults strike only after the cluster had time to form.
@@ -68,6 +68,8 @@ pub(crate) enum Fault {
     Ambush { moment: Moment, blow: Blow, for_us: u64 },
     /// A follower campaigns against a leader that is well, among others that have just started.
     Mutiny { node: NodeId },
+    /// The leader's disk does not answer.
+    HungDisk { for_us: u64 },
     /// Reads every millisecond, and hardly a write.
     Lull { for_us: u64 },
     /// One of the next calls to a node's state store goes wrong.
@@ -101,6 +103,11 @@ pub struct Plan {
     pub(crate) upgrades: bool,
     pub(crate) groups: Vec<GroupId>,
     pub(crate) leases: bool,
+    /// The power fails whenever a removed node has stopped.
+    pub(crate) fails_after_removals: bool,
+    pub(crate) runs_oldest_version: bool,
+    /// Starts at which a bit of the log flips.
+    pub(crate) rotten_permille: u64,
     /// Messages of which a copy comes seconds later, in another term perhaps.
     pub(crate) echo_permille: u64,
     pub(crate) flip_permille: u64,
@@ -174,6 +181,9 @@ impl Plan {
             upgrades: false,
             groups: vec![Config::FIRST_GROUP],
             leases: true,
+            fails_after_removals: false,
+            runs_oldest_version: false,
+            rotten_permille: 0,
             echo_permille: 0,
             flip_permille: 0,
             queue_full_permille: 0,
@@ -198,7 +208,7 @@ impl Plan {
     /// A node's settings.
     pub(crate) fn config(&self, node: NodeId) -> Config {
         let start = if node == NodeId(1) { Start::Bootstrap } else { Start::Join };
-        let mut config = Config::new(node, start, self.seed);
+        let mut config = Config::new(node, start, mix(self.seed, node.0));
         config.limits = self.limits;
         config.groups.clone_from(&self.groups);
         config.timing = Timing { commit_deadline_us: 4_000_000, begin_deadline_us: 2_000_000, ..Timing::default() };

@@ -72,7 +72,9 @@ pub struct Outcome {
 
 impl Outcome {
     pub(crate) fn new(seed: u64, failure: Option<String>, trace: &Trace, transactions: usize) -> Outcome {
-        let (trace_hash, trace_lines, marks) = (trace.hash(), trace.lines(), trace.marks().clone());
+        let (trace_hash, trace_lines, mut marks) = (trace.hash(), trace.lines(), trace.marks().clone());
+        // A run stays on its thread.
+        marks.extend(rockpool_engine::take_rare_branches());
         Outcome { seed, failure, trace_hash, trace_lines, transactions, marks }
     }
 }
@@ -114,6 +116,7 @@ fn play(world: &mut World) -> Result<(), Failure> {
         ));
     }
     must_agree(world)?;
+    world.members().into_iter().try_for_each(|node| world.compare_state(node))?;
     if world.plan.upgrades && !world.upgraded() {
         return Err(format!("the cluster's version is not raised {LIVENESS_US} us after all nodes know the next one"));
     }

@@ -23,6 +23,7 @@ pub(crate) enum Says {
     HandOver = 14,
     Question = 15,
     ReadIndex = 16,
+    Canvass = 17,
 }
 
 /// A message of Raft's, as far as it is looked at.

@@ -6,6 +6,7 @@ mod faults;
 mod membership;
 mod readers;
 mod upgrade;
+mod wrong_stores;
 
 use crate::build::Build;
 use crate::client::{Client, PATIENCE_US, Phase};
@@ -41,6 +42,8 @@ const REST_US: u64 = 300_000;
 const LULL_WAKE_US: u64 = 100;
 /// How long a node stays down that a defect has stopped.
 const RESTART_US: u64 = 50_000;
+/// About half of all tasks count as short.
+const SHORT_TASK_BYTES_MAX: u64 = 400;
 
 /// Something that will happen. Those that carry a `life` are dropped when the node has been started anew since.
 pub(crate) enum Happening {
@@ -211,6 +214,8 @@ pub(crate) struct World {
     pub(crate) healed: bool,
     ambushes: Vec<(Moment, Blow, u64)>,
     lull_until: Time,
+    /// Until when nothing is written.
+    hushed_until: Time,
 }
 
 /// Why a run failed.
@@ -242,6 +247,7 @@ impl World {
             healed: false,
             ambushes: Vec::new(),
             lull_until: Time::default(),
+            hushed_until: Time::default(),
             plan,
         };
         for number in 1..=world.plan.nodes {
@@ -346,7 +352,9 @@ impl World {
                     return Ok(());
                 };
                 let group = task.group();
-                let done = task.run(&host.disk);
+                // Both ways in which the driver that ships runs a task.
+                let short = task.try_run(&host.disk, host.draw.below(SHORT_TASK_BYTES_MAX) as usize);
+                let done = short.map_or_else(|| task.run(&host.disk), Ok);
                 self.invariants.ledger(group).explains(node, &wire::meta(&host.state, group))?;
                 match done {
                     Ok(done) => {
@@ -604,7 +612,12 @@ impl World {
                 }
                 Some(Asker::Operator(_)) | None => {}
             },
-            Output::Notice(notice) => self.notice(&notice),
+            Output::Notice(notice) => {
+                self.notice(&notice);
+                if matches!(notice, Notice::SnapshotSending { .. } | Notice::SnapshotInstalled { .. }) {
+                    self.compare_state(node)?;
+                }
+            }
         }
         Ok(())
     }
@@ -616,6 +629,7 @@ impl World {
             Notice::SnapshotSent { complete: true, .. } => self.trace.mark(mark::SNAPSHOT_SENT),
             Notice::SnapshotSent { complete: false, .. } => self.trace.mark(mark::SNAPSHOT_GIVEN_UP),
             Notice::SnapshotInstalled { .. } => self.trace.mark(mark::SNAPSHOT_INSTALLED),
+            Notice::SnapshotResumed { .. } => self.trace.mark(mark::SNAPSHOT_RESUMED),
             Notice::BadMessage { .. } => self.trace.mark(mark::UNREADABLE),
             _ => {}
         }
@@ -626,7 +640,13 @@ impl World {
         if host.machine.is_some() || host.removed {
             return Ok(());
         }
-        match host.start(&self.plan, self.now) {
+        let rotten = !self.healed && host.life > 0 && host.draw.permille(self.plan.rotten_permille);
+        if rotten {
+            self.trace.mark(mark::LOG_FLIPPED);
+        }
+        self.offer_wrong_stores(node)?;
+        let Some(host) = self.hosts.get_mut(&node) else { return Ok(()) };
+        match host.start(&self.plan, self.now, rotten) {
             Ok(()) => {
                 self.invariants.started(host);
                 if host.life == 1 && host.rate_permille != 1000 {
@@ -678,7 +698,12 @@ impl World {
         if !applied.is_multiple_of(OBSERVED_INDEX_STEP) {
             return Ok(());
         }
-        match host.fingerprint(&self.plan) {
+        self.compare_state(node)
+    }
+
+    /// Holds a replica's state against any other that was seen at its index.
+    pub(crate) fn compare_state(&mut self, node: NodeId) -> Result<(), Failure> {
+        match self.hosts[&node].fingerprint(&self.plan) {
             Ok(Some(print)) => {
                 if self.invariants.observe_state(node, print)? {
                     self.trace.mark(mark::STATES_COMPARED);

@@ -10,6 +10,7 @@ use crate::codec::{Answer, Forwarded};
 use crate::config::Config;
 use crate::input::RequestId;
 use crate::output::{Reply, RetryReason};
+use crate::rare::Rare;
 use crate::request::Refusal;
 use rockpool_base::Time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +74,7 @@ impl Gateway {
     ) -> Option<Reply> {
         let limits = &config.limits;
         if self.waiting.len() >= limits.requests_max || self.bytes >= limits.requests_bytes_max {
+            Rare::GatewayBusy.reached();
             return Some(match wanted {
                 Forwarded::Commit(_) => Reply::Retry(RetryReason::Overloaded),
                 Forwarded::Resolve { .. } => Reply::Unknown,

@@ -501,7 +501,7 @@ impl Group {
             term: self.replica.term(),
             voters: membership.voters,
             voters_outgoing: membership.voters_outgoing,
-            learners: membership.learners,
+            learners: [&membership.learners, self.replica.leaving()].concat(),
             first_index: self.replica.first_index(),
             last_index: self.replica.last_index(),
             committed: self.replica.committed(),

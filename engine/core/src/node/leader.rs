@@ -14,6 +14,7 @@ use crate::input::RequestId;
 use crate::locks::Owner;
 use crate::output::{Class, Notice, Output, Reply};
 use crate::raft::{NotProposed, Replica};
+use crate::rare::Rare;
 use crate::request::{CommitRequest, MembershipChange, Refusal, Timestamp, TxnId};
 use crate::state::{ApplyTask, Effect, Found};
 use crate::status::Role;
@@ -122,6 +123,7 @@ impl Group {
             // Tasks are answered in order, so nothing was applied since.
             Some(Found::NothingUntil(last)) if last >= meta.last_commit => against_proposals(&self.window, &commit),
             Some(Found::NothingUntil(_) | Found::Unknown) => {
+                Rare::TooOldToValidate.reached();
                 return self.end_transaction(origin, commit.txn, commit.read_timestamp, Ask::CommitTooOld);
             }
             None => validate(&self.window, &commit),
@@ -159,6 +161,7 @@ impl Group {
                     .map_or(Answer::Conflict(key), Answer::Committed),
             ),
             Verdict::TooOld => {
+                Rare::ValidatedByVersions.reached();
                 let task = ApplyTask::lookup(self.id, leader.term(), lookup_for(&commit));
                 if !leader.look_up(origin, commit) {
                     return Some(origin.not_taken());

@@ -14,6 +14,7 @@ use super::sendings::Sendings;
 use crate::codec::{Answer, Forwarded, LockAnswer};
 use crate::config::NodeLimits;
 use crate::locks::{LockTable, Owner};
+use crate::rare::Rare;
 use crate::request::{CommitRequest, MembershipChange, Timestamp, TxnId};
 use crate::state::{Effect, Outcome};
 use rockpool_proto::{LogIndex, NodeId, Term};
@@ -132,6 +133,7 @@ impl LeaderState {
         let waiting = self.proposals.len() + queues.iter().map(|queue| queue.requests.len()).sum::<usize>();
         let bytes: usize = queues.iter().map(|queue| queue.bytes).sum();
         if waiting >= limits.requests_max || bytes >= limits.requests_bytes_max {
+            Rare::LeaderBusy.reached();
             return Admission::NotTaken;
         }
         if self.in_charge {

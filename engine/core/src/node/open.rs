@@ -24,6 +24,7 @@ use crate::config::{Config, Start};
 use crate::error::Fatal;
 use crate::kv::{HardState, LogBatch, LogImage, StateStore, WriteBatch};
 use crate::raft::{LogStart, Replica};
+use crate::rare::Rare;
 use crate::state::{clear_leftovers, put_meta};
 use rockpool_proto::{GroupId, LogIndex};
 use std::sync::Arc;
@@ -141,6 +142,7 @@ fn fit(
     let mut hard_state = log.hard_state;
     if hard_state.term < term {
         // The term came with a snapshot whose vote was never written: none was given in it.
+        Rare::TermOfSnapshot.reached();
         hard_state = HardState { term, vote: 0, ..hard_state };
     }
     let last = if fits { last } else { applied };

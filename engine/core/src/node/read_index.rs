@@ -14,6 +14,7 @@
 //! one still counts: on a long way all answers come late.
 
 use crate::input::RequestId;
+use crate::rare::Rare;
 use rockpool_base::Time;
 use rockpool_proto::{LogIndex, NodeId};
 use std::collections::VecDeque;
@@ -73,6 +74,7 @@ impl ReadIndexQueue {
             && let Some(oldest) = self.rounds.pop_front()
             && let Some(next) = self.rounds.front_mut()
         {
+            Rare::RoundsMerged.reached();
             next.begins.extend(oldest.begins);
         }
         self.rounds_started += 1;

@@ -8,6 +8,7 @@
 use super::Context;
 use super::group::Group;
 use crate::output::Notice;
+use crate::rare::Rare;
 use crate::status::{ElectionCause, Role};
 
 /// For how long the same thing has been waited for. In ticks, which a node that was paused has not counted.
@@ -51,6 +52,7 @@ impl Group {
             *node != self.node && self.member_versions.heard_within(context.now.time, patience_us, *node)
         });
         let Some(turn) = self.stall.attempts.checked_rem(others.len()) else { return };
+        Rare::DiskStalled.reached();
         self.stall.attempts += 1;
         context.notice(Notice::Election { group: self.id, cause: ElectionCause::DiskStalled(others[turn]) });
         self.replica.transfer_leadership(others[turn]);

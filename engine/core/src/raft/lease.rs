@@ -21,6 +21,7 @@
 //! All of it travels in places that the library's messages leave unused: behind a heartbeat's context, and in `reject_hint`.
 
 use crate::config::Timing;
+use crate::rare::Rare;
 use ::raft::prelude::{Message, MessageType};
 use ::raft::{Raft, StateRole, Storage};
 use rockpool_base::Time;
@@ -166,6 +167,7 @@ impl Leases {
                     grant.index = grant.index.max(message.index);
                 }
                 if message.index > self.commit_bound() && raft.prs().get(message.from).is_some() {
+                    Rare::AckHeld.reached();
                     let held = self.of_term.held_acks.entry(message.from).or_default();
                     if held.index < message.index {
                         *held = message;
@@ -242,6 +244,7 @@ impl Leases {
             MessageType::MsgTimeoutNow => {
                 self.of_term.renounced = true;
                 if !self.of_term.grants.is_empty() {
+                    Rare::HandOverHeld.reached();
                     self.of_term.held_handover = Some(message);
                     return None;
                 }

@@ -67,6 +67,21 @@ pub(super) fn read(from: NodeId, to: NodeId, bytes: &[u8]) -> Result<Message, St
     Ok(message)
 }
 
+/// Gives a question for the read index a name of the leader's own, in front of the asker's. The library takes any answer to
+/// a heartbeat that bears the name for a confirmation, of the question and of all before it: under the asker's name, late
+/// answers from the first time would confirm a copy of the question at a leader long deposed (etcd's issue 20418).
+pub(super) fn name_question(question: &mut Message, number: u64) {
+    question.mut_entries().insert(0, Entry { data: number.to_be_bytes().to_vec().into(), ..Entry::default() });
+}
+
+/// Takes that name off the answer.
+pub(super) fn without_name(mut message: Message) -> Message {
+    if message.get_msg_type() == MessageType::MsgReadIndexResp && message.get_entries().len() > 1 {
+        message.mut_entries().remove(0);
+    }
+    message
+}
+
 /// Cuts an append into several with at most `bytes_max` bytes, or one entry, each. The library keeps to that bound when it
 /// makes one, but not when it adds to one that has not gone yet: a follower that lacks much would get all of it at once.
 pub(super) fn cut_append(mut message: Message, bytes_max: u64) -> Vec<Message> {

@@ -29,6 +29,7 @@ use crate::config::Config;
 use crate::error::Fatal;
 use crate::kv::{HardState, LogBatch};
 use crate::output::Class;
+use crate::rare::Rare;
 use crate::state::{ApplyItem, ItemKind, SnapshotSource};
 use crate::status::{ElectionCause, FollowerStatus, Role};
 use ::raft::prelude::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, EntryType, MessageType};
@@ -120,6 +121,10 @@ pub(crate) struct Replica {
     durable_ready: u64,
     /// The last ready handed out, whether or not it needs the disk.
     last_ready: u64,
+    /// Questions for the read index that took a round of heartbeats.
+    questions: u64,
+    /// Voters that a change of members has dropped, and the ready that writes down that it is committed.
+    leaving: (Vec<NodeId>, u64),
     /// A snapshot is being installed; the library must not campaign meanwhile.
     installing: Option<LogIndex>,
     append_bytes_max: u64,
@@ -166,6 +171,8 @@ impl Replica {
             vote_ready: 0,
             durable_ready: 0,
             last_ready: 0,
+            questions: 0,
+            leaving: (Vec::new(), 0),
             installing: None,
             append_bytes_max: limits.append_bytes_max,
             log_bytes_max: limits.log_bytes_max,
@@ -195,6 +202,7 @@ impl Replica {
         if (raft.state == StateRole::Follower && raft.pass_election_timeout()) || self.campaign_was_refused(leads) {
             // Nothing was heard of the leader for so long, and still this node does not campaign (it has a change of
             // membership to apply first). Let it forget the leader, or it would refuse its vote to everybody.
+            Rare::LeaderForgotten.reached();
             self.raw.raft.leader_id = ::raft::INVALID_ID;
         }
         self.elections.after_tick(&self.raw.raft, before);
@@ -230,6 +238,8 @@ impl Replica {
                     self.raw.raft.msgs.push(answer);
                     return Ok(Ok(()));
                 }
+                self.questions += 1;
+                message::name_question(&mut message, self.questions);
             }
             MessageType::MsgSnapshot => return Ok(Err("a snapshot that did not come as a stream".to_owned())),
             MessageType::MsgTimeoutNow if self.may_not_campaign() => return Ok(Ok(())),
@@ -293,6 +303,7 @@ impl Replica {
             return Err(NotProposed::NotNow);
         }
         if self.log_is_full() {
+            Rare::LogFull.reached();
             return Err(NotProposed::Full);
         }
         let context = convert::entry_checksum(&data);
@@ -472,6 +483,7 @@ impl Replica {
         let appends = messages.iter().filter(|message| message.get_msg_type() == MessageType::MsgAppend);
         if let Some(entry) = appends.flat_map(|append| append.get_entries()).find(|entry| !convert::is_intact(entry)) {
             // Nobody would take it, and the group would stand still under this leader.
+            Rare::EntryChanged.reached();
             let what = format!("entry {}@{} has changed in memory", entry.index, entry.term);
             return Err(Fatal::Log { group: self.group, what });
         }
@@ -490,7 +502,7 @@ impl Replica {
         let term_is_durable = self.vote_ready <= self.durable_ready;
         let bytes_max = self.append_bytes_max;
         for message in messages.into_iter().flat_map(|message| message::cut_append(message, bytes_max)) {
-            let Some(message) = self.leases.send(&self.raw.raft, message) else { continue };
+            let Some(message) = self.leases.send(&self.raw.raft, message::without_name(message)) else { continue };
             self.notices.sent(&message);
             let kind = message.get_msg_type();
             let to = NodeId(message.to);
@@ -509,7 +521,7 @@ impl Replica {
                 MessageType::MsgAppendResponse | MessageType::MsgRequestVote | MessageType::MsgRequestVoteResponse
             );
             let speaks_as_leader = matches!(kind, MessageType::MsgAppend | MessageType::MsgHeartbeat);
-            if binds || (speaks_as_leader && !term_is_durable) {
+            if binds || (speaks_as_leader && !term_is_durable) || self.leaving().contains(&to) {
                 waiting.push(outgoing);
             } else {
                 now.push(outgoing);
@@ -531,6 +543,11 @@ impl Replica {
             EntryType::EntryConfChangeV2 => {
                 let mut change = ConfChangeV2::default();
                 change.merge_from_bytes(&entry.data).map_err(|_| damaged("not a change of membership"))?;
+                let Membership { voters, voters_outgoing: mut leaving, .. } = self.membership();
+                leaving.retain(|node| !voters.contains(node));
+                if !leaving.is_empty() {
+                    self.leaving = (leaving, self.last_ready);
+                }
                 match self.raw.apply_conf_change(&change) {
                     Ok(state) => ItemKind::Membership(convert::membership(&state)),
                     // It does not fit the membership that it came to: the same on every replica.
@@ -543,6 +560,7 @@ impl Replica {
             let member = self.raw.raft.prs().get(self.node.0).is_some();
             if self.role() == Role::Leader && !member {
                 // The library would go on leading and stumble over its missing progress.
+                Rare::LeaderRemoved.reached();
                 let term = self.raw.raft.term;
                 self.raw.raft.become_follower(term, ::raft::INVALID_ID);
             }
@@ -683,6 +701,12 @@ impl Replica {
     /// The membership in force, which is that of the last committed change.
     pub(crate) fn membership(&self) -> Membership {
         convert::membership(&self.raw.raft.prs().conf().to_conf_state())
+    }
+
+    /// Former voters that this node would count on again after a crash at this moment. They must not learn yet that they
+    /// may stop.
+    pub(crate) fn leaving(&self) -> &[NodeId] {
+        if self.durable_ready < self.leaving.1 { &self.leaving.0 } else { &[] }
     }
 
     /// What a leader knows of the others.

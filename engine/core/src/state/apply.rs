@@ -9,6 +9,7 @@ use super::outcome::{Outcome, stored_outcome, write_outcome};
 use crate::codec::{Command, CommitCommand, LogRecord, Membership, StateKeys, StateMeta, Version, seal};
 use crate::error::Fatal;
 use crate::kv::{View, WriteBatch};
+use crate::rare::Rare;
 use crate::request::{Timestamp, TxnId};
 use crate::version::{VERSION_2, VersionRange};
 use bytes::Bytes;
@@ -187,9 +188,11 @@ impl Applier<'_> {
         let CommitCommand { txn, timestamp, read_timestamp, writes } = commit;
         // A forward that was retried may stand in the log twice.
         if let Some(outcome) = self.outcome(&txn)? {
+            Rare::CommitAfterEnd.reached();
             return Ok(Effect::Ended { txn, outcome });
         }
         if read_timestamp < self.meta.safe_point {
+            Rare::CommitBehindSafePoint.reached();
             return Ok(Effect::TooOld { txn });
         }
         if timestamp <= self.meta.last_commit || timestamp <= read_timestamp {

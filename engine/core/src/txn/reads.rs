@@ -4,6 +4,7 @@
 //! That never misses a conflict, it only finds some that were none. Of those the worst would be with what has nothing to do
 //! with the transaction, so keys of different regions ([`REGION_BYTES`]) are joined only when nothing else helps.
 
+use crate::rare::Rare;
 use crate::request::{ReadSet, Span};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -115,6 +116,7 @@ impl Reads {
     }
 
     fn gather_keys(&mut self) {
+        Rare::ReadsGathered.reached();
         let keys: Vec<Vec<u8>> = std::mem::take(&mut self.keys).into_iter().collect();
         self.keys_bytes = 0;
         let regions = keys.chunk_by(|one, next| region(one) == region(next));

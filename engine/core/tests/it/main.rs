@@ -4,6 +4,7 @@ mod bounds;
 mod catching_up;
 mod chaos;
 mod common;
+mod found;
 mod leadership;
 mod leases;
 mod locks;

@@ -39,7 +39,7 @@ impl Ledger {
         LogIndex(self.standings.len() as u64 - 1)
     }
 
-    pub(super) fn at(&self, index: LogIndex) -> Option<Standing> {
+    pub(crate) fn at(&self, index: LogIndex) -> Option<Standing> {
         self.standings.get(index.0 as usize).copied()
     }
 

@@ -14,12 +14,15 @@ pub(crate) const LONG_PAUSE_US: u64 = 30_000_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
     Voted,
+    /// Asked whether it would get votes.
+    Canvassed,
     Campaigned,
     Elected,
     Appended,
     Acknowledged,
     SentHeartbeat,
     AskedToRead,
+    AnsweredRead,
     AnsweredCommit,
     HandedOver,
     CutLog,
@@ -35,6 +38,10 @@ pub(crate) enum Blow {
     Reboot,
     /// All nodes do.
     Blackout,
+    /// All others but the leader do, and hear nothing of that one for a while.
+    RebootOthers,
+    /// It is made the leader.
+    Crown,
     Isolate,
     Deafen,
     /// It stands still, wakes up cut off, is asked to read, and gets copies of old messages (etcd's issue 20418).
@@ -51,6 +58,7 @@ impl Plan {
         use {Blow::*, Moment::*};
         let draw = &mut Stream::new(self.seed, "aimed");
         self.leases = draw.permille(650);
+        self.fails_after_removals = draw.permille(500);
         self.echo_permille = one_of(draw, &[0, 10, 50]);
         self.flip_permille = one_of(draw, &[0, 0, 5]);
         self.queue_full_permille = one_of(draw, &[0, 0, 0, 20]);
@@ -61,8 +69,14 @@ impl Plan {
             let blow = one_of(draw, &[Reboot, Reboot, Reboot, Blackout, Isolate, Deafen, Sleep, Sleep]);
             Fault::Ambush { moment: one_of(draw, &moments), blow, for_us: draw.between(300_000, 2_000_000) }
         });
+        self.scatter(draw, 400, 3, |_, _| Fault::Ambush { moment: Installed, blow: Crown, for_us: 0 });
+        // Without leases every answer among five takes a round of heartbeats, whose copies may come back.
+        let permille = if self.leases { 100 } else { 700 };
+        self.scatter(draw, permille, 2, |_, _| Fault::Ambush { moment: AnsweredRead, blow: Sleep, for_us: 1_500_000 });
+        self.scatter(draw, 150, 1, |draw, _| Fault::HungDisk { for_us: draw.between(2_000_000, 4_000_000) });
+        self.rotten_permille = one_of(draw, &[0, 0, 200]);
         self.scatter(draw, 500, 12, |_, _| Fault::Transfer);
-        self.scatter(draw, 400, 3, |_, node| Fault::Mutiny { node });
+        self.scatter(draw, 350, 2, |_, node| Fault::Mutiny { node });
         self.scatter(draw, 600, 3, |draw, _| Fault::Lull { for_us: draw.between(200_000, 800_000) });
         self.scatter(draw, 400, 8, |draw, node| {
             use Defect::*;
@@ -85,6 +99,7 @@ impl Plan {
         self.hasty_permille = one_of(draw, &[0, 20, 100]);
         self.local_permille = one_of(draw, &[0, 300, 800]);
         self.tighten_limits(draw);
+        self.runs_oldest_version = !self.upgrades && draw.permille(200);
         let end = self.safety_phase_us;
         let removes = |fault: &Fault| matches!(fault, Fault::Remove { .. } | Fault::Shrink);
         if !self.upgrades && draw.permille(200) {

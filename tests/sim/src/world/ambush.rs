@@ -9,27 +9,36 @@ const REBOOT_US: u64 = 20_000;
 const DAZED_US: u64 = 400_000;
 /// The longest between two reads in a lull.
 const READS_APART_US: u64 = 1_500;
-/// How long a mutineer hears nothing of the leader: time for several elections.
-const MUTINY_US: u64 = 2_500_000;
+/// How long a mutineer hears nothing of the leader: longer than an election timeout.
+const MUTINY_US: u64 = 1_000_000;
+/// Time for what is under way to be done.
+const SETTLING_US: u64 = 200_000;
 
 fn moment_of(output: &Output) -> Option<Moment> {
     Some(match output {
         Output::Send { class: Class::Bulk, .. } => Moment::SentSnapshot,
-        Output::Send { bytes, .. } => match Said::read(bytes).filter(|(_, said)| !said.reject)?.1.kind() {
-            Says::Vote => Moment::Voted,
-            Says::Campaign => Moment::Campaigned,
-            Says::Append => Moment::Appended,
-            Says::Appended => Moment::Acknowledged,
-            Says::Heartbeat => Moment::SentHeartbeat,
-            Says::Question => Moment::AskedToRead,
-            Says::HandOver => Moment::HandedOver,
-            _ => return None,
-        },
+        Output::Send { bytes, .. } => return moment_of_message(&Said::read(bytes)?.1),
         Output::Reply { reply: Reply::Committed { .. }, .. } => Moment::AnsweredCommit,
         Output::Notice(Notice::Leader { role: Role::Leader, .. }) => Moment::Elected,
         Output::Notice(Notice::SnapshotInstalled { .. }) => Moment::Installed,
         Output::Notice(Notice::Membership { .. }) => Moment::ChangedMembers,
         Output::Persist { batches, .. } if batches.iter().any(|batch| batch.truncate_to.is_some()) => Moment::CutLog,
+        _ => return None,
+    })
+}
+
+fn moment_of_message(said: &Said) -> Option<Moment> {
+    Some(match said.kind() {
+        _ if said.reject => return None,
+        Says::Vote => Moment::Voted,
+        Says::Canvass => Moment::Canvassed,
+        Says::Campaign => Moment::Campaigned,
+        Says::Append => Moment::Appended,
+        Says::Appended => Moment::Acknowledged,
+        Says::Heartbeat => Moment::SentHeartbeat,
+        Says::Question => Moment::AskedToRead,
+        Says::ReadIndex if !said.question().is_empty() => Moment::AnsweredRead,
+        Says::HandOver => Moment::HandedOver,
         _ => return None,
     })
 }
@@ -50,7 +59,32 @@ impl World {
         self.trace.mark(mark::AMBUSHED);
         let down_us = self.operator.below(REBOOT_US);
         match blow {
-            Blow::Reboot => self.fault(Fault::Crash { node, down_us }),
+            Blow::Reboot => {
+                if self.operator.permille(400) {
+                    // A short life gives its requests the numbers that the next one will.
+                    let delay = self.operator.between(SETTLING_US / 2, SETTLING_US * 2);
+                    self.after(delay, Happening::Fault(Fault::Crash { node, down_us }));
+                }
+                self.fault(Fault::Crash { node, down_us })
+            }
+            Blow::RebootOthers => {
+                let Some(leader) = self.leader() else { return Ok(()) };
+                self.members().into_iter().filter(|other| ![leader, node].contains(other)).try_for_each(|other| {
+                    self.fault(Fault::Clog { from: leader, to: other, for_us })?;
+                    self.fault(Fault::Crash { node: other, down_us: 0 })
+                })
+            }
+            Blow::Crown => {
+                if let Some(leader) = self.leader() {
+                    let (group, to) = (self.plan.group(), Some(node));
+                    self.operate(leader, Some(mark::HANDED_OVER), |request| Input::TransferLeadership {
+                        request,
+                        group,
+                        to,
+                    });
+                }
+                Ok(())
+            }
             Blow::Blackout => {
                 let all: Vec<NodeId> = self.running().map(|host| host.id).collect();
                 all.into_iter().try_for_each(|node| self.fault(Fault::Crash { node, down_us }))
@@ -72,16 +106,14 @@ impl World {
         }
     }
 
-    /// A follower hears nothing of a leader that is well, and the others forget that leader again and again.
-    pub(super) fn mutiny(&mut self, node: NodeId) -> Result<(), Failure> {
-        let Some(leader) = self.leader().filter(|leader| *leader != node) else { return Ok(()) };
+    /// A follower hears nothing of a leader that is well, and the others start anew as it asks for their votes. Nothing is
+    /// written meanwhile, so its log is as good as theirs.
+    pub(super) fn mutiny(&mut self, node: NodeId) {
+        let Some(leader) = self.leader().filter(|leader| *leader != node) else { return };
         self.trace.mark(mark::MUTINY);
-        let at = self.operator.between(MUTINY_US / 5, MUTINY_US / 2);
-        for other in self.members().into_iter().filter(|other| ![leader, node].contains(other)) {
-            self.after(at, Happening::Fault(Fault::Crash { node: other, down_us: 1_000 }));
-            self.after(at, Happening::Fault(Fault::Clog { from: leader, to: other, for_us: DAZED_US }));
-        }
-        self.fault(Fault::Clog { from: leader, to: node, for_us: at + DAZED_US })
+        self.hushed_until = self.now.plus_us(SETTLING_US + MUTINY_US);
+        self.ambushes.push((Moment::Canvassed, Blow::RebootOthers, SETTLING_US));
+        self.after(SETTLING_US, Happening::Fault(Fault::Clog { from: leader, to: node, for_us: MUTINY_US }));
     }
 
     /// Much is read over a fast network and little is written, so followers get leases; half of the time one pays for it.

@@ -2,9 +2,12 @@
 
 use super::*;
 use crate::plan::Span;
+use rockpool_engine::LogIndex;
 
 /// Transactions beside which a block is opened that reads much later.
 const HELD_PERMILLE: u64 = 20;
+/// How far back a transaction without a begin may start.
+const BEHIND_ENTRIES_MAX: u64 = 60;
 /// Transactions that take long enough for a restart, a snapshot or an election to come between their reads and their commit.
 const DAWDLES_PERMILLE: u64 = 10;
 const DAWDLES_US_MAX: u64 = 2_000_000;
@@ -23,7 +26,7 @@ impl World {
         if self.clients[client].step != step {
             return Ok(());
         }
-        let Some(node) = self.running_node(client) else {
+        let Some(node) = self.running_node(client).filter(|_| self.now >= self.hushed_until) else {
             self.after(100_000, Happening::Client { client, step });
             return Ok(());
         };
@@ -52,7 +55,10 @@ impl World {
                     && status.initialized
                 {
                     it.step += 1;
-                    return self.client_works(client, node, work, now, status.last_commit);
+                    // Now and then as far behind as another replica might be.
+                    let behind = if it.local && it.draw.permille(150) { it.draw.below(BEHIND_ENTRIES_MAX) } else { 0 };
+                    let earlier = self.invariants.ledger(group).at(LogIndex(status.applied.0.saturating_sub(behind)));
+                    return self.client_works(client, node, work, now, earlier.unwrap_or_default().last_commit);
                 }
                 it.local = false;
                 it.phase = Phase::Beginning { request, node, work, invoked: now };

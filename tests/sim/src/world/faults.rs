@@ -13,7 +13,14 @@ impl World {
         let group = self.operator.pick(&self.plan.groups).copied().unwrap_or(self.plan.group());
         match fault {
             Fault::Ambush { moment, blow, for_us } => self.ambushes.push((moment, blow, for_us)),
-            Fault::Mutiny { node } => self.mutiny(node)?,
+            Fault::Mutiny { node } => self.mutiny(node),
+            Fault::Collect { .. } if self.now < self.hushed_until => {}
+            Fault::HungDisk { for_us } => {
+                if let Some(host) = self.leader().and_then(|leader| self.hosts.get_mut(&leader)) {
+                    host.hang(self.now.plus_us(for_us));
+                    self.trace.mark(mark::HUNG_DISK);
+                }
+            }
             Fault::Lull { for_us } => self.lull(for_us),
             Fault::Defect { node, defect } => {
                 if let Some(host) = self.hosts.get_mut(&node) {

@@ -95,6 +95,10 @@ impl World {
                 self.trace.line(self.now, node, format_args!("was removed and stops"));
                 self.hosts.entry(node).and_modify(|host| host.removed = true);
                 self.crash(node)?;
+                if self.plan.fails_after_removals {
+                    // Whatever the others have not made durable, they must do without it.
+                    self.strike(node, Blow::Blackout, 0)?;
+                }
             }
         }
         Ok(())

@@ -25,7 +25,9 @@ impl World {
         let Some(transaction) = self.transaction_in(group, node, read_timestamp)? else { return Ok(()) };
         let (life, generation) = (self.hosts[&node].life, wire::meta(&self.hosts[&node].state, group).generation);
         let reader = Box::new(Reader { client, transaction, read_timestamp, generation });
-        let delay = self.clients[client].draw.below(HELD_US_MAX);
+        // An open view keeps a store from dropping garbage, so most are short.
+        let draw = &mut self.clients[client].draw;
+        let delay = draw.below(HELD_US_MAX) >> draw.below(8);
         self.after(delay, Happening::LateRead { node, life, reader });
         Ok(())
     }

@@ -26,6 +26,7 @@ use crate::codec::{Held, NodeMessage, SnapshotAck, SnapshotChunk, StreamId};
 use crate::error::Fatal;
 use crate::output::{Class, Notice, Output};
 use crate::raft::OutgoingSnapshot;
+use crate::rare::Rare;
 use crate::state::{ApplyTask, ChunkPairs};
 use rockpool_proto::{LogIndex, NodeId};
 
@@ -47,6 +48,7 @@ impl Group {
         let (to, index) = (snapshot.to, snapshot.source.meta.applied_index);
         if self.leader.is_none() {
             // It was deposed since. A stream in its successor's term would stand in the way of that one's own.
+            Rare::SenderDeposed.reached();
             return self.replica.report_snapshot(to, false);
         }
         context.notice(Notice::SnapshotSending { group: self.id, to, index });

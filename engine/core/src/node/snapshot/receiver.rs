@@ -6,6 +6,7 @@
 //! ```
 
 use crate::codec::{Held, SnapshotAck, SnapshotChunk, StateMeta, StreamId};
+use crate::rare::Rare;
 use bytes::Bytes;
 use rockpool_base::Time;
 use rockpool_proto::{LogIndex, NodeId, Term};
@@ -118,6 +119,7 @@ impl SnapshotReceiver {
         }
         if (chunk.seq, current.next) == (1, 1) && !chunk.builds_on.through.is_empty() && chunk.builds_on != current.held
         {
+            Rare::OpeningTwice.reached();
             // The opening came twice, and the sender has the answer from before a crash, which took some of that away.
             return Ok(Received::refuse(stream));
         }
@@ -164,6 +166,7 @@ impl SnapshotReceiver {
     pub(in crate::node) fn settle(&mut self) -> bool {
         let refused = std::mem::take(&mut self.announced);
         if refused {
+            Rare::SnapshotNotTaken.reached();
             (self.current, self.has_part) = (None, false);
         }
         refused

@@ -75,6 +75,8 @@ pub(crate) struct World {
     last_request: u64,
     /// Every message arrives twice.
     pub duplicate: bool,
+    /// While it is there, what is delivered is noted: from whom, to whom.
+    pub tape: Option<Vec<(NodeId, NodeId, bytes::Bytes)>>,
     /// Messages of the bulk class that were handed out: snapshot chunks.
     pub bulk_messages: u64,
     pub bulk_bytes: usize,
@@ -102,6 +104,7 @@ impl World {
             notices: Vec::new(),
             last_request: 0,
             duplicate: false,
+            tape: None,
             spare_log: MemoryLog::new(),
             bulk_messages: 0,
             bulk_bytes: 0,
@@ -270,6 +273,9 @@ impl World {
             if !self.cut.contains(&(packet.from, packet.to))
                 && let Some(host) = self.hosts.get_mut(&packet.to)
             {
+                if let Some(tape) = &mut self.tape {
+                    tape.push((packet.from, packet.to, packet.bytes.clone()));
+                }
                 host.inbox.push_back(Input::Message { from: packet.from, bytes: packet.bytes });
             }
         }

@@ -1,0 +1,56 @@
+//! Bugs that the simulator's faults aim at, step by step: a seed repeats a run only on its own commit.
+
+use crate::common::{GROUP, Hold, World};
+use rockpool_engine::{Input, MembershipChange, NodeId, Reply};
+
+const N1: NodeId = NodeId(1);
+const N2: NodeId = NodeId(2);
+
+#[test]
+fn copies_of_old_messages_confirm_no_read_at_a_deposed_leader() {
+    let mut world = World::new();
+    world.tune = Box::new(|config| config.timing.leases = false);
+    world.cluster(5);
+    world.tape = Some(Vec::new());
+    world.begin(N2).unwrap();
+    let tape = world.tape.take().unwrap();
+
+    world.isolate(N1);
+    let asleep = world.host(N1).node.take();
+    world.until(5_000, |world| world.leader().is_some()).expect("another leads");
+    world.write(N2, 1, Some(1));
+    world.host(N1).node = asleep;
+
+    let request = world.ask(N1, |request| Input::Begin { request, group: GROUP });
+    for (from, _, bytes) in tape.into_iter().filter(|(_, to, _)| *to == N1) {
+        world.ask(N1, |_| Input::Message { from, bytes });
+    }
+    let reply = world.wait(request);
+    assert!(matches!(reply, Some(Reply::Retry(_))), "{reply:?}");
+}
+
+#[test]
+fn the_last_node_does_without_a_removed_one_as_soon_as_either_says_so() {
+    for disk_stops_after_ms in 0..30 {
+        let mut world = World::new();
+        world.cluster(2);
+        let change = MembershipChange::Remove(N2);
+        world.ask(N1, |request| Input::ChangeMembership { request, group: GROUP, change });
+        world.advance(disk_stops_after_ms);
+        world.host(N1).held.insert(Hold::Persist);
+        let is_gone = |world: &mut World| {
+            let mut statuses = [N1, N2].into_iter().filter_map(|node| world.status(node));
+            statuses.any(|it| ![it.voters, it.voters_outgoing, it.learners].concat().contains(&N2))
+        };
+        world.until(100, is_gone);
+        world.host(N1).held.clear();
+        if !is_gone(&mut world) {
+            world.until(1_000, is_gone).expect("it is removed");
+        }
+        world.crash(N2, 0, 0);
+        world.crash(N1, 0, 0);
+        world.restart(N1).unwrap();
+        let leads = world.until(5_000, |world| world.leader().is_some());
+        assert!(leads.is_some(), "n1 waits for n2's vote; its disk stopped after {disk_stops_after_ms} ms");
+    }
+}

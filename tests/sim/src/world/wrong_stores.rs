@@ -1,0 +1,49 @@
+//! A node is started on stores that are not what it left. It has to refuse; then it is given the right ones.
+//!
+//! A log that lost only what its state has not applied yet is no case for this: nothing on the node could tell.
+
+use super::*;
+use rockpool_engine::kv::{LogImage, LogStore};
+use rockpool_engine::{LogIndex, Node};
+use rockpool_stores::MemoryState;
+use std::sync::Arc;
+
+impl World {
+    pub(super) fn offer_wrong_stores(&mut self, node: NodeId) -> Result<(), Failure> {
+        let (host, group) = (&self.hosts[&node], self.plan.group());
+        let meta = wire::meta(&host.state, group);
+        let mut logs = host.log.clone().load().map_err(|error| error.to_string())?;
+        let Some(log) = logs.iter_mut().find(|log| log.group == group) else { return Ok(()) };
+        let applied = (meta.applied_index, meta.applied_term);
+        let Some(at) = log.entries.iter().position(|entry| (entry.index.0, entry.term.0) == applied) else {
+            return Ok(());
+        };
+        let mut state = host.state.clone();
+        let what = match self.operator.below(8) {
+            0 => {
+                *log = LogImage::new(group);
+                mark::LOG_LOST
+            }
+            1 => {
+                log.entries.truncate(at.saturating_sub(self.operator.below(3) as usize));
+                log.hard_state.commit = LogIndex(0);
+                mark::LOG_ROLLED_BACK
+            }
+            2 if log.identity.is_some() => {
+                let Some(other) = self.hosts.values().find(|other| other.id != node) else { return Ok(()) };
+                *log = other.log.durable(group, Clone::clone);
+                mark::LOG_FOREIGN
+            }
+            3 => {
+                state = MemoryState::new();
+                mark::STATE_LOST
+            }
+            _ => return Ok(()),
+        };
+        self.trace.mark(what);
+        match Node::open(host.config(&self.plan), Arc::new(state), logs, host.clock(self.now)) {
+            Ok(_) => Err(format!("wrong stores: {node} goes on, though {what}")),
+            Err(_) => Ok(()),
+        }
+    }
+}
