@@ -3,6 +3,7 @@
 use crate::disk::flipped;
 use crate::plan::Plan;
 use crate::trace::{Trace, mark};
+use crate::wire;
 use bytes::Bytes;
 use rockpool_base::Stream;
 use rockpool_engine::{Class, NodeId};
@@ -33,6 +34,8 @@ pub(crate) struct Network {
     /// For now, messages take less than a millisecond.
     pub(crate) near: bool,
     last: BTreeMap<NodeId, VecDeque<Letter>>,
+    /// By receiver, sender, kind and number.
+    numbered: BTreeMap<(NodeId, NodeId, &'static str, u64), Bytes>,
     /// Each partition alive by its number: the nodes on one side.
     partitions: Vec<(u64, BTreeSet<NodeId>)>,
     /// Each clog alive by its number: from whom to whom nothing gets; anybody, where nobody is named.
@@ -52,6 +55,7 @@ impl Network {
             queue_full_permille: plan.queue_full_permille,
             near: false,
             last: BTreeMap::new(),
+            numbered: BTreeMap::new(),
             partitions: Vec::new(),
             clogs: Vec::new(),
         }
@@ -119,6 +123,15 @@ impl Network {
         if self.draw.permille(self.echo_permille) {
             trace.mark(mark::ECHO);
             copies.push((self.draw.below(ECHO_US_MAX), bytes.clone()));
+        }
+        // Its namesake of an earlier life or stream comes just before it.
+        if self.echo_permille > 0
+            && let Some((kind, number)) = wire::numbered(&bytes)
+            && let Some(earlier) = self.numbered.insert((to, from, kind, number), bytes.clone())
+            && self.draw.permille(500)
+        {
+            trace.mark(mark::ECHO);
+            copies.push((0, earlier));
         }
         let last = self.last.entry(to).or_default();
         if last.len() == REMEMBERED {

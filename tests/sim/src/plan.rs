@@ -70,6 +70,8 @@ pub(crate) enum Fault {
     Mutiny { node: NodeId },
     /// The leader's disk does not answer.
     HungDisk { for_us: u64 },
+    /// A node is cut off until it needs a snapshot, and is made the leader when it has one.
+    Straggle { node: NodeId, for_us: u64 },
     /// Reads every millisecond, and hardly a write.
     Lull { for_us: u64 },
     /// One of the next calls to a node's state store goes wrong.

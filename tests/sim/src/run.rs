@@ -161,9 +161,9 @@ pub(crate) fn must_agree(world: &World) -> Result<(), Failure> {
     if agrees(world) {
         return Ok(());
     }
-    let standing = world.hosts.values().map(|host| match host.status(&world.plan) {
-        Some(status) => format!("{}: {status}", host.id),
-        None => format!("{}: down", host.id),
+    let standing = world.hosts.values().map(|host| {
+        let statuses: Vec<String> = host.statuses().iter().map(ToString::to_string).collect();
+        format!("{}: {}", host.id, if statuses.is_empty() { "down".to_owned() } else { statuses.join(", ") })
     });
     let standing = standing.collect::<Vec<_>>().join("; ");
     Err(format!("the nodes do not agree {LIVENESS_US} us after everything was healed: {standing}"))

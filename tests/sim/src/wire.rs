@@ -64,6 +64,16 @@ impl Said {
     }
 }
 
+/// The kind of a message and its number, for those that are counted anew in each life or stream.
+pub(crate) fn numbered(frame: &Bytes) -> Option<(&'static str, u64)> {
+    match NodeMessage::decode(frame.slice(CHECKSUM_BYTES..)).ok()?.body? {
+        Body::ForwardReply(reply) => Some(("reply", reply.id)),
+        Body::SnapshotChunk(chunk) => Some(("chunk", chunk.seq)),
+        Body::SnapshotAck(ack) => Some(("ack", ack.next)),
+        _ => None,
+    }
+}
+
 /// What a state says of itself; zeros while there is none.
 pub(crate) fn meta(state: &MemoryState, group: GroupId) -> StateMeta {
     read_meta(state.view().and_then(|view| view.get(&meta_key(group))).ok().flatten())

@@ -42,6 +42,8 @@ const REST_US: u64 = 300_000;
 const LULL_WAKE_US: u64 = 100;
 /// How long a node stays down that a defect has stopped.
 const RESTART_US: u64 = 50_000;
+/// Now and then a flush takes so long that a small log fills up.
+const SLOW_FLUSH_US: u64 = 1_000_000;
 /// About half of all tasks count as short.
 const SHORT_TASK_BYTES_MAX: u64 = 400;
 
@@ -214,6 +216,7 @@ pub(crate) struct World {
     pub(crate) healed: bool,
     ambushes: Vec<(Moment, Blow, u64)>,
     lull_until: Time,
+    elected_at: Time,
     /// Until when nothing is written.
     hushed_until: Time,
 }
@@ -247,6 +250,7 @@ impl World {
             healed: false,
             ambushes: Vec::new(),
             lull_until: Time::default(),
+            elected_at: Time::default(),
             hushed_until: Time::default(),
             plan,
         };
@@ -367,7 +371,8 @@ impl World {
             Happening::FlushBegin { group, node, life } => {
                 let Some(host) = self.hosts.get_mut(&node).filter(|host| host.life == life) else { return Ok(()) };
                 let pending = host.state.begin_flush();
-                let delay = host.draw.between(self.plan.sync_us.0, self.plan.sync_us.1 * 4);
+                let longest_us = if host.draw.permille(30) { SLOW_FLUSH_US } else { self.plan.sync_us.1 * 4 };
+                let delay = host.draw.between(self.plan.sync_us.0, longest_us);
                 self.after(delay, Happening::FlushEnd { group, node, life, pending });
                 Ok(())
             }
@@ -624,7 +629,10 @@ impl World {
 
     fn notice(&mut self, notice: &Notice) {
         match notice {
-            Notice::Leader { role: Role::Leader, .. } => self.trace.mark(mark::ELECTED),
+            Notice::Leader { role: Role::Leader, .. } => {
+                self.elected_at = self.now;
+                self.trace.mark(mark::ELECTED);
+            }
             Notice::Truncated { .. } => self.trace.mark(mark::LOG_CUT),
             Notice::SnapshotSent { complete: true, .. } => self.trace.mark(mark::SNAPSHOT_SENT),
             Notice::SnapshotSent { complete: false, .. } => self.trace.mark(mark::SNAPSHOT_GIVEN_UP),

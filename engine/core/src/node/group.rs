@@ -140,6 +140,7 @@ impl Group {
         self.tick_receiver(context);
         self.tick_handover(context);
         self.step_collection();
+        self.ask_for_flush(context);
         Ok(())
     }
 
@@ -456,7 +457,11 @@ impl Group {
         let applied = self.applied_index();
         let unflushed = applied.since(self.flushed);
         let full = unflushed > limits.log_flush_entries || self.unflushed_bytes > limits.log_flush_bytes;
-        if full && unflushed > 0 && self.flushing.is_none() {
+        // A log that is full takes no entry, so nothing more is applied that would lead to the flush after which it is cut.
+        let stuck = self.replica.log_bytes() >= limits.log_bytes_max
+            && self.replica.truncation_point(applied, limits.log_keep_bytes, limits.log_keep_entries)
+                >= self.replica.first_index();
+        if (stuck || (full && unflushed > 0)) && self.flushing.is_none() {
             self.flushing = Some(applied);
             self.unflushed_bytes = 0;
             context.outputs.push_back(Output::Flush { group: self.id });

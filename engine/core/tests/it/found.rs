@@ -54,3 +54,25 @@ fn the_last_node_does_without_a_removed_one_as_soon_as_either_says_so() {
         assert!(leads.is_some(), "n1 waits for n2's vote; its disk stopped after {disk_stops_after_ms} ms");
     }
 }
+
+#[test]
+fn a_node_that_starts_with_a_full_log_and_nothing_to_apply_cuts_it() {
+    let mut world = World::new();
+    world.tune = Box::new(|config| {
+        let limits = &mut config.limits;
+        (limits.log_keep_bytes, limits.log_flush_bytes, limits.log_bytes_max) = (2_000, 1_000, 8_000);
+    });
+    world.cluster(1);
+    world.host(N1).held.insert(Hold::Flush);
+    // Handed in together, so that all are applied before the flush holds up the tasks behind it.
+    for key in 0..20 {
+        world.submit_write(N1, key, Some(1_000));
+    }
+    world.advance(100);
+    assert!(world.status(N1).unwrap().log_bytes >= 8_000);
+    world.host(N1).held.clear();
+    world.crash(N1, usize::MAX, usize::MAX);
+    world.restart(N1).unwrap();
+    world.advance(1_000);
+    world.write(N1, 99, Some(1));
+}

@@ -126,6 +126,12 @@ impl Consensus {
             ensure!(own, "leaders commit: {node} is the first to commit {committed}@{of}: {now}");
             self.commits.insert(of, committed);
         }
+        // Who is no longer listed may stop for good, so a crash must not bring back the need for its vote.
+        let listed = |other| [&now.voters, &now.voters_outgoing, &now.learners].iter().any(|all| all.contains(other));
+        if now.role == Role::Leader && !before.voters_outgoing.iter().all(listed) {
+            let durable = hosts[&node].log.durable(group, |log| log.hard_state.commit) > before.committed;
+            ensure!(durable, "durable removals: {node} lets a voter go before its disk knows: {now}");
+        }
         // Behind a snapshot that is being installed, nothing is handed to the disk.
         if now.first_index == written.truncated_to.0.next() && now.last_index == written.last_index() {
             let same = holds(written, &self.ledger, committed);

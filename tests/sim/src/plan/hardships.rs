@@ -27,6 +27,8 @@ pub(crate) enum Moment {
     HandedOver,
     CutLog,
     SentSnapshot,
+    /// Has written some chunks of a snapshot.
+    ReceivedPart,
     Installed,
     ChangedMembers,
 }
@@ -69,7 +71,12 @@ impl Plan {
             let blow = one_of(draw, &[Reboot, Reboot, Reboot, Blackout, Isolate, Deafen, Sleep, Sleep]);
             Fault::Ambush { moment: one_of(draw, &moments), blow, for_us: draw.between(300_000, 2_000_000) }
         });
-        self.scatter(draw, 400, 3, |_, _| Fault::Ambush { moment: Installed, blow: Crown, for_us: 0 });
+        if draw.permille(400) {
+            let limits = &mut self.limits;
+            (limits.log_keep_entries, limits.log_flush_entries, limits.log_lag_bytes_max) = (2, 5, 0);
+            limits.snapshot_chunk_bytes = draw.between(200, 2_000) as usize;
+            self.scatter(draw, 1000, 5, |draw, node| Fault::Straggle { node, for_us: draw.between(300_000, 900_000) });
+        }
         // Without leases every answer among five takes a round of heartbeats, whose copies may come back.
         let permille = if self.leases { 100 } else { 700 };
         self.scatter(draw, permille, 2, |_, _| Fault::Ambush { moment: AnsweredRead, blow: Sleep, for_us: 1_500_000 });
@@ -131,7 +138,7 @@ impl Plan {
         }
         if draw.permille(250) {
             (limits.log_keep_bytes, limits.log_flush_bytes) = (500, 1_000);
-            limits.log_bytes_max = draw.between(4_000, 8_000) as usize;
+            limits.log_bytes_max = draw.between(3_000, 5_000) as usize;
             limits.uncommitted_bytes_max = draw.between(150, 600);
         }
         if draw.permille(400) {

@@ -17,6 +17,7 @@ const SETTLING_US: u64 = 200_000;
 fn moment_of(output: &Output) -> Option<Moment> {
     Some(match output {
         Output::Send { class: Class::Bulk, .. } => Moment::SentSnapshot,
+        Output::Send { bytes, .. } if wire::numbered(bytes) == Some(("ack", 3)) => Moment::ReceivedPart,
         Output::Send { bytes, .. } => return moment_of_message(&Said::read(bytes)?.1),
         Output::Reply { reply: Reply::Committed { .. }, .. } => Moment::AnsweredCommit,
         Output::Notice(Notice::Leader { role: Role::Leader, .. }) => Moment::Elected,
@@ -114,6 +115,19 @@ impl World {
         self.hushed_until = self.now.plus_us(SETTLING_US + MUTINY_US);
         self.ambushes.push((Moment::Canvassed, Blow::RebootOthers, SETTLING_US));
         self.after(SETTLING_US, Happening::Fault(Fault::Clog { from: leader, to: node, for_us: MUTINY_US }));
+    }
+
+    pub(super) fn straggle(&mut self, node: NodeId, for_us: u64) -> Result<(), Failure> {
+        self.ambushes.push((Moment::Installed, Blow::Crown, 0));
+        if self.operator.permille(400) {
+            self.ambushes.push((Moment::ReceivedPart, Blow::Reboot, 0));
+        }
+        if let Some(group) = self.clients.first().map(|client| self.plan.group_of(client.id))
+            && let Some(status) = self.hosts[&node].status_in(group).filter(|status| status.initialized)
+        {
+            self.hold_reader(0, node, status.last_commit, for_us * 2)?;
+        }
+        self.fault(Fault::Partition { side: vec![node], for_us })
     }
 
     /// Much is read over a fast network and little is written, so followers get leases; half of the time one pays for it.

@@ -6,6 +6,8 @@ use rockpool_engine::LogIndex;
 
 /// Transactions beside which a block is opened that reads much later.
 const HELD_PERMILLE: u64 = 20;
+/// For how long a leader counts as new.
+const NEW_LEADER_US: u64 = 200_000;
 /// How far back a transaction without a begin may start.
 const BEHIND_ENTRIES_MAX: u64 = 60;
 /// Transactions that take long enough for a restart, a snapshot or an election to come between their reads and their commit.
@@ -49,14 +51,20 @@ impl World {
                     None => Work::draw(&mut it.draw, keys, accounts, value),
                 };
                 it.last = Some(work.clone());
-                it.local = !first && it.draw.permille(self.plan.local_permille);
+                // A new leader has to know what was written before its time.
+                let tries_leader = now.since_us(self.elected_at) < NEW_LEADER_US && it.draw.permille(500);
+                it.local = !first && (tries_leader || it.draw.permille(self.plan.local_permille));
                 if (it.local || self.plan.mutant == Some(Mutant::StaleReads))
                     && let Some(status) = self.hosts.get(&node).and_then(|host| host.status_in(group))
                     && status.initialized
                 {
                     it.step += 1;
                     // Now and then as far behind as another replica might be.
-                    let behind = if it.local && it.draw.permille(150) { it.draw.below(BEHIND_ENTRIES_MAX) } else { 0 };
+                    let behind = if it.local && (tries_leader || it.draw.permille(100)) {
+                        it.draw.below(BEHIND_ENTRIES_MAX)
+                    } else {
+                        0
+                    };
                     let earlier = self.invariants.ledger(group).at(LogIndex(status.applied.0.saturating_sub(behind)));
                     return self.client_works(client, node, work, now, earlier.unwrap_or_default().last_commit);
                 }
@@ -172,7 +180,7 @@ impl World {
     ) -> Result<(), Failure> {
         let group = self.plan.group_of(self.clients[client].id);
         if self.clients[client].draw.permille(HELD_PERMILLE) {
-            self.hold_reader(client, node, read_timestamp)?;
+            self.hold_reader(client, node, read_timestamp, 0)?;
         }
         let view = self.hosts[&node].disk.view().map_err(|error| error.to_string())?;
         let ran = Transaction::new(view, group, read_timestamp).and_then(|mut it| Ok((work.run(&mut it)?, it)));

@@ -21,6 +21,7 @@ impl World {
                     self.trace.mark(mark::HUNG_DISK);
                 }
             }
+            Fault::Straggle { node, for_us } => self.straggle(node, for_us)?,
             Fault::Lull { for_us } => self.lull(for_us),
             Fault::Defect { node, defect } => {
                 if let Some(host) = self.hosts.get_mut(&node) {

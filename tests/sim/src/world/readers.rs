@@ -20,6 +20,7 @@ impl World {
         client: usize,
         node: NodeId,
         read_timestamp: Timestamp,
+        at_least_us: u64,
     ) -> Result<(), Failure> {
         let group = self.plan.group_of(self.clients[client].id);
         let Some(transaction) = self.transaction_in(group, node, read_timestamp)? else { return Ok(()) };
@@ -28,7 +29,7 @@ impl World {
         // An open view keeps a store from dropping garbage, so most are short.
         let draw = &mut self.clients[client].draw;
         let delay = draw.below(HELD_US_MAX) >> draw.below(8);
-        self.after(delay, Happening::LateRead { node, life, reader });
+        self.after(at_least_us + delay, Happening::LateRead { node, life, reader });
         Ok(())
     }
 
