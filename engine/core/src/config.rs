@@ -100,6 +100,8 @@ pub struct Timing {
     pub follower_lease_us: u64,
     /// After how long a silence followers are told the commit index by a message of its own. Zero: by an append, at once.
     pub commit_notice_us: u64,
+    /// Commits gather behind the batch that is under way as long as batches take less than this.
+    pub gather_us: u64,
     /// How long a begin waits for an answer before it gives up.
     pub begin_deadline_us: u64,
     /// After how long an unanswered read index is asked for again.
@@ -132,6 +134,7 @@ impl Default for Timing {
             leases: true,
             follower_lease_us: 10_000,
             commit_notice_us: 500,
+            gather_us: 15_000,
             begin_deadline_us: 5_000_000,
             read_index_retry_us: 100_000,
             commit_deadline_us: 10_000_000,

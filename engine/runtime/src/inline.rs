@@ -16,11 +16,11 @@ use std::sync::mpsc::Sender;
 /// Bytes of entries that are written, or applied, within a turn.
 const INLINE_BYTES_MAX: usize = 128 << 10;
 /// A disk that takes longer than this for so many writes in a row is slow: more is gained by going on meanwhile.
-const QUICK_US_MAX: u64 = 1_000;
+const QUICK_US_MAX: u64 = 1_500;
 const SLOW_WRITES_MAX: u32 = 16;
 /// A write that took this long would have held heartbeats up. The disk is not trusted for a while after one.
-const STALL_US_MIN: u64 = 50_000;
-const DISTRUST_US: u64 = 10_000_000;
+const STALL_US_MIN: u64 = 150_000;
+const DISTRUST_US: u64 = 3_000_000;
 
 /// How long writes have taken lately.
 #[derive(Default)]

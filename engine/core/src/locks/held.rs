@@ -96,6 +96,11 @@ impl RowLocks {
         Ok(Locked::Yes)
     }
 
+    /// Whether the cluster's version knows no locks, so that rows which were named are guarded as reads.
+    pub fn are_unavailable(&self) -> bool {
+        self.without == Some(LockDenial::NotYet)
+    }
+
     /// Whether the statement at hand wants what is not held.
     pub fn wants_more(&self) -> bool {
         self.taken.len() > self.held

@@ -126,6 +126,7 @@ impl Group {
                 Rare::TooOldToValidate.reached();
                 return self.end_transaction(origin, commit.txn, commit.read_timestamp, Ask::CommitTooOld);
             }
+            None if leader.batching.gathers(context.now.time, context.config.timing.gather_us) => Verdict::Wait,
             None => validate(&self.window, &commit),
         };
         match verdict {
@@ -150,6 +151,7 @@ impl Group {
                         .locks
                         .committed(Owner { node: origin.node, boot: origin.boot, number: ticket.owner }, timestamp);
                 }
+                leader.batching.proposed(context.now.time, txn);
                 leader.proposed(txn, Some(timestamp), origin, Ask::Commit);
                 None
             }
@@ -209,7 +211,7 @@ impl Group {
             // What was proposed in vain stands against nobody any more.
             self.window.drop_proposals();
         }
-        for (origin, wanted) in leader.take_blocked() {
+        for (origin, wanted) in leader.take_blocked(context.now.time) {
             self.lead(context, origin, wanted)?;
         }
         Ok(())

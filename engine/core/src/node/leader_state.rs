@@ -10,6 +10,7 @@
 //! It decides nothing about the log or the state: the group does that, and notes here what came of it. The queues are
 //! bounded together with the proposals.
 
+use super::batching::Batching;
 use super::sendings::Sendings;
 use crate::codec::{Answer, Forwarded, LockAnswer};
 use crate::config::NodeLimits;
@@ -17,6 +18,7 @@ use crate::locks::{LockTable, Owner};
 use crate::rare::Rare;
 use crate::request::{CommitRequest, MembershipChange, Timestamp, TxnId};
 use crate::state::{Effect, Outcome};
+use rockpool_base::Time;
 use rockpool_proto::{LogIndex, NodeId, Term};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -86,9 +88,10 @@ pub(super) struct LeaderState {
     last_timestamp: Timestamp,
     /// Transactions in the log and not applied, with who waits for them.
     proposals: BTreeMap<TxnId, Vec<(Origin, Ask)>>,
+    pub(super) batching: Batching,
     /// Requests from before it took charge.
     parked: Queue,
-    /// Transactions that a proposal stands against.
+    /// Transactions that a proposal stands against, or that gather behind one.
     blocked: Queue,
     /// Transactions that the store is asked about, in the order of its answers.
     lookups: Queue,
@@ -164,7 +167,8 @@ impl LeaderState {
     }
 
     /// Proposals were applied: the transactions that may have waited for them.
-    pub(super) fn take_blocked(&mut self) -> VecDeque<(Origin, Forwarded)> {
+    pub(super) fn take_blocked(&mut self, now: Time) -> VecDeque<(Origin, Forwarded)> {
+        self.batching.applied(now, |txn| self.proposals.contains_key(txn));
         std::mem::take(&mut self.blocked).requests
     }
 

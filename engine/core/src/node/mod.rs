@@ -3,6 +3,7 @@
 //! Inputs change a group's state at once; what follows from them (entries to write, messages to send) is worked out when the
 //! driver polls, so that inputs handed in together share one round to the disk and one message to each follower.
 
+mod batching;
 mod gateway;
 mod group;
 mod identity;
@@ -163,8 +164,9 @@ impl Node {
 
     /// The last commit that this replica has applied, however far behind that is. A transaction that writes may start there
     /// without a begin: if it commits, nothing that it read has changed since. Until then, what it saw counts for nothing.
+    /// None while no leader is known: a begin fails sooner than a commit, and leaves no doubt.
     pub fn last_commit(&self, group: GroupId) -> Option<Timestamp> {
-        Some(self.groups.get(&group)?.meta.as_ref()?.last_commit)
+        Some(self.groups.get(&group).filter(|group| group.replica.leader().is_some())?.meta.as_ref()?.last_commit)
     }
 
     /// How the node is doing.

@@ -11,6 +11,9 @@ use crate::output::Notice;
 use crate::rare::Rare;
 use crate::status::{ElectionCause, Role};
 
+/// After so many ticks a hand-over that failed is made again, since its term has no leases any more.
+const HANDOVER_AGAIN_TICKS: usize = 600;
+
 /// For how long the same thing has been waited for. In ticks, which a node that was paused has not counted.
 #[derive(Default)]
 struct Wait {
@@ -31,6 +34,7 @@ impl Wait {
 pub(super) struct StallWatch {
     log: Wait,
     state: Wait,
+    leases: Wait,
     /// How often another was asked to take over.
     attempts: usize,
 }
@@ -42,6 +46,13 @@ impl Group {
         let log_stalls = self.stall.log.tick(write) >= timing.disk_stall_ticks;
         let state_stalls = self.stall.state.tick(apply) >= timing.disk_stall_ticks;
         self.replica.abstain(log_stalls || state_stalls);
+        let renounced_in = self.replica.has_renounced_leases().then_some(self.replica.term().0);
+        if self.stall.leases.tick(renounced_in) >= HANDOVER_AGAIN_TICKS
+            && let Some(to) = self.best_follower()
+        {
+            self.stall.leases = Wait::default();
+            self.replica.transfer_leadership(to);
+        }
         let is_in_the_way = if log_stalls { self.replica.is_outrun() } else { state_stalls };
         if !is_in_the_way || self.replica.role() != Role::Leader || self.replica.transferring() {
             return;

@@ -68,6 +68,8 @@ struct OfTerm {
 
 /// One replica's promises, leases and grants. It sees each message that comes or goes.
 pub(super) struct Leases {
+    /// A node that relies on no lease still keeps promises: a clock that stands still only makes them longer.
+    trusts_clock: bool,
     promise_us: u64,
     grant_us: u64,
     now: Time,
@@ -83,8 +85,9 @@ pub(super) struct Leases {
 impl Leases {
     pub(super) fn new(timing: &Timing) -> Self {
         // A tick may come right after a heartbeat, and one more be caught up on.
-        let ticks = if timing.leases { timing.election_ticks_min.saturating_sub(2) } else { 0 };
+        let ticks = timing.election_ticks_min.saturating_sub(2);
         Leases {
+            trusts_clock: timing.leases,
             promise_us: timing.tick_us * ticks as u64,
             grant_us: timing.follower_lease_us,
             now: Time::default(),
@@ -97,7 +100,7 @@ impl Leases {
 
     /// Tells the time, which was read after whatever is handed in next had arrived.
     pub(super) fn set_time(&mut self, now: Time, allowed: bool) {
-        (self.now, self.allowed) = (now, allowed && self.promise_us > 0);
+        (self.now, self.allowed) = (now, allowed && self.trusts_clock);
         if self.promised_until.is_none() {
             self.promise();
         }
@@ -115,6 +118,11 @@ impl Leases {
         if self.quiet.0 != raft.raft_log.last_index() {
             self.quiet = (raft.raft_log.last_index(), self.now);
         }
+    }
+
+    /// Whether a hand-over has cost this term its leases.
+    pub(super) fn are_renounced(&self, term: u64) -> bool {
+        self.allowed && self.of_term.term == term && self.of_term.renounced
     }
 
     /// Majorities are others now.

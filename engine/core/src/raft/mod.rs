@@ -356,6 +356,11 @@ impl Replica {
         self.leases.current(&self.raw.raft)
     }
 
+    /// Whether only a new term can bring leases back.
+    pub(crate) fn has_renounced_leases(&self) -> bool {
+        self.leases.are_renounced(self.raw.raft.term)
+    }
+
     /// Something goes to that node anyway: the commit index may go along.
     pub(crate) fn tell_commit(&mut self, to: NodeId) {
         self.notices.tell(&mut self.raw.raft, to.0);

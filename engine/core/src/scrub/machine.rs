@@ -385,6 +385,8 @@ impl Scrub {
                 self.pass.ends.push(piece.slice.end);
                 self.stage = Stage::Pause(self.pass.paced, end);
             }
+            // Much work would be lost for one late answer.
+            Verdict::TooFew if self.pass.rebuild.is_some() => self.try_again(&piece),
             Verdict::TooFew => self.end(Some(format!("too few replicas answer to vouch for {}", piece.name()))),
             Verdict::MostDamaged if own.is_some() => {
                 self.find(format!("{} is damaged on a majority, and sound here: keep this folder", piece.name()));

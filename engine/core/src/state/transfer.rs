@@ -159,7 +159,10 @@ pub(crate) fn clear_leftovers(store: &dyn StateStore, keys: StateKeys) -> Result
     let ([before, _], [_, after]) = (keys.other_generations(), if stays { next } else { keys }.other_generations());
     let mut batch = WriteBatch::new();
     for (start, end) in [before, after].into_iter().filter(|(start, end)| start < end) {
-        batch.delete_range(start, end);
+        // A deleted range costs every later read and compaction, even an empty one.
+        if store.view()?.scan_once(&start, &end).next().is_some() {
+            batch.delete_range(start, end);
+        }
     }
     store.write(&batch)?;
     Ok(stays)

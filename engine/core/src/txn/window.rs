@@ -16,6 +16,8 @@ const KEYS_TOLD_MAX: usize = 16_384;
 
 /// Commits that are looked through one by one; for a question about more, an index is made.
 const COMMITS_SCANNED_MAX: usize = if cfg!(test) { 1 } else { 128 };
+/// Keys after which one question stops adding to the index.
+const KEYS_INDEXED_MAX: usize = if cfg!(test) { 2 } else { 8_192 };
 /// Classes of keys, by their checksum, of which the last write is noted.
 const STRIPES: usize = 4_096;
 
@@ -67,17 +69,21 @@ impl Layer {
     /// The lowest key from `start` up to `end` that was written after `since`.
     fn first_written(&self, start: &[u8], end: Bound<&[u8]>, since: Timestamp) -> Option<Vec<u8>> {
         let range = (Bound::Included(start), end);
-        let later = self.commits.range(self.commits.partition_point(|(at, _)| *at <= since)..);
-        if later.len() <= COMMITS_SCANNED_MAX {
-            let lowest = later.filter_map(|(_, keys)| keys.get(keys.partition_point(|key| **key < *start))).min();
-            return lowest.filter(|key| RangeBounds::<[u8]>::contains(&range, key.as_slice())).cloned();
-        }
+        let (mut first, mut indexed) = (self.commits.partition_point(|(at, _)| *at <= since), None);
         let index = &mut *self.index.borrow_mut();
-        for (at, keys) in self.commits.range(index.commits..) {
-            index.by_key.extend(keys.iter().map(|key| (key.clone(), *at)));
+        if self.commits.len() - first > COMMITS_SCANNED_MAX {
+            let mut added = 0;
+            while let Some((at, keys)) = self.commits.get(index.commits).filter(|_| added < KEYS_INDEXED_MAX) {
+                index.by_key.extend(keys.iter().map(|key| (key.clone(), *at)));
+                index.commits += 1;
+                added += keys.len();
+            }
+            indexed = index.by_key.range::<[u8], _>(range).find(|(_, at)| **at > since).map(|(key, _)| key);
+            first = first.max(index.commits);
         }
-        index.commits = self.commits.len();
-        index.by_key.range::<[u8], _>(range).find(|(_, at)| **at > since).map(|(key, _)| key.clone())
+        let rest = self.commits.range(first..);
+        let scanned = rest.filter_map(|(_, keys)| keys.get(keys.partition_point(|key| **key < *start)));
+        scanned.chain(indexed).min().filter(|key| RangeBounds::<[u8]>::contains(&range, key.as_slice())).cloned()
     }
 
     fn written_since(&self, key: &[u8], since: Timestamp) -> bool {

@@ -1,7 +1,7 @@
 //! Reads without messages: when they are allowed, and that they are never stale.
 
 use crate::common::{GROUP, World};
-use rockpool_engine::{Input, NodeId, Reply, RequestId, Timestamp, Timing, TxnId};
+use rockpool_engine::{Input, NodeId, Reply, RequestId, Timestamp, TxnId};
 
 const N1: NodeId = NodeId(1);
 const N2: NodeId = NodeId(2);
@@ -10,7 +10,7 @@ const N3: NodeId = NodeId(3);
 /// Three nodes led by the first. This world's steps are a millisecond long, so followers' leases are longer than usual.
 fn cluster() -> World {
     let mut world = World::new();
-    world.tune = Box::new(|config| config.timing = Timing { follower_lease_us: 80_000, ..Timing::default() });
+    world.tune = Box::new(|config| config.timing.follower_lease_us = 80_000);
     world.cluster(3);
     world.advance(500);
     world
@@ -111,4 +111,14 @@ fn followers_learn_of_the_last_commit_long_before_the_next_heartbeat() {
         write_and_check(&mut world, N1);
         assert!(world.settle().unwrap() < 10);
     }
+}
+
+#[test]
+fn leases_come_back_after_a_hand_over_that_failed() {
+    let mut world = cluster();
+    world.isolate(N3);
+    world.ask(N1, |request| Input::TransferLeadership { request, group: GROUP, to: Some(N3) });
+    world.advance(2_000);
+    assert_eq!((world.leader(), leased(&world, N1)), (Some(N1), None));
+    world.until(40_000, |world| leased(world, N2).is_some()).expect("it is made again, with a node that answers");
 }

@@ -129,7 +129,6 @@ impl World {
     pub(crate) fn start(&mut self, id: NodeId, start: Start) {
         let mut config = Config::new(id, start, 42);
         config.versions = self.versions;
-        (config.timing.leases, config.timing.commit_notice_us) = (false, 0);
         (self.tune)(&mut config);
         let host = Host {
             config,
