@@ -80,7 +80,7 @@ impl Connection {
         let only_locked = done.is_ok()
             && self.locks.attempt_took()
             && !self.transaction.as_ref().is_some_and(Transaction::holds_locks)
-            && self.transaction.as_ref().is_some_and(|transaction| transaction.touched() == self.touched_at_begin);
+            && self.transaction.as_ref().is_some_and(|it| it.is_read_only() && it.touched() == self.touched_at_begin);
         if only_locked {
             self.transaction = None;
         }

@@ -60,6 +60,12 @@ impl Block {
         Ok(())
     }
 
+    /// `LOCK TABLE` keeps nobody out. What its user counts on, that what is read next does not change before the commit, is
+    /// checked instead.
+    pub(crate) fn table_locked(&mut self) {
+        self.put_isolation(false);
+    }
+
     pub(super) fn take_default_isolation(&mut self) {
         self.put_isolation(self.settings.changed(DEFAULT).is_some_and(is_read_committed));
     }

@@ -28,6 +28,8 @@ pub(super) struct Work {
     pub(super) left: bool,
     /// This attempt began at a state that may be stale.
     pub(super) tentative: bool,
+    /// Only the first one does.
+    pub(super) tried: bool,
     pub(super) attempts: Attempts,
 }
 
@@ -60,7 +62,8 @@ impl SqlSession {
             _ => (RowsTo::Client, false),
         };
         let attempts = Attempts::new(self.now.time);
-        self.work = Some(Work { statement, executed, alone, rows, left: false, tentative: false, attempts });
+        self.work =
+            Some(Work { statement, executed, alone, rows, left: false, tentative: false, tried: false, attempts });
         match step {
             // A pipeline's only statement is its transaction.
             Step::Query | Step::Declare if alone && extended => {
@@ -180,6 +183,9 @@ impl SqlSession {
         self.begun &= !ran.unbegun;
         let Some(work) = &mut self.work else { return Err(SqlError::internal("nothing was at hand")) };
         work.left |= ran.left;
+        if ran.done.is_ok() && matches!(work.statement.kind(), StatementKind::Lock) {
+            self.block.table_locked();
+        }
         let (alone, extended) = (work.alone, work.executed.is_some());
         match ran.done.and_then(|tag| changed.map(|()| tag)) {
             Err(error) => self.attempt_failed(error),

@@ -54,7 +54,7 @@ impl SqlSession {
         if !self.begun {
             let tentative = self.work.as_mut().is_some_and(|work| {
                 let changes_rows = matches!(work.statement.kind(), StatementKind::Dml);
-                work.tentative = changes_rows && work.alone && work.attempts.is_first();
+                work.tentative = changes_rows && work.alone && !std::mem::replace(&mut work.tried, true);
                 work.tentative
             });
             self.waits = Waits::Begin(then);
@@ -96,12 +96,19 @@ impl SqlSession {
 
     /// A tentative attempt ended without writes: what came of it stands if it ran on the latest state.
     pub(super) fn confirmed(&mut self, ran: Ran, latest: Result<bool, SqlError>) -> Result<(), SqlError> {
-        if matches!(latest, Ok(true)) {
+        let wants_a_begin = ran.done.as_ref().is_err_and(|error| error.state == SqlState::SERIALIZATION_FAILURE);
+        if matches!(latest, Ok(true)) && !wants_a_begin {
             self.work.iter_mut().for_each(|work| work.tentative = false);
             return self.ran(ran);
         }
         self.block.take_remarks();
-        self.attempt_failed(latest.err().unwrap_or_else(stale))
+        if let Err(error) = latest {
+            return self.attempt_failed(error);
+        }
+        // It has lost against nobody, so this is not counted as an attempt.
+        self.outputs.push_back(Output::Unsay);
+        self.again(Duration::ZERO);
+        Ok(())
     }
 
     /// An attempt at the statement at hand failed. It is made again if it may be: then this is no error.
@@ -109,17 +116,19 @@ impl SqlSession {
         let chance = self.chance.next_u64();
         let Some(work) = self.work.as_mut().filter(|work| !work.left) else { return Err(error) };
         self.outputs.push_back(Output::Unsay);
-        // A constraint that was put off until the commit may fail for a stale state's sake.
-        let error = if work.tentative && error.state.as_str().starts_with("23") { stale() } else { error };
         let pause = if work.alone { work.attempts.next(&error, self.now.time, chance) } else { None };
-        let Some(pause) = pause else { return Err(error) };
-        let pause = if work.tentative { Duration::ZERO } else { pause };
+        // A conflict, or a constraint that was put off until the commit, may come of the stale state alone.
+        let may_be_stale = error.state == SqlState::SERIALIZATION_FAILURE || error.state.as_str().starts_with("23");
+        let pause = if work.tentative && may_be_stale { Some(Duration::ZERO) } else { pause };
+        pause.map(|pause| self.again(pause)).ok_or(error)
+    }
+
+    fn again(&mut self, pause: Duration) {
         // What it remarked, it is going to say again.
         self.block.take_notices();
         self.begun = false;
         self.waits = Waits::Pause;
         self.outputs.push_back(Output::Again(pause));
-        Ok(())
     }
 
     pub(super) fn commit(&mut self, ending: Ending) {
@@ -149,8 +158,4 @@ impl SqlSession {
         (self.begun, self.executed) = (false, false);
         self.outputs.push_back(Output::Rollback);
     }
-}
-
-fn stale() -> SqlError {
-    SqlError::new(SqlState::SERIALIZATION_FAILURE, "the statement ran on a state that was not the latest")
 }

@@ -104,6 +104,11 @@ impl Transaction {
         self.inner.settle_reads();
     }
 
+    /// Whether a read may stand in for a lock that it asked for.
+    pub(crate) fn reads_for_locks(&self) -> bool {
+        self.locks.rows.borrow().are_unavailable()
+    }
+
     /// Nothing depends on what it has read so far.
     pub(crate) fn forget_reads(&mut self) {
         self.inner.forget_reads();

@@ -15,6 +15,10 @@ use crate::database::{DbError, Locking, Transaction, sql_error};
 /// How long a rollback waits to hear that its locks are free. They are freed all the same.
 const FREED_WITHIN: Duration = Duration::from_secs(1);
 
+/// Runs of a statement that claim unique values. One that draws new ones each time might never hold all that it wants; the
+/// commit checks them anyway.
+const CLAIMING_RUNS_MAX: u32 = 4;
+
 fn begun(transaction: &mut Option<Transaction>) -> Result<&mut Transaction, SqlError> {
     transaction.as_mut().ok_or_else(|| SqlError::internal("no transaction was begun"))
 }
@@ -31,7 +35,7 @@ impl Connection {
         let loose = changes
             && self.session.reads_committed()
             && self.session.at_hand().is_some_and(|run| is_about_rows(run.statement.kind()));
-        let locking = Locking { changes, constraints: loose || repeated, loose };
+        let mut locking = Locking { changes, constraints: loose || repeated, loose };
         if !alone {
             self.catch_up().await?;
         }
@@ -39,7 +43,10 @@ impl Connection {
         let transaction = begun(&mut self.transaction)?;
         transaction.begin_statement(self.registered.process, alone);
         let savepoint = transaction.savepoint();
+        let mut runs = 0;
         loop {
+            runs += 1;
+            locking.constraints &= runs <= CLAIMING_RUNS_MAX;
             begun(&mut self.transaction)?.set_locking(Some(locking));
             let ran = self.with_numbers(|connection, numbers| connection.execute(numbers, left)).await;
             let transaction = begun(&mut self.transaction)?;
@@ -88,7 +95,7 @@ impl Connection {
 
     async fn advance(&mut self, to: Option<Timestamp>) -> Result<(), SqlError> {
         let (transaction, slot) = (begun(&mut self.transaction)?, &self.registered.slot);
-        let afresh = self.session.reads_committed() && transaction.is_read_only();
+        let afresh = self.session.reads_committed() && transaction.is_read_only() && !transaction.reads_for_locks();
         if afresh {
             transaction.forget_reads();
         }
@@ -99,7 +106,9 @@ impl Connection {
         };
         if afresh {
             self.depend_on_role()?;
-            begun(&mut self.transaction)?.settle_reads();
+            let transaction = begun(&mut self.transaction)?;
+            transaction.settle_reads();
+            self.touched_at_begin = transaction.touched();
         }
         advanced
     }
