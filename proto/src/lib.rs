@@ -23,7 +23,7 @@ pub use id::{
 
 /// Between nodes, and in the Raft log.
 pub mod engine {
-    #[allow(missing_docs)]
+    #[allow(missing_docs, clippy::large_enum_variant)]
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/rockpool.engine.v1.rs"));
     }

@@ -148,3 +148,30 @@ async fn a_node_that_reads_damage_stops_and_names_the_key() {
         engine.shutdown().await;
     }
 }
+
+/// A log whose writes hang for as long as somebody holds the gate.
+struct Gated(MemoryLog, Arc<tokio::sync::Mutex<()>>);
+
+impl LogStore for Gated {
+    fn load(&mut self) -> Result<Vec<rockpool_engine::kv::LogImage>, StoreError> {
+        self.0.load()
+    }
+
+    fn write(&mut self, batches: &[rockpool_engine::kv::LogBatch]) -> Result<(), StoreError> {
+        drop(self.1.blocking_lock());
+        self.0.write(batches)
+    }
+}
+
+#[tokio::test]
+async fn nobody_waits_for_ever_while_the_machines_thread_hangs_in_a_write() {
+    let (folder, gate) = (tempfile::tempdir().unwrap(), Arc::new(tokio::sync::Mutex::new(())));
+    let engine = open(folder.path(), MemoryState::new(), Gated(MemoryLog::new(), gate.clone())).await.unwrap();
+    let mut transaction = engine.begin().await.unwrap();
+    transaction.put(b"key".to_vec(), b"value".to_vec()).unwrap();
+    let held = gate.lock().await;
+    let committed = tokio::time::timeout(2 * DEADLINE, engine.commit(transaction)).await;
+    drop(held);
+    assert!(matches!(committed, Ok(Err(EngineError::Unknown(_)))), "{committed:?}");
+    assert!(engine.begin().await.is_ok(), "it goes on when the disk does");
+}

@@ -31,7 +31,7 @@ pub(super) enum Wants {
     /// One at whatever the node has applied.
     BeginLocal,
     /// The outcome of this one.
-    Commit(Tables),
+    Commit(Box<Tables>),
     /// A pause.
     Pause(Duration),
     /// The client's next message.
@@ -225,7 +225,7 @@ impl Connection {
         }
         // From here on nobody knows, until somebody says so.
         self.witness.iter_mut().for_each(|witness| witness.fate = Fate::Unknown);
-        Next::Wait(Wants::Commit(store))
+        Next::Wait(Wants::Commit(Box::new(store)))
     }
 
     /// Runs the statement at hand.
