@@ -66,6 +66,14 @@ pub enum EngineError {
         /// What stands in the way.
         why: String,
     },
+    /// The Raft log is not the one that belongs to the state. Starting again changes nothing.
+    #[error("{why}. To put a log back, first move {} away", folder.display())]
+    LogLost {
+        /// Where the log is looked for.
+        folder: PathBuf,
+        /// What is the matter with it.
+        why: String,
+    },
     /// The data belongs to a cluster of a version that this build does not know.
     #[error(transparent)]
     Version(UnknownVersion),
@@ -111,6 +119,7 @@ impl EngineError {
             | EngineError::Stopped(_)
             | EngineError::InUse(_)
             | EngineError::Open { .. }
+            | EngineError::LogLost { .. }
             | EngineError::Version(_) => Class::Fatal,
         }
     }

@@ -68,6 +68,7 @@ pub(crate) fn start(
     let node =
         Node::start(options.config(seed), store.clone(), &mut *log, clock::now()).map_err(|error| match error {
             Fatal::Version(unknown) => EngineError::Version(unknown),
+            lost @ Fatal::LogLost { .. } => EngineError::LogLost { folder: folder.log(), why: lost.to_string() },
             Fatal::Store(error) => fail(describe(folder.path(), "the store", &error)),
             other => fail(other.to_string()),
         })?;

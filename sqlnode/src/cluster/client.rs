@@ -37,7 +37,8 @@ fn endpoint(address: &str, tls: ClientTlsConfig) -> Result<Endpoint, StartError>
     let invalid = |error: tonic::transport::Error| StartError::Unreachable(format!("{address}: {error}"));
     let endpoint = Endpoint::from_shared(format!("https://{address}")).map_err(invalid)?;
     endpoint
-        .tls_config(tls.domain_name(INTERNAL_NAME))
+        // The system of a node that stands still makes TCP's handshake, and then nothing.
+        .tls_config(tls.domain_name(INTERNAL_NAME).timeout(CALL_TIMEOUT))
         .map_err(|error| StartError::Tls(error.to_string()))
         .map(|endpoint| endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))
 }

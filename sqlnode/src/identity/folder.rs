@@ -107,8 +107,8 @@ impl DataFolder {
     pub(crate) fn begin_restore(&self) -> Result<(), StartError> {
         let (mark, store) = (self.path.join(RESTORING), self.store_path());
         if read_small(&mark)?.is_none() {
-            let remains = ["identity.toml", "nodes.toml"].iter().any(|name| self.path.join(name).exists());
-            if remains || holds_data(&store) {
+            let remains = ["identity.toml", "nodes.toml", "pgpass", "ca.crt", "tls/ca.key"];
+            if remains.iter().any(|name| self.path.join(name).exists()) || holds_data(&store) {
                 return Err(StartError::Foreign(format!(
                     "{} belongs to a node, and a restore overwrites nothing: it makes a new cluster. Choose an empty \
                      folder with --data",

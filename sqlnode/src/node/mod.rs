@@ -373,6 +373,7 @@ async fn open_engine(
 fn engine_error(error: EngineError) -> StartError {
     match error {
         EngineError::Version(unknown) => StartError::Version(unknown),
+        lost @ EngineError::LogLost { .. } => StartError::Foreign(lost.to_string()),
         other => StartError::Store(other.to_string()),
     }
 }

@@ -439,6 +439,8 @@ impl Scrub {
         if matches!(self.stage, Stage::Finishing) {
             // Whoever met damage meanwhile read the old files.
             (self.pass.rebuild, self.alarmed) = (None, false);
+            // Also where nothing had to be fetched: the operator is to hear of the disk.
+            self.pass.repairs = self.pass.repairs.max(1);
         }
         if self.pass.rebuild.is_none() {
             self.status.current.repairs += self.pass.repairs;

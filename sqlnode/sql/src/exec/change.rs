@@ -99,6 +99,13 @@ fn find_conflict(
     Ok(None)
 }
 
+/// The row with this key is in a new one's way, unless somebody is about to remove it or change its keys.
+fn wait_for_removal(store: &dyn Store, table: &Table, suffix: &[u8]) -> Result<()> {
+    let key = [&index_prefix(table.id, table.primary().id), suffix].concat();
+    store.lock(&key, RowStrength::KeyShare, LockReason::Constraint)?;
+    Ok(())
+}
+
 /// Writes a row and its index entries; it must conflict with none. With a reason, its unique values are claimed.
 fn put_row(
     store: &mut dyn Store,
@@ -118,7 +125,10 @@ fn put_row(
         if let Some(reason) = claim.filter(|_| exclusive && (at > 0 || table.has_primary_key())) {
             ctx.store.lock(&key, RowStrength::Claim, reason)?;
         }
-        if exclusive && ctx.store.get(&key)?.is_some() {
+        if exclusive && let Some(owner) = ctx.store.get(&key)? {
+            if at > 0 {
+                wait_for_removal(ctx.store, table, &owner)?;
+            }
             return Err(duplicate(table, at, row, &ctx));
         }
         let value = if at == 0 { encode_stored(table, row)? } else { suffix.clone() };
@@ -227,6 +237,9 @@ pub(crate) fn run_insert(
                 match found {
                     None => Some(row),
                     Some((_, suffix)) => {
+                        if matches!(conflict.action, ConflictAction::Nothing) {
+                            wait_for_removal(ctx.store, table, &suffix)?;
+                        }
                         resolve_conflict(insert, conflict, row, &suffix, &mut touched, &mut foreign, store, runtime)?
                             .inspect(|_| count += 1)
                             .map(|row| returned.add(&row, &Context::new(&*store, runtime)))
