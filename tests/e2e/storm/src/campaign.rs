@@ -183,6 +183,10 @@ impl Campaign<'_> {
                 usize::from(leader.is_some_and(|now| former.replace(now).is_some_and(|was| was != now)));
             for _ in 0..faults {
                 let fault = self.deal();
+                // A node refuses to start on a full disk, so this one is left out, and not counted.
+                if fault == Fault::FullDisk && site.hosts.iter().any(Host::is_starting) {
+                    continue;
+                }
                 note(&site.strike(fault, leader, &mut chance)?)?;
                 *self.faults.entry(fault).or_default() += 1;
                 clients.writes_permille.fetch_max(50, Relaxed);

@@ -48,6 +48,8 @@ pub(crate) struct Host {
     knobs: File,
     environment: Environment,
     process: Option<Process>,
+    /// How long the log was when the process began.
+    log_bytes_before: usize,
 }
 
 impl Host {
@@ -59,7 +61,8 @@ impl Host {
             [("LD_PRELOAD", library), ("STORM_DATA", &data), ("STORM_JOURNALS", &journals), ("STORM_KNOBS", &knobs)];
         let mut environment = paths.map(|(name, path)| (name.to_owned(), path.display().to_string())).to_vec();
         environment.extend(routes.iter().map(|(port, instead)| (format!("STORM_ROUTE_{port}"), instead.to_string())));
-        let host = Host { data, journals, knobs: File::create(knobs)?, environment, process: None };
+        let host =
+            Host { data, journals, knobs: File::create(knobs)?, environment, process: None, log_bytes_before: 0 };
         host.turn(Knob::SyncMicros, SYNC_MICROS)?;
         host.turn(Knob::ClockSeconds, 0)?;
         Ok(host)
@@ -71,9 +74,21 @@ impl Host {
 
     pub(crate) fn start(&mut self, mut command: Command) -> Result<()> {
         command.envs(self.environment.clone());
+        self.log_bytes_before = self.log().len();
         let name = self.data.file_name().unwrap_or_default().to_string_lossy();
         self.process = Some(Process::start(&name, command, &self.data.with_extension("log"), false)?);
         Ok(())
+    }
+
+    fn log(&self) -> Vec<u8> {
+        fs::read(self.data.with_extension("log")).unwrap_or_default()
+    }
+
+    /// Whether the process has not yet said that it is ready.
+    pub(crate) fn is_starting(&self) -> bool {
+        let log = self.log();
+        self.is_up()
+            && !String::from_utf8_lossy(log.get(self.log_bytes_before..).unwrap_or_default()).contains("is ready")
     }
 
     pub(crate) fn is_up(&self) -> bool {
