@@ -155,9 +155,6 @@ impl Archive {
 
 /// A file's bytes; of one that is too long, enough for its checksum to be wrong.
 fn read(path: &Path) -> Result<Vec<u8>, StartError> {
-    if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
-        return Err(refusal(path, "this is no plain file, so it is no part of a backup"));
-    }
     let mut content = Vec::new();
     match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)) {
         Ok(_) => Ok(content),
