@@ -387,6 +387,9 @@ impl World {
                     }
                     Event::LinkDown(_) => self.devices[device].links_lost += 1,
                     Event::Warning(_) if self.cheats.have_begun() => {}
+                    // One that is revoked while it asks for a key gets none, and rightly says so.
+                    Event::Warning(Warning::LedgerStuck(_))
+                        if self.chronicles[pool as usize].out.contains_key(&device) => {}
                     // Everybody here is honest, and no disk lies.
                     Event::Warning(
                         warning @ (Warning::Equivocation(_)
