@@ -19,8 +19,10 @@ use crate::identity::{ClusterId, Fingerprint, INTERNAL_NAME, JoinToken, NodeKey,
 
 /// How long connecting to a node may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a call may take that changes something.
-const CALL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a call may take that changes something: longer than the node waits for a commit and its outcome.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the handshake of TLS may take.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node may take to report on itself.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// What a node is waiting for that was removed while the group still counts on it.
@@ -38,7 +40,7 @@ fn endpoint(address: &str, tls: ClientTlsConfig) -> Result<Endpoint, StartError>
     let endpoint = Endpoint::from_shared(format!("https://{address}")).map_err(invalid)?;
     endpoint
         // The system of a node that stands still makes TCP's handshake, and then nothing.
-        .tls_config(tls.domain_name(INTERNAL_NAME).timeout(CALL_TIMEOUT))
+        .tls_config(tls.domain_name(INTERNAL_NAME).timeout(HANDSHAKE_TIMEOUT))
         .map_err(|error| StartError::Tls(error.to_string()))
         .map(|endpoint| endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))
 }

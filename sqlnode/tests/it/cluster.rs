@@ -269,9 +269,10 @@ async fn a_member_that_comes_back_elsewhere_is_reached_before_there_is_a_majorit
     assert_eq!(known.addresses.grpc, second.addresses().grpc);
     second.stop().await;
 
-    // A node that can't decide anything alone is not said to be away.
+    // A node that can't decide anything alone is not said to be away. Under what is left of a lease it gets as far as the commit.
+    let says_so = |text: &str| text.contains("can't decide") || text.contains("lost contact while it was deciding");
     let error = client(folders[0].path(), &first.addresses().grpc).create_token(None).await.unwrap_err();
-    assert!(matches!(&error, StartError::Undecided(text) if text.contains("can't decide")), "{error:?}");
+    assert!(matches!(&error, StartError::Undecided(text) if says_so(text)), "{error:?}");
     first.stop().await;
     let error = client(folders[0].path(), &ports[0].1).create_token(None).await.unwrap_err();
     assert!(matches!(error, StartError::Unreachable(_)), "{error:?}");
