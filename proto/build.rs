@@ -14,8 +14,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // `Bytes` instead of `Vec<u8>`: a received payload is a slice of the frame it came in, not a copy.
         .bytes(".")
         // Clients and servers need tonic; the machines want the messages alone.
-        .client_mod_attribute(".", "#[cfg(feature = \"rpc\")]")
-        .server_mod_attribute(".", "#[cfg(feature = \"rpc\")]")
+        .client_mod_attribute(".", "#[cfg(feature = \"calls\")]")
+        .server_mod_attribute(".", "#[cfg(feature = \"calls\")]")
+        .build_transport(false)
         .compile_fds(descriptors)?;
     Ok(())
 }
