@@ -98,6 +98,18 @@ pub const NOTICES_MAX: usize = 100;
 pub const NOTICE_LIFE_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 /// The newest announcements of a pool, which are pinned.
 pub const ANNOUNCEMENTS_PINNED_MAX: usize = 64;
+/// Points in one stroke on a board; a longer line is several strokes.
+pub const STROKE_POINTS_MAX: usize = 2_000;
+/// The width of a stroke, in quarters of a pixel.
+pub const STROKE_WIDTH_MAX: u32 = 1_024;
+/// How far a board reaches from its middle each way, in quarters of a pixel.
+pub const BOARD_REACH_MAX: i32 = 1 << 20;
+/// Strokes of its own on a board at which a device draws no more.
+pub const STROKES_PER_DEVICE_MAX: usize = 50_000;
+/// Spans of strokes that one erasure names: they fit into its header.
+pub const ERASURE_SPANS_MAX: usize = 32;
+/// Consecutive entries of a chain whose strokes one snapshot replaces.
+pub const SNAPSHOT_ENTRIES_MAX: u64 = 1_024;
 /// Bytes in the signed header of a message log's entry.
 pub const ENTRY_HEADER_BYTES_MAX: usize = 2 * 1024;
 /// Bytes in its body. With the header it fits into one frame between devices; what is larger travels as a file.
@@ -177,6 +189,20 @@ pub const LINKS_PER_DOWNLOAD_MAX: usize = 3;
 pub const DOWNLOAD_LINKS_MAX: usize = 6;
 /// Links that a package may pass: up and down the deepest tree, and some for rosters that differ.
 pub const PACKAGE_HOPS_MAX: u32 = 2 * OVERLAY_PATH_SLOTS_MAX as u32 + 4;
+/// How long the lease on a pool's broadcast lasts, unless its holder prolongs it.
+pub const LIVE_LEASE_SECONDS: u64 = 15;
+/// Characters in the title of a broadcast.
+pub const LIVE_TITLE_CHARS_MAX: usize = 80;
+/// Bytes in a packet of a broadcast: with the headers of SCTP, DTLS and UDP it is one datagram on any path.
+pub const LIVE_PACKET_BYTES_MAX: usize = 1_150;
+/// Bytes in one frame of sound: the longest Opus packet, 120 ms at 510 kbit/s.
+pub const LIVE_SOUND_BYTES_MAX: usize = 8 * 1024;
+/// Bytes in one picture of a broadcast.
+pub const LIVE_PICTURE_BYTES_MAX: usize = 256 * 1024;
+/// Bits that a speaker uploads in a second, all copies together, unless told otherwise.
+pub const LIVE_UPLOAD_BITS_PER_SECOND: u64 = 4_000_000;
+/// Bytes of a broadcast's packets that are sent, or taken from one link, in a second.
+pub const LIVE_BYTES_PER_SECOND_MAX: u64 = 2 * 1024 * 1024;
 
 /// Bytes in a key of the store.
 pub const KEY_BYTES_MAX: usize = 16 * 1024;

@@ -35,6 +35,21 @@ pub(crate) fn host_of(address: &str) -> String {
     host.trim_start_matches('[').trim_end_matches(']').to_owned()
 }
 
+/// `HOST` or `HOST:PORT` as in a URL, where an IPv6 address has brackets.
+pub(crate) fn split_port(authority: &str) -> Option<(&str, Option<u16>)> {
+    let (host, rest) = match authority.strip_prefix('[') {
+        Some(rest) => rest.split_once(']')?,
+        None => authority.split_at(authority.find(':').unwrap_or(authority.len())),
+    };
+    Some((host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':')?.parse().ok()?) }))
+}
+
+/// Whether a host is this machine for whoever names it, whatever the DNS says.
+pub(crate) fn is_loopback(host: &str) -> bool {
+    let host = host.to_ascii_lowercase();
+    host == "localhost" || host.ends_with(".localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+}
+
 /// What counts as one address: one household or attacker gets a whole /64 of IPv6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Network(IpAddr);

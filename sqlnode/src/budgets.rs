@@ -35,6 +35,8 @@ pub(crate) enum Call {
     Report,
     /// Saved messages, notices and announcements: each may leave rows, or read many.
     Keep,
+    /// The lease on a broadcast: a speaker writes its row every five seconds.
+    Broadcast,
     /// A new pool.
     MakePool,
     /// Joining and leaving.
@@ -48,7 +50,7 @@ pub(crate) enum Call {
 }
 
 /// Each call with what people are told it is, and what one device has of it.
-const BUDGETS: [(Call, &str, Rate); 15] = [
+const BUDGETS: [(Call, &str, Rate); 16] = [
     (Call::Any, "made so many requests", per(1_000, Duration::from_millis(50))),
     (Call::LogIn, "logged in so often", per(30, Duration::from_secs(60))),
     (Call::ConfirmLink, "tried so many codes", per(10, Duration::from_secs(60))),
@@ -59,6 +61,7 @@ const BUDGETS: [(Call, &str, Rate); 15] = [
     (Call::Rename, "was given so many names", per(30, Duration::from_secs(30))),
     (Call::Report, "filed and read so many reports", per(100, Duration::from_secs(5))),
     (Call::Keep, "asked so often for what is kept", per(500, Duration::from_secs(2))),
+    (Call::Broadcast, "started and stopped so many broadcasts", per(100, Duration::from_secs(1))),
     (Call::MakePool, "made so many pools", per(300, Duration::from_secs(30))),
     (Call::Belong, "joined and left pools so often", per(300, Duration::from_secs(10))),
     (Call::Invite, "made so many invites", per(500, Duration::from_secs(10))),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
 
 use parking_lot::Mutex;
+use rockpool_proto::NodeId;
 use rockpool_sql::{SqlError, SqlState};
 use subtle::ConstantTimeEq;
 use tokio::sync::Notify;
@@ -18,6 +19,7 @@ pub(crate) enum Cause {
     Shutdown = 3,
     LocksLost = 4,
     RoleLost = 5,
+    Terminated = 6,
 }
 
 /// The switch of one connection's running statement.
@@ -76,6 +78,7 @@ impl CancelSlot {
             }
             cause if cause == Cause::LocksLost as u8 => locks_lost(),
             cause if cause == Cause::RoleLost as u8 => role_lost(),
+            cause if cause == Cause::Terminated as u8 => terminated(),
             _ => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"),
         }
     }
@@ -95,9 +98,24 @@ pub(crate) fn role_lost() -> SqlError {
         .with_hint("The role was dropped, or altered with NOLOGIN.")
 }
 
+/// What the client is told whose session an operator has ended.
+pub(crate) fn terminated() -> SqlError {
+    SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
+}
+
+/// Process numbers that each node has for itself: those of n2 begin at 2,000,001. So `pg_locks` says where a holder is.
+const PROCESSES_OF_NODE: i32 = 1_000_000;
+
+/// The node at which a session is, where its number tells.
+pub(crate) fn node_of_process(process: i32) -> Option<u64> {
+    u64::try_from(process / PROCESSES_OF_NODE).ok().filter(|node| *node > 0)
+}
+
 /// All connections' switches, by process number and secret.
 #[derive(Debug, Default)]
 pub(crate) struct Cancels {
+    /// What the numbers are counted from.
+    base: i32,
     next_process: AtomicI32,
     slots: Mutex<HashMap<i32, (i32, Arc<CancelSlot>)>>,
 }
@@ -112,13 +130,20 @@ pub(crate) struct Registered {
 }
 
 impl Cancels {
+    /// For that node. One whose number is too high to be part of a process's counts from zero.
+    pub(crate) fn of_node(node: NodeId) -> Cancels {
+        let node = i32::try_from(node.0).ok().filter(|node| *node < i32::MAX / PROCESSES_OF_NODE);
+        Cancels { base: node.unwrap_or(0) * PROCESSES_OF_NODE, ..Cancels::default() }
+    }
+
     /// Registers a connection under a secret that only its client learns.
     pub(crate) fn register(self: &Arc<Self>, secret: i32) -> Registered {
         let slot = Arc::new(CancelSlot::default());
         let mut slots = self.slots.lock();
         let process = loop {
-            // Numbers come round after two billion connections, and those still in use are passed over.
-            let process = (self.next_process.fetch_add(1, Ordering::Relaxed) & i32::MAX).max(1);
+            // Numbers come round, and those still in use are passed over.
+            let count = self.next_process.fetch_add(1, Ordering::Relaxed);
+            let process = self.base + 1 + count.rem_euclid(PROCESSES_OF_NODE - 1);
             if !slots.contains_key(&process) {
                 break process;
             }

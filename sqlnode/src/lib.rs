@@ -3,7 +3,7 @@
 //! ```text
 //!   cli         commands, exit codes                 config      flags over environment over file
 //!   node        puts a node together, stops it       identity    data folder, authority, keys
-//!   cluster     joining, members, status             listen      gRPC and HTTP
+//!   cluster     joining, members, status             listen      gRPC, browsers, HTTP
 //!   pg          PostgreSQL's bytes, TLS, logins       metrics     what is counted
 //!   roles       who may log in                       cancel      stopping a statement from outside
 //!   database    transactions over the engine
@@ -13,6 +13,7 @@
 //!   error       why a node does not start            address     hosts and ports as people write them
 //!   buckets     who may do something how often        budgets     what accounts and devices may ask for
 //!   door        who may be connected to a listener  backup      the store in files, and back
+//!   console     the operator's page                  traces      spans for a collector
 //! ```
 //!
 //! RocksDB's and raft's types stop below the engine; pgwire's stay in `pg`.
@@ -25,6 +26,7 @@ mod cancel;
 pub mod cli;
 pub mod cluster;
 pub mod config;
+mod console;
 pub mod database;
 pub mod door;
 pub mod error;
@@ -40,3 +42,4 @@ pub mod pg;
 pub mod roles;
 pub mod rooms;
 pub mod services;
+mod traces;

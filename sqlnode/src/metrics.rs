@@ -4,20 +4,26 @@
 //! what only grows and nothing else, no types in names.
 //!
 //! Gauges that describe the present (roles, terms, lag, disk) are set just before they are read, so nothing runs for
-//! them between two scrapes.
+//! them between two scrapes. What has to be asked of other nodes or of tables comes as [`Reading`]s, a few seconds old: a scrape
+//! needs no password, and so must cost little.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::collector::Collector;
 use prometheus_client::encoding::text::encode;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeLabelSet};
+use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use rockpool_sql::StatementKind;
+
+use crate::traces::Tracer;
 
 /// What kind of statement was run.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
@@ -44,6 +50,55 @@ struct FollowerLabel {
     node: u64,
 }
 
+/// With which gRPC status a call was answered.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct CodeLabel {
+    code: String,
+}
+
+/// A gauge as it was read a moment ago, with one label at most.
+#[derive(Debug)]
+pub(crate) struct Reading {
+    name: &'static str,
+    help: &'static str,
+    label: Option<&'static str>,
+    values: Vec<(String, f64)>,
+}
+
+impl Reading {
+    pub(crate) fn one(name: &'static str, help: &'static str, value: Option<f64>) -> Reading {
+        Reading { name, help, label: None, values: value.map(|value| (String::new(), value)).into_iter().collect() }
+    }
+
+    pub(crate) fn by(
+        name: &'static str,
+        help: &'static str,
+        label: &'static str,
+        values: impl IntoIterator<Item = (impl ToString, f64)>,
+    ) -> Reading {
+        let values = values.into_iter().map(|(which, value)| (which.to_string(), value)).collect();
+        Reading { name, help, label: Some(label), values }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+struct Readings(Arc<Mutex<Vec<Reading>>>);
+
+impl Collector for Readings {
+    fn encode(&self, mut encoder: DescriptorEncoder) -> std::fmt::Result {
+        for Reading { name, help, label, values } in self.0.lock().iter() {
+            let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            for (which, value) in values {
+                match label {
+                    Some(label) => metric.encode_family(&[(*label, which.as_str())])?.encode_gauge(value)?,
+                    None => metric.encode_gauge(value)?,
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
 type IntFamily<L> = Family<L, Gauge<i64, AtomicI64>>;
 type LatencyFamily = Family<KindLabel, Histogram, fn() -> Histogram>;
 
@@ -66,6 +121,11 @@ pub struct Metrics {
     disk_bytes: Gauge<i64, AtomicI64>,
     log_syncs: Counter<u64, AtomicU64>,
     log_sync_seconds: Counter<f64, AtomicU64>,
+    calls: Family<CodeLabel, Counter<u64, AtomicU64>>,
+    call_seconds: Histogram,
+    spans_dropped: Counter<u64, AtomicU64>,
+    readings: Readings,
+    tracer: Tracer,
 }
 
 /// One replica, as metrics see it.
@@ -123,9 +183,23 @@ impl Metrics {
             disk_bytes: Gauge::default(),
             log_syncs: Counter::default(),
             log_sync_seconds: Counter::default(),
+            calls: Family::default(),
+            call_seconds: latencies(),
+            spans_dropped: Counter::default(),
+            readings: Readings::default(),
+            tracer: Tracer::default(),
         };
         metrics.register();
         metrics
+    }
+
+    /// The same, where what is counted is traced as well.
+    pub(crate) fn with_tracer(self, tracer: Tracer) -> Metrics {
+        Metrics { tracer, ..self }
+    }
+
+    pub(crate) fn tracer(&self) -> &Tracer {
+        &self.tracer
     }
 
     fn register(&self) {
@@ -158,6 +232,22 @@ impl Metrics {
             Unit::Seconds,
             log_sync_seconds,
         );
+        registry.register("device_calls", "Calls of devices, by their gRPC status", self.calls.clone());
+        let help = "Time from a device's call to the head of its answer";
+        registry.register_with_unit("device_call_duration", help, Unit::Seconds, self.call_seconds.clone());
+        registry.register("trace_spans_dropped", "Spans that did not reach the collector", self.spans_dropped.clone());
+        registry.register_collector(Box::new(self.readings.clone()));
+    }
+
+    /// A device's call was answered.
+    pub(crate) fn call_answered(&self, code: tonic::Code, took: Duration) {
+        self.calls.get_or_create(&CodeLabel { code: format!("{code:?}") }).inc();
+        self.call_seconds.observe(took.as_secs_f64());
+    }
+
+    /// Replaces all readings.
+    pub(crate) fn set_readings(&self, readings: Vec<Reading>) {
+        *self.readings.0.lock() = readings;
     }
 
     /// A statement succeeded.
@@ -168,6 +258,12 @@ impl Metrics {
     /// A statement failed.
     pub fn statement_failed(&self, sqlstate: &str) {
         self.failures.get_or_create(&StateLabel { sqlstate: sqlstate.to_owned() }).inc();
+    }
+
+    /// Shows when the certificate for browsers ends. A node that uses none has no such figure, so no alert fires for it.
+    pub fn add_web_certificate(&self, expiry: Gauge) {
+        let help = "When the certificate for browsers ends, since 1970; 0 until there is one";
+        self.registry.lock().register_with_unit("web_certificate_expiry_timestamp", help, Unit::Seconds, expiry);
     }
 
     /// A statement is run again.
@@ -213,6 +309,7 @@ impl Metrics {
 
     /// Everything, in Prometheus' text format.
     pub fn encode(&self) -> String {
+        self.spans_dropped.inner().store(self.tracer.dropped(), Ordering::Relaxed);
         let mut text = String::new();
         encode(&mut text, &self.registry.lock()).expect("a string takes whatever is written");
         text

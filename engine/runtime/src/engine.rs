@@ -166,6 +166,13 @@ impl Engine {
         }
     }
 
+    /// A view of what this replica has applied, however old that is, even without a leader: for looking, not for deciding.
+    pub fn begin_stale(&self) -> Result<Transaction, EngineError> {
+        let applied = self.shared.position.lock().last_commit;
+        let applied = applied.or_else(|| Some(self.status().group(self.shared.group)?.last_commit));
+        self.transaction_at(applied.unwrap_or_default())
+    }
+
     /// The view is taken after the timestamp was told, as the machine asks.
     fn transaction_at(&self, read_timestamp: Timestamp) -> Result<Transaction, EngineError> {
         let shared = &self.shared;

@@ -53,6 +53,7 @@ mod prepare;
 mod session;
 mod system;
 
+pub use catalog::table_of_key;
 pub use copy::{CopyFormat, CopyReader, CopyRow, CopyStatement};
 pub use env::row_bytes;
 pub use numbers::{Allotment, Numbers, Wanted, allot};

@@ -5,6 +5,7 @@
 //!   keys        authority and root's password      archive    the folder: written, read and verified
 //!   service     a node streams its store           take       the command's end of that stream
 //!   restore     files into a new node's folder     renew      what a new cluster must not inherit
+//!   served      which ones a node has sent
 //! ```
 //!
 //! The format and its reasons: `docs/decisions/0020-backup.md`.
@@ -15,6 +16,7 @@ mod manifest;
 mod records;
 mod renew;
 mod restore;
+mod served;
 mod service;
 mod take;
 
@@ -22,6 +24,7 @@ pub(crate) use archive::Archive;
 pub(crate) use keys::Keys;
 pub(crate) use manifest::Manifest;
 pub(crate) use restore::restore;
+pub(crate) use served::Served;
 pub(crate) use service::BackupService;
 pub(crate) use take::take;
 

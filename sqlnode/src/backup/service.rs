@@ -1,6 +1,7 @@
 //! A node streams its store: one transaction and one scan, as fast as the caller takes it.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use rockpool_proto::cluster::v1 as wire;
 use rockpool_proto::cluster::v1::backup_part::Part;
@@ -12,8 +13,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
+use super::served::Served;
 use super::{BACKUPS_MAX, SILENCE_MAX, records};
-use crate::cluster::{LocalNode, require_member};
+use crate::cluster::{LocalNode, ServedBackup, require_member};
 use crate::database::{Environment, SystemEnvironment};
 
 /// `rockpool.cluster.v1.Backups`.
@@ -21,13 +23,25 @@ pub(crate) struct BackupService {
     node: Arc<dyn LocalNode>,
     engine: Engine,
     places: Arc<Semaphore>,
+    served: Arc<Served>,
     stopping: CancellationToken,
 }
 
 impl BackupService {
     /// The service as it is mounted. Its streams break off at `stopping`.
-    pub(crate) fn server(node: Arc<dyn LocalNode>, engine: Engine, stopping: CancellationToken) -> BackupsServer<Self> {
-        BackupsServer::new(BackupService { node, engine, places: Arc::new(Semaphore::new(BACKUPS_MAX)), stopping })
+    pub(crate) fn server(
+        node: Arc<dyn LocalNode>,
+        engine: Engine,
+        served: Arc<Served>,
+        stopping: CancellationToken,
+    ) -> BackupsServer<Self> {
+        BackupsServer::new(BackupService {
+            node,
+            engine,
+            served,
+            places: Arc::new(Semaphore::new(BACKUPS_MAX)),
+            stopping,
+        })
     }
 }
 
@@ -54,16 +68,20 @@ impl Backups for BackupService {
         };
         tracing::info!(%by, timestamp = summary.timestamp, "a backup is being taken");
         let (parts, stream) = mpsc::channel(1);
-        let stopping = self.stopping.clone();
+        let (stopping, served) = (self.stopping.clone(), Arc::clone(&self.served));
         tokio::task::spawn_blocking(move || {
-            let _place = place;
             let send = |part: Result<Part, Status>| {
                 let sending = parts.send_timeout(part.map(|part| wire::BackupPart { part: Some(part) }), SILENCE_MAX);
                 Handle::current().block_on(stopping.run_until_cancelled(sending))?.ok()
             };
-            if pour(&transaction, summary, send).is_none() {
+            let (began, taken_at_us, mut sent) = (Instant::now(), summary.taken_at_us, blake3::Hasher::new());
+            let fingerprint = pour(&transaction, summary, &mut sent, send).map(|()| sent.finalize().to_string());
+            drop((transaction, place));
+            if fingerprint.is_none() {
                 tracing::warn!(%by, "a backup was broken off");
             }
+            let took_us = u64::try_from(began.elapsed().as_micros()).unwrap_or(u64::MAX);
+            served.note(ServedBackup { taken_at_us, by_node: by.0, bytes: sent.count(), took_us, fingerprint });
         });
         Ok(Response::new(ReceiverStream::new(stream)))
     }
@@ -73,9 +91,9 @@ impl Backups for BackupService {
 fn pour(
     transaction: &Transaction,
     summary: wire::BackupSummary,
+    fingerprint: &mut blake3::Hasher,
     send: impl Fn(Result<Part, Status>) -> Option<()>,
 ) -> Option<()> {
-    let mut fingerprint = blake3::Hasher::new();
     for batch in records::of_store(transaction) {
         match batch {
             Ok(batch) => {

@@ -8,6 +8,7 @@ use clap::parser::ValueSource;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::{block_on, say};
+use crate::address::{host_of, is_loopback};
 use crate::config::{Config, SETTINGS, log_filter};
 use crate::error::StartError;
 use crate::node::Node;
@@ -151,12 +152,15 @@ fn banner(node: &Node) -> String {
         format!("host={host} port={port} user=root dbname=rockpool sslmode=verify-full sslrootcert={root}");
     let in_quotes = !connection.contains(['"', '$', '`', '\\']);
     let connection = if in_quotes { format!("\"{connection}\"") } else { shell_word(&connection) };
+    let scheme = if is_loopback(&host_of(&addresses.http)) { "http" } else { "https" };
+    let console = format!("{scheme}://{}/ (role root; its password is the last field of pgpass)", addresses.http);
     let pgpass = shell_word(&in_folder("pgpass"));
     let folder = shell_word(&folder.display().to_string());
+    let browsers = node.web_url().map(|url| format!("  for browsers  {url}\n")).unwrap_or_default();
     format!(
         "node {} of cluster {} is ready\n\
-         \n  for people    rockpool://{}/#{}\n  for SQL       PGPASSFILE={pgpass} psql {connection}\n\
-         \x20 for watchers  http://{}/metrics\n  more nodes    rockpool-node token --data {folder}\n\n",
+         \n  for people    rockpool://{}/#{}\n{browsers}  for SQL       PGPASSFILE={pgpass} psql {connection}\n\
+         \x20 for watchers  http://{}/metrics\n  console       {console}\n  more nodes    rockpool-node token --data {folder}\n\n",
         node.identity().node_id,
         node.identity().cluster_id,
         addresses.grpc,

@@ -3,12 +3,11 @@
 use std::fmt::Write;
 
 use clap::ArgMatches;
-use rockpool_proto::{ClusterVersion, NodeId};
 use serde_json::{Value, json};
 
 use super::folder::KnownNodes;
 use super::{block_on, data_of, say};
-use crate::cluster::{NodeStatus, ReplicaReport, ReplicaRole, StatusReport};
+use crate::cluster::{NodeStatus, StatusReport};
 use crate::error::StartError;
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
@@ -17,53 +16,12 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     if matches.get_flag("json") { say(&format!("{:#}\n", as_json(&report))) } else { say(&as_table(&report)) }
 }
 
-/// What is said of the group, derived once for both forms.
-struct Summary {
-    leader: Option<NodeId>,
-    term: u64,
-    commit_index: u64,
-    /// The cluster's, and the newest that a member knows.
-    version: Option<ClusterVersion>,
-    newest_known: Option<ClusterVersion>,
-}
-
-fn replica(node: &NodeStatus) -> Option<&ReplicaReport> {
-    node.report.as_ref().ok()?.replicas.first()
-}
-
-fn summary(report: &StatusReport) -> Summary {
-    let reports = || report.nodes.iter().filter_map(|node| node.report.as_ref().ok());
-    let replicas = || report.nodes.iter().filter_map(|node| Some((node.addresses.node_id, replica(node)?)));
-    let term = replicas().map(|(_, replica)| replica.term).max().unwrap_or(0);
-    // A leader of an older term may not know yet that it was replaced.
-    let leader = replicas().find(|(_, replica)| replica.role == ReplicaRole::Leader && replica.term == term);
-    let reported = || replicas().filter(|(_, replica)| replica.term == term).find_map(|(_, replica)| replica.leader);
-    Summary {
-        leader: leader.map(|(node, _)| node).or_else(reported),
-        term,
-        commit_index: replicas().map(|(_, replica)| replica.commit_index).max().unwrap_or(0),
-        version: reports().filter_map(|own| own.cluster_version).max(),
-        newest_known: reports().map(|own| own.versions.newest).max(),
-    }
-}
-
-fn role(node: &NodeStatus) -> &'static str {
-    match (&node.report, replica(node).map(|replica| replica.role)) {
-        (Err(_), _) => "unreachable",
-        (_, Some(ReplicaRole::Leader)) => "leader",
-        (_, Some(ReplicaRole::Follower)) => "follower",
-        (_, Some(ReplicaRole::Candidate)) => "candidate",
-        (_, Some(ReplicaRole::Learner)) => "learner",
-        (_, Some(ReplicaRole::Unknown) | None) => "joining",
-    }
-}
-
 fn as_json(report: &StatusReport) -> Value {
-    let summary = summary(report);
+    let summary = report.summary();
     let member = |node: &NodeStatus| {
         let mut member = json!({
             "node_id": node.addresses.node_id.0,
-            "role": role(node),
+            "role": node.role(),
             "reachable": node.report.is_ok(),
             "grpc": node.addresses.grpc,
             "pg": node.addresses.pg,
@@ -80,7 +38,7 @@ fn as_json(report: &StatusReport) -> Value {
                 member["sql_connections"] = json!(own.sql_connections);
             }
         }
-        if let Some(replica) = replica(node) {
+        if let Some(replica) = node.replica() {
             member["term"] = json!(replica.term);
             member["commit_index"] = json!(replica.commit_index);
             member["applied_index"] = json!(replica.applied_index);
@@ -101,13 +59,13 @@ fn as_json(report: &StatusReport) -> Value {
 }
 
 fn as_table(report: &StatusReport) -> String {
-    let summary = summary(report);
+    let summary = report.summary();
     let mut text = format!("cluster {}, as {} sees it\n", report.cluster_id, report.answered_by);
     let header = ["node", "role", "term", "applied", "lag", "disk", "free", "sql", "grpc", "pg"];
     let mut rows = vec![header.map(str::to_owned).to_vec()];
     for node in &report.nodes {
-        let mut row = vec![node.addresses.node_id.to_string(), role(node).to_owned()];
-        match replica(node) {
+        let mut row = vec![node.addresses.node_id.to_string(), node.role().to_owned()];
+        match node.replica() {
             Some(replica) => row.extend([
                 replica.term.to_string(),
                 replica.applied_index.to_string(),
@@ -161,8 +119,10 @@ fn size(bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use rockpool_proto::{ClusterVersion, NodeId};
+
     use super::*;
-    use crate::cluster::{Addresses, NodeReport};
+    use crate::cluster::{Addresses, NodeReport, ReplicaReport, ReplicaRole};
     use crate::identity::ClusterId;
     use rockpool_runtime::VersionRange;
 
@@ -183,6 +143,9 @@ mod tests {
                 applied_index: applied,
                 ..Default::default()
             }],
+            log_syncs: 0,
+            log_sync_us: 0,
+            backups: Vec::new(),
             sql_connections: 2,
             versions: VersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(2) },
             cluster_version: Some(ClusterVersion(1)),

@@ -106,6 +106,27 @@ pub struct NodeReport {
     pub versions: VersionRange,
     /// The cluster's version; none while the node holds no state.
     pub cluster_version: Option<ClusterVersion>,
+    /// Writes of the Raft log since it started, each with one sync.
+    pub log_syncs: u64,
+    /// What they took together, in microseconds.
+    pub log_sync_us: u64,
+    /// The latest backups that it has sent, the oldest first.
+    pub backups: Vec<ServedBackup>,
+}
+
+/// A backup that a node has sent. Where it was put, only the command knows that took it.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct ServedBackup {
+    /// When it began, in microseconds since 1970.
+    pub taken_at_us: i64,
+    /// The node whose folder the command was given.
+    pub by_node: u64,
+    /// Of the records that were sent.
+    pub bytes: u64,
+    /// How long it took, in microseconds.
+    pub took_us: u64,
+    /// As `backup verify` prints it; none for one that was broken off.
+    pub fingerprint: Option<String>,
 }
 
 /// A member, as the node that was asked sees it.
@@ -232,6 +253,9 @@ impl From<NodeReport> for wire::NodeReport {
             sql_connections: report.sql_connections,
             versions: Some(versions_to_wire(report.versions)),
             cluster_version: report.cluster_version.map_or(0, |version| version.0),
+            log_syncs: report.log_syncs,
+            log_sync_us: report.log_sync_us,
+            backups: report.backups.into_iter().map(Into::into).collect(),
         }
     }
 }
@@ -250,7 +274,22 @@ impl TryFrom<wire::NodeReport> for NodeReport {
             sql_connections: wire.sql_connections,
             versions: versions_from_wire(wire.versions),
             cluster_version: Some(ClusterVersion(wire.cluster_version)).filter(|version| version.0 > 0),
+            log_syncs: wire.log_syncs,
+            log_sync_us: wire.log_sync_us,
+            backups: wire.backups.into_iter().map(Into::into).collect(),
         })
+    }
+}
+
+impl From<ServedBackup> for wire::ServedBackup {
+    fn from(ServedBackup { taken_at_us, by_node, bytes, took_us, fingerprint }: ServedBackup) -> Self {
+        Self { taken_at_us, by_node, bytes, took_us, fingerprint: fingerprint.unwrap_or_default() }
+    }
+}
+
+impl From<wire::ServedBackup> for ServedBackup {
+    fn from(wire::ServedBackup { taken_at_us, by_node, bytes, took_us, fingerprint }: wire::ServedBackup) -> Self {
+        Self { taken_at_us, by_node, bytes, took_us, fingerprint: Some(fingerprint).filter(|it| !it.is_empty()) }
     }
 }
 

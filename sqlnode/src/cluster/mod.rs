@@ -6,6 +6,7 @@
 //!   members    system.nodes and system.join_tokens: the SQL behind it
 //!   client     calls to other nodes, with this node's certificate
 //!   upgrade    whether all members know a later version of the cluster
+//!   summary    what the members' reports come to
 //!   service    the gRPC services Membership and Admin
 //! ```
 
@@ -13,13 +14,16 @@ mod client;
 mod convert;
 mod members;
 mod service;
+mod summary;
 mod table;
 mod trust;
 mod upgrade;
 
 pub(crate) use client::VOTES_ON;
 pub use client::{NodeClient, join};
-pub use convert::{Addresses, Joined, MemberList, NodeReport, NodeStatus, ReplicaReport, ReplicaRole, StatusReport};
+pub use convert::{
+    Addresses, Joined, MemberList, NodeReport, NodeStatus, ReplicaReport, ReplicaRole, ServedBackup, StatusReport,
+};
 pub use members::{Members, prepare_database};
 pub(crate) use members::{TOKEN_TTL_MAX, no_member};
 pub(crate) use service::require_member;

@@ -17,7 +17,7 @@ use super::client::NodeClient;
 use super::convert::{Addresses, Joined, MemberList, NodeReport, NodeStatus, StatusReport, versions_from_wire};
 use super::members::{Members, no_member};
 use super::upgrade::Upgrade;
-use crate::address::{host_and_port, host_of};
+use crate::address::{host_and_port, host_of, is_loopback};
 use crate::database::{DbError, RefusalKind};
 use crate::identity::{Authority, ClusterId, Identity, NodeTls, RootPassword};
 
@@ -211,10 +211,6 @@ impl Membership for MembershipService {
     }
 }
 
-fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
-}
-
 impl AdminService {
     /// The service of that node.
     pub fn new(
@@ -230,6 +226,27 @@ impl AdminService {
     /// As it is mounted.
     pub fn server(self) -> AdminServer<Self> {
         AdminServer::new(self).max_decoding_message_size(CLIENT_RPC_BYTES_MAX)
+    }
+
+    /// Every member, as this node sees it.
+    pub(crate) async fn survey(&self) -> StatusReport {
+        let Identity { cluster_id, node_id } = self.node.identity();
+        StatusReport { cluster_id, answered_by: node_id, nodes: self.ask_all().await }
+    }
+
+    /// A join token in this node's name, and when it expires.
+    pub(crate) async fn own_token(&self) -> Result<(String, i64), Status> {
+        let by = self.node.identity().node_id;
+        let (token, expires_at_us) = self.members.create_token(self.authority.fingerprint(), None, by).await?;
+        Ok((token.to_string(), expires_at_us))
+    }
+
+    /// Takes a member out for good.
+    pub(crate) async fn remove(&self, node: NodeId) -> Result<(), Status> {
+        self.check_majority_without(node).await?;
+        self.node.take_members(self.members.remove(node).await?);
+        self.changed.notify_one();
+        Ok(())
     }
 
     /// Refuses to remove a node without which the rest could decide nothing: there would be no way back.
@@ -288,11 +305,8 @@ impl Admin for AdminService {
     ) -> Result<Response<wire::RemoveNodeReply>, Status> {
         let by = require_member(&*self.node, &request)?;
         let node = NodeId(request.into_inner().node_id);
-        self.check_majority_without(node).await?;
-        let left = self.members.remove(node).await?;
+        self.remove(node).await?;
         tracing::info!(%node, %by, "a node was removed");
-        self.node.take_members(left);
-        self.changed.notify_one();
         Ok(Response::new(wire::RemoveNodeReply {}))
     }
 
@@ -316,9 +330,6 @@ impl Admin for AdminService {
 
     async fn status(&self, request: Request<wire::StatusRequest>) -> Result<Response<wire::StatusReply>, Status> {
         require_member(&*self.node, &request)?;
-        let nodes = self.ask_all().await;
-        let identity = self.node.identity();
-        let report = StatusReport { cluster_id: identity.cluster_id, answered_by: identity.node_id, nodes };
-        Ok(Response::new(report.into()))
+        Ok(Response::new(self.survey().await.into()))
     }
 }

@@ -55,9 +55,16 @@ const ADDRESSES: [&str; 4] = ["grpc", "pg", "http", "advertise"];
 pub(super) fn of_addresses(flags: &[(&'static str, String)]) -> Option<String> {
     // Port 0 is another one at each start. An advertised host has no port, and may be an IPv6 address with that end.
     let lasts = |key, value: &str| key == "advertise" || !value.ends_with(":0");
-    let lasting = flags.iter().filter(|(key, value)| ADDRESSES.contains(key) && lasts(*key, value));
+    // The address for browsers is of no use without its certificate.
+    let web_lasts = flags.iter().any(|(key, value)| *key == "web" && lasts(*key, value));
+    let of_web = |key: &str| web_lasts && (key.starts_with("web") || key.starts_with("acme"));
+    let lasting = flags.iter().filter(|(key, value)| (ADDRESSES.contains(key) && lasts(*key, value)) || of_web(key));
+    let written = |key: &str, value: &str| match std::path::absolute(value) {
+        Ok(path) if Setting::named(key).is_some_and(|it| it.value_name == "FILE") => path.display().to_string(),
+        _ => value.to_owned(),
+    };
     let lines: String =
-        lasting.map(|(key, value)| format!("{key} = {}\n", toml::Value::from(value.as_str()))).collect();
+        lasting.map(|(key, value)| format!("{key} = {}\n", toml::Value::from(written(key, value)))).collect();
     (!lines.is_empty()).then(|| {
         format!("# Where this node listens, from the flags of its first start. Flags and environment variables win.\n{lines}")
     })

@@ -13,6 +13,7 @@
 mod file;
 mod settings;
 mod token;
+mod web;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -21,6 +22,7 @@ use std::time::Duration;
 pub use settings::log_filter;
 pub use settings::{SETTINGS, Setting};
 pub use token::TokenSource;
+pub use web::{USUAL_WEB, WebAddress, WebConfig, WebUrl};
 
 use crate::error::{ConfigError, Origin, StartError};
 use crate::ice::{TurnSecret, is_relay};
@@ -37,16 +39,22 @@ pub struct Config {
     pub grpc: SocketAddr,
     /// Where the PostgreSQL protocol listens.
     pub pg: SocketAddr,
-    /// Where `/health`, `/ready` and `/metrics` listen.
+    /// Where the console, `/health`, `/ready` and `/metrics` listen.
     pub http: SocketAddr,
     /// The host under which others reach this node; from `grpc` when absent.
     pub advertise: Option<String>,
+    /// The listener for browsers.
+    pub web: WebConfig,
     /// A member of the cluster to join.
     pub join: Option<String>,
     /// What allows to join.
     pub token: Option<TokenSource>,
     /// Which log lines are written, in `tracing` syntax.
     pub log: String,
+    /// The collector that traces are sent to, if any.
+    pub otlp: Option<String>,
+    /// The share of statements and calls that are traced then, from 0 to 1.
+    pub otlp_sample: f64,
     /// Whether PostgreSQL clients on loopback may go without TLS.
     pub pg_plaintext_loopback: Plaintext,
     /// PostgreSQL connections served at once.
@@ -93,9 +101,12 @@ impl Default for Config {
             pg: local(7432),
             http: local(7480),
             advertise: None,
+            web: WebConfig::default(),
             join: None,
             token: None,
             log: "info".to_owned(),
+            otlp: None,
+            otlp_sample: 0.01,
             pg_plaintext_loopback: Plaintext::Refused,
             pg_connections_max: 512,
             sql_memory: None,
@@ -203,7 +214,11 @@ impl Config {
                 "listening on every address needs --advertise HOST: the name or address under which others reach this node",
             );
         }
-        let listeners = [("grpc", self.grpc), ("pg", self.pg), ("http", self.http)];
+        self.web.check().or_else(refuse)?;
+        let mut listeners = vec![("grpc", self.grpc), ("pg", self.pg), ("http", self.http)];
+        if let WebAddress::At(address) = self.web.address {
+            listeners.push(("web", address));
+        }
         for (index, (name, address)) in listeners.iter().enumerate() {
             if let Some((other, _)) =
                 listeners[..index].iter().find(|(_, other)| other == address && address.port() != 0)
@@ -316,6 +331,24 @@ mod tests {
         let many = "stun:a ".repeat(9);
         assert!(gather("", &[("ice_servers", &many)], &[]).unwrap_err().contains("at most 8"));
         assert!(gather("", &[("turn_secret_file", "/nowhere")], &[]).unwrap_err().contains("can't be read"));
+    }
+
+    #[test]
+    fn each_refusal_of_the_web_settings_names_the_next_step() {
+        let mut flags = Vec::new();
+        for (flag, next) in [
+            (("web", "0.0.0.0:443"), "--acme letsencrypt"),
+            (("acme", "letsencrypt"), "needs --web-url"),
+            (("web_url", "https://pools.example.org"), "--acme-agree-terms yes"),
+            (("acme_agree_terms", "yes"), "accepted"),
+            (("web_cert", "a.pem"), "need each other"),
+            (("web_key", "a.key"), "choose one"),
+            (("web", "off"), "accepted"),
+        ] {
+            flags.push(flag);
+            let said = gather("", &flags, &[]).err().unwrap_or("accepted".to_owned());
+            assert!(said.contains(next), "{flag:?}: {said}");
+        }
     }
 
     #[test]

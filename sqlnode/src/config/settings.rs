@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use rockpool_proto::limits::ICE_SERVER_URLS_MAX;
 use rockpool_session::duration;
 
+use super::web::{WebAddress, acme_directory};
 use super::{Config, Plaintext, TokenSource};
 use crate::address::{host, host_and_port};
 use crate::ice::TurnSecret;
@@ -80,7 +81,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         key: "http",
         value_name: "ADDR",
-        help: "Where /health, /ready and /metrics are served [default: 127.0.0.1:7480]",
+        help: "Where the console, /health, /ready and /metrics are served [default: 127.0.0.1:7480]",
         secret: false,
         set: |config, value| {
             config.http = address(value)?;
@@ -94,6 +95,88 @@ pub const SETTINGS: &[Setting] = &[
         secret: false,
         set: |config, value| {
             config.advertise = Some(host(value)?);
+            Ok(())
+        },
+    },
+    Setting {
+        key: "web",
+        value_name: "ADDR|off",
+        help: "Where browsers get the app and reach the cluster; beyond loopback it needs --web-cert or --acme \
+               [default: 127.0.0.1:7470, or off if --grpc is changed]",
+        secret: false,
+        set: |config, value| {
+            config.web.address = if value == "off" { WebAddress::Off } else { WebAddress::At(address(value)?) };
+            Ok(())
+        },
+    },
+    Setting {
+        key: "web_url",
+        value_name: "URL",
+        help: "What people type to get to --web, as https://chat.example.org [default: from --web and --advertise]",
+        secret: false,
+        set: |config, value| {
+            config.web.url = Some(value.parse()?);
+            Ok(())
+        },
+    },
+    Setting {
+        key: "web_cert",
+        value_name: "FILE",
+        help: "Certificate for --web with its chain, in PEM; a new one is picked up within seconds",
+        secret: false,
+        set: |config, value| {
+            config.web.cert = Some(PathBuf::from(non_empty(value)?));
+            Ok(())
+        },
+    },
+    Setting {
+        key: "web_key",
+        value_name: "FILE",
+        help: "The key of --web-cert, in PEM, without a passphrase",
+        secret: false,
+        set: |config, value| {
+            config.web.key = Some(PathBuf::from(non_empty(value)?));
+            Ok(())
+        },
+    },
+    Setting {
+        key: "acme",
+        value_name: "AUTHORITY",
+        help: "Get and renew a certificate for --web-url, whose port 443 must lead to --web: from letsencrypt, \
+               letsencrypt-staging, or the URL of an ACME directory",
+        secret: false,
+        set: |config, value| {
+            config.web.acme = Some(acme_directory(value)?);
+            Ok(())
+        },
+    },
+    Setting {
+        key: "acme_agree_terms",
+        value_name: "YES|NO",
+        help: "Whether you agree to the terms of that authority; --acme needs it [default: no]",
+        secret: false,
+        set: |config, value| {
+            config.web.acme_agree_terms = yes_or_no(value)?;
+            Ok(())
+        },
+    },
+    Setting {
+        key: "acme_email",
+        value_name: "ADDRESS",
+        help: "Where that authority may write to you; told when the account is made [default: nowhere]",
+        secret: false,
+        set: |config, value| {
+            config.web.acme_email = Some(non_empty(value)?.to_owned());
+            Ok(())
+        },
+    },
+    Setting {
+        key: "acme_ca",
+        value_name: "FILE",
+        help: "Root certificate that vouches for the directory of a private authority, in PEM [default: the system's]",
+        secret: false,
+        set: |config, value| {
+            config.web.acme_ca = Some(PathBuf::from(non_empty(value)?));
             Ok(())
         },
     },
@@ -140,16 +223,36 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "otlp",
+        value_name: "URL",
+        help: "Send traces to this OpenTelemetry collector by OTLP over gRPC, as http://127.0.0.1:4317 [default: none]",
+        secret: false,
+        set: |config, value| {
+            let address = value.strip_prefix("http://").and_then(|rest| host_and_port(rest.trim_end_matches('/')).ok());
+            let address = address.ok_or("http://HOST:PORT is expected; for TLS, run a collector on this host")?;
+            config.otlp = Some(format!("http://{address}"));
+            Ok(())
+        },
+    },
+    Setting {
+        key: "otlp_sample",
+        value_name: "PERCENT",
+        help: "How many of all SQL statements and calls of devices are traced, as 100% or 0.1% [default: 1%]",
+        secret: false,
+        set: |config, value| {
+            let percent = value.strip_suffix('%').and_then(|number| number.parse::<f64>().ok());
+            let percent = percent.filter(|percent| (0.0..=100.0).contains(percent));
+            config.otlp_sample = percent.ok_or("0% to 100% is expected, with the sign")? / 100.0;
+            Ok(())
+        },
+    },
+    Setting {
         key: "pg_plaintext_loopback",
         value_name: "YES|NO",
         help: "Whether PostgreSQL clients on loopback addresses may connect without TLS [default: no]",
         secret: false,
         set: |config, value| {
-            config.pg_plaintext_loopback = match value {
-                "yes" | "true" => Plaintext::Loopback,
-                "no" | "false" => Plaintext::Refused,
-                _ => return Err("yes or no is expected".to_owned()),
-            };
+            config.pg_plaintext_loopback = if yes_or_no(value)? { Plaintext::Loopback } else { Plaintext::Refused };
             Ok(())
         },
     },
@@ -328,6 +431,14 @@ const PARSER: &str = "sqlparser";
 
 fn non_empty(value: &str) -> Result<&str, String> {
     if value.is_empty() { Err("it must not be empty".to_owned()) } else { Ok(value) }
+}
+
+fn yes_or_no(value: &str) -> Result<bool, String> {
+    match value {
+        "yes" | "true" => Ok(true),
+        "no" | "false" => Ok(false),
+        _ => Err("yes or no is expected".to_owned()),
+    }
 }
 
 fn address(value: &str) -> Result<SocketAddr, String> {

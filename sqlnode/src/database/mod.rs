@@ -26,6 +26,7 @@ use rockpool_base::Backoff;
 use rockpool_runtime::{Engine, Timestamp};
 use rockpool_sql::Caches;
 
+use crate::traces::Span;
 pub(crate) use engine::Locking;
 pub use engine::Transaction;
 pub use environment::{Environment, SystemEnvironment};
@@ -80,6 +81,11 @@ impl Database {
         Transaction::begun(self.shared.engine.begin_local(at_least).await)
     }
 
+    /// This node's own copy, which needs no majority: see [`Engine::begin_stale`].
+    pub(crate) fn begin_stale(&self) -> Result<Transaction, DbError> {
+        Transaction::begun(self.shared.engine.begin_stale())
+    }
+
     /// Commits what [`Database::begin`] began. [`DbError::Conflict`], [`DbError::Unavailable`] and [`DbError::Overloaded`]
     /// promise that nothing was written.
     pub async fn commit(&self, transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
@@ -111,14 +117,27 @@ impl Database {
         }
     }
 
+    /// Runs `work` once in a transaction that was begun by hand, and commits nothing.
+    pub(crate) fn read<T>(
+        &self,
+        view: &mut Transaction,
+        work: impl FnOnce(&mut Tx<'_>) -> Result<T, DbError>,
+    ) -> Result<T, DbError> {
+        let environment = &self.shared.environment;
+        work(&mut Tx::new(view, &self.shared.plans, environment.now_us(), environment.random()))
+    }
+
     async fn attempt<T: Send>(
         &self,
         work: &mut (impl FnMut(&mut Tx<'_>) -> Result<T, DbError> + Send),
     ) -> Result<T, DbError> {
+        let step = Span::of_task("begin");
         let mut transaction = self.begin().await?;
-        let environment = &self.shared.environment;
-        let done =
-            work(&mut Tx::new(&mut transaction, &self.shared.plans, environment.now_us(), environment.random()))?;
+        drop(step);
+        let step = Span::of_task("execute");
+        let done = self.read(&mut transaction, work)?;
+        drop(step);
+        let _step = Span::of_task("commit");
         self.commit(transaction).await?;
         Ok(done)
     }

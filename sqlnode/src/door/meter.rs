@@ -123,7 +123,7 @@ impl Tab {
 }
 
 /// Processor time, not the wall clock's: a stranger is not charged for a machine that is busy.
-fn thread_time() -> Duration {
+pub(crate) fn thread_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default()
 }
 

@@ -1,4 +1,4 @@
-//! The one way in to every listener: gRPC, SQL and HTTP.
+//! The one way in to every listener: gRPC, web, SQL and HTTP.
 //!
 //! ```text
 //!   listener ── accept ──> Doorkeeper ──> Visit ──> what the listener does with it
@@ -20,7 +20,7 @@ mod shares;
 
 pub use keeper::Places;
 pub(crate) use ledger::{Ledger, Upload};
-pub(crate) use meter::Stepwise;
+pub(crate) use meter::{Stepwise, thread_time};
 pub(crate) use patient::Patient;
 pub use shares::Shares;
 
@@ -31,6 +31,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 use crate::address::Network;
 use keeper::{Doorkeeper, Exit, Full, Visitor};
@@ -126,6 +127,15 @@ impl Door {
     #[cfg(test)]
     pub(crate) fn visit_from(self: &Arc<Self>, from: IpAddr) -> Visit {
         self.arrive(from).0
+    }
+
+    /// Waits for the last `connections`. Those that have not ended `within` this time are told to leave.
+    pub(crate) async fn drain(&self, connections: &TaskTracker, within: Duration) {
+        connections.close();
+        if tokio::time::timeout(within, connections.wait()).await.is_err() {
+            self.close();
+            connections.wait().await;
+        }
     }
 
     /// Tells everybody to leave.

@@ -8,6 +8,7 @@
 //!   DIR/ca.crt          the certificate authority, for clients that verify: sslrootcert
 //!   DIR/tls/            ca.key, node.pem, node.key (0600)
 //!   DIR/RESTORING       there until a restore into the folder has finished
+//!   DIR/history         the console's plots; DIR/backups.json: the backups that it lists. Both may be deleted
 //!   DIR/store/          the engine's
 //! ```
 //!

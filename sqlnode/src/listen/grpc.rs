@@ -42,26 +42,26 @@ use crate::error::StartError;
 use crate::identity::NodeTls;
 
 /// A client that is silent for so long is asked whether it is still there.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// And is gone when it doesn't answer within this.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Calls of one node at once: it carries a stream for each of its devices to the owners of their rooms, and all of those to
 /// one owner on one connection.
 const STREAMS_OF_NODE_MAX: u32 = 16_384;
 /// Calls of anybody else at once: a device has one stream and a few calls.
-const STREAMS_OF_GUEST_MAX: u32 = 128;
+pub(super) const STREAMS_OF_GUEST_MAX: u32 = 128;
 /// Bytes that a guest may send before they are looked at: on one stream, and on all.
-const WINDOW_OF_GUEST_BYTES: (u32, u32) = (64 * 1024, 256 * 1024);
+pub(super) const WINDOW_OF_GUEST_BYTES: (u32, u32) = (64 * 1024, 256 * 1024);
 /// Bytes of one answer to a guest that wait to be sent.
-const UNSENT_TO_GUEST_BYTES_MAX: usize = 64 * 1024;
+pub(super) const UNSENT_TO_GUEST_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of all requests of guests that have begun and are not complete.
 const UNFINISHED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// What such a request takes before it has said anything: its task, its headers, its buffers.
 const UNFINISHED_BYTES_EACH: usize = 32 * 1024;
 /// Bytes of headers in one call.
-const HEADER_BYTES_MAX: u32 = 16 * 1024;
+pub(super) const HEADER_BYTES_MAX: u32 = 16 * 1024;
 /// How long open calls may go on when the listener closes.
-const DRAIN: Duration = Duration::from_secs(2);
+pub(super) const DRAIN: Duration = Duration::from_secs(2);
 
 /// Who is connected, as the services are told.
 type Info = TlsConnectInfo<TcpConnectInfo>;
@@ -106,6 +106,20 @@ async fn refuse_former(State(table): State<Arc<MemberTable>>, request: Request, 
     }
 }
 
+/// What another listener needs to receive devices as this one does, and out of the same shares.
+pub(crate) struct Reception {
+    pub(super) router: Router,
+    pub(super) ledger: Arc<Ledger>,
+    pub(super) door: Arc<Door>,
+    pub(super) patience: Patience,
+}
+
+impl Reception {
+    pub(super) fn guest(&self, visit: &Arc<Visit>) -> Arc<Guest> {
+        Arc::new(Guest::new(self.router.clone(), Arc::clone(visit), Arc::clone(&self.ledger), self.patience))
+    }
+}
+
 /// The listener's settings.
 pub struct GrpcServer {
     router: Router,
@@ -147,6 +161,12 @@ impl GrpcServer {
         GrpcServer { links: Some(links), ..self }
     }
 
+    /// For a listener that leads to `late` alone: the engine's, the members' and the administrator's services are not there.
+    pub(crate) fn reception(&self, late: LateRoutes) -> Reception {
+        let router = Router::new().fallback(move |request: Request| late.clone().serve(request));
+        Reception { router, ledger: Arc::clone(&self.ledger), door: Arc::clone(&self.door), patience: self.patience }
+    }
+
     /// Serves until `stop`, then until open calls have ended, or their time is over.
     pub async fn serve(self, listener: TcpListener, stop: CancellationToken) {
         let (this, connections) = (Arc::new(self), TaskTracker::new());
@@ -155,11 +175,7 @@ impl GrpcServer {
             connections.spawn(Arc::clone(&this).connection(Arc::new(visit), socket, stop.clone()));
         };
         door.receive(listener, &stop, accept).await;
-        connections.close();
-        if tokio::time::timeout(DRAIN, connections.wait()).await.is_err() {
-            door.close();
-            connections.wait().await;
-        }
+        door.drain(&connections, DRAIN).await;
     }
 
     async fn connection(self: Arc<Self>, visit: Arc<Visit>, socket: TcpStream, stop: CancellationToken) {

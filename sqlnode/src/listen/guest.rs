@@ -21,11 +21,14 @@ use axum::response::{IntoResponse, Response};
 use hyper::body::{Frame, SizeHint};
 use parking_lot::Mutex;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 use tonic::codegen::Service;
 
 use crate::door::{Answering, Ledger, Upload, Visit};
 
+/// What the paths of all calls for devices begin with.
+pub(super) const DEVICES_PACKAGE: &str = "/rockpool.meta.v1.";
 /// The beginnings of the calls that succeed only with a token or a password.
 const PROVING: [&str; 10] = [
     "Accounts/",
@@ -72,33 +75,63 @@ impl Guest {
         Guest { router, visit, ledger, unread: Arc::default(), patience }
     }
 
+    /// Finds a place for somebody who asks for something.
+    pub(super) fn admit(&self) -> Result<(), Status> {
+        self.visit.admit().map_err(|_| {
+            Status::unavailable(
+                "This node has as many connections as it can keep, and all are in use. Try another node, or again soon.",
+            )
+        })
+    }
+
     /// Answers one call.
     pub(super) async fn answer(self: Arc<Self>, request: Request) -> Response {
-        if self.visit.admit().is_err() {
-            return refuse(Status::unavailable(
-                "This node has as many connections as it can keep, and all are in use. Try another node, or again soon.",
-            ));
+        if let Err(full) = self.admit() {
+            return refuse(full);
         }
-        let call = request.uri().path().strip_prefix("/rockpool.meta.v1.").unwrap_or_default();
+        let call = request.uri().path().strip_prefix(DEVICES_PACKAGE).unwrap_or_default();
         let proves = PROVING.iter().any(|beginning| call.starts_with(beginning));
         let upload = Arc::new(self.ledger.begin());
         let request =
             request.map(|body| Body::new(Counted { body, prefix: Prefix::default(), upload: Arc::clone(&upload) }));
         let mut router = self.router.clone();
-        let answer = tokio::select! {
-            answer = router.call(request) => answer.into_response(),
-            () = upload.broken_off() => refuse(Status::resource_exhausted(
-                "This call did not arrive in time, and others needed the room. Send it again, whole.",
-            )),
-            () = tokio::time::sleep(self.patience.answer) => refuse(Status::deadline_exceeded(
-                "This call could not be answered in time. Send it again, whole.",
-            )),
-        };
+        let answer = self.in_time(&upload, router.call(request)).await.map_or_else(refuse, IntoResponse::into_response);
         upload.finish();
         // A call that succeeds has its status at its end.
         if proves && answer.status().is_success() && !answer.headers().contains_key(Status::GRPC_STATUS) {
             self.visit.prove();
         }
+        self.watched(answer)
+    }
+
+    /// Answers in a task of its own, as HTTP/2 does: a transaction must not stay open while its connection waits for a turn.
+    pub(super) async fn answer_apart(self: Arc<Self>, request: Request) -> Response {
+        let tab = Arc::clone(&self.visit.tab);
+        let task = AbortOnDropHandle::new(tokio::spawn(async move { tab.charged(self.answer(request)).await }));
+        task.await.unwrap_or_else(|_| refuse(Status::internal("This call failed inside the node. Try again.")))
+    }
+
+    /// Waits for up to `bytes` that are no part of a call, under the bounds of one.
+    pub(super) async fn hear<T>(&self, bytes: usize, heard: impl Future<Output = T>) -> Result<T, Status> {
+        let upload = self.ledger.begin();
+        upload.add(bytes);
+        self.in_time(&upload, heard).await
+    }
+
+    async fn in_time<T>(&self, upload: &Upload, work: impl Future<Output = T>) -> Result<T, Status> {
+        tokio::select! {
+            done = work => Ok(done),
+            () = upload.broken_off() => Err(Status::resource_exhausted(
+                "This call did not arrive in time, and others needed the room. Send it again, whole.",
+            )),
+            () = tokio::time::sleep(self.patience.answer) => Err(Status::deadline_exceeded(
+                "This call could not be answered in time. Send it again, whole.",
+            )),
+        }
+    }
+
+    /// An answer that has to be taken, or the connection ends.
+    pub(super) fn watched(&self, answer: Response) -> Response {
         // Anybody can get answers, and leave them unread: those to a stranger hold no place.
         let answering = self.visit.tab.is_proven().then(|| self.visit.answer());
         answer.map(|body| Body::new(Answer::new(body, Arc::clone(&self.unread), answering)))

@@ -1,8 +1,10 @@
-//! `/health`, `/ready`, `/metrics`: plain HTTP, read only, nothing secret.
+//! `/health`, `/ready`, `/metrics`: read only, nothing secret; and beside them the console. The port speaks plain HTTP and TLS
+//! alike: the first byte tells which.
 //!
 //! A connection is good for one request, and for all of it there is little time: who watches a node asks again anyway.
 
 use std::convert::Infallible;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +18,11 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::codegen::Service;
@@ -27,6 +33,8 @@ use crate::door::{Door, Places, Visit};
 const CONNECTION_MAX: Duration = Duration::from_secs(15);
 /// How long requests may go on when the listener closes.
 const DRAIN: Duration = Duration::from_millis(500);
+/// The first byte of TLS, with which no method of HTTP begins.
+const TLS_HANDSHAKE: u8 = 22;
 
 /// Whether the node can do its work.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,37 +58,65 @@ pub trait Probe: Send + Sync + 'static {
     fn metrics(&self) -> String;
 }
 
-/// Serves the three endpoints until `stop`, on as many connections as `places` has room for those who are pending.
-pub async fn serve_http(probe: Arc<dyn Probe>, places: Places, listener: TcpListener, stop: CancellationToken) {
-    let (router, door, connections) = (router(probe), Door::new("HTTP", places), TaskTracker::new());
-    let accept = |visit, socket, _| {
-        connections.spawn(connection(visit, socket, router.clone()));
+/// Who sent a request: among its extensions.
+#[derive(Clone)]
+pub(crate) struct HttpClient {
+    pub(crate) from: IpAddr,
+    /// Whether it came by TLS.
+    pub(crate) secure: bool,
+    pub(crate) visit: Arc<Visit>,
+}
+
+/// Serves the three endpoints and `more` until `stop`, on as many connections as `places` has room for those who are pending.
+pub async fn serve_http(
+    probe: Arc<dyn Probe>,
+    more: Router,
+    tls: TlsAcceptor,
+    places: Places,
+    listener: TcpListener,
+    stop: CancellationToken,
+) {
+    let (router, door, connections) = (router(probe).merge(more), Door::new("HTTP", places), TaskTracker::new());
+    let accept = |visit, socket, from: SocketAddr| {
+        connections.spawn(connection(Arc::new(visit), socket, from.ip(), tls.clone(), router.clone()));
     };
     door.receive(listener, &stop, accept).await;
     connections.close();
     // Whoever began a request and never ended it is not waited for.
-    if tokio::time::timeout(DRAIN, connections.wait()).await.is_err() {
+    if timeout(DRAIN, connections.wait()).await.is_err() {
         door.close();
         connections.wait().await;
     }
 }
 
-async fn connection(visit: Visit, socket: TcpStream, router: Router) {
-    let service = service_fn(move |request: hyper::Request<Incoming>| {
+async fn connection(visit: Arc<Visit>, socket: TcpStream, from: IpAddr, tls: TlsAcceptor, router: Router) {
+    let serving = async {
+        // Browsers connect ahead of their need, so a request's time counts from its first byte.
+        let mut first = [0];
+        timeout(CONNECTION_MAX, socket.peek(&mut first)).await??;
+        socket.set_nodelay(true)?;
+        let client = HttpClient { from, secure: first == [TLS_HANDSHAKE], visit: Arc::clone(&visit) };
+        let answering = async {
+            let stream = if client.secure { Either::Left(tls.accept(socket).await?) } else { Either::Right(socket) };
+            answer(stream, client, router).await.map_err(std::io::Error::other)
+        };
+        timeout(CONNECTION_MAX, visit.tab.paced(answering)).await?
+    };
+    tokio::select! {
+            served = serving => served.unwrap_or_else(|error| tracing::debug!(%error, "an HTTP connection ended")),
+            () = visit.told_to_leave() => {}
+    }
+}
+
+async fn answer(stream: impl AsyncRead + AsyncWrite + Unpin, client: HttpClient, router: Router) -> hyper::Result<()> {
+    let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+        request.extensions_mut().insert(client.clone());
         let mut router = router.clone();
         async move { Ok::<_, Infallible>(router.call(request.map(Body::new)).await.into_response()) }
     });
     let mut settings = http1::Builder::new();
     settings.timer(TokioTimer::new()).header_read_timeout(CONNECTION_MAX).keep_alive(false);
-    let serving = settings.serve_connection(TokioIo::new(socket), service);
-    tokio::select! {
-        served = tokio::time::timeout(CONNECTION_MAX, visit.tab.paced(serving)) => match served {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(%error, "an HTTP connection ended"),
-            Err(_) => tracing::debug!("an HTTP connection took too long"),
-        },
-        () = visit.told_to_leave() => {}
-    }
+    settings.serve_connection(TokioIo::new(stream), service).await
 }
 
 fn router(probe: Arc<dyn Probe>) -> Router {

@@ -1,11 +1,16 @@
-//! The listeners besides PostgreSQL's: gRPC for devices and nodes, HTTP for whoever watches the node, STUN.
+//! The listeners besides PostgreSQL's: gRPC for devices and nodes, the web for browsers, HTTP for whoever watches the node, STUN.
 
+mod calls;
+mod certificate;
 mod grpc;
 mod guest;
 mod http;
 pub(crate) mod stun;
+pub(crate) mod web;
 
+pub(crate) use calls::watched;
 pub use grpc::{GrpcServer, LateRoutes};
+pub(crate) use http::HttpClient;
 pub use http::{Probe, ReadyState, serve_http};
 
 use std::net::SocketAddr;

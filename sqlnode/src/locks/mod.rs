@@ -274,7 +274,7 @@ impl Locks {
     }
 
     /// All locks of the cluster.
-    async fn list(&self) -> Result<Vec<LockRow>, DbError> {
+    pub(crate) async fn list(&self) -> Result<Vec<LockRow>, DbError> {
         self.0.database.transaction(table::listed).await
     }
 

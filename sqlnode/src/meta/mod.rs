@@ -9,6 +9,7 @@
 //!   guests, links, webauthn       accounts for a while; mailboxes for linking a device; checking passkeys
 //!   reports                       who is accused, who suspended
 //!   kept                          saved messages, notices and announcements
+//!   broadcasts                    who has a pool's turn to broadcast
 //!   model, convert                the rows as values, and as they travel
 //!   rights, secrets, validate     no database: who may do what, proofs and hashes, names and ids as clients send them
 //!   passwords                     hashing them, a few at a time, in a fair order
@@ -18,6 +19,7 @@
 //! side by side. They are the first users of our SQL: every row can be looked at with `psql`.
 
 pub mod accounts;
+pub mod broadcasts;
 pub mod convert;
 mod exchange_keys;
 pub mod guests;

@@ -388,6 +388,19 @@ const MIGRATIONS: &[Migration] = &[
             "CREATE INDEX retractions_by_age ON meta.retractions (retracted_at)",
         ],
     },
+    Migration {
+        title: "the lease on a pool's broadcast",
+        statements: &[
+            // `ends_at` is NULL once the lease was given back.
+            "CREATE TABLE meta.broadcasts (
+                pool_id uuid PRIMARY KEY REFERENCES meta.pools (pool_id) ON DELETE CASCADE,
+                device_id uuid NOT NULL,
+                broadcast_id bigint NOT NULL,
+                began_at timestamptz NOT NULL,
+                ends_at timestamptz
+            )",
+        ],
+    },
 ];
 
 /// Brings the tables to this version's shape; does nothing when they have it.

@@ -18,6 +18,7 @@ use super::{Parts, Stage, identify};
 use crate::cluster::{MemberList, MemberTable, VOTES_ON, no_member, prepare_database};
 use crate::database::{DbError, RefusalKind};
 use crate::error::StartError;
+use crate::listen::watched;
 use crate::meta::guests;
 use crate::meta::sweep::sweep;
 use crate::roles;
@@ -177,7 +178,8 @@ async fn bring_up(parts: &Parts) -> Result<(), StartError> {
     })
     .await?;
     *parts.rooms.lock() = Some(rooms);
-    parts.late.put(services.with_entrances(parts.entrances.clone()).routes());
+    let routes = services.with_entrances(parts.entrances.clone()).routes();
+    parts.late.put(watched(routes, Arc::clone(&parts.metrics)));
     Ok(())
 }
 

@@ -27,17 +27,20 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
-use crate::backup::BackupService;
+use crate::address::is_loopback;
+use crate::backup::{BackupService, Served};
 use crate::cluster::{Addresses, AdminService, MemberTable, Members, MembershipService};
-use crate::config::Config;
+use crate::config::{Config, WebUrl};
+use crate::console::{Console, Sources};
 use crate::database::{Database, SystemEnvironment};
 use crate::door::Shares;
-use crate::error::StartError;
+use crate::error::{ConfigError, StartError};
 use crate::ice::{CREDENTIAL_FOR, IceServers};
 use crate::identity::{
     DataFolder, Fingerprint, INTERNAL_NAME, Identity, IdentityRecord, NodeTls, RootPassword, StoreState,
 };
 use crate::listen::stun::serve_stun;
+use crate::listen::web::WebListener;
 use crate::listen::{GrpcServer, LateRoutes, bind, serve_http};
 use crate::locks::LockTimes;
 use crate::memory::default_sql_memory;
@@ -46,6 +49,7 @@ use crate::metrics::Metrics;
 use crate::pg::{PgOptions, PgSecrets, PgServer};
 use crate::rooms::Rooms;
 use crate::services::Entrances;
+use crate::traces::Tracer;
 
 use identify::Identified;
 use probe::NodeProbe;
@@ -76,6 +80,7 @@ pub struct Node {
     identity: Identity,
     fingerprint: Fingerprint,
     addresses: Addresses,
+    web_url: Option<WebUrl>,
     engine: Engine,
     database: Database,
     pg: Arc<PgServer>,
@@ -96,6 +101,7 @@ struct Parts {
     engine: Engine,
     database: Database,
     late: LateRoutes,
+    metrics: Arc<Metrics>,
     rooms: Arc<Mutex<Option<Rooms>>>,
     /// Rung when a member announced itself.
     changed: Arc<Notify>,
@@ -120,12 +126,18 @@ impl Node {
     pub async fn start(config: Config) -> Result<Node, StartError> {
         let folder = Arc::new(DataFolder::open(&config.data)?);
         let (listeners, own) = listen(&config).await?;
+        let web = WebListener::open(&config).await?;
+        let web_url = web.as_ref().map(|web| web.url.clone());
+        // An address on loopback means nothing to devices on other machines.
+        let told_url = web_url.as_ref().filter(|url| !is_loopback(&url.host) || is_loopback(&config.advertised_host()));
         let (stun, stun_url) = listen_stun(&config).await?.unzip();
         let ice_servers: Vec<_> = stun_url.into_iter().chain(config.ice_servers.iter().cloned()).collect();
         let Identified { record, authority, tls, root_password, addresses, joined } =
             identify::identify(&config, &folder, own).await?;
         let identity = record.identity;
 
+        let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
+        let (tracer, exporter) = tracer(&config, identity, &closing)?.unzip();
         let engine = open_engine(&folder, &record, &tls, config.leases).await?;
         folder.write_identity(&IdentityRecord { identity, store: StoreState::Opened })?;
         let table = MemberTable::open(folder.path(), identity, addresses.clone(), tls.clone(), joined)?;
@@ -134,7 +146,10 @@ impl Node {
 
         let database = Database::new(engine.clone(), Caches::default(), Arc::new(SystemEnvironment));
         let root_password = Arc::new(root_password);
-        let metrics = Arc::new(Metrics::new());
+        let metrics = Arc::new(Metrics::new().with_tracer(tracer.unwrap_or_default()));
+        if let Some(web) = &web {
+            web.report_to(&metrics);
+        }
         let shares = Shares::of_process(config.pg_connections_max);
         let pg = Arc::new(PgServer::new(
             database.clone(),
@@ -166,18 +181,24 @@ impl Node {
             engine: engine.clone(),
             database: database.clone(),
             late: LateRoutes::default(),
+            metrics: Arc::clone(&metrics),
             rooms: Arc::default(),
             changed: Arc::default(),
             stage,
             ready: Arc::new(AtomicBool::new(false)),
             stopping: CancellationToken::new(),
             root_password,
-            entrances: Entrances { guest_stay: config.guest_stay, passkey_origin: config.passkey_origin.clone() },
+            entrances: Entrances {
+                guest_stay: config.guest_stay,
+                passkey_origin: config.passkey_origin.clone(),
+                web_url: told_url.map(WebUrl::to_string),
+            },
             sign_ups: config.sign_ups,
             sign_ups_per_hour: config.sign_ups_per_hour,
             ice: IceServers::new(&ice_servers, config.turn_secret.clone(), CREDENTIAL_FOR),
         });
-        let probe = Arc::new(NodeProbe::new(&parts, &folder, Arc::clone(&pg), metrics));
+        let served = Arc::new(Served::open(folder.path()));
+        let probe = Arc::new(NodeProbe::new(&parts, &folder, Arc::clone(&pg), Arc::clone(&served)));
 
         let membership = MembershipService::new(
             Arc::clone(&probe) as Arc<dyn crate::cluster::LocalNode>,
@@ -186,9 +207,12 @@ impl Node {
             Arc::clone(&parts.root_password),
             Arc::clone(&parts.changed),
         );
-        let backups = BackupService::server(Arc::clone(&probe) as _, engine.clone(), parts.stopping.clone());
+        let backups = BackupService::server(Arc::clone(&probe) as _, engine.clone(), served, parts.stopping.clone());
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&parts.changed));
+        let sources =
+            Sources { probe: probe.clone(), admin: admin.clone(), database: database.clone(), pg: pg.clone(), metrics };
+        let (console, http_tls) = (Console::open(sources, folder.path()), Arc::new(tls.server_config()?).into());
         let routes = Routes::new(engine.grpc_service())
             .add_service(membership.server())
             .add_service(admin.server())
@@ -196,12 +220,12 @@ impl Node {
         let grpc =
             GrpcServer::new(routes, parts.late.clone(), &tls, table, shares.grpc)?.with_links(engine.link_acceptor());
 
-        let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
         let node = Node {
             folder,
             identity,
             fingerprint,
             addresses,
+            web_url,
             engine,
             database,
             pg: Arc::clone(&pg),
@@ -211,11 +235,20 @@ impl Node {
             closing: closing.clone(),
             tasks: tasks.clone(),
         };
+        if let Some(web) = web {
+            let reception = grpc.reception(parts.late.clone());
+            tasks.spawn(web.serve(reception, node.addresses.grpc.clone(), fingerprint, closing.clone()));
+        }
         tasks.spawn(grpc.serve(listeners.grpc, closing.clone()));
         if let Some(socket) = stun {
             tasks.spawn(serve_stun(socket, closing.clone()));
         }
-        tasks.spawn(serve_http(probe, shares.http, listeners.http, closing));
+        if let Some(exporter) = exporter {
+            tasks.spawn(exporter);
+        }
+        tasks.spawn(Arc::clone(&console).watch(parts.stopping.clone()));
+        tasks.spawn(Arc::clone(&console).count(parts.stopping.clone()));
+        tasks.spawn(serve_http(probe, console.router(), http_tls, shares.http, listeners.http, closing));
         tasks.spawn(async move { pg.serve(listeners.pg).await });
         tasks.spawn(keeper::run(parts));
         Ok(node)
@@ -263,6 +296,11 @@ impl Node {
     /// Where it listens, as others reach it.
     pub fn addresses(&self) -> &Addresses {
         &self.addresses
+    }
+
+    /// Where it serves browsers, if it does.
+    pub fn web_url(&self) -> Option<&WebUrl> {
+        self.web_url.as_ref()
     }
 
     /// Its folder.
@@ -348,6 +386,19 @@ async fn listen_stun(config: &Config) -> Result<Option<(UdpSocket, String)>, Sta
     };
     tracing::info!(url, "answering STUN");
     Ok(Some((socket, url)))
+}
+
+/// The tracer and its task, if a collector is named.
+fn tracer(
+    config: &Config,
+    identity: Identity,
+    stop: &CancellationToken,
+) -> Result<Option<(Tracer, impl Future<Output = ()> + use<>)>, ConfigError> {
+    let (cluster, node) = (identity.cluster_id.to_string(), identity.node_id.to_string());
+    let started = config.otlp.as_ref().map(|to| Tracer::start(to, config.otlp_sample, cluster, node, stop.clone()));
+    started
+        .transpose()
+        .map_err(|why| ConfigError::Combination(format!("--otlp can't be used; look at the OTEL_ variables: {why}")))
 }
 
 async fn open_engine(

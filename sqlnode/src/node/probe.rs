@@ -9,6 +9,7 @@ use tokio::sync::watch;
 
 use super::keeper::{hear, is_in_group, take_members};
 use super::{Parts, Stage};
+use crate::backup::Served;
 use crate::cluster::{Addresses, LocalNode, MemberList, MemberTable, NodeReport, ReplicaReport, ReplicaRole};
 use crate::database::Database;
 use crate::identity::{DataFolder, Identity};
@@ -30,6 +31,7 @@ pub(super) struct NodeProbe {
     folder: Arc<DataFolder>,
     pg: Arc<PgServer>,
     metrics: Arc<Metrics>,
+    served: Arc<Served>,
     ready: Arc<AtomicBool>,
     stage: watch::Receiver<Stage>,
     stopping: tokio_util::sync::CancellationToken,
@@ -38,7 +40,7 @@ pub(super) struct NodeProbe {
 }
 
 impl NodeProbe {
-    pub(super) fn new(parts: &Parts, folder: &Arc<DataFolder>, pg: Arc<PgServer>, metrics: Arc<Metrics>) -> Self {
+    pub(super) fn new(parts: &Parts, folder: &Arc<DataFolder>, pg: Arc<PgServer>, served: Arc<Served>) -> Self {
         NodeProbe {
             identity: parts.identity,
             table: Arc::clone(&parts.table),
@@ -46,7 +48,8 @@ impl NodeProbe {
             database: parts.database.clone(),
             folder: Arc::clone(folder),
             pg,
-            metrics,
+            metrics: Arc::clone(&parts.metrics),
+            served,
             ready: Arc::clone(&parts.ready),
             stage: parts.stage.subscribe(),
             stopping: parts.stopping.clone(),
@@ -154,6 +157,9 @@ impl LocalNode for NodeProbe {
             sql_connections: self.pg.connections() as u64,
             versions: VersionRange::KNOWN,
             cluster_version: self.cluster_version(),
+            log_syncs: status.log_writes.writes,
+            log_sync_us: status.log_writes.total_us,
+            backups: self.served.latest(),
         }
     }
 

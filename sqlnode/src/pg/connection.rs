@@ -3,6 +3,7 @@
 //! Answers gather in one buffer, which is sent when a query or pipeline ends, when much has gathered, and before waiting
 //! for the client.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,6 +14,7 @@ use rockpool_session::{Fetched, Format, Input, Now, Output, Phase, Ran, Reply, S
 use rockpool_sql::{CommandTag, HeldMemory, RoleStatement, SqlError, SqlState, Store};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
+use super::activity::{Activity, Recorder};
 use super::copy::CopyIn;
 use super::frontend;
 use super::respond::{Outbox, Severity};
@@ -47,6 +49,7 @@ pub(super) struct Connection {
     pub(super) transaction: Option<Transaction>,
     pub(super) registered: Registered,
     pub(super) open: OpenSession,
+    pub(super) recorder: Recorder,
     pub(super) shared: Arc<PgShared>,
     pub(super) locks: Arc<SessionLocks>,
     /// What the store's transaction had read when it was begun.
@@ -64,11 +67,11 @@ pub(super) struct Connection {
 }
 
 /// Serves a client until it leaves, is told to, or breaks the protocol.
-pub(super) async fn serve(logged_in: LoggedIn, shared: &Arc<PgShared>) -> Ended {
+pub(super) async fn serve(logged_in: LoggedIn, from: SocketAddr, shared: &Arc<PgShared>) -> Ended {
     let LoggedIn { mut stream, input, user, superuser, database, settings, mut output } = logged_in;
     let secret = i32::from_be_bytes(shared.database.environment().random());
     let registered = shared.cancels.register(secret);
-    let (open, settings) = match open_session(&user, settings, &registered, shared).await {
+    let (open, settings) = match open_session(&user, from, settings, &registered, shared).await {
         Ok(opened) => opened,
         Err(error) => {
             output.error(Severity::Fatal, &error);
@@ -96,6 +99,11 @@ pub(super) async fn serve(logged_in: LoggedIn, shared: &Arc<PgShared>) -> Ended 
         began: Instant::now(),
         transaction: None,
         registered,
+        recorder: Recorder::new(
+            Arc::clone(&open.activity),
+            Arc::clone(&shared.tallies),
+            shared.metrics.tracer().clone(),
+        ),
         open,
         shared: Arc::clone(shared),
         locks,
@@ -108,7 +116,11 @@ pub(super) async fn serve(logged_in: LoggedIn, shared: &Arc<PgShared>) -> Ended 
     };
     loop {
         match connection.next_input().await {
-            Ok(input) => connection.session.handle_input(connection.now(), input),
+            Ok(input) => {
+                let now = connection.now();
+                connection.recorder.now = now;
+                connection.session.handle_input(now, input);
+            }
             Err(ended) => {
                 if let Ended::Refused(error) = &ended {
                     connection.output.error(Severity::Fatal, error);
@@ -124,13 +136,15 @@ pub(super) async fn serve(logged_in: LoggedIn, shared: &Arc<PgShared>) -> Ended 
 /// Opens a session for a role, and finds out what it begins with.
 async fn open_session(
     user: &str,
+    from: SocketAddr,
     asked: Vec<(String, String)>,
     registered: &Registered,
     shared: &PgShared,
 ) -> Result<(OpenSession, Settings), SqlError> {
     let standing = Standing::of(&shared.database, user).await?.ok_or_else(role_lost)?;
+    let activity = Activity::new(registered.process, user, from, &asked, shared.database.environment().now_us());
     let settings = settings_of(&standing, asked, shared)?;
-    Ok((shared.sessions.open(standing, Arc::clone(&registered.slot), &shared.memory)?, settings))
+    Ok((shared.sessions.open(standing, Arc::clone(&registered.slot), activity, &shared.memory)?, settings))
 }
 
 /// The session's settings: the node's, over them the role's, and over those what the client asked for.
@@ -152,6 +166,7 @@ impl Connection {
     /// Carries out what the session asks for; then the next thing that it is to know.
     async fn next_input(&mut self) -> Result<Input, Ended> {
         while let Some(output) = self.session.poll_output() {
+            let _step = self.recorder.note(&output, &self.session);
             if let Some(answer) = self.carry_out(output).await? {
                 self.locks.take_warnings().into_iter().for_each(|warning| self.session.warn(warning));
                 return Ok(answer);
@@ -164,7 +179,7 @@ impl Connection {
     async fn next_message(&mut self) -> Result<Input, Ended> {
         loop {
             if self.open.over.is_cancelled() {
-                return Err(Ended::Refused(role_lost()));
+                return Err(Ended::Refused(self.open.why_over()));
             }
             if let Some(message) = frontend::next_message(&mut self.input, PG_MESSAGE_BYTES_MAX)? {
                 return Ok(Input::Client(message));

@@ -144,7 +144,7 @@ pub(super) struct Guard {
 }
 
 /// A login that may be tried. Until it [`succeeds`](Attempt::succeeds) it counts as wrong, however it ends.
-pub(super) struct Attempt<'a> {
+pub(crate) struct Attempt<'a> {
     guard: &'a Guard,
     begun: Try,
     right: bool,
@@ -174,7 +174,7 @@ impl Guard {
 
 impl Attempt<'_> {
     /// The proof was right.
-    pub(super) fn succeeds(mut self) {
+    pub(crate) fn succeeds(mut self) {
         self.right = true;
     }
 }

@@ -6,10 +6,12 @@
 //!                |-- rockpool_session::SqlSession   what is to be done: a machine
 //!                |-- run, copy                      doing it: the store's transaction, its rows
 //!                |-- respond, encoding              replies and rows on their way out
+//!                |-- activity, tallies              what it does and has cost, for those who watch
 //! ```
 //!
 //! pgwire's types stay inside this folder.
 
+mod activity;
 mod connection;
 mod copy;
 mod encoding;
@@ -21,13 +23,14 @@ mod run;
 mod scram;
 mod sessions;
 mod startup;
+mod tallies;
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use rockpool_proto::NodeId;
-use rockpool_sql::{Memory, SqlError, SqlState};
+use rockpool_sql::{LockRow, Memory, SqlError, SqlState};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
@@ -41,6 +44,8 @@ use crate::door::{Door, Patient, Places, Visit};
 use crate::identity::RootPassword;
 use crate::locks::{LockTimes, Locks};
 use crate::metrics::Metrics;
+pub(crate) use activity::SESSION_STATES;
+pub(crate) use startup::{WRONG_PASSWORD_PAUSE, too_many_guesses};
 
 /// How long a client may take from connecting to its login.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -106,6 +111,7 @@ pub(crate) struct PgShared {
     guard: guesses::Guard,
     door: Arc<Door>,
     sessions: Arc<sessions::Sessions>,
+    tallies: Arc<tallies::Tallies>,
     /// What all sessions hold.
     memory: Memory,
     pub(crate) stopping: CancellationToken,
@@ -162,8 +168,8 @@ impl PgServer {
             database,
             tls: TlsAcceptor::from(secrets.tls),
             plaintext: options.plaintext,
+            cancels: Arc::new(Cancels::of_node(options.node)),
             options,
-            cancels: Arc::default(),
             metrics,
             certificate_hash: secrets.certificate_hash,
             nobody_secret: secrets.nobody_secret,
@@ -172,6 +178,7 @@ impl PgServer {
             guard,
             door,
             sessions: Arc::default(),
+            tallies: Arc::default(),
             stopping: CancellationToken::new(),
         };
         PgServer { shared: Arc::new(shared), tasks: TaskTracker::new() }
@@ -223,7 +230,7 @@ impl PgServer {
             // A result that is not taken holds up its transaction as a client does that says nothing more.
             let patient = Patient::new(logged_in.stream, shared.options.idle_in_transaction_timeout);
             logged_in.stream = Box::new(patient);
-            let ended = connection::serve(logged_in, &shared).await;
+            let ended = connection::serve(logged_in, from, &shared).await;
             tracing::debug!(%from, %ended, "a PostgreSQL connection ended");
         });
     }
@@ -247,6 +254,40 @@ impl PgServer {
     /// Connections that are being served.
     pub fn connections(&self) -> usize {
         self.shared.door.admitted()
+    }
+
+    pub(crate) fn connections_max(&self) -> usize {
+        self.shared.options.connections_max
+    }
+
+    /// What each session is doing.
+    pub(crate) fn sessions(&self) -> Vec<activity::SessionRow> {
+        self.shared.sessions.rows()
+    }
+
+    /// Ends the session with that process number; whether there was one.
+    pub(crate) fn terminate(&self, pid: i32) -> bool {
+        self.shared.sessions.terminate(pid)
+    }
+
+    /// What the statements of one role, or of all, have cost: the dearest first.
+    pub(crate) fn statements(&self, role: Option<&str>) -> Vec<tallies::StatementRow> {
+        self.shared.tallies.rows(role)
+    }
+
+    /// Those of all nodes.
+    pub(crate) async fn advisory_locks(&self) -> Result<Vec<LockRow>, DbError> {
+        self.shared.locks.list().await
+    }
+
+    /// A try of a password elsewhere, counted together with those here; or how long to wait.
+    pub(crate) async fn attempt(&self, role: &str, from: IpAddr) -> Result<guesses::Attempt<'_>, Duration> {
+        self.shared.guard.attempt(role, from).await
+    }
+
+    /// See [`PgSecrets::nobody_secret`].
+    pub(crate) fn nobody_secret(&self) -> &[u8; 32] {
+        &self.shared.nobody_secret
     }
 }
 

@@ -16,7 +16,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 
 use super::PgShared;
-use crate::cancel::{CancelSlot, Cause};
+use super::activity::{Activity, SessionRow};
+use crate::cancel::{CancelSlot, Cause, role_lost, terminated};
 use crate::roles::Standing;
 
 /// Between two looks at the roles.
@@ -60,6 +61,7 @@ struct Open {
     allowance: Allowance,
     over: CancellationToken,
     slot: Arc<CancelSlot>,
+    activity: Arc<Activity>,
 }
 
 /// A session's place among them; dropping it gives it back.
@@ -67,8 +69,9 @@ pub(super) struct OpenSession {
     number: u64,
     pub(super) standing: Arc<Standing>,
     pub(super) allowance: Allowance,
-    /// Cancelled when its role may not log in any more.
+    /// Cancelled when its role may not log in any more, or an operator ends it.
     pub(super) over: CancellationToken,
+    pub(super) activity: Arc<Activity>,
     sessions: Arc<Sessions>,
 }
 
@@ -78,6 +81,7 @@ impl Sessions {
         self: &Arc<Self>,
         standing: Standing,
         slot: Arc<CancelSlot>,
+        activity: Arc<Activity>,
         memory: &Memory,
     ) -> Result<OpenSession, SqlError> {
         let (standing, over) = (Arc::new(standing), CancellationToken::new());
@@ -98,9 +102,29 @@ impl Sessions {
         let number = self.opened.fetch_add(1, Ordering::Relaxed);
         open.insert(
             number,
-            Open { standing: Arc::clone(&standing), allowance: allowance.clone(), over: over.clone(), slot },
+            Open {
+                standing: Arc::clone(&standing),
+                allowance: allowance.clone(),
+                over: over.clone(),
+                slot,
+                activity: Arc::clone(&activity),
+            },
         );
-        Ok(OpenSession { number, standing, allowance, over, sessions: Arc::clone(self) })
+        Ok(OpenSession { number, standing, allowance, over, activity, sessions: Arc::clone(self) })
+    }
+
+    pub(super) fn rows(&self) -> Vec<SessionRow> {
+        let all: Vec<_> = self.open.lock().values().map(|open| Arc::clone(&open.activity)).collect();
+        all.iter().map(|activity| activity.row()).collect()
+    }
+
+    pub(super) fn terminate(&self, pid: i32) -> bool {
+        let open = self.open.lock();
+        let Some(session) = open.values().find(|open| open.activity.pid == pid) else { return false };
+        session.activity.terminated.store(true, Ordering::SeqCst);
+        session.over.cancel();
+        session.slot.cancel(Cause::Terminated);
+        true
     }
 
     /// A role was changed here.
@@ -118,6 +142,13 @@ impl Sessions {
                 session.slot.cancel(Cause::RoleLost);
             }
         }
+    }
+}
+
+impl OpenSession {
+    /// What its client is told when it is over.
+    pub(super) fn why_over(&self) -> SqlError {
+        if self.activity.terminated.load(Ordering::SeqCst) { terminated() } else { role_lost() }
     }
 }
 

@@ -35,7 +35,7 @@ const MECHANISM: &str = "SCRAM-SHA-256";
 /// The same, bound to the TLS connection.
 const MECHANISM_BOUND: &str = "SCRAM-SHA-256-PLUS";
 /// How long whoever gave a wrong password waits for the answer: guessing is slow, a slip of the finger costs little.
-const WRONG_PASSWORD_PAUSE: Duration = Duration::from_secs(1);
+pub(crate) const WRONG_PASSWORD_PAUSE: Duration = Duration::from_secs(1);
 /// SSLRequest, GSSENCRequest, and one of each again inside TLS are what a sane client can send before its packet.
 const OPENINGS_MAX: usize = 4;
 
@@ -267,7 +267,7 @@ async fn check_password(
     Ok(superuser)
 }
 
-fn too_many_guesses(wait: Duration) -> SqlError {
+pub(crate) fn too_many_guesses(wait: Duration) -> SqlError {
     let message = format!("too many wrong passwords; try again in {} s", wait.as_secs_f64().ceil());
     SqlError::new(SqlState::INVALID_AUTHORIZATION_SPECIFICATION, message).with_hint(
         "They are counted for your address and for the role. Who has logged in from an address before is not held up by what \

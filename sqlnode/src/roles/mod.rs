@@ -55,28 +55,30 @@ const LOOKS_READ_MAX: i64 = 256;
 /// What a client that names a role must prove, and whether it is a superuser then. For a name that may not log in it is
 /// something that nobody can prove, and that looks like what those who are there have to: `secret` makes it the same each time.
 pub(crate) async fn login(database: &Database, name: &str, secret: &Key) -> Result<(Verifier, bool), DbError> {
-    let (stored, looks) = database
-        .transaction(|tx| {
-            let row = tx.query_opt(
-                "SELECT verifier, superuser FROM system.roles WHERE name = $1 AND login AND verifier IS NOT NULL",
-                &[Value::text(name)],
-            )?;
-            let stored = row.map(|row| Ok::<_, DbError>((row.text(0)?.to_owned(), row.bool(1)?))).transpose()?;
-            // Read for those who are there as well, or the time would tell.
-            let mut looks = Looks::new();
-            for row in tx.query(
-                "SELECT verifier FROM system.roles WHERE login AND verifier IS NOT NULL ORDER BY name LIMIT $1",
-                &[Value::Int8(LOOKS_READ_MAX)],
-            )? {
-                if let Some(verifier) = Verifier::parse(row.text(0)?) {
-                    *looks.entry(verifier.look()).or_default() += 1;
-                }
-            }
-            Ok((stored, looks))
-        })
-        .await?;
-    let known = stored.and_then(|(verifier, superuser)| Some((Verifier::parse(&verifier)?, superuser)));
+    database.transaction(|tx| login_in(tx, name, secret)).await
+}
+
+/// The same, as a given transaction sees it.
+pub(crate) fn login_in(tx: &mut Tx<'_>, name: &str, secret: &Key) -> Result<(Verifier, bool), DbError> {
+    let known = verifier_of(tx, name)?;
+    // Read for those who are there as well, or the time would tell.
+    let mut looks = Looks::new();
+    for row in tx.query(
+        "SELECT verifier FROM system.roles WHERE login AND verifier IS NOT NULL ORDER BY name LIMIT $1",
+        &[Value::Int8(LOOKS_READ_MAX)],
+    )? {
+        if let Some(verifier) = Verifier::parse(row.text(0)?) {
+            *looks.entry(verifier.look()).or_default() += 1;
+        }
+    }
     Ok(known.unwrap_or_else(|| (Verifier::of_nobody(name, secret, &looks), false)))
+}
+
+/// The verifier of a role that may log in, and whether it is a superuser.
+pub(crate) fn verifier_of(tx: &mut Tx<'_>, name: &str) -> Result<Option<(Verifier, bool)>, DbError> {
+    let sql = "SELECT verifier, superuser FROM system.roles WHERE name = $1 AND login AND verifier IS NOT NULL";
+    let Some(row) = tx.query_opt(sql, &[Value::text(name)])? else { return Ok(None) };
+    Ok(Verifier::parse(row.text(0)?).zip(Some(row.bool(1)?)))
 }
 
 /// Root's verifier as it is stored; `None` where its password was taken away.

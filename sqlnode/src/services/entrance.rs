@@ -24,11 +24,13 @@ pub struct Entrances {
     pub guest_stay: Duration,
     /// The page on which passkeys are used; none: there are no passkeys.
     pub passkey_origin: Option<RelyingParty>,
+    /// Where this node serves the app, with a `/` at its end.
+    pub web_url: Option<String>,
 }
 
 impl Default for Entrances {
     fn default() -> Self {
-        Self { guest_stay: Duration::from_secs(GUEST_STAY_SECONDS), passkey_origin: None }
+        Self { guest_stay: Duration::from_secs(GUEST_STAY_SECONDS), passkey_origin: None, web_url: None }
     }
 }
 

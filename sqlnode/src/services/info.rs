@@ -18,6 +18,7 @@ impl ClusterInfo for Services {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             addresses: nodes.addresses(),
             now_us: self.database().environment().now_us(),
+            web_url: self.entrances.web_url.clone().unwrap_or_default(),
         }))
     }
 }

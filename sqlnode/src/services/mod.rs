@@ -12,6 +12,7 @@
 
 mod accounts;
 mod auth;
+mod broadcasts;
 mod checkup;
 mod devices;
 mod entrance;
@@ -32,6 +33,7 @@ use std::sync::Arc;
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::accounts_server::AccountsServer;
 use rockpool_proto::meta::v1::auth_server::AuthServer;
+use rockpool_proto::meta::v1::broadcasts_server::BroadcastsServer;
 use rockpool_proto::meta::v1::checkup_server::CheckupServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
@@ -113,6 +115,7 @@ impl Services {
             .add_service(RecoveryServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(AccountsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(CheckupServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(BroadcastsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ReportsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(KeptServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

@@ -11,7 +11,7 @@ use rockpool_sqlnode::error::StartError;
 use rockpool_sqlnode::identity::NodeTls;
 use rockpool_sqlnode::node::{Node, Stage};
 
-fn config(folder: &Path, flags: &[(&'static str, String)]) -> Config {
+pub(crate) fn config(folder: &Path, flags: &[(&'static str, String)]) -> Config {
     let mut all = vec![("data", folder.to_str().unwrap().to_owned())];
     for listener in ["grpc", "pg", "http"] {
         if flags.iter().all(|(key, _)| *key != listener) {
@@ -22,7 +22,7 @@ fn config(folder: &Path, flags: &[(&'static str, String)]) -> Config {
     Config::gather(&all, |_| None, None).unwrap()
 }
 
-async fn start(folder: &Path, flags: &[(&'static str, String)]) -> Result<Node, StartError> {
+pub(crate) async fn start(folder: &Path, flags: &[(&'static str, String)]) -> Result<Node, StartError> {
     let node = Node::start(config(folder, flags)).await?;
     match tokio::time::timeout(Duration::from_secs(60), node.ready()).await.expect("the node is ready in time") {
         Ok(()) => Ok(node),
@@ -34,20 +34,20 @@ async fn start(folder: &Path, flags: &[(&'static str, String)]) -> Result<Node, 
     }
 }
 
-fn client(folder: &Path, address: &str) -> NodeClient {
+pub(crate) fn client(folder: &Path, address: &str) -> NodeClient {
     NodeClient::new(address, &NodeTls::read(folder).unwrap()).unwrap()
 }
 
-async fn token(folder: &Path, node: &Node) -> String {
+pub(crate) async fn token(folder: &Path, node: &Node) -> String {
     client(folder, &node.addresses().grpc).create_token(None).await.unwrap().0
 }
 
-fn joining(node: &Node, token: &str) -> Vec<(&'static str, String)> {
+pub(crate) fn joining(node: &Node, token: &str) -> Vec<(&'static str, String)> {
     vec![("join", node.addresses().grpc.clone()), ("token", token.to_owned())]
 }
 
 /// Starts again on the same ports.
-fn same_ports(node: &Node) -> Vec<(&'static str, String)> {
+pub(crate) fn same_ports(node: &Node) -> Vec<(&'static str, String)> {
     let addresses = node.addresses();
     vec![("grpc", addresses.grpc.clone()), ("pg", addresses.pg.clone()), ("http", addresses.http.clone())]
 }
@@ -57,7 +57,7 @@ async fn voters(folder: &Path, node: &Node) -> usize {
     report.replicas[0].voters.len()
 }
 
-async fn wait_for_voters(folder: &Path, node: &Node, count: usize) {
+pub(crate) async fn wait_for_voters(folder: &Path, node: &Node, count: usize) {
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
     while voters(folder, node).await != count {
         assert!(std::time::Instant::now() < deadline, "there are no {count} voters in time");

@@ -23,6 +23,8 @@ pub struct Node {
     pub pg_port: u16,
     /// Its HTTP listener.
     pub http: String,
+    /// Its listener for browsers.
+    pub web: String,
     /// The process, while it runs.
     pub process: Option<Process>,
     /// How long a file of its may get, when that is bounded.
@@ -39,6 +41,7 @@ impl Node {
             grpc: format!("127.0.0.1:{}", free_port()?),
             pg_port: free_port()?,
             http: format!("127.0.0.1:{}", free_port()?),
+            web: format!("127.0.0.1:{}", free_port()?),
             process: None,
             file_bytes_max: None,
             log: data.with_extension("log"),
@@ -53,6 +56,8 @@ impl Node {
             .arg("--data")
             .arg(&self.data)
             .args(["--grpc", &self.grpc, "--http", &self.http])
+            // No flag, which the earlier builds of `make upgrade` would refuse.
+            .env("ROCKPOOL_WEB", &self.web)
             .args(["--pg", &format!("127.0.0.1:{}", self.pg_port)]);
         Ok(limited(command, self.file_bytes_max))
     }

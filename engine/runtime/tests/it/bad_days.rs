@@ -135,7 +135,8 @@ async fn a_node_without_a_certificate_neither_calls_nor_listens_to_others() {
     let serving = tokio::spawn(server.serve_with_incoming(tokio_stream::wrappers::TcpListenerStream::new(listener)));
     let hello = wire::Hello { from: 2, to: 1, class: wire::Class::Urgent as i32 };
     let frames = tokio_stream::iter([wire::Frame { hello: Some(hello), messages: Vec::new() }]);
-    let mut client = TransportClient::connect(format!("http://{address}")).await.unwrap();
+    let endpoint = tonic::transport::Endpoint::from_shared(format!("http://{address}")).unwrap();
+    let mut client = TransportClient::new(endpoint.connect().await.unwrap());
     assert_eq!(client.deliver(frames).await.unwrap_err().code(), Code::FailedPrecondition);
     serving.abort();
     engine.shutdown().await;

@@ -27,9 +27,10 @@ use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState,
 pub(crate) use bytes::{Reader, Writer};
 pub(crate) use expression::{StoredExpr, read_node_tree};
 pub(crate) use rows::{decode_some, decode_stored, encode_stored, entry_key, key_suffix, primary_key};
+pub use storage::table_of_key;
 pub(crate) use storage::{
     CONSTRAINT_COMMENT, CatalogVersion, CatalogWriter, epoch_key, index_prefix, note_all, note_keys, read_version,
-    sequence_key, table_of_key, write_epoch,
+    sequence_key, write_epoch,
 };
 
 /// Ids below this are of objects that PostgreSQL itself would bring.

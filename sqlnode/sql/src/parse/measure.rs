@@ -146,6 +146,28 @@ pub(super) fn count_tokens(sql: &str) -> TokenCount {
     count
 }
 
+/// A token that is no blank and no comment.
+pub(super) struct Solid<'a> {
+    /// Whether one of those stands before it.
+    pub(super) spaced: bool,
+    pub(super) text: &'a str,
+}
+
+/// The solid tokens of a text, up to a fault.
+pub(super) fn solids(sql: &str) -> impl Iterator<Item = Solid<'_>> + Clone {
+    let mut scanner = Scanner { text: sql, bytes: sql.as_bytes(), at: 0 };
+    std::iter::from_fn(move || {
+        let before = scanner.at;
+        loop {
+            let begins = scanner.at;
+            if !scanner.skip_token(scanner.peek(0)?) {
+                return Some(Solid { spaced: begins > before, text: sql.get(begins..scanner.at)? });
+            }
+        }
+    })
+}
+
+#[derive(Clone)]
 struct Scanner<'a> {
     text: &'a str,
     bytes: &'a [u8],

@@ -16,8 +16,9 @@ mod kind;
 mod measure;
 mod own;
 mod rewrite;
+mod shape;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use sqlparser::ast;
 use sqlparser::keywords::Keyword;
@@ -118,6 +119,7 @@ pub struct Statement {
     kind: StatementKind,
     /// What it takes, with a plan.
     bytes: usize,
+    shape: OnceLock<u64>,
 }
 
 impl Statement {
@@ -134,6 +136,16 @@ impl Statement {
     /// What the statement is, as far as a session machine has to know.
     pub fn kind(&self) -> &StatementKind {
         &self.kind
+    }
+
+    /// A number that statements share which differ only in their values. It is worked out once.
+    pub fn shape(&self) -> u64 {
+        *self.shape.get_or_init(|| shape::number(self.text(), &self.kind))
+    }
+
+    /// Its text without values and comments, of bounded length.
+    pub fn shape_text(&self) -> String {
+        shape::text(self.text(), &self.kind)
     }
 
     /// What it takes in memory, with a plan that is as long as itself.
@@ -235,6 +247,7 @@ fn parse_part(
             tree: Arc::new(tree),
             kind,
             bytes: 0,
+            shape: OnceLock::new(),
         });
     }
 }

@@ -119,6 +119,7 @@ impl Connection {
     }
 
     async fn wait_for_locks(&mut self) -> Result<(AfterLocking, Timestamp), SqlError> {
+        let _step = self.recorder.step("lock");
         let (transaction, slot) = (begun(&mut self.transaction)?, &self.registered.slot);
         let timeout = self.session.settings().lock_timeout();
         let stopped = async {

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod auth;
+mod broadcasts;
 mod devices;
 mod entrances;
 mod kept;
@@ -16,4 +17,5 @@ mod reports;
 mod rooms;
 mod support;
 mod takeover;
+mod web;
 mod wire;

@@ -324,7 +324,10 @@ impl TestDevice {
 
     /// What the device says of itself, for a challenge of that node.
     pub(super) async fn claim(&self, node: &Node) -> wire::DeviceClaim {
-        let challenge = node.auth().challenge(wire::ChallengeRequest {}).await.unwrap().into_inner().challenge;
+        self.claim_for(node.auth().challenge(wire::ChallengeRequest {}).await.unwrap().into_inner().challenge)
+    }
+
+    pub(super) fn claim_for(&self, challenge: bytes::Bytes) -> wire::DeviceClaim {
         let signed = [&b"rockpool 2026 device registration v1\0"[..], &challenge, &self.exchange_key].concat();
         wire::DeviceClaim {
             name: self.name.clone(),

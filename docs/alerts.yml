@@ -1,0 +1,123 @@
+# Alert rules for Prometheus. Each cluster is one job whose name begins with "rockpool": see console.md.
+groups:
+  - name: rockpool
+    rules:
+      - alert: RockpoolNodeDown
+        expr: up{job=~"rockpool.*"} == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus."
+          description: "Start it; its log says why it stopped."
+
+      - alert: RockpoolNoLeader
+        expr: max by (job) (rockpool_raft_is_leader) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster has no leader, and serves nobody."
+          description: "Bring a majority back. The console of any member says who is missing."
+
+      - alert: RockpoolNotReady
+        expr: rockpool_ready == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot do its work."
+          description: "Its /ready says why."
+
+      - alert: RockpoolMemberUnreachable
+        expr: min by (job, node) (rockpool_member_up) == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Another member does not reach n{{ $labels.node }}."
+          description: "Start it or mend the network. If it is lost, remove it and add another."
+
+      - alert: RockpoolFrequentElections
+        expr: max by (job) (delta(rockpool_raft_term[15m])) > 5
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Leaders keep changing."
+          description: "Look for a starved network, disk or processor."
+
+      - alert: RockpoolMemberLags
+        expr: max by (job, node) (rockpool_member_lag_entries) > 10000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "n{{ $labels.node }} is {{ $value }} entries behind."
+          description: "Look at its disk and its network."
+
+      - alert: RockpoolSlowSyncs
+        expr: rate(rockpool_raft_log_sync_seconds_total[5m]) / rate(rockpool_raft_log_syncs_total[5m]) > 0.02
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A sync at {{ $labels.instance }} takes {{ $value | humanizeDuration }}."
+          description: "The disk is too slow, or busy with something else."
+
+      - alert: RockpoolDiskNearlyFull
+        expr: min by (job, node) (rockpool_member_disk_free_bytes) < 2 ^ 30
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "n{{ $labels.node }} has {{ $value | humanize1024 }}B left."
+          description: "Make room, or enlarge the disk."
+
+      - alert: RockpoolDiskFilling
+        expr: min by (job, node) (predict_linear(rockpool_member_disk_free_bytes[6h], 86400)) < 0
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of n{{ $labels.node }} will be full within a day."
+          description: "Make room, or find what grows."
+
+      - alert: RockpoolStateDamaged
+        expr: rockpool_state_damaged == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has damage that is not repaired."
+          description: "See Scrub and repair in docs/operations.md."
+
+      - alert: RockpoolRepairs
+        expr: increase(rockpool_scrub_repairs_total[1h]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} had to fetch damaged data from the others."
+          description: "Check its disk."
+
+      - alert: RockpoolStatementsFail
+        expr: sum by (job, sqlstate) (rate(rockpool_sql_statement_failures_total{sqlstate=~"XX...|53...|57P03|40003"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Statements keep failing with {{ $labels.sqlstate }}."
+          description: "See Watching in docs/operations.md."
+
+      - alert: RockpoolConnectionsNearLimit
+        expr: rockpool_sql_connections / rockpool_sql_connections_limit > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} will soon refuse SQL clients."
+          description: "Spread them over the nodes, or raise pg_connections_max."
+
+      - alert: RockpoolLongLockWait
+        expr: max by (job) (rockpool_sql_longest_lock_wait_seconds) > 60
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A session has waited {{ $value | humanizeDuration }} for a lock."
+          description: "The console shows the holder, and can end it."
+
+      - alert: RockpoolNoRecentBackup
+        expr: time() - max by (job) (rockpool_backup_last_timestamp_seconds) > 26 * 3600
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "No backup was taken for over a day."
+          description: "Run rockpool-node backup."

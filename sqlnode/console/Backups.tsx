@@ -1,0 +1,63 @@
+// The backups that members have sent, and how to take the next.
+
+import { createMemo } from "solid-js";
+import { bytes, moment } from "../../proto/pages/format";
+import type { Backup, Cluster, Overview } from "./api";
+import { duration, micros, shown } from "./figures";
+import { type Column, Copyable, Panel, Table, Tile } from "./parts";
+
+const COLUMNS: Column<Backup & { from: number }>[] = [
+  { name: "Taken", cell: (it) => moment(it.taken_at_us / 1000) },
+  {
+    name: "Outcome",
+    cell: (it) =>
+      it.fingerprint ? <span class="badge good">sent whole</span> : <span class="badge bad">broken off</span>,
+  },
+  { name: "Sent by", cell: (it) => `n${it.from}` },
+  { name: "Asked by", cell: (it) => `n${it.by_node}` },
+  { name: "Size", class: "number", cell: (it) => bytes(it.bytes) },
+  { name: "Took", class: "number", cell: (it) => micros(it.took_us) },
+  { name: "Fingerprint", class: "wide", cell: (it) => <code>{it.fingerprint}</code> },
+];
+
+export function Backups(props: { overview: Overview; cluster: Cluster }) {
+  const rows = createMemo(() =>
+    props.cluster.members
+      .flatMap((member) => member.backups.map((backup) => ({ ...backup, from: member.id })))
+      .sort((one, other) => other.taken_at_us - one.taken_at_us),
+  );
+  const last = () => props.cluster.figures.rockpool_backup_last_timestamp_seconds;
+  const folder = `/backups/${new Date().toISOString().slice(0, 10)}`;
+  return (
+    <>
+      <dl class="tiles">
+        <Tile
+          name="Last backup"
+          value={last() ? `${duration(props.overview.now_us / 1e6 - last()!)} ago` : "none"}
+          bad={!last()}
+        />
+        <Tile name="Its size" value={shown(props.cluster.figures.rockpool_backup_last_size_bytes, bytes)} />
+        <Tile name="It took" value={shown(props.cluster.figures.rockpool_backup_last_duration_seconds, duration)} />
+      </dl>
+      <Panel title="Backups" hint="The latest of each member that answers">
+        <Table
+          name="Backups"
+          rows={rows()}
+          columns={COLUMNS}
+          empty="No backup is known. Replicas don’t help against a dropped table."
+        />
+      </Panel>
+      <Panel title="Taking one" hint="On a member’s host, with its data folder. The cluster goes on meanwhile.">
+        <Copyable
+          name="Command to take a backup"
+          text={`rockpool-node backup --data /var/lib/rockpool --to ${folder}`}
+        />
+        <p>
+          A node knows what it has sent, not whether the files are still there. This checks them, and prints their
+          fingerprint:
+        </p>
+        <Copyable name="Command to verify a backup" text={`rockpool-node backup verify ${folder}`} />
+      </Panel>
+    </>
+  );
+}

@@ -1,0 +1,92 @@
+//! A statement without its values: what may be shown to operators, and by which statements are counted together.
+//!
+//! ```text
+//!   INSERT INTO t /* who */ VALUES (1, 'a'), (2, 'b')     INSERT INTO t VALUES (?, ...)
+//!   ALTER ROLE ann PASSWORD 'secret'                      ALTER ROLE ...
+//! ```
+//!
+//! Where a literal ends is said by the scanner of `measure`, which a test holds to the tokenizer.
+
+use super::kind::StatementKind;
+use super::measure::{Solid, solids};
+
+/// Bytes of a shape's text; the rest is left out.
+const TEXT_BYTES_MAX: usize = 1_000;
+
+/// A number for the shape (FNV-1a), whatever its blanks and the case of its words. Allocates nothing.
+pub(super) fn number(sql: &str, kind: &StatementKind) -> u64 {
+    let mut hash = 0xcbf2_9ce4_8422_2325_u64;
+    walk(sql, kind, |_, piece| {
+        let quoted = piece.starts_with('"');
+        for byte in piece.bytes().map(|byte| if quoted { byte } else { byte.to_ascii_lowercase() }).chain([0]) {
+            hash = (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+        }
+    });
+    hash
+}
+
+pub(super) fn text(sql: &str, kind: &StatementKind) -> String {
+    let mut text = String::new();
+    walk(sql, kind, |spaced, piece| {
+        for letter in spaced.then_some(' ').into_iter().chain(piece.chars()) {
+            if text.len() >= TEXT_BYTES_MAX {
+                break;
+            }
+            text.push(letter);
+        }
+    });
+    if text.len() >= TEXT_BYTES_MAX { text + " ..." } else { text }
+}
+
+/// Hands over the pieces of the shape, each with whether a blank stands before it.
+fn walk(sql: &str, kind: &StatementKind, mut piece: impl FnMut(bool, &str)) {
+    let mut tokens = solids(sql);
+    let mut count = 0;
+    while let Some(Solid { spaced, text }) = tokens.next() {
+        count += 1;
+        // In these a bare word may be a value.
+        let values_follow = match kind {
+            StatementKind::Role(_) => count > 2,
+            StatementKind::Set { .. } => text.starts_with('=') || text.eq_ignore_ascii_case("to"),
+            _ => false,
+        };
+        if values_follow {
+            return piece(true, "...");
+        }
+        if !is_value(text) {
+            piece(spaced, text);
+            continue;
+        }
+        piece(spaced, "?");
+        let mut is_list = false;
+        while let Some(behind) = behind_next_value(tokens.clone()) {
+            (tokens, is_list) = (behind, true);
+        }
+        if is_list {
+            piece(false, ", ...");
+        }
+    }
+}
+
+/// Passes over `, VALUE` or `), (VALUE`, if that is what comes.
+fn behind_next_value<'a, I: Iterator<Item = Solid<'a>>>(mut tokens: I) -> Option<I> {
+    let mut next = || tokens.next().map(|token| token.text);
+    let goes_on = match next()? {
+        ")" => next()? == "," && next()? == "(",
+        other => other == ",",
+    };
+    if !goes_on {
+        return None;
+    }
+    let value = next().filter(|sign| *sign != "-").or_else(next)?;
+    (is_value(value) || value.eq_ignore_ascii_case("null")).then_some(tokens)
+}
+
+/// A literal or a parameter.
+fn is_value(token: &str) -> bool {
+    match token.as_bytes() {
+        [b'"', ..] => false,
+        [b'0'..=b'9' | b'$', ..] | [b'.', _, ..] | [.., b'\'' | b'"'] => true,
+        _ => token.eq_ignore_ascii_case("true") || token.eq_ignore_ascii_case("false"),
+    }
+}

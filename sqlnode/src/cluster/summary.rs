@@ -1,0 +1,52 @@
+//! What the members' reports come to, for `status` and for the console.
+
+use rockpool_proto::{ClusterVersion, NodeId};
+
+use super::convert::{NodeStatus, ReplicaReport, ReplicaRole, StatusReport};
+
+/// What is said of the group.
+pub(crate) struct Summary {
+    pub(crate) leader: Option<NodeId>,
+    pub(crate) term: u64,
+    pub(crate) commit_index: u64,
+    /// The cluster's, and the newest that a member knows.
+    pub(crate) version: Option<ClusterVersion>,
+    pub(crate) newest_known: Option<ClusterVersion>,
+}
+
+impl StatusReport {
+    pub(crate) fn summary(&self) -> Summary {
+        let reports = || self.nodes.iter().filter_map(|node| node.report.as_ref().ok());
+        let replicas = || self.nodes.iter().filter_map(|node| Some((node.addresses.node_id, node.replica()?)));
+        let term = replicas().map(|(_, replica)| replica.term).max().unwrap_or(0);
+        // A leader of an older term may not know yet that it was replaced.
+        let leader = replicas().find(|(_, replica)| replica.role == ReplicaRole::Leader && replica.term == term);
+        let reported =
+            || replicas().filter(|(_, replica)| replica.term == term).find_map(|(_, replica)| replica.leader);
+        Summary {
+            leader: leader.map(|(node, _)| node).or_else(reported),
+            term,
+            commit_index: replicas().map(|(_, replica)| replica.commit_index).max().unwrap_or(0),
+            version: reports().filter_map(|own| own.cluster_version).max(),
+            newest_known: reports().map(|own| own.versions.newest).max(),
+        }
+    }
+}
+
+impl NodeStatus {
+    pub(crate) fn replica(&self) -> Option<&ReplicaReport> {
+        self.report.as_ref().ok()?.replicas.first()
+    }
+
+    /// What it is doing, in a word.
+    pub(crate) fn role(&self) -> &'static str {
+        match (&self.report, self.replica().map(|replica| replica.role)) {
+            (Err(_), _) => "unreachable",
+            (_, Some(ReplicaRole::Leader)) => "leader",
+            (_, Some(ReplicaRole::Follower)) => "follower",
+            (_, Some(ReplicaRole::Candidate)) => "candidate",
+            (_, Some(ReplicaRole::Learner)) => "learner",
+            (_, Some(ReplicaRole::Unknown) | None) => "joining",
+        }
+    }
+}

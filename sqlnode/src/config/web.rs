@@ -1,0 +1,157 @@
+//! The settings of the listener for browsers, and which of them go together.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::str::FromStr;
+
+use crate::address::{host, is_loopback, split_port};
+
+/// Where a node that was told no addresses serves browsers.
+pub const USUAL_WEB: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 7470);
+
+/// Whether and where browsers are served.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WebAddress {
+    /// At [`USUAL_WEB`] if that is free, and gRPC is where it usually is: of several nodes on a host, one at most.
+    #[default]
+    Usual,
+    /// Nowhere.
+    Off,
+    /// Here, or the node does not start.
+    At(SocketAddr),
+}
+
+/// What `--web`, `--web-*`, `--acme` and `--acme-*` say.
+#[derive(Clone, Debug, Default)]
+pub struct WebConfig {
+    /// Where it listens.
+    pub address: WebAddress,
+    /// What people type; follows from the address when absent.
+    pub url: Option<WebUrl>,
+    /// The operator's own certificate, with its chain.
+    pub cert: Option<PathBuf>,
+    /// Its key.
+    pub key: Option<PathBuf>,
+    /// The directory of an authority that gives certificates by ACME.
+    pub acme: Option<String>,
+    /// Who vouches for that directory; the system's authorities when absent.
+    pub acme_ca: Option<PathBuf>,
+    /// Where that authority may write to.
+    pub acme_email: Option<String>,
+    /// Whether the operator agrees to its terms.
+    pub acme_agree_terms: bool,
+}
+
+impl WebConfig {
+    /// Refuses what each setting alone can't see.
+    pub(super) fn check(&self) -> Result<(), &'static str> {
+        let has_tls = self.cert.is_some() || self.key.is_some() || self.acme.is_some();
+        let address = match self.address {
+            WebAddress::At(address) => address,
+            WebAddress::Usual if has_tls || self.url.is_some() => {
+                return Err("--web-url, --web-cert and --acme need --web ADDR: where browsers connect, as 0.0.0.0:443");
+            }
+            WebAddress::Usual | WebAddress::Off => return Ok(()),
+        };
+        let has_name = self.url.as_ref().is_some_and(|url| url.host.parse::<IpAddr>().is_err());
+        let mistakes = [
+            (self.cert.is_some() != self.key.is_some(), "--web-cert and --web-key need each other"),
+            (
+                self.cert.is_some() && self.acme.is_some(),
+                "--web-cert and --acme are two ways to a certificate: choose one (the other may stand in rockpool.toml)",
+            ),
+            (
+                !has_tls && !address.ip().is_loopback(),
+                "beyond loopback, browsers run the app only over HTTPS, so --web needs a certificate: your own with \
+                 --web-cert FILE --web-key FILE, or a free one with --web-url https://NAME --acme letsencrypt. Behind a \
+                 proxy that has one, use --web 127.0.0.1:7470 --web-url https://NAME",
+            ),
+            (
+                has_tls && self.url.as_ref().is_some_and(|url| !url.secure),
+                "with a certificate, --web-url begins with https://",
+            ),
+            (
+                self.acme.is_some() && !has_name,
+                "--acme needs --web-url https://NAME: a name in the DNS whose port 443 leads to --web of this node",
+            ),
+            (
+                self.acme.is_some() && !self.acme_agree_terms,
+                "--acme makes an account at the authority, under its terms (Let's Encrypt's are at \
+                 https://letsencrypt.org/repository/): read them, and add --acme-agree-terms yes",
+            ),
+        ];
+        mistakes.into_iter().find(|(made, _)| *made).map_or(Ok(()), |(_, sentence)| Err(sentence))
+    }
+}
+
+/// The directory that `--acme` names.
+pub(super) fn acme_directory(value: &str) -> Result<String, &'static str> {
+    match value {
+        "letsencrypt" => Ok(instant_acme::LetsEncrypt::Production.url().to_owned()),
+        "letsencrypt-staging" => Ok(instant_acme::LetsEncrypt::Staging.url().to_owned()),
+        url if url.starts_with("https://") && url.parse::<hyper::Uri>().is_ok() => Ok(url.to_owned()),
+        _ => Err("letsencrypt, letsencrypt-staging or the https:// address of an ACME directory is expected"),
+    }
+}
+
+/// Where the app is: an origin on which browsers run it. It is written with a `/` at its end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WebUrl {
+    /// Whether it begins with `https`.
+    pub secure: bool,
+    /// In lower case, without brackets.
+    pub host: String,
+    /// Also where it is the usual one, which is not written.
+    pub port: u16,
+}
+
+impl WebUrl {
+    /// From `HOST` or `HOST:PORT`. Without TLS it has to be on loopback.
+    pub(crate) fn of(secure: bool, authority: &str) -> Option<WebUrl> {
+        let (name, port) = split_port(authority)?;
+        let host = host(name).ok()?.to_ascii_lowercase();
+        (secure || is_loopback(&host)).then_some(WebUrl { secure, host, port: port.unwrap_or(usual_port(secure)) })
+    }
+}
+
+fn usual_port(secure: bool) -> u16 {
+    if secure { 443 } else { 80 }
+}
+
+impl FromStr for WebUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<WebUrl, Self::Err> {
+        let url = match text.strip_suffix('/').unwrap_or(text).split_once("://") {
+            Some(("https", authority)) => WebUrl::of(true, authority),
+            Some(("http", authority)) => WebUrl::of(false, authority),
+            _ => None,
+        };
+        url.ok_or("https://HOST or https://HOST:PORT is expected, without a path; http:// only on loopback")
+    }
+}
+
+impl fmt::Display for WebUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let WebUrl { secure, host, port } = self;
+        let scheme = if *secure { "https" } else { "http" };
+        if host.contains(':') { write!(f, "{scheme}://[{host}]") } else { write!(f, "{scheme}://{host}") }?;
+        if *port == usual_port(*secure) { write!(f, "/") } else { write!(f, ":{port}/") }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_written_as_browsers_write_it() {
+        let written = |text: &str| text.parse::<WebUrl>().ok().map(|url| url.to_string());
+        assert_eq!(written("https://Pools.Example:443").unwrap(), "https://pools.example/");
+        assert_eq!(written("http://[::1]:443/").unwrap(), "http://[::1]:443/");
+        for wrong in ["a.example", "http://a.example", "https://a/app", "https://a@b", "https://a:b", "https://[::1"] {
+            assert_eq!(written(wrong), None, "{wrong}");
+        }
+    }
+}

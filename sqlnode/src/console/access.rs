@@ -1,0 +1,58 @@
+//! From where the console may be used.
+//!
+//! Without TLS, only from this machine and under a name that can mean no other: so no password crosses a network in the clear,
+//! and a page whose name was pointed at loopback gets nothing. With TLS the browser holds the name against the certificate.
+//! Either way, no other page may ask.
+
+use std::net::IpAddr;
+
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, header};
+
+use crate::address::is_loopback;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Access {
+    Granted,
+    /// Only at this address.
+    NeedsTls(String),
+    /// Another page asks, or nobody can tell.
+    Foreign,
+}
+
+pub(super) fn judge(from: IpAddr, secure: bool, headers: &HeaderMap) -> Access {
+    let host = headers.get(header::HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let Some(host) = host.filter(|host| !host.as_str().contains('@')) else { return Access::Foreign };
+    let is_local = from.to_canonical().is_loopback() && is_loopback(host.host().trim_matches(['[', ']']));
+    if !secure && !is_local {
+        return Access::NeedsTls(format!("https://{host}/"));
+    }
+    let own = format!("{}://{host}", if secure { "https" } else { "http" });
+    if headers.get_all(header::ORIGIN).iter().all(|origin| *origin == own) { Access::Granted } else { Access::Foreign }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_http_is_for_this_machine_and_no_other_page_may_ask() {
+        let tls = |host| Access::NeedsTls(format!("https://{host}/"));
+        for (from, secure, host, origin, expected) in [
+            ("127.0.0.1", false, "localhost:1", Some("http://localhost:1"), Access::Granted),
+            ("::ffff:127.0.0.1", false, "[::1]:1", None, Access::Granted),
+            ("192.0.2.1", true, "n.example:1", Some("https://n.example:1"), Access::Granted),
+            ("192.0.2.1", false, "localhost:1", None, tls("localhost:1")),
+            ("127.0.0.1", false, "localhost.example:1", None, tls("localhost.example:1")),
+            ("127.0.0.1", false, "localhost:1", Some("http://localhost:2"), Access::Foreign),
+            ("127.0.0.1", false, "localhost:1", Some("null"), Access::Foreign),
+            ("192.0.2.1", true, "n.example:1", Some("http://n.example:1"), Access::Foreign),
+            ("127.0.0.1", false, "x@localhost", None, Access::Foreign),
+            ("127.0.0.1", false, "", None, Access::Foreign),
+        ] {
+            let mut headers = HeaderMap::from_iter([(header::HOST, host.parse().unwrap())]);
+            headers.extend(origin.map(|origin| (header::ORIGIN, origin.parse().unwrap())));
+            assert_eq!(judge(from.parse().unwrap(), secure, &headers), expected, "{from} {host} {origin:?}");
+        }
+    }
+}

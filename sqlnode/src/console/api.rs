@@ -1,0 +1,211 @@
+//! What the page asks for, as JSON. A ticket travels in `Authorization`, never in a cookie: browsers would show that to every
+//! port of the host, and send it for other pages.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{DefaultBodyLimit, Path, Query, Request, State};
+use axum::http::{HeaderMap, Method, StatusCode, Uri, header};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::{delete, get, post};
+use axum::{Extension, Json, Router};
+use rockpool_proto::NodeId;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+use super::access::{Access, judge};
+use super::login::{Operator, Purpose};
+use super::{Console, ROWS_MAX};
+use crate::cluster::NodeStatus;
+use crate::listen::HttpClient;
+
+/// Bytes of a request's body: the longest password, with every byte escaped.
+const BODY_BYTES_MAX: usize = 8 * 1024;
+
+type Shared = State<Arc<Console>>;
+type Answer = Result<Json<Value>, Refused>;
+
+/// Why not, as the cluster's services say it.
+struct Refused(Status);
+
+impl From<Status> for Refused {
+    fn from(status: Status) -> Self {
+        Refused(status)
+    }
+}
+
+impl IntoResponse for Refused {
+    fn into_response(self) -> Response {
+        let status = match self.0.code() {
+            Code::InvalidArgument => StatusCode::BAD_REQUEST,
+            Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+            Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::FailedPrecondition | Code::Aborted => StatusCode::CONFLICT,
+            Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+            Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::INTERNAL_SERVER_ERROR,
+        };
+        (status, Json(json!({ "error": self.0.message() }))).into_response()
+    }
+}
+
+impl Console {
+    /// The page and what it asks for.
+    pub(crate) fn router(self: Arc<Self>) -> Router {
+        Router::new()
+            .route("/api/overview", get(overview))
+            .route("/api/history", get(history))
+            .route("/api/statements", get(statements))
+            .route("/api/sessions", get(sessions))
+            .route("/api/sessions/{pid}", delete(end_session))
+            .route("/api/tokens", post(token))
+            .route("/api/members/{node}", delete(remove))
+            .route_layer(from_fn_with_state(Arc::clone(&self), authenticate))
+            .route("/api/login", post(log_in).delete(log_out))
+            .route("/", get(file))
+            .route("/{file}", get(file))
+            .route_layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+            .route_layer(from_fn(admit))
+            .with_state(self)
+    }
+}
+
+async fn admit(Extension(client): Extension<HttpClient>, request: Request, next: Next) -> Response {
+    let refuse = |why: String| Refused(Status::permission_denied(why)).into_response();
+    let mut response = match judge(client.from, client.secure, request.headers()) {
+        Access::Granted => next.run(request).await,
+        Access::NeedsTls(there) if request.uri().path() == "/" => Redirect::to(&there).into_response(),
+        Access::NeedsTls(there) => refuse(format!("from elsewhere the console needs TLS: {there}")),
+        Access::Foreign => refuse("only the console's own page may ask".to_owned()),
+    };
+    rockpool_pages::protect(response.headers_mut());
+    response
+}
+
+fn ticket(headers: &HeaderMap) -> &str {
+    let shown = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+    shown.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default()
+}
+
+/// Whatever is not a GET is a change, and for superusers.
+async fn authenticate(
+    State(console): Shared,
+    Extension(client): Extension<HttpClient>,
+    mut request: Request,
+    next: Next,
+) -> Result<Response, Refused> {
+    let purpose = if request.method() == Method::GET { Purpose::Look } else { Purpose::Change };
+    let ticket = ticket(request.headers());
+    let operator = console.logins.operator(&console.node, ticket, purpose).await?;
+    client.visit.prove();
+    request.extensions_mut().insert(operator);
+    Ok(next.run(request).await)
+}
+
+async fn file(uri: Uri, headers: HeaderMap) -> Response {
+    rockpool_pages::CONSOLE.serve(uri.path(), &headers).map(Body::from)
+}
+
+#[derive(Deserialize)]
+struct Login {
+    role: String,
+    password: String,
+}
+
+async fn log_in(State(console): Shared, Extension(client): Extension<HttpClient>, Json(login): Json<Login>) -> Answer {
+    let ticket = console.logins.log_in(&console.node, client.from, &login.role, login.password.into()).await?;
+    client.visit.prove();
+    Ok(Json(json!({ "ticket": ticket })))
+}
+
+async fn log_out(State(console): Shared, headers: HeaderMap) -> Json<Value> {
+    console.logins.log_out(ticket(&headers));
+    Json(json!({}))
+}
+
+async fn overview(State(console): Shared, Extension(operator): Extension<Operator>) -> Json<Value> {
+    let (survey, figures) = console.look().await;
+    let cluster = operator.superuser.then(|| {
+        let members: Vec<_> = survey.status.nodes.iter().map(member).collect();
+        json!({ "id": survey.status.cluster_id.to_string(), "members": members, "figures": figures })
+    });
+    Json(json!({
+        "role": operator.role,
+        "node": survey.status.answered_by.0,
+        "now_us": console.node.now_us(),
+        "not_ready": survey.not_ready,
+        "cluster": cluster,
+    }))
+}
+
+/// What is said of a member in words. Its numbers are among the figures.
+fn member(status: &NodeStatus) -> Value {
+    let report = status.report.as_ref();
+    json!({
+        "id": status.addresses.node_id.0,
+        "role": status.role(),
+        "grpc": status.addresses.grpc,
+        "pg": status.addresses.pg,
+        "http": status.addresses.http,
+        "version": report.ok().map(|report| &report.version),
+        "error": report.err(),
+        "backups": report.map_or(&[][..], |report| &report.backups),
+    })
+}
+
+#[derive(Deserialize)]
+struct Reach {
+    seconds: u32,
+}
+
+async fn history(
+    State(console): Shared,
+    Extension(operator): Extension<Operator>,
+    Query(reach): Query<Reach>,
+) -> Answer {
+    operator.must_be_superuser()?;
+    Ok(Json(json!(console.history.plots(console.node.now_us() / 1_000_000, reach.seconds))))
+}
+
+/// The first rows of a list, and how many it has.
+fn listed<T: serde::Serialize>(rows: &[T]) -> Value {
+    json!({ "count": rows.len(), "rows": rows[..rows.len().min(ROWS_MAX)] })
+}
+
+async fn statements(State(console): Shared, Extension(operator): Extension<Operator>) -> Json<Value> {
+    Json(listed(&console.node.pg.statements(operator.confined_to())))
+}
+
+/// With all locks, which `pg_locks` shows to every role.
+async fn sessions(State(console): Shared, Extension(operator): Extension<Operator>) -> Json<Value> {
+    let survey = console.surveyor.recent(&console.node).await;
+    let mut sessions = console.node.pg.sessions();
+    sessions.retain(|session| operator.confined_to().is_none_or(|role| role == session.role));
+    sessions.sort_by_key(|session| (session.transaction_since_us.unwrap_or(i64::MAX), session.pid));
+    let locks = survey.locks.as_deref().map(listed);
+    Json(json!({ "now_us": console.node.now_us(), "sessions": listed(&sessions), "locks": locks }))
+}
+
+async fn end_session(State(console): Shared, Extension(operator): Extension<Operator>, Path(pid): Path<i32>) -> Answer {
+    if !console.node.pg.terminate(pid) {
+        return Err(Status::not_found(format!("there is no session {pid} at this node; it may have ended")).into());
+    }
+    tracing::info!(pid, role = operator.role, "a session was ended at the console");
+    Ok(Json(json!({})))
+}
+
+async fn token(State(console): Shared, Extension(operator): Extension<Operator>) -> Answer {
+    let (token, expires_at_us) = console.node.admin.own_token().await?;
+    tracing::info!(role = operator.role, "a join token was made at the console");
+    Ok(Json(json!({ "token": token, "expires_at_us": expires_at_us })))
+}
+
+async fn remove(State(console): Shared, Extension(operator): Extension<Operator>, Path(node): Path<u64>) -> Answer {
+    let node = NodeId(node);
+    console.node.admin.remove(node).await?;
+    tracing::info!(%node, role = operator.role, "a node was removed at the console");
+    Ok(Json(json!({})))
+}

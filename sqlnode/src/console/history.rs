@@ -1,0 +1,214 @@
+//! The last day in plots: a ring of samples in memory, and the same ring in a file for the next start.
+//!
+//! A sample's time says its place, so there is no head to keep, and a time when the node did not run is a gap. Each record has a
+//! checksum that covers the names of the lines, too: one that is torn, or of a release with other lines, is a gap as well.
+//! Nothing is synced, and without the file everything goes on in memory.
+
+use std::collections::BTreeMap;
+use std::fs::{File, OpenOptions};
+use std::io::Read;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::Path;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use super::figures::Figures;
+
+/// Between two samples.
+pub(super) const STEP_SECONDS: i64 = 10;
+/// Samples in the ring.
+const STEPS: i64 = 24 * 60 * 60 / STEP_SECONDS;
+/// Points of a plot; a longer time has several samples in each.
+const POINTS_MAX: i64 = 360;
+const CHECKSUM_BYTES: usize = 8;
+const RECORD_BYTES: usize = CHECKSUM_BYTES + 8 + 4 * LINES.len();
+
+/// How a line comes of the metrics, and what stands for several samples: of rates the mean, of all else the worst.
+#[derive(Clone, Copy)]
+enum Line {
+    Rate(&'static str),
+    /// The growth of one counter by that of another.
+    Mean(&'static str, &'static str),
+    Quantile(&'static str, f64),
+    Sum(&'static str),
+    /// A sum of which less is worse.
+    Remaining(&'static str),
+    Highest(&'static str),
+}
+
+const LINES: [(&str, Line); 15] = [
+    ("statements", Line::Rate("rockpool_sql_statement_duration_seconds_count")),
+    ("failures", Line::Rate("rockpool_sql_statement_failures_total")),
+    ("retries", Line::Rate("rockpool_sql_statement_retries_total")),
+    ("median", Line::Quantile("rockpool_sql_statement_duration_seconds_bucket", 0.5)),
+    ("p99", Line::Quantile("rockpool_sql_statement_duration_seconds_bucket", 0.99)),
+    ("sync", Line::Mean("rockpool_raft_log_sync_seconds_total", "rockpool_raft_log_syncs_total")),
+    ("lag", Line::Highest("rockpool_member_lag_entries")),
+    ("term", Line::Highest("rockpool_raft_term")),
+    ("members", Line::Remaining("rockpool_member_up")),
+    ("disk", Line::Sum("rockpool_disk_bytes")),
+    ("connections", Line::Sum("rockpool_sql_connections")),
+    ("waits", Line::Sum("rockpool_sql_locks_awaited")),
+    ("calls", Line::Rate("rockpool_device_calls_total")),
+    ("present", Line::Sum("rockpool_devices_present")),
+    ("pools", Line::Sum("rockpool_pools_open")),
+];
+
+impl Line {
+    fn value(self, now: &Figures, grown: Option<&(Duration, Figures)>) -> Option<f64> {
+        match self {
+            Line::Rate(counter) => grown.map(|(time, grown)| grown.sum(counter).unwrap_or(0.0) / time.as_secs_f64()),
+            Line::Mean(total, count) => Some(grown?.1.sum(total)? / grown?.1.sum(count)?),
+            Line::Quantile(buckets, share) => grown?.1.quantile(buckets, share),
+            Line::Sum(gauge) | Line::Remaining(gauge) => now.sum(gauge),
+            Line::Highest(gauge) => now.max(gauge),
+        }
+    }
+
+    fn merge(self, values: impl Iterator<Item = f32> + Clone) -> Option<f32> {
+        match self {
+            Line::Rate(_) => values.clone().reduce(|sum, value| sum + value).map(|sum| sum / values.count() as f32),
+            Line::Remaining(_) => values.reduce(f32::min),
+            _ => values.reduce(f32::max),
+        }
+    }
+}
+
+/// All lines at one step since 1970. What is not known is not a number.
+#[derive(Clone, Copy)]
+pub(super) struct Sample {
+    step: i64,
+    values: [f32; LINES.len()],
+}
+
+impl Sample {
+    /// From the figures now, and those of some time `before`.
+    pub(super) fn of(step: i64, now: &Figures, before: Option<(Duration, &Figures)>) -> Sample {
+        let grown = before.map(|(time, before)| (time, now.since(before)));
+        Sample { step, values: LINES.map(|(_, line)| line.value(now, grown.as_ref()).unwrap_or(f64::NAN) as f32) }
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        let mut body = self.step.to_le_bytes().to_vec();
+        body.extend(self.values.iter().flat_map(|value| value.to_le_bytes()));
+        [&checksum(&body)[..], &body].concat()
+    }
+
+    fn decode(record: &[u8]) -> Option<Sample> {
+        let (sum, body) = record.split_first_chunk()?;
+        let (step, values) = body.split_first_chunk().filter(|_| *sum == checksum(body))?;
+        let values: [[u8; 4]; LINES.len()] = values.as_chunks().0.try_into().ok()?;
+        Some(Sample { step: i64::from_le_bytes(*step), values: values.map(f32::from_le_bytes) })
+    }
+}
+
+fn checksum(body: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    let (mut hasher, mut sum) = (blake3::Hasher::new(), [0; CHECKSUM_BYTES]);
+    for (name, _) in LINES {
+        hasher.update(name.as_bytes());
+    }
+    hasher.update(body).finalize_xof().fill(&mut sum);
+    sum
+}
+
+fn place(step: i64) -> usize {
+    step.rem_euclid(STEPS) as usize
+}
+
+/// Seconds since 1970, and each line's values at them.
+#[derive(Serialize)]
+pub(super) struct Plots {
+    times: Vec<i64>,
+    lines: BTreeMap<&'static str, Vec<Option<f32>>>,
+}
+
+pub(super) struct History {
+    ring: Mutex<Vec<Option<Sample>>>,
+    file: Option<File>,
+}
+
+impl History {
+    pub(super) fn open(path: &Path) -> History {
+        let mut bytes = Vec::new();
+        let opened = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path);
+        let file = opened
+            .and_then(|file| (&file).take(STEPS as u64 * RECORD_BYTES as u64).read_to_end(&mut bytes).map(|_| file))
+            .inspect_err(|error| tracing::warn!(%error, ?path, "the console's plots will not outlive this process"));
+        let mut ring: Vec<_> = bytes.chunks(RECORD_BYTES).map(Sample::decode).collect();
+        ring.resize(STEPS as usize, None);
+        History { ring: Mutex::new(ring), file: file.ok() }
+    }
+
+    /// May wait for the disk.
+    pub(super) fn add(&self, sample: Sample) {
+        let place = place(sample.step);
+        if let Some(file) = &self.file
+            && let Err(error) = file.write_all_at(&sample.encode(), (place * RECORD_BYTES) as u64)
+        {
+            tracing::debug!(%error, "a sample is kept in memory only");
+        }
+        self.ring.lock()[place] = Some(sample);
+    }
+
+    /// The last `seconds` up to `now`.
+    pub(super) fn plots(&self, now: i64, seconds: u32) -> Plots {
+        let steps = (i64::from(seconds) / STEP_SECONDS).clamp(1, STEPS);
+        let width = (steps + POINTS_MAX - 1) / POINTS_MAX;
+        let last = now / STEP_SECONDS / width;
+        let mut plots = Plots { times: Vec::new(), lines: BTreeMap::new() };
+        let ring = self.ring.lock();
+        for first in (last + 1 - steps / width..=last).map(|point| point * width) {
+            plots.times.push(first * STEP_SECONDS);
+            let samples: Vec<_> =
+                (first..first + width).filter_map(|step| ring[place(step)].filter(|it| it.step == step)).collect();
+            for (at, (name, line)) in LINES.into_iter().enumerate() {
+                let values = samples.iter().map(|sample| sample.values[at]).filter(|value| value.is_finite());
+                plots.lines.entry(name).or_default().push(line.merge(values));
+            }
+        }
+        plots
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_ring_is_bounded_outlives_its_process_and_shows_gaps_for_what_is_torn_or_old() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("history");
+        let (history, last) = (History::open(&path), STEPS + 47);
+        for step in (0..=last).filter(|step| *step != last - 1) {
+            history.add(Sample { step, values: [(step % 24) as f32; LINES.len()] });
+        }
+        history.file.unwrap().write_all_at(b"torn", (place(last - 3) * RECORD_BYTES + 20) as u64).unwrap();
+        assert_eq!(path.metadata().unwrap().len(), STEPS as u64 * RECORD_BYTES as u64);
+
+        let history = History::open(&path);
+        assert_eq!(
+            history.plots(last * STEP_SECONDS, 50).lines["disk"],
+            [Some(19.0), None, Some(21.0), None, Some(23.0)]
+        );
+        let day = history.plots(last * STEP_SECONDS, u32::MAX);
+        assert_eq!(day.times.len(), POINTS_MAX as usize);
+        assert_eq!(["statements", "p99", "members"].map(|line| day.lines[line][0]), [11.5, 23.0, 0.0].map(Some));
+    }
+
+    #[test]
+    fn counters_become_rates_and_means() {
+        let figures = |count, seconds| {
+            Figures::parse(&format!(
+                "rockpool_device_calls_total{{code=\"Ok\"}} {count}\nrockpool_raft_log_syncs_total {count}\n\
+                 rockpool_raft_log_sync_seconds_total {seconds}"
+            ))
+        };
+        // Nothing can be written there.
+        let history = History::open(Path::new("/"));
+        history.add(Sample::of(7, &figures(140, 11), Some((Duration::from_secs(10), &figures(100, 1)))));
+        let plots = history.plots(70, 10);
+        assert_eq!(["calls", "sync", "p99"].map(|line| plots.lines[line][0]), [Some(4.0), Some(0.25), None]);
+    }
+}

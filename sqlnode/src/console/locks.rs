@@ -1,0 +1,76 @@
+//! The locks of the whole cluster, as `pg_locks` has them, with those of one session in one table taken together.
+
+use std::collections::BTreeMap;
+
+use rockpool_sql::{LockKey, LockMode, Value};
+use rockpool_types::RowStrength;
+use serde::Serialize;
+
+use super::Sources;
+use crate::cancel::node_of_process;
+use crate::database::DbError;
+
+/// Locks that are alike.
+#[derive(Debug, Serialize)]
+pub(super) struct LockGroup {
+    pid: i32,
+    node: Option<u64>,
+    /// `row` or `advisory`.
+    pub(super) kind: &'static str,
+    /// The table, or the advisory key. Never a row's key.
+    target: String,
+    mode: &'static str,
+    pub(super) count: u32,
+    pub(super) waits_since_us: Option<i64>,
+}
+
+/// Who has waited longest comes first, the holders last.
+pub(super) async fn list(node: &Sources) -> Result<Vec<LockGroup>, DbError> {
+    let (advisory, rows) = tokio::try_join!(node.pg.advisory_locks(), node.database.locked_rows())?;
+    let group = |pid, kind, target, mode, count, waits_since_us| LockGroup {
+        pid,
+        node: node_of_process(pid),
+        kind,
+        target,
+        mode,
+        count,
+        waits_since_us,
+    };
+    let mut groups = Vec::new();
+    for lock in advisory {
+        let target = match lock.key {
+            LockKey::One(key) => key.to_string(),
+            LockKey::Two(first, second) => format!("{first}, {second}"),
+        };
+        let mode = if lock.mode == LockMode::Shared { "shared" } else { "exclusive" };
+        groups.push(group(lock.pid, "advisory", target, mode, 1, lock.waits_since_us));
+    }
+    let mut tables = BTreeMap::<_, BTreeMap<_, u32>>::new();
+    for lock in rows {
+        let table = tables.entry(rockpool_sql::table_of_key(&lock.key_prefix).unwrap_or_default()).or_default();
+        *table.entry((lock.pid, mode(lock.strength), lock.waits_since_us)).or_default() += 1;
+    }
+    let mut view = node.database.begin_stale()?;
+    for (table, alike) in tables {
+        let named = node.database.read(&mut view, |tx| {
+            Ok(tx.query_one("SELECT $1::int8::oid::regclass::text", &[Value::Int8(table.into())])?.text(0)?.to_owned())
+        });
+        // A table that is not committed yet has no name for others.
+        let name = named.unwrap_or_else(|_| table.to_string());
+        groups.extend(
+            alike.into_iter().map(|((pid, mode, since), count)| group(pid, "row", name.clone(), mode, count, since)),
+        );
+    }
+    groups.sort_by_key(|group| (group.waits_since_us.unwrap_or(i64::MAX), group.pid));
+    Ok(groups)
+}
+
+fn mode(strength: RowStrength) -> &'static str {
+    match strength {
+        RowStrength::Claim => "unique value",
+        RowStrength::KeyShare => "for key share",
+        RowStrength::Share => "for share",
+        RowStrength::NoKeyUpdate => "for no key update",
+        RowStrength::Update => "for update",
+    }
+}

@@ -1,0 +1,98 @@
+//! What the console has found out, as metrics. Labels are members' numbers or words of this program. What could not be found
+//! out has no value, rather than an old one.
+
+use super::Sources;
+use super::census::{COUNTS, Census};
+use super::survey::Survey;
+use crate::cluster::{NodeReport, NodeStatus};
+use crate::metrics::Reading;
+use crate::pg::SESSION_STATES;
+
+pub(super) fn of(survey: &Survey, census: Option<&Census>, node: &Sources) -> Vec<Reading> {
+    let ready = Reading::one("ready", "1 while this node can do its work", Some(survey.not_ready.is_none().into()));
+    let counts = COUNTS.iter().enumerate();
+    let counts = counts.map(|(at, (name, help, _))| Reading::one(name, help, census.map(|census| census[at] as f64)));
+    let all = [ready].into_iter().chain(members(survey)).chain(sessions(node)).chain(locks(survey, node.now_us()));
+    all.chain(backups(survey)).chain(counts).collect()
+}
+
+fn seconds(us: i64) -> f64 {
+    us.max(0) as f64 / 1e6
+}
+
+/// How long ago the first of these moments was.
+fn longest(moments_us: impl Iterator<Item = i64>, now_us: i64) -> f64 {
+    moments_us.min().map_or(0.0, |since_us| seconds(now_us.saturating_sub(since_us)))
+}
+
+fn members(survey: &Survey) -> Vec<Reading> {
+    let summary = survey.status.summary();
+    let each = |name, help, value: &dyn Fn(&NodeStatus) -> Option<f64>| {
+        let values = survey.status.nodes.iter().filter_map(|node| Some((node.addresses.node_id.0, value(node)?)));
+        Reading::by(name, help, "node", values)
+    };
+    let reported =
+        |name, help, value: fn(&NodeReport) -> f64| each(name, help, &|node| node.report.as_ref().ok().map(value));
+    vec![
+        each("member_up", "1 for a member that answers this node", &|node| Some(node.report.is_ok().into())),
+        each("member_is_leader", "1 for the member that leads", &|node| {
+            Some((node.report.is_ok() && summary.leader == Some(node.addresses.node_id)).into())
+        }),
+        each("member_term", "A member's Raft term", &|node| Some(node.replica()?.term as f64)),
+        each("member_lag_entries", "Committed entries that a member has yet to apply", &|node| {
+            Some(summary.commit_index.saturating_sub(node.replica()?.applied_index) as f64)
+        }),
+        each("member_log_sync_seconds", "Mean of a member's latest syncs", &|node| {
+            survey.sync_seconds.get(&node.addresses.node_id).copied()
+        }),
+        reported("member_disk_bytes", "What a member's store takes", |it| it.disk_bytes as f64),
+        reported("member_disk_free_bytes", "What a member's file system has left", |it| it.disk_free_bytes as f64),
+        reported("member_sql_connections", "A member's PostgreSQL connections", |it| it.sql_connections as f64),
+        reported("member_start_time_seconds", "When a member started, since 1970", |it| seconds(it.started_at_us)),
+    ]
+}
+
+fn sessions(node: &Sources) -> [Reading; 3] {
+    let sessions = node.pg.sessions();
+    let states = SESSION_STATES.map(|state| (state, sessions.iter().filter(|it| it.state == state).count() as f64));
+    let oldest = longest(sessions.iter().filter_map(|it| it.transaction_since_us), node.now_us());
+    [
+        Reading::by("sql_sessions", "Sessions at this node, by what they do", "state", states),
+        Reading::one("sql_oldest_transaction_seconds", "Age of the oldest transaction at this node", Some(oldest)),
+        Reading::one(
+            "sql_connections_limit",
+            "Connections that this node takes",
+            Some(node.pg.connections_max() as f64),
+        ),
+    ]
+}
+
+fn locks(survey: &Survey, now_us: i64) -> [Reading; 3] {
+    let locks = survey.locks.as_ref();
+    let counts = |waiting: bool| {
+        ["row", "advisory"].into_iter().filter_map(move |kind| {
+            let alike = locks?.iter().filter(|lock| lock.kind == kind && lock.waits_since_us.is_some() == waiting);
+            Some((kind, alike.map(|lock| lock.count).sum::<u32>().into()))
+        })
+    };
+    let wait = locks.map(|locks| longest(locks.iter().filter_map(|lock| lock.waits_since_us), now_us));
+    [
+        Reading::by("sql_locks_held", "Locks that are held in the cluster", "kind", counts(false)),
+        Reading::by("sql_locks_awaited", "Locks that are waited for in the cluster", "kind", counts(true)),
+        Reading::one("sql_longest_lock_wait_seconds", "The longest of the present waits for a lock", wait),
+    ]
+}
+
+fn backups(survey: &Survey) -> [Reading; 3] {
+    let whole = survey.reports().flat_map(|report| &report.backups).filter(|backup| backup.fingerprint.is_some());
+    let last = whole.max_by_key(|backup| backup.taken_at_us);
+    [
+        Reading::one(
+            "backup_last_timestamp_seconds",
+            "When the last whole backup was taken of a member that answers, since 1970; 0 for never",
+            Some(last.map_or(0.0, |last| seconds(last.taken_at_us))),
+        ),
+        Reading::one("backup_last_size_bytes", "Records in the last whole backup", last.map(|last| last.bytes as f64)),
+        Reading::one("backup_last_duration_seconds", "How long it took", last.map(|last| last.took_us as f64 / 1e6)),
+    ]
+}

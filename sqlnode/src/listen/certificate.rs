@@ -1,0 +1,119 @@
+//! A certificate that browsers accept, exchanged while its listener runs. Connections that stand are not disturbed.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prometheus_client::metrics::gauge::Gauge;
+use rustls::crypto::ring::default_provider;
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use rustls_pki_types::pem::PemObject;
+use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::TlsAcceptor;
+use zeroize::Zeroizing;
+
+use crate::error::{ConfigError, StartError};
+
+/// What an authority asks for when it checks that a name leads here (RFC 8737).
+pub(super) const CHALLENGE_PROTOCOL: &[u8] = b"acme-tls/1";
+/// How often the operator's files are read.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+
+/// From when to when a certificate is good, in seconds since 1970.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Validity {
+    pub(super) from_s: i64,
+    pub(super) until_s: i64,
+}
+
+/// What a listener shows now. While there is nothing, handshakes fail.
+#[derive(Debug, Default)]
+pub(super) struct Certificate {
+    shown: Mutex<Option<Arc<CertifiedKey>>>,
+    /// Shown instead to who asks for [`CHALLENGE_PROTOCOL`].
+    pub(super) challenge: Mutex<Option<Arc<CertifiedKey>>>,
+    /// When the one that is shown ends, in seconds since 1970.
+    pub(super) expiry: Gauge,
+}
+
+impl Certificate {
+    /// Shows this one from now on, if the key is its own.
+    pub(super) fn show(&self, chain_pem: &[u8], key_pem: &[u8]) -> Result<Validity, String> {
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(chain_pem).collect();
+        let chain = chain.map_err(|_| "the certificate's PEM is damaged")?;
+        let first = chain.first().ok_or("there is no certificate in PEM (BEGIN CERTIFICATE)")?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(first).map_err(|_| "the certificate is damaged")?;
+        let (from, until) = (parsed.validity().not_before, parsed.validity().not_after);
+        let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|_| "there is no key in PEM without a passphrase")?;
+        let new = CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| match error {
+            rustls::Error::InconsistentKeys(_) => "the key is not that of the first certificate".to_owned(),
+            other => other.to_string(),
+        })?;
+        let mut shown = self.shown.lock();
+        if shown.as_ref().is_none_or(|old| old.cert != new.cert) {
+            tracing::info!(%until, "browsers are shown a certificate");
+            self.expiry.set(until.timestamp());
+            *shown = Some(Arc::new(new));
+        }
+        Ok(Validity { from_s: from.timestamp(), until_s: until.timestamp() })
+    }
+
+    /// Shakes hands for one of `protocols`, with whatever is shown at the time.
+    pub(super) fn acceptor(self: &Arc<Self>, protocols: &[&[u8]]) -> Result<TlsAcceptor, StartError> {
+        let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .map_err(|error| StartError::Tls(error.to_string()))?
+            .with_no_client_auth()
+            .with_cert_resolver(Arc::clone(self) as _);
+        config.alpn_protocols = protocols.iter().map(|protocol| protocol.to_vec()).collect();
+        Ok(TlsAcceptor::from(Arc::new(config)))
+    }
+}
+
+impl ResolvesServerCert for Certificate {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let challenged = hello.alpn().is_some_and(|protocols| protocols.eq([CHALLENGE_PROTOCOL]));
+        if challenged { self.challenge.lock().clone() } else { self.shown.lock().clone() }
+    }
+}
+
+/// The operator's own certificate, which some other program renews.
+pub(super) struct CertificateFiles {
+    chain: PathBuf,
+    key: PathBuf,
+    certificate: Arc<Certificate>,
+}
+
+impl CertificateFiles {
+    /// Has `certificate` show what the files hold.
+    pub(super) async fn open(chain: &Path, key: &Path, certificate: Arc<Certificate>) -> Result<Self, ConfigError> {
+        let files = CertificateFiles { chain: chain.to_owned(), key: key.to_owned(), certificate };
+        files.load().await.map_err(ConfigError::Combination)?;
+        Ok(files)
+    }
+
+    /// Follows the files for ever. While they make no sense, as between the writing of the two, the last good pair stays.
+    pub(super) async fn follow(self) {
+        let mut told = None;
+        loop {
+            tokio::time::sleep(LOOK_EVERY).await;
+            let mistake = self.load().await.err();
+            if let Some(new) = mistake.as_ref().filter(|_| mistake != told) {
+                tracing::warn!("{new}; the certificate from before stays in use");
+            }
+            told = mistake;
+        }
+    }
+
+    async fn load(&self) -> Result<Validity, String> {
+        let (chain, key) = (read(&self.chain).await?, read(&self.key).await?);
+        let shown = self.certificate.show(&chain, &key);
+        shown.map_err(|why| format!("{} can't be used with {}: {why}", self.chain.display(), self.key.display()))
+    }
+}
+
+async fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+    tokio::fs::read(path).await.map(Zeroizing::new).map_err(|error| format!("can't read {}: {error}", path.display()))
+}

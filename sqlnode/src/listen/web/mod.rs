@@ -1,0 +1,324 @@
+//! The listener for browsers: the app, and the services for devices in the forms that a tab can speak.
+//!
+//! ```text
+//!   Door ──> TLS, or loopback ──> HTTP/1.1 or 2 ──> site ──┬── the app's files
+//!             files, or `acme`                             ├── gRPC-web ────────────┬──> Guest ──> services
+//!                                                          └── WebSocket: `attach` ─┘
+//! ```
+//!
+//! Door and ledger are the gRPC listener's own: a second port gives nobody a second share of anything.
+
+mod acme;
+mod attach;
+mod site;
+
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::ws::WebSocket;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use hyper::body::Incoming;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::mpsc;
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tonic::transport::server::{Connected, TcpConnectInfo};
+
+use super::bind;
+use super::certificate::{CHALLENGE_PROTOCOL, Certificate, CertificateFiles};
+use super::grpc::{self, Reception};
+use super::guest::Guest;
+use crate::config::{Config, USUAL_WEB, WebAddress, WebUrl};
+use crate::database::SystemEnvironment;
+use crate::door::{Patient, Stepwise, Visit};
+use crate::error::StartError;
+use crate::identity::Fingerprint;
+use crate::metrics::Metrics;
+use acme::Acme;
+use site::Site;
+
+/// How long a connection of HTTP/1.1 may rest between two requests, the second one's headers included.
+const REST_MAX: Duration = Duration::from_secs(60);
+
+type Stream = Stepwise<Patient<Either<TcpStream, Box<TlsStream<TcpStream>>>>>;
+
+/// A port that is bound, and a certificate that was read: all that can keep a node from starting.
+pub(crate) struct WebListener {
+    listener: TcpListener,
+    pub(crate) url: WebUrl,
+    tls: Option<Tls>,
+}
+
+struct Tls {
+    acceptor: TlsAcceptor,
+    certificate: Arc<Certificate>,
+    /// Keeps the certificate fresh, for ever.
+    upkeep: BoxFuture<'static, ()>,
+}
+
+impl Tls {
+    async fn open(Config { web, data, .. }: &Config) -> Result<Option<Tls>, StartError> {
+        let certificate = Arc::<Certificate>::default();
+        let upkeep = if let (Some(chain), Some(key)) = (&web.cert, &web.key) {
+            CertificateFiles::open(chain, key, Arc::clone(&certificate)).await?.follow().boxed()
+        } else if let (Some(directory), Some(url)) = (&web.acme, &web.url) {
+            let acme = Acme::open(directory, &url.host, web, data, Arc::clone(&certificate))?;
+            acme.renew(Arc::new(SystemEnvironment)).boxed()
+        } else {
+            return Ok(None);
+        };
+        let acceptor = certificate.acceptor(&[b"h2", b"http/1.1", CHALLENGE_PROTOCOL])?;
+        Ok(Some(Tls { acceptor, certificate, upkeep }))
+    }
+}
+
+impl WebListener {
+    /// None: this node serves no browsers.
+    pub(crate) async fn open(config: &Config) -> Result<Option<WebListener>, StartError> {
+        let bound = match config.web.address {
+            WebAddress::At(address) => Some(bind("--web", address).await?),
+            // What nobody asked for keeps no node from starting.
+            WebAddress::Usual if config.grpc == Config::default().grpc => {
+                bind("--web", USUAL_WEB).await.inspect_err(|why| tracing::warn!("browsers are not served: {why}")).ok()
+            }
+            WebAddress::Usual | WebAddress::Off => None,
+        };
+        let Some((listener, address)) = bound else { return Ok(None) };
+        let tls = Tls::open(config).await?;
+        let url = config.web.url.clone().unwrap_or_else(|| url_of(address, tls.is_some(), config));
+        tracing::info!(%address, %url, "serving browsers");
+        if !rockpool_pages::TAB.is_built() {
+            tracing::warn!("{}", rockpool_pages::LEFT_OUT);
+        }
+        Ok(Some(WebListener { listener, url, tls }))
+    }
+
+    /// Has the end of its certificate shown, if it uses one.
+    pub(crate) fn report_to(&self, metrics: &Metrics) {
+        if let Some(tls) = &self.tls {
+            metrics.add_web_certificate(tls.certificate.expiry.clone());
+        }
+    }
+
+    /// Serves until `stop`, then until open calls have ended, or their time is over. Native devices find this node at `address`.
+    pub(crate) async fn serve(
+        self,
+        reception: Reception,
+        address: String,
+        fingerprint: Fingerprint,
+        stop: CancellationToken,
+    ) {
+        let tasks = TaskTracker::new();
+        let (tls, upkeep) = self.tls.map(|tls| (tls.acceptor, tls.upkeep)).unzip();
+        if let Some(upkeep) = upkeep {
+            tasks.spawn(stop.clone().run_until_cancelled_owned(upkeep));
+        }
+        let cluster = serde_json::json!({ "address": address, "fingerprint": fingerprint.to_string() });
+        let site = Site { url: self.url, has_tls: tls.is_some(), cluster };
+        let server = Arc::new(Server { site, tls, reception, stop });
+        let accept = |visit, socket, _| {
+            tasks.spawn(Arc::clone(&server).connection(Arc::new(visit), socket));
+        };
+        server.reception.door.receive(self.listener, &server.stop, accept).await;
+        server.reception.door.drain(&tasks, grpc::DRAIN).await;
+    }
+}
+
+/// Where people find a listener that was given no `--web-url`.
+fn url_of(address: SocketAddr, secure: bool, config: &Config) -> WebUrl {
+    let ip = address.ip();
+    let advertised = ip.is_unspecified() || (!ip.is_loopback() && config.advertise.is_some());
+    let host = if advertised { config.advertised_host().to_ascii_lowercase() } else { ip.to_string() };
+    WebUrl { secure, host, port: address.port() }
+}
+
+struct Server {
+    site: Site,
+    tls: Option<TlsAcceptor>,
+    reception: Reception,
+    stop: CancellationToken,
+}
+
+impl Server {
+    /// All of a connection's life is in this one task, a WebSocket's too: it keeps its place, its pace and its deadlines.
+    async fn connection(self: Arc<Self>, visit: Arc<Visit>, socket: TcpStream) {
+        let (guest, info) = (self.reception.guest(&visit), socket.connect_info());
+        let from = info.remote_addr();
+        let talk = async {
+            let Some(Some(stream)) = self.stop.run_until_cancelled(self.greet(&visit, socket)).await else { return };
+            let (upgraded, mut sockets) = mpsc::channel(1);
+            self.speak_http(stream, info, &visit, &guest, upgraded).await;
+            if let Some(socket) = sockets.recv().await {
+                attach::carry(socket, &guest).await;
+            }
+        };
+        tokio::select! {
+            () = visit.tab.paced(Box::pin(talk)) => {}
+            why = guest.overstays() => tracing::debug!(?from, why, "a browser's connection was ended"),
+        }
+    }
+
+    /// None: the handshake failed, or was all that an authority wanted.
+    async fn greet(&self, visit: &Visit, socket: TcpStream) -> Option<Stream> {
+        // Without it answers are as right, and later.
+        let _ = socket.set_nodelay(true);
+        let stream = match &self.tls {
+            None => Either::Left(socket),
+            Some(tls) => {
+                let handshake = tls.accept(socket).await;
+                let stream = handshake.inspect_err(|error| tracing::debug!(%error, "a TLS handshake failed")).ok()?;
+                if stream.get_ref().1.alpn_protocol() == Some(CHALLENGE_PROTOCOL) {
+                    return None;
+                }
+                Either::Right(Box::new(stream))
+            }
+        };
+        Some(Stepwise::new(Patient::new(stream, self.reception.patience.reading), &visit.tab))
+    }
+
+    /// Until the connection ends, or becomes a WebSocket.
+    async fn speak_http(
+        self: &Arc<Self>,
+        stream: Stream,
+        info: TcpConnectInfo,
+        visit: &Visit,
+        guest: &Arc<Guest>,
+        upgraded: mpsc::Sender<WebSocket>,
+    ) {
+        let shared = (Arc::clone(self), Arc::clone(guest), Arc::clone(&visit.tab), upgraded);
+        let service = service_fn(move |mut request: hyper::Request<Incoming>| {
+            request.extensions_mut().insert(info.clone());
+            let (server, guest, tab, upgraded) = shared.clone();
+            async move {
+                // HTTP/1.1 is answered in the connection's task, which is charged already.
+                let has_own_task = request.version() == hyper::Version::HTTP_2;
+                let answer = server.site.answer(request.map(Body::new), guest, upgraded).boxed();
+                Ok::<_, Infallible>(if has_own_task { tab.charged(answer).await } else { answer.await })
+            }
+        });
+        let settings = settings();
+        let mut connection = pin!(settings.serve_connection_with_upgrades(TokioIo::new(stream), service));
+        let ended = tokio::select! {
+            ended = &mut connection => ended,
+            () = self.stop.cancelled() => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        };
+        if let Err(error) = ended {
+            tracing::debug!(%error, "a browser's connection ended");
+        }
+    }
+}
+
+/// What holds for guests of the gRPC listener.
+fn settings() -> auto::Builder<TokioExecutor> {
+    let mut settings = auto::Builder::new(TokioExecutor::new());
+    settings
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(REST_MAX)
+        .max_buf_size(grpc::HEADER_BYTES_MAX as usize);
+    settings
+        .http2()
+        .timer(TokioTimer::new())
+        .keep_alive_interval(grpc::KEEPALIVE_INTERVAL)
+        // On a slow line a ping waits behind the app's megabytes.
+        .keep_alive_timeout(REST_MAX)
+        .max_header_list_size(grpc::HEADER_BYTES_MAX)
+        .max_concurrent_streams(grpc::STREAMS_OF_GUEST_MAX)
+        .initial_stream_window_size(grpc::WINDOW_OF_GUEST_BYTES.0)
+        .initial_connection_window_size(grpc::WINDOW_OF_GUEST_BYTES.1)
+        .max_send_buf_size(grpc::UNSENT_TO_GUEST_BYTES_MAX);
+    settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::door::{Door, Ledger, Places};
+    use crate::listen::guest::Patience;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    const SHORT: Duration = Duration::from_millis(50);
+    const LONG: Duration = Duration::from_secs(3_600);
+    const PATIENT: Patience = Patience { first_call: LONG, answer: LONG, reading: LONG };
+    const UPGRADE: &str = "GET /attach HTTP/1.1\r\nhost: localhost\r\nconnection: upgrade\r\nupgrade: websocket\r\n\
+        sec-websocket-version: 13\r\nsec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n";
+    const HALF_A_CALL: &str = "POST /rockpool.meta.v1.Auth/Login HTTP/1.1\r\nhost: localhost\r\n\
+        content-type: application/grpc-web\r\ncontent-length: 99\r\n\r\n\0";
+
+    /// Behind a proxy, with so many places, and memory for one token that is waited for.
+    async fn listen(admitted: usize, patience: Patience) -> SocketAddr {
+        let (listener, address) = bind("--web", ([127, 0, 0, 1], 0).into()).await.unwrap();
+        let reception = Reception {
+            router: axum::Router::new().fallback(|all: bytes::Bytes| async { all }),
+            ledger: Ledger::new(100_000, 0),
+            door: Door::new("test", Places { pending: 2, admitted, admitted_per_address: admitted }),
+            patience,
+        };
+        let web = WebListener { listener, url: "https://pools.example.org".parse().unwrap(), tls: None };
+        tokio::spawn(web.serve(reception, String::new(), "00".repeat(32).parse().unwrap(), CancellationToken::new()));
+        address
+    }
+
+    async fn say(address: SocketAddr, text: &str) -> TcpStream {
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        socket.write_all(text.as_bytes()).await.unwrap();
+        socket
+    }
+
+    /// Whether `text` comes before the connection's end. One of the two has to.
+    async fn hears(socket: &mut TcpStream, text: &str) -> bool {
+        let mut heard = Vec::new();
+        while !heard.ends_with(text.as_bytes()) {
+            let byte = tokio::time::timeout(REST_MAX / 2, socket.read_u8()).await.expect(text);
+            let Ok(byte) = byte else { return false };
+            heard.push(byte);
+        }
+        true
+    }
+
+    #[tokio::test]
+    async fn half_a_head_half_a_call_and_a_socket_without_a_token_end_in_time() {
+        let address = listen(8, Patience { first_call: SHORT, ..PATIENT }).await;
+        assert!(!hears(&mut say(address, "GET / HTTP/1.1\r\nho").await, "HTTP").await);
+        let address = listen(8, Patience { answer: SHORT, ..PATIENT }).await;
+        assert!(hears(&mut say(address, HALF_A_CALL).await, "grpc-status: 4").await);
+        assert!(hears(&mut say(address, UPGRADE).await, r#""code":4"#).await);
+    }
+
+    #[tokio::test]
+    async fn a_socket_without_a_token_keeps_neither_a_place_nor_memory_that_others_need() {
+        // Who loses the place is told nothing.
+        for (places, told) in [(1, false), (8, true)] {
+            let address = listen(places, PATIENT).await;
+            let mut first = say(address, UPGRADE).await;
+            assert!(hears(&mut first, "101 Switching").await);
+            let mut second = say(address, UPGRADE).await;
+            assert!(hears(&mut second, "101 Switching").await);
+            assert_eq!(hears(&mut first, r#""code":8"#).await, told);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_proxy_may_pass_its_name_on_or_not() {
+        let address = listen(8, PATIENT).await;
+        for (host, status) in [("pools.example.org", 200), ("127.0.0.1:7470", 200), ("other.example.org", 421)] {
+            let request =
+                format!("GET /cluster.json HTTP/1.0\r\nhost: {host}\r\norigin: https://pools.example.org\r\n\r\n");
+            assert!(hears(&mut say(address, &request).await, &format!("HTTP/1.0 {status}")).await, "{host}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! What a browser may ask for, and from which page.
+//!
+//! There are no cookies, so another site could borrow nobody's rights. It could borrow its visitors' addresses, and their way
+//! to a node on loopback or in a private network. Hence `Host` and `Origin` are checked, and CORS is never granted.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::ws::{WebSocket, WebSocketUpgrade};
+use axum::extract::{FromRequest, Request};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use tokio::sync::mpsc;
+use tonic_web::GrpcWebLayer;
+use tower::{Layer, ServiceExt};
+
+use super::attach;
+use crate::address::is_loopback;
+use crate::config::WebUrl;
+use crate::listen::guest::{DEVICES_PACKAGE, Guest};
+
+/// A browser that was here uses nothing but HTTPS for this host, for a year.
+const ONLY_HTTPS: HeaderValue = HeaderValue::from_static("max-age=31536000");
+
+/// What is served.
+pub(super) struct Site {
+    pub(super) url: WebUrl,
+    /// Whether this node ends TLS itself.
+    pub(super) has_tls: bool,
+    /// `/cluster.json`: what native devices have to be told in an invite.
+    pub(super) cluster: serde_json::Value,
+}
+
+impl Site {
+    /// Answers one request. If it makes a WebSocket of its connection, that goes to `upgraded`.
+    pub(super) async fn answer(
+        &self,
+        request: Request,
+        guest: Arc<Guest>,
+        upgraded: mpsc::Sender<WebSocket>,
+    ) -> Response {
+        let asked = self.asked_under(&request);
+        let mut response = match &asked {
+            None => {
+                let text = "This node does not serve that name. Its operator can give it one with --web-url.";
+                (StatusCode::MISDIRECTED_REQUEST, text).into_response()
+            }
+            Some(asked) if self.is_foreign(&request, asked) => {
+                (StatusCode::FORBIDDEN, "Pages of other sites may not use this node.").into_response()
+            }
+            Some(_) if is_call(&request) => call(request, guest).await,
+            Some(_) => match guest.admit() {
+                Ok(()) => guest.watched(self.get(request, upgraded).await),
+                Err(full) => (StatusCode::SERVICE_UNAVAILABLE, full.message().to_owned()).into_response(),
+            },
+        };
+        rockpool_pages::protect(response.headers_mut());
+        // It holds for all ports of a host, and on loopback those are other programs'.
+        if asked.is_some_and(|asked| asked.secure && !is_loopback(&asked.host)) {
+            response.headers_mut().insert(header::STRICT_TRANSPORT_SECURITY, ONLY_HTTPS);
+        }
+        response
+    }
+
+    /// Where the browser thinks it is. With TLS it has checked that itself; without, anybody's name can lead to loopback.
+    fn asked_under(&self, request: &Request) -> Option<WebUrl> {
+        let authority = request.uri().authority().map_or_else(|| said(request, header::HOST), |it| it.as_str());
+        let by_proxy = || WebUrl::of(self.url.secure, authority).filter(|asked| asked.host == self.url.host);
+        WebUrl::of(self.has_tls, authority).or_else(by_proxy)
+    }
+
+    fn is_foreign(&self, request: &Request, asked: &WebUrl) -> bool {
+        let is_own = |origin: WebUrl| origin == *asked || origin == self.url;
+        request.headers().contains_key(header::ORIGIN) && !said(request, header::ORIGIN).parse().is_ok_and(is_own)
+    }
+
+    async fn get(&self, request: Request, upgraded: mpsc::Sender<WebSocket>) -> Response {
+        let method = request.method().clone();
+        if method != Method::GET && method != Method::HEAD {
+            let text =
+                "Here are the app, and the services for devices by gRPC-web. All else is on the node's gRPC port.";
+            return (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, HEAD")], text).into_response();
+        }
+        let response = match request.uri().path() {
+            "/cluster.json" => axum::Json(&self.cluster).into_response(),
+            "/attach" => match WebSocketUpgrade::from_request(request, &()).await {
+                // If nobody takes it, the connection was told to leave.
+                Ok(upgrade) => attach::bounded(upgrade).on_upgrade(async move |socket| drop(upgraded.try_send(socket))),
+                Err(rejection) => rejection.into_response(),
+            },
+            path => rockpool_pages::TAB.serve(path, request.headers()).map(Body::from),
+        };
+        if method == Method::HEAD { response.map(|_| Body::empty()) } else { response }
+    }
+}
+
+fn said(request: &Request, name: HeaderName) -> &str {
+    request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+}
+
+/// Whether it is gRPC-web, to a service for devices.
+fn is_call(request: &Request) -> bool {
+    request.method() == Method::POST
+        && request.uri().path().starts_with(DEVICES_PACKAGE)
+        && matches!(said(request, header::CONTENT_TYPE), "application/grpc-web" | "application/grpc-web+proto")
+}
+
+async fn call(request: Request, guest: Arc<Guest>) -> Response {
+    let grpc = tower::service_fn(move |request: Request<tonic::body::Body>| {
+        let answer = Arc::clone(&guest).answer_apart(request.map(Body::new));
+        async move { Ok::<_, Infallible>(answer.await) }
+    });
+    GrpcWebLayer::new().layer(grpc).oneshot(request).await.into_response()
+}

@@ -1,0 +1,194 @@
+//! What a session does, noted for those who watch: its state, the tally of its statement, and that statement's trace.
+//!
+//! This is on the way of every statement. For a shape that the session has run before, it reads no clock, allocates nothing,
+//! and takes no lock but the session's own, which only a console shares.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use parking_lot::Mutex;
+use rockpool_base::Time;
+use rockpool_session::{Now, Output, Phase, Reply, SqlSession};
+use rockpool_sql::Statement;
+use serde::Serialize;
+
+use super::tallies::{Tallies, Tally};
+use crate::traces::{Span, Tracer};
+
+/// Tallies that a session keeps at hand.
+const KEPT_MAX: usize = 256;
+/// Characters of an application's name.
+const APPLICATION_CHARS_MAX: usize = 63;
+
+const ACTIVE: &str = "active";
+const IDLE: &str = "idle";
+const IN_TRANSACTION: &str = "idle in transaction";
+const ABORTED: &str = "idle in transaction (aborted)";
+/// What a session can be doing, in PostgreSQL's words.
+pub(crate) const SESSION_STATES: [&str; 4] = [ACTIVE, IDLE, IN_TRANSACTION, ABORTED];
+
+/// A session as others see it.
+pub(super) struct Activity {
+    pub(super) pid: i32,
+    role: Arc<str>,
+    from: SocketAddr,
+    application: String,
+    /// An operator has ended it.
+    pub(super) terminated: AtomicBool,
+    doing: Mutex<Doing>,
+}
+
+#[derive(Clone)]
+struct Doing {
+    state: &'static str,
+    since_us: i64,
+    transaction_since_us: Option<i64>,
+    /// The one that runs, or else the last.
+    statement: Option<Arc<Tally>>,
+}
+
+/// A session at one moment.
+#[derive(Debug, Serialize)]
+pub(crate) struct SessionRow {
+    #[serde(rename = "id")]
+    pub(crate) pid: i32,
+    pub(crate) role: String,
+    from: SocketAddr,
+    application: String,
+    pub(crate) state: &'static str,
+    since_us: i64,
+    pub(crate) transaction_since_us: Option<i64>,
+    statement: Option<String>,
+}
+
+impl Activity {
+    /// Of a session that begins now, with what its client `asked` to be set.
+    pub(super) fn new(
+        pid: i32,
+        role: &str,
+        from: SocketAddr,
+        asked: &[(String, String)],
+        now_us: i64,
+    ) -> Arc<Activity> {
+        let named = asked.iter().rfind(|(name, _)| name == "application_name");
+        let application = named.iter().flat_map(|(_, name)| name.chars()).take(APPLICATION_CHARS_MAX).collect();
+        let doing = Mutex::new(Doing { state: IDLE, since_us: now_us, transaction_since_us: None, statement: None });
+        Arc::new(Activity { pid, role: role.into(), from, application, terminated: false.into(), doing })
+    }
+
+    pub(super) fn row(&self) -> SessionRow {
+        let Doing { state, since_us, transaction_since_us, statement } = self.doing.lock().clone();
+        SessionRow {
+            pid: self.pid,
+            role: self.role.to_string(),
+            from: self.from,
+            application: self.application.clone(),
+            state,
+            since_us,
+            transaction_since_us,
+            statement: statement.map(|tally| tally.text.clone()),
+        }
+    }
+}
+
+/// The connection's end of it.
+pub(super) struct Recorder {
+    activity: Arc<Activity>,
+    tallies: Arc<Tallies>,
+    kept: BTreeMap<u64, Arc<Tally>>,
+    tracer: Tracer,
+    /// When the session was last told something.
+    pub(super) now: Now,
+    /// Since when a statement runs.
+    running: Option<Time>,
+    rows: u64,
+    span: Option<Span>,
+}
+
+impl Recorder {
+    pub(super) fn new(activity: Arc<Activity>, tallies: Arc<Tallies>, tracer: Tracer) -> Recorder {
+        let now = Now { wall_us: activity.doing.lock().since_us, ..Now::default() };
+        Recorder { activity, tallies, kept: BTreeMap::new(), tracer, now, running: None, rows: 0, span: None }
+    }
+
+    /// Notes what the session asks for. Where that is a step of a traced statement, answers its span.
+    pub(super) fn note(&mut self, output: &Output, session: &SqlSession) -> Option<Span> {
+        match output {
+            Output::Start { .. } => self.begin(session.at_hand()?.statement),
+            Output::Reply(Reply::Complete(tag)) => self.rows = tag.rows(),
+            Output::Finished { statement, .. } => {
+                // What the session does by itself is over before its start is heard of.
+                if self.running.is_none() {
+                    self.begin(statement);
+                }
+                self.end(None);
+            }
+            Output::Stop => self.end(None),
+            Output::Reply(Reply::Error(error)) => self.end(Some(error.state.as_str())),
+            Output::Reply(Reply::Ready(phase)) => self.rest(*phase),
+            Output::Begin | Output::BeginLocal => return self.step("begin"),
+            Output::Run | Output::CopyOut(_) | Output::CopyEnd | Output::Role(_) => return self.step("execute"),
+            Output::Confirm => return self.step("confirm"),
+            Output::Again(_) => return self.step("retry"),
+            Output::Commit => return self.step("commit"),
+            _ => {}
+        }
+        None
+    }
+
+    /// A step of the statement that runs, if that is traced.
+    pub(super) fn step(&self, name: &'static str) -> Option<Span> {
+        self.span.as_ref()?.child(name)
+    }
+
+    fn begin(&mut self, statement: &Statement) {
+        let shape = statement.shape();
+        if !self.kept.get(&shape).is_some_and(|tally| tally.counts()) {
+            if self.kept.len() >= KEPT_MAX {
+                self.kept.pop_first();
+            }
+            self.kept.insert(shape, self.tallies.of(&self.activity.role, statement));
+        }
+        let tally = &self.kept[&shape];
+        self.running = Some(self.now.time);
+        self.span = self.tracer.sample();
+        if let Some(span) = &mut self.span {
+            let verb = tally.text.split(|letter: char| !letter.is_ascii_alphabetic()).find(|word| !word.is_empty());
+            span.name(verb.unwrap_or_default().to_ascii_uppercase());
+            span.set("db.system.name", "rockpool");
+            span.set("db.query.text", tally.text.clone());
+            span.set("user.name", Arc::clone(&self.activity.role));
+            span.set("rockpool.session.pid", i64::from(self.activity.pid));
+        }
+        let mut doing = self.activity.doing.lock();
+        (doing.state, doing.since_us) = (ACTIVE, self.now.wall_us);
+        doing.transaction_since_us.get_or_insert(self.now.wall_us);
+        if !doing.statement.as_ref().is_some_and(|last| Arc::ptr_eq(last, tally)) {
+            doing.statement = Some(Arc::clone(tally));
+        }
+    }
+
+    fn end(&mut self, sqlstate: Option<&str>) {
+        let rows = std::mem::take(&mut self.rows);
+        let Some(began) = self.running.take() else { return };
+        if let Some(tally) = &self.activity.doing.lock().statement {
+            tally.add(self.now.time.since(began), sqlstate.is_none().then_some(rows));
+        }
+        if let (Some(mut span), Some(sqlstate)) = (self.span.take(), sqlstate) {
+            span.fail(sqlstate);
+        }
+    }
+
+    fn rest(&self, phase: Phase) {
+        let mut doing = self.activity.doing.lock();
+        doing.since_us = self.now.wall_us;
+        doing.state = match phase {
+            Phase::Idle => IDLE,
+            Phase::Implicit | Phase::Open => IN_TRANSACTION,
+            Phase::Failed => ABORTED,
+        };
+        doing.transaction_since_us.take_if(|_| phase == Phase::Idle);
+    }
+}

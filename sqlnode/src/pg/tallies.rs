@@ -1,0 +1,149 @@
+//! What statements have cost at this node since it started, by role and shape.
+//!
+//! A session looks a shape up here once, keeps its [`Tally`], and from then on adds to it without a lock. When the table is
+//! full, the tenth that has cost least makes room.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rockpool_sql::Statement;
+use serde::Serialize;
+
+/// Shapes that are told apart.
+const SHAPES_MAX: usize = 2_000;
+
+/// The sums of one role's statements of one shape.
+#[derive(Default)]
+pub(super) struct Tally {
+    pub(super) text: String,
+    calls: AtomicU64,
+    failures: AtomicU64,
+    rows: AtomicU64,
+    total_us: AtomicU64,
+    longest_us: AtomicU64,
+    evicted: AtomicBool,
+}
+
+impl Tally {
+    /// One more has ended: with so many rows, or with an error.
+    pub(super) fn add(&self, took: Duration, rows: Option<u64>) {
+        let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.calls.fetch_add(1, Relaxed);
+        self.total_us.fetch_add(took_us, Relaxed);
+        match rows {
+            Some(rows) => self.rows.fetch_add(rows, Relaxed),
+            None => self.failures.fetch_add(1, Relaxed),
+        };
+        if took_us > self.longest_us.load(Relaxed) {
+            self.longest_us.fetch_max(took_us, Relaxed);
+        }
+    }
+
+    /// Whether the table still has it.
+    pub(super) fn counts(&self) -> bool {
+        !self.evicted.load(Relaxed)
+    }
+}
+
+/// A tally as it stands.
+#[derive(Debug, Serialize)]
+pub(crate) struct StatementRow {
+    id: String,
+    role: String,
+    text: String,
+    calls: u64,
+    failures: u64,
+    rows: u64,
+    total_us: u64,
+    longest_us: u64,
+}
+
+/// All tallies of a node.
+#[derive(Default)]
+pub(super) struct Tallies(Mutex<HashMap<(Arc<str>, u64), Arc<Tally>>>);
+
+impl Tallies {
+    pub(super) fn of(&self, role: &Arc<str>, statement: &Statement) -> Arc<Tally> {
+        let key = (Arc::clone(role), statement.shape());
+        if let Some(known) = self.0.lock().get(&key) {
+            return Arc::clone(known);
+        }
+        // Outside of the lock: the statement may be long.
+        let fresh = Arc::new(Tally { text: statement.shape_text(), ..Tally::default() });
+        let mut table = self.0.lock();
+        if table.len() >= SHAPES_MAX {
+            let mut costs: Vec<_> = table.values().map(|tally| (tally.total_us.load(Relaxed), tally)).collect();
+            let (cheapest, ..) = costs.select_nth_unstable_by_key(SHAPES_MAX / 10, |(cost, _)| *cost);
+            cheapest.iter().for_each(|(_, tally)| tally.evicted.store(true, Relaxed));
+            table.retain(|_, tally| tally.counts());
+        }
+        Arc::clone(table.entry(key).or_insert(fresh))
+    }
+
+    /// Those of one role or of all, the dearest first.
+    pub(super) fn rows(&self, only: Option<&str>) -> Vec<StatementRow> {
+        let table = self.0.lock().clone();
+        let shown = table.iter().filter(|((role, _), _)| only.is_none_or(|only| only == &**role));
+        let mut rows: Vec<_> = shown
+            .map(|((role, shape), tally)| StatementRow {
+                id: format!("{shape:016x} {role}"),
+                role: role.to_string(),
+                text: tally.text.clone(),
+                calls: tally.calls.load(Relaxed),
+                failures: tally.failures.load(Relaxed),
+                rows: tally.rows.load(Relaxed),
+                total_us: tally.total_us.load(Relaxed),
+                longest_us: tally.longest_us.load(Relaxed),
+            })
+            .filter(|row| row.calls > 0)
+            .collect();
+        rows.sort_unstable_by(|one, other| (other.total_us, &one.id).cmp(&(one.total_us, &other.id)));
+        rows
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(sql: &str) -> Statement {
+        rockpool_sql::parse(sql).unwrap().pop().unwrap()
+    }
+
+    #[test]
+    fn no_value_is_part_of_a_shape() {
+        for (sql, shape) in [
+            ("SELECT 1; SELECT t.a1 /* x /* y */ z */ FROM t -- x\n WHERE b = .5e3", "SELECT t.a1 FROM t WHERE b = ?"),
+            (r"SELECT E'x\'y' || 'x''y\' || $q$x'$$y$q$ || U&'x' || x'1f'", "SELECT ? || ? || ? || ? || ?"),
+            ("INSERT INTO \"it's\" VALUES (1, 'é', true), (-2, NULL, $1)", "INSERT INTO \"it's\" VALUES (?, ...)"),
+            ("SELECT f(1, a), (2) WHERE b IN (1,2)", "SELECT f(?, a), (?) WHERE b IN (?, ...)"),
+            ("CREATE USER ann PASSWORD 'x'", "CREATE USER ..."),
+            ("SET app.key TO bare", "SET app.key ..."),
+            ("SET app.key=\"quoted\"", "SET app.key ..."),
+        ] {
+            assert_eq!(parsed(sql).shape_text(), shape);
+        }
+        assert_eq!(parsed("select a where b in(1,2)").shape(), parsed("SELECT a  WHERE b IN ($1, 7, 8)").shape());
+        assert_ne!(parsed("SELECT a b").shape(), parsed("SELECT ab").shape());
+        assert_ne!(parsed("SELECT \"a\"").shape(), parsed("SELECT \"A\"").shape());
+        assert!(parsed(&format!("SELECT {}é", "é, ".repeat(500))).shape_text().len() < 1_010);
+    }
+
+    #[test]
+    fn a_flood_of_shapes_is_bounded_and_leaves_the_dear_ones() {
+        let (tallies, role) = (Tallies::default(), Arc::from("ann"));
+        tallies.of(&role, &parsed("SELECT dear")).add(Duration::from_secs(1), Some(3));
+        let cheap = tallies.of(&role, &parsed("SELECT cheap"));
+        for number in 0..SHAPES_MAX + 10 {
+            tallies.of(&role, &parsed(&format!("SELECT c{number}"))).add(Duration::from_millis(1), None);
+        }
+        let rows = tallies.rows(None);
+        assert!(rows.len() <= SHAPES_MAX && !cheap.counts());
+        assert_eq!((&*rows[0].text, rows[0].rows, rows[1].failures), ("SELECT dear", 3, 1));
+        assert!(tallies.rows(Some("bob")).is_empty());
+    }
+}

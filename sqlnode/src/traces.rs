@@ -1,0 +1,248 @@
+//! Traces, sent to a collector by OTLP over gRPC.
+//!
+//! ```text
+//!   Tracer::sample ──> Span ── child ──> Span       each is sent when it is dropped
+//!                        └──> a bounded queue ──> one task ──> the collector
+//! ```
+//!
+//! Nothing waits for the collector: what finds no room in the queue, or is not taken, is counted and gone. Without a collector
+//! there is no queue and no task, and asking for a span is one comparison.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
+
+use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceId, TraceState};
+use opentelemetry::{InstrumentationScope, KeyValue, Value};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
+use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Spans that wait to be sent.
+const QUEUE_SPANS_MAX: usize = 4_096;
+/// Spans in one call.
+const BATCH_SPANS_MAX: usize = 512;
+/// How long spans gather after a call that was not full, or failed.
+const GATHER_FOR: Duration = Duration::from_millis(500);
+/// How long the collector may take for a call.
+const EXPORT_WITHIN: Duration = Duration::from_secs(5);
+/// How long a node that stops tries to send what is left.
+const GOODBYE_WITHIN: Duration = Duration::from_millis(500);
+/// 2^64 by the golden ratio: its multiples spread evenly, and fall in step with no workload.
+const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
+const SERVICE: &str = "rockpool-node";
+
+tokio::task_local! {
+    /// The span of the call that this task answers.
+    static CURRENT: Origin;
+}
+
+/// Where spans begin. The default makes none.
+#[derive(Clone, Default)]
+pub(crate) struct Tracer(Option<Arc<Shared>>);
+
+struct Shared {
+    queue: mpsc::Sender<SpanData>,
+    /// A draw below this is traced.
+    threshold: u64,
+    draw: AtomicU64,
+    dropped: AtomicU64,
+}
+
+impl Tracer {
+    /// A tracer of that `share` of all work, and the task that sends to `endpoint` until `stop`.
+    pub(crate) fn start(
+        endpoint: &str,
+        share: f64,
+        cluster: String,
+        node: String,
+        stop: CancellationToken,
+    ) -> Result<(Tracer, impl Future<Output = ()> + use<>), String> {
+        let exporter = SpanExporter::builder().with_tonic().with_endpoint(endpoint).with_timeout(EXPORT_WITHIN);
+        let mut exporter = exporter.build().map_err(|error| error.to_string())?;
+        let resource = Resource::builder().with_service_name(SERVICE).with_attributes([
+            KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+            KeyValue::new("service.namespace", cluster),
+            KeyValue::new("service.instance.id", node),
+        ]);
+        exporter.set_resource(&resource.build());
+        let (queue, spans) = mpsc::channel(QUEUE_SPANS_MAX);
+        let threshold = (share * u64::MAX as f64) as u64;
+        let shared = Arc::new(Shared { queue, threshold, draw: 0.into(), dropped: 0.into() });
+        Ok((Tracer(Some(Arc::clone(&shared))), export(exporter, spans, shared, stop)))
+    }
+
+    /// The first span of a trace, if this work is among what is traced.
+    pub(crate) fn sample(&self) -> Option<Span> {
+        let shared = self.0.as_ref()?;
+        if shared.draw.fetch_add(STRIDE, Ordering::Relaxed) >= shared.threshold {
+            return None;
+        }
+        let trace = TraceId::from_bytes(random()?);
+        Origin { shared: Arc::clone(shared), trace, span: SpanId::INVALID }.begin("", SpanKind::Server)
+    }
+
+    /// Spans that never reached the collector.
+    pub(crate) fn dropped(&self) -> u64 {
+        self.0.as_ref().map_or(0, |shared| shared.dropped.load(Ordering::Relaxed))
+    }
+}
+
+fn random<const N: usize>() -> Option<[u8; N]> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).ok().map(|()| bytes)
+}
+
+async fn export(
+    exporter: SpanExporter,
+    mut spans: mpsc::Receiver<SpanData>,
+    shared: Arc<Shared>,
+    stop: CancellationToken,
+) {
+    let sending = async {
+        let mut failing = false;
+        loop {
+            let mut batch = Vec::new();
+            let count = tokio::select! {
+                biased;
+                count = spans.recv_many(&mut batch, BATCH_SPANS_MAX) => count,
+                () = stop.cancelled() => return,
+            };
+            let sent = match timeout(EXPORT_WITHIN, exporter.export(batch)).await {
+                Ok(sent) => sent.map_err(|error| error.to_string()),
+                Err(_) => Err("it does not answer".to_owned()),
+            };
+            match (&sent, std::mem::replace(&mut failing, sent.is_err())) {
+                (Err(error), false) => {
+                    tracing::warn!(%error, "traces are dropped until the collector of --otlp takes them")
+                }
+                (Ok(()), true) => tracing::info!("the collector takes traces again"),
+                _ => {}
+            }
+            if failing {
+                shared.dropped.fetch_add(count as u64, Ordering::Relaxed);
+            }
+            if failing || count < BATCH_SPANS_MAX {
+                stop.run_until_cancelled(sleep(GATHER_FOR)).await;
+            }
+        }
+    };
+    let overdue = async {
+        stop.cancelled().await;
+        sleep(GOODBYE_WITHIN).await;
+    };
+    tokio::select! {
+        () = sending => {}
+        () = overdue => {}
+    }
+}
+
+/// What a span's children need of it.
+#[derive(Clone)]
+struct Origin {
+    shared: Arc<Shared>,
+    trace: TraceId,
+    span: SpanId,
+}
+
+impl Origin {
+    fn begin(&self, name: &'static str, kind: SpanKind) -> Option<Span> {
+        Some(Span(Box::new(Open {
+            own: Origin { span: SpanId::from_bytes(random()?), ..self.clone() },
+            parent: self.span,
+            kind,
+            name: name.into(),
+            began: SystemTime::now(),
+            attributes: Vec::new(),
+            status: Status::Unset,
+        })))
+    }
+}
+
+/// Work that is traced, until this is dropped. Boxed, so that its absence takes one word.
+pub(crate) struct Span(Box<Open>);
+
+struct Open {
+    own: Origin,
+    parent: SpanId,
+    kind: SpanKind,
+    name: Cow<'static, str>,
+    began: SystemTime,
+    attributes: Vec<KeyValue>,
+    status: Status,
+}
+
+impl Span {
+    /// A part of this work.
+    pub(crate) fn child(&self, name: &'static str) -> Option<Span> {
+        self.0.own.begin(name, SpanKind::Internal)
+    }
+
+    /// A part of the work that this task does [`within`](Span::within) a span, if it does.
+    pub(crate) fn of_task(name: &'static str) -> Option<Span> {
+        CURRENT.try_with(|current| current.begin(name, SpanKind::Internal)).ok()?
+    }
+
+    pub(crate) fn within<F: Future>(&self, work: F) -> impl Future<Output = F::Output> + use<F> {
+        CURRENT.scope(self.0.own.clone(), work)
+    }
+
+    pub(crate) fn name(&mut self, name: String) {
+        self.0.name = name.into();
+    }
+
+    pub(crate) fn set(&mut self, key: &'static str, value: impl Into<Value>) {
+        self.0.attributes.push(KeyValue::new(key, value));
+    }
+
+    /// By a code, never by a message: those quote values.
+    pub(crate) fn fail(&mut self, code: &str) {
+        self.set("error.type", code.to_owned());
+        self.0.status = Status::error(code.to_owned());
+    }
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        let Origin { shared, trace, span } = &self.own;
+        let data = SpanData {
+            span_context: SpanContext::new(*trace, *span, TraceFlags::SAMPLED, false, TraceState::NONE),
+            parent_span_id: self.parent,
+            parent_span_is_remote: false,
+            span_kind: self.kind.clone(),
+            name: std::mem::take(&mut self.name),
+            start_time: self.began,
+            end_time: SystemTime::now().max(self.began),
+            attributes: std::mem::take(&mut self.attributes),
+            dropped_attributes_count: 0,
+            events: Default::default(),
+            links: Default::default(),
+            status: std::mem::take(&mut self.status),
+            instrumentation_scope: InstrumentationScope::builder(SERVICE).build(),
+        };
+        if shared.queue.try_send(data).is_err() {
+            shared.dropped.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_share_is_sampled_and_what_nobody_takes_is_bounded() {
+        assert!(Tracer::default().sample().is_none());
+        for (share, expected) in [(0.0, 0), (0.01, 100), (1.0, 10_000)] {
+            let started = Tracer::start("http://127.0.0.1:1", share, "c".into(), "n1".into(), CancellationToken::new());
+            let (tracer, _never_run) = started.unwrap();
+            let sampled = (0..10_000).filter_map(|_| tracer.sample()).count();
+            assert!(sampled.abs_diff(expected) <= expected / 20, "{sampled} at {share}");
+            assert_eq!(tracer.dropped(), sampled.saturating_sub(QUEUE_SPANS_MAX) as u64);
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The console, `/metrics`, the dashboard and the alert rules speak of the same figures.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use rockpool_proto::cluster::v1::BackupRequest;
+use rockpool_proto::cluster::v1::backups_client::BackupsClient;
+use rockpool_sqlnode::node::Node;
+
+use super::{ask, call_as_stranger, log_in, metrics, root_password, sql, start, until};
+use crate::cluster::{self, client, joining, same_ports, token, wait_for_voters};
+
+/// The metrics that a text names.
+fn names(text: &str) -> BTreeSet<&str> {
+    let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    words.filter(|word| word.starts_with("rockpool_")).collect()
+}
+
+fn source(path: impl AsRef<Path>) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    match path.read_dir() {
+        Ok(files) => files.map(|file| source(file.unwrap().path())).collect(),
+        Err(_) => std::fs::read_to_string(path).unwrap(),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_figure_is_a_metric_and_a_node_that_restarts_alone_still_shows_its_past() {
+    let [one, two] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let first = start(one.path(), &[]).await;
+    let second = start(two.path(), &joining(&first, &token(one.path(), &first).await)).await;
+    wait_for_voters(one.path(), &first, 2).await;
+    let password = root_password(&first);
+    let root = sql(&first, "root", &password).await.unwrap();
+    root.batch_execute("SELECT pg_advisory_lock(7) AS telltale; SELECT 1 / 0").await.unwrap_err();
+    call_as_stranger(&first).await;
+    let mut backups = BackupsClient::new(client(one.path(), &first.addresses().grpc).into_channel());
+    let mut parts = backups.read(BackupRequest {}).await.unwrap().into_inner();
+    while parts.message().await.unwrap().is_some() {}
+
+    let ticket = log_in(&first, "root", &password).await.unwrap();
+    let figures = until("the census and the backup", async || {
+        let figures = ask(&first, &ticket, "GET /api/overview").await.unwrap()["cluster"]["figures"].take();
+        (figures["rockpool_pools"] == 0.0 && figures["rockpool_backup_last_size_bytes"].is_number()).then_some(figures)
+    })
+    .await;
+    let text = metrics(&first).await;
+    assert!(!text.contains("telltale"));
+    for series in figures.as_object().unwrap().keys() {
+        assert!(text.contains(&format!("\n{series} ")), "{series} is no metric");
+    }
+    for series in [
+        r#"rockpool_member_up{node="2"}"#,
+        r#"rockpool_sql_locks_held{kind="advisory"}"#,
+        r#"rockpool_sql_sessions{state="idle"}"#,
+        r#"rockpool_device_calls_total{code="Unauthenticated"}"#,
+    ] {
+        assert_eq!(figures[series], 1.0, "{series} in\n{text}");
+    }
+    let served: BTreeSet<_> = text.lines().filter(|line| !line.starts_with('#')).flat_map(names).collect();
+    for path in ["console", "src/console/history.rs", "../docs/grafana.json", "../docs/alerts.yml"] {
+        let text = source(path);
+        assert!(names(&text).len() > 10, "{path}");
+        assert_eq!(&names(&text) - &served, BTreeSet::new(), "{path} names what is no metric");
+    }
+    source("../docs/grafana.json").parse::<serde_json::Value>().unwrap();
+    let explained = source("../docs/operations.md");
+    for family in text.lines().filter_map(|line| line.strip_prefix("# TYPE rockpool_")?.split(' ').next()) {
+        assert!(explained.contains(&format!("`{family}")), "{family} is not in docs/operations.md");
+    }
+
+    let ports = same_ports(&first);
+    first.stop().await;
+    second.stop().await;
+    assert!(one.path().join("history").metadata().unwrap().len() > 0);
+    let alone = Node::start(cluster::config(one.path(), &ports)).await.unwrap();
+    assert_eq!(ask(&alone, &ticket, "GET /api/overview").await, Err(401));
+    let ticket = log_in(&alone, "root", &password).await.unwrap();
+    let (overview, change) =
+        tokio::join!(ask(&alone, &ticket, "GET /api/overview"), ask(&alone, &ticket, "POST /api/tokens"));
+    let overview = overview.unwrap();
+    assert!(overview["not_ready"].is_string(), "{overview}");
+    assert_eq!(overview["cluster"]["members"][1]["role"], "unreachable");
+    assert_eq!(
+        overview["cluster"]["figures"]["rockpool_backup_last_size_bytes"],
+        figures["rockpool_backup_last_size_bytes"]
+    );
+    assert_eq!(change, Err(503));
+    alone.stop().await;
+}

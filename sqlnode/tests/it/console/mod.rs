@@ -1,0 +1,88 @@
+//! The console's API, its metrics and traces, at whole nodes. The page has `tests/web/console.spec.ts`.
+
+mod figures;
+mod login;
+mod traces;
+
+use std::path::Path;
+use std::time::Duration;
+
+use rockpool_proto::meta::v1::WhoAmIRequest;
+use rockpool_proto::meta::v1::auth_client::AuthClient;
+use rockpool_sqlnode::node::Node;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_postgres::{Client, NoTls};
+
+use crate::cluster;
+
+/// With slow machines.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+async fn start(folder: &Path, flags: &[(&'static str, String)]) -> Node {
+    cluster::start(folder, &[flags, &[("pg_plaintext_loopback", "yes".to_owned())]].concat()).await.unwrap()
+}
+
+fn root_password(node: &Node) -> String {
+    let pgpass = std::fs::read_to_string(node.folder().path().join("pgpass")).unwrap();
+    pgpass.trim().rsplit(':').next().unwrap().to_owned()
+}
+
+async fn sql(node: &Node, role: &str, password: &str) -> Result<Client, tokio_postgres::Error> {
+    let mut config: tokio_postgres::Config = format!("postgres://{}/rockpool", node.addresses().pg).parse()?;
+    let (client, connection) = config.user(role).password(password).connect(NoTls).await?;
+    tokio::spawn(connection);
+    Ok(client)
+}
+
+/// A call of a device that nobody knows.
+async fn call_as_stranger(node: &Node) {
+    let channel = cluster::client(node.folder().path(), &node.addresses().grpc).into_channel();
+    AuthClient::new(channel).who_am_i(WhoAmIRequest {}).await.unwrap_err();
+}
+
+/// Status and body of the answer to `METHOD /path`.
+async fn http(node: &Node, request: &str, headers: &str, body: &str) -> (u16, String) {
+    let mut socket = tokio::net::TcpStream::connect(&node.addresses().http).await.unwrap();
+    let length = body.len();
+    let request = format!(
+        "{request} HTTP/1.1\r\n{headers}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
+    );
+    socket.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    socket.read_to_string(&mut answer).await.unwrap();
+    (answer[9..12].parse().unwrap(), answer.split_once("\r\n\r\n").unwrap().1.to_owned())
+}
+
+async fn metrics(node: &Node) -> String {
+    http(node, "GET /metrics", "Host: prometheus.example", "").await.1
+}
+
+/// The ticket, or the refusal.
+async fn log_in(node: &Node, role: &str, password: &str) -> Result<String, (u16, String)> {
+    match http(node, "POST /api/login", "Host: localhost", &json!({ "role": role, "password": password }).to_string())
+        .await
+    {
+        (200, body) => Ok(body.parse::<Value>().unwrap()["ticket"].as_str().unwrap().to_owned()),
+        refusal => Err(refusal),
+    }
+}
+
+async fn ask(node: &Node, ticket: &str, request: &str) -> Result<Value, u16> {
+    match http(node, request, &format!("Host: localhost\r\nAuthorization: Bearer {ticket}"), "").await {
+        (200, body) => Ok(body.parse().unwrap()),
+        (status, _) => Err(status),
+    }
+}
+
+/// Looks until something is found.
+async fn until<T>(what: &str, look: impl AsyncFn() -> Option<T>) -> T {
+    let deadline = std::time::Instant::now() + PATIENCE;
+    loop {
+        if let Some(found) = look().await {
+            return found;
+        }
+        assert!(std::time::Instant::now() < deadline, "waited in vain for {what}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}

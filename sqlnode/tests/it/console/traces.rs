@@ -1,0 +1,63 @@
+//! Traces, as a collector gets them that is made of OpenTelemetry's own schemas.
+
+use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{TraceService, TraceServiceServer};
+use opentelemetry_proto::tonic::collector::trace::v1::{ExportTraceServiceRequest, ExportTraceServiceResponse};
+use opentelemetry_proto::tonic::trace::v1::Span;
+use tokio::sync::watch;
+use tonic::transport::server::{Server, TcpIncoming};
+use tonic::{Request, Response, Status};
+
+use super::{PATIENCE, call_as_stranger, metrics, root_password, sql, start, until};
+
+const CALL: &str = "rockpool.meta.v1.Auth/WhoAmI";
+
+struct Collector(watch::Sender<Vec<Span>>);
+
+#[tonic::async_trait]
+impl TraceService for Collector {
+    async fn export(
+        &self,
+        request: Request<ExportTraceServiceRequest>,
+    ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        let scopes = request.into_inner().resource_spans.into_iter().flat_map(|resource| resource.scope_spans);
+        self.0.send_modify(|all| all.extend(scopes.flat_map(|scope| scope.spans)));
+        Ok(Response::new(Default::default()))
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_and_calls_reach_a_collector_without_their_values_and_need_none() {
+    // Bound, but refusing until it listens.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let flags = [("otlp", format!("http://{}", socket.local_addr().unwrap())), ("otlp_sample", "100%".to_owned())];
+    let folder = tempfile::tempdir().unwrap();
+    let node = start(folder.path(), &flags).await;
+    let root = sql(&node, "root", &root_password(&node)).await.unwrap();
+    root.batch_execute("CREATE TABLE t (word text PRIMARY KEY)").await.unwrap();
+    until("dropped spans", async || (!metrics(&node).await.contains("spans_dropped_total 0")).then_some(())).await;
+
+    let (all, mut collected) = watch::channel(Vec::new());
+    let incoming = TcpIncoming::from(socket.listen(8).unwrap());
+    tokio::spawn(Server::builder().serve_with_incoming(TraceServiceServer::new(Collector(all)), incoming));
+    root.batch_execute("INSERT INTO t VALUES ('hush')").await.unwrap();
+    root.batch_execute("SELECT 'hush'::int").await.unwrap_err();
+    call_as_stranger(&node).await;
+    let arrived = collected.wait_for(|spans| spans.iter().any(|span| span.name == CALL));
+    let spans = tokio::time::timeout(PATIENCE, arrived).await.unwrap().unwrap().clone();
+
+    let named = |name| spans.iter().find(|span| span.name == name).unwrap();
+    let steps = |of: &Span| -> Vec<&str> {
+        let children = spans.iter().filter(|span| span.trace_id == of.trace_id && span.parent_span_id == of.span_id);
+        children.map(|span| span.name.as_str()).collect()
+    };
+    // It may have begun on a state from before its table, and once more then.
+    assert!(steps(named("INSERT")).ends_with(&["begin", "execute", "commit"]), "{spans:?}");
+    assert!(format!("{:?}", named("INSERT").attributes).contains("INSERT INTO t VALUES (?)"));
+    assert_eq!(
+        ["INSERT", "SELECT", CALL].map(|name| named(name).status.clone().unwrap().message),
+        ["", "22P02", "Unauthenticated"]
+    );
+    assert!(!format!("{spans:?}").contains("hush"));
+    node.stop().await;
+}
