@@ -4,22 +4,19 @@
 //! round out and then starts again. At the end those come back, too, so that every message that was ever acknowledged is
 //! with somebody present, and each device's history must hold all of them, once.
 
+use crate::crowd::{Running, count, gather};
 use crate::idle::{processor_ticks, resident_mib};
 use crate::report::Report;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
-use rockpool_e2e::{Device, Node, Process, wait_until};
+use rockpool_e2e::{Device, Node};
 use rockpool_proto::limits::OVERLAY_LINKS_MAX;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::collections::BTreeSet;
-use std::io::{BufRead, BufReader, Write};
-use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 const SECOND: Duration = Duration::from_secs(1);
-/// How long a process may take to start or to answer, and the pool to link up.
-const EXPECTED: Duration = Duration::from_secs(60);
 /// How long messages may still be missing after the last one was said.
 const CATCH_UP_MAX: Duration = Duration::from_secs(300);
 
@@ -37,50 +34,6 @@ pub(crate) struct Settings {
     /// How many seconds lie between that
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(1..=3600))]
     every: u64,
-}
-
-/// A process with the pool open, asked over its socket: a command for each message would cost more than what is measured.
-struct Running {
-    process: Process,
-    socket: BufReader<UnixStream>,
-}
-
-impl Running {
-    fn start(device: &Device) -> Result<Running> {
-        let command = device.command(&["open", "--background", "churn"])?;
-        let process = Process::start(&device.name, command, &device.home.join("open.log"), false)?;
-        let socket = wait_until("its socket", EXPECTED, || UnixStream::connect(device.home.join("daemon.sock")).ok());
-        let socket = socket.map_err(|error| process.complain(&error.to_string()))?;
-        socket.set_read_timeout(Some(EXPECTED))?;
-        Ok(Running { process, socket: BufReader::new(socket) })
-    }
-
-    fn ask(&mut self, mut request: Value, reply: &str) -> Result<Value> {
-        request["id"] = 1.into();
-        self.socket.get_mut().write_all(format!("{request}\n").as_bytes())?;
-        let mut line = String::new();
-        self.socket.read_line(&mut line).map_err(|error| self.process.complain(&format!("{request}: {error}")))?;
-        let answer = serde_json::from_str::<Value>(&line).ok().and_then(|it| it["ok"].get(reply).cloned());
-        answer.ok_or_else(|| self.process.complain(&format!("{request} was answered with {line:?}")))
-    }
-
-    fn status(&mut self) -> Result<Value> {
-        self.ask(json!({ "kind": "status" }), "status")
-    }
-
-    /// How many of these messages its history lacks.
-    fn missing(&mut self, said: &BTreeSet<String>) -> Result<usize> {
-        let (mut shown, mut before) = (BTreeSet::new(), Value::Null);
-        loop {
-            let page = self.ask(json!({ "kind": "history", "limit": 1000, "before": before }), "history")?;
-            let page = page.as_array().context("a page of messages")?;
-            let Some(oldest) = page.first() else { return Ok(said.difference(&shown).count()) };
-            before = oldest["id"].clone();
-            for text in page.iter().filter_map(|message| message["text"].as_str()) {
-                ensure!(shown.insert(text.to_owned()), "{text:?} is shown twice");
-            }
-        }
-    }
 }
 
 /// One device, and what was measured of it.
@@ -134,7 +87,6 @@ impl Talker {
 /// Fails if a message is missing at the end, or a device had more links than it may.
 pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Result<()> {
     ensure!(settings.kill < settings.devices, "--kill has to be less than --devices");
-    ensure!(root.as_os_str().len() < 80, "{} is too long for sockets. Name a shorter --data", root.display());
     let (_node, mut talkers) = set_up(root, settings)?;
     let (away, start) = (absences(settings), Instant::now());
     eprintln!("  all are linked, and talk for {} s", settings.seconds);
@@ -188,34 +140,15 @@ pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Resu
 
 /// A node, and a pool in which the first devices are present and linked.
 fn set_up(root: &Path, settings: &Settings) -> Result<(Node, Vec<Talker>)> {
-    std::fs::create_dir_all(root)?;
     let homes = settings.devices + settings.kill;
-    let mut node = Node::new(&root.join("node"))?;
-    let mut command = node.start_command()?;
-    command.args(["--sign-ups-per-hour", &homes.to_string()]);
-    node.process = Some(Process::start("node", command, &node.log, false)?);
-    node.wait_ready()?;
-    let (address, mut invite, mut talkers) = (node.address()?, String::new(), Vec::new());
-    for number in 0..homes {
-        let device = Device::new(root, &format!("d{number}"), &address)?;
-        let name = format!("person{number}");
-        device.sign_up(&name, &name, "correct horse battery")?;
-        if number == 0 {
-            device.must(&["pool", "create", "churn"])?;
-            let made = device.must(&["pool", "invite", "churn", "--uses", &homes.to_string()])?;
-            invite = made["invite"].as_str().context("an invite")?.to_owned();
-        } else {
-            device.must_with(&["pool", "join", "-"], &invite)?;
-        }
+    let (node, devices) = gather(root, homes)?;
+    let mut talkers = Vec::new();
+    for device in devices {
         talkers.push(Talker { device, running: None, said: Vec::new(), links: Vec::new(), processor_seconds: 0.0 });
     }
     let first = &mut talkers[..settings.devices as usize];
     first.iter_mut().try_for_each(|talker| talker.running().map(drop))?;
-    for talker in first {
-        let running = talker.running()?;
-        let is_linked = |status: &Value| count(&status["linked"]) > 0 && count(&status["connecting"]) == 0;
-        wait_until("a device's links", EXPECTED, || running.status().ok().filter(is_linked))?;
-    }
+    first.iter_mut().try_for_each(|talker| talker.running()?.wait_linked())?;
     Ok((node, talkers))
 }
 
@@ -230,8 +163,4 @@ fn absences(settings: &Settings) -> Vec<BTreeSet<u64>> {
     };
     let rounds = settings.seconds.div_ceil(settings.every) as usize;
     std::iter::successors(Some((settings.devices..homes).collect()), next).take(rounds).collect()
-}
-
-fn count(list: &Value) -> usize {
-    list.as_array().map_or(0, Vec::len)
 }

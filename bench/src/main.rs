@@ -10,6 +10,7 @@
 //!   all        all of the above, as docs/performance.md states them
 //!   engine     the store against its goals, beside PostgreSQL and etcd, which it starts itself
 //!   churn      thirty devices talk for ten minutes while some are killed and others start
+//!   live       a broadcast to 9, 27 and 63 devices: delay, loss, upload, and what it costs words
 //! ```
 //!
 //! Every report begins with the machine and with what its disk takes to make a write durable: without that, no figure of
@@ -19,9 +20,11 @@
 
 mod abuse;
 mod churn;
+mod crowd;
 mod engine;
 mod failover;
 mod idle;
+mod live;
 mod load;
 mod machine;
 mod queries;
@@ -98,6 +101,8 @@ enum Command {
     All,
     /// Measure missing messages, links and processor time in a pool whose devices are killed and started all the time
     Churn(churn::Settings),
+    /// Measure delay, loss and upload of a broadcast, and how long words take meanwhile
+    Live(live::Settings),
     /// Measure the replicated store against its goals, beside PostgreSQL and etcd
     #[command(after_help = engine::EXAMPLES)]
     Engine(engine::Settings),
@@ -177,6 +182,7 @@ fn run(cli: &Cli) -> Result<()> {
         Command::Transfer { mib, rounds } => transfer::run(&root.join("transfer"), *mib, *rounds, &mut report)?,
         Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
         Command::Engine(settings) => return engine::run(&root, settings, report, cli.json),
+        Command::Live(settings) => live::run(&root, settings, &mut report)?,
         Command::Idle => idle::run(&root.join("idle"), &mut report)?,
         Command::Abuse { short } => {
             let settings = if *short { abuse::Settings::SHORT } else { abuse::Settings::FULL };

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use rockpool_peer::api::{Allowed, OfferView, Reply, ReplyBody, Request};
 use rockpool_peer::daemon::Daemon;
-use rockpool_peer::home::Home;
+use rockpool_peer::home::HomeFolder;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -75,7 +75,7 @@ async fn offer(options: &Options) -> Result<()> {
         }
     }
     let hub = hub::Hub::start().await;
-    let home = Home::open(Some(&folder.path().join("home")))?;
+    let home = HomeFolder::open(Some(&folder.path().join("home")))?;
     let daemon = hub::open(&home, "ann", hub.address).await;
     let started = Instant::now();
     let Reply::Offered(offer) = ask(&daemon, Request::Send { paths: vec![source.clone()], portable: false }).await?
@@ -105,7 +105,7 @@ async fn offer(options: &Options) -> Result<()> {
 
 async fn receive(options: &Options, hub: std::net::SocketAddr) -> Result<()> {
     let folder = tempfile::tempdir_in(&options.dir)?;
-    let home = Home::open(Some(&folder.path().join("home")))?;
+    let home = HomeFolder::open(Some(&folder.path().join("home")))?;
     let daemon = hub::open(&home, "bob", hub).await;
     let deadline = Instant::now() + Duration::from_secs(20);
     loop {

@@ -22,8 +22,10 @@ pub struct Features(pub u64);
 impl Features {
     /// Packages are passed on.
     pub(crate) const PACKAGES: Features = Features(1);
+    /// Broadcasts are taken and passed on.
+    pub(crate) const LIVE: Features = Features(2);
     /// Those of this program.
-    pub(crate) const OURS: Features = Features::PACKAGES;
+    pub(crate) const OURS: Features = Features(Features::PACKAGES.0 | Features::LIVE.0);
 }
 
 impl fmt::Debug for Features {

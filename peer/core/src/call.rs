@@ -14,6 +14,7 @@ use rockpool_proto::AccountId;
 use rockpool_trust::{LedgerReply, LedgerRequest};
 
 use crate::kept::{KeptCall, KeptReply};
+use crate::live::Lease;
 use crate::roster::Member;
 
 /// Names one call, at the driver and at the cluster.
@@ -37,6 +38,10 @@ pub enum Call {
     Report(Box<rockpool_trust::Report>),
     /// About saved messages, notices and announcements.
     Kept(KeptCall),
+    /// Take the pool's lease for the broadcast of this number, or prolong it.
+    Hold(u64),
+    /// Give it back.
+    Release(u64),
     /// End somebody's membership: an entry says so already.
     Remove {
         /// The account that loses its membership.
@@ -57,6 +62,10 @@ pub enum CallReply {
     Reported,
     /// Answers [`Call::Kept`].
     Kept(KeptReply),
+    /// Answers [`Call::Hold`]: who has the lease now.
+    Held(Lease),
+    /// Answers [`Call::Release`].
+    Released,
     /// Answers [`Call::Remove`].
     Removed,
 }

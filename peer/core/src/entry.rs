@@ -14,6 +14,7 @@
 
 mod amendment;
 mod body;
+mod stroke;
 mod whisper;
 
 use std::fmt;
@@ -28,6 +29,7 @@ use rockpool_trust::{EntryPin, has_ledger};
 pub use self::amendment::{Edit, Reaction};
 
 pub use self::body::{Body, FileOffer, Kind, LastEntry, Recipient, Removal, Text, Whisper};
+pub use self::stroke::{Snapshot, Span, Stretch, Stroke};
 pub use crate::clock::HybridTime;
 use crate::clock::{Signed, place, shown_ms};
 use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningContext};
@@ -144,6 +146,8 @@ pub struct Header {
     pub audience: Audience,
     /// The epoch whose key seals the body, unless that is an act; 0 in a pool without a ledger.
     pub group_epoch: u64,
+    /// The strokes that an erasure erases, or that a snapshot holds from now on.
+    pub spans: Vec<Span>,
 }
 
 /// Why bytes are not an entry of this pool.
@@ -216,12 +220,17 @@ impl StoredEntry {
         keys: &DeviceKeys,
         pool: PoolId,
         counter: u64,
-        header: Header,
-        body: Body,
+        mut header: Header,
+        mut body: Body,
         key: Option<&Key>,
     ) -> StoredEntry {
         let id = EntryId { device: keys.device_id(), counter };
         let kind = body.kind().unwrap_or(Kind::Later);
+        match &mut body {
+            Body::Erasure(spans) => header.spans.append(spans),
+            Body::Snapshot(snapshot) => header.spans.extend(snapshot.span(id.device)),
+            _ => {}
+        }
         let (salt, message) = (salt(keys, pool, counter, header.time), body.encode());
         let body_bytes = match key.filter(|_| !kind.is_act()) {
             Some(key) => {
@@ -246,6 +255,7 @@ impl StoredEntry {
             group_epoch: header.group_epoch,
             heard_ms: header.heard.ms,
             heard_counter: header.heard.counter,
+            spans: header.spans.iter().copied().map(Span::to_wire).collect(),
         };
         let header_bytes = Bytes::from(header_bytes.encode_to_vec());
         let signature = keys.sign(SigningContext::LogEntry, &[&header_bytes]);
@@ -301,6 +311,7 @@ impl StoredEntry {
                 heard: HybridTime { ms: header.heard_ms, counter: header.heard_counter },
                 first_kept: header.first_kept,
                 audience,
+                spans: header.spans.iter().take(limits::ERASURE_SPANS_MAX).filter_map(Span::from_wire).collect(),
                 group_epoch: header.group_epoch,
             },
             kind,

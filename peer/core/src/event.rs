@@ -6,8 +6,9 @@ use std::sync::Arc;
 use rockpool_proto::{AccountId, DeviceId, Epoch};
 use rockpool_trust::Change;
 
-use crate::entry::{EntryId, StoredEntry};
+use crate::entry::{EntryId, StoredEntry, Stretch};
 use crate::kept::Reason;
+use crate::live::LiveEvent;
 use crate::manifest::Manifest;
 
 /// A download of this process.
@@ -29,6 +30,8 @@ pub enum Event {
     Entry(Arc<StoredEntry>),
     /// A message was taken back, or its author was no member any more; show it no longer, also if it comes later.
     Retracted(EntryId),
+    /// The board may have changed among these entries, or in who may erase: see [`Peer::board`](crate::Peer::board).
+    Board(Vec<Stretch>),
     /// A file offer was withdrawn.
     OfferWithdrawn(EntryId),
     /// A message tags this device's owner, or is announced. Told once; see [`Peer::unread`](crate::Peer::unread).
@@ -66,6 +69,8 @@ pub enum Event {
         /// What it did.
         cheat: rockpool_trust::Cheat,
     },
+    /// Of a broadcast.
+    Live(LiveEvent),
     /// The cluster is reachable again, or isn't.
     ClusterReachable(bool),
     /// The manifest of a download has come and was checked.

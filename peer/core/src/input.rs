@@ -8,13 +8,14 @@ use rockpool_trust::{Act, Commit};
 
 use crate::absence::Absence;
 use crate::call::{CallError, CallId, CallReply};
-use crate::entry::{Edit, EntryId, Reaction, Recipient, Text};
+use crate::entry::{Edit, EntryId, Reaction, Recipient, Stroke, Text};
 use crate::kept::KeptCommand;
+use crate::live::{Frame, Programme};
 use crate::manifest::Manifest;
 use crate::negotiation::{ChannelId, ConnectionId};
 use crate::roster::{Member, Roster, RosterChange};
 use crate::signal::{Candidate, Fingerprint};
-use crate::transfer::{DownloadId, DownloadJournal, ReadFailure, StoreFailure, Ticket};
+use crate::transfer::{DownloadId, DownloadJournal, ReadFailure, Root, StoreFailure, Ticket};
 
 /// Chosen by the driver; comes back with the command's [`Output::Reply`](crate::Output::Reply).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +37,8 @@ pub enum Command {
     Edit(Edit),
     /// Put a sign on a message, or take it off. Answered with `Appended`.
     React(Reaction),
+    /// Change the board. Answered with `Appended`, or with `Done` if there is nothing to erase.
+    Board(BoardCommand),
     /// Offer files. The driver has hashed them already and can read each by its position in the manifest.
     /// Answered with `Appended`: the entry's id is the file offer's id.
     Offer {
@@ -67,12 +70,37 @@ pub enum Command {
     Pause(DownloadId),
     /// Go on with a paused download.
     Resume(DownloadId),
+    /// Let other downloads give way to this one whenever it can go on, until it is complete. It need not have begun.
+    Prefer {
+        /// The content.
+        root: Root,
+        /// `false` makes it one among the others again.
+        first: bool,
+    },
     /// Give a download up.
     Cancel(DownloadId),
     /// Serve a finished download no longer.
-    Unseed(crate::content::Root),
+    Unseed(Root),
+    /// About this device's broadcast.
+    Live(LiveCommand),
     /// Leave the pool: says goodbye on all links and closes them.
     Leave,
+}
+
+/// What a speaker asks for. Each is answered with [`Reply::Done`](crate::Reply::Done).
+#[derive(Clone, Debug)]
+pub enum LiveCommand {
+    /// Begin; needs the cluster.
+    Start {
+        /// What listeners are told.
+        programme: Programme,
+        /// The most to upload, all copies together.
+        bits_per_second: u64,
+    },
+    /// The next frame.
+    Send(Frame),
+    /// End, and give the lease back.
+    Stop,
 }
 
 /// What can be whispered anew.
@@ -191,4 +219,18 @@ pub enum Input {
 
     /// Nothing happened, but [`Peer::poll_timeout`](crate::Peer::poll_timeout) has come.
     Timeout,
+}
+
+/// What somebody does to the pool's board.
+#[derive(Clone, Debug)]
+pub enum BoardCommand {
+    /// The pen has lifted.
+    Draw(Stroke),
+    /// Erase strokes of one's own account; an owner or an admin, anybody's.
+    Erase(std::collections::BTreeSet<EntryId>),
+    /// Erase all strokes of one's own account that are known here.
+    Clear {
+        /// And those of all others.
+        everybody: bool,
+    },
 }

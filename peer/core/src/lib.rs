@@ -21,6 +21,7 @@
 //! | `kept` | what the cluster keeps when somebody asks for it, and how that is sealed |
 //! | [`signal`], [`negotiation`] | how a link comes to be, and that nobody sits in between |
 //! | `agreement`, `frame`, [`package`] | which protocol is spoken on a link, and its frames |
+//! | [`live`] | how sound and pictures get from one device to all, in time or not at all |
 //! | [`names`], [`manifest`] | which files may be offered and received |
 //! | [`transfer`] | what to ask of whom, what to serve, and that every byte is right |
 //!
@@ -42,6 +43,7 @@ mod group;
 mod input;
 mod kept;
 pub mod likeness;
+pub mod live;
 mod log;
 pub mod manifest;
 pub mod names;
@@ -65,13 +67,13 @@ pub use agreement::{Agreement, Features};
 pub use call::{Call, CallError, CallId, CallReply};
 pub use chance::Seed;
 pub use entry::{Body, EntryId, FileOffer, Kind, OrderKey, Removal, StoredEntry, Text};
-pub use entry::{Edit, Reaction, Recipient, Whisper};
+pub use entry::{Edit, Reaction, Recipient, Stretch, Stroke, Whisper};
 pub use event::{DownloadFailure, Event, Warning};
 pub use group::Secrets;
 pub use identity::{DeviceKeys, DevicePublicKey};
-pub use input::{Command, CommandId, Input, Whispered};
+pub use input::{BoardCommand, Command, CommandId, Input, LiveCommand, Whispered};
 pub use kept::{Deposit, KeptCall, KeptCommand, KeptReply, NotKept, Notice, Quota, Reason, Saved};
-pub use log::{Fork, Heard, Message, MessageLog};
+pub use log::{Board, Fork, Heard, Message, MessageLog};
 pub use manifest::{Item, ItemKind, Manifest, ManifestError};
 pub use names::FileName;
 pub use negotiation::{ChannelId, ConnectionId, LinkCommand};

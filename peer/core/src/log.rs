@@ -22,6 +22,7 @@
 //! * Own entries count in [`MessageLog::have`] only once durable: what others saw, a crash can't take from us, so no
 //!   counter is ever used twice.
 
+mod board;
 mod chain;
 mod conversation;
 mod disk;
@@ -29,6 +30,7 @@ mod fork;
 mod retention;
 mod room;
 mod sealed;
+mod strokes;
 mod vouch;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +40,7 @@ use std::sync::Arc;
 use rockpool_proto::{DeviceId, Epoch, PoolId, limits};
 use rockpool_seal::Key;
 
+pub use self::board::Board;
 use self::chain::{Broken, Chain, cost};
 use self::conversation::Conversation;
 pub use self::conversation::{Heard, Message};
@@ -46,8 +49,11 @@ pub use self::fork::Fork;
 pub(crate) use self::retention::Scope;
 use self::retention::Sweep;
 pub(crate) use self::room::Room;
+use self::strokes::Strokes;
 use crate::clock::HybridClock;
-use crate::entry::{Body, EntryHash, EntryId, FileOffer, Header, Kind, LastEntry, OrderKey, Removal, StoredEntry};
+use crate::entry::{
+    Body, EntryHash, EntryId, FileOffer, Header, Kind, LastEntry, OrderKey, Removal, StoredEntry, Stretch,
+};
 use crate::record::{Record, View};
 use crate::roster::{Directory, PutOut};
 use rockpool_trust::identity::DeviceKeys;
@@ -97,6 +103,7 @@ pub struct MessageLog {
     vouched: BTreeMap<DeviceId, BTreeMap<DeviceId, LastEntry>>,
     offers: BTreeMap<EntryId, FileOffer>,
     conversation: Conversation,
+    strokes: Strokes,
     /// What entries say of memberships that ended. Whether it holds depends on who says so.
     put_out: BTreeMap<EntryId, PutOut>,
     /// Entries that came without their bodies, and that nobody is known to have taken back.
@@ -142,6 +149,7 @@ impl MessageLog {
             vouched: BTreeMap::new(),
             offers: BTreeMap::new(),
             conversation: Conversation::default(),
+            strokes: Strokes::default(),
             put_out: BTreeMap::new(),
             lacking: BTreeSet::new(),
             reads_from_ms: 0,
@@ -154,6 +162,7 @@ impl MessageLog {
         log.reads_from_ms = directory.reads_from_ms(me);
         log.set_retention(Scope::Pool, directory.retention(me));
         log.restore(directory, wall_ms);
+        log.drop_spent();
         log.drop_late(directory);
         log.drop_retracted(directory);
         log
@@ -274,6 +283,7 @@ impl MessageLog {
             // What is missing before it is gone, its author says.
             let first_kept = entry.header.first_kept;
             self.remove_before(id.device, first_kept);
+            self.drop_spent();
         }
         let chain = self.chains.entry(id.device).or_default();
         if id.counter > chain.length() + 1 {
@@ -311,6 +321,7 @@ impl MessageLog {
         }
         self.lacking.remove(&id);
         self.note_sealed(&entry);
+        self.strokes.touch_entry(id);
         if let Some(chain) = self.chains.get_mut(&id.device) {
             chain.set_body(id.counter, true, cost(entry.wire_bytes()));
         }
@@ -345,6 +356,7 @@ impl MessageLog {
         }
         let entry = Arc::new(entry);
         self.disk.put(entry.clone());
+        self.drop_spent();
         if let Body::Retract(target) = entry.body
             && directory.same_account(target.device, entry.id.device)
         {
@@ -384,12 +396,15 @@ impl MessageLog {
                 let (account, since_change, since_ms) = (*account, *since_change, entry.header.time.ms);
                 self.put_out.insert(id, PutOut { by: id.device, account, since_change, since_ms });
             }
+            // Their headers say all that is kept in memory.
+            Body::Stroke(_) | Body::Erasure(_) | Body::Snapshot(_) => {}
             Body::Text(_) | Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => {}
         }
+        self.strokes.note(id, entry.kind, &entry.header.spans);
         if has_body {
             self.note_sealed(entry);
         }
-        if !has_body && entry.header.time.ms >= self.reads_from_ms {
+        if !has_body && entry.kind != Kind::Erasure && entry.header.time.ms >= self.reads_from_ms {
             self.lacking.insert(id);
         }
         self.order.insert(OrderKey { time: place, id });
@@ -423,6 +438,7 @@ impl MessageLog {
             self.ahead.extend(again_at.map(|at| (at, id)));
             let before = self.chains.get_mut(&id.device).and_then(|chain| chain.set_place(id.counter, place));
             if let Some(time) = before {
+                self.strokes.touch_entry(id);
                 self.order.remove(&OrderKey { time, id });
                 self.order.insert(OrderKey { time: place, id });
             }
@@ -451,6 +467,7 @@ impl MessageLog {
             self.sealed.remove(&id);
             self.lacking.remove(&id);
         }
+        self.strokes.forget(Stretch { device, first: 0, last: counter.saturating_sub(1) });
         self.count_forgotten(device, going.len());
         Some((going.first()?.0, going.last()?.0))
     }
@@ -473,10 +490,11 @@ impl MessageLog {
                 self.offers.remove(&id);
                 self.lacking.remove(&id);
                 self.conversation.forget(id);
-                removed.push(id);
+                removed.extend((!known.kind.is_board()).then_some(id));
             }
             if let (Some((first, _)), Some((last, _))) = (going.first(), going.last()) {
                 self.disk.remove(device, *first, *last);
+                self.reread_strokes(directory, device);
             }
         }
         removed
@@ -498,6 +516,7 @@ impl MessageLog {
         }
         match act {
             Body::Retract(target) => {
+                self.strokes.touch_entry(target);
                 if let Some(devices) = self.retractions.get_mut(&target) {
                     devices.remove(&id.device);
                 }

@@ -235,6 +235,8 @@ impl Negotiation {
             State::Waiting { .. } | State::Backoff { .. } if !possible => session.state = State::Idle,
             // It is there anew: what failed with it before says nothing.
             State::Waiting { .. } | State::Backoff { .. } if is_new => self.begin_anew(now, key, session),
+            // It was not there to hear of the restart.
+            State::Up { restart_deadline: Some(_), .. } if is_new => self.restart(now, key, session),
             _ => {}
         }
     }
@@ -493,8 +495,11 @@ impl Negotiation {
 
     /// An ICE restart of the connection that stands; of another one it means nothing.
     fn accept_restart(&mut self, now: Now, key: &Key, session: &mut Session, signal: &Signal, sdp: &str) {
-        let fits = session.is_open()
-            && session.generation == signal.generation
+        if !session.is_open() {
+            // It has slept, and doesn't know that this end is gone.
+            return self.signal(key, signal.generation.saturating_add(1), 0, SignalKind::OfferRequest);
+        }
+        let fits = session.generation == signal.generation
             && session.role == Some(Role::Answers)
             && signal.round > session.round;
         let Some(fingerprint) = fingerprint_of_sdp(sdp).filter(|_| fits) else { return };
@@ -564,6 +569,12 @@ impl Negotiation {
                 if restart_deadline.is_none() && session.role == Some(Role::Offers) {
                     self.restart(now, key, session);
                 }
+            }
+            // Either the request is late, or the other side has forgotten the connection while this one slept.
+            State::Up { restart_at: None, restart_deadline: None } if !gone => {
+                session.state =
+                    State::Up { restart_at: Some(now.time.after(DISCONNECTED_MAX)), restart_deadline: None };
+                self.actions.push_back(Action::Probe(connection_id(key, session)));
             }
             State::Up { .. } | State::Connecting { .. } | State::Offering { .. } if !gone => {}
             // Whoever asks again and again doesn't make us open connections again and again.

@@ -89,6 +89,9 @@ pub enum Refusal {
     /// It belongs to somebody else.
     #[error("only its author can change this or take it back")]
     NotYours,
+    /// Somebody else has drawn it.
+    #[error("only owners and admins can erase what others have drawn")]
+    NotYourStroke,
     /// No device is known that a whisper could be sealed for.
     #[error(
         "nothing can be whispered to them: no such device has opened this pool yet, or it is out. Try again once one has"
@@ -100,6 +103,12 @@ pub enum Refusal {
     /// Only who has a higher role may.
     #[error("only somebody whose role is above theirs can remove a member: an admin, or an owner")]
     NotAbove,
+    /// The device of this name holds the lease.
+    #[error("{0} is broadcasting, and a pool has one broadcast at a time. Try again when it has ended")]
+    OnAir(String),
+    /// The role is too low for a broadcast.
+    #[error("only those who may announce in this pool may broadcast. An owner can change that in its settings")]
+    NoSpeaker,
     /// The act is against the ledger's rules.
     #[error(transparent)]
     Breach(#[from] Breach),

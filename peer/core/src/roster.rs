@@ -306,6 +306,17 @@ impl Directory {
         theirs.is_some() && self.member_of(by).and_then(role) > theirs
     }
 
+    /// Whether this is a device of an owner or an admin.
+    pub fn moderates(&self, device: DeviceId) -> bool {
+        let member = self.member_of(device).filter(|member| self.belongs(member.account));
+        member.is_some_and(|member| matches!(member.standing, Standing::Member(Role::Owner | Role::Admin)))
+    }
+
+    /// Whether one device may erase from the board what another has drawn.
+    pub(crate) fn may_erase(&self, by: DeviceId, author: DeviceId) -> bool {
+        self.same_account(by, author) || self.moderates(by)
+    }
+
     /// Takes note of what entries say of memberships that ended. Whether that changed anything.
     pub(crate) fn set_put_out(&mut self, words: impl Iterator<Item = PutOut>) -> bool {
         let mut removed = BTreeMap::new();

@@ -5,17 +5,16 @@ mod linking;
 pub(super) mod recovery;
 
 use super::secret::{self, PasswordArgs};
-use super::{Context, pools, print};
+use super::{Context, local, pools, print};
 use crate::api::{ApiError, ErrorCode};
-use crate::client::{Cluster, DeviceIdentity, ServerAddress, fetch_authority};
-use crate::home::{DeviceSecret, KnownPool, LoginSession, Server};
+use crate::client::{DeviceIdentity, add_server, cluster_of, host_name};
+use crate::home::{DeviceSecret, KnownPool, LoginSession};
 use clap::{Args, Subcommand, ValueEnum};
-use rockpool_peer_core::identity::DeviceKeys;
-use rockpool_proto::meta::v1::{Device, DeviceType, KeyRecord};
+use rockpool_device::deeds::account::{self as deeds, device_type};
+use rockpool_proto::meta::v1::{Device, DeviceType};
 use rockpool_seal::RecoveryKey;
 use serde_json::json;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 // `signup`.
 #[derive(Args, Debug)]
@@ -108,9 +107,9 @@ pub(super) enum ServerCommand {
 }
 
 pub(super) async fn signup(context: &Context, args: SignupArgs) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
-    if let Some(session) = context.home.session()? {
-        return guests::upgrade(context, &cluster, &session, args).await;
+    let cluster = cluster_of(&context.home)?;
+    if context.home.session()?.is_some() {
+        return guests::upgrade(context, &cluster, args).await;
     }
     let invite = match &args.invite_file {
         Some(file) => Some(crate::client::Invite::parse(&secret::line_from(Some(file), "the invite")?)?),
@@ -119,18 +118,14 @@ pub(super) async fn signup(context: &Context, args: SignupArgs) -> Result<(), Ap
     let password = args.password.read(true)?;
     let device = identity(&context.home.device_secret()?, args.device);
     let display = args.display.as_deref().unwrap_or(&args.name);
-    let ticket = invite.as_ref().map_or(&[][..], |invite| &invite.ticket);
-    let (session, pool) = cluster.sign_up(&args.name, display, &password, &device, ticket).await?;
-    if let Some(invite) = &invite {
-        cluster.accept(invite, Some(session.login_name.clone())).await?;
-    }
+    let (session, pool) = deeds::sign_up(&cluster, &args.name, display, &password, &device, invite.as_ref()).await?;
     let pool = pool.map(|pool| pools::joined(context, &pool));
     welcome(context, &session, pool.as_ref(), recovery::first_key(&cluster, &password).await);
     Ok(())
 }
 
 pub(super) async fn login(context: &Context, args: LoginArgs) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let password = args.password.read(false)?;
     let device = identity(&context.home.device_secret()?, args.device);
     let session = cluster.login(&args.name, &password, &device).await?;
@@ -142,7 +137,7 @@ pub(super) async fn login(context: &Context, args: LoginArgs) -> Result<(), ApiE
 }
 
 pub(super) async fn logout(context: &Context) -> Result<(), ApiError> {
-    Cluster::new(&context.home)?.logout().await?;
+    cluster_of(&context.home)?.logout().await?;
     context.print(&json!({ "logged_out": true }), |_| {
         say!("Logged out. Keys and history stay in {}", context.home.root().display())
     });
@@ -151,7 +146,7 @@ pub(super) async fn logout(context: &Context) -> Result<(), ApiError> {
 
 pub(super) async fn whoami(context: &Context) -> Result<(), ApiError> {
     let session = context.home.must_session()?;
-    let reply = Cluster::new(&context.home)?.who_am_i().await?;
+    let reply = cluster_of(&context.home)?.who_am_i().await?;
     let account = reply.account.unwrap_or_default();
     let device = reply.device.unwrap_or_default();
     let value = json!({
@@ -180,7 +175,7 @@ pub(super) async fn whoami(context: &Context) -> Result<(), ApiError> {
 }
 
 pub(super) async fn device(context: &Context, command: DeviceCommand) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     match command {
         DeviceCommand::Link(device) => linking::link(context, &cluster, device).await?,
         DeviceCommand::Confirm { code, yes } => linking::confirm(context, &cluster, code, yes).await?,
@@ -203,11 +198,8 @@ pub(super) async fn device(context: &Context, command: DeviceCommand) -> Result<
         DeviceCommand::Rename { device, name } => {
             let devices = cluster.devices().await?;
             let device = find(&devices, &device)?;
-            let renamed = cluster.rename_device(&device.device_id, &name).await?;
+            let renamed = deeds::rename_device(&cluster, &device.device_id, &name).await?;
             let session = context.home.must_session()?;
-            if session.device_id == hex::encode(&renamed.device_id) {
-                context.home.save_session(&LoginSession { device_name: renamed.name.clone(), ..session.clone() })?;
-            }
             context.print(&device_json(&renamed, &session.device_id), |_| {
                 say!("It is called {} now", print::clean(&renamed.name))
             });
@@ -216,7 +208,8 @@ pub(super) async fn device(context: &Context, command: DeviceCommand) -> Result<
             let devices = cluster.devices().await?;
             let device = find(&devices, &device)?;
             let own = context.home.must_session()?.device_id;
-            let revoked = pools::revoke_device(context, &cluster, &device.device_id).await?;
+            let revoked =
+                deeds::revoke_device(&cluster, &device.device_id, local::reload(&context.home), &print::warn).await?;
             context.print(&device_json(&revoked, &own), |_| say!("{} is thrown out", print::clean(&revoked.name)));
         }
     }
@@ -225,10 +218,10 @@ pub(super) async fn device(context: &Context, command: DeviceCommand) -> Result<
 
 pub(super) async fn server(context: &Context, command: ServerCommand) -> Result<(), ApiError> {
     match command {
-        ServerCommand::Add { address } => add_server(context, &address.parse()?).await?,
+        ServerCommand::Add { address } => add_server(&context.home, &address.parse()?).await?,
         ServerCommand::Show => {}
     }
-    let described = Cluster::new(&context.home)?.describe().await?;
+    let described = cluster_of(&context.home)?.describe().await?;
     let server = context.home.must_server()?;
     let value = json!({
         "cluster_id": server.cluster_id,
@@ -241,28 +234,6 @@ pub(super) async fn server(context: &Context, command: ServerCommand) -> Result<
         say!("nodes     {}", print::clean(&server.addresses.join(", ")));
     });
     Ok(())
-}
-
-async fn add_server(context: &Context, address: &ServerAddress) -> Result<(), ApiError> {
-    let authority_pem = fetch_authority(address).await?;
-    if let Some(known) = context.home.server()?
-        && known.fingerprint != address.fingerprint
-        && let Some(session) = context.home.session()?
-    {
-        return Err(ApiError::new(
-            ErrorCode::Denied,
-            format!(
-                "{} is logged in on another cluster here. Log out first, or give this cluster another --home",
-                session.login_name
-            ),
-        ));
-    }
-    context.home.save_server(&Server {
-        addresses: vec![address.address.clone()],
-        fingerprint: address.fingerprint.clone(),
-        authority_pem,
-        cluster_id: String::new(),
-    })
 }
 
 fn welcome(context: &Context, session: &LoginSession, pool: Option<&KnownPool>, key: Option<RecoveryKey>) {
@@ -286,32 +257,13 @@ fn welcome(context: &Context, session: &LoginSession, pool: Option<&KnownPool>, 
     });
 }
 
-/// A home keeps one exchange key for good. Whatever replaces that key has to count on.
-const EXCHANGE_KEY_NUMBER: u64 = 1;
-
 fn identity(secret: &DeviceSecret, args: DeviceArgs) -> DeviceIdentity {
-    let keys = Arc::new(DeviceKeys::from_secret(&secret.signing));
-    let exchange_key = *x25519_dalek::PublicKey::from(&x25519_dalek::StaticSecret::from(secret.exchange)).as_bytes();
-    DeviceIdentity {
-        name: args.name.unwrap_or_else(host_name),
-        kind: match args.kind {
-            DeviceKind::Desktop => DeviceType::Desktop,
-            DeviceKind::Mobile => DeviceType::Mobile,
-            DeviceKind::Server => DeviceType::Server,
-        },
-        signing_key: *keys.public().as_bytes(),
-        key_record: KeyRecord {
-            number: EXCHANGE_KEY_NUMBER,
-            exchange_key: exchange_key.to_vec().into(),
-            signature: keys.sign_exchange_key(EXCHANGE_KEY_NUMBER, &exchange_key).to_vec().into(),
-        },
-        prove: Arc::new(move |challenge| keys.registration_proof(challenge, &exchange_key).to_vec()),
-    }
-}
-
-fn host_name() -> String {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
-    if name.is_empty() { "device".into() } else { name }
+    let kind = match args.kind {
+        DeviceKind::Desktop => DeviceType::Desktop,
+        DeviceKind::Mobile => DeviceType::Mobile,
+        DeviceKind::Server => DeviceType::Server,
+    };
+    deeds::identity(secret, args.name.unwrap_or_else(host_name), kind)
 }
 
 /// The device that a name or the beginning of an id means.
@@ -347,14 +299,4 @@ pub(super) fn device_json(device: &Device, own: &str) -> serde_json::Value {
         "last_seen_us": device.last_seen_us,
         "revoked": device.revoked_at_us != 0,
     })
-}
-
-fn device_type(device: &Device) -> &'static str {
-    match device.r#type() {
-        DeviceType::Desktop => "desktop",
-        DeviceType::Mobile => "mobile",
-        DeviceType::Browser => "browser",
-        DeviceType::Server => "server",
-        DeviceType::Unspecified => "unknown",
-    }
 }

@@ -16,13 +16,20 @@ pub(super) fn confirm(context: &Context, question: &str, yes: bool) -> Result<()
             format!("{question} Nobody can be asked here. Say so with --yes"),
         ));
     }
-    let _ = write!(std::io::stderr(), "{question} [y/N] ");
-    let mut answer = String::new();
-    let read = std::io::stdin().read_line(&mut answer);
-    match read.is_ok() && is_yes(&answer) {
+    match answer_to(&format!("{question} [y/N] ")).is_some_and(|answer| is_yes(&answer)) {
         true => Ok(()),
         false => Err(ApiError::new(ErrorCode::Cancelled, "nothing was changed")),
     }
+}
+
+/// Asks, and blocks until a line is typed. `None` if the terminal says no more.
+pub(super) fn answer_to(question: &str) -> Option<String> {
+    if let Some(answer) = super::diverted::ask(question, false) {
+        return answer.ok().map(|answer| answer.to_string());
+    }
+    let _ = std::io::stderr().write_all(question.as_bytes());
+    let mut answer = String::new();
+    std::io::stdin().read_line(&mut answer).is_ok_and(|bytes| bytes > 0).then_some(answer)
 }
 
 fn is_yes(answer: &str) -> bool {

@@ -5,15 +5,16 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use qrcodegen::{QrCode, QrCodeEcc};
+use rockpool_device::deeds::pools::known;
 use rockpool_proto::PoolId;
 use rockpool_trust::{Fingerprint, has_ledger};
 use serde_json::{Value, json};
 
 use super::confirm::confirm;
 use super::{Context, known_pools, print};
-use crate::api::{ApiError, ErrorCode};
-use crate::client::Cluster;
-use crate::home::contacts::{Contact, Standing};
+use crate::api::{ApiError, ErrorCode, Standing};
+use crate::client::{Cluster, cluster_of};
+use crate::home::contacts::{Contact, code_to_compare};
 
 /// Light modules around a QR code, as its standard asks.
 const QUIET_ZONE: i32 = 4;
@@ -103,7 +104,7 @@ async fn verify(context: &Context, args: VerifyArgs) -> Result<(), ApiError> {
     let own = Fingerprint::of(context.home.must_account_keys()?.public());
     let mut met = find(everybody(context, args.pool.as_deref()).await?, &args.who)?;
     let (name, theirs) = (met.contact.name(), met.fingerprint);
-    let code = format!("ROCKPOOL:{}", hex::encode_upper([own.min(theirs).0, own.max(theirs).0].concat()));
+    let code = code_to_compare(own, theirs);
     if met.standing == Standing::Changed {
         note!("{}", met.contact.warning());
     }
@@ -143,10 +144,10 @@ fn must_match(seen: &str, right: [&str; 2]) -> Result<(), ApiError> {
 
 /// The other members of one pool, or of all.
 async fn everybody(context: &Context, only: Option<&str>) -> Result<Vec<Met>, ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let pools = match only {
-        Some(pool) => vec![known_pools::find(context, &cluster, pool).await?],
-        None => cluster.pools().await?.iter().map(known_pools::known).collect(),
+        Some(pool) => vec![known_pools::find(&cluster, pool).await?],
+        None => cluster.pools().await?.iter().map(known).collect(),
     };
     let mut everybody: Vec<Met> = Vec::new();
     for pool in pools {

@@ -27,6 +27,14 @@ enum Action {
         /// Its id or an unambiguous beginning of it
         download: String,
     },
+    /// Let the others give way to one, whenever it can go on
+    First {
+        /// Its id or an unambiguous beginning of it
+        download: String,
+        /// Make it one among the others again
+        #[arg(long)]
+        undo: bool,
+    },
     /// Remove its files, whole or not, and forget it. Files that you moved or changed, or had before, stay
     Delete {
         /// Its id or an unambiguous beginning of it
@@ -43,6 +51,12 @@ pub(super) async fn run(context: &Context, args: DownloadsArgs) -> Result<(), Ap
     match args.action {
         None => context.print(&all, |all| all.iter().for_each(show)),
         Some(Action::Retry { download }) => get::get(context, GetArgs::again(one(&all, &download)?)).await?,
+        Some(Action::First { download, undo }) => {
+            let download = one(&all, &download)?;
+            local.ask(Request::Prefer { offer: download.offer.clone(), first: !undo }, drop).await?;
+            let now = if undo { "is one among the others" } else { "goes first" };
+            context.print(download, |download| say!("{} {now}.", print::clean(&download.name)));
+        }
         Some(Action::Delete { download, yes }) => {
             let download = one(&all, &download)?;
             confirm(

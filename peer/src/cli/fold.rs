@@ -13,10 +13,20 @@ pub(super) const INDENT: &str = "      ";
 /// Narrower terminals are taken to be this wide.
 const COLUMNS_MIN: usize = 20;
 
-/// Text as it goes to this terminal; unchanged where there is none.
-pub(super) fn folded(text: String) -> String {
+/// The width of this terminal, if there is one and it says.
+pub(super) fn columns() -> Option<usize> {
     let size = Some(std::io::stdout()).filter(|out| out.is_terminal()).and_then(|out| tcgetwinsize(out).ok());
-    match size.map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0) {
+    size.map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0)
+}
+
+/// Whether the terminal is of a kind that can go back to what it has shown.
+pub(super) fn moves_cursor() -> bool {
+    std::env::var("TERM").is_ok_and(|kind| !matches!(kind.as_str(), "" | "dumb" | "unknown" | "emacs"))
+}
+
+/// Text as it goes to this terminal; unchanged where there is none, and for the full-screen chat, which wraps by itself.
+pub(super) fn folded(text: String) -> String {
+    match columns().filter(|_| !super::diverted::is_on()) {
         Some(columns) => fold(&text, columns),
         None => text,
     }

@@ -14,7 +14,7 @@ use super::talk::{absolute, unexpected};
 use super::{Context, paths, print};
 use crate::api::{Allowed, ApiError, ContentsView, ErrorCode, ListedDownload, Reply, Request};
 use clap::Args;
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
 // `offers`.
@@ -45,13 +45,16 @@ pub(super) struct GetArgs {
     /// Let files be executed that their sender could execute
     #[arg(long)]
     executable: bool,
+    /// Let other downloads give way to this one, whenever it can go on
+    #[arg(long)]
+    first: bool,
 }
 
 impl GetArgs {
     /// The same as was asked for before.
     pub(super) fn again(download: &ListedDownload) -> GetArgs {
         let Allowed { hidden, executable } = download.allow;
-        GetArgs { offer: download.offer.clone(), to: download.to.clone(), yes: true, hidden, executable }
+        GetArgs { offer: download.offer.clone(), to: download.to.clone(), yes: true, hidden, executable, first: false }
     }
 }
 
@@ -85,6 +88,9 @@ pub(super) async fn get(context: &Context, args: GetArgs) -> Result<(), ApiError
         if !asked {
             return Err(stopped("nothing was downloaded"));
         }
+    }
+    if args.first {
+        local.ask(Request::Prefer { offer: args.offer.clone(), first: true }, drop).await?;
     }
     let request = Request::Get { offer: args.offer.clone(), to, allow };
     let mut bar = Progress::new(context.json);
@@ -148,15 +154,8 @@ async fn agree(
         return Ok(true);
     }
     let question = format!("Download into {}? [Y/n] ", print::path(to));
-    let answered = tokio::task::spawn_blocking(move || {
-        let _ = std::io::stderr().write_all(question.as_bytes());
-        let mut line = String::new();
-        match std::io::stdin().lock().read_line(&mut line) {
-            // The terminal says no more.
-            Ok(0) | Err(_) => false,
-            Ok(_) => is_yes(&line),
-        }
-    });
+    let answered =
+        tokio::task::spawn_blocking(move || super::confirm::answer_to(&question).is_some_and(|line| is_yes(&line)));
     answered.await.map_err(|error| ApiError::new(ErrorCode::Internal, format!("the question: {error}")))
 }
 

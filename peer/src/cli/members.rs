@@ -2,58 +2,28 @@
 
 use std::time::Duration;
 
-use clap::ValueEnum;
-use rockpool_proto::meta::v1::{Account, Invite, Member, Role};
+use rockpool_device::deeds::id_from;
+use rockpool_device::deeds::pools::{self, RoleWord, role_word};
+use rockpool_device::deeds::settings::Settings;
+use rockpool_proto::meta::v1::{Account, Invite};
 use rockpool_proto::{AccountId, PoolId};
-use rockpool_trust::{self as trust, Act, InviteId, has_ledger};
 use serde_json::json;
 
 use super::age::Keep;
 use super::confirm::confirm;
-use super::known_pools::{find, id_bytes, role_word};
+use super::known_pools::{find, id_bytes};
 use super::local::Local;
-use super::settings::Settings;
-use super::{Context, print};
-use crate::api::{ApiError, ErrorCode, Reply, Request};
+use super::{Context, print, settings};
+use crate::api::{ApiError, ErrorCode, MemberView, Reply, Request};
 use crate::client::Cluster;
 use crate::home::KnownPool;
-
-/// A role as it is typed.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(super) enum RoleWord {
-    /// Gives and takes roles, decides on the pool, removes admins and members
-    Owner,
-    /// Removes members and ends invites
-    Admin,
-    /// Talks and shares
-    Member,
-}
-
-impl RoleWord {
-    fn signed(self) -> trust::Role {
-        match self {
-            RoleWord::Owner => trust::Role::Owner,
-            RoleWord::Admin => trust::Role::Admin,
-            RoleWord::Member => trust::Role::Member,
-        }
-    }
-
-    fn role(self) -> Role {
-        match self {
-            RoleWord::Owner => Role::Owner,
-            RoleWord::Admin => Role::Admin,
-            RoleWord::Member => Role::Member,
-        }
-    }
-}
 
 /// Somebody in the list of members.
 #[derive(Debug, serde::Serialize)]
 struct Listed {
     login_name: String,
     display_name: String,
-    /// Also `guest`, `banned`, and `unsigned` for who is a member by the cluster's word alone.
-    role: &'static str,
+    role: String,
     devices: usize,
     #[serde(skip)]
     account: AccountId,
@@ -61,32 +31,10 @@ struct Listed {
 
 /// Who belongs by the ledger, then whom only the cluster names.
 async fn people(cluster: &Cluster, pool: PoolId) -> Result<Vec<Listed>, ApiError> {
-    let (mut claimed, ledger) = (cluster.members(&pool.0).await?, cluster.ledger(pool).await?);
-    let mut people = Vec::new();
-    for (account, signed) in ledger.people().iter().filter(|(_, it)| it.left.is_none() || it.banned) {
-        let claim = claimed.extract_if(.., |member| person(member).account_id == account.0[..]).next();
-        let role = match signed.role {
-            _ if signed.banned => "banned",
-            // Their time is over.
-            _ if signed.login_name.is_none() && claim.is_none() => continue,
-            _ if signed.login_name.is_none() => "guest",
-            trust::Role::Owner => "owner",
-            trust::Role::Admin => "admin",
-            trust::Role::Member => "member",
-        };
-        let login_name = signed.name(*account);
-        let display_name = claim.map_or_else(|| login_name.clone(), |claim| person(&claim).display_name);
-        let devices = signed.devices.iter().filter(|device| ledger.admits(device.device_id())).count();
-        people.push(Listed { login_name, display_name, role, devices, account: *account });
-    }
-    for member in claimed {
-        let Account { account_id, login_name, display_name, .. } = person(&member);
-        let Ok(account) = AccountId::try_from(&account_id[..]) else { continue };
-        let role = if has_ledger(pool) { "unsigned" } else { role_word(member.role()) };
-        let devices = member.devices.iter().filter(|device| device.revoked_at_us == 0).count();
-        people.push(Listed { login_name, display_name, role, devices, account });
-    }
-    Ok(people)
+    let listed = |MemberView { account_id, login_name, display_name, role, devices, .. }| {
+        Ok(Listed { login_name, display_name, role, devices: devices.len(), account: id_from(&account_id)? })
+    };
+    pools::members(cluster, pool).await?.into_iter().map(listed).collect()
 }
 
 impl Listed {
@@ -113,17 +61,17 @@ fn say_people(people: &[Listed]) {
 }
 
 pub(super) async fn list(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
-    let id = PoolId(id_bytes(&find(context, cluster, pool).await?)?);
+    let id = PoolId(id_bytes(&find(cluster, pool).await?)?);
     context.print(&people(cluster, id).await?, |people| say_people(people));
     Ok(())
 }
 
 pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
-    let known = find(context, cluster, pool).await?;
+    let known = find(cluster, pool).await?;
     let id = PoolId(id_bytes(&known)?);
     let (people, settings) = (people(cluster, id).await?, Settings::of(cluster, id).await?);
     let keep_here = Keep(context.home.retention(id)?.map(|keep| keep.as_secs()));
-    let mut value = settings.json();
+    let mut value = json!(settings);
     value["pool_id"] = json!(known.pool_id);
     value["name"] = json!(known.name);
     value["role"] = json!(known.role);
@@ -132,7 +80,7 @@ pub(super) async fn show(context: &Context, cluster: &Cluster, pool: &str) -> Re
     context.print(&value, |_| {
         say!("pool      {} ({})", print::clean(&known.name), known.pool_id);
         say!("you are   {}", known.role);
-        settings.say();
+        settings::say(&settings);
         if keep_here.0.is_some() {
             say!("          on this device {keep_here} at most");
         }
@@ -148,7 +96,7 @@ pub(super) async fn remove(
     name: &str,
     yes: bool,
 ) -> Result<(), ApiError> {
-    let known = find(context, cluster, pool).await?;
+    let known = find(cluster, pool).await?;
     let id = id_bytes(&known)?;
     let members = match people(cluster, PoolId(id)).await {
         Err(error) if error.code == ErrorCode::Unavailable => {
@@ -163,12 +111,7 @@ pub(super) async fn remove(
         print::clean(&known.name)
     );
     confirm(context, &question, yes)?;
-    if person.account == context.home.account_id()? {
-        return Err(ApiError::new(ErrorCode::Invalid, "that is you. To go, run: rockpool pool leave"));
-    }
-    if !cluster.act(PoolId(id), Act::Remove { account: person.account, since_ms: None }).await? {
-        cluster.remove_member(&id, &person.account.0, None).await?;
-    }
+    pools::remove(cluster, PoolId(id), person.account).await?;
     context.print(&json!({ "removed": person.login_name }), |_| say!("{} is out", person.named()));
     if !context.json && cluster.invites(&id).await.is_ok_and(|invites| !invites.is_empty()) {
         note!(
@@ -211,21 +154,19 @@ pub(super) async fn role(
     name: &str,
     role: RoleWord,
 ) -> Result<(), ApiError> {
-    let known = find(context, cluster, pool).await?;
+    let known = find(cluster, pool).await?;
     let id = id_bytes(&known)?;
     let members = people(cluster, PoolId(id)).await?;
     let person = find_person(&members, name)?;
-    if !cluster.act(PoolId(id), Act::SetRole(person.account, role.signed())).await? {
-        cluster.set_role(&id, &person.account.0, role.role()).await?;
-    }
-    let word = role_word(role.role());
+    pools::set_role(cluster, PoolId(id), person.account, role).await?;
+    let word = role_word(role.roles().1);
     let value = json!({ "login_name": person.login_name, "role": word });
     context.print(&value, |_| say!("{} is {word} of {} now", person.named(), print::clean(&known.name)));
     Ok(())
 }
 
 pub(super) async fn invites(context: &Context, cluster: &Cluster, pool: &str) -> Result<(), ApiError> {
-    let known = find(context, cluster, pool).await?;
+    let known = find(cluster, pool).await?;
     let invites = cluster.invites(&id_bytes(&known)?).await?;
     let value: Vec<_> = invites
         .iter()
@@ -260,21 +201,14 @@ pub(super) async fn invites(context: &Context, cluster: &Cluster, pool: &str) ->
 }
 
 pub(super) async fn uninvite(context: &Context, cluster: &Cluster, pool: &str, invite: &str) -> Result<(), ApiError> {
-    let known = find(context, cluster, pool).await?;
+    let known = find(cluster, pool).await?;
     let id = id_bytes(&known)?;
     let invites = cluster.invites(&id).await?;
     let invite = find_invite(&invites, invite)?;
-    if let Ok(signed) = invite.invite_id[..].try_into() {
-        cluster.act(PoolId(id), Act::EndInvite(InviteId(signed))).await?;
-    }
-    cluster.end_invite(&id, &invite.invite_id).await?;
+    pools::end_invite(cluster, PoolId(id), &invite.invite_id).await?;
     let ended = hex::encode(&invite.invite_id);
     context.print(&json!({ "ended": ended }), |_| say!("The invite {} lets nobody in any more", &ended[..12]));
     Ok(())
-}
-
-fn person(member: &Member) -> Account {
-    member.account.clone().unwrap_or_default()
 }
 
 fn named(person: &Account) -> String {
@@ -338,7 +272,7 @@ mod tests {
         Listed {
             login_name: login_name.into(),
             display_name: display_name.into(),
-            role: "member",
+            role: "member".into(),
             devices: 1,
             account: AccountId([0; 16]),
         }

@@ -7,11 +7,14 @@
 //!   security  password logins, account delete                                            cluster
 //!   pools     pool create|ls|invite|join|leave                                           cluster
 //!   members   pool show|set|remove|role|invites|uninvite                                 cluster
-//!   open      open: presence, interactive chat, detaching                                daemon
+//!   open      open: presence, detaching; the chat is screen or lines                     daemon
+//!   web       web, open --web                                                            both
 //!   talk      status say retract history send withdraw cancel close                      local socket
 //!   votes     propose vote proposals                                                     local socket
 //!   conversation, search   whisper reply edit react, search export                       local socket
+//!   board     board, board export|draw|undo|clear                                        local socket
 //!   kept      save saved announce announcements notices                                  both
+//!   live      live, live listen|stop                                                     local socket
 //!   get       offers get                                                                 local socket
 //! ```
 //!
@@ -30,16 +33,19 @@ macro_rules! note {
 
 mod account;
 mod age;
+mod board;
 mod confirm;
 mod contacts;
 mod conversation;
+mod diverted;
 mod doctor;
 mod downloads;
 mod fold;
 mod get;
 mod kept;
 mod known_pools;
-mod local;
+mod lines;
+mod live;
 mod members;
 mod open;
 mod paths;
@@ -49,6 +55,7 @@ mod profile;
 mod progress;
 mod reports;
 mod saved;
+mod screen;
 mod search;
 mod secret;
 mod security;
@@ -56,10 +63,13 @@ mod settings;
 mod signals;
 mod slash;
 mod talk;
+mod typed;
 mod votes;
+mod web;
 
 use crate::api::{ApiError, ErrorCode, MotionText, Request};
-use crate::home::Home;
+use crate::home::HomeFolder;
+use crate::local;
 use clap::{Args, Parser, Subcommand};
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -81,6 +91,8 @@ First steps:
   rockpool signup ann                                     asks for a password
   rockpool pool create reef                               or: rockpool pool join   with an invite
   rockpool open reef                                      chat; /help inside shows more
+Or all of that in a browser:
+  rockpool web
 In another terminal while a pool is open:
   rockpool send ./photos        rockpool offers        rockpool get 3f9a --to ~/Downloads
 
@@ -138,6 +150,8 @@ enum Command {
     Pool(pools::PoolCommand),
     /// Be present in a pool: chat here, serve the other commands, share files. Leaves the pool that was open
     Open(open::OpenArgs),
+    /// Do all of it in a browser: serves this device's page, on this machine only
+    Web(web::WebArgs),
     /// How the open pool stands
     Status,
     /// Ask the members of the open pool to decide: it happens once more than half say yes, within a week
@@ -157,6 +171,8 @@ enum Command {
     Search(search::SearchArgs),
     /// Write out the open pool's messages, as text or as lines of JSON
     Export(search::ExportArgs),
+    /// The open pool's board: who has drawn, export as SVG, undo, clear
+    Board(board::BoardArgs),
     /// Take back one of your messages
     Retract(talk::RetractArgs),
     /// The messages of the open pool
@@ -173,6 +189,8 @@ enum Command {
     Get(get::GetArgs),
     /// Your downloads in the open pool: list, retry, delete
     Downloads(downloads::DownloadsArgs),
+    /// Broadcast sound or pictures to the open pool, listen, or see who speaks
+    Live(live::LiveArgs),
     /// Report a device that cheats
     Report(reports::ReportArgs),
     /// Which devices are reported or suspended, by whom and why
@@ -213,7 +231,7 @@ pub fn main() -> ExitCode {
 }
 
 async fn run(cli: Cli) -> Result<(), ApiError> {
-    let home = Home::open(cli.common.home.as_deref())?;
+    let home = HomeFolder::open(cli.common.home.as_deref())?;
     let context = Context { home, json: cli.common.json };
     match cli.command {
         Command::Signup(args) => account::signup(&context, args).await,
@@ -235,11 +253,13 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Vote(args) => votes::run(&context, args.request()).await,
         Command::Proposals => votes::run(&context, Request::Proposals).await,
         Command::Doctor(_) => doctor::run(&context).await,
+        Command::Web(args) => web::run(&context, args, None).await,
         Command::Status => talk::status(&context).await,
         Command::Say(args) => talk::say(&context, args).await,
         Command::Conversation(command) => conversation::run(&context, command).await,
         Command::Search(args) => search::search(&context, args).await,
         Command::Export(args) => search::export(&context, args).await,
+        Command::Board(args) => board::run(&context, args).await,
         Command::Retract(args) => talk::retract(&context, args).await,
         Command::History(args) => talk::history(&context, args).await,
         Command::Kept(command) => kept::run(&context, command).await,
@@ -248,6 +268,7 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Withdraw(args) => talk::withdraw(&context, args).await,
         Command::Get(args) => get::get(&context, args).await,
         Command::Downloads(args) => downloads::run(&context, args).await,
+        Command::Live(args) => live::run(&context, args).await,
         Command::Report(args) => reports::report(&context, args).await,
         Command::Reports(args) => reports::reports(&context, args).await,
         Command::Cancel(args) => talk::cancel(&context, args).await,
@@ -257,7 +278,7 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
 
 /// What every command works with.
 struct Context {
-    home: Home,
+    home: HomeFolder,
     json: bool,
 }
 
@@ -292,7 +313,7 @@ fn start_logging(verbose: u8) {
         .unwrap_or_else(|_| tracing_subscriber::EnvFilter::new(level));
     tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| diverted::Log)
         .with_ansi(std::io::stderr().is_terminal())
         .init();
 }

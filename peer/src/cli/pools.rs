@@ -1,16 +1,15 @@
 //! Pools: making, listing, inviting, joining, leaving. What concerns others who belong to one is in `members`.
 
 use super::age::{Keep, duration};
-use super::known_pools::{find, id_bytes, keep, known, remember};
-use super::members::RoleWord;
+use super::known_pools::{find, id_bytes};
 use super::{Context, local, members, print, secret, settings};
 use crate::api::{ApiError, ErrorCode};
-use crate::client::{Cluster, Invite};
+use crate::client::{Invite, cluster_of};
 use crate::home::KnownPool;
 use clap::Subcommand;
-use rockpool_proto::meta::v1::{Device, Pool};
-use rockpool_proto::{DeviceId, PoolId};
-use rockpool_trust::{Act, Commit, has_ledger};
+use rockpool_device::deeds::pools::{self, RoleWord};
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::Pool;
 use serde_json::json;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -114,23 +113,14 @@ pub(super) enum PoolCommand {
 }
 
 pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     match command {
         PoolCommand::Create { name } => {
-            let pool = known(&cluster.create_pool(&name).await?);
-            remember(&context.home, pool.clone());
+            let pool = pools::remember(&context.home, &cluster.create_pool(&name).await?, &print::warn);
             context.print(&pool, |pool| say!("Made {} ({})", print::clean(&pool.name), pool.pool_id));
         }
         PoolCommand::Ls => {
-            let (pools, fresh) = match cluster.pools().await {
-                Ok(pools) => {
-                    let pools: Vec<KnownPool> = pools.iter().map(known).collect();
-                    keep(&context.home, &pools);
-                    (pools, true)
-                }
-                Err(error) if error.code == ErrorCode::Unavailable => (context.home.known_pools()?, false),
-                Err(error) => return Err(error),
-            };
+            let (pools, fresh) = pools::list(&cluster, &print::warn).await?;
             context.print(&pools, |pools| {
                 for pool in pools {
                     let members = print::plural(pool.members as usize, "member", "members");
@@ -148,7 +138,7 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
             }
         }
         PoolCommand::Invite { pool, uses, ttl } => {
-            let pool = find(context, &cluster, &pool).await?;
+            let pool = find(&cluster, &pool).await?;
             let (invite, expires_at_us) = cluster.make_invite(PoolId(id_bytes(&pool)?), uses, ttl).await?;
             let value = json!({
                 "invite": invite.link(),
@@ -163,18 +153,15 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
             context.print(&pool, say_joined);
         }
         PoolCommand::Leave { pool } => {
-            let pool = find(context, &cluster, &pool).await?;
-            cluster.leave_pool(PoolId(id_bytes(&pool)?)).await?;
-            let known = context.home.known_pools().unwrap_or_default();
-            let left: Vec<_> = known.into_iter().filter(|known| known.pool_id != pool.pool_id).collect();
-            keep(&context.home, &left);
+            let pool = find(&cluster, &pool).await?;
+            pools::leave(&cluster, PoolId(id_bytes(&pool)?), &print::warn).await?;
             context.print(&pool, |pool| say!("You left {}", print::clean(&pool.name)));
         }
         PoolCommand::Show { pool } => members::show(context, &cluster, &pool).await?,
         PoolCommand::Members { pool } => members::list(context, &cluster, &pool).await?,
         PoolCommand::Settings(args) => settings::run(context, &cluster, args).await?,
         PoolCommand::Keep { pool, age, yes } => {
-            members::keep_here(context, &find(context, &cluster, &pool).await?, age, yes).await?;
+            members::keep_here(context, &find(&cluster, &pool).await?, age, yes).await?;
         }
         PoolCommand::Remove { pool, person, yes } => members::remove(context, &cluster, &pool, &person, yes).await?,
         PoolCommand::Role { pool, person, role } => members::role(context, &cluster, &pool, &person, role).await?,
@@ -192,9 +179,7 @@ pub(super) fn joined(context: &Context, pool: &Pool) -> KnownPool {
     if settings.retention.is_some() {
         note!("Messages are kept {}.", Keep::of_pool(&settings));
     }
-    let pool = known(pool);
-    remember(&context.home, pool.clone());
-    pool
+    pools::remember(&context.home, pool, &print::warn)
 }
 
 pub(super) fn say_joined(pool: &KnownPool) {
@@ -202,7 +187,7 @@ pub(super) fn say_joined(pool: &KnownPool) {
 }
 
 fn read_invite(file: Option<&Path>) -> Result<Invite, ApiError> {
-    if file.is_some_and(|file| file.as_os_str().as_encoded_bytes().starts_with(b"rockpool://")) {
+    if file.is_some_and(|file| file.to_string_lossy().contains("://")) {
         let text = "an invite is a secret, and every process on this host can read arguments. Run: rockpool pool join   and \
                     paste it when asked";
         return Err(ApiError::new(ErrorCode::Invalid, text));
@@ -212,49 +197,6 @@ fn read_invite(file: Option<&Path>) -> Result<Invite, ApiError> {
         note!("Paste the invite:");
     }
     Invite::parse(&secret::line_from(file, "the invite")?)
-}
-
-/// Revokes a device at the cluster, which is fast, and in every pool's ledger, which the cluster can't undo.
-pub(super) async fn revoke_device(context: &Context, cluster: &Cluster, id: &[u8]) -> Result<Device, ApiError> {
-    let device = DeviceId::try_from(id).map_err(|error| ApiError::new(ErrorCode::Damaged, error.to_string()))?;
-    // This device needs its session until it has told the pools.
-    if context.home.must_session()?.device_id != device.to_string() {
-        cluster.revoke_device(id).await?;
-    }
-    for (pool, error) in cluster.revoke_in_pools(device).await? {
-        let (pool, why) = (print::clean(&pool), print::clean(&error.message));
-        note!("Only the cluster keeps it out of {pool} so far ({why}). Revoke it again to tell the members");
-    }
-    local::reload(&context.home).await;
-    cluster.revoke_device(id).await
-}
-
-/// Refuses to open a pool that is not what the cluster's list says, or whose members nobody could check.
-pub(super) async fn must_be_trusted(
-    context: &Context,
-    cluster: &Cluster,
-    pool: &KnownPool,
-    unsigned: bool,
-) -> Result<(), ApiError> {
-    let (id, name) = (PoolId(id_bytes(pool)?), print::clean(&pool.name));
-    if !has_ledger(id) {
-        let text = format!(
-            "{name} was made by an earlier version, or made up by the cluster: nobody signs for its members, so the cluster's \
-             operator could join and read. Make a new pool, or add --trust-cluster"
-        );
-        return unsigned.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Denied, text));
-    }
-    context.home.must_account_keys()?;
-    if context.home.commits(id)?.is_empty() {
-        cluster.found(id, &pool.name).await?;
-    }
-    match context.home.commits(id)?.first().map(Commit::act) {
-        Some(Act::Found { pool_name, .. }) if *pool_name == pool.name => Ok(()),
-        _ => Err(ApiError::new(
-            ErrorCode::Damaged,
-            format!("the cluster lists another pool under the name {name}. Ask its operator"),
-        )),
-    }
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! How things look to people. What others chose (names, texts) is cleaned of everything that moves a terminal's cursor.
 
 use super::age::Keep;
+use super::diverted::{self, Said};
 use super::fold::{INDENT, folded};
 use crate::api::{
-    Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, KeptView, MessageView, NoticeView, OfferView,
-    PathView, QuotaView, RenamedWhy, StatusView,
+    Allowed, ContentsView, DeviceView, DownloadView, ErrorCode, Event, KeptView, LiveView, MessageView, NoticeView,
+    OfferView, PathView, QuotaView, RenamedWhy, StatusView,
 };
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -14,6 +15,9 @@ use std::path::Path;
 
 /// Prints a line on standard output. Ends the process when nobody reads it, or when it cannot be written.
 pub(super) fn line(text: std::fmt::Arguments<'_>) {
+    if diverted::tell(|| Said::Printed(text.to_string())) {
+        return;
+    }
     match writeln!(std::io::stdout(), "{text}") {
         Ok(()) => {}
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
@@ -26,12 +30,20 @@ pub(super) fn line(text: std::fmt::Arguments<'_>) {
 
 /// Prints a line on standard error, whether or not anybody reads it.
 pub(super) fn note(text: std::fmt::Arguments<'_>) {
+    if diverted::tell(|| Said::Printed(text.to_string())) {
+        return;
+    }
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
 /// One line of somebody else's text: no control, bidirectional or invisible characters, no line breaks.
 pub(super) fn clean(text: &str) -> String {
     rockpool_peer_core::names::sanitize_for_display(text)
+}
+
+/// Says what went wrong without undoing what was asked for.
+pub(super) fn warn(text: String) {
+    note!("{}", clean(&text));
 }
 
 /// A path, of which no name can pass for another one.
@@ -89,6 +101,15 @@ pub(super) fn dated(message: &MessageView) -> String {
 /// Marks stand before the author and reactions less indented than a text's lines, where no text can imitate them.
 fn untimed(message: &MessageView) -> String {
     let marks = &message.marks;
+    let said = self::marks(marks);
+    let text = if message.retracted { "(retracted)".to_string() } else { clean_lines(&message.text) };
+    let first = format!("{}{said} <{}> {text}", marks.short_id, device(&message.from));
+    let reactions = marks.reactions.iter().map(|sign| format!("\n    {}", reaction(sign)));
+    [first].into_iter().chain(reactions).collect()
+}
+
+/// What is special about a message, in brackets behind a space; or nothing.
+pub(super) fn marks(marks: &crate::api::Marks) -> String {
     let said = [
         marks.whispered_to.as_ref().map(|to| format!("whispered to {}", clean(to))),
         marks.reply_to.as_ref().map(|target| format!("re {}", target.short_id)),
@@ -96,20 +117,22 @@ fn untimed(message: &MessageView) -> String {
         marks.edited.then(|| "edited".to_owned()),
     ];
     let said: Vec<String> = said.into_iter().flatten().collect();
-    let said = if said.is_empty() { String::new() } else { format!(" ({})", said.join(", ")) };
-    let text = if message.retracted { "(retracted)".to_string() } else { clean_lines(&message.text) };
-    let first = format!("{}{said} <{}> {text}", marks.short_id, device(&message.from));
-    let reactions = marks.reactions.iter().map(|reaction| {
-        let more = reaction.count.saturating_sub(reaction.by.len());
-        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
-        format!("\n    + {}  {}{more}", clean(&reaction.sign), clean(&reaction.by.join(", ")))
-    });
-    [first].into_iter().chain(reactions).collect()
+    if said.is_empty() { String::new() } else { format!(" ({})", said.join(", ")) }
 }
+
+/// A sign, and who has put it there.
+pub(super) fn reaction(reaction: &crate::api::ReactionView) -> String {
+    let more = reaction.count.saturating_sub(reaction.by.len());
+    let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+    format!("+ {}  {}{more}", clean(&reaction.sign), clean(&reaction.by.join(", ")))
+}
+
+/// Stands where a history lacks something.
+pub(super) const GAP: &str = "messages that belong here have not arrived yet";
 
 /// A message in a list of those before and after it: a line in front says where some are still missing.
 pub(super) fn message_in_history(shown: &MessageView) -> String {
-    let gap = if shown.gap_before { "      (messages that belong here have not arrived yet)\n" } else { "" };
+    let gap = if shown.gap_before { format!("{INDENT}({GAP})\n") } else { String::new() };
     format!("{gap}{}", message(shown))
 }
 
@@ -253,6 +276,9 @@ pub(super) fn status(status: &StatusView) {
     if !status.unheard.is_empty() {
         say!("          {}", may_have_missed(&status.unheard));
     }
+    if let Some(it) = &status.live {
+        say!("{}", folded(format!("live      {}", live(it))));
+    }
     say!("offers    {}", status.offers);
     for download in &status.downloads {
         say!("download  {download}");
@@ -268,7 +294,7 @@ pub(super) fn reached(present: &DeviceView, paths: &[PathView]) -> String {
 /// Which way a link goes, and why not a better one.
 fn way(path: &PathView) -> String {
     let why = path.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
-    format!("{} ({}, {}){why}", path.way, path.over, if path.address.is_ipv6() { "IPv6" } else { "IPv4" })
+    format!("{} ({}, {}){why}", path.way, path.over, if path.address.starts_with('[') { "IPv6" } else { "IPv4" })
 }
 
 /// Why a history may lack something that nobody here knows of.
@@ -328,12 +354,30 @@ pub(super) fn event(event: &Event) -> Option<String> {
         Event::Cluster { connected: false, text } => {
             format!("* the cluster is out of reach ({}); talking goes on", clean(text))
         }
+        Event::LiveStarted(it) if it.speaker.this_device => format!("* live: {}", live(it)),
+        Event::LiveStarted(it) => format!("* live: {} (see: rockpool live)", live(it)),
+        Event::LiveEnded { live, trouble } => {
+            let why = trouble.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+            format!("* the broadcast of {} has ended{why}", device(&live.speaker))
+        }
+        Event::OnAir(_) | Event::LiveFrame { .. } => return None,
         Event::Warning { text } => format!("! {}", clean_lines(text)),
         Event::Skipped { count } => {
             format!("! {count} events came faster than they could be shown; history has every message")
         }
         Event::Closed { text, .. } => format!("* closed: {}", clean(text)),
     }))
+}
+
+/// Who broadcasts what.
+pub(super) fn live(live: &LiveView) -> String {
+    let what = match (live.sound, live.pictures) {
+        (true, true) => "sound and pictures",
+        (false, true) => "pictures",
+        (_, false) => "sound",
+    };
+    let title = if live.title.is_empty() { String::new() } else { format!(", \"{}\"", clean(&live.title)) };
+    format!("{}, {what} since {}{title}", device(&live.speaker), time(live.since_ms))
 }
 
 /// Local time of day, with the date when it is not today's.

@@ -1,12 +1,13 @@
 //! What the cluster knows of oneself: the name that others see, and all the rest at once.
 
 use clap::Args;
+use rockpool_device::deeds::pools::known;
 use rockpool_proto::meta::v1::{Account, AccountKind};
 use serde_json::{Value, json};
 
-use super::{Context, account, known_pools, print};
+use super::{Context, account, print};
 use crate::api::ApiError;
-use crate::client::Cluster;
+use crate::client::cluster_of;
 
 // `profile`.
 #[derive(Args, Debug)]
@@ -18,7 +19,7 @@ pub(super) struct ProfileArgs {
 }
 
 pub(super) async fn run(context: &Context, args: ProfileArgs) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let account = match args.name {
         Some(name) => cluster.rename_account(&name).await?,
         None => cluster.profile().await?,
@@ -32,11 +33,11 @@ pub(super) async fn run(context: &Context, args: ProfileArgs) -> Result<(), ApiE
 
 /// JSON also for people: it is meant for a file.
 pub(super) async fn export(context: &Context) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let own = context.home.must_session()?.device_id;
     let mut value = to_json(&cluster.profile().await?);
     value["devices"] = cluster.devices().await?.iter().map(|device| account::device_json(device, &own)).collect();
-    value["pools"] = cluster.pools().await?.iter().map(|pool| json!(known_pools::known(pool))).collect();
+    value["pools"] = cluster.pools().await?.iter().map(|pool| json!(known(pool))).collect();
     let logins = cluster.logins().await?.into_iter();
     value["logins"] = logins
         .map(|it| json!({ "device_id": hex::encode(it.device_id), "at_us": it.at_us, "network": it.network }))

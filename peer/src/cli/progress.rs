@@ -27,7 +27,7 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn new(json: bool) -> Self {
-        let terminal = std::io::stderr().is_terminal();
+        let terminal = std::io::stderr().is_terminal() && !super::diverted::is_on();
         Self { json, terminal, drawn: Drawn::default(), said_percent: 0, said_waiting: false }
     }
 
@@ -41,6 +41,8 @@ impl Progress {
             Event::Hashing { done_bytes, total_bytes, .. } => {
                 self.draw(&Stand { what: "reading", done: *done_bytes, total: *total_bytes, speed: 0.0, note: "" })
             }
+            // The full-screen chat has a bar for it.
+            Event::Progress(progress) if progress.waiting.is_none() && super::diverted::is_on() => {}
             Event::Progress(progress) => self.show_download(progress),
             other => {
                 if let Some(line) = print::event(other) {
@@ -110,13 +112,13 @@ impl Drawn {
 }
 
 /// How far it is.
-struct Stand<'a> {
-    what: &'a str,
-    done: u64,
-    total: u64,
+pub(super) struct Stand<'a> {
+    pub what: &'a str,
+    pub done: u64,
+    pub total: u64,
     /// Bytes a second; 0 where nobody knows.
-    speed: f64,
-    note: &'a str,
+    pub speed: f64,
+    pub note: &'a str,
 }
 
 impl Stand<'_> {
@@ -125,7 +127,7 @@ impl Stand<'_> {
     }
 
     /// As much as fits: first how far, then the note, the bytes, the speed and the time that is left, then a bar.
-    fn line(&self, columns: usize) -> String {
+    pub(super) fn line(&self, columns: usize) -> String {
         let percent = format!("{} {} %", self.what, self.percent());
         let bytes = format!("{}/{}", print::bytes(self.done), print::bytes(self.total));
         let speed = if self.speed >= 1.0 { format!("{}/s", print::bytes(self.speed as u64)) } else { String::new() };

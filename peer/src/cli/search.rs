@@ -80,14 +80,20 @@ pub(super) async fn export(context: &Context, args: ExportArgs) -> Result<(), Ap
         return Ok(());
     };
     let (count, shown) = (messages.len(), print::path(&file));
-    write(&file, lines).map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => ApiError::new(ErrorCode::Invalid, format!("{shown} exists: name a new file")),
-        _ => ApiError::new(ErrorCode::Disk, format!("cannot write {shown}: {error}")),
-    })?;
+    write_new(&file, lines)?;
     context.print(&serde_json::json!({ "messages": count, "file": file.to_string_lossy() }), |_| {
         say!("{count} {} in {shown}", print::plural(count, "message is", "messages are"));
     });
     Ok(())
+}
+
+/// Writes a file that doesn't exist yet, and that only its owner can read.
+pub(super) fn write_new(file: &Path, lines: impl Iterator<Item = String>) -> Result<(), ApiError> {
+    let shown = print::path(file);
+    write(file, lines).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => ApiError::new(ErrorCode::Invalid, format!("{shown} exists: name a new file")),
+        _ => ApiError::new(ErrorCode::Disk, format!("cannot write {shown}: {error}")),
+    })
 }
 
 fn write(path: &Path, mut lines: impl Iterator<Item = String>) -> std::io::Result<()> {

@@ -1,5 +1,6 @@
 //! Secrets come from a prompt, a file or standard input; never from an argument, which every process can read.
 
+use super::diverted;
 use crate::api::{ApiError, ErrorCode};
 use clap::Args;
 use std::io::{BufRead, BufReader, IsTerminal, Read};
@@ -47,6 +48,9 @@ pub(super) fn given_or_asked(given: Option<String>, what: &str) -> Result<Zeroiz
 }
 
 fn prompt(text: &str) -> Result<Zeroizing<String>, ApiError> {
+    if let Some(answer) = diverted::ask(text, true) {
+        return answer;
+    }
     rpassword::prompt_password(text)
         .map(Zeroizing::new)
         .map_err(|error| ApiError::new(ErrorCode::Cancelled, format!("no password was given: {error}")))
@@ -67,7 +71,14 @@ pub(super) fn line_from(file: Option<&Path>, what: &str) -> Result<Zeroizing<Str
 
 fn lines_from<const N: usize>(file: Option<&Path>, what: &str) -> Result<[Zeroizing<String>; N], ApiError> {
     let Some(path) = file.filter(|path| path.as_os_str() != "-") else {
-        return first_lines(std::io::stdin(), "standard input");
+        let mut lines = [(); N].map(|()| Zeroizing::default());
+        for line in &mut lines {
+            match diverted::ask(&format!("{what}: "), true) {
+                Some(answer) => *line = answer?,
+                None => return first_lines(std::io::stdin(), "standard input"),
+            }
+        }
+        return Ok(lines);
     };
     let shown = path.display().to_string();
     let file = std::fs::File::open(path)

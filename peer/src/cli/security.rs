@@ -4,7 +4,7 @@ use super::account::recovery;
 use super::secret::{self, PasswordArgs};
 use super::{Context, print, profile};
 use crate::api::ApiError;
-use crate::client::Cluster;
+use crate::client::cluster_of;
 use clap::{Args, Subcommand};
 use rockpool_proto::meta::v1::{AccountLogin, Device};
 use serde_json::json;
@@ -55,7 +55,7 @@ What stays: messages and files that others have, and the names and public keys o
 wrote them. Nobody else can ever have your login name.";
 
 pub(super) async fn change_password(context: &Context, args: ChangeArgs) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     context.home.must_session()?;
     let [old, new] = secret::old_and_new(args.passwords_file.as_deref(), "Old password: ")?;
     let ended = cluster.change_password(&old, &new, args.end_others).await?;
@@ -83,7 +83,7 @@ pub(super) async fn account(context: &Context, command: AccountCommand) -> Resul
 }
 
 async fn delete(context: &Context, password: PasswordArgs) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let session = context.home.must_session()?;
     if !context.json {
         note!("This deletes the account {} for good.\n{GONE_AND_KEPT}", print::clean(&session.login_name));
@@ -100,7 +100,7 @@ async fn delete(context: &Context, password: PasswordArgs) -> Result<(), ApiErro
 }
 
 pub(super) async fn logins(context: &Context) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let (logins, devices) = (cluster.logins().await?, cluster.devices().await?);
     let own = context.home.must_session()?.device_id;
     let device = |login: &AccountLogin| devices.iter().find(|device| device.device_id == login.device_id);

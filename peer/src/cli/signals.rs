@@ -2,12 +2,19 @@
 
 use crate::api::{ApiError, ErrorCode};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio_util::sync::CancellationToken;
+
+tokio::task_local! {
+    /// For a command of the full-screen chat, where Ctrl-C is a key and no signal.
+    pub(super) static CTRL_C: CancellationToken;
+}
 
 /// What asks a process to end.
 pub(super) struct Signals {
     terminate: Signal,
     interrupt: Signal,
     hangup: Signal,
+    key: CancellationToken,
 }
 
 impl Signals {
@@ -21,6 +28,7 @@ impl Signals {
             terminate: awaited(SignalKind::terminate())?,
             interrupt: awaited(SignalKind::interrupt())?,
             hangup: awaited(SignalKind::hangup())?,
+            key: CTRL_C.try_with(Clone::clone).unwrap_or_default(),
         })
     }
 
@@ -34,6 +42,7 @@ impl Signals {
         tokio::select! {
             _ = self.terminate.recv() => false,
             _ = self.interrupt.recv() => true,
+            () = self.key.cancelled() => true,
             _ = self.hangup.recv() => false,
         }
     }

@@ -25,7 +25,7 @@ pub(super) fn names() -> String {
     shown.map(|command| format!("/{}", command.get_name())).collect::<Vec<_>>().join(" ")
 }
 
-/// Carries out a line, less its slash, with the terminal to itself. What is shown as news anyway is left to the chat to ask for.
+/// Carries out a line, less its slash, that is no [`request`].
 pub(super) async fn run(context: &Context, pool: &str, line: &str, told: &mut Signals) -> Result<Outcome, ApiError> {
     let cli = match parse(line, pool) {
         Ok(cli) => cli,
@@ -39,7 +39,6 @@ pub(super) async fn run(context: &Context, pool: &str, line: &str, told: &mut Si
         _ if cli.common.home.is_some() => invalid("a chat is one device's: --home is for the command line"),
         Command::Open(_) => invalid("a device is in one pool at a time: /quit, then rockpool open POOL"),
         Command::Close => Ok(Outcome::Ask(Request::Close)),
-        Command::Conversation(command) if !cli.common.json => command.request().map(Outcome::Ask),
         _ => {
             let common = super::Common { home: Some(context.home.root().to_owned()), ..cli.common };
             let mut command = Box::pin(super::run(Cli { common, command: cli.command }));
@@ -51,6 +50,26 @@ pub(super) async fn run(context: &Context, pool: &str, line: &str, told: &mut Si
             if interrupted == Some(false) { Ok(Outcome::Quit) } else { done.map(|()| Outcome::Done) }
         }
     }
+}
+
+/// What a line asks of the open pool, if that is all that it does and the outcome comes as news.
+pub(super) fn request(line: &str, pool: &str) -> Option<Request> {
+    match parse(line, pool).ok()? {
+        Cli { common, command: Command::Conversation(command) } if !common.json && common.home.is_none() => {
+            command.request().ok()
+        }
+        _ => None,
+    }
+}
+
+/// The subcommands and options that may follow some words.
+pub(super) fn following(words: &[String]) -> Vec<String> {
+    let mut cli = Cli::command();
+    cli.build();
+    let command = words.iter().fold(&cli, |command, word| command.find_subcommand(word).unwrap_or(command));
+    let options = command.get_arguments().filter(|option| !option.is_hide_set()).filter_map(clap::Arg::get_long);
+    let inner = command.get_subcommands().map(|inner| inner.get_name().to_owned());
+    inner.chain(options.map(|long| format!("--{long}"))).collect()
 }
 
 /// What the chat does after a command.

@@ -5,15 +5,15 @@
 //! the root of trust: a node sends its authority along in the handshake, and the one that has that hash is the one.
 
 use crate::api::{ApiError, ErrorCode};
+use crate::home::{Home, Server};
 use base64::Engine as _;
+use rockpool_device::client::ServerAddress;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use sha2::{Digest, Sha256};
-use std::fmt;
-use std::str::FromStr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpStream;
@@ -23,58 +23,28 @@ use tokio_rustls::TlsConnector;
 pub(crate) const CLUSTER_NAME: &str = "rockpool.internal";
 
 const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
-const DEFAULT_PORT: u16 = 7400;
 
-/// What an operator hands to people: where the cluster is, and how to know it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServerAddress {
-    /// `HOST:PORT`.
-    pub address: String,
-    /// Lower-case hex SHA-256 of the authority's certificate.
-    pub fingerprint: String,
-}
-
-impl FromStr for ServerAddress {
-    type Err = ApiError;
-
-    fn from_str(text: &str) -> Result<Self, ApiError> {
-        let invalid = |what: &str| {
-            ApiError::new(
-                ErrorCode::Invalid,
-                format!("{what}. An address looks like rockpool://HOST:7400/#FINGERPRINT"),
-            )
-        };
-        let rest = text
-            .trim()
-            .strip_prefix("rockpool://")
-            .ok_or_else(|| invalid("the address does not begin with rockpool://"))?;
-        let (address, fingerprint) = rest.split_once('#').ok_or_else(|| {
-            invalid("the address has no #FINGERPRINT, without which nobody could tell the cluster from an impostor")
-        })?;
-        let address = address.trim_end_matches('/');
-        if address.is_empty() || address.contains(['/', '@', ' ']) {
-            return Err(invalid("the address has no host"));
-        }
-        let fingerprint = fingerprint.to_ascii_lowercase();
-        if fingerprint.len() != 64 || !fingerprint.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            return Err(invalid("the fingerprint is not 64 hexadecimal digits"));
-        }
-        let has_port = match address.rsplit_once(':') {
-            Some((host, port)) if !host.contains(':') || host.ends_with(']') => {
-                port.parse::<u16>().map_err(|_| invalid("the port is not a number up to 65535"))?;
-                true
-            }
-            _ => false,
-        };
-        let address = if has_port { address.to_string() } else { format!("{address}:{DEFAULT_PORT}") };
-        Ok(ServerAddress { address, fingerprint })
+/// Makes a cluster the one that a home uses.
+pub async fn add_server(home: &Home, address: &ServerAddress) -> Result<(), ApiError> {
+    let authority_pem = fetch_authority(address).await?;
+    if let Some(known) = home.server()?
+        && known.fingerprint != address.fingerprint
+        && let Some(session) = home.session()?
+    {
+        return Err(ApiError::new(
+            ErrorCode::Denied,
+            format!(
+                "{} is logged in on another cluster here. Log out first, or give this cluster another --home",
+                session.login_name
+            ),
+        ));
     }
-}
-
-impl fmt::Display for ServerAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "rockpool://{}/#{}", self.address, self.fingerprint)
-    }
+    home.save_server(&Server {
+        addresses: vec![address.address.clone()],
+        fingerprint: address.fingerprint.clone(),
+        authority_pem,
+        cluster_id: String::new(),
+    })
 }
 
 /// Connects once, checks the node against the fingerprint, and returns the authority's certificate as PEM.
@@ -193,31 +163,5 @@ impl ServerCertVerifier for PinnedAuthority {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn addresses_are_read_or_refused_with_a_reason() {
-        let fingerprint = "ab".repeat(32);
-        let good = format!("rockpool://example.org:7400/#{}", fingerprint.to_uppercase());
-        let address: ServerAddress = good.parse().unwrap();
-        assert_eq!(address.address, "example.org:7400");
-        assert_eq!(address.to_string(), format!("rockpool://example.org:7400/#{fingerprint}"));
-        let bare: ServerAddress = format!("rockpool://[::1]/#{fingerprint}").parse().unwrap();
-        assert_eq!(bare.address, "[::1]:7400");
-        for (text, reason) in [
-            ("https://example.org", "does not begin"),
-            ("rockpool://example.org:7400/", "no #FINGERPRINT"),
-            ("rockpool://example.org:7400/#12", "64 hexadecimal"),
-            (&format!("rockpool:///#{fingerprint}"), "no host"),
-            (&format!("rockpool://a:99999/#{fingerprint}"), "port"),
-        ] {
-            let error = text.parse::<ServerAddress>().unwrap_err();
-            assert!(error.message.contains(reason), "{text}: {error}");
-        }
     }
 }

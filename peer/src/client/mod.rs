@@ -1,31 +1,21 @@
-//! The gRPC client to the cluster: trust, calls with fail-over, and the signalling stream.
+//! How this program reaches the cluster. The calls themselves are every device's: `rockpool_device::client`.
 //!
 //! ```text
 //!   authority   server add: fetches the certificate authority whose fingerprint the address names
-//!   cluster     calls: finds a node that answers, keeps tokens fresh, turns statuses into sentences
-//!   pools       the calls about pools
-//!   ledgers     reading a pool's ledger and writing commits; `invite`: the link that people pass on
-//!   linking, recovery, profiles   ways into an account without its password; names and guests
-//!   kept        the calls about saved messages, notices and announcements
-//!   signalling  one stream for as long as a pool is open, on whatever node can be reached
+//!   grpc        HTTP/2 over TLS, trusting that authority alone
 //! ```
-//!
-//! What it does not do: hold any state of pools or messages. Losing the cluster costs an event, nothing more.
 
 mod authority;
-mod checkup;
-mod cluster;
-mod invite;
-mod kept;
-mod ledgers;
-mod linking;
-mod pools;
-mod profiles;
-mod recovery;
-mod reports;
-mod signalling;
+mod grpc;
 
-pub use authority::{ServerAddress, fetch_authority};
-pub use cluster::{Cluster, DeviceIdentity};
-pub use invite::Invite;
-pub use signalling::{ClusterEvent, Signalling, SignallingHandle};
+pub use authority::{add_server, fetch_authority};
+pub use grpc::cluster_of;
+pub use rockpool_device::client::{
+    Cluster, ClusterEvent, DeviceIdentity, Invite, ServerAddress, Signalling, SignallingHandle,
+};
+
+/// What this device is called, unless somebody names it.
+pub(crate) fn host_name() -> String {
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    if name.is_empty() { "device".into() } else { name }
+}

@@ -2,18 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rockpool_peer_core::{Command, DownloadFailure, DownloadId, DownloadJournal, FileCommand, Input, Manifest, Root};
 use rockpool_proto::PoolId;
 
 use super::Happening;
-use super::caller::Caller;
 use super::downloads::{self, Completion, Opened};
-use super::machine::Pending;
-use super::pool_daemon::PoolDaemon;
-use crate::api::{Allowed, ApiError, DownloadView, ErrorCode, RenamedView, Reply};
-use crate::files::{Download, Landing, Source};
+use super::pool_daemon::{Pending, PoolDaemon};
+use crate::api::{Allowed, ApiError, DownloadView, ErrorCode, RenamedView, RenamedWhy, Reply};
+use crate::files::{Download, Landing, Renamed, Source};
 use crate::store::{DownloadRecord, Store};
 
 impl PoolDaemon {
@@ -157,7 +156,7 @@ impl PoolDaemon {
                 Err(message)
             }
         };
-        self.input(Input::DownloadPrepared(id, prepared));
+        self.open.input(Input::DownloadPrepared(id, prepared));
     }
 
     /// Begins a download once more as if an earlier run had left what lies in the folder.
@@ -171,7 +170,7 @@ impl PoolDaemon {
     /// Ends a download in the machine, and nowhere else: what it has on disk stays.
     pub(super) fn forget_download(&mut self, id: DownloadId) -> Option<downloads::ActiveDownload> {
         let download = self.downloads.active.remove(&id)?;
-        self.command(Command::Cancel(id), Pending::Plain(Caller::nobody()));
+        self.order(Command::Cancel(id));
         Some(download)
     }
 
@@ -179,7 +178,7 @@ impl PoolDaemon {
     pub(super) fn discard_orphans(&self) {
         let mut kept: BTreeSet<Root> = self.downloads.active.values().map(|download| download.root).collect();
         kept.extend(self.downloads.auditing.keys());
-        kept.extend(self.machine.peer.offers().into_iter().map(|(_, offer)| offer.manifest_root));
+        kept.extend(self.open.peer().offers().into_iter().map(|(_, offer)| offer.manifest_root));
         let (store, pool) = (self.storage.store.clone(), self.pool);
         self.storage.workers.in_order(move || {
             let forgotten = store.unfinished(pool).and_then(|records| {
@@ -211,7 +210,7 @@ impl PoolDaemon {
             Reply::Downloaded(DownloadView {
                 offer: download.root.to_string(),
                 paths,
-                renamed: renamed.into_iter().map(RenamedView::from).collect(),
+                renamed: renamed.into_iter().map(renamed_view).collect(),
                 files: manifest.as_ref().map_or(0, |manifest| u64::from(manifest.file_count())),
                 bytes: manifest.as_ref().map_or(0, |manifest| manifest.size_bytes()),
                 received_bytes: download.received_bytes,
@@ -245,4 +244,14 @@ fn complete(disk: &Download, store: &Store, pool: PoolId, root: Root, bytes_per_
         .map_err(|error| ApiError::new(ErrorCode::Disk, error))
     });
     Completion { result: kept.map(|()| disk.top_paths()), source: files.map(|files| Source { files }) }
+}
+
+fn renamed_view((path, offered, why): (PathBuf, String, Renamed)) -> RenamedView {
+    let why = match why {
+        Renamed::Taken => RenamedWhy::Taken,
+        Renamed::NotHeld => RenamedWhy::NotHeld,
+        Renamed::Meets => RenamedWhy::Meets,
+        Renamed::Hidden => RenamedWhy::Hidden,
+    };
+    RenamedView { path, offered, why }
 }

@@ -6,14 +6,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use rockpool_device::pool::Caller;
 use rockpool_peer_core::names::shown_name;
 use rockpool_peer_core::transfer::ItemProgress;
 use rockpool_peer_core::{Command, DownloadFailure, DownloadJournal, Manifest, Root};
 
-use super::caller::Caller;
 use super::disk::update_record;
 use super::downloads::{allowed, disk_error};
-use super::machine::Pending;
 use super::pool_daemon::PoolDaemon;
 use super::storage::store_error;
 use crate::api::{ApiError, DeletedView, ErrorCode, ListedDownload, ListedState, ProgressView, Reply};
@@ -23,7 +22,7 @@ use crate::store::{DownloadRecord, DownloadState};
 /// Downloads in one answer: they fit a line with the longest names and paths.
 const PAGE_MAX: usize = 16;
 
-fn parse_root(text: &str) -> Result<Root, ApiError> {
+pub(super) fn parse_root(text: &str) -> Result<Root, ApiError> {
     let root = hex::decode(text).ok().and_then(|bytes| Root::try_from(bytes.as_slice()).ok());
     root.ok_or_else(|| ApiError::new(ErrorCode::Invalid, format!("{text:?} is not the whole id of a download")))
 }
@@ -36,9 +35,9 @@ impl PoolDaemon {
             Ok(roots) => roots,
             Err(error) => return caller.answer(Err(error)),
         };
-        let page: Vec<_> = roots.into_iter().map(|root| (root, self.machine.peer.seeders_in_reach(root))).collect();
+        let page: Vec<_> = roots.into_iter().map(|root| (root, self.open.peer().seeders_in_reach(root))).collect();
         let mut running: BTreeMap<_, _> = self.downloads.auditing.keys().map(|root| (*root, None)).collect();
-        running.extend(self.downloads.active.values().map(|download| (download.root, download.shown.clone())));
+        running.extend(self.downloads.active.values().map(|download| (download.root, download.gauge.shown().cloned())));
         self.storage.workers.in_order(move || {
             let listed = page.into_iter().filter_map(|(root, seeders)| {
                 let record = store.download(pool, root).map_err(store_error).transpose()?;
@@ -60,7 +59,7 @@ impl PoolDaemon {
             download.waiters.iter().for_each(|waiter| waiter.answer(Err(deleted.clone())));
             download.disk
         });
-        self.command(Command::Unseed(root), Pending::Plain(Caller::nobody()));
+        self.order(Command::Unseed(root));
         self.storage.forget_source(root);
         let (store, pool) = (self.storage.store.clone(), self.pool);
         self.storage.workers.in_order(move || {

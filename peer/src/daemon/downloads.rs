@@ -11,11 +11,12 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
+use rockpool_device::pool::Caller;
+use rockpool_device::pool::transfers::Gauge;
 use rockpool_peer_core::transfer::ItemProgress;
 use rockpool_peer_core::{DownloadId, DownloadJournal, EntryId, ItemKind, Manifest, Root};
 
-use super::caller::Caller;
-use crate::api::{Allowed, ApiError, ErrorCode, ProgressView};
+use crate::api::{Allowed, ApiError, ErrorCode};
 use crate::files::{Audit, DiskError, Download, SourceFile};
 use crate::store::{DownloadRecord, DownloadState, RootRecord, SourceRecord};
 
@@ -62,9 +63,7 @@ pub(super) struct ActiveDownload {
     pub(super) started: Instant,
     pub(super) received_bytes: u64,
     pub(super) paused: bool,
-    pub(super) speed: Speed,
-    /// The last thing that was told.
-    pub(super) shown: Option<ProgressView>,
+    pub(super) gauge: Gauge,
 }
 
 /// What was found out about an earlier run's download.
@@ -90,33 +89,6 @@ pub(super) struct Completion {
     pub(super) result: Result<Vec<PathBuf>, ApiError>,
     /// What can be served now.
     pub(super) source: Option<crate::files::Source>,
-}
-
-/// Bytes a second, lately.
-#[derive(Debug, Default)]
-pub(super) struct Speed {
-    last: Option<(Instant, u64)>,
-    bytes_per_second: f64,
-}
-
-impl Speed {
-    /// Takes a new count and gives the speed.
-    pub(super) fn update(&mut self, now: Instant, done_bytes: u64) -> f64 {
-        match self.last {
-            None => self.last = Some((now, done_bytes)),
-            Some((then, before)) => {
-                let seconds = now.duration_since(then).as_secs_f64();
-                if seconds > 0.05 {
-                    let lately = done_bytes.saturating_sub(before) as f64 / seconds;
-                    // About the last second counts.
-                    let weight = if self.bytes_per_second == 0.0 { 1.0 } else { seconds.min(1.0) };
-                    self.bytes_per_second += weight * (lately - self.bytes_per_second);
-                    self.last = Some((now, done_bytes));
-                }
-            }
-        }
-        self.bytes_per_second
-    }
 }
 
 /// A refusal of the disk as callers hear it.

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::Happening;
-use crate::link::{FrameSender, IceServer, Link, LinkCandidate, LinkConfig, LinkError, LinkEvent, Path};
+use crate::link::{FrameSender, IceServer, Link, LinkCandidate, LinkConfig, LinkError, LinkEvent};
 
 /// Commands that wait for one connection. The machine asks for far fewer, whatever the other side sends.
 const COMMANDS_MAX: usize = 256;
@@ -42,7 +42,6 @@ pub(super) struct Links {
 struct Connection {
     commands: mpsc::Sender<LinkCommand>,
     frames: HashMap<ChannelId, mpsc::UnboundedSender<Vec<Bytes>>>,
-    path: Option<Path>,
     task: JoinHandle<()>,
 }
 
@@ -98,22 +97,12 @@ impl Links {
                 happenings: self.happenings.clone(),
                 neighbours: self.neighbours.clone(),
             };
-            Connection { commands, frames, path: None, task: tokio::spawn(task.run(commands_rx, waiting)) }
+            Connection { commands, frames, task: tokio::spawn(task.run(commands_rx, waiting)) }
         });
         // One that is lost ends its attempt by a deadline of the machine's.
         if let Err(mpsc::error::TrySendError::Full(command)) = connection.commands.try_send(command) {
             tracing::warn!(command = %one_line(&command), "too much waits for a connection; left out");
         }
-    }
-
-    /// Where the path of a connection is kept, while it is open.
-    pub(super) fn path_mut(&mut self, id: ConnectionId) -> Option<&mut Option<Path>> {
-        self.open.get_mut(&id).map(|connection| &mut connection.path)
-    }
-
-    /// The connections that have found a path.
-    pub(super) fn paths(&self) -> impl Iterator<Item = (ConnectionId, Path)> {
-        self.open.iter().filter_map(|(id, connection)| Some((*id, connection.path?)))
     }
 
     /// Sends frames. The machine bounds what is not reported as sent.

@@ -4,23 +4,19 @@
 //! then that download is given up, before it has touched any disk.
 
 use bytes::Bytes;
-use rockpool_peer_core::{Command, DownloadId, EntryId, Item, Manifest, Root};
+use rockpool_device::pool::{Caller, Said};
+use rockpool_peer_core::{Command, DownloadId, EntryId, Manifest, Root};
 
-use super::caller::{Caller, Said};
 use super::downloads::{Looking, allowed};
-use super::machine::Pending;
-use super::pool_daemon::PoolDaemon;
-use super::view;
-use crate::api::{ApiError, BegunView, ContentsView, ErrorCode, Event, ListView, ProgressView, Reply};
+use super::pool_daemon::{Pending, PoolDaemon};
+use crate::api::{BegunView, Event, ProgressView};
 use crate::store::DownloadState;
-
-/// Names of each kind that an answer has.
-const NAMED_MAX: usize = 10;
+use rockpool_device::pool::{transfers, view};
 
 impl PoolDaemon {
     /// Answers what is in an offer.
     pub(super) fn look(&mut self, offer: &str, caller: Caller) {
-        let (id, root) = match view::find_offer(&self.machine.peer, offer) {
+        let (id, root) = match view::find_offer(self.open.peer(), offer) {
             Ok((id, offer)) => (id, offer.manifest_root),
             Err(error) => return caller.answer(Err(error)),
         };
@@ -46,7 +42,7 @@ impl PoolDaemon {
             let begun = is_open.then(|| BegunView { to: record.to_path(), allow: allowed(&record) });
             return Some((manifest, begun));
         }
-        if id.device != self.machine.peer.device_id() {
+        if id.device != self.open.peer().device_id() {
             return None;
         }
         let own = self.storage.store.offers(self.pool).ok()?;
@@ -55,34 +51,24 @@ impl PoolDaemon {
     }
 
     fn say_contents(&self, id: EntryId, manifest: &Manifest, begun: Option<BegunView>, to: &[Caller]) {
-        let Some(offer) = self.machine.peer.log().offer(id) else {
-            let gone = ApiError::new(ErrorCode::NotFound, "it is not on offer any more");
-            return to.iter().for_each(|caller| caller.answer(Err(gone.clone())));
-        };
-        let contents = ContentsView {
-            offer: view::offer(&self.machine.peer, id, offer, self.machine.now_ms()),
-            top: list(manifest.tops().map(top)),
-            hidden: list(manifest.tops().filter(|inside| inside[0].path[0].is_hidden()).map(top)),
-            executable: list(manifest.items().iter().filter(|item| item.is_executable()).map(Item::display_path)),
-            begun,
-        };
-        to.iter().for_each(|caller| caller.answer(Ok(Reply::Contents(contents.clone()))));
+        let offer = transfers::offer_at(self.open.peer(), id, self.open.now_ms());
+        let contents = offer.map(|offer| transfers::contents(offer, manifest, begun));
+        to.iter().for_each(|caller| caller.answer(contents.clone()));
     }
 
     /// A manifest has come. `false` when it is that of a download.
     pub(super) fn looked(&mut self, id: DownloadId, manifest: &Manifest) -> bool {
         let Some(looking) = self.downloads.looking.remove(&id) else { return false };
         self.say_contents(looking.offer, manifest, None, &looking.waiters);
-        self.command(Command::Cancel(id), Pending::Plain(Caller::nobody()));
+        self.order(Command::Cancel(id));
         true
     }
 
-    /// Tells whoever waits for a manifest why it takes long. `false` when it is a download that waits.
-    pub(super) fn look_waits(&mut self, id: DownloadId, why: &str) -> bool {
-        let Some(looking) = self.downloads.looking.get_mut(&id) else { return false };
+    /// Tells whoever waits for a manifest why it takes long.
+    pub(super) fn look_waits(&mut self, id: DownloadId, why: &str) {
+        let Some(looking) = self.downloads.looking.get_mut(&id) else { return };
         let progress = ProgressView::waiting(looking.root.to_string(), why);
         looking.waiters.retain(|waiter| waiter.event(Event::Progress(progress.clone())) != Said::Gone);
-        true
     }
 
     /// Gives up what nobody waits for any more.
@@ -92,25 +78,7 @@ impl PoolDaemon {
             self.downloads.looking.iter().filter(|(_, looking)| is_idle(looking)).map(|(id, _)| *id).collect();
         for id in idle {
             self.downloads.looking.remove(&id);
-            self.command(Command::Cancel(id), Pending::Plain(Caller::nobody()));
+            self.order(Command::Cancel(id));
         }
     }
-}
-
-fn list(names: impl Iterator<Item = String>) -> ListView {
-    let (mut count, mut first) = (0, Vec::new());
-    for name in names {
-        count += 1;
-        if first.len() < NAMED_MAX {
-            first.push(name);
-        }
-    }
-    ListView { count, first }
-}
-
-/// What lies at the top, a folder with a slash behind it.
-fn top(inside: &[Item]) -> String {
-    let name = inside[0].path[0].shown();
-    let is_file = inside[0].path.len() == 1 && inside[0].is_file();
-    if is_file { name } else { format!("{name}/") }
 }

@@ -14,59 +14,43 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `pool_daemon`, `machine` | the loop: inputs in, outputs out |
-//! | `links`, `port`, `storage`, `audience` | its four ports: WebRTC connections, the cluster, the disk, the local socket |
+//! | `pool_daemon` | the loop around `rockpool_device::pool`, which has the machine, the cluster and the callers |
+//! | `links`, `storage`, `socket` | its ports: WebRTC connections, the disk, the local socket |
 //! | `start` | what an earlier run left: entries, members, offers, downloads |
-//! | `calls` | requests of the local socket |
+//! | `calls` | requests about files |
 //! | `offers` | hashing and offering, withdrawing what changed |
 //! | `looking` | what is in an offer, before anything of it comes |
 //! | `downloads` | what is remembered of downloads, and who waits for them |
 //! | `download_list` | listing and deleting them |
 //! | `disk` | the machine's file commands |
-//! | `events`, `view` | what people are told, and how it looks |
-//! | `own_devices` | a device that is new to one's own account |
-//! | `caller` | whoever is told |
 //!
 //! The cluster is a [`ClusterPort`]: in production the signalling stream, in tests a relay in this process.
 
-mod audience;
-mod caller;
 mod calls;
-mod contacts;
-mod conversation;
 mod disk;
 mod download_list;
 mod downloads;
-mod events;
-mod kept;
+mod held;
 mod links;
 mod looking;
-mod machine;
-mod naming;
 mod offers;
-mod own_devices;
-mod paths;
 mod pool_daemon;
-mod port;
 mod socket;
 mod start;
 mod storage;
-mod view;
-mod votes;
 
-use rockpool_peer_core::{CallError, CallId, DownloadId, Input};
+use rockpool_device::pool::{Call, Caller, caller, way_to};
+use rockpool_peer_core::{DownloadId, Input};
 use rockpool_proto::{DeviceId, PoolId};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use crate::api::{ApiError, ErrorCode, ReplyBody, Request};
-use crate::client::{Cluster, Signalling};
-use crate::home::Home;
+use crate::client::Cluster;
+use crate::home::HomeFolder;
 use crate::link::{IceServer, LinkConfig};
 use crate::store::Written;
-use caller::Caller;
-use port::ClusterLine;
-pub use port::{Answer, ClusterPort, ClusterWay};
+pub use rockpool_device::pool::{Answer, ClusterPort, ClusterWay};
 
 /// Things that happened and wait for the loop. While it is full, links are not read and workers wait.
 const HAPPENINGS_QUEUED_MAX: usize = 1024;
@@ -76,7 +60,7 @@ const CALLS_QUEUED_MAX: usize = 64;
 /// What a daemon is started with.
 pub struct DaemonOptions {
     /// The device's folder.
-    pub home: Home,
+    pub home: HomeFolder,
     /// The client for calls to the cluster.
     pub cluster: Cluster,
     /// The pool to be present in.
@@ -92,7 +76,7 @@ pub struct DaemonOptions {
 /// A daemon's parts, for whoever has another cluster than [`Cluster`] or other links than the usual.
 pub struct DaemonParts {
     /// The device's folder.
-    pub home: Home,
+    pub home: HomeFolder,
     /// The pool to be present in.
     pub pool: PoolId,
     /// The pool's name, as users see it.
@@ -113,11 +97,15 @@ impl Daemon {
     /// Opens a pool. Works alone while the cluster is out of reach.
     pub async fn start(options: DaemonOptions) -> Result<Daemon, ApiError> {
         let DaemonOptions { home, cluster, pool, pool_name, weak, ice_servers } = options;
-        let links = LinkConfig { ice_servers, ..LinkConfig::default() };
-        let connect = Box::new(move |me| {
-            let (signalling, events) = Signalling::start(cluster.clone(), pool, me, weak);
-            (Box::new(ClusterLine { signalling, cluster, pool }) as Box<dyn ClusterPort>, events)
+        // The nodes may have changed since; one that is known now can be tried when another is gone. Nobody waits for it.
+        let described = cluster.clone();
+        tokio::spawn(async move {
+            if let Err(error) = described.describe().await {
+                tracing::debug!(%error, "the cluster cannot be described");
+            }
         });
+        let links = LinkConfig { ice_servers, ..LinkConfig::default() };
+        let connect = Box::new(move |me| way_to(cluster, pool, me, weak));
         Daemon::start_parts(DaemonParts { home, pool, pool_name, links, connect }).await
     }
 
@@ -155,18 +143,10 @@ impl Daemon {
     }
 }
 
-/// A request with whoever waits for its answer.
-struct Call {
-    request: Request,
-    caller: Caller,
-}
-
 /// Something that the loop has to know.
 enum Happening {
     /// For the machine.
     Input(Input),
-    /// The cluster has answered a call, or has not.
-    Called(CallId, Result<Answer, CallError>),
     /// A connection has found a path.
     Path(rockpool_peer_core::ConnectionId, crate::link::Path),
     /// From the store's writer.

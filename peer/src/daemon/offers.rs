@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prost::bytes::Bytes;
-use rockpool_peer_core::{EntryId, FileName, Item, ItemKind, Manifest, Recipient, Root};
+use rockpool_device::pool::Caller;
+use rockpool_peer_core::{EntryId, Item, ItemKind, Manifest, Recipient, Root};
 use tokio::sync::mpsc;
 
 use super::Happening;
-use super::caller::Caller;
 use crate::api::{ApiError, ErrorCode, Event};
 use crate::files::{HashProgress, Hashed, Source, SourceFile, WalkError, hash_files, walk};
 use crate::store::{OfferRecord, RootRecord, SourceRecord, Store};
@@ -40,7 +40,6 @@ pub(super) struct Prepared {
 /// What is to be offered.
 pub(super) struct Content {
     pub(super) manifest: Manifest,
-    pub(super) name: String,
     pub(super) source: Source,
     pub(super) record: OfferRecord,
     pub(super) warnings: Vec<String>,
@@ -165,7 +164,11 @@ fn read(
         warnings.push(format!("and {} more", walked.warnings_unsaid));
     }
     let record = OfferRecord { manifest: manifest.encoded().to_vec(), sources, withdrawn: false };
-    Ok(Content { name: name_of(&manifest), source: Source { files }, record, warnings, manifest })
+    let source = Source { files };
+    if !source.is_unchanged() {
+        return Err(ApiError::new(ErrorCode::Invalid, "a file has changed or gone while they were read: try again"));
+    }
+    Ok(Content { source, record, warnings, manifest })
 }
 
 fn check_portable(manifest: &Manifest) -> Result<(), ApiError> {
@@ -180,16 +183,6 @@ fn check_portable(manifest: &Manifest) -> Result<(), ApiError> {
     }
     let text = format!("not every system can hold these names; nothing is offered.\n{}", lines.join("\n"));
     Err(ApiError::new(ErrorCode::Invalid, text))
-}
-
-/// What to call an offer.
-fn name_of(manifest: &Manifest) -> String {
-    let mut tops: Vec<&FileName> = manifest.items().iter().filter_map(|item| item.path.first()).collect();
-    tops.dedup();
-    match tops.as_slice() {
-        [only] => only.to_str().map_or_else(|| only.shown(), str::to_owned),
-        several => format!("{} items", several.len()),
-    }
 }
 
 /// An offer of an earlier run.

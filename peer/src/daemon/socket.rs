@@ -7,16 +7,16 @@
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::{Notify, Semaphore, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-use super::Call;
-use super::caller::{ANSWERS_RESERVED, Caller, QUEUED_MAX, REQUESTS_MAX};
-use crate::api::{ApiError, ErrorCode, LINE_BYTES_MAX, ReplyBody, ReplyLine, RequestLine};
+use crate::api::LINE_BYTES_MAX;
+use rockpool_device::pool::Call;
+use rockpool_device::pool::lines::{self, Heard};
 
 /// Connections at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -77,34 +77,13 @@ fn is_ours(stream: &UnixStream) -> bool {
     stream.peer_cred().is_ok_and(|peer| peer.uid() == own || peer.uid() == 0)
 }
 
-/// A line's bytes. One that is too long, or has no JSON, becomes the error that says so.
-fn text_of(line: &ReplyLine) -> Vec<u8> {
-    let written = match serde_json::to_vec(line) {
-        Ok(text) if text.len() < LINE_BYTES_MAX => Ok(text),
-        Ok(text) => Err(format!("it has {} bytes, more than a line may have", text.len())),
-        Err(error) => Err(error.to_string()),
-    };
-    let mut text = written.unwrap_or_else(|why| {
-        let error = ApiError::new(ErrorCode::Internal, format!("the answer cannot be written: {why}"));
-        let refusal = ReplyLine { id: line.id, body: ReplyBody::Error(error) };
-        serde_json::to_vec(&refusal).expect("an error is a code and a text")
-    });
-    text.push(b'\n');
-    text
-}
-
 async fn serve_one(stream: UnixStream, calls: mpsc::Sender<Call>, mut stop: watch::Receiver<bool>) {
     let (read, mut write) = stream.into_split();
-    let (lines_tx, mut lines) = mpsc::channel::<ReplyLine>(QUEUED_MAX);
-    let under_way = Arc::new(Semaphore::new(REQUESTS_MAX));
-    let written = Arc::new(Notify::new());
-    let progress = written.clone();
+    let (mut asking, mut answers) = lines::connection();
     let writer = async move {
-        while let Some(line) = lines.recv().await {
-            progress.notify_one();
-            if write.write_all(&text_of(&line)).await.is_err() {
-                lines.close();
-                return progress.notify_one();
+        while let Some(line) = answers.next().await {
+            if write.write_all((line + "\n").as_bytes()).await.is_err() {
+                return;
             }
         }
     };
@@ -113,40 +92,23 @@ async fn serve_one(stream: UnixStream, calls: mpsc::Sender<Call>, mut stop: watc
         let mut line = Vec::new();
         loop {
             line.clear();
-            // Whoever does not read its answers is asked nothing more.
-            while lines_tx.capacity() < ANSWERS_RESERVED && !lines_tx.is_closed() {
-                written.notified().await;
-            }
-            let Ok(one) = under_way.clone().acquire_owned().await else { return };
             let limit = LINE_BYTES_MAX as u64 + 1;
             match (&mut read).take(limit).read_until(b'\n', &mut line).await {
                 Ok(0) | Err(_) => return,
                 Ok(_) => {}
             }
-            let whole = line.last() == Some(&b'\n') && line.len() <= LINE_BYTES_MAX;
-            let parsed = if whole {
-                serde_json::from_slice::<RequestLine>(&line).map_err(|error| error.to_string())
-            } else {
-                Err(format!("a line has at most {LINE_BYTES_MAX} bytes and ends with a line feed"))
-            };
-            match parsed {
-                Ok(RequestLine { id, request }) => {
-                    let caller = Caller::line(id, lines_tx.clone(), one);
-                    if calls.send(Call { request, caller }).await.is_err() {
+            if line.last() != Some(&b'\n') || line.len() > LINE_BYTES_MAX {
+                let why = format!("a line has at most {LINE_BYTES_MAX} bytes and ends with a line feed");
+                return asking.refuse(&line, &why).await;
+            }
+            match asking.hear(&line).await {
+                Heard::Call(call) => {
+                    if calls.send(call).await.is_err() {
                         return;
                     }
                 }
-                Err(reason) => {
-                    let id = serde_json::from_slice::<serde_json::Value>(&line)
-                        .ok()
-                        .and_then(|value| value.get("id")?.as_u64())
-                        .unwrap_or(0);
-                    let error = ApiError::new(ErrorCode::Invalid, format!("not a request: {reason}"));
-                    let _ = lines_tx.send(ReplyLine { id, body: ReplyBody::Error(error) }).await;
-                    if !whole {
-                        return;
-                    }
-                }
+                Heard::Abort => {}
+                Heard::Other { caller, refusal, .. } => caller.answer(Err(refusal)),
             }
         }
     };
@@ -161,27 +123,26 @@ async fn serve_one(stream: UnixStream, calls: mpsc::Sender<Call>, mut stop: watc
     tokio::join!(reader, writer);
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// How long closing waits for slow readers of the socket.
+const SOCKET_FLUSH_MAX: Duration = Duration::from_secs(1);
 
-    #[test]
-    fn an_answer_with_a_path_that_is_no_text_becomes_an_error() {
-        use crate::api::{DownloadView, Reply};
-        use std::os::unix::ffi::OsStrExt;
-        let paths = vec![std::ffi::OsStr::from_bytes(b"/caf\xe9").into()];
-        let download = DownloadView {
-            offer: "aa".into(),
-            paths,
-            renamed: Vec::new(),
-            files: 1,
-            bytes: 1,
-            received_bytes: 1,
-            elapsed_ms: 1,
-        };
-        let text = text_of(&ReplyLine { id: 7, body: ReplyBody::Ok(Reply::Downloaded(download)) });
-        let line: ReplyLine = serde_json::from_slice(&text).unwrap();
-        assert_eq!(line.id, 7);
-        assert!(matches!(line.body, ReplyBody::Error(error) if error.message.contains("cannot be written")));
+/// The task that serves the socket.
+pub(super) struct Serving {
+    task: tokio::task::JoinHandle<()>,
+    stop: watch::Sender<bool>,
+}
+
+impl Serving {
+    /// Its requests go to `calls`.
+    pub(super) fn start(socket: LocalSocket, calls: mpsc::Sender<Call>) -> Serving {
+        let (stop, stopped) = watch::channel(false);
+        Serving { task: tokio::spawn(socket.serve(calls, stopped)), stop }
+    }
+
+    /// With its last caller a connection's queue ends, and what is in it is still written.
+    pub(super) async fn close(mut self) {
+        self.stop.send_replace(true);
+        let _ = tokio::time::timeout(SOCKET_FLUSH_MAX, &mut self.task).await;
+        self.task.abort();
     }
 }

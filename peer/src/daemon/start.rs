@@ -1,29 +1,24 @@
 //! Opening a pool: the home's lock, the store, and what an earlier run left.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use rockpool_peer_core::{Command, Config, DeviceKeys, EntryId, Input, Member, Restored, Root, Secrets, Seed};
+use rockpool_device::pool::{Call, OpenPool, Opening};
+use rockpool_peer_core::{DeviceKeys, EntryId, Member, Restored, Root};
 use rockpool_proto::PoolId;
-use rockpool_seal::ExchangeSecret;
-use rockpool_trust::has_ledger;
 use tokio::sync::mpsc;
 
-use super::audience::Audience;
-use super::caller::Caller;
 use super::downloads::{Downloads, allowed};
 use super::links::Links;
-use super::machine::{Machine, Pending};
 use super::pool_daemon::PoolDaemon;
-use super::port::Uplink;
-use super::socket::LocalSocket;
+use super::socket::{LocalSocket, Serving};
 use super::storage::{OwnOffer, Storage, store_error};
-use super::{Call, DaemonParts, HAPPENINGS_QUEUED_MAX, Happening, offers};
+use super::{DaemonParts, HAPPENINGS_QUEUED_MAX, Happening, offers};
 use crate::api::{Allowed, ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Source, Sources, Workers};
-use crate::home::{DaemonLock, Home, random};
+use crate::home::{DaemonLock, Home, HomeFolder};
 use crate::store::{DownloadState, PoolView, Store, Writer, Written};
 
 /// How often the lock is tried for, and how long apart.
@@ -33,7 +28,6 @@ const LOCK_PAUSE: Duration = Duration::from_millis(10);
 /// What was read from the home.
 struct Loaded {
     lock: DaemonLock,
-    keys: DeviceKeys,
     store: Store,
     sources: Arc<Sources>,
     restored: Restored,
@@ -55,11 +49,7 @@ pub(super) async fn start(
             .await
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??
     };
-    let Loaded { lock, keys, store, sources, restored, own_offers, interrupted } = loaded;
-    let (keep, commits) = (home.retention(pool)?, home.commits(pool)?);
-    let exchange = ExchangeSecret::new(home.device_secret()?.exchange);
-    let account = has_ledger(pool).then(|| home.must_account_keys()).transpose()?;
-    let secrets = account.map(|account| Secrets { account, exchange });
+    let Loaded { lock, store, sources, restored, own_offers, interrupted } = loaded;
     let written = {
         let happenings = happenings.clone();
         move |written: Written| {
@@ -72,33 +62,32 @@ pub(super) async fn start(
         let path = home.socket_path();
         ApiError::new(ErrorCode::Disk, format!("cannot listen at {}: {error}", path.display()))
     })?;
-    let machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
+    let opening = Opening { home: Home::clone(&home), pool, pool_name, restored, pid: std::process::id() };
     // Nothing else has happened yet. What can't be read looks like a shorter history, whose counters would be used again.
-    if let Ok(Happening::Written(Written::Failed(error))) = happenings_rx.try_recv() {
-        return Err(store_error(error));
-    }
+    let open = OpenPool::new(opening, |me| match happenings_rx.try_recv() {
+        Ok(Happening::Written(Written::Failed(error))) => Err(store_error(error)),
+        _ => Ok(connect(me)),
+    })?;
+    let spools = home.spools_path(&pool.to_string());
     let mut daemon = PoolDaemon {
         home,
         pool,
-        pool_name,
+        open,
         links: Links::new(links, happenings.clone()),
-        uplink: Uplink::new(connect(machine.peer.device_id()), happenings.clone()),
-        storage: Storage { pool, workers, writer, sources, own_offers, store, lock },
-        audience: Audience::serve(socket, calls),
+        storage: Storage { pool, workers, writer, sources, own_offers, spools, store, lock },
+        socket: Serving::start(socket, calls),
         downloads: Downloads::default(),
-        machine,
+        pending: BTreeMap::new(),
         happenings,
-        ending: None,
     };
-    daemon.input(Input::Commits(commits));
-    daemon.command(Command::Keep(keep), Pending::Plain(Caller::nobody()));
+    daemon.work();
     daemon.go_on(interrupted);
     daemon.discard_orphans();
     Ok((daemon, happenings_rx))
 }
 
 /// The home's lock. Whoever waits for somebody else's end takes it for a moment, too, to see whether it is free.
-fn lock(home: &Home) -> Result<DaemonLock, ApiError> {
+fn lock(home: &HomeFolder) -> Result<DaemonLock, ApiError> {
     for _ in 0..LOCK_ATTEMPTS {
         if let Ok(lock) = home.lock_daemon() {
             return Ok(lock);
@@ -108,7 +97,7 @@ fn lock(home: &Home) -> Result<DaemonLock, ApiError> {
     home.lock_daemon()
 }
 
-fn load(home: &Home, pool: PoolId, happenings: mpsc::Sender<Happening>) -> Result<Loaded, ApiError> {
+fn load(home: &HomeFolder, pool: PoolId, happenings: mpsc::Sender<Happening>) -> Result<Loaded, ApiError> {
     let lock = lock(home)?;
     let keys = DeviceKeys::from_secret(&home.device_secret()?.signing);
     let store = Store::open(&home.store_path()).map_err(store_error)?;
@@ -150,7 +139,7 @@ fn load(home: &Home, pool: PoolId, happenings: mpsc::Sender<Happening>) -> Resul
         download.state == DownloadState::Open as i32 && is_here
     });
     let interrupted = interrupted.map(|(root, download)| (root, download.to_path(), allowed(&download))).collect();
-    Ok(Loaded { lock, keys, store, sources, restored, own_offers, interrupted })
+    Ok(Loaded { lock, store, sources, restored, own_offers, interrupted })
 }
 
 fn put_seed(sources: &Sources, root: Root, source: Source) {
@@ -166,7 +155,7 @@ mod tests {
     #[test]
     fn a_lock_that_is_held_is_not_given_up_at_once() {
         let folder = tempfile::tempdir().unwrap();
-        let home = Home::open(Some(&folder.path().join("home"))).unwrap();
+        let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
         let _held = lock(&home).unwrap();
         let began = std::time::Instant::now();
         assert!(lock(&home).is_err());

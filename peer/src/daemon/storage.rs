@@ -1,6 +1,7 @@
 //! What an open pool has on disk, and the threads that work on it.
 
 use std::collections::HashMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rockpool_peer_core::{EntryId, Root};
@@ -10,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::{Happening, offers};
 use crate::api::{ApiError, ErrorCode};
-use crate::files::{Source, Sources, Workers};
+use crate::files::{Source, Sources, Spool, Workers};
 use crate::home::DaemonLock;
 use crate::store::{Store, StoreError, Writer};
 
@@ -26,6 +27,7 @@ pub(super) struct Storage {
     pub(super) writer: Writer,
     pub(super) sources: Arc<Sources>,
     pub(super) own_offers: HashMap<EntryId, OwnOffer>,
+    pub(super) spools: PathBuf,
     pub(super) store: Store,
     pub(super) lock: DaemonLock,
 }
@@ -58,11 +60,23 @@ impl Storage {
                 tracing::warn!(%error, "a withdrawn offer is still remembered");
             }
         });
+        self.sweep_spools();
+    }
+
+    /// Removes the copies of dropped files that no offer needs. One that is offered after this moment is still locked when the
+    /// sweep runs: its maker is answered by the same thread, later.
+    pub(super) fn sweep_spools(&self) {
+        let one_of_each = self.own_offers.values().filter_map(|own| own.source.files.iter().flatten().next());
+        let offered: Vec<PathBuf> = one_of_each.map(|file| file.path.clone()).collect();
+        let spools = self.spools.clone();
+        self.workers.in_order(move || Spool::sweep(&spools, &offered));
     }
 
     pub(super) fn forget_source(&self, root: Root) {
-        if !self.own_offers.values().any(|own| own.root == root) {
-            self.sources.remove(root);
+        match self.own_offers.values().find(|own| own.root == root) {
+            // Its files may be other ones than those that were served.
+            Some(other) => self.sources.share(root, other.source.clone()),
+            None => self.sources.remove(root),
         }
     }
 

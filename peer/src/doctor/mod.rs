@@ -19,14 +19,14 @@ pub use nat::Nat;
 pub use verdict::{Check, Report, Verdict};
 
 use crate::api::ApiError;
-use crate::client::Cluster;
-use crate::home::Home;
+use crate::client::cluster_of;
+use crate::home::HomeFolder;
 use crate::link::{Carrier, IceServer, try_relay};
 use line::Direction;
 use verdict::Findings;
 
 /// Measures everything, in some seconds. `servers` are tried instead of the cluster's, if there are any.
-pub async fn examine(home: &Home, mut servers: Vec<IceServer>) -> Report {
+pub async fn examine(home: &HomeFolder, mut servers: Vec<IceServer>) -> Report {
     let mut found = Findings { machine: machine::measure(home.root()), ..Findings::default() };
     found.cluster_error = ask_cluster(home, &mut found, &mut servers).await.err().map(|error| error.message);
 
@@ -39,8 +39,8 @@ pub async fn examine(home: &Home, mut servers: Vec<IceServer>) -> Report {
 }
 
 /// One after the other, so that no measurement is in another's way.
-async fn ask_cluster(home: &Home, found: &mut Findings, servers: &mut Vec<IceServer>) -> Result<(), ApiError> {
-    let cluster = Cluster::new(home)?;
+async fn ask_cluster(home: &HomeFolder, found: &mut Findings, servers: &mut Vec<IceServer>) -> Result<(), ApiError> {
+    let cluster = cluster_of(home)?;
     let (round_trip, ahead_s) = line::clock(&cluster).await?;
     (found.round_trip, found.clock_ahead_s) = (round_trip, Some(ahead_s));
     if servers.is_empty() {

@@ -3,7 +3,7 @@
 //! ```text
 //!   walk      paths -> files to offer            sources   reading ranges of what is offered
 //!   hash      files -> hash trees                receive   .part files, sync, rename
-//!                                                landing   what a person let in, and where it belongs
+//!   spool     dropped bytes -> files             landing   what a person let in, and where it belongs
 //!                                                layout    names, as the folder holds them (probe)
 //! ```
 //!
@@ -19,6 +19,7 @@ mod modes;
 mod probe;
 mod receive;
 mod sources;
+mod spool;
 mod walk;
 
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub use landing::Landing;
 pub use layout::Renamed;
 pub use receive::{Audit, Download};
 pub use sources::{Source, SourceFile, Sources};
+pub use spool::Spool;
+pub(crate) use walk::open_regular;
 pub use walk::{FileStamp, Found, Walk, WalkError, walk};
 
 /// Names of files that are on their way.

@@ -61,7 +61,7 @@ const SINGLE_SYNCS_MAX: usize = 16;
 /// Paths that an answer names.
 const PATHS_SHOWN_MAX: usize = 1_000;
 /// Bytes that stay free on the disk.
-const SPARE_BYTES: u64 = 16 * 1024 * 1024;
+pub(super) const SPARE_BYTES: u64 = 16 * 1024 * 1024;
 
 type Result<T> = std::result::Result<T, DiskError>;
 

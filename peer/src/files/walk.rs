@@ -97,7 +97,7 @@ pub enum WalkError {
 }
 
 /// Opens a file for reading, and only if it is one: no link, and no pipe that would make us wait.
-pub(super) fn open_regular(path: &Path) -> io::Result<File> {
+pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
     let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let flags = i32::try_from(flags.bits()).expect("open flags fit an int");
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;

@@ -50,7 +50,7 @@ pub(super) fn refuse(path: &Path, verb: &str, error: Error) -> ApiError {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Home;
+    use super::super::HomeFolder;
     use super::*;
     use std::fs::{self, Permissions};
     use std::os::unix::fs::{PermissionsExt, symlink};
@@ -60,13 +60,13 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         for mode in [0o777, 0o770, 0o702, 0o1777] {
             fs::set_permissions(folder.path(), Permissions::from_mode(mode)).unwrap();
-            let error = Home::open(Some(folder.path())).unwrap_err();
+            let error = HomeFolder::open(Some(folder.path())).unwrap_err();
             assert_eq!(error.code, ErrorCode::Denied, "{mode:o}");
             assert!(error.message.ends_with(&format!("chmod go-w {}", folder.path().display())), "{error}");
             assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "nothing in it was touched");
         }
         fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
-        Home::open(Some(folder.path())).unwrap();
+        HomeFolder::open(Some(folder.path())).unwrap();
     }
 
     #[test]
@@ -80,14 +80,14 @@ mod tests {
             }
             false => Path::new("/"),
         };
-        let error = Home::open(Some(other)).unwrap_err();
+        let error = HomeFolder::open(Some(other)).unwrap_err();
         assert!(error.message.contains("belongs to another user") && error.message.contains("--home"), "{error}");
     }
 
     #[test]
     fn no_link_in_a_home_is_followed() {
         let folder = tempfile::tempdir().unwrap();
-        let home = Home::open(Some(&folder.path().join("home"))).unwrap();
+        let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
         let victim = folder.path().join("victim");
         fs::write(&victim, "precious").unwrap();
         for name in ["daemon.lock", "session.lock", "device.key", "session.json", "store.redb"] {
@@ -95,7 +95,9 @@ mod tests {
         }
         for error in [
             home.lock_daemon().unwrap_err(),
-            home.lock_session().unwrap_err(),
+            rockpool_device::home::Shelf::lock(&crate::home::FolderShelf { root: home.root().into() }, "session.lock")
+                .err()
+                .unwrap(),
             home.device_secret().err().unwrap(),
             home.session().unwrap_err(),
         ] {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::hub::{self, Hub};
 use rockpool_peer::api::{Event, OfferView, Reply, ReplyBody, Request, StatusView};
 use rockpool_peer::daemon::Daemon;
-use rockpool_peer::home::Home;
+use rockpool_peer::home::HomeFolder;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
@@ -17,14 +17,14 @@ const DEADLINE: Duration = Duration::from_secs(60);
 
 struct Device {
     folder: tempfile::TempDir,
-    home: Home,
+    home: HomeFolder,
     daemon: Daemon,
 }
 
 impl Device {
     async fn open(hub: &Hub, name: &str) -> Device {
         let folder = tempfile::tempdir().unwrap();
-        let home = Home::open(Some(&folder.path().join("home"))).unwrap();
+        let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
         let daemon = hub::open(&home, name, hub.address).await;
         Device { folder, home, daemon }
     }

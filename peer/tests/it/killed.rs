@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::hub;
 use rockpool_peer::api::{Allowed, DownloadView, Event, OfferView, Reply, ReplyBody, Request};
 use rockpool_peer::daemon::Daemon;
-use rockpool_peer::home::Home;
+use rockpool_peer::home::HomeFolder;
 use tokio::io::{AsyncBufReadExt, BufReader, Lines};
 use tokio::process::{Child, ChildStdout, Command};
 
@@ -28,7 +28,7 @@ async fn device() {
         .with_writer(std::io::stderr)
         .init();
     let words: Vec<&str> = task.split('\n').collect();
-    let home = Home::open(Some(Path::new(words[0]))).unwrap();
+    let home = HomeFolder::open(Some(Path::new(words[0]))).unwrap();
     let daemon = hub::open(&home, words[1], words[2].parse().unwrap()).await;
     let request = match words[3..] {
         ["offer", path] => Request::Send { paths: vec![path.into()], portable: false },

@@ -4,5 +4,6 @@ mod commands;
 mod hub;
 mod killed;
 mod links;
+mod pty;
 mod receiving;
 mod two_daemons;

@@ -29,6 +29,8 @@ pub enum SigningContext {
     Signal,
     /// A package through the overlay.
     Package,
+    /// A packet of a broadcast.
+    Live,
     /// A device accuses another one.
     Report,
     /// A device writes a commit of a ledger.
@@ -51,6 +53,7 @@ impl SigningContext {
             SigningContext::LogEntry => b"rockpool 2026 log entry v1\0",
             SigningContext::Signal => b"rockpool 2026 signal v1\0",
             SigningContext::Package => b"rockpool 2026 package v1\0",
+            SigningContext::Live => b"rockpool 2026 live packet v1\0",
             SigningContext::Report => b"rockpool 2026 report v1\0",
             SigningContext::Commit => b"rockpool 2026 commit v1\0",
             SigningContext::Introduction => b"rockpool 2026 introduction v1\0",

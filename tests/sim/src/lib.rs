@@ -34,6 +34,7 @@ pub mod history;
 mod host;
 mod inbox;
 mod invariants;
+pub mod live;
 mod mutant;
 mod network;
 mod overlay;

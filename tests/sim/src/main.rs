@@ -40,10 +40,17 @@ struct Cli {
     /// Run this kind alone; otherwise they take turns, or it is the one that the mutant is made for
     #[arg(long, value_enum)]
     kind: Option<Kind>,
+    /// Measure a broadcast to 9, 27 and 63 devices instead: delay, loss, upload, the largest bit rate
+    #[arg(long, conflicts_with_all = ["seeds", "minutes", "mutant", "kind"])]
+    live: bool,
 }
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
+    if cli.live {
+        rockpool_sim::live::report(cli.seed.unwrap_or(1));
+        return ExitCode::SUCCESS;
+    }
     let settings = Settings { mutant: cli.mutant, kind: cli.kind, print: cli.trace };
     if let Some(seed) = cli.seed {
         let outcome = run(seed, settings);

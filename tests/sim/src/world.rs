@@ -3,6 +3,7 @@
 mod ambush;
 mod clients;
 mod faults;
+mod happening;
 mod membership;
 mod readers;
 mod upgrade;
@@ -16,19 +17,18 @@ use crate::host::Host;
 use crate::invariants::Invariants;
 use crate::mutant::Mutant;
 use crate::network::Network;
-use crate::plan::{Blow, Fault, Moment, Plan};
+use crate::plan::{Blow, Moment, Plan};
 use crate::trace::{Trace, mark};
 use crate::wire;
 use crate::workload::Work;
-use bytes::Bytes;
+pub(crate) use happening::Happening;
 use rockpool_base::Stream;
 use rockpool_directory::reconciler::{Input as Told, Membership};
 use rockpool_engine::kv::StateStore;
 use rockpool_engine::{
-    ApplyTask, Class, Fatal, GroupId, GroupStatus, Input, MembershipChange, NodeId, Notice, Output, Refusal, Reply,
-    RequestId, Role, Time, Timestamp, Transaction, TransactionError, TxnId, UnknownVersion,
+    Class, Fatal, GroupId, GroupStatus, Input, MembershipChange, NodeId, Notice, Output, Refusal, Reply, RequestId,
+    Role, Time, Timestamp, Transaction, TransactionError, TxnId, UnknownVersion,
 };
-use rockpool_stores::{PendingFlush, PendingSync};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
 
@@ -46,130 +46,6 @@ const RESTART_US: u64 = 50_000;
 const SLOW_FLUSH_US: u64 = 1_000_000;
 /// About half of all tasks count as short.
 const SHORT_TASK_BYTES_MAX: u64 = 400;
-
-/// Something that will happen. Those that carry a `life` are dropped when the node has been started anew since.
-pub(crate) enum Happening {
-    Arrive {
-        to: NodeId,
-        from: NodeId,
-        class: Class,
-        bytes: Bytes,
-    },
-    Wake {
-        node: NodeId,
-        life: u64,
-    },
-    Turn {
-        node: NodeId,
-        life: u64,
-    },
-    Request {
-        node: NodeId,
-        life: u64,
-        input: Input,
-    },
-    Synced {
-        node: NodeId,
-        life: u64,
-        seq: u64,
-        pending: Option<PendingSync>,
-    },
-    Apply {
-        node: NodeId,
-        life: u64,
-        task: ApplyTask,
-    },
-    FlushBegin {
-        group: GroupId,
-        node: NodeId,
-        life: u64,
-    },
-    FlushEnd {
-        group: GroupId,
-        node: NodeId,
-        life: u64,
-        pending: PendingFlush,
-    },
-    Start {
-        node: NodeId,
-    },
-    Resume {
-        node: NodeId,
-    },
-    Fault(Fault),
-    Mend {
-        number: u64,
-    },
-    Client {
-        client: usize,
-        step: u64,
-    },
-    Impatience {
-        client: usize,
-        step: u64,
-    },
-    /// An operator wants a node in the cluster.
-    Enlist {
-        node: NodeId,
-    },
-    /// An operator wants a node out of it.
-    Dismiss {
-        node: NodeId,
-    },
-    /// The deadline of a node's reconciler.
-    Reconcile {
-        node: NodeId,
-        life: u64,
-    },
-    /// Nobody has told a node whether it was removed.
-    NoAnswer {
-        node: NodeId,
-        life: u64,
-        question: RequestId,
-    },
-    Upgrade,
-    /// Somebody asks a node for a read timestamp.
-    Read {
-        node: NodeId,
-    },
-    /// The next read of a lull.
-    Lull,
-    LateRead {
-        node: NodeId,
-        life: u64,
-        reader: Box<readers::Reader>,
-    },
-}
-
-impl Happening {
-    /// Whose process takes part in it.
-    fn process(&self) -> Option<NodeId> {
-        match self {
-            Happening::Arrive { to: node, .. }
-            | Happening::Wake { node, .. }
-            | Happening::Turn { node, .. }
-            | Happening::Request { node, .. }
-            | Happening::Synced { node, .. }
-            | Happening::Apply { node, .. }
-            | Happening::FlushBegin { node, .. }
-            | Happening::FlushEnd { node, .. }
-            | Happening::Read { node }
-            | Happening::LateRead { node, .. }
-            | Happening::Reconcile { node, .. }
-            | Happening::NoAnswer { node, .. } => Some(*node),
-            Happening::Start { .. }
-            | Happening::Resume { .. }
-            | Happening::Fault(_)
-            | Happening::Mend { .. }
-            | Happening::Client { .. }
-            | Happening::Impatience { .. }
-            | Happening::Enlist { .. }
-            | Happening::Dismiss { .. }
-            | Happening::Lull
-            | Happening::Upgrade => None,
-        }
-    }
-}
 
 /// Who asked for something.
 enum Asker {

@@ -8,7 +8,7 @@ use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{AccountId, DeviceId, limits};
 
-use super::{Edit, EntryHash, EntryId, Reaction};
+use super::{Edit, EntryHash, EntryId, Reaction, Snapshot, Span, Stroke};
 use crate::content::Root;
 
 /// Which body an entry has. Signed with the header, so it is known when the body is gone.
@@ -32,6 +32,12 @@ pub enum Kind {
     Vouch,
     /// Somebody is put out of the pool.
     RemoveMember,
+    /// A line on the board.
+    Stroke,
+    /// Strokes are taken off it.
+    Erasure,
+    /// Many strokes of its author's device in one body.
+    Snapshot,
     /// Of a later version.
     Later,
 }
@@ -48,6 +54,9 @@ impl Kind {
             Ok(wire::EntryKind::Retract) => Kind::Retract,
             Ok(wire::EntryKind::Vouch) => Kind::Vouch,
             Ok(wire::EntryKind::RemoveMember) => Kind::RemoveMember,
+            Ok(wire::EntryKind::Stroke) => Kind::Stroke,
+            Ok(wire::EntryKind::Erasure) => Kind::Erasure,
+            Ok(wire::EntryKind::Snapshot) => Kind::Snapshot,
             Ok(wire::EntryKind::Unspecified) | Err(_) => Kind::Later,
         }
     }
@@ -63,13 +72,21 @@ impl Kind {
             Kind::Retract => wire::EntryKind::Retract,
             Kind::Vouch => wire::EntryKind::Vouch,
             Kind::RemoveMember => wire::EntryKind::RemoveMember,
+            Kind::Stroke => wire::EntryKind::Stroke,
+            Kind::Erasure => wire::EntryKind::Erasure,
+            Kind::Snapshot => wire::EntryKind::Snapshot,
             Kind::Later => wire::EntryKind::Unspecified,
         }
     }
 
     /// Whether its body is what people say: it lies apart on disk, and retention erases it.
     pub fn is_words(self) -> bool {
-        matches!(self, Kind::Text | Kind::Whisper | Kind::Edit | Kind::Reaction)
+        matches!(self, Kind::Text | Kind::Whisper | Kind::Edit | Kind::Reaction) || self.is_board()
+    }
+
+    /// Whether it is about the board.
+    pub fn is_board(self) -> bool {
+        matches!(self, Kind::Stroke | Kind::Erasure | Kind::Snapshot)
     }
 
     /// Whether the entry is only there to change what others mean. Such a body is never dropped: what it did would come
@@ -105,6 +122,12 @@ pub enum Body {
     Vouch(Vec<LastEntry>),
     /// This membership has ended.
     RemoveMember(Removal),
+    /// A line on the board.
+    Stroke(Stroke),
+    /// Strokes are taken off it. The spans move into the header when it is written.
+    Erasure(Vec<Span>),
+    /// Strokes that lie here from now on.
+    Snapshot(Snapshot),
     /// Kept and passed on, not shown: of a kind, or for an audience, that only later versions know.
     Later,
     /// The same, of a known kind that breaks this limit.
@@ -128,6 +151,9 @@ impl Body {
             Body::Retract(_) => Some(Kind::Retract),
             Body::Vouch(_) => Some(Kind::Vouch),
             Body::RemoveMember(_) => Some(Kind::RemoveMember),
+            Body::Stroke(_) => Some(Kind::Stroke),
+            Body::Erasure(_) => Some(Kind::Erasure),
+            Body::Snapshot(_) => Some(Kind::Snapshot),
             Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => None,
         }
     }
@@ -137,7 +163,9 @@ impl Body {
         match self {
             Body::Text(text) => text.to_wire().encode_to_vec(),
             Body::Envelope(sealed) => sealed.to_vec(),
-            Body::Whisper(_) => Vec::new(),
+            Body::Whisper(_) | Body::Erasure(_) => Vec::new(),
+            Body::Stroke(stroke) => stroke.encode(),
+            Body::Snapshot(snapshot) => snapshot.encode(),
             Body::Edit(edit) => edit.encode(),
             Body::Reaction(reaction) => reaction.encode(),
             Body::FileOffer(offer) => offer.to_wire().encode_to_vec(),
@@ -183,6 +211,9 @@ impl Body {
                 let removal = wire::RemoveMember::decode(message).map_err(|_| MALFORMED);
                 removal.and_then(Removal::from_wire).map(Body::RemoveMember)
             }
+            Kind::Stroke => Stroke::decode(message).map(Body::Stroke),
+            Kind::Erasure => Ok(Body::Erasure(Vec::new())),
+            Kind::Snapshot => Snapshot::decode(message).map(Body::Snapshot),
             Kind::Later => Ok(Body::Later),
         };
         read.unwrap_or_else(Body::Unfit)

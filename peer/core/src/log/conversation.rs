@@ -175,6 +175,7 @@ impl MessageLog {
 
     /// Drops the words of an entry, and those of its edits.
     pub(super) fn erase(&mut self, id: EntryId) {
+        self.strokes.touch_entry(id);
         for id in self.amendments(id, Kind::Edit).chain([id]).collect::<Vec<_>>() {
             self.drop_body(id);
         }

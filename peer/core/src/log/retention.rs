@@ -50,6 +50,18 @@ impl MessageLog {
         true
     }
 
+    /// Whether anything expires here.
+    pub(crate) fn has_retention(&self) -> bool {
+        !self.sweeps.is_empty()
+    }
+
+    /// Whether a rule has passed over an entry: a snapshot may still hold what it said.
+    pub(super) fn is_swept(&self, id: EntryId) -> bool {
+        let covers =
+            |sweep: &Sweep| self.place(id).is_some_and(|at| sweep.rule.since_ms <= at.time.ms && at <= sweep.done);
+        self.sweeps.values().any(covers)
+    }
+
     /// Whether an entry is too old for its words to be taken in.
     pub(super) fn is_expired(&self, entry: &StoredEntry, wall_ms: u64) -> bool {
         let covers = |Sweep { rule, .. }: &Sweep| {

@@ -97,6 +97,9 @@ impl MessageLog {
             Body::RemoveMember(removal) => directory.removed().any(|(account, _)| account == removal.account),
             _ => false,
         };
-        acts.map(|entry| entry.body.clone()).filter(holds_on).collect()
+        acts.map(|entry| entry.body.clone())
+            .filter(holds_on)
+            .chain(self.erasures_before(directory, self.keep_from))
+            .collect()
     }
 }

@@ -59,7 +59,8 @@ impl MessageLog {
         let mut opened: Vec<EntryId> = opened.map(|(id, _)| id).collect();
         opened.sort_by_key(|id| self.place(*id));
         for id in &opened {
-            if self.kind(*id) != Some(Kind::Text)
+            self.strokes.touch_entry(*id);
+            if self.kind(*id) == Some(Kind::FileOffer)
                 && let Some(entry) = self.entry(*id)
                 && let Body::FileOffer(offer) = &entry.body
             {

@@ -1,5 +1,7 @@
 //! The log against forgers, disorder and crashes.
 
+mod board;
+
 use bytes::Bytes;
 use prost::Message as _;
 use rockpool_proto::AccountId;

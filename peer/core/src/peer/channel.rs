@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use crate::agreement::Agreement;
+use crate::live::Headroom;
 use crate::negotiation::ConnectionId;
 use crate::time::Time;
 
@@ -31,6 +32,8 @@ pub(super) struct Channel {
     pub(super) owes_entries: bool,
     /// Given to the driver and not yet taken by the channel.
     pub(super) unsent_bytes: u64,
+    /// For media on the unreliable channel beside it.
+    pub(super) headroom: Headroom,
 }
 
 impl Channel {
@@ -45,6 +48,7 @@ impl Channel {
             ready_until: now.after(READY_MAX),
             owes_entries: false,
             unsent_bytes: 0,
+            headroom: Headroom::default(),
         }
     }
 
@@ -66,7 +70,7 @@ impl Channel {
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         let until = (!self.is_ready()).then_some(self.ready_until);
-        self.greet_at.filter(|_| self.open).into_iter().chain(until).min()
+        self.greet_at.filter(|_| self.open).into_iter().chain(until).chain(self.headroom.poll_timeout()).min()
     }
 
     /// The other side had its time to answer.

@@ -10,6 +10,7 @@ use super::writing::Draft;
 use crate::entry::{Body, EntryId, FileOffer, Kind, Recipient};
 use crate::frame::Frame;
 use crate::input::{Command, CommandId, Whispered};
+use crate::live::Ending;
 use crate::log::Scope;
 use crate::manifest::Manifest;
 use crate::output::{Output, Refusal, Reply};
@@ -29,6 +30,7 @@ impl Peer {
             }
             Command::Edit(edit) => self.say(id, self.edit_body(edit)),
             Command::React(reaction) => self.say(id, self.reaction_body(reaction)),
+            Command::Board(command) => self.handle_board(id, command),
             Command::Offer { manifest, name } => self.offer(id, manifest, name, None).map(|()| None),
             Command::Withdraw(offer) => self.withdraw(now, id, offer).map(|()| None),
             Command::Retract(entry) => self.retract(now, id, entry).map(|()| None),
@@ -44,10 +46,15 @@ impl Peer {
             Command::Pause(download) => self.files.set_paused(now.time, download, true).map(|()| Some(Reply::Done)),
             Command::Resume(download) => self.files.set_paused(now.time, download, false).map(|()| Some(Reply::Done)),
             Command::Cancel(download) => self.files.cancel(download).map(|()| Some(Reply::Done)),
+            Command::Prefer { root, first } => {
+                self.files.prefer(root, first);
+                Ok(Some(Reply::Done))
+            }
             Command::Unseed(root) => {
                 self.unseed(root);
                 Ok(Some(Reply::Done))
             }
+            Command::Live(command) => self.handle_live(id, command),
             Command::Leave => {
                 self.leave(now);
                 Ok(Some(Reply::Done))
@@ -120,6 +127,7 @@ impl Peer {
     }
 
     fn leave(&mut self, now: Now) {
+        self.end_broadcast(Ending::Stopped);
         self.left = true;
         for device in self.linked().collect::<Vec<_>>() {
             self.send_control(device, Frame::Goodbye);

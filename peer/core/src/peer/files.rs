@@ -47,6 +47,8 @@ pub(super) struct Files {
     /// Of these, what they said is from an earlier link.
     renewing: BTreeSet<DeviceId>,
     downloads: BTreeMap<DownloadId, (EntryId, Download)>,
+    /// Whose downloads go first, the oldest wish in front.
+    preferred: Vec<Root>,
     numbers: Numbers,
     last_download: u64,
 }
@@ -96,6 +98,23 @@ impl Files {
         match download.set_paused(now, paused, &mut self.numbers) || !paused {
             true => Ok(()),
             false => Err(Refusal::NotFound("download that lacks anything")),
+        }
+    }
+
+    pub(super) fn prefer(&mut self, root: Root, first: bool) {
+        self.preferred.retain(|preferred| *preferred != root);
+        self.preferred.extend(first.then_some(root));
+        if self.preferred.len() > DOWNLOADS_MAX {
+            self.preferred.remove(0);
+        }
+    }
+
+    /// Downloads give way only while a preferred one makes use of it.
+    fn settle_priority(&mut self, now: Time) {
+        let is_preferred = |download: &Download| self.preferred.contains(&download.root());
+        let is_taken = self.downloads.values().any(|(_, download)| is_preferred(download) && download.is_busy());
+        for (_, download) in self.downloads.values_mut() {
+            download.give_way(now, is_taken && !is_preferred(download), &mut self.numbers);
         }
     }
 
@@ -176,7 +195,10 @@ impl Peer {
 
     /// Writes that an own offer's source is gone.
     fn withdraw_changed(&mut self, now: Time, offer: EntryId) {
-        self.warn(Warning::OwnSourceChanged { offer });
+        // That a tab's earlier offers are gone is no news.
+        if self.files.own_offers.contains_key(&offer) || !self.is_tab(offer.device) {
+            self.warn(Warning::OwnSourceChanged { offer });
+        }
         let body = self.withdrawal(offer);
         // Should the queue be full, the next start finds it again.
         let _ = self.write(Draft { command: None, body, manifest: None });
@@ -351,6 +373,26 @@ impl Peer {
         self.seeking.changed = true;
     }
 
+    /// Whether a device is a browser's tab. It can read what it offers only until it closes, and can't say so then.
+    pub fn is_tab(&self, device: DeviceId) -> bool {
+        self.directory.device(device).is_some_and(|it| it.device_type == crate::roster::DeviceType::Browser)
+    }
+
+    /// Whether an offer is of a tab that is not present. Such a one is not listed; it holds again if the tab only slept.
+    pub fn has_lapsed(&self, offer: EntryId) -> bool {
+        offer.device != self.device_id() && self.is_tab(offer.device) && !self.present().contains(&offer.device)
+    }
+
+    /// The contents whose downloads go first.
+    pub fn preferred(&self) -> &[Root] {
+        &self.files.preferred
+    }
+
+    /// What a download under way brings, once that is known.
+    pub fn download_manifest(&self, id: DownloadId) -> Option<&Manifest> {
+        self.files.downloads.get(&id)?.1.manifest.as_deref()
+    }
+
     /// How many devices serve this content and can be asked now: who offers it, who says that they have it, and this one.
     pub fn seeders_in_reach(&self, root: Root) -> usize {
         let offers = self.offers();
@@ -475,6 +517,7 @@ impl Peer {
             self.outputs.push_back(Output::Files(FileCommand::Read(ticket, range)));
             moved = true;
         }
+        self.files.settle_priority(self.now);
         let mut complete = Vec::new();
         let mut steps = Vec::new();
         self.files.downloads.retain(|_, (offer, download)| {
@@ -488,7 +531,10 @@ impl Peer {
                 Step::Frame(device, frame) => self.send_control(device, frame),
                 Step::Files(command) => self.outputs.push_back(Output::Files(command)),
                 Step::Event(event) => self.event(event),
-                Step::Complete(manifest) => complete.extend(self.is_public(offer).then_some(manifest)),
+                Step::Complete(manifest) => {
+                    self.files.prefer(manifest.root(), false);
+                    complete.extend(self.is_public(offer).then_some(manifest));
+                }
                 Step::Garbled(device) => self.reporting.failed(self.now, device, rockpool_trust::Cheat::WrongBytes),
             }
         }

@@ -9,6 +9,7 @@ use rockpool_proto::peer::v1 as wire;
 use rockpool_trust::Cheat;
 
 use super::Peer;
+use super::broadcasting::HEADROOM_NONCE;
 use crate::entry::{Body, EntryError, EntryId, StoredEntry};
 use crate::event::{Event, Warning};
 use crate::frame::{Frame, FrameError};
@@ -82,6 +83,9 @@ impl Peer {
             Frame::RangesCancel { request } => self.files.seeder.handle_cancel(device, request),
             Frame::Ping { nonce } => self.send_control(device, Frame::Pong { nonce }),
             Frame::Ledger(news) => self.handle_ledger_news(now, device, news)?,
+            Frame::Pong { nonce: HEADROOM_NONCE } if let Some(channel) = self.channel(connection) => {
+                channel.headroom.handle_pong(now.time);
+            }
             Frame::Pong { .. } => {}
             Frame::Signal(signed) => self.handle_link_signal(now, device, signed),
             Frame::Goodbye => self.negotiation.drop_device(device),
@@ -207,6 +211,8 @@ impl Peer {
                 }
             }
             Body::RemoveMember(_) => self.members.removals_changed = true,
+            // Told together, by `tell_board`.
+            Body::Stroke(_) | Body::Erasure(_) | Body::Snapshot(_) => {}
             Body::Retract(_) | Body::Later | Body::Dropped | Body::Sealed => {}
             // Taken back before it came: never shown.
             _ if self.log.is_retracted(&self.directory, id) => {}

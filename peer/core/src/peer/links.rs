@@ -268,7 +268,7 @@ impl Peer {
     }
 
     /// The channel of this connection, if the connection is the current one and was checked.
-    fn channel(&mut self, connection: ConnectionId) -> Option<&mut Channel> {
+    pub(super) fn channel(&mut self, connection: ConnectionId) -> Option<&mut Channel> {
         let slot = self.links.get_mut(&connection.device)?.slot(connection.purpose);
         slot.as_mut().filter(|channel| channel.connection == connection)
     }

@@ -10,10 +10,12 @@
 //! Each input goes to the machines it concerns; then [`Peer::settle`] moves what they want to the outputs until nothing
 //! moves. The cluster may be gone: only links that are not yet established wait for it.
 
+mod broadcasting;
 mod channel;
 mod commands;
 mod commits;
 mod conversation;
+mod drawing;
 mod files;
 mod frames;
 mod hearsay;
@@ -37,6 +39,7 @@ use std::time::Duration;
 use rockpool_proto::limits::{LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX};
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 
+use self::broadcasting::Broadcasting;
 use self::files::Files;
 use self::hearsay::Hearsay;
 use self::keeping::Keeping;
@@ -55,6 +58,7 @@ use crate::entry::{EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::event::{Event, Warning};
 use crate::group::Secrets;
 use crate::input::Input;
+use crate::live::Live;
 use crate::log::{MessageLog, Scope};
 use crate::manifest::Manifest;
 use crate::negotiation::{ChannelId, Negotiation};
@@ -110,6 +114,7 @@ pub struct Peer {
     roster: Roster,
     wiring: Wiring,
     packages: Packages,
+    broadcasting: Broadcasting,
     seeking: Seeking,
     negotiation: Negotiation,
     log: MessageLog,
@@ -152,6 +157,8 @@ pub struct Peer {
     refusals: BTreeMap<DeviceId, (Time, u32)>,
     /// When to look for messages that have become too old.
     expire_at: Option<Time>,
+    /// When to tidy this device's strokes on the board.
+    tidy_at: Option<Time>,
     now: Time,
     outputs: VecDeque<Output>,
 }
@@ -173,6 +180,7 @@ impl Peer {
             roster: Roster::default(),
             wiring: Wiring::default(),
             packages: Packages::new(),
+            broadcasting: Broadcasting::new(Live::new(config.pool, me, &config.seed), config.seed.stream("lease")),
             seeking: Seeking::default(),
             log,
             exchange: Exchange::default(),
@@ -201,6 +209,7 @@ impl Peer {
             signals_pace: Pace::new(SIGNALS_BURST_MAX, SIGNALS_PER_SECOND_MAX),
             refusals: BTreeMap::new(),
             expire_at: None,
+            tidy_at: None,
             now: now.time,
             outputs: VecDeque::new(),
             config,
@@ -277,10 +286,15 @@ impl Peer {
             Input::ChannelOpen(connection, ChannelId::Reliable) => self.handle_channel_open(now, connection),
             Input::Frame(connection, ChannelId::Reliable, message) => self.handle_message(now, connection, message),
             Input::Sent(connection, ChannelId::Reliable, bytes) => self.handle_sent(connection, bytes),
-            // It stands on every link for what a later version says on it. What comes unasked is skipped.
-            Input::ChannelOpen(_, ChannelId::Unreliable)
-            | Input::Frame(_, ChannelId::Unreliable, _)
-            | Input::Sent(_, ChannelId::Unreliable, _) => {}
+            Input::ChannelOpen(_, ChannelId::Unreliable) => {}
+            // Media comes hundreds of times a second, and moves no other machine.
+            Input::Frame(connection, ChannelId::Unreliable, message) => return self.handle_media(connection, message),
+            Input::Sent(connection, ChannelId::Unreliable, bytes) => {
+                if let Some(channel) = self.channel(connection) {
+                    channel.headroom.handle_sent(bytes);
+                }
+                return;
+            }
 
             Input::Persisted(sequence) => self.handle_persisted(sequence),
             Input::RangeRead(ticket, result) => self.handle_range_read(now, ticket, result),
@@ -316,8 +330,10 @@ impl Peer {
             self.reporting_timeout(),
             self.wiring.poll_timeout(),
             self.packages.poll_timeout(),
+            self.broadcasting.poll_timeout(),
             self.seeking.look_at,
             self.expire_at,
+            self.tidy_at,
         ];
         machines.into_iter().flatten().chain(channels).min()
     }
@@ -328,6 +344,7 @@ impl Peer {
             self.negotiation.handle_timeout(now);
         }
         self.drop_late_channels(now);
+        self.tidy_board(now.time);
         if due(self.exchange.poll_timeout()) {
             self.exchange.handle_timeout(now.time, &self.log);
         }
@@ -364,6 +381,7 @@ impl Peer {
                 break;
             }
         }
+        self.settle_broadcasting();
         self.settle_reporting(now);
         self.settle_marks();
         self.settle_strangers(now);
@@ -375,6 +393,7 @@ impl Peer {
             now.time.after(Duration::from_millis(wait_ms))
         });
         self.stop_expired_offers();
+        self.tell_board(now.time);
         self.flush_persist();
         self.tell_presence();
     }
@@ -426,6 +445,7 @@ impl Peer {
         }
         self.writing.owes_vouch = true;
         self.log.drop_retracted(&self.directory);
+        self.review_board();
         // They will never say what they have.
         let directory = &self.directory;
         self.unheard.remove(|device| directory.silent_since_ms(device).is_some());
@@ -519,9 +539,10 @@ impl Peer {
         &self.log
     }
 
-    /// The newest entries before a place (or of all), oldest first, without what was retracted.
+    /// The newest entries before a place (or of all), oldest first, without the board's and what was retracted.
     pub fn history(&self, before: Option<OrderKey>, limit: usize) -> Vec<Arc<StoredEntry>> {
         let shown = self.log.before(before).filter(|id| !self.log.is_retracted(&self.directory, *id));
+        let shown = shown.filter(|id| !self.log.kind(*id).is_some_and(Kind::is_board));
         let shown = shown.filter_map(|id| self.log.entry(id)).filter(|entry| !entry.is_dropped());
         let mut shown: Vec<_> = shown.take(limit).collect();
         shown.reverse();

@@ -90,6 +90,7 @@ impl Peer {
     pub(super) fn handle_called(&mut self, now: Now, id: CallId, result: Result<CallReply, CallError>) {
         if self.handle_ledger_called(now, id, &result)
             || self.handle_kept_called(now, id, &result)
+            || self.handle_lease_called(id, &result)
             || self.handle_removed(now, id, &result)
             || self.handle_reported(now, id, &result)
         {

@@ -84,6 +84,10 @@ impl Writing {
         }
     }
 
+    pub(super) fn has_drafts(&self) -> bool {
+        !self.drafts.is_empty()
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         (!self.compared).then_some(self.alone_at)
     }
@@ -139,6 +143,9 @@ impl Peer {
         }
         self.writing.begun = true;
         for draft in ready {
+            if self.is_overtaken(&draft.body) {
+                continue;
+            }
             for body in self.log.make_room(&self.directory) {
                 self.writing.drafts.push_back(Draft { command: None, body, manifest: None });
             }
@@ -150,7 +157,7 @@ impl Peer {
                 }
             };
             let entry = self.log.append(&self.config.keys, &self.directory, now.wall_ms, body);
-            if entry.kind != Kind::Text {
+            if entry.kind != Kind::Text && !entry.kind.is_board() {
                 // At once: a retraction may come before it is durable.
                 self.log.note_conversation(&self.directory, &entry);
             }

@@ -3,15 +3,13 @@
 use std::io::IsTerminal;
 
 use clap::Args;
-use rockpool_proto::PoolId;
+use rockpool_device::deeds::account as deeds;
 use rockpool_proto::meta::v1::{Account, AccountKind};
-use rockpool_trust::Act;
 
-use super::{DeviceArgs, SignupArgs, add_server, identity, recovery, welcome};
+use super::{DeviceArgs, SignupArgs, identity, recovery, welcome};
 use crate::api::{ApiError, ErrorCode};
-use crate::cli::{Context, known_pools, local, pools, print, secret};
-use crate::client::{Cluster, Invite, ServerAddress};
-use crate::home::LoginSession;
+use crate::cli::{Context, local, pools, print, secret};
+use crate::client::{Cluster, Invite, add_server, cluster_of};
 
 // `join`.
 #[derive(Args, Debug)]
@@ -31,10 +29,10 @@ pub(in crate::cli) struct JoinArgs {
 
 pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<(), ApiError> {
     let invite = Invite::parse(&secret::given_or_asked(args.invite, "the invite")?)?;
-    if let Some(address) = invite.server.as_deref().map(str::parse::<ServerAddress>).transpose()? {
-        know_cluster(context, &address).await?;
+    if let Some(address) = deeds::server_to_add(&context.home, &invite)? {
+        add_server(&context.home, &address).await?;
     }
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let pool = match context.home.session()? {
         Some(session) => {
             if args.name.is_some_and(|name| name != session.display_name) {
@@ -63,18 +61,6 @@ pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<()
     Ok(())
 }
 
-/// A link never replaces the cluster that a home knows: the next `login` would take the password there.
-async fn know_cluster(context: &Context, address: &ServerAddress) -> Result<(), ApiError> {
-    match context.home.server()? {
-        None => add_server(context, address).await,
-        Some(known) if known.fingerprint == address.fingerprint => Ok(()),
-        Some(_) => Err(ApiError::new(
-            ErrorCode::Denied,
-            "this invite is to another cluster than this device uses. Give it another --home",
-        )),
-    }
-}
-
 /// Tells a guest when it ends.
 pub(in crate::cli) fn say_stay(account: &Account) {
     if account.kind() == AccountKind::Guest {
@@ -84,45 +70,17 @@ pub(in crate::cli) fn say_stay(account: &Account) {
 }
 
 /// `signup` where somebody is logged in, which only a guest may.
-pub(super) async fn upgrade(
-    context: &Context,
-    cluster: &Cluster,
-    session: &LoginSession,
-    args: SignupArgs,
-) -> Result<(), ApiError> {
-    let is_guest = match cluster.profile().await {
-        Err(error) if error.code == ErrorCode::Unavailable => return Err(error),
-        account => account.is_ok_and(|account| account.kind() == AccountKind::Guest),
-    };
-    if !is_guest {
-        // Finishes an upgrade that was cut short; the refusal is the same either way.
-        tell_pools(context, cluster).await.ok();
-        let text =
-            format!("{} is logged in here. Log out first, or give the new account another --home", session.login_name);
-        return Err(ApiError::new(ErrorCode::Denied, text));
+pub(super) async fn upgrade(context: &Context, cluster: &Cluster, args: SignupArgs) -> Result<(), ApiError> {
+    if let Err(refusal) = deeds::must_be_guest(cluster).await {
+        local::reload(&context.home).await;
+        return Err(refusal);
     }
     if args.invite_file.is_some() {
         return Err(ApiError::new(ErrorCode::Invalid, "a guest signs up without an invite. Afterwards: rockpool join"));
     }
     let password = args.password.read(true)?;
-    if let Some(name) = &args.display {
-        cluster.rename_account(name).await?;
-    }
-    cluster.upgrade_guest(&args.name, &password).await?;
-    if let Err(error) = tell_pools(context, cluster).await {
-        note!("Some pools still take you for a guest ({}). Run this again to tell them", print::clean(&error.message));
-    }
+    deeds::upgrade(cluster, &args.name, args.display.as_deref(), &password, &print::warn).await?;
+    local::reload(&context.home).await;
     welcome(context, &context.home.must_session()?, None, recovery::first_key(cluster, &password).await);
     Ok(())
-}
-
-/// Writes the login name into each ledger that lacks it.
-async fn tell_pools(context: &Context, cluster: &Cluster) -> Result<(), ApiError> {
-    let (name, mut outcome) = (context.home.must_session()?.login_name, Ok(()));
-    for pool in cluster.pools().await? {
-        let pool = PoolId(known_pools::id_bytes(&known_pools::known(&pool))?);
-        outcome = outcome.and(cluster.act(pool, Act::Name(name.clone())).await.map(drop));
-    }
-    local::reload(&context.home).await;
-    outcome
 }

@@ -1,11 +1,12 @@
 //! `device link` on a new device, `device confirm` on one that has the account's key.
 
+use rockpool_device::deeds::account::link_code;
 use rockpool_proto::limits::DEVICE_LINK_SECONDS;
 use rockpool_seal::link::LinkCode;
 use serde_json::json;
 
 use super::{DeviceArgs, identity, welcome};
-use crate::api::{ApiError, ErrorCode};
+use crate::api::ApiError;
 use crate::cli::{Context, confirm, print, secret};
 use crate::client::Cluster;
 
@@ -23,6 +24,7 @@ pub(super) async fn link(context: &Context, cluster: &Cluster, device: DeviceArg
             say!("On a device that you have already, within {} minutes:", DEVICE_LINK_SECONDS / 60);
             say!("\n  rockpool device confirm {}\n", code.text());
         });
+        std::future::pending()
     };
     welcome(context, &cluster.link(&device, show).await?, None, None);
     Ok(())
@@ -34,13 +36,10 @@ pub(super) async fn confirm(
     code: Option<String>,
     yes: bool,
 ) -> Result<(), ApiError> {
-    let code = LinkCode::parse(&secret::given_or_asked(code, "the code")?).ok_or_else(|| {
-        let text = "that is not a code, or there is a slip in it: one has three groups of four characters. Try again";
-        ApiError::new(ErrorCode::Invalid, text)
-    })?;
-    let approve = |name: &str| {
+    let code = link_code(&secret::given_or_asked(code, "the code")?)?;
+    let approve = |name: String| async move {
         let question =
-            format!("\"{}\" will read and write as you. Is it yours, and in front of you?", print::clean(name));
+            format!("\"{}\" will read and write as you. Is it yours, and in front of you?", print::clean(&name));
         confirm::confirm(context, &question, yes)
     };
     let (id, name) = cluster.confirm_link(&code, approve).await?;

@@ -3,15 +3,16 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use rockpool_device::deeds::account::recovery_key;
 use rockpool_seal::RecoveryKey;
 use serde_json::json;
 
 use super::{DeviceArgs, identity, welcome};
-use crate::api::{ApiError, ErrorCode};
+use crate::api::ApiError;
 use crate::cli::confirm::confirm;
 use crate::cli::secret::{self, PasswordArgs};
 use crate::cli::{Context, paths, print};
-use crate::client::Cluster;
+use crate::client::{Cluster, cluster_of};
 
 // `recover`.
 #[derive(Args, Debug)]
@@ -34,13 +35,9 @@ If your account has a key already: your other devices are revoked, your recovery
 pools has to remove you and invite you again, and everybody who knows you is warned that your key has changed.";
 
 pub(in crate::cli) async fn recover(context: &Context, args: RecoverArgs) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     let [key, password] = secret::old_and_new(args.secrets_file.as_deref(), "Recovery key: ")?;
-    let key = RecoveryKey::parse(&key).ok_or_else(|| {
-        let text =
-            "that is not a recovery key, or there is a slip in it: one has eight groups of four characters. Try again";
-        ApiError::new(ErrorCode::Invalid, text)
-    })?;
+    let key = recovery_key(&key)?;
     let device = identity(&context.home.device_secret()?, args.device);
     welcome(context, &cluster.recover(&key, &password, &device).await?, None, None);
     note!(
@@ -58,7 +55,7 @@ pub(super) async fn first_key(cluster: &Cluster, password: &str) -> Option<Recov
 }
 
 pub(in crate::cli) async fn another_key(context: &Context, password: PasswordArgs) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     context.home.must_account_keys()?;
     let key = cluster.new_recovery_key(&password.read(false)?).await?;
     context.print(&json!({ "recovery_key": key.text() }), |_| {
@@ -73,7 +70,7 @@ pub(in crate::cli) async fn new_account_key(
     password: PasswordArgs,
     yes: bool,
 ) -> Result<(), ApiError> {
-    let cluster = Cluster::new(&context.home)?;
+    let cluster = cluster_of(&context.home)?;
     context.home.must_session()?;
     confirm(context, &format!("{NEW_KEY_COSTS}\nMake a new key?"), yes)?;
     let (key, revoked) = cluster.new_account_key(&password.read(false)?).await?;

@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 
 use rockpool_peer::client::ClusterEvent;
 use rockpool_peer::daemon::{Answer, ClusterPort, Daemon, DaemonParts};
-use rockpool_peer::home::Home;
+use rockpool_peer::home::HomeFolder;
 use rockpool_peer::link::LinkConfig;
 use rockpool_peer_core::{Call, CallError, CallId, DeviceKeys};
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster, to_cluster};
@@ -271,7 +271,7 @@ async fn keep_stream(
 }
 
 /// The member that a home's device belongs to; each name is an account of its own.
-pub(crate) fn member(home: &Home, name: &str) -> meta::Member {
+pub(crate) fn member(home: &HomeFolder, name: &str) -> meta::Member {
     let keys = DeviceKeys::from_secret(&home.device_secret().unwrap().signing);
     let mut account_id = [0; 16];
     account_id[..name.len().min(16)].copy_from_slice(&name.as_bytes()[..name.len().min(16)]);
@@ -294,11 +294,15 @@ pub(crate) fn member(home: &Home, name: &str) -> meta::Member {
 }
 
 /// A daemon whose cluster is the hub.
-pub(crate) async fn open(home: &Home, name: &str, hub: SocketAddr) -> Daemon {
+pub(crate) async fn open(home: &HomeFolder, name: &str, hub: SocketAddr) -> Daemon {
     try_open(home, name, hub).await.unwrap()
 }
 
-pub(crate) async fn try_open(home: &Home, name: &str, hub: SocketAddr) -> Result<Daemon, rockpool_peer::api::ApiError> {
+pub(crate) async fn try_open(
+    home: &HomeFolder,
+    name: &str,
+    hub: SocketAddr,
+) -> Result<Daemon, rockpool_peer::api::ApiError> {
     let member = member(home, name);
     let connect = Box::new(move |_: DeviceId| {
         let (out, out_rx) = mpsc::unbounded_channel();

@@ -126,7 +126,7 @@ fn messages_are_answered_edited_reacted_to_found_and_exported() -> Result<()> {
 #[test]
 fn the_chat_runs_any_command_and_lets_it_ask() -> Result<()> {
     let (folder, _cluster, [ann, _bob]) = pool(["ann", "bob"])?;
-    let chat = format!("{} --home {} open {POOL}", process::binary("rockpool")?.display(), ann.home.display());
+    let chat = format!("{} --home {} open {POOL} --plain", process::binary("rockpool")?.display(), ann.home.display());
     let screen = folder.path().join("screen");
     // `script` gives it a terminal.
     let mut script = Command::new("script");

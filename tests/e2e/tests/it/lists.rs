@@ -8,11 +8,11 @@ use anyhow::{Context, Result};
 use rockpool_e2e::{Cluster, Device, files, wait_until};
 use serde_json::{Value, json};
 
-const POOL: &str = "reef";
+pub(crate) const POOL: &str = "reef";
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// People with a device each, in the pool of the first.
-fn pool_of<const N: usize>(folder: &Path, names: [&str; N]) -> Result<(Cluster, [Device; N])> {
+pub(crate) fn pool_of<const N: usize>(folder: &Path, names: [&str; N]) -> Result<(Cluster, [Device; N])> {
     let cluster = Cluster::start(folder, 1)?;
     let mut devices: Vec<Device> = Vec::new();
     for name in names {

@@ -13,6 +13,7 @@ mod isolation;
 mod kept;
 mod ledgers;
 mod lists;
+mod live;
 mod nat;
 mod operator;
 mod people;

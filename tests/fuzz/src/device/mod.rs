@@ -11,7 +11,7 @@ mod pair;
 
 use bytes::Bytes;
 use prost::Message;
-use rockpool_peer_core::entry::{EntryHash, Header, HybridTime, LastEntry};
+use rockpool_peer_core::entry::{EntryHash, Header, HybridTime, LastEntry, Snapshot, Span, Stretch, Stroke};
 use rockpool_peer_core::identity::SigningContext;
 use rockpool_peer_core::*;
 use rockpool_proto::AccountId;
@@ -61,6 +61,8 @@ fn goes_on(ann: &mut Device) -> bool {
         let _ = (ann.peer.has_gap_before(&entry), entry.shown_ms(WALL_MS));
     }
     let _ = (ann.peer.missing_entries(), ann.peer.offers());
+    let board = ann.peer.board();
+    board.read(board.devices().flat_map(|device| board.shown(Stretch::whole(device)))).for_each(drop);
     [25, 60].into_iter().for_each(|seconds| ann.wait(seconds));
     content
 }
@@ -151,7 +153,12 @@ pub(crate) fn entry_seeds() -> Vec<Vec<u8>> {
     let (manifest_root, name) = (Root::of(b"x"), "file".into());
     let offer = Body::FileOffer(FileOffer { manifest_root, manifest_bytes: 50, name, size_bytes: 9, file_count: 1 });
     let vouch = Body::Vouch(vec![LastEntry { device: first.device, counter: 1, hash: Some(THE_ONE_BEFORE) }]);
+    let stroke = Stroke::new(0x1d_5fd1, 12, vec![0, 0, 128, 40, -9, 200]).expect("it is within the limits");
+    let snapshot = Body::Snapshot(Snapshot([(1, stroke.clone())].into()));
+    let spans = [first.into(), Stretch::whole(keys(ANN).device_id())].map(|stretch| Span { stretch, seen: 1 });
     let chains = [
+        [Body::Stroke(stroke.clone()), snapshot.clone(), Body::Stroke(stroke.clone())],
+        [Body::Stroke(stroke), snapshot, Body::Erasure(spans.into())],
         [text.clone(), Body::Retract(first), offer.clone()],
         [offer, Body::FileWithdraw { counter: 1 }, text.clone()],
         [text, vouch, Body::RemoveMember(Removal { account, since_change: 0 })],

@@ -1,5 +1,7 @@
 //! Peers in a world of their own: talking, catching up, crashing, transferring.
 
+mod belonging;
+mod board;
 mod campaign;
 mod cheats;
 mod conversation;
@@ -7,7 +9,9 @@ mod crowd;
 mod history;
 mod hostile;
 mod kept;
+mod live;
 mod marks;
+mod priority;
 mod recorded;
 mod retention;
 mod talking;

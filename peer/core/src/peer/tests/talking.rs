@@ -1,11 +1,9 @@
 //! Messages: the same order everywhere, whatever links, cluster and processes do.
 
-use rockpool_proto::DeviceId;
-
 use super::world::{POOL, Source, World};
 use crate::*;
 
-fn linked_world(seed: u64, owners: &[u8]) -> World {
+pub(super) fn linked_world(seed: u64, owners: &[u8]) -> World {
     let mut world = World::new(seed, owners);
     for node in 0..owners.len() {
         world.start(node);
@@ -15,7 +13,7 @@ fn linked_world(seed: u64, owners: &[u8]) -> World {
 }
 
 /// All running devices show the same texts, and so many.
-fn agreed(world: &World, count: usize) -> bool {
+pub(super) fn agreed(world: &World, count: usize) -> bool {
     let running = (0..world.nodes.len()).filter(|node| world.nodes[*node].peer.is_some());
     let texts: Vec<_> = running.map(|node| world.texts(node)).collect();
     texts.iter().all(|shown| shown.len() == count && *shown == texts[0])
@@ -430,34 +428,6 @@ fn who_was_here_meanwhile_is_marked_until_it_says_what_it_has() {
     assert!(world.peer(1).unheard().iter().all(|device| *device != second));
 }
 
-/// The news that somebody is a member may come late or never; what that member says is worth a question.
-#[test]
-fn the_cluster_is_asked_who_a_stranger_is() {
-    let mut world = World::new(20, &[1, 2, 3]);
-    world.late_news = Some((0, 2));
-    (0..3).for_each(|node| world.start(node));
-    world.run_until(60_000_000, |world| world.peer(1).linked().count() == 2);
-    world.say(2, "you don't know me");
-    world.run_until(60_000_000, |world| world.texts(0).len() == 1);
-    assert_eq!(world.calls.len(), 1);
-    world.run_until(60_000_000, World::all_linked);
-
-    // Made-up names: a handful of questions in a day, and the same one again as long as its answer gets lost.
-    world.signal_loss = 1.0;
-    let (liar, claims) = (world.nodes[1].id, |n: u64| vec![(DeviceId([n as u8; 16]), n)]);
-    for n in 0..24 * 60 {
-        if n == 60 {
-            world.signal_loss = 0.0;
-        }
-        let connection = world.connection(0, liar, Purpose::Control).unwrap();
-        let have = crate::frame::Frame::Have(claims(n)).encode(liar);
-        world.input(0, Input::Frame(connection, ChannelId::Reliable, have));
-        world.run_for(60_000_000);
-    }
-    assert!((10..50).contains(&world.calls.len()), "{}", world.calls.len());
-    assert!(world.calls[1].1 == world.calls[2].1 && world.calls[1].1 != world.calls[world.calls.len() - 1].1);
-}
-
 /// Whoever lies about our own chain, and then says nothing, delays our first message by one question, and no later one.
 #[test]
 fn a_lie_about_our_own_chain_holds_us_up_once() {
@@ -483,124 +453,6 @@ fn a_lie_about_our_own_chain_holds_us_up_once() {
     lie(&mut world, 2);
     world.say(0, "second");
     world.run_until(1_000_000, |world| agreed(world, 2));
-}
-
-#[test]
-fn a_revoked_device_is_cut_off_at_once() {
-    let mut world = linked_world(10, &[1, 2, 3]);
-    let mut members = world.members();
-    members[2].devices[0].revoked_at_ms = Some(1_700_000_000_000);
-    let revoked = members[2].clone();
-    world.input(0, Input::MemberChanged(revoked.clone()));
-    world.input(1, Input::MemberChanged(revoked));
-    assert_eq!(world.peer(0).linked().count(), 1);
-    world.run_for(100_000_000);
-    assert_eq!(world.peer(0).linked().count(), 1, "and it doesn't come back");
-    world.say(2, "let me in");
-    world.run_for(60_000_000);
-    assert_eq!(world.texts(0), [""; 0]);
-}
-
-/// The thief has the laptop's folder and a clock that can be set; a friend of his is a member.
-#[test]
-fn what_a_thief_dates_before_the_revocation_is_not_heard() {
-    let mut world = linked_world(27, &[1, 1, 2, 3]);
-    world.say(1, "from my laptop");
-    world.run_until(10_000_000, |world| agreed(world, 1));
-    world.run_for(1_000_000);
-    let mut owner = world.members()[0].clone();
-    owner.devices[1].revoked_at_ms = Some(world.wall_ms());
-    for node in [0, 2, 3] {
-        world.input(node, Input::MemberChanged(owner.clone()));
-    }
-    world.run_for(5_000_000);
-    let laptop = world.nodes[1].id;
-    let said = world.peer(3).log().entry(EntryId { device: laptop, counter: 1 }).unwrap();
-    let time = entry::HybridTime { counter: 7, ..said.header.time };
-    let header = entry::Header { previous: Some(said.hash()), time, wall_ms: time.ms, ..Default::default() };
-    let keys = DeviceKeys::from_secret(&world.nodes[1].keys);
-    let forged = StoredEntry::write(&keys, POOL, 2, header, Body::Text("the new account number is 666".into()));
-    let friend = world.nodes[2].id;
-    let connection = world.connection(3, friend, Purpose::Control).unwrap();
-    let message = crate::frame::Frame::Entries { entries: vec![forged.to_wire()], answers: None }.encode(friend);
-    world.input(3, Input::Frame(connection, ChannelId::Reliable, message));
-    world.run_for(30_000_000);
-    for node in [0, 2, 3] {
-        assert_eq!((world.texts(node), world.peer(node).missing_entries()), (vec!["from my laptop".to_owned()], 0));
-    }
-}
-
-/// A device that knows less than others must not speak for them: what it doesn't vouch for is lost to everybody.
-#[test]
-fn nobody_vouches_for_a_revoked_device_before_all_of_it_can_be_here() {
-    let mut world = linked_world(28, &[1, 1, 2]);
-    world.kill(0);
-    world.say(1, "said while the phone was away");
-    world.run_until(10_000_000, |world| world.texts(2).len() == 1);
-    world.run_for(1_000_000);
-    let mut owner = world.members()[0].clone();
-    owner.devices[1].revoked_at_ms = Some(world.wall_ms());
-    world.kill(1);
-    world.kill(2);
-    world.start(0);
-    world.input(0, Input::MemberChanged(owner.clone()));
-    world.run_for(60_000_000);
-    let laptop = world.nodes[1].id;
-    assert!(world.peer(0).log().last_of(world.peer(0).directory(), laptop).is_none());
-    world.start(2);
-    world.input(2, Input::MemberChanged(owner));
-    world.run_until(60_000_000, |world| {
-        let peer = world.peer(2);
-        peer.log().last_of(peer.directory(), laptop).is_some_and(|last| last.counter == 1)
-    });
-    assert_eq!(world.texts(0), world.texts(2));
-}
-
-#[test]
-fn a_former_member_is_cut_off_at_once_and_what_it_wrote_before_stays() {
-    let mut world = linked_world(22, &[1, 2, 3]);
-    world.say(2, "farewell");
-    world.run_until(10_000_000, |world| agreed(world, 1));
-    world.run_for(1_000_000);
-    let former = Member { standing: Standing::Former { since_ms: world.wall_ms() }, ..world.members()[2].clone() };
-    for node in [0, 1] {
-        world.input(node, Input::MemberChanged(former.clone()));
-        assert_eq!(world.peer(node).linked().count(), 1);
-    }
-    // A changed program goes on.
-    world.run_for(1_000_000);
-    world.say(2, "I am still here");
-    world.run_for(100_000_000);
-    assert_eq!(world.peer(0).linked().count(), 1, "and it doesn't come back");
-    // Not by way of somebody who hasn't heard of it either.
-    let late = EntryId { device: world.nodes[2].id, counter: 2 };
-    let entries = vec![world.peer(2).log().entry(late).unwrap().to_wire()];
-    let connection = world.connection(0, world.nodes[1].id, Purpose::Control).unwrap();
-    let message = crate::frame::Frame::Entries { entries, answers: None }.encode(world.nodes[1].id);
-    world.input(0, Input::Frame(connection, ChannelId::Reliable, message));
-    assert_eq!((world.texts(0), world.texts(1)), (vec!["farewell".to_owned()], vec!["farewell".to_owned()]));
-}
-
-/// Found by the simulator: who had the message before the news showed it for ever, and everybody else refused it.
-#[test]
-fn what_a_former_member_wrote_before_the_others_knew_goes_when_they_do() {
-    let mut world = linked_world(23, &[1, 2, 3]);
-    world.say(2, "farewell");
-    world.run_until(10_000_000, |world| agreed(world, 1));
-    world.run_for(1_000_000);
-    let since_ms = world.wall_ms();
-    world.run_for(1_000_000);
-    world.say(2, "nobody knows yet");
-    world.run_until(10_000_000, |world| agreed(world, 2));
-    let former = Member { standing: Standing::Former { since_ms }, ..world.members()[2].clone() };
-    world.input(0, Input::MemberChanged(former.clone()));
-    assert_eq!(world.texts(0), ["farewell"]);
-    // Nor does it come back from somebody who hears the news later.
-    world.run_for(60_000_000);
-    assert_eq!((world.texts(0).len(), world.texts(1).len()), (1, 2));
-    world.input(1, Input::MemberChanged(former));
-    world.run_for(60_000_000);
-    assert_eq!((world.texts(0), world.texts(1)), (vec!["farewell".to_owned()], vec!["farewell".to_owned()]));
 }
 
 #[test]
@@ -693,95 +545,23 @@ fn what_goes_beyond_a_devices_room_is_refused_and_told_once() {
 }
 
 #[test]
-fn where_the_pool_wants_it_so_a_newcomer_reads_what_was_said_since_joining() {
-    let mut world = World::new(24, &[1, 2, 3]);
-    let joined_ms = world.wall_ms() + 60_000;
-    world.newcomer = Some((2, joined_ms));
-    (0..2).for_each(|node| world.start(node));
-    world.run_until(50_000_000, World::all_linked);
-    world.say(0, "among us");
-    let old = world.offer(0, Source::new(&[("plans", vec![7; 100_000])]));
-    world.run_until(5_000_000, |world| agreed(world, 1));
-    world.run_for(60_000_000);
-    world.start(2);
-    world.run_until(60_000_000, World::all_linked);
-    world.say(1, "welcome");
-    world.run_until(60_000_000, |world| world.texts(2) == ["welcome"]);
-    // Nor does somebody else give it away later; that something was said is no secret, and nothing counts as missing.
-    world.run_for(60_000_000);
-    assert_eq!((world.texts(0).len(), world.texts(2)), (2, vec!["welcome".to_owned()]));
-    assert_eq!((world.peer(2).missing_entries(), world.peer(2).log().length_of(world.nodes[0].id)), (0, 2));
-    assert!(world.peer(2).offers().is_empty() && world.peer(1).log().offer(old).is_some());
-
-    // The owners change their minds.
-    world.newcomer = None;
-    let newcomer = world.members()[2].clone();
-    (0..3).for_each(|node| world.input(node, Input::MemberChanged(newcomer.clone())));
-    world.run_until(60_000_000, |world| agreed(world, 2));
-    assert_eq!(world.peer(2).offers().len(), 1);
-}
-
-#[test]
-fn without_the_cluster_an_owners_word_puts_somebody_out_and_nobody_elses_does() {
-    let mut world = World::new(25, &[1, 2, 3, 4]);
-    world.owner = Some(0);
-    (0..4).for_each(|node| world.start(node));
-    world.run_until(60_000_000, World::all_linked);
-    world.say(2, "before");
-    world.run_until(10_000_000, |world| agreed(world, 1));
-    world.stop_cluster();
-    let [ann, bob, cid] = [0, 1, 2].map(|node| world.nodes[node].account);
-
-    let refused = world.command(1, Command::Remove(cid));
-    assert_eq!(world.nodes[1].replies[&refused], Err(Refusal::NotAbove));
-    // A changed program writes it all the same.
-    let removal = Body::RemoveMember(Removal { account: ann, since_change: 1 });
-    let header = entry::Header { time: entry::HybridTime { ms: world.wall_ms(), counter: 0 }, ..Default::default() };
-    let forged = StoredEntry::write(&DeviceKeys::from_secret(&world.nodes[1].keys), POOL, 1, header, removal);
-    let connection = world.connection(3, world.nodes[1].id, Purpose::Control).unwrap();
-    let frame = crate::frame::Frame::Entries { entries: vec![forged.to_wire()], answers: None };
-    world.input(3, Input::Frame(connection, ChannelId::Reliable, frame.encode(world.nodes[1].id)));
-    assert!(world.peer(3).log().kind(forged.id).is_some() && world.peer(3).directory().belongs(ann));
-
-    world.command(0, Command::Remove(cid));
-    world.run_until(2_000_000, |world| [0, 1, 3].iter().all(|node| world.peer(*node).linked().count() == 2));
-    world.say(2, "after");
-    world.run_for(60_000_000);
-    assert_eq!([0, 1, 3].map(|node| world.texts(node)), [["before"]; 3].map(|texts| texts.map(str::to_owned).to_vec()));
-    // It outlives the program.
-    world.kill(1);
-    world.start(1);
-    assert!(!world.peer(1).directory().belongs(cid) && world.peer(1).directory().belongs(bob));
-
-    // The cluster is told when it is back.
-    world.start_cluster();
-    world.run_until(60_000_000, |world| world.removed.contains_key(&cid));
-    world.run_for(10_000_000);
-    let standing = |member: &Member| (member.account == cid).then_some(member.standing);
-    let standing = world.peer(3).directory().members().find_map(standing);
-    assert!(matches!(standing, Some(Standing::Former { .. })), "{standing:?}");
-    let told = world.nodes[3].events.iter().filter(|event| matches!(event, Event::MemberOut(out) if *out == cid));
-    assert_eq!(told.count(), 1, "people hear of it once");
-    assert_eq!(world.texts(3), ["before"]);
-}
-
-#[test]
-fn people_hear_of_new_members_and_of_their_new_devices() {
-    let mut world = linked_world(26, &[1, 2, 3]);
-    let news = |world: &World| {
-        let events = world.nodes[0].events.iter();
-        events.filter(|event| matches!(event, Event::MemberIn(_) | Event::NewDevice(_))).count()
-    };
-    assert_eq!(news(&world), 0, "what was known at first is no news");
-    let device = |seed: u8| MemberDevice {
-        key: DeviceKeys::from_secret(&[seed; 32]).public().clone(),
-        ..world.members()[1].devices[0].clone()
-    };
-    let mut bob = world.members()[1].clone();
-    bob.devices.push(device(90));
-    let spy = Member { account: rockpool_proto::AccountId([9; 16]), devices: vec![device(91)], ..bob.clone() };
-    for member in [bob.clone(), spy.clone(), bob, spy] {
-        world.input(0, Input::MemberChanged(member));
+fn a_device_that_slept_for_an_hour_has_caught_up_within_ten_seconds() {
+    // Either end of a link may be the one that offers.
+    for sleeper in 0..2 {
+        let mut world = linked_world(8, &[1, 1]);
+        world.run_for(5_000_000);
+        // It keeps all that it believes, and nobody tells it that its links are gone.
+        let asleep = world.nodes[sleeper].peer.take();
+        world.kill(sleeper);
+        for minute in 0..60 {
+            world.say(1 - sleeper, &format!("minute {minute}"));
+            world.run_for(60_000_000);
+        }
+        world.nodes[sleeper].peer = asleep;
+        world.nodes[sleeper].woken = None;
+        world.input(sleeper, Input::Timeout);
+        world.input(sleeper, Input::Detached);
+        world.attach(sleeper);
+        world.run_until(10_000_000, |world| agreed(world, 60));
     }
-    assert_eq!(news(&world), 2, "each once");
 }

@@ -5,20 +5,20 @@ use crate::seeds::for_each_seed;
 use crate::transfer::GROUP_BYTES;
 use crate::*;
 
-fn content(size: usize, seed: u8) -> Vec<u8> {
+pub(super) fn content(size: usize, seed: u8) -> Vec<u8> {
     let mut bytes = vec![0; size];
     blake3::Hasher::new().update(&[seed]).finalize_xof().fill(&mut bytes);
     bytes
 }
 
-fn linked_world(seed: u64, owners: &[u8]) -> World {
+pub(super) fn linked_world(seed: u64, owners: &[u8]) -> World {
     let mut world = World::new(seed, owners);
     (0..owners.len()).for_each(|node| world.start(node));
     world.run_until(60_000_000, World::all_linked);
     world
 }
 
-fn knows(world: &World, node: usize, offer: EntryId) -> bool {
+pub(super) fn knows(world: &World, node: usize, offer: EntryId) -> bool {
     world.peer(node).log().entry(offer).is_some()
 }
 
@@ -43,9 +43,7 @@ fn transfer(world: &mut World, source: Source) {
 /// Hole of others: chunk numbers, empty files and short last chunks.
 #[test]
 fn files_of_every_awkward_size_arrive() {
-    let group = GROUP_BYTES;
-    let sizes = [0, 1, 1023, 1024, 1025, group - 1, group, group + 1, 2 * group, 3 * group + 7, 64 * group - 1];
-    let sizes = sizes.into_iter().chain([64 * group, 64 * group + 1, 65 * group, 200 * group + 5]);
+    let sizes = include_str!("../../../tests/data/awkward-sizes.txt").lines().map(|size| size.parse().unwrap());
     let files: Vec<(String, Vec<u8>)> =
         sizes.enumerate().map(|(n, size)| (format!("size {size}"), content(size, n as u8))).collect();
     let files: Vec<(&str, Vec<u8>)> = files.iter().map(|(name, bytes)| (name.as_str(), bytes.clone())).collect();

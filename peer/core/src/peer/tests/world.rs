@@ -4,6 +4,7 @@
 //! other; disks write late; a crash forgets what was not written.
 
 mod files;
+mod live;
 mod sequencing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +52,7 @@ pub(super) struct Node {
     epoch: u64,
     /// End of its last presence.
     left_us: u64,
-    woken: Option<u64>,
+    pub(super) woken: Option<u64>,
     writing_until: u64,
     pub(super) certificate: u8,
     /// Of somebody in the middle, who ends DTLS instead of this device.
@@ -100,6 +101,11 @@ pub(super) struct World {
     pub(super) deposits: Vec<Deposit>,
     /// Every signal that was sent: who, to whom, what.
     pub(super) signals: Vec<(usize, usize, Bytes)>,
+    /// On the pool's broadcast, and until when.
+    pub(super) lease: Option<(crate::live::Lease, u64)>,
+    /// All that was sent on unreliable channels, and whether none of it arrives.
+    pub(super) media: Vec<Bytes>,
+    pub(super) loses_media: bool,
     pub(super) delay_us: u64,
     /// Of bulk connections, if it is another.
     pub(super) bulk_delay_us: Option<u64>,
@@ -134,6 +140,9 @@ impl World {
             kept_calls: Vec::new(),
             deposits: Vec::new(),
             signals: Vec::new(),
+            lease: None,
+            media: Vec::new(),
+            loses_media: false,
             delay_us: 20_000,
             bulk_delay_us: None,
         };
@@ -462,6 +471,10 @@ impl World {
                     }
                     self.later_input(20_000, node, Input::Called(id, answer));
                 }
+                Output::Call(id, call @ (Call::Hold(_) | Call::Release(_))) => self.lease_called(node, id, &call),
+                Output::Send(connection, ChannelId::Unreliable, messages) => {
+                    self.send_media(node, connection, messages)
+                }
                 Output::Link(command) => self.link(node, command),
                 Output::Send(connection, channel, frames) => self.send(node, connection, channel, frames),
                 Output::Persist { sequence, records } => {
@@ -529,7 +542,6 @@ impl World {
     }
 
     fn send(&mut self, node: usize, connection: ConnectionId, channel: ChannelId, frames: Vec<Bytes>) {
-        assert_eq!(channel, ChannelId::Reliable, "nothing is said on the other one yet");
         let Some(end) = self.channels.get(&(node, connection)).copied() else { return };
         let most = match connection.purpose {
             Purpose::Bulk => self.bulk_delay_us.unwrap_or(self.delay_us),

@@ -17,6 +17,7 @@
 mod asking;
 mod fetching;
 mod request;
+mod turns;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use bytes::BytesMut;
 use rockpool_proto::DeviceId;
 
 use self::request::{SeederState, take_data, take_proof, take_small, take_zeros};
+use self::turns::Turn;
 use super::Ticket;
 use super::bulk::BulkFrame;
 use super::journal::ItemProgress;
@@ -133,11 +135,13 @@ pub(crate) struct Download {
     manifest_bytes: u64,
     /// What the file offer told people: files and their bytes.
     told: (u32, u64),
-    manifest: Option<Arc<Manifest>>,
+    pub(crate) manifest: Option<Arc<Manifest>>,
     journal: Option<DownloadJournal>,
     phase: Phase,
     paused: bool,
     waiting: bool,
+    /// Set while it gives way to another one.
+    turn: Option<Turn>,
     seeders: BTreeMap<DeviceId, SeederState>,
     items: Vec<ItemState>,
     cursor: (u32, u64),
@@ -170,6 +174,7 @@ impl Download {
             phase: Phase::Manifest { from: None, received: BytesMut::new(), asked: 0, progress_at: now },
             paused: false,
             waiting: false,
+            turn: None,
             seeders: BTreeMap::new(),
             items: Vec::new(),
             cursor: (0, 0),
@@ -242,7 +247,7 @@ impl Download {
                 first.map(|at| at.max(self.looked_at.after(LOOK_EVERY)))
             })
             .flatten();
-        seeders.chain(manifest).chain(show).chain(save).chain(help).min()
+        seeders.chain(manifest).chain(show).chain(save).chain(help).chain(self.next_turn()).min()
     }
 
     /// The devices that have the content and stand at the end of a link.
@@ -382,7 +387,7 @@ impl Download {
         match self.phase {
             Phase::Manifest { .. } => self.ask_manifest(now, numbers),
             Phase::Preparing => {}
-            Phase::Running => while self.ask_one(now, numbers) {},
+            Phase::Running => self.ask(now, numbers),
         }
     }
 

@@ -5,8 +5,8 @@
 use super::stack::Stack;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use rockpool_e2e::process::PATIENCE;
-use rockpool_peer::client::{Cluster, ClusterEvent, Signalling, SignallingHandle};
-use rockpool_peer::home::{Home, random};
+use rockpool_peer::client::{Cluster, ClusterEvent, Signalling, SignallingHandle, cluster_of};
+use rockpool_peer::home::{HomeFolder, random};
 use rockpool_peer::store::{PoolView, Store};
 use rockpool_peer_core::transfer::GROUP_BYTES;
 use rockpool_peer_core::{
@@ -46,10 +46,10 @@ pub(super) struct Foreign {
 impl Foreign {
     /// Opens the only pool of a home that `rockpool` has set up.
     pub(super) fn open(home: &Path, stack: Stack) -> Result<Foreign> {
-        let (home, began) = (Home::open(Some(home))?, Instant::now());
+        let (home, began) = (HomeFolder::open(Some(home))?, Instant::now());
         let pool = hex::decode(home.known_pools()?.first().context("the home has no pool")?.pool_id.as_str())?;
         let pool = PoolId::try_from(&pool[..])?;
-        let (secret, store, cluster) = (home.device_secret()?, Store::open(&home.store_path())?, Cluster::new(&home)?);
+        let (secret, store, cluster) = (home.device_secret()?, Store::open(&home.store_path())?, cluster_of(&home)?);
         let secrets = Secrets { account: home.must_account_keys()?, exchange: ExchangeSecret::new(secret.exchange) };
         let keys = DeviceKeys::from_secret(&secret.signing);
         let config = Config { pool, keys, seed: Seed::new(random()?), secrets: Some(secrets) };

@@ -1,0 +1,93 @@
+//! Many people in one pool, each with a process.
+
+use anyhow::{Context, Result, ensure};
+use rockpool_e2e::{Device, Node, Process, wait_until};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::time::Duration;
+
+const POOL: &str = "crowd";
+/// How long a process may take to start or to answer, and the pool to link up.
+pub(crate) const EXPECTED: Duration = Duration::from_secs(60);
+
+/// A process with the pool open, asked over its socket: a command for each message would cost more than what is measured.
+pub(crate) struct Running {
+    pub(crate) process: Process,
+    socket: BufReader<UnixStream>,
+}
+
+impl Running {
+    pub(crate) fn start(device: &Device) -> Result<Running> {
+        let command = device.command(&["open", "--background", POOL])?;
+        let process = Process::start(&device.name, command, &device.home.join("open.log"), false)?;
+        let socket = wait_until("its socket", EXPECTED, || UnixStream::connect(device.home.join("daemon.sock")).ok());
+        let socket = socket.map_err(|error| process.complain(&error.to_string()))?;
+        socket.set_read_timeout(Some(EXPECTED))?;
+        Ok(Running { process, socket: BufReader::new(socket) })
+    }
+
+    pub(crate) fn ask(&mut self, mut request: Value, reply: &str) -> Result<Value> {
+        request["id"] = 1.into();
+        self.socket.get_mut().write_all(format!("{request}\n").as_bytes())?;
+        let mut line = String::new();
+        self.socket.read_line(&mut line).map_err(|error| self.process.complain(&format!("{request}: {error}")))?;
+        let answer = serde_json::from_str::<Value>(&line).ok().and_then(|it| it["ok"].get(reply).cloned());
+        answer.ok_or_else(|| self.process.complain(&format!("{request} was answered with {line:?}")))
+    }
+
+    pub(crate) fn status(&mut self) -> Result<Value> {
+        self.ask(json!({ "kind": "status" }), "status")
+    }
+
+    pub(crate) fn wait_linked(&mut self) -> Result<()> {
+        let is_linked = |status: &Value| count(&status["linked"]) > 0 && count(&status["connecting"]) == 0;
+        wait_until("a device's links", EXPECTED, || self.status().ok().filter(is_linked)).map(drop)
+    }
+
+    /// How many of these messages its history lacks.
+    pub(crate) fn missing(&mut self, said: &BTreeSet<String>) -> Result<usize> {
+        let (mut shown, mut before) = (BTreeSet::new(), Value::Null);
+        loop {
+            let page = self.ask(json!({ "kind": "history", "limit": 1000, "before": before }), "history")?;
+            let page = page.as_array().context("a page of messages")?;
+            let Some(oldest) = page.first() else { return Ok(said.difference(&shown).count()) };
+            before = oldest["id"].clone();
+            for text in page.iter().filter_map(|message| message["text"].as_str()) {
+                ensure!(shown.insert(text.to_owned()), "{text:?} is shown twice");
+            }
+        }
+    }
+}
+
+/// A node, and so many members of a pool that the first of them owns. None has it open yet.
+pub(crate) fn gather(root: &Path, homes: u64) -> Result<(Node, Vec<Device>)> {
+    ensure!(root.as_os_str().len() < 80, "{} is too long for sockets. Name a shorter --data", root.display());
+    std::fs::create_dir_all(root)?;
+    let mut node = Node::new(&root.join("node"))?;
+    let mut command = node.start_command()?;
+    command.args(["--sign-ups-per-hour", &homes.to_string()]);
+    node.process = Some(Process::start("node", command, &node.log, false)?);
+    node.wait_ready()?;
+    let (address, mut invite, mut devices) = (node.address()?, String::new(), Vec::new());
+    for number in 0..homes {
+        let device = Device::new(root, &format!("d{number}"), &address)?;
+        let name = format!("person{number}");
+        device.sign_up(&name, &name, "correct horse battery")?;
+        if number == 0 {
+            device.must(&["pool", "create", POOL])?;
+            let made = device.must(&["pool", "invite", POOL, "--uses", &homes.to_string()])?;
+            invite = made["invite"].as_str().context("an invite")?.to_owned();
+        } else {
+            device.must_with(&["pool", "join", "-"], &invite)?;
+        }
+        devices.push(device);
+    }
+    Ok((node, devices))
+}
+
+pub(crate) fn count(list: &Value) -> usize {
+    list.as_array().map_or(0, Vec::len)
+}

@@ -1,0 +1,208 @@
+//! A broadcast between real processes, in a pool that grows.
+//!
+//! The owner speaks. It sits in the centre, where a speaker uploads most. It and the last to come write a few messages a
+//! second: in silence, then from a second before each broadcast until a second after it. All is timed by this program's clock,
+//! from the line that it writes to one device to the line that it reads from another. Loopback has no delay and no limit, so the
+//! delays are those of gathering and of processors, and the speaker's own cap stands for its line.
+
+use crate::crowd::{EXPECTED, Running, gather};
+use crate::report::{Report, Table};
+use crate::usage::Usage;
+use anyhow::{Context, Result, bail};
+use clap::{Args, value_parser};
+use rockpool_e2e::Device;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::io::{BufRead, BufReader, Write};
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::time::{Duration, Instant};
+
+/// A line of 10 Mbit/s, less a tenth.
+const CAP_BITS_PER_SECOND: u64 = 9_000_000;
+const TICK: Duration = Duration::from_millis(20);
+const TICKS_PER_SECOND: u32 = 50;
+const TICKS_PER_WORD: u32 = 17;
+/// 64 kbit/s, and 4 Mbit/s of pictures: more than fits.
+const SOUND_BYTES: usize = 159;
+const PICTURE_BYTES: usize = 20_001;
+
+#[derive(Args, Debug)]
+pub(crate) struct Settings {
+    /// Sizes of the pool
+    #[arg(long, value_delimiter = ',', default_values_t = [9, 27, 63], value_parser = value_parser!(u64).range(2..=200))]
+    devices: Vec<u64>,
+    /// How long each broadcast lasts
+    #[arg(long, default_value_t = 12, value_parser = value_parser!(u32).range(1..=600))]
+    seconds: u32,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Media {
+    Silence,
+    Sound,
+    Pictures,
+}
+
+/// A line, with the device that said it and when.
+type Heard = (usize, Instant, Value);
+
+/// What one run has brought.
+#[derive(Default)]
+struct Tally {
+    frames: u32,
+    said: BTreeMap<String, Instant>,
+    sound_ms: Vec<f64>,
+    word_ms: Vec<f64>,
+    /// By device.
+    heard_bytes: BTreeMap<usize, usize>,
+    ended: BTreeMap<usize, Value>,
+    links_made: u32,
+    on_air: bool,
+}
+
+impl Tally {
+    fn note(&mut self, start: Instant, (device, at, line): Heard) -> Result<()> {
+        let (event, ms_since) = (&line["event"], |then: Instant| at.duration_since(then).as_secs_f64() * 1e3);
+        match event["event"].as_str() {
+            Some("on_air") => self.on_air = true,
+            Some("linked") => self.links_made += 1,
+            Some("live_ended") => drop(self.ended.insert(device, event.clone())),
+            Some("message") if event["this_device"] == false => {
+                self.word_ms.extend(event["text"].as_str().and_then(|text| self.said.get(text)).copied().map(ms_since));
+            }
+            Some("live_frame") => {
+                *self.heard_bytes.entry(device).or_default() += event["data"].as_str().map_or(0, str::len) / 4 * 3;
+                let taken = start + Duration::from_micros(event["at_us"].as_u64().context("a frame's time")?);
+                self.sound_ms.extend((event["picture"] == false).then(|| ms_since(taken)));
+            }
+            None if line["error"].is_object() => bail!("device {device} says {line}"),
+            _ => {}
+        }
+        Ok(())
+    }
+}
+
+pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Result<()> {
+    let mut sizes = settings.devices.clone();
+    sizes.sort_unstable();
+    let (_node, devices) = gather(root, *sizes.last().context("a size")?)?;
+    let (mut running, mut sockets, (hear, heard)) = (Vec::new(), Vec::new(), channel());
+    let mut media_table = Table::new(
+        "Broadcast, loopback, upload capped at 9 Mbit/s: delay and loss of sound; kbit/s without transport headers",
+        &["p50 ms", "p99 ms", "lost %", "copies", "speaker", "busiest relay", "heard, median"],
+    );
+    let mut word_table =
+        Table::new("Words meanwhile, start and stop included", &["p50 ms", "p95 ms", "links made", "cores busy"]);
+    for size in sizes {
+        for device in &devices[running.len()..size as usize] {
+            let mut process = Running::start(device)?;
+            // One at a time: each enters the pool's group.
+            process.ask(json!({ "kind": "say", "text": "here" }), "message")?;
+            running.push(process);
+            sockets.push(listen(device, sockets.len(), hear.clone())?);
+        }
+        running.iter_mut().try_for_each(Running::wait_linked)?;
+        while heard.recv_timeout(Duration::from_secs(2)).is_ok() {}
+        let pids: Vec<u32> = running.iter().map(|it| it.process.pid()).collect();
+        for (name, media) in [("silence", Media::Silence), ("sound", Media::Sound), ("pictures", Media::Pictures)] {
+            let (what, before, start) = (format!("{size} devices, {name}"), Usage::of(&pids), Instant::now());
+            eprintln!("  {what}");
+            let mut tally = measure(&sockets, &heard, media, settings.seconds)?;
+            let cores = Usage::of(&pids).since(&before).processor_us as f64 / start.elapsed().as_micros() as f64;
+            let [p50, p95] = percentiles(&mut tally.word_ms, [50, 95]);
+            word_table.row(&what, vec![p50, p95, tally.links_made.into(), cores]);
+            if media != Media::Silence {
+                media_table.row(what, figures(tally, sockets.len(), settings.seconds));
+            }
+        }
+    }
+    report.table(media_table);
+    report.table(word_table);
+    Ok(())
+}
+
+/// A connection that hears all events and all frames. Its thread ends with the device.
+fn listen(device: &Device, number: usize, hear: Sender<Heard>) -> Result<UnixStream> {
+    let socket = UnixStream::connect(device.home.join("daemon.sock"))?;
+    let lines = BufReader::new(socket.try_clone()?).lines().map_while(Result::ok);
+    std::thread::spawn(move || {
+        lines
+            .map(|line| (number, Instant::now(), serde_json::from_str(&line).unwrap_or_default()))
+            .all(|it| hear.send(it).is_ok())
+    });
+    send(&socket, json!({ "id": 1, "kind": "subscribe" }))?;
+    send(&socket, json!({ "id": 2, "kind": "live", "what": "listen" }))?;
+    Ok(socket)
+}
+
+fn send(mut socket: &UnixStream, request: Value) -> Result<()> {
+    Ok(socket.write_all(format!("{request}\n").as_bytes())?)
+}
+
+fn measure(sockets: &[UnixStream], heard: &Receiver<Heard>, media: Media, seconds: u32) -> Result<Tally> {
+    let (speaker, writer, start) = (&sockets[0], &sockets[sockets.len() - 1], Instant::now());
+    let (mut tally, frames, speaks) = (Tally::default(), seconds * TICKS_PER_SECOND, media != Media::Silence);
+    let (mut tick, mut last_tick) = (0, if speaks { u32::MAX } else { frames });
+    while tick < last_tick {
+        tick += 1;
+        while let Some(line) = (TICK * tick).checked_sub(start.elapsed()).and_then(|left| heard.recv_timeout(left).ok())
+        {
+            tally.note(start, line)?;
+        }
+        if tick % TICKS_PER_WORD == 0 {
+            tally.said.insert(tick.to_string(), Instant::now());
+            send(
+                if tick % 2 == 0 { speaker } else { writer },
+                json!({ "id": 3, "kind": "say", "text": tick.to_string() }),
+            )?;
+        }
+        if speaks && tick == TICKS_PER_SECOND {
+            let mut start = json!({ "id": 4, "kind": "live", "what": "start", "sound": true, "pictures": true });
+            start["upload_bits_per_second"] = CAP_BITS_PER_SECOND.into();
+            send(speaker, start)?;
+        }
+        if !tally.on_air || tally.frames == frames {
+            continue;
+        }
+        // Its first sample is a tick old.
+        let at_us = (start.elapsed() - TICK).as_micros() as u64;
+        let frame = |picture: bool, bytes: usize| {
+            let data = "AAAA".repeat(bytes / 3);
+            json!({ "id": 5, "kind": "live", "what": "frame", "picture": picture, "at_us": at_us, "data": data })
+        };
+        send(speaker, frame(false, SOUND_BYTES))?;
+        if media == Media::Pictures && tick % 2 == 0 {
+            send(speaker, frame(true, PICTURE_BYTES))?;
+        }
+        tally.frames += 1;
+        if tally.frames == frames {
+            send(speaker, json!({ "id": 6, "kind": "live", "what": "stop" }))?;
+            last_tick = tick + TICKS_PER_SECOND;
+        }
+    }
+    while tally.word_ms.len() < tally.said.len() * (sockets.len() - 1) || (speaks && tally.ended.len() < sockets.len())
+    {
+        tally
+            .note(start, heard.recv_timeout(EXPECTED).context("a word or the broadcast has not reached everybody")?)?;
+    }
+    Ok(tally)
+}
+
+fn figures(mut tally: Tally, devices: usize, seconds: u32) -> Vec<f64> {
+    let kbit = |bytes: f64| bytes * 8.0 / 1e3 / f64::from(seconds);
+    let count = |device: usize, what: &str| tally.ended[&device][what].as_f64().unwrap_or_default();
+    let relayed = (1..devices).map(|device| count(device, "sent_bytes")).fold(0.0, f64::max);
+    // Parity counts as upload, and not as stream.
+    let copies = 1.5 * count(0, "sent_bytes") / count(0, "stream_bytes");
+    let lost = 1.0 - tally.sound_ms.len() as f64 / (f64::from(tally.frames) * (devices - 1) as f64);
+    let [heard] = percentiles(&mut Vec::from_iter(tally.heard_bytes.values().map(|bytes| *bytes as f64)), [50]);
+    let [p50, p99] = percentiles(&mut tally.sound_ms, [50, 99]);
+    vec![p50, p99, 100.0 * lost, copies, kbit(count(0, "sent_bytes")), kbit(relayed), kbit(heard)]
+}
+
+fn percentiles<const N: usize>(values: &mut [f64], percents: [usize; N]) -> [f64; N] {
+    values.sort_by(f64::total_cmp);
+    percents.map(|percent| values.get(values.len() * percent / 100).copied().unwrap_or(f64::NAN))
+}

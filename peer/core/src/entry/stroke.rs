@@ -1,0 +1,171 @@
+//! What is drawn on a pool's board, and how entries name it.
+//!
+//! Lengths are whole quarters of a pixel, so every device computes the same. Each point travels as its difference from the one
+//! before: three bytes, for a pen at ordinary speed.
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_proto::DeviceId;
+use rockpool_proto::limits::{BOARD_REACH_MAX, STROKE_POINTS_MAX, STROKE_WIDTH_MAX};
+use rockpool_proto::peer::v1 as wire;
+
+use super::{EntryHash, EntryId};
+
+const MALFORMED: &str = "its strokes don't decode";
+
+/// One line, from where the pen touched to where it lifted. Always within the limits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stroke {
+    colour: u32,
+    width: u32,
+    points: Vec<i32>,
+}
+
+impl Stroke {
+    /// `points` are x, y and pressure of each in turn. The error says which limit is broken.
+    pub fn new(colour: u32, width: u32, points: Vec<i32>) -> Result<Stroke, &'static str> {
+        let (whole, rest) = points.as_chunks::<3>();
+        let reach = -BOARD_REACH_MAX..=BOARD_REACH_MAX;
+        if colour > 0xff_ffff {
+            Err("a stroke's colour is not 0xRRGGBB")
+        } else if !(1..=STROKE_WIDTH_MAX).contains(&width) {
+            Err("a stroke is too wide, or has no width")
+        } else if whole.is_empty() || !rest.is_empty() {
+            Err("a stroke needs points of three numbers each")
+        } else if whole.len() > STROKE_POINTS_MAX {
+            Err("a stroke has too many points")
+        } else if !whole.iter().all(|[x, y, _]| reach.contains(x) && reach.contains(y)) {
+            Err("a stroke leaves the board")
+        } else if !whole.iter().all(|[.., pressure]| (0..=255).contains(pressure)) {
+            Err("a stroke's pressure is not from 0 to 255")
+        } else {
+            Ok(Stroke { colour, width, points })
+        }
+    }
+
+    /// `0xRRGGBB`, on white paper.
+    pub fn colour(&self) -> u32 {
+        self.colour
+    }
+
+    /// At a pressure of 128, which is that of a mouse.
+    pub fn width(&self) -> u32 {
+        self.width
+    }
+
+    /// Each is x, y and pressure. There is at least one.
+    pub fn points(&self) -> &[[i32; 3]] {
+        self.points.as_chunks().0
+    }
+
+    fn to_wire(&self) -> wire::Stroke {
+        let before = [0; 3].iter().chain(&self.points);
+        let steps = self.points.iter().zip(before).map(|(now, before)| now - before).collect();
+        wire::Stroke { colour: self.colour, width: self.width, steps }
+    }
+
+    fn from_wire(wire::Stroke { colour, width, mut steps }: wire::Stroke) -> Result<Stroke, &'static str> {
+        for at in 3..steps.len() {
+            steps[at] = steps[at].saturating_add(steps[at - 3]);
+        }
+        Stroke::new(colour, width, steps)
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        self.to_wire().encode_to_vec()
+    }
+
+    pub(super) fn decode(message: Bytes) -> Result<Stroke, &'static str> {
+        Stroke::from_wire(wire::Stroke::decode(message).map_err(|_| MALFORMED)?)
+    }
+}
+
+/// Strokes of its author's own device, by the counters of the entries that first said them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Snapshot(pub std::collections::BTreeMap<u64, Stroke>);
+
+impl Snapshot {
+    /// What its header names.
+    pub(crate) fn span(&self, device: DeviceId) -> Option<Span> {
+        let (first, last) = (*self.0.first_key_value()?.0, *self.0.last_key_value()?.0);
+        Some(Span { stretch: Stretch { device, first, last }, seen: 0 })
+    }
+
+    pub(super) fn encode(&self) -> Vec<u8> {
+        let strokes = self.0.iter().map(|(at, it)| wire::SnapshotStroke { counter: *at, stroke: Some(it.to_wire()) });
+        wire::BoardSnapshot { strokes: strokes.collect() }.encode_to_vec()
+    }
+
+    pub(super) fn decode(message: Bytes) -> Result<Snapshot, &'static str> {
+        let strokes = wire::BoardSnapshot::decode(message).map_err(|_| MALFORMED)?.strokes.into_iter();
+        // One that breaks a limit was not shown by itself either, and takes no others with it.
+        Ok(Snapshot(strokes.filter_map(|it| Some((it.counter, Stroke::from_wire(it.stroke?).ok()?))).collect()))
+    }
+}
+
+/// Consecutive entries of one chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Stretch {
+    /// Whose chain.
+    pub device: DeviceId,
+    /// The first counter.
+    pub first: u64,
+    /// The last one.
+    pub last: u64,
+}
+
+impl Stretch {
+    /// All of a chain.
+    pub fn whole(device: DeviceId) -> Stretch {
+        Stretch { device, first: 0, last: u64::MAX }
+    }
+
+    /// Grows until it holds another one of the same chain.
+    pub fn widen(&mut self, other: Stretch) {
+        (self.first, self.last) = (self.first.min(other.first), self.last.max(other.last));
+    }
+
+    pub(crate) fn end(self) -> EntryId {
+        EntryId { device: self.device, counter: self.last }
+    }
+
+    /// Empty if it ends before it begins.
+    pub(crate) fn ids(self) -> std::ops::Range<EntryId> {
+        let id = |counter| EntryId { device: self.device, counter };
+        id(self.first)..id(self.last.saturating_add(1).max(self.first))
+    }
+}
+
+impl From<EntryId> for Stretch {
+    fn from(EntryId { device, counter }: EntryId) -> Stretch {
+        Stretch { device, first: counter, last: counter }
+    }
+}
+
+/// The strokes that an erasure or a snapshot names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Span {
+    /// Among which entries they are.
+    pub stretch: Stretch,
+    /// The beginning of the last one's hash, which proves that it had been written. Not needed of one's own chain.
+    pub seen: u64,
+}
+
+impl Span {
+    pub(crate) fn proof(hash: EntryHash) -> u64 {
+        u64::from_be_bytes(*hash.0.first_chunk().expect("32 bytes have a first 8"))
+    }
+
+    pub(super) fn to_wire(self) -> wire::StrokeSpan {
+        let Stretch { device, first, last } = self.stretch;
+        let device_id = Bytes::copy_from_slice(device.as_bytes());
+        wire::StrokeSpan { device_id, first_counter: first, last_counter: last, seen: self.seen }
+    }
+
+    /// One that names nothing is skipped, not refused: earlier versions take its entry, and all keep the same chains.
+    pub(super) fn from_wire(span: &wire::StrokeSpan) -> Option<Span> {
+        let device = DeviceId::try_from(span.device_id.as_ref()).ok()?;
+        let stretch = Stretch { device, first: span.first_counter, last: span.last_counter };
+        (stretch.first <= stretch.last).then_some(Span { stretch, seen: span.seen })
+    }
+}

@@ -1,0 +1,169 @@
+//! How much media one link takes without keeping words, or sound, waiting.
+//!
+//! Both channels share one congestion window, and SCTP stacks send what is unordered first: a link that is too slow for a
+//! broadcast would never carry a word again. So while media flows, pings go the way of the words, and pictures wait here rather
+//! than in the stack. They leave at a rate that grows while pings are as fast as the link's best, and falls when one is late.
+//! Sound passes them, and is left out only when a ping is very late.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rockpool_proto::limits::{LIVE_BYTES_PER_SECOND_MAX, LIVE_PICTURE_BYTES_MAX};
+
+use super::lanes::Room;
+use super::packet::{Packet, Track};
+use crate::time::Time;
+
+const PING_EVERY: Duration = Duration::from_millis(200);
+/// A device that was not yet ready for a ping does not answer it.
+const PING_AGAIN_AFTER: Duration = Duration::from_secs(5);
+const PICTURES_YIELD_AFTER: Duration = Duration::from_millis(50);
+const SOUND_YIELDS_AFTER: Duration = Duration::from_millis(1_500);
+/// Taken for the round trip until one is measured.
+const FIRST_GUESS: Duration = Duration::from_millis(300);
+/// What the best round trip grows by with each that is worse: the path may have changed.
+const CREEP: Duration = Duration::from_micros(500);
+const BYTES_PER_SECOND_MIN: u64 = 8_000;
+const BYTES_PER_SECOND_FIRST: u64 = 48_000;
+/// Of pictures in one round trip. Drivers drop whatever comes while 64 KiB are under way, sound too.
+const FLYING_BYTES_MAX: u64 = 32 * 1024;
+const WAITING_BYTES_MAX: u64 = 3 * LIVE_PICTURE_BYTES_MAX as u64;
+/// Bytes of media that may wait for the driver.
+const UNSENT_BYTES_MAX: u64 = 256 * 1024;
+/// So much of a timer's lateness is made up for.
+const CATCH_UP_US: u64 = 8_000;
+
+/// Of one link.
+#[derive(Debug, Default)]
+pub(crate) struct Headroom {
+    pinged_at: Option<Time>,
+    ping_from: Time,
+    best: Option<Duration>,
+    unsent_bytes: u64,
+    passing: Vec<Bytes>,
+    waiting: VecDeque<Bytes>,
+    waiting_bytes: u64,
+    free_at: Time,
+    is_paused: bool,
+    /// In bytes a second, once it has changed.
+    rate: Option<u64>,
+    /// Since the last pong, pictures have waited for the rate: only then does a pong say something about it.
+    was_binding: bool,
+    has_fallen: bool,
+}
+
+impl Headroom {
+    pub(crate) fn push(&mut self, message: Bytes) {
+        if Packet::decode(message.clone()).is_none_or(|(_, packet)| packet.label.track != Track::Picture) {
+            self.passing.push(message);
+        } else if self.waiting_bytes < WAITING_BYTES_MAX {
+            self.waiting_bytes += message.len() as u64;
+            self.waiting.push_back(message);
+        }
+    }
+
+    /// The broadcast is over.
+    pub(crate) fn drop_pictures(&mut self) {
+        (self.waiting, self.waiting_bytes, self.has_fallen) = Default::default();
+    }
+
+    /// What is to be sent now, and whether a ping is to follow it.
+    pub(crate) fn poll_batch(&mut self, now: Time) -> Option<(Vec<Bytes>, bool)> {
+        self.is_paused = self.overdue(now) > PICTURES_YIELD_AFTER;
+        while !self.is_paused
+            && self.free_at <= now
+            && let Some(message) = self.waiting.pop_front()
+        {
+            self.waiting_bytes -= message.len() as u64;
+            self.free_at =
+                self.free_at.max(Time(now.0.saturating_sub(CATCH_UP_US))).after(self.time_for(message.len() as u64));
+            self.passing.push(message);
+        }
+        self.was_binding |= !self.waiting.is_empty();
+        let batch = Some(std::mem::take(&mut self.passing))
+            .filter(|it| !it.is_empty() && self.unsent_bytes < UNSENT_BYTES_MAX)?;
+        self.unsent_bytes += batch.iter().map(|message| message.len() as u64).sum::<u64>();
+        let pings = self.pinged_at.map_or(self.ping_from, |_| self.ping_from.after(PING_AGAIN_AFTER)) <= now;
+        if pings {
+            (self.pinged_at, self.ping_from) = (self.pinged_at.or(Some(now)), now.after(PING_EVERY));
+        }
+        Some((batch, pings))
+    }
+
+    pub(crate) fn poll_timeout(&self) -> Option<Time> {
+        (!self.is_paused && !self.waiting.is_empty()).then_some(self.free_at)
+    }
+
+    pub(crate) fn handle_sent(&mut self, bytes: u64) {
+        self.unsent_bytes = self.unsent_bytes.saturating_sub(bytes);
+    }
+
+    pub(crate) fn handle_pong(&mut self, now: Time) {
+        let is_late = self.overdue(now) > PICTURES_YIELD_AFTER;
+        let Some(took) = self.pinged_at.take().map(|at| now.since(at)) else { return };
+        let best = *self.best.insert(self.best.map_or(took, |best| took.min(best + CREEP)));
+        if std::mem::take(&mut self.was_binding) {
+            let percent = match (is_late, self.has_fallen) {
+                (true, _) => 65,
+                (false, true) => 106,
+                (false, false) => 140,
+            };
+            let most = (FLYING_BYTES_MAX * 1_000 / (best.as_millis() as u64 + 1)).min(LIVE_BYTES_PER_SECOND_MAX);
+            self.rate = Some((self.rate() * percent / 100).min(most).max(BYTES_PER_SECOND_MIN));
+            self.has_fallen |= is_late;
+        }
+    }
+
+    pub(crate) fn room(&self, now: Time) -> Room {
+        Room { is_stuck: self.overdue(now) > SOUND_YIELDS_AFTER, backlog: self.time_for(self.waiting_bytes) }
+    }
+
+    fn rate(&self) -> u64 {
+        self.rate.unwrap_or(BYTES_PER_SECOND_FIRST)
+    }
+
+    fn time_for(&self, bytes: u64) -> Duration {
+        Duration::from_micros(bytes * 1_000_000 / self.rate())
+    }
+
+    fn overdue(&self, now: Time) -> Duration {
+        self.pinged_at.map(|at| now.since(at)).unwrap_or_default().saturating_sub(self.best.unwrap_or(FIRST_GUESS))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rockpool_proto::PoolId;
+    use rockpool_trust::DeviceKeys;
+
+    use super::super::media::Lease;
+    use super::super::packet::{Hop, Label};
+    use super::*;
+
+    #[test]
+    fn endless_pictures_use_most_of_a_line_and_keep_its_queue_short() {
+        let keys = DeviceKeys::from_secret(&[1; 32]);
+        let label = Label { track: Track::Picture, lease: Lease { source: keys.device_id(), since_us: 1 }, number: 0 };
+        let packet = Packet::sign(PoolId([1; 16]), &keys, label, 0, 1_800, &[0; 900]).encode(Hop::Lane);
+        for packet_us in [30_000, 8_000, 3_000] {
+            let (mut link, mut line_free_at, mut pong_at, mut busy_us) = (Headroom::default(), Time(0), None, 0);
+            for now in (0..30_000).map(|ms| Time(ms * 1_000)) {
+                if pong_at.take_if(|at| *at <= now).is_some() {
+                    link.handle_pong(now);
+                }
+                link.push(packet.clone());
+                let Some((batch, pings)) = link.poll_batch(now) else { continue };
+                link.handle_sent((packet.len() * batch.len()) as u64);
+                busy_us += packet_us * batch.len() as u64;
+                line_free_at = line_free_at.max(now).plus_us(packet_us * batch.len() as u64);
+                pong_at = pong_at.or(pings.then(|| line_free_at.plus_us(60_000)));
+                assert!(
+                    now.0 < 5_000_000 || line_free_at.since_us(now) < 200_000,
+                    "{packet_us}: {line_free_at} at {now}"
+                );
+            }
+            assert!(busy_us > 21_000_000, "{packet_us}: {busy_us}");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The receiving end of one broadcast: what has come of it, which lanes are missing, and when it is over.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use rockpool_overlay::SEATS;
+use rockpool_proto::Epoch;
+use rockpool_seal::Key;
+
+use super::jitter::Jitter;
+use super::media::{Broadcast, Counts, Ending, Lease, LiveEvent, Medium, Programme, decode_frames};
+use super::packet::{Hop, Label, Packet, TRACKS, Track};
+use crate::time::Time;
+
+/// After so long without a packet a lane is missing, and a broadcast gives way to another.
+const QUIET_AFTER: Duration = Duration::from_secs(1);
+const SILENT_AFTER: Duration = Duration::from_secs(10);
+/// The end takes the fastest way, and may overtake the last sound.
+const LINGER: Duration = Duration::from_millis(300);
+
+#[derive(Debug)]
+pub(super) struct Listener {
+    pub(super) broadcast: Broadcast,
+    /// A beacon was read. Until then packets are passed on, and nothing is played.
+    pub(super) is_told: bool,
+    tracks: [Jitter; TRACKS],
+    /// By medium: the frame that is expected next.
+    sequences: [Option<u32>; 2],
+    lanes_heard_at: [Time; SEATS as usize],
+    heard_at: Time,
+    stopped_at: Option<Time>,
+    settled_at: Time,
+}
+
+impl Listener {
+    /// Takes no blocks below `floors`.
+    pub(super) fn new(now: Time, lease: Lease, floors: [u32; TRACKS]) -> Listener {
+        Listener {
+            broadcast: Broadcast { lease, programme: Programme::default(), counts: Counts::default() },
+            is_told: false,
+            tracks: floors.map(Jitter::new),
+            sequences: [None; 2],
+            lanes_heard_at: [now; SEATS as usize],
+            heard_at: now,
+            stopped_at: None,
+            settled_at: now,
+        }
+    }
+
+    /// Where it may go on, should it be heard again.
+    pub(super) fn floors(&self) -> [u32; TRACKS] {
+        if self.stopped_at.is_some() { [u32::MAX; TRACKS] } else { self.tracks.each_ref().map(Jitter::unseen) }
+    }
+
+    /// Notes that a lane's way stands, which a second copy shows too. Answers whether the packet is new.
+    pub(super) fn notice(&mut self, now: Time, hop: Hop, packet: &Packet) -> bool {
+        if hop != Hop::Extra {
+            self.lanes_heard_at[usize::from(packet.lane())] = now;
+        }
+        self.tracks[packet.label.track as usize].is_new(packet)
+    }
+
+    /// Takes a packet that is new, and signed by the source.
+    pub(super) fn insert(&mut self, now: Time, packet: &Packet) {
+        self.heard_at = now;
+        self.tracks[packet.label.track as usize].insert(now, packet);
+        if packet.label.track == Track::End {
+            self.stopped_at.get_or_insert(now);
+        }
+    }
+
+    /// A bit for each.
+    pub(super) fn missing_lanes(&self, now: Time) -> u8 {
+        self.lanes_heard_at.iter().enumerate().map(|(lane, at)| u8::from(now.since(*at) > QUIET_AFTER) << lane).sum()
+    }
+
+    pub(super) fn gives_way(&self, now: Time) -> bool {
+        self.stopped_at.is_some() || now.since(self.heard_at) > QUIET_AFTER
+    }
+
+    /// When and how it ends if nothing more comes.
+    pub(super) fn end(&self) -> (Time, Ending) {
+        match self.stopped_at {
+            Some(at) => (at.after(LINGER), Ending::Stopped),
+            None => (self.heard_at.after(SILENT_AFTER), Ending::Silent),
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Time {
+        self.tracks[Track::Sound as usize].poll_timeout(self.settled_at).into_iter().fold(self.end().0, Time::min)
+    }
+
+    /// Hands out what is due.
+    pub(super) fn settle(&mut self, now: Time, keys: &BTreeMap<Epoch, Key>, events: &mut VecDeque<LiveEvent>) {
+        self.settled_at = now;
+        let lease = self.broadcast.lease;
+        let mut next = |track: Track| {
+            let open = |number, sealed: &[u8]| Label { track, lease, number }.open(keys, sealed);
+            self.tracks[track as usize].poll_block(now, open)
+        };
+        if !self.is_told {
+            let Some(programme) = next(Track::Beacon).and_then(|plain| Programme::decode(&plain)) else { return };
+            (self.broadcast.programme, self.is_told) = (programme, true);
+            events.push_back(LiveEvent::Started(self.broadcast.clone()));
+        }
+        for (track, medium) in [(Track::Sound, Medium::Sound), (Track::Picture, Medium::Picture)] {
+            let expected = &mut self.sequences[medium as usize];
+            for (sequence, frame) in std::iter::from_fn(|| next(track)).flat_map(|plain| decode_frames(medium, plain)) {
+                // A picture that was repeated for others.
+                let Some(lost) = sequence.checked_sub(expected.unwrap_or(sequence)) else { continue };
+                *expected = Some(sequence + 1);
+                self.broadcast.counts.frames += 1;
+                self.broadcast.counts.lost_frames += u64::from(lost);
+                events.push_back(LiveEvent::Frame { source: lease.source, sequence, frame });
+            }
+        }
+    }
+}

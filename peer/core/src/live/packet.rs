@@ -1,0 +1,159 @@
+//! What travels on the unreliable channel. Numbers are big-endian.
+//!
+//! ```text
+//!   packet   hop (1) | track (1) source (16) since (8) block (4) index (2) block's bytes (4) shard | signature (64)
+//!   plea     3       | lanes (1)
+//!   block    the key's epoch (8) | sealed under that key, bound to track, source, since and block
+//! ```
+//!
+//! The source signs the pool's id and all between the bars. Only `hop` changes on the way.
+
+use std::collections::BTreeMap;
+
+use bytes::{Buf, BufMut, Bytes};
+use rockpool_overlay::SEATS;
+use rockpool_proto::limits::{LIVE_PACKET_BYTES_MAX, LIVE_PICTURE_BYTES_MAX, LIVE_SOUND_BYTES_MAX};
+use rockpool_proto::{DeviceId, Epoch, PoolId};
+use rockpool_seal::Key;
+use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningContext};
+
+use super::media::Lease;
+use super::shards::{Cut, SHARD_BYTES_MAX};
+
+/// From `track` to the shard.
+const HEAD_BYTES: usize = 35;
+const _: () = assert!(1 + HEAD_BYTES + SHARD_BYTES_MAX + SIGNATURE_BYTES <= LIVE_PACKET_BYTES_MAX);
+/// The first byte of a plea.
+pub(super) const PLEA: u8 = 3;
+/// How many tracks there are.
+pub(super) const TRACKS: usize = 4;
+
+/// Why a copy is sent over this link.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Hop {
+    /// It is the way of its lane.
+    Lane = 0,
+    /// The same, in a mesh: the receiver is to give it to all others.
+    Fan = 1,
+    /// It was pleaded for, or goes over every link.
+    Extra = 2,
+}
+
+/// Blocks are numbered within their track.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Track {
+    Sound = 0,
+    Picture = 1,
+    /// The programme, again and again.
+    Beacon = 2,
+    /// Empty: the broadcast is over.
+    End = 3,
+}
+
+impl Track {
+    /// Whether a block is one packet that goes over every link, rather than shards on lanes.
+    pub(super) fn floods(self) -> bool {
+        matches!(self, Track::Beacon | Track::End)
+    }
+
+    fn block_bytes_max(self) -> usize {
+        match self {
+            Track::Sound => 2 * LIVE_SOUND_BYTES_MAX,
+            Track::Picture => LIVE_PICTURE_BYTES_MAX + SHARD_BYTES_MAX,
+            Track::Beacon | Track::End => SHARD_BYTES_MAX,
+        }
+    }
+}
+
+/// Names a block.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Label {
+    pub(super) track: Track,
+    pub(super) lease: Lease,
+    pub(super) number: u32,
+}
+
+impl Label {
+    fn encode(self) -> Vec<u8> {
+        let Lease { source, since_us } = self.lease;
+        [&[self.track as u8][..], &source.0, &since_us.to_be_bytes(), &self.number.to_be_bytes()].concat()
+    }
+
+    fn context(self) -> Vec<u8> {
+        [&b"rockpool 2026 live block v1\0"[..], &self.encode()].concat()
+    }
+
+    pub(super) fn seal(self, (epoch, key): (&Epoch, &Key), nonce: [u8; 16], plain: &[u8]) -> Vec<u8> {
+        [&epoch.0.to_be_bytes()[..], &key.seal(nonce, &self.context(), plain)].concat()
+    }
+
+    /// `None` while the key is not here. A block that its key does not open holds nothing.
+    pub(super) fn open(self, keys: &BTreeMap<Epoch, Key>, mut block: &[u8]) -> Option<Bytes> {
+        let key = keys.get(&Epoch(block.try_get_u64().ok()?))?;
+        Some(key.open(&self.context(), block).unwrap_or_default().into())
+    }
+}
+
+/// One shard of a block, with a signature.
+#[derive(Debug)]
+pub(super) struct Packet {
+    pub(super) label: Label,
+    pub(super) index: usize,
+    pub(super) block_bytes: usize,
+    /// All but `hop`.
+    signed: Bytes,
+}
+
+impl Packet {
+    pub(super) fn sign(
+        pool: PoolId,
+        keys: &DeviceKeys,
+        label: Label,
+        index: usize,
+        block_bytes: usize,
+        shard: &[u8],
+    ) -> Packet {
+        let mut signed = label.encode();
+        signed.put_u16(index as u16);
+        signed.put_u32(block_bytes as u32);
+        signed.put_slice(shard);
+        signed.extend(keys.sign(SigningContext::Live, &[&pool.0, &signed]));
+        Packet { label, index, block_bytes, signed: signed.into() }
+    }
+
+    /// `None` for what is malformed, or of a later version.
+    pub(super) fn decode(mut message: Bytes) -> Option<(Hop, Packet)> {
+        let shard_bytes = message.len().checked_sub(1 + HEAD_BYTES + SIGNATURE_BYTES)?;
+        let hop = *[Hop::Lane, Hop::Fan, Hop::Extra].get(usize::from(message.get_u8()))?;
+        let mut head = &message[..HEAD_BYTES];
+        let track = *[Track::Sound, Track::Picture, Track::Beacon, Track::End].get(usize::from(head.get_u8()))?;
+        let lease = Lease { source: DeviceId(head.get_u128().to_be_bytes()), since_us: head.get_u64() };
+        let label = Label { track, lease, number: head.get_u32() };
+        let (index, block_bytes) = (usize::from(head.get_u16()), head.get_u32() as usize);
+        let cut = (block_bytes <= track.block_bytes_max() && label.number < u32::MAX).then(|| Cut::of(block_bytes))?;
+        let (count, expected) = if track.floods() { (1, block_bytes) } else { (cut.count(), cut.shard_bytes) };
+        (index < count && shard_bytes == expected)
+            .then_some((hop, Packet { label, index, block_bytes, signed: message }))
+    }
+
+    pub(super) fn encode(&self, hop: Hop) -> Bytes {
+        [&[hop as u8][..], &self.signed].concat().into()
+    }
+
+    pub(super) fn is_signed_by(&self, pool: PoolId, key: &DevicePublicKey) -> bool {
+        let (content, signature) = self.signed.split_at(self.signed.len() - SIGNATURE_BYTES);
+        key.verify(SigningContext::Live, &[&pool.0, content], signature).is_ok()
+    }
+
+    pub(super) fn shard(&self) -> Bytes {
+        self.signed.slice(HEAD_BYTES..self.signed.len() - SIGNATURE_BYTES)
+    }
+
+    pub(super) fn lane(&self) -> u8 {
+        (self.index % usize::from(SEATS)) as u8
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        1 + self.signed.len() as u64
+    }
+}

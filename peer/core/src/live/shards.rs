@@ -1,0 +1,90 @@
+//! Forward error correction: a block becomes three shards for every two that it fills, and any two thirds give it back.
+//!
+//! Shards take turns on the three lanes, so a whole lane may fail. Nearly all sound fits two shards, whose third is their XOR:
+//! Reed-Solomon, with its megabytes of tables, is left for what is longer.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+/// What a packet has room for. Even, as the code wants it.
+pub(super) const SHARD_BYTES_MAX: usize = 1_050;
+
+/// How a block of some length is cut.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cut {
+    block_bytes: usize,
+    needed: usize,
+    pub(super) shard_bytes: usize,
+}
+
+impl Cut {
+    pub(super) fn of(block_bytes: usize) -> Cut {
+        let needed = block_bytes.max(1).div_ceil(SHARD_BYTES_MAX).next_multiple_of(2);
+        Cut { block_bytes, needed, shard_bytes: block_bytes.max(1).div_ceil(needed).next_multiple_of(2) }
+    }
+
+    pub(super) fn count(self) -> usize {
+        self.needed / 2 * 3
+    }
+
+    /// The block, once there are enough of its shards.
+    pub(super) fn join(self, shards: &BTreeMap<usize, Bytes>) -> Option<Bytes> {
+        if shards.len() < self.needed {
+            return None;
+        }
+        let restored = match (0..self.needed).find(|index| !shards.contains_key(index)) {
+            None => BTreeMap::new(),
+            Some(lost) if self.needed == 2 => BTreeMap::from([(lost, xor(shards.get(&(1 - lost))?, shards.get(&2)?))]),
+            Some(_) => {
+                let plain = shards.range(..self.needed).map(|(index, shard)| (*index, shard));
+                let parity = shards.range(self.needed..).map(|(index, shard)| (index - self.needed, shard));
+                reed_solomon_simd::decode(self.needed, self.needed / 2, plain, parity).ok()?
+            }
+        };
+        let mut block = Vec::with_capacity(self.needed * self.shard_bytes);
+        for index in 0..self.needed {
+            block.extend_from_slice(match shards.get(&index) {
+                Some(shard) => shard,
+                None => restored.get(&index)?,
+            });
+        }
+        block.truncate(self.block_bytes);
+        Some(block.into())
+    }
+}
+
+/// All shards of a block, in order.
+pub(super) fn split(mut block: Vec<u8>) -> Vec<Vec<u8>> {
+    let Cut { needed, shard_bytes, .. } = Cut::of(block.len());
+    block.resize(needed * shard_bytes, 0);
+    let mut shards: Vec<Vec<u8>> = block.chunks(shard_bytes).map(<[u8]>::to_vec).collect();
+    shards.extend(match &shards[..] {
+        [one, other] => vec![xor(one, other)],
+        all => reed_solomon_simd::encode(needed, needed / 2, all).expect("some hundred shards of one even length"),
+    });
+    shards
+}
+
+fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
+    one.iter().zip(other).map(|(one, other)| one ^ other).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_two_lanes_give_the_block_back_and_less_gives_nothing() {
+        for bytes in [1, 2, 333, 2 * SHARD_BYTES_MAX, 2 * SHARD_BYTES_MAX + 1, 40_001] {
+            let block: Vec<u8> = (0..bytes).map(|at| (at * 7 % 251) as u8).collect();
+            for lane in 0..3 {
+                let all = split(block.clone()).into_iter().map(Bytes::from).enumerate();
+                let mut left: BTreeMap<_, _> = all.filter(|(index, _)| index % 3 != lane).collect();
+                assert_eq!(Cut::of(bytes).join(&left).unwrap(), block);
+                assert!(left.pop_first().unwrap().1.len() <= SHARD_BYTES_MAX);
+                assert_eq!(Cut::of(bytes).join(&left), None);
+            }
+        }
+    }
+}

@@ -1,0 +1,191 @@
+//! The sending end: gathers frames into blocks, and lets their packets out no faster than the cap.
+//!
+//! Sound goes first. A picture trickles out in what sound leaves of the cap, so that no queue forms for words to wait in; one
+//! that is overtaken before its turn is left out. The last picture is repeated for those who come late.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use rockpool_proto::limits::LIVE_BYTES_PER_SECOND_MAX;
+use rockpool_proto::{Epoch, PoolId};
+use rockpool_seal::Key;
+use rockpool_trust::DeviceKeys;
+
+use super::media::{BLOCK_FRAMES_MAX, Broadcast, Frame, Medium, encode_frames};
+use super::packet::{Label, Packet, TRACKS, Track};
+use super::shards::{SHARD_BYTES_MAX, split};
+use crate::chance::Chance;
+use crate::time::Time;
+
+/// What IPv4, UDP, DTLS and SCTP add to a packet.
+pub const WRAPPING_BYTES: u64 = 93;
+/// A block of sound is full when its frames begin so far apart: three of the usual 20 ms.
+const GATHER_SPAN_US: u64 = 35_000;
+/// Or when its first frame has waited so long.
+const GATHER_MAX: Duration = Duration::from_millis(60);
+const BEACON_EVERY: Duration = Duration::from_millis(500);
+/// Without sound, empty blocks show listeners that the lanes stand.
+const FILLER_AFTER: Duration = Duration::from_millis(300);
+const PICTURE_AGAIN_AFTER: Duration = Duration::from_secs(2);
+/// How far sound may run ahead of the cap.
+const SOUND_DEBT_MAX: Duration = Duration::from_secs(1);
+/// So much of a timer's lateness is made up for.
+const CATCH_UP_US: u64 = 4_000;
+/// How often the end is said: nothing follows that would show its loss.
+const ENDS: u32 = 3;
+
+/// The newest key with its epoch; none while somebody who is out knows it.
+pub(super) type Sealing<'a> = Option<(&'a Epoch, &'a Key)>;
+
+/// A packet but for its signature, which is made when its turn comes.
+#[derive(Debug)]
+struct Unsigned {
+    label: Label,
+    index: usize,
+    block_bytes: usize,
+    shard: Vec<u8>,
+}
+
+#[derive(Debug)]
+pub(super) struct Speaker {
+    pub(super) broadcast: Broadcast,
+    bits_per_second: u64,
+    nonces: Chance,
+    numbers: [u32; TRACKS],
+    /// When all that was sent is paid for.
+    free_at: Time,
+    beacon_at: Time,
+    sound: Vec<Frame>,
+    sound_sequence: u32,
+    sound_at: Time,
+    /// The newest, with its sequence number once it was sent.
+    picture: Option<(Frame, Option<u32>)>,
+    picture_sequence: u32,
+    urgent: VecDeque<Unsigned>,
+    trickling: VecDeque<Unsigned>,
+    trickled_at: Time,
+}
+
+impl Speaker {
+    pub(super) fn new(now: Time, broadcast: Broadcast, bits_per_second: u64, nonces: Chance) -> Speaker {
+        Speaker {
+            broadcast,
+            bits_per_second: bits_per_second.max(1),
+            nonces,
+            numbers: [0; TRACKS],
+            free_at: now,
+            beacon_at: now,
+            sound: Vec::new(),
+            sound_sequence: 0,
+            sound_at: now.after(FILLER_AFTER),
+            picture: None,
+            picture_sequence: 0,
+            urgent: VecDeque::new(),
+            trickling: VecDeque::new(),
+            trickled_at: now,
+        }
+    }
+
+    pub(super) fn take(&mut self, now: Time, frame: Frame) {
+        if frame.medium == Medium::Picture {
+            let overtaken = matches!(self.picture.replace((frame, None)), Some((_, None)));
+            self.broadcast.counts.lost_frames += u64::from(overtaken);
+            return;
+        }
+        if self.sound.is_empty() {
+            self.sound_at = now.after(GATHER_MAX);
+        }
+        let span_us = self.sound.first().map_or(0, |first| frame.at_us.abs_diff(first.at_us));
+        self.sound.push(frame);
+        let bytes: usize = self.sound.iter().map(|frame| frame.data.len()).sum();
+        if span_us >= GATHER_SPAN_US || bytes > SHARD_BYTES_MAX || self.sound.len() == BLOCK_FRAMES_MAX {
+            self.sound_at = now;
+        }
+    }
+
+    /// Makes the blocks that are due. Answers whether a beacon was.
+    pub(super) fn settle(&mut self, now: Time, key: Sealing<'_>) -> bool {
+        let beacon_is_due = self.beacon_at <= now;
+        if beacon_is_due {
+            self.beacon_at = now.after(BEACON_EVERY);
+            self.queue(Track::Beacon, key, &self.broadcast.programme.encode());
+        }
+        if self.sound_at <= now {
+            self.queue_sound(now, key);
+        }
+        if self.picture_at().is_some_and(|at| at <= now)
+            && let Some((frame, sent_as)) = &mut self.picture
+        {
+            let sequence = *sent_as.get_or_insert(self.picture_sequence);
+            self.broadcast.counts.frames += u64::from(sequence == self.picture_sequence);
+            (self.picture_sequence, self.trickled_at) = (sequence.wrapping_add(1), now);
+            let plain = encode_frames(sequence, std::slice::from_ref(frame));
+            self.queue(Track::Picture, key, &plain);
+        }
+        beacon_is_due
+    }
+
+    pub(super) fn finish(&mut self, now: Time, key: Sealing<'_>) {
+        self.queue_sound(now, key);
+        self.trickling.clear();
+        let labels = (0..ENDS).map(|number| Label { track: Track::End, lease: self.broadcast.lease, number });
+        self.urgent.extend(labels.map(|label| Unsigned { label, index: 0, block_bytes: 0, shard: Vec::new() }));
+    }
+
+    /// The next packet whose turn has come; [`Speaker::pay`] for it before the next.
+    pub(super) fn poll_packet(&mut self, now: Time, pool: PoolId, keys: &DeviceKeys) -> Option<Packet> {
+        let next = self.urgent.pop_front().or_else(|| {
+            let next = (self.free_at <= now).then(|| self.trickling.pop_front())??;
+            self.trickled_at = now;
+            Some(next)
+        })?;
+        Some(Packet::sign(pool, keys, next.label, next.index, next.block_bytes, &next.shard))
+    }
+
+    pub(super) fn pay(&mut self, now: Time, bytes: u64, copies: u64) {
+        let bytes = bytes + WRAPPING_BYTES;
+        let by_cap_us = copies * bytes * 8_000_000 / self.bits_per_second;
+        let by_listeners_us = bytes * 1_000_000 / LIVE_BYTES_PER_SECOND_MAX;
+        self.free_at =
+            self.free_at.max(Time(now.0.saturating_sub(CATCH_UP_US))).plus_us(by_cap_us.max(by_listeners_us));
+    }
+
+    pub(super) fn poll_timeout(&self) -> Time {
+        let picture = if self.trickling.is_empty() { self.picture_at() } else { Some(self.free_at) };
+        picture.into_iter().fold(self.beacon_at.min(self.sound_at), Time::min)
+    }
+
+    fn picture_at(&self) -> Option<Time> {
+        let (_, sent_as) = self.picture.as_ref().filter(|_| self.trickling.is_empty())?;
+        // A moment later even for a new one, so that no timer is ever due at once.
+        Some(if sent_as.is_some() { self.trickled_at.after(PICTURE_AGAIN_AFTER) } else { self.trickled_at.plus_us(1) })
+    }
+
+    fn queue_sound(&mut self, now: Time, key: Sealing<'_>) {
+        let frames = std::mem::take(&mut self.sound);
+        let key = key.filter(|_| self.free_at.since(now) < SOUND_DEBT_MAX);
+        self.queue(Track::Sound, key, &encode_frames(self.sound_sequence, &frames));
+        match key {
+            Some(_) => self.broadcast.counts.frames += frames.len() as u64,
+            None => self.broadcast.counts.lost_frames += frames.len() as u64,
+        }
+        self.sound_sequence = self.sound_sequence.wrapping_add(frames.len() as u32);
+        self.sound_at = now.after(FILLER_AFTER);
+    }
+
+    fn queue(&mut self, track: Track, key: Sealing<'_>, plain: &[u8]) {
+        let Some(key) = key else { return };
+        let label = Label { track, lease: self.broadcast.lease, number: self.numbers[track as usize] };
+        self.numbers[track as usize] = label.number.saturating_add(1);
+        let block = label.seal(key, self.nonces.draw(), plain);
+        let block_bytes = block.len();
+        let shards = if track.floods() { vec![block] } else { split(block) };
+        let queue = if track == Track::Picture { &mut self.trickling } else { &mut self.urgent };
+        queue.extend(shards.into_iter().enumerate().map(|(index, shard)| Unsigned {
+            label,
+            index,
+            block_bytes,
+            shard,
+        }));
+    }
+}

@@ -1,0 +1,251 @@
+//! Broadcasts at this device: who may speak, the lease, and which links carry media.
+//!
+//! ```text
+//!   Start -> Call::Hold -> ours: on air, and Hold again every few seconds -> Stop -> Call::Release
+//!                       -> another's: refused with their name
+//! ```
+//!
+//! Beginning takes the cluster, going on does not: a speaker stops only when it is told that the lease is another's. Meanwhile
+//! nobody who hears it begins (`docs/decisions/0026-live.md`).
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rockpool_proto::DeviceId;
+use rockpool_proto::limits::{LIVE_LEASE_SECONDS, LIVE_TITLE_CHARS_MAX};
+
+use super::Peer;
+use crate::agreement::Features;
+use crate::call::{Call, CallError, CallId, CallReply};
+use crate::chance::Chance;
+use crate::event::Event;
+use crate::frame::Frame;
+use crate::input::{CommandId, LiveCommand};
+use crate::live::{Around, Broadcast, Ending, Live, Neighbour, Programme};
+use crate::negotiation::{ChannelId, ConnectionId};
+use crate::output::{Output, Refusal, Reply};
+use crate::roster::DeviceType;
+use crate::time::Time;
+
+const HOLD_EVERY: Duration = Duration::from_secs(LIVE_LEASE_SECONDS / 3);
+/// Of the pings that measure a link's headroom; no other ping has it.
+pub(super) const HEADROOM_NONCE: u64 = u64::MAX;
+
+/// Who asks for which broadcast, under which cap.
+type Start = (CommandId, Programme, u64);
+
+/// The machine, and what surrounds it.
+#[derive(Debug)]
+pub(super) struct Broadcasting {
+    /// Out of its place only while it is given the rest of the peer to look at.
+    live: Option<Live>,
+    ids: Chance,
+    /// The broadcast that this device holds the lease for, or asks it for, and when to ask again.
+    held: Option<(u64, Time)>,
+    /// One call at a time, so that none overtakes another.
+    asked: Option<CallId>,
+    /// A start that waits for the last lease to be given back.
+    starting: Option<Start>,
+    /// A start that waits for its own.
+    claiming: Option<Start>,
+    /// Answered once the next speaker can have the lease.
+    stopping: Option<CommandId>,
+}
+
+impl Broadcasting {
+    pub(super) fn new(live: Live, ids: Chance) -> Broadcasting {
+        Broadcasting { live: Some(live), ids, held: None, asked: None, starting: None, claiming: None, stopping: None }
+    }
+
+    /// The lease needs no timer of its own: a speaker wakes for each beacon.
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.live.as_ref()?.poll_timeout()
+    }
+}
+
+impl Peer {
+    /// What is being broadcast in the pool, by this device or another.
+    pub fn broadcast(&self) -> Option<&Broadcast> {
+        self.broadcasting.live.as_ref()?.broadcast()
+    }
+
+    /// Whether the ledger lets a device broadcast: its owner may announce without a vote.
+    pub fn may_broadcast(&self, device: DeviceId) -> bool {
+        let Some(ledger) = self.ledger().filter(|_| !self.is_out(device) && !self.is_forked()) else { return false };
+        ledger.owner_of(device).is_some_and(|owner| owner.role >= ledger.rules().announces_from)
+    }
+
+    fn speaks(&self) -> bool {
+        self.broadcast().is_some_and(|it| it.lease.source == self.device_id())
+    }
+
+    pub(super) fn handle_live(&mut self, id: CommandId, command: LiveCommand) -> Result<Option<Reply>, Refusal> {
+        match command {
+            LiveCommand::Start { programme, bits_per_second } => {
+                self.may_start(&programme)?;
+                self.broadcasting.starting = Some((id, programme, bits_per_second));
+                Ok(None)
+            }
+            _ if !self.speaks() => Err(Refusal::NotFound("broadcast of this device")),
+            LiveCommand::Send(frame) if frame.data.len() > frame.medium.bytes_max() => {
+                Err(Refusal::TooMany { what: "bytes in a frame", max: frame.medium.bytes_max() })
+            }
+            LiveCommand::Send(frame) => {
+                self.with_live(|live, now, around| live.send(now, around, frame));
+                Ok(Some(Reply::Done))
+            }
+            LiveCommand::Stop => {
+                self.end_broadcast(Ending::Stopped);
+                self.broadcasting.stopping = Some(id);
+                Ok(None)
+            }
+        }
+    }
+
+    fn may_start(&self, programme: &Programme) -> Result<(), Refusal> {
+        let Broadcasting { live, starting, claiming, .. } = &self.broadcasting;
+        let ledger = self.ledger().ok_or(Refusal::NoLedger)?;
+        let own = (starting.is_some() || claiming.is_some()).then(|| self.device_id());
+        if let Some(speaker) = own.or(live.as_ref().and_then(|it| it.speaking(self.now))) {
+            Err(self.taken_by(speaker))
+        } else if programme.title.chars().count() > LIVE_TITLE_CHARS_MAX {
+            Err(Refusal::TooMany { what: "characters in a title", max: LIVE_TITLE_CHARS_MAX })
+        } else if self.is_forked() {
+            Err(Refusal::LedgerForked)
+        } else if !self.attached {
+            Err(CallError::Unavailable.into())
+        } else if ledger.owner_of(self.device_id()).is_none() {
+            Err(Refusal::NoKey)
+        } else {
+            self.may_broadcast(self.device_id()).then_some(()).ok_or(Refusal::NoSpeaker)
+        }
+    }
+
+    fn taken_by(&self, device: DeviceId) -> Refusal {
+        let names = self.directory.author_of(device).zip(self.directory.name_of(device));
+        Refusal::OnAir(names.map_or_else(|| device.to_string(), |(person, device)| format!("{person} on {device}")))
+    }
+
+    pub(super) fn end_broadcast(&mut self, why: Ending) {
+        self.with_live(|live, now, around| live.end(now, around, why));
+    }
+
+    // ---- The lease ---------------------------------------------------------------------------------------------------
+
+    pub(super) fn settle_broadcasting(&mut self) {
+        if self.broadcasting.poll_timeout().is_some() {
+            self.with_live(Live::handle_timeout);
+        }
+        let speaks = self.speaks();
+        let it = &mut self.broadcasting;
+        if !self.attached || (it.asked.is_none() && it.held.is_none()) {
+            self.outputs.extend(it.stopping.take().map(|id| Output::Reply(id, Ok(Reply::Done))));
+        }
+        let call = match it.held {
+            _ if it.asked.is_some() => return,
+            Some((broadcast, _)) if !speaks => Call::Release(broadcast),
+            Some((broadcast, at)) if at <= self.now && self.attached => Call::Hold(broadcast),
+            None if it.starting.is_some() => {
+                it.claiming = it.starting.take();
+                Call::Hold(u64::from_be_bytes(it.ids.draw()))
+            }
+            _ => return,
+        };
+        it.held = if let Call::Hold(broadcast) = call { Some((broadcast, self.now.after(HOLD_EVERY))) } else { None };
+        self.outputs.push_back(Output::Call(*it.asked.insert(CallId(it.ids.draw())), call));
+    }
+
+    /// Whether it was the answer to a call about the lease.
+    pub(super) fn handle_lease_called(&mut self, id: CallId, result: &Result<CallReply, CallError>) -> bool {
+        if self.broadcasting.asked.take_if(|asked| *asked == id).is_none() {
+            return false;
+        }
+        let since_us = match result {
+            // It was a release. One that has failed is not repeated: the lease runs out.
+            _ if self.broadcasting.held.is_none() => return true,
+            _ if self.left => Err(Refusal::Left),
+            Ok(CallReply::Held(lease)) if lease.source == self.device_id() => Ok(lease.since_us),
+            Ok(CallReply::Held(lease)) => Err(self.taken_by(lease.source)),
+            Ok(_) => Err(CallError::Unavailable.into()),
+            Err(error) => Err(error.clone().into()),
+        };
+        if let Some((command, programme, cap)) = self.broadcasting.claiming.take() {
+            self.outputs.push_back(Output::Reply(command, since_us.clone().map(|_| Reply::Done)));
+            if let Ok(since_us) = since_us {
+                self.with_live(|live, now, around| live.start(now, around, since_us, programme, cap));
+            }
+        } else if self.speaks() && since_us.is_err_and(|why| why != CallError::Unavailable.into()) {
+            self.end_broadcast(Ending::Deposed);
+        }
+        true
+    }
+
+    // ---- Links -------------------------------------------------------------------------------------------------------
+
+    pub(super) fn handle_media(&mut self, connection: ConnectionId, message: Bytes) {
+        let from = connection.device;
+        if self.channel(connection).is_some_and(|channel| channel.is_greeted())
+            && let Some(Err(forged)) =
+                self.with_live(|live, now, around| live.handle_message(now, around, from, message))
+        {
+            self.refuse(from, forged.to_string());
+        }
+    }
+
+    fn neighbours(&self) -> Vec<Neighbour> {
+        let channels = self.links.values().filter_map(|link| link.control.as_ref());
+        let carriers = channels.filter(|it| it.is_ready() && it.agreed().features.0 & Features::LIVE.0 != 0);
+        let neighbours = carriers.filter_map(|channel| {
+            let device = channel.connection.device;
+            let known = self.directory.device(device).filter(|_| !self.is_out(device) && !self.is_wary())?;
+            let weak = matches!(known.device_type, DeviceType::Mobile | DeviceType::Browser);
+            Some(Neighbour { device, weak, room: channel.headroom.room(self.now) })
+        });
+        neighbours.collect()
+    }
+
+    fn send_copies(&mut self, live: &mut Live) {
+        while let Some((next, message)) = live.poll_copy() {
+            if let Some(channel) =
+                self.links.get_mut(&next).and_then(|link| link.control.as_mut()).filter(|it| it.is_ready())
+            {
+                channel.headroom.push(message);
+            }
+        }
+        let (is_over, mut pinged) = (live.poll_timeout().is_none(), Vec::new());
+        for channel in self.links.values_mut().filter_map(|link| link.control.as_mut()) {
+            if is_over {
+                channel.headroom.drop_pictures();
+            }
+            if let Some((batch, pings)) = channel.headroom.poll_batch(self.now) {
+                self.outputs.push_back(Output::Send(channel.connection, ChannelId::Unreliable, batch));
+                pinged.extend(pings.then_some(channel.connection.device));
+            }
+        }
+        pinged.into_iter().for_each(|device| self.send_control(device, Frame::Ping { nonce: HEADROOM_NONCE }));
+    }
+
+    /// Lets the machine do something, and sends and tells what comes of it.
+    fn with_live<T>(&mut self, act: impl FnOnce(&mut Live, Time, Around<'_>) -> T) -> Option<T> {
+        let now = self.now;
+        let may_seal = self.broadcasting.held.is_some() && self.may_seal(now) == Ok(true);
+        let mut live = self.broadcasting.live.take()?;
+        let speaker_key =
+            |device| self.directory.device(device).filter(|_| self.may_broadcast(device)).map(|it| it.key.clone());
+        let around = Around {
+            overlay: &self.wiring.overlay,
+            linked: &self.neighbours(),
+            keys: &self.config.keys,
+            pool_keys: self.log.keys(),
+            may_seal,
+            speaker_key: &speaker_key,
+        };
+        let result = act(&mut live, now, around);
+        self.send_copies(&mut live);
+        while let Some(event) = live.poll_event() {
+            self.event(Event::Live(event));
+        }
+        self.broadcasting.live = Some(live);
+        Some(result)
+    }
+}

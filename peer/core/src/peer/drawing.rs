@@ -1,0 +1,126 @@
+//! Drawing and erasing on the pool's board, and tidying up after it.
+//!
+//! A while after its strokes have changed, a device erases for good those that others have hidden, and packs the rest into
+//! snapshots. A snapshot says old things under a new key and a new date, so it takes only what every member may read, and
+//! none is written while entries expire.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rockpool_proto::limits::{ERASURE_SPANS_MAX, STROKES_PER_DEVICE_MAX};
+
+use super::Peer;
+use super::writing::Draft;
+use crate::entry::{Body, EntryId, Stretch};
+use crate::event::Event;
+use crate::input::{BoardCommand, CommandId};
+use crate::log::Board;
+use crate::output::{Refusal, Reply};
+use crate::time::Time;
+
+/// Long enough for most undoing to be over.
+const TIDY_AFTER: Duration = Duration::from_secs(10);
+/// Between snapshots, while more are due: far below the pace at which others take entries in.
+const TIDY_AGAIN_AFTER: Duration = Duration::from_secs(1);
+
+impl Peer {
+    /// The pool's board.
+    pub fn board(&self) -> Board<'_> {
+        self.log.board(&self.directory)
+    }
+
+    /// `None`: the answer comes once the entry is durable.
+    pub(super) fn handle_board(&mut self, id: CommandId, command: BoardCommand) -> Result<Option<Reply>, Refusal> {
+        let me = self.device_id();
+        let strokes: BTreeSet<EntryId> = match command {
+            BoardCommand::Draw(stroke) => {
+                let max = STROKES_PER_DEVICE_MAX;
+                if self.log.unerased_count() >= max && self.log.unerased(Stretch::whole(me)).count() >= max {
+                    return Err(Refusal::TooMany { what: "strokes of this device on the board", max });
+                }
+                return self
+                    .write(Draft { command: Some(id), body: Body::Stroke(stroke), manifest: None })
+                    .map(|()| None);
+            }
+            BoardCommand::Erase(strokes) => strokes,
+            BoardCommand::Clear { everybody } => {
+                let board = self.board();
+                let devices = board.devices().filter(|device| everybody || self.directory.same_account(me, *device));
+                devices.flat_map(|device| self.log.unerased(Stretch::whole(device))).collect()
+            }
+        };
+        if !strokes.iter().all(|stroke| self.directory.may_erase(me, stroke.device)) {
+            return Err(Refusal::NotYourStroke);
+        }
+        Ok((!self.erase_strokes(Some(id), &strokes)?).then_some(Reply::Done))
+    }
+
+    /// Returns whether there was anything to write. The last entry answers the command.
+    fn erase_strokes(&mut self, command: Option<CommandId>, strokes: &BTreeSet<EntryId>) -> Result<bool, Refusal> {
+        let spans = self.log.spans_of(strokes);
+        for (left, spans) in spans.chunks(ERASURE_SPANS_MAX).enumerate().rev() {
+            let (command, body) = (command.filter(|_| left == 0), Body::Erasure(spans.to_vec()));
+            self.write(Draft { command, body, manifest: None })?;
+        }
+        Ok(!spans.is_empty())
+    }
+
+    /// Members have changed, and with them perhaps what is hidden and who may erase.
+    pub(super) fn review_board(&mut self) {
+        self.log.review_board();
+        if self.log.unerased_count() > 0 {
+            self.event(Event::Board(Vec::new()));
+        }
+    }
+
+    /// Says where the board has changed.
+    pub(super) fn tell_board(&mut self, now: Time) {
+        let changed = self.log.take_board_changes();
+        if changed.iter().any(|stretch| stretch.device == self.device_id()) {
+            self.tidy_at.get_or_insert(now.after(TIDY_AFTER));
+        }
+        if !changed.is_empty() {
+            self.event(Event::Board(changed));
+        }
+    }
+
+    pub(super) fn tidy_board(&mut self, now: Time) {
+        if self.tidy_at.take_if(|at| *at <= now).is_none() || self.left || self.is_out(self.device_id()) {
+            return;
+        }
+        // A device that can't write tries again when its strokes next change.
+        if self.writing.has_drafts() || self.tidy_once().unwrap_or_else(|_| self.writing.has_drafts()) {
+            self.tidy_at = Some(now.after(TIDY_AGAIN_AFTER));
+        }
+    }
+
+    /// Returns whether there was anything to do.
+    fn tidy_once(&mut self) -> Result<bool, Refusal> {
+        let own: Vec<EntryId> = self.log.unerased(Stretch::whole(self.device_id())).collect();
+        let board = self.board();
+        let hidden = own.iter().copied().filter(|id| board.is_hidden(*id)).collect();
+        if self.erase_strokes(None, &hidden)? {
+            return Ok(true);
+        }
+        // Clocks and epochs grow along a chain.
+        let first = own.get(own.partition_point(|id| !self.may_say_again(id.counter)));
+        let Some(snapshot) = first.and_then(|id| self.log.next_snapshot(id.counter)) else { return Ok(false) };
+        self.write(Draft { command: None, body: Body::Snapshot(snapshot), manifest: None }).map(|()| true)
+    }
+
+    /// Whether an own stroke would get no new reader and no new life by a snapshot.
+    fn may_say_again(&self, counter: u64) -> bool {
+        let Some(entry) = self.log.entry(EntryId { device: self.device_id(), counter }) else { return false };
+        // Former members too: the key may still be one that they have.
+        let mut people = self.ledger().into_iter().flat_map(|ledger| ledger.people().values());
+        !self.log.has_retention()
+            && self.directory.members().all(|member| member.reads_from_ms <= entry.header.time.ms)
+            && people.all(|person| person.reads_from.epoch.0 <= entry.header.group_epoch)
+    }
+
+    /// Whether this is a snapshot that may not be written any more: somebody has joined while it waited for a key.
+    pub(super) fn is_overtaken(&self, body: &Body) -> bool {
+        let Body::Snapshot(snapshot) = body else { return false };
+        !snapshot.0.keys().next().is_some_and(|first| self.may_say_again(*first))
+    }
+}

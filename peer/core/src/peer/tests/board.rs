@@ -1,0 +1,107 @@
+//! Drawing together, coming late, and what is left on the disks.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use super::world::World;
+use crate::*;
+
+const MINUTE_US: u64 = 60_000_000;
+
+/// Node 0 owns the pool, and the last one is not there yet.
+fn two_of_three() -> World {
+    let mut world = World::new(48, &[1, 2, 3]);
+    world.owner = Some(0);
+    (0..2).for_each(|node| world.start(node));
+    world.run_until(MINUTE_US, World::all_linked);
+    world
+}
+
+fn draw(world: &mut World, node: usize, colours: Range<u32>) {
+    for colour in colours {
+        world.command(node, Command::Board(BoardCommand::Draw(Stroke::new(colour, 8, vec![1, 2, 3]).unwrap())));
+    }
+    world.run_for(MINUTE_US / 3);
+}
+
+fn order(world: &mut World, node: usize, command: BoardCommand) -> Result<Reply, Refusal> {
+    let id = world.command(node, Command::Board(command));
+    world.run_for(MINUTE_US / 3);
+    world.nodes[node].replies[&id].clone()
+}
+
+/// From the lowest stroke to that on top.
+fn colours(world: &World, node: usize) -> Vec<u32> {
+    let board = world.peer(node).board();
+    let mut ids: Vec<_> = board.devices().flat_map(|device| board.shown(Stretch::whole(device))).collect();
+    ids.sort_by_key(|id| world.peer(node).log().place(*id));
+    board.read(ids.into_iter()).map(|(_, stroke)| stroke.unwrap().colour()).collect()
+}
+
+/// How many strokes each body on the disk holds, of those that hold any.
+fn stored(world: &World, node: usize) -> Vec<usize> {
+    let log = world.peer(node).log();
+    let held = |id| match &log.entry(id)?.body {
+        Body::Stroke(_) => Some(1),
+        Body::Snapshot(snapshot) => Some(snapshot.0.len()),
+        _ => None,
+    };
+    let (held, mut records): (Vec<_>, _) = (log.in_order().filter_map(held).collect(), 0);
+    world.nodes[node].disk.view().scan(Table::Bodies, &[], &mut |_, _| {
+        records += 1;
+        true
+    });
+    assert!(records <= held.len() + log.count(Kind::Erasure));
+    held
+}
+
+#[test]
+fn a_late_comers_board_equals_the_others_and_snapshots_free_what_they_cover() {
+    let mut world = two_of_three();
+    draw(&mut world, 1, 0..100);
+    draw(&mut world, 0, 100..102);
+    assert_eq!(stored(&world, 0), [100, 1, 1]);
+    let [owners, members] = [0, 1].map(|node| EntryId { device: world.nodes[node].id, counter: 1 });
+    assert_eq!(order(&mut world, 1, BoardCommand::Erase([owners].into())), Err(Refusal::NotYourStroke));
+    assert_eq!(order(&mut world, 1, BoardCommand::Clear { everybody: true }), Err(Refusal::NotYourStroke));
+    // More spans than one entry holds.
+    let even = (1..100).step_by(2).map(|counter| EntryId { counter, ..members });
+    order(&mut world, 0, BoardCommand::Erase(even.collect())).unwrap();
+
+    world.kill(1);
+    world.start(2);
+    world.run_for(MINUTE_US);
+    for node in [0, 2] {
+        assert_eq!(colours(&world, node), Vec::from_iter((1..100).step_by(2).chain(100..102)));
+        assert_eq!((stored(&world, node), world.peer(node).log().lacking().count()), (vec![1, 1, 50], 0));
+        assert!(!world.nodes[node].events.iter().any(|event| matches!(event, Event::Entry(_))), "a chat hears nothing");
+    }
+
+    // Hidden at once; freed when its author is back, whose new strokes stay.
+    order(&mut world, 0, BoardCommand::Clear { everybody: true }).unwrap();
+    assert_eq!((colours(&world, 2), stored(&world, 2)), (vec![], vec![50]));
+    world.start(1);
+    draw(&mut world, 1, 7..8);
+    world.run_for(MINUTE_US);
+    (0..3).for_each(|node| assert_eq!((colours(&world, node), stored(&world, node)), (vec![7], vec![1])));
+}
+
+#[test]
+fn a_snapshot_of_the_board_gives_old_strokes_no_new_reader_and_no_new_life() {
+    let mut world = two_of_three();
+    draw(&mut world, 0, 0..40);
+    world.newcomer = Some((2, world.wall_ms()));
+    let newcomer = world.members().pop().unwrap();
+    (0..2).for_each(|node| world.input(node, Input::MemberChanged(newcomer.clone())));
+    world.start(2);
+    draw(&mut world, 0, 40..80);
+    world.run_for(5 * MINUTE_US);
+    draw(&mut world, 0, 80..120);
+    assert_eq!(colours(&world, 1), Vec::from_iter(0..120));
+    assert_eq!((colours(&world, 2), stored(&world, 2)), (Vec::from_iter(40..120), vec![80]));
+
+    world.command(1, Command::Keep(Some(Duration::from_secs(120))));
+    assert_eq!(colours(&world, 1), Vec::from_iter(80..120));
+    world.run_for(3 * MINUTE_US);
+    assert_eq!((colours(&world, 1), stored(&world, 1)), (vec![], vec![]));
+}

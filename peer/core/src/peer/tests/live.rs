@@ -1,0 +1,204 @@
+//! Broadcasts between whole peers, with ledger, keys and lease. Large pools and bad lines are the simulator's.
+
+use bytes::Bytes;
+use rockpool_trust::{Act, Rules};
+
+use super::world::World;
+use crate::live::{Ending, Frame, LiveEvent, Medium, Programme};
+use crate::*;
+
+const SECOND: u64 = 1_000_000;
+const WORDS: &[u8] = b"what only members may hear";
+
+/// The first owns it, and lets everybody speak.
+fn pool(count: u8) -> World {
+    let mut world = World::founded(5, &Vec::from_iter(1..=count));
+    for node in 0..usize::from(count) {
+        world.start(node);
+        world.run_for(SECOND);
+    }
+    assert_eq!(start(&mut world, 1), Err(Refusal::NoSpeaker));
+    allow(&mut world, Role::Member);
+    world.run_for(60 * SECOND);
+    world
+}
+
+fn ask(world: &mut World, node: usize, command: Command) -> Result<Reply, Refusal> {
+    let id = world.command(node, command);
+    world.run_until(20 * SECOND, |world| world.nodes[node].replies.contains_key(&id));
+    world.nodes[node].replies[&id].clone()
+}
+
+fn allow(world: &mut World, announces_from: Role) {
+    ask(world, 0, Command::Act(Act::SetRules(Rules { announces_from, ..Rules::default() }))).unwrap();
+}
+
+fn starting() -> Command {
+    Command::Live(LiveCommand::Start { programme: Programme::default(), bits_per_second: 4_000_000 })
+}
+
+fn start(world: &mut World, node: usize) -> Result<Reply, Refusal> {
+    ask(world, node, starting())
+}
+
+fn stop(world: &mut World, node: usize) {
+    ask(world, node, Command::Live(LiveCommand::Stop)).unwrap();
+    world.run_for(SECOND);
+}
+
+fn send(world: &mut World, node: usize, medium: Medium, count: usize) {
+    for _ in 0..count {
+        let frame = Frame { medium, at_us: world.now_us, data: WORDS.into() };
+        ask(world, node, Command::Live(LiveCommand::Send(frame))).unwrap();
+        world.run_for(20_000);
+    }
+    world.run_for(SECOND / 2);
+}
+
+/// How many frames of `speaker` were handed out at `node`.
+fn played(world: &World, node: usize, speaker: usize) -> usize {
+    let id = world.nodes[speaker].id;
+    let is_one = |event: &&Event| matches!(event, Event::Live(LiveEvent::Frame { source, frame, .. }) if *source == id && frame.data == WORDS);
+    world.nodes[node].events.iter().filter(is_one).count()
+}
+
+fn ending(world: &World, node: usize) -> Option<Ending> {
+    world.nodes[node]
+        .events
+        .iter()
+        .rev()
+        .find_map(|event| if let Event::Live(LiveEvent::Ended(_, why)) = event { Some(*why) } else { None })
+}
+
+/// A neighbour sends `node` these.
+fn inject(world: &mut World, node: usize, messages: &[Bytes]) {
+    let from = world.peer(node).linked().next().unwrap();
+    let connection = world.connection(node, from, Purpose::Control).unwrap();
+    for message in messages {
+        world.input(node, Input::Frame(connection, ChannelId::Unreliable, message.clone()));
+    }
+}
+
+fn names(world: &World, answer: &Result<Reply, Refusal>, speaker: usize) -> bool {
+    let name = world.peer(0).directory().author_of(world.nodes[speaker].id).unwrap();
+    matches!(answer, Err(Refusal::OnAir(who)) if !name.is_empty() && who.starts_with(&name))
+}
+
+#[test]
+fn nine_take_turns_nobody_hears_himself_and_no_link_is_touched() {
+    let mut world = pool(9);
+    let negotiated = |world: &World| (world.signals.len(), world.nodes.iter().map(|it| it.link_commands).sum::<u64>());
+    let before = negotiated(&world);
+    for speaker in 0..9 {
+        start(&mut world, speaker).unwrap();
+        send(&mut world, speaker, Medium::Sound, 7);
+        let second = start(&mut world, (speaker + 1) % 9);
+        assert!(names(&world, &second, speaker), "{second:?}");
+        let echo = std::mem::take(&mut world.media);
+        inject(&mut world, speaker, &echo);
+        stop(&mut world, speaker);
+        inject(&mut world, speaker, &echo);
+        inject(&mut world, (speaker + 1) % 9, &echo);
+        for node in 0..9 {
+            assert_eq!(played(&world, node, speaker), if node == speaker { 0 } else { 7 }, "{speaker} at {node}");
+            assert_eq!((ending(&world, node), world.peer(node).broadcast()), (Some(Ending::Stopped), None));
+        }
+    }
+    assert_eq!(negotiated(&world), before);
+    assert!(world.reports.is_empty());
+}
+
+#[test]
+fn the_lease_decides_a_race_outlasts_the_cluster_and_ends_with_a_crash() {
+    let mut world = pool(3);
+    world.command(1, starting());
+    let second = start(&mut world, 2);
+    assert!(names(&world, &second, 1), "{second:?}");
+
+    world.stop_cluster();
+    world.run_for(20 * SECOND);
+    send(&mut world, 1, Medium::Sound, 3);
+    assert_eq!(played(&world, 2, 1), 3);
+    world.start_cluster();
+    world.run_for(SECOND);
+
+    world.kill(1);
+    world.run_for(11 * SECOND);
+    assert_eq!(ending(&world, 2), Some(Ending::Silent));
+    let early = start(&mut world, 2);
+    assert!(names(&world, &early, 1), "{early:?}");
+    world.run_for(5 * SECOND);
+    start(&mut world, 2).unwrap();
+
+    // Another got it while this one was cut off.
+    world.lease.as_mut().unwrap().0.source = world.nodes[0].id;
+    world.run_for(6 * SECOND);
+    assert_eq!(ending(&world, 2), Some(Ending::Deposed));
+    world.stop_cluster();
+    assert_eq!(start(&mut world, 0), Err(CallError::Unavailable.into()));
+}
+
+#[test]
+fn nothing_is_played_that_was_altered_or_whose_source_has_lost_the_role() {
+    let mut world = pool(2);
+    world.loses_media = true;
+    start(&mut world, 1).unwrap();
+    send(&mut world, 1, Medium::Sound, 3);
+    let first = std::mem::take(&mut world.media);
+    assert!(first.iter().all(|packet| !packet.windows(8).any(|it| WORDS.starts_with(it))));
+    for at in 1..first[0].len() {
+        let mut altered = first[0].to_vec();
+        altered[at] ^= 1;
+        inject(&mut world, 0, &[altered.into(), first[0].slice(..at)]);
+        assert_eq!(world.peer(0).broadcast(), None, "byte {at}");
+        world.run_for(SECOND / 10);
+    }
+    assert!(matches!(world.warnings(0).last(), Some(Warning::Refused { .. })));
+    inject(&mut world, 0, &Vec::from_iter(first.into_iter().rev()));
+    assert_eq!(played(&world, 0, 1), 3);
+
+    send(&mut world, 1, Medium::Sound, 3);
+    let second = std::mem::take(&mut world.media);
+    allow(&mut world, Role::Admin);
+    inject(&mut world, 0, &second);
+    world.run_for(SECOND);
+    assert_eq!(played(&world, 0, 1), 3);
+    assert_eq!([ending(&world, 0), ending(&world, 1)], [Some(Ending::Deposed); 2]);
+}
+
+#[test]
+fn who_comes_late_sees_the_picture_and_who_is_removed_has_no_key_to_what_follows() {
+    let mut world = pool(3);
+    world.kill(2);
+    start(&mut world, 0).unwrap();
+    send(&mut world, 0, Medium::Picture, 1);
+    world.run_for(4 * SECOND);
+    world.start(2);
+    world.run_for(8 * SECOND);
+    assert_eq!([played(&world, 1, 0), played(&world, 2, 0)], [1, 1]);
+
+    let account = world.nodes[2].account;
+    ask(&mut world, 0, Command::Act(Act::Remove { account, since_ms: None })).unwrap();
+    world.media.clear();
+    world.run_for(SECOND);
+    send(&mut world, 0, Medium::Sound, 3);
+    assert_eq!([played(&world, 1, 0), played(&world, 2, 0)], [4, 1]);
+    // The first shard of a block begins with its key's epoch.
+    let firsts = world.media.iter().filter(|packet| packet.get(30..32) == Some(&[0, 0]));
+    let oldest = firsts.map(|packet| u64::from_be_bytes(packet[36..44].try_into().unwrap())).min().unwrap();
+    assert!(world.peer(2).log.keys().keys().all(|epoch| epoch.0 < oldest));
+}
+
+#[test]
+fn pictures_yield_on_a_link_where_words_wait_and_come_back() {
+    let mut world = pool(2);
+    start(&mut world, 0).unwrap();
+    world.run_for(SECOND);
+    let usual = std::mem::replace(&mut world.delay_us, 4 * SECOND);
+    world.run_for(SECOND * 7 / 10);
+    send(&mut world, 0, Medium::Picture, 1);
+    send(&mut world, 0, Medium::Sound, 3);
+    assert_eq!(played(&world, 1, 0), 3);
+    world.delay_us = usual;
+    world.run_until(10 * SECOND, |world| played(world, 1, 0) == 4);
+}

@@ -1,0 +1,51 @@
+//! A preferred download goes first, and stops no other.
+
+use super::transferring::{content, knows, linked_world};
+use super::world::{Source, World};
+use crate::*;
+
+/// Device 2 downloads a large file of device 0, which it prefers or not, and a smaller one of device 1.
+fn racing(first: bool, delay_us: u64, sizes: [usize; 2]) -> (World, [DownloadId; 2]) {
+    let mut world = linked_world(1, &[1, 2, 3]);
+    let sources = sizes.map(|size| Source::new(&[("file", content(size, 1))]));
+    let offers = [0, 1].map(|node| world.offer(node, sources[node].clone()));
+    world.run_until(10_000_000, |world| offers.iter().all(|offer| knows(world, 2, *offer)));
+    world.run_for(5_000_000);
+    world.bulk_delay_us = Some(delay_us);
+    world.command(2, Command::Prefer { root: sources[0].manifest.root(), first });
+    let large = world.get(2, offers[0]);
+    world.run_until(30_000_000, |world| world.nodes[2].landings.contains_key(&large));
+    let small = world.get(2, offers[1]);
+    (world, [large, small])
+}
+
+#[test]
+fn a_preferred_download_overtakes_a_smaller_one() {
+    for first in [false, true] {
+        let (mut world, [large, small]) = racing(first, 300_000, [24 << 20, 6 << 20]);
+        world.run_until(60_000_000, |world| world.is_complete(2, small));
+        assert_eq!(world.is_complete(2, large), first);
+        assert_eq!(world.peer(2).preferred(), [], "it ends with the download");
+    }
+}
+
+#[test]
+fn others_go_at_full_speed_while_the_preferred_one_rests_or_has_no_seeder() {
+    for paused in [false, true] {
+        let (mut world, [large, small]) = racing(true, 100_000, [24 << 20, 12 << 20]);
+        match paused {
+            true => drop(world.command(2, Command::Pause(large))),
+            false => drop(world.command(0, Command::Leave)),
+        }
+        // In turns it would take four rests.
+        world.run_until(2_000_000, |world| world.is_complete(2, small));
+        assert!(!world.is_complete(2, large));
+    }
+}
+
+#[test]
+fn a_preferred_download_that_trickles_leaves_others_their_turns() {
+    let (mut world, [large, small]) = racing(true, 6_000_000, [24 << 20, 2 << 20]);
+    world.run_until(120_000_000, |world| world.is_complete(2, small));
+    assert!(!world.is_complete(2, large));
+}

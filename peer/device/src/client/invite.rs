@@ -1,0 +1,99 @@
+//! An invite as people pass it on: `rockpool://HOST:PORT/#FINGERPRINT/invite/CODE`, or for browsers `https://NODE/#/invite/CODE`.
+//!
+//! The code has the pool's id, a ticket for the cluster, and a secret for the members. The cluster has made the ticket and never
+//! sees the secret, so it can't use the invite itself.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use rockpool_proto::PoolId;
+use rockpool_trust::{InviteId, InviteKey};
+
+use crate::api::{ApiError, ErrorCode};
+
+const BEFORE_CODE: &str = "/invite/";
+
+/// Whoever has it can join, as often as it has uses.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Invite {
+    /// The pool that it leads to.
+    pub pool: PoolId,
+    /// What the cluster takes: the invite's id and the cluster's secret.
+    pub ticket: [u8; 32],
+    /// The cluster's `rockpool://` address, unless the code came alone or in a link for browsers.
+    pub server: Option<String>,
+    pub(super) secret: [u8; 16],
+}
+
+impl Invite {
+    /// Reads a link, or its code alone.
+    pub fn parse(text: &str) -> Result<Invite, ApiError> {
+        let (server, code) = text.trim().rsplit_once(BEFORE_CODE).unzip();
+        let bytes = URL_SAFE_NO_PAD.decode(code.unwrap_or(text.trim())).unwrap_or_default();
+        let read = || {
+            let (bytes, _) = bytes.split_last_chunk().filter(|(bytes, check)| checksum(bytes) == **check)?;
+            let (pool, rest) = bytes.split_first_chunk()?;
+            let (ticket, secret) = rest.split_first_chunk()?;
+            Some(Invite {
+                pool: PoolId(*pool),
+                ticket: *ticket,
+                server: server.filter(|server| !server.starts_with("http")).map(String::from),
+                secret: secret.try_into().ok()?,
+            })
+        };
+        let text = "that is not an invite: one begins with rockpool:// or https:// and ends with /invite/ and 88 letters and digits. Was it \
+                    copied whole?";
+        read().ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
+    }
+
+    /// The link. It is a secret.
+    pub fn link(&self) -> String {
+        let code = self.code();
+        self.server.as_ref().map_or(code.clone(), |server| format!("{server}{BEFORE_CODE}{code}"))
+    }
+
+    /// The link for the page at `site`. The code stands after the `#`, which browsers don't send.
+    pub fn web_link(&self, site: &str) -> String {
+        format!("{site}#{BEFORE_CODE}{}", self.code())
+    }
+
+    fn code(&self) -> String {
+        let bytes = [&self.pool.0[..], &self.ticket, &self.secret].concat();
+        URL_SAFE_NO_PAD.encode([&bytes[..], &checksum(&bytes)].concat())
+    }
+
+    /// Its name, which is no secret.
+    pub fn id(&self) -> InviteId {
+        InviteId(*self.ticket.first_chunk().expect("32 bytes have a first 16"))
+    }
+
+    pub(super) fn key(&self) -> InviteKey {
+        InviteKey::new(self.id(), &self.secret)
+    }
+}
+
+/// A slip in the members' secret would otherwise show only after the cluster's ticket is used up.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    *blake3::hash(bytes).as_bytes().first_chunk().expect("32 bytes have a first 2")
+}
+
+impl std::fmt::Debug for Invite {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "Invite(to {})", self.pool)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invites_are_read_with_and_without_their_server_and_only_whole() {
+        for server in [None, Some("rockpool://[::1]:7400/#ab".to_owned())] {
+            let invite = Invite { pool: PoolId([1; 16]), ticket: [2; 32], server, secret: [3; 16] };
+            let link = invite.link();
+            assert_eq!(Invite::parse(&invite.web_link("https://node/")), Ok(Invite { server: None, ..invite.clone() }));
+            assert_eq!(Invite::parse(&format!(" {link}\n")), Ok(invite));
+            assert!((0..link.len()).all(|end| Invite::parse(&link[..end]).is_err()));
+        }
+    }
+}

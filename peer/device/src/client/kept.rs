@@ -1,0 +1,94 @@
+//! Calls about what the cluster keeps. Nothing is sealed or opened here.
+
+use bytes::Bytes;
+use rockpool_peer_core::{Deposit, EntryId, KeptCall, KeptReply, Quota, Reason, StoredEntry};
+use rockpool_proto::meta::v1 as meta;
+use rockpool_proto::meta::v1::kept_client::KeptClient;
+use rockpool_proto::peer::v1::EntryRef;
+use rockpool_proto::{DeviceId, PoolId};
+
+use super::Cluster;
+use super::transport::REPLY_BYTES_MAX;
+use crate::api::ApiError;
+
+/// The answer of one method of the service, all of which may be repeated.
+macro_rules! ask {
+    ($cluster:expr, $method:ident, $message:expr) => {{
+        let message = &$message;
+        let reply = $cluster.read(|channel, request| async move {
+            let mut client = KeptClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
+            client.$method(request.put(Clone::clone(message))).await
+        });
+        reply.await?.into_inner()
+    }};
+}
+
+impl Cluster {
+    /// Carries out a call of the machine that has `pool` open.
+    pub async fn kept(&self, pool: PoolId, call: KeptCall) -> Result<KeptReply, ApiError> {
+        let pool_id = Bytes::copy_from_slice(&pool.0);
+        let refs = |ids: Vec<EntryId>| ids.into_iter().map(entry_ref).collect();
+        let meta::KeptDone {} = match call {
+            KeptCall::Save(id, sealed) => {
+                let reply = ask!(self, save, meta::SavedCopy { message: Some(message(pool, id)), sealed });
+                let quota = quota(reply.quota.unwrap_or_default());
+                return Ok(if reply.full { KeptReply::Full(quota) } else { KeptReply::Saved(quota) });
+            }
+            KeptCall::Collect(lacking) => {
+                return Ok(collected(
+                    pool,
+                    ask!(self, collect, meta::CollectRequest { pool_id, lacking: refs(lacking) }),
+                ));
+            }
+            KeptCall::Deposit(entry, absent) => {
+                let notify_account_ids = absent.iter().map(|account| Bytes::copy_from_slice(&account.0)).collect();
+                ask!(self, deposit, meta::DepositRequest { pool_id, entry: Some(entry.to_wire()), notify_account_ids })
+            }
+            KeptCall::MarkRead(read) => ask!(self, mark_read, meta::MarkReadRequest { pool_id, entries: refs(read) }),
+            KeptCall::Mute(muted) => ask!(self, mute, meta::MuteRequest { pool_id, muted }),
+            KeptCall::Retract(id) => ask!(self, retract, message(pool, id)),
+        };
+        Ok(KeptReply::Done)
+    }
+
+    /// All that the account has saved, still sealed.
+    pub async fn saved(&self) -> Result<(Vec<(PoolId, EntryId, Bytes)>, Quota), ApiError> {
+        let reply = ask!(self, list_saved, meta::ListSavedRequest {});
+        let copies = reply.copies.into_iter().filter_map(|copy| {
+            let message = copy.message?;
+            Some((PoolId::try_from(&message.pool_id[..]).ok()?, entry_id(&message.entry?)?, copy.sealed))
+        });
+        Ok((copies.collect(), quota(reply.quota.unwrap_or_default())))
+    }
+
+    /// Deletes the account's copy of a message.
+    pub async fn delete_saved(&self, pool: PoolId, id: EntryId) -> Result<Quota, ApiError> {
+        Ok(quota(ask!(self, delete_saved, message(pool, id))))
+    }
+}
+
+fn collected(pool: PoolId, reply: meta::CollectReply) -> KeptReply {
+    let notices = reply.notices.into_iter().map(|it| (Reason::Tagged, it));
+    let all = reply.announcements.into_iter().map(|it| (Reason::Announced, it)).chain(notices);
+    let deposits = all.filter_map(|(reason, meta::Deposited { id, entry, read })| {
+        let entry = entry.and_then(|entry| StoredEntry::from_wire(pool, entry).ok());
+        Some(Deposit { reason, id: entry_id(&id?)?, entry, read })
+    });
+    KeptReply::Collected { deposits: deposits.collect(), muted: reply.muted }
+}
+
+fn message(pool: PoolId, id: EntryId) -> meta::KeptMessage {
+    meta::KeptMessage { pool_id: Bytes::copy_from_slice(&pool.0), entry: Some(entry_ref(id)) }
+}
+
+fn entry_ref(id: EntryId) -> EntryRef {
+    EntryRef { device_id: Bytes::copy_from_slice(&id.device.0), counter: id.counter }
+}
+
+fn entry_id(entry: &EntryRef) -> Option<EntryId> {
+    Some(EntryId { device: DeviceId::try_from(&entry.device_id[..]).ok()?, counter: entry.counter })
+}
+
+fn quota(meta::SavedQuota { messages, messages_max, bytes, bytes_max }: meta::SavedQuota) -> Quota {
+    Quota { messages, messages_max, bytes, bytes_max }
+}

@@ -1,0 +1,234 @@
+//! Reading a pool's ledger and writing commits, for commands that need no open pool.
+//!
+//! Each commit from the cluster is checked, then kept in the home. An open pool takes them from there.
+
+use n0_future::time::{Duration, Instant};
+use std::collections::BTreeMap;
+
+use rockpool_proto::meta::v1::{self as meta, ledgers_client::LedgersClient};
+use rockpool_proto::{DeviceId, PoolId};
+use rockpool_trust::{Act, Author, Breach, Commit, DeviceKeys, Ledger, LedgerReply, LedgerRequest, has_ledger};
+
+use super::transport::REPLY_BYTES_MAX;
+use super::{Cluster, Invite, ServerAddress};
+use crate::api::{ApiError, ErrorCode};
+use crate::home::random;
+
+/// How long a commit is tried while others take its epoch.
+const RACE_PATIENCE: Duration = Duration::from_secs(30);
+
+/// This device's copy of a ledger.
+struct Replica {
+    pool: PoolId,
+    ledger: Ledger,
+    commits: Vec<Commit>,
+}
+
+impl Cluster {
+    /// One call. May be repeated.
+    pub async fn exchange(&self, pool: PoolId, request: &LedgerRequest) -> Result<LedgerReply, ApiError> {
+        let reply = self.read(|channel, authorized| {
+            let message = authorized.put(request.to_wire(pool));
+            async move { LedgersClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX).exchange(message).await }
+        });
+        LedgerReply::from_wire(reply.await?.into_inner()).map_err(untrue)
+    }
+
+    /// A pool's ledger as it is now; an empty one where the pool has none.
+    pub async fn ledger(&self, pool: PoolId) -> Result<Ledger, ApiError> {
+        let mut replica = self.replica(pool)?;
+        if has_ledger(pool) {
+            self.catch_up(&mut replica, None).await?;
+        }
+        Ok(replica.ledger)
+    }
+
+    /// Writes an act into a pool's ledger. Returns whether it did: not if it is so already, or if the pool has no ledger.
+    pub async fn act(&self, pool: PoolId, act: Act) -> Result<bool, ApiError> {
+        self.act_by(pool, &|_, _| Some(act.clone())).await
+    }
+
+    /// The same for an act that depends on the ledger before it; `None`: nothing is to be done.
+    pub async fn act_by(
+        &self,
+        pool: PoolId,
+        act: &(dyn Fn(&Ledger, &LedgerReply) -> Option<Act> + Sync),
+    ) -> Result<bool, ApiError> {
+        if !has_ledger(pool) {
+            return Ok(false);
+        }
+        let device = DeviceKeys::from_secret(&self.home().device_secret()?.signing);
+        let author = Author { device: &device, account: &self.home().must_account_keys()? };
+        let (mut replica, begun) = (self.replica(pool)?, Instant::now());
+        while begun.elapsed() < RACE_PATIENCE {
+            let reply = self.catch_up(&mut replica, None).await?;
+            let commit = match act(&replica.ledger, &reply).map(|act| replica.ledger.draft(author, reply.now_ms, act)) {
+                None | Some(Err(Breach::NothingToDo | Breach::AlreadyMember)) => return Ok(false),
+                Some(commit) => commit?,
+            };
+            self.catch_up(&mut replica, Some(commit.clone())).await?;
+            if replica.ledger.contains(&commit) {
+                return Ok(true);
+            }
+            let [pause_ms] = random()?;
+            n0_future::time::sleep(Duration::from_millis(pause_ms.into())).await;
+        }
+        Err(ApiError::new(
+            ErrorCode::Unavailable,
+            "the cluster does not take this change of the pool; nothing is changed. Try again",
+        ))
+    }
+
+    fn replica(&self, pool: PoolId) -> Result<Replica, ApiError> {
+        let (mut ledger, mut commits) = (Ledger::new(pool), self.home().commits(pool)?);
+        commits.retain(|commit| ledger.restore(commit).is_ok());
+        Ok(Replica { pool, ledger, commits })
+    }
+
+    /// Hands a commit in, if there is one, and takes all that the cluster has. Returns its last answer.
+    async fn catch_up(&self, replica: &mut Replica, mut commit: Option<Commit>) -> Result<LedgerReply, ApiError> {
+        loop {
+            let request =
+                LedgerRequest { after: replica.ledger.epoch(), commit: commit.take(), ..LedgerRequest::default() };
+            let reply = self.exchange(replica.pool, &request).await?;
+            for commit in &reply.commits {
+                replica.ledger.append(commit).map_err(untrue)?;
+                replica.commits.push(commit.clone());
+            }
+            if !reply.commits.is_empty() {
+                self.home().save_commits(replica.pool, &replica.commits)?;
+            }
+            if reply.epoch == replica.ledger.epoch() {
+                return Ok(reply);
+            }
+            if reply.commits.is_empty() {
+                return Err(untrue("it holds back changes that it has signed itself"));
+            }
+        }
+    }
+
+    /// Makes a pool that this account owns.
+    pub async fn create_pool(&self, name: &str) -> Result<meta::Pool, ApiError> {
+        let id = self.home().must_account_keys()?.public().pool_id(random()?);
+        let pool = self.register_pool(&id.0, name).await?;
+        must_be(&pool, id)?;
+        self.found(id, &pool.name).await?;
+        Ok(pool)
+    }
+
+    /// Writes the first commit of this account's pool, unless it is there: making the pool may have been interrupted.
+    pub async fn found(&self, pool: PoolId, name: &str) -> Result<(), ApiError> {
+        let (key, login_name) = (self.home().must_account_keys()?.public(), self.home().must_session()?.login_name);
+        let found = |ledger: &Ledger, reply: &LedgerReply| {
+            let (pool_name, login_name) = (name.to_owned(), login_name.clone());
+            ledger.people().is_empty().then_some(Act::Found {
+                pool_name,
+                sequencer_key: reply.sequencer_key,
+                key,
+                login_name,
+            })
+        };
+        self.act_by(pool, &found).await.map(drop)
+    }
+
+    /// A new invite, and when it ends, in microseconds since 1970 UTC.
+    pub async fn make_invite(&self, pool: PoolId, uses: u32, ttl: Duration) -> Result<(Invite, i64), ApiError> {
+        let (made, server) = (self.invite(&pool.0, uses, ttl).await?, self.home().must_server()?);
+        let address = |address: &String| {
+            ServerAddress { address: address.clone(), fingerprint: server.fingerprint.clone() }.to_string()
+        };
+        let ticket = made.invite[..].try_into().map_err(|_| untrue("its invite is malformed"))?;
+        let invite = Invite { pool, ticket, server: server.addresses.first().map(address), secret: random()? };
+        let expires_at_ms = u64::try_from(made.expires_at_us / 1_000).unwrap_or_default();
+        if let Err(error) = self.act(pool, invite.key().offer(uses, expires_at_ms)).await {
+            // Nobody has the ticket; this only keeps it out of the list.
+            let _ = self.end_invite(&pool.0, &invite.id().0).await;
+            return Err(error);
+        }
+        Ok((invite, made.expires_at_us))
+    }
+
+    /// Joins a pool, at the cluster and in its ledger. May be repeated.
+    pub async fn join_by(&self, invite: &Invite) -> Result<meta::Pool, ApiError> {
+        if has_ledger(invite.pool) {
+            // Before the ticket is used up.
+            self.home().must_account_keys()?;
+        }
+        let account = self.who_am_i().await?.account.filter(|account| account.kind() != meta::AccountKind::Guest);
+        let pool = self.join(&invite.ticket).await?;
+        must_be(&pool, invite.pool)?;
+        self.accept(invite, account.map(|account| account.login_name)).await?;
+        Ok(pool)
+    }
+
+    /// Joins a pool's ledger, once the cluster has taken the ticket. A guest has no login name.
+    pub async fn accept(&self, invite: &Invite, login_name: Option<String>) -> Result<(), ApiError> {
+        if has_ledger(invite.pool) {
+            self.act(invite.pool, invite.key().accept(invite.pool, &self.home().must_account_keys()?, login_name))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Revokes a device in the ledgers of all pools of this account. Returns those where that failed.
+    pub async fn revoke_in_pools(&self, device: DeviceId) -> Result<Vec<(String, ApiError)>, ApiError> {
+        // The cluster's list may lack one on purpose.
+        let (account, mut names) = (self.home().account_id()?, BTreeMap::new());
+        for pool in self.home().pools_with_commits()? {
+            let ledger = self.replica(pool)?.ledger;
+            names.extend(ledger.member(account).map(|_| (pool, ledger.name().to_owned())));
+        }
+        for pool in self.pools().await? {
+            names.insert(PoolId::try_from(&pool.pool_id[..]).map_err(untrue)?, pool.name);
+        }
+        let mut failed = Vec::new();
+        for (pool, name) in names {
+            failed.extend(self.act(pool, Act::Revoke(device)).await.err().map(|error| (name, error)));
+        }
+        Ok(failed)
+    }
+
+    /// Leaves every ledger that this device can sign in, or none if a pool would lose its last owner. An account that only
+    /// the cluster has forgotten would go on counting in every vote.
+    pub async fn leave_all_ledgers(&self) -> Result<(), ApiError> {
+        let Ok(account) = self.home().must_account_keys() else { return Ok(()) };
+        let author =
+            Author { device: &DeviceKeys::from_secret(&self.home().device_secret()?.signing), account: &account };
+        let (leave, mut pools) = (Act::Remove { account: account.id(), since_ms: None }, Vec::new());
+        for pool in self.pools().await? {
+            let id = PoolId::try_from(&pool.pool_id[..]).map_err(untrue)?;
+            match self.ledger(id).await?.draft(author, 0, leave.clone()) {
+                Err(breach @ Breach::LastOwner) => {
+                    return Err(ApiError::new(ErrorCode::Invalid, format!("{}: {breach}", pool.name)));
+                }
+                drafted => pools.extend(drafted.ok().map(|_| id)),
+            }
+        }
+        for pool in pools {
+            self.act(pool, leave.clone()).await?;
+        }
+        Ok(())
+    }
+
+    /// Leaves a pool, in its ledger if this account is there.
+    pub async fn leave_pool(&self, pool: PoolId) -> Result<(), ApiError> {
+        let account = self.home().account_id()?;
+        let key = self.home().must_account_keys().ok().map(|keys| keys.public());
+        let can_sign = self.ledger(pool).await?.member(account).is_some_and(|person| Some(person.key) == key);
+        match can_sign {
+            true => self.act(pool, Act::Remove { account, since_ms: None }).await.map(drop),
+            false => self.leave(&pool.0).await,
+        }
+    }
+}
+
+fn must_be(pool: &meta::Pool, id: PoolId) -> Result<(), ApiError> {
+    (pool.pool_id == id.0[..]).then_some(()).ok_or_else(|| untrue("it answers with another pool"))
+}
+
+fn untrue(why: impl std::fmt::Display) -> ApiError {
+    ApiError::new(
+        ErrorCode::Damaged,
+        format!("what the cluster says of this pool is not what its members have signed: {why}. Ask its operator"),
+    )
+}

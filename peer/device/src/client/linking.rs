@@ -1,0 +1,165 @@
+//! Carries the messages of [`rockpool_seal::link`] through the cluster's mailbox.
+//!
+//! The introduction is the new device's id and name; the gift is the account's id and secret.
+
+use std::time::Duration;
+
+use n0_future::time::Instant;
+use rockpool_proto::limits::DEVICE_LINK_SECONDS;
+use rockpool_proto::meta::v1::links_client::LinksClient;
+use rockpool_proto::meta::v1::{FinishLinkRequest, LinkState, LinkStep};
+use rockpool_proto::{AccountId, DeviceId};
+use rockpool_seal::link::{LinkBroken, LinkCode, Newcomer, Sponsor};
+use rockpool_trust::identity::device_id_of;
+use tonic::{Request, Status};
+use zeroize::Zeroizing;
+
+use super::Channel;
+use super::cluster::{Cluster, DeviceIdentity};
+use crate::api::{ApiError, ErrorCode};
+use crate::home::{LoginSession, random};
+
+/// The mailbox is looked at soon after each step, and less often while a person is awaited.
+const FIRST_PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// How long the old device waits for the new one, which needs no person to answer.
+const REVEAL_DEADLINE: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy)]
+enum Step {
+    Begin,
+    Answer,
+    Reveal,
+    Grant(DeviceId),
+    Look,
+    Cancel,
+}
+
+/// One end of a link.
+struct Mailbox<'a> {
+    cluster: &'a Cluster,
+    slot: [u8; 32],
+    /// The new device's; the old one has a session.
+    token: Option<[u8; 32]>,
+}
+
+impl From<LinkBroken> for ApiError {
+    fn from(broken: LinkBroken) -> ApiError {
+        ApiError::new(
+            ErrorCode::Denied,
+            format!("{broken}. The code is used up. Begin again on the new device: rockpool device link"),
+        )
+    }
+}
+
+impl Cluster {
+    /// The new device's part: has a code shown, and waits until it was confirmed. Then it has a session and the account's key.
+    /// If `show` ends before somebody has entered the code, the link is given up.
+    pub async fn link<F: Future<Output = ()>>(
+        &self,
+        device: &DeviceIdentity,
+        show: impl FnOnce(&LinkCode) -> F,
+    ) -> Result<LoginSession, ApiError> {
+        let code = LinkCode::new(random()?);
+        let mailbox = Mailbox { cluster: self, slot: code.slot(), token: Some(random()?) };
+        let deadline = Instant::now() + Duration::from_secs(DEVICE_LINK_SECONDS.into());
+        let (newcomer, commitment) = Newcomer::begin(&code, random()?);
+        let begun = mailbox.take(Step::Begin, &commitment).await?;
+        let answered = tokio::select! {
+            answered = mailbox.next(&begun, deadline) => answered?,
+            () = show(&code) => {
+                mailbox.take(Step::Cancel, &[]).await.ok();
+                return Err(ApiError::new(ErrorCode::Cancelled, "the code is no longer shown"));
+            }
+        };
+        let introduction = [&device_id_of(&device.signing_key).0, device.name.as_bytes()].concat();
+        let (revealed, reveal) = newcomer.reveal(&answered.message, &introduction)?;
+        let granted = mailbox.next(&mailbox.take(Step::Reveal, &reveal).await?, deadline).await?;
+        let gift = revealed.accept(&granted.message)?;
+        let (account, secret) = gift.split_first_chunk().ok_or(LinkBroken)?;
+        let secret = secret.try_into().map_err(|_| LinkBroken)?;
+
+        let request =
+            &FinishLinkRequest { link: Some(mailbox.address()), device: Some(device.claim(self.challenge().await?)) };
+        let finish = |channel| async move { LinksClient::new(channel).finish(request.clone()).await };
+        let login = self.open(false, finish).await?.into_inner();
+        if login.account.as_ref().is_none_or(|named| named.account_id != account[..]) {
+            return Err(LinkBroken.into());
+        }
+        self.home().save_account_secret(AccountId(*account), secret)?;
+        self.keep_login(login).await
+    }
+
+    /// The old device's part. `approve` is shown the new device's name before anything is handed over. Answers its id and name.
+    pub async fn confirm_link<F: Future<Output = Result<(), ApiError>>>(
+        &self,
+        code: &LinkCode,
+        approve: impl FnOnce(String) -> F,
+    ) -> Result<(DeviceId, String), ApiError> {
+        let account = self.home().must_account_keys()?;
+        let mailbox = Mailbox { cluster: self, slot: code.slot(), token: None };
+        let (sponsor, answer) = Sponsor::answer(code, random()?);
+        let answered = mailbox.take(Step::Answer, &answer).await?;
+        let granted = async {
+            let revealed = mailbox.next(&answered, Instant::now() + REVEAL_DEADLINE).await?;
+            let (convinced, introduction) = sponsor.check(&answered.commitment, &revealed.message)?;
+            let (device, name) = introduction.split_first_chunk().ok_or(LinkBroken)?;
+            let (device, name) = (DeviceId(*device), String::from_utf8_lossy(name).into_owned());
+            approve(name.clone()).await?;
+            let gift = Zeroizing::new([&account.id().0[..], account.secret()].concat());
+            mailbox.take(Step::Grant(device), &convinced.grant(&gift)).await.map(|_| (device, name))
+        };
+        let granted = granted.await;
+        if granted.is_err() {
+            // So that the new device stops waiting. Otherwise the link expires.
+            mailbox.take(Step::Cancel, &[]).await.ok();
+        }
+        granted
+    }
+}
+
+impl Mailbox<'_> {
+    fn address(&self) -> LinkStep {
+        let token = self.token.map(Vec::from).unwrap_or_default();
+        LinkStep { slot: self.slot.to_vec().into(), token: token.into(), ..LinkStep::default() }
+    }
+
+    async fn take(&self, step: Step, message: &[u8]) -> Result<LinkState, ApiError> {
+        let mut sent = LinkStep { message: message.to_vec().into(), ..self.address() };
+        if let Step::Grant(device) = step {
+            sent.device_id = device.0.to_vec().into();
+        }
+        match self.token {
+            Some(_) => self.cluster.open(false, |channel| call(channel, step, Request::new(sent.clone()))).await,
+            None => self.cluster.write(|channel, request| call(channel, step, request.put(sent.clone()))).await,
+        }
+    }
+
+    /// Waits for the other device's step, also while nodes come and go.
+    async fn next(&self, after: &LinkState, deadline: Instant) -> Result<LinkState, ApiError> {
+        let mut pause = FIRST_PAUSE;
+        while Instant::now() < deadline {
+            n0_future::time::sleep(pause).await;
+            match self.take(Step::Look, &[]).await {
+                Ok(state) if state.steps > after.steps => return Ok(state),
+                Err(error) if error.code != ErrorCode::Unavailable => return Err(error),
+                _ => pause = PAUSE_MAX.min(pause * 3 / 2),
+            }
+        }
+        let text = "the other device has not answered in time. Begin again on the new device: rockpool device link";
+        Err(ApiError::new(ErrorCode::Unavailable, text))
+    }
+}
+
+async fn call(channel: Channel, step: Step, request: Request<LinkStep>) -> Result<LinkState, Status> {
+    let mut links = LinksClient::new(channel);
+    let reply = match step {
+        Step::Begin => links.begin(request).await,
+        Step::Answer => links.answer(request).await,
+        Step::Reveal => links.reveal(request).await,
+        Step::Grant(_) => links.grant(request).await,
+        Step::Look => links.look(request).await,
+        Step::Cancel => links.cancel(request).await,
+    };
+    Ok(reply?.into_inner())
+}

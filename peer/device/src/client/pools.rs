@@ -1,0 +1,144 @@
+//! Calls about pools: who belongs to them, who may come in, what their owners decided.
+
+use std::time::Duration;
+
+use rockpool_proto::meta::v1 as meta;
+use rockpool_proto::meta::v1::pools_client::PoolsClient;
+
+use super::Cluster;
+use super::transport::REPLY_BYTES_MAX;
+use crate::api::ApiError;
+
+impl Cluster {
+    /// Makes a pool's place in the cluster.
+    pub(super) async fn register_pool(&self, pool_id: &[u8], name: &str) -> Result<meta::Pool, ApiError> {
+        let message = meta::CreatePoolRequest { name: name.into(), pool_id: pool_id.to_vec().into() };
+        self.write(|channel, request| {
+            let message = message.clone();
+            async move { PoolsClient::new(channel).create(request.put(message)).await.map(|reply| reply.into_inner()) }
+        })
+        .await
+    }
+
+    /// The account's pools.
+    pub async fn pools(&self) -> Result<Vec<meta::Pool>, ApiError> {
+        self.read(|channel, request| async move {
+            let reply = PoolsClient::new(channel).list(request.put(meta::ListPoolsRequest {})).await?;
+            Ok(reply.into_inner().pools)
+        })
+        .await
+    }
+
+    /// A pool's members with their devices.
+    pub async fn members(&self, pool_id: &[u8]) -> Result<Vec<meta::Member>, ApiError> {
+        let message = meta::MembersRequest { pool_id: pool_id.to_vec().into() };
+        self.read(|channel, request| {
+            let message = message.clone();
+            async move {
+                let mut client = PoolsClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
+                let reply = client.members(request.put(message)).await?;
+                Ok(reply.into_inner().members)
+            }
+        })
+        .await
+    }
+
+    /// A new invite to a pool. Zeros ask for the defaults.
+    pub async fn invite(&self, pool_id: &[u8], uses: u32, ttl: Duration) -> Result<meta::InviteReply, ApiError> {
+        let message = meta::InviteRequest { pool_id: pool_id.to_vec().into(), uses, ttl_seconds: ttl.as_secs() };
+        self.write(|channel, request| {
+            let message = message.clone();
+            async move { PoolsClient::new(channel).invite(request.put(message)).await.map(|reply| reply.into_inner()) }
+        })
+        .await
+    }
+
+    /// Joins a pool. Joining twice with one account uses an invite once, so this may be repeated.
+    pub async fn join(&self, invite: &[u8]) -> Result<meta::Pool, ApiError> {
+        let message = meta::JoinRequest { invite: invite.to_vec().into() };
+        self.read(|channel, request| {
+            let message = message.clone();
+            async move { PoolsClient::new(channel).join(request.put(message)).await.map(|reply| reply.into_inner()) }
+        })
+        .await
+    }
+
+    /// Leaves a pool.
+    pub async fn leave(&self, pool_id: &[u8]) -> Result<(), ApiError> {
+        let message = meta::LeaveRequest { pool_id: pool_id.to_vec().into() };
+        self.write(|channel, request| {
+            let message = message.clone();
+            async move { PoolsClient::new(channel).leave(request.put(message)).await.map(|_| ()) }
+        })
+        .await
+    }
+
+    /// Ends somebody else's membership; `left_at_us` if an entry has done so before. May be repeated.
+    pub async fn remove_member(
+        &self,
+        pool_id: &[u8],
+        account_id: &[u8],
+        left_at_us: Option<i64>,
+    ) -> Result<(), ApiError> {
+        let message = meta::RemoveMemberRequest {
+            pool_id: pool_id.to_vec().into(),
+            account_id: account_id.to_vec().into(),
+            left_at_us: left_at_us.unwrap_or_default(),
+        };
+        self.read(|channel, request| {
+            let message = message.clone();
+            async move { PoolsClient::new(channel).remove(request.put(message)).await.map(|_| ()) }
+        })
+        .await
+    }
+
+    /// Gives a member a role. May be repeated.
+    pub async fn set_role(&self, pool_id: &[u8], account_id: &[u8], role: meta::Role) -> Result<(), ApiError> {
+        let message = meta::SetRoleRequest {
+            pool_id: pool_id.to_vec().into(),
+            account_id: account_id.to_vec().into(),
+            role: role.into(),
+        };
+        self.read(|channel, request| {
+            let message = message.clone();
+            async move { PoolsClient::new(channel).set_role(request.put(message)).await.map(|_| ()) }
+        })
+        .await
+    }
+
+    /// Changes what is specified of a pool's settings. May be repeated.
+    pub async fn change_pool(&self, pool_id: &[u8], settings: meta::PoolSettings) -> Result<meta::Pool, ApiError> {
+        let message = meta::ChangePoolSettingsRequest { pool_id: pool_id.to_vec().into(), settings: Some(settings) };
+        self.read(|channel, request| {
+            let message = message.clone();
+            async move {
+                let reply = PoolsClient::new(channel).change_settings(request.put(message)).await;
+                reply.map(|reply| reply.into_inner())
+            }
+        })
+        .await
+    }
+
+    /// The invites of a pool that can still be used.
+    pub async fn invites(&self, pool_id: &[u8]) -> Result<Vec<meta::Invite>, ApiError> {
+        let message = meta::InvitesRequest { pool_id: pool_id.to_vec().into() };
+        self.read(|channel, request| {
+            let message = message.clone();
+            async move {
+                let reply = PoolsClient::new(channel).invites(request.put(message)).await?;
+                Ok(reply.into_inner().invites)
+            }
+        })
+        .await
+    }
+
+    /// Ends an invite. May be repeated.
+    pub async fn end_invite(&self, pool_id: &[u8], invite_id: &[u8]) -> Result<(), ApiError> {
+        let message = meta::EndInviteRequest { pool_id: pool_id.to_vec().into(), invite_id: invite_id.to_vec().into() };
+        self.read(|channel, request| {
+            let message = message.clone();
+            async move { PoolsClient::new(channel).end_invite(request.put(message)).await.map(|_| ()) }
+        })
+        .await
+    }
+}

@@ -1,0 +1,57 @@
+//! The calls about one's display name, and those of guests.
+
+use rockpool_proto::meta::v1::profiles_client::ProfilesClient;
+use rockpool_proto::meta::v1::{Account, Pool, RenameAccountRequest, UpgradeGuestRequest, VisitRequest};
+
+use super::cluster::{Cluster, DeviceIdentity};
+use crate::api::ApiError;
+use crate::home::{LoginSession, random};
+
+impl Cluster {
+    /// The account that is logged in here, as it is now.
+    pub async fn profile(&self) -> Result<Account, ApiError> {
+        self.keep_names(self.who_am_i().await?.account.unwrap_or_default()).await
+    }
+
+    /// Changes what others see.
+    pub async fn rename_account(&self, display_name: &str) -> Result<Account, ApiError> {
+        let renamed = self.read(|channel, request| async move {
+            ProfilesClient::new(channel)
+                .rename(request.put(RenameAccountRequest { display_name: display_name.into() }))
+                .await
+        });
+        self.keep_names(renamed.await?.into_inner()).await
+    }
+
+    /// Makes this device a guest's, in the cluster's tables of the ticket's pool. The pool's ledger is still to be joined.
+    pub async fn visit(&self, display_name: &str, ticket: &[u8], device: &DeviceIdentity) -> Result<Pool, ApiError> {
+        let device = Some(device.claim(self.challenge().await?));
+        let request = &VisitRequest { display_name: display_name.into(), invite: ticket.to_vec().into(), device };
+        let visit = |channel| async move { ProfilesClient::new(channel).visit(request.clone()).await };
+        let mut login = self.open(false, visit).await?.into_inner();
+        let pool = login.pool.take().unwrap_or_default();
+        self.keep_login(login).await?;
+        self.home().save_account_secret(self.home().account_id()?, &random()?)?;
+        Ok(pool)
+    }
+
+    /// Makes the guest who is logged in here a person.
+    pub async fn upgrade_guest(&self, login_name: &str, password: &str) -> Result<Account, ApiError> {
+        let upgraded = self.write(|channel, request| async move {
+            let message = UpgradeGuestRequest { login_name: login_name.into(), password: password.into() };
+            ProfilesClient::new(channel).upgrade(request.put(message)).await
+        });
+        self.keep_names(upgraded.await?.into_inner()).await
+    }
+
+    async fn keep_names(&self, account: Account) -> Result<Account, ApiError> {
+        let _held = self.home().lock_session().await?;
+        let before = self.home().must_session()?;
+        let (login_name, display_name) = (account.login_name.clone(), account.display_name.clone());
+        let after = LoginSession { login_name, display_name, ..before.clone() };
+        if after != before {
+            self.home().save_session(&after)?;
+        }
+        Ok(account)
+    }
+}

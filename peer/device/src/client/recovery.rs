@@ -1,0 +1,76 @@
+//! The calls about recovery keys, and about a new key for the account.
+
+use rockpool_proto::AccountId;
+use rockpool_proto::meta::v1::recovery_client::RecoveryClient;
+use rockpool_proto::meta::v1::{RecoverRequest, RegisterRecoveryRequest};
+use rockpool_seal::RecoveryKey;
+use rockpool_trust::identity::SigningContext;
+use rockpool_trust::{AccountKeys, DeviceKeys};
+
+use super::cluster::{Cluster, DeviceIdentity};
+use crate::api::{ApiError, ErrorCode};
+use crate::home::{LoginSession, random};
+
+impl Cluster {
+    /// A recovery key in place of the one before. It is kept nowhere.
+    pub async fn new_recovery_key(&self, password: &str) -> Result<RecoveryKey, ApiError> {
+        Ok(self.register_recovery(&self.home().must_account_keys()?, password, false).await?.0)
+    }
+
+    /// Gives the account a new key. Answers the recovery key for it, and how many devices were revoked.
+    pub async fn new_account_key(&self, password: &str) -> Result<(RecoveryKey, u32), ApiError> {
+        let keys = AccountKeys::new(self.home().account_id()?, &random()?);
+        let registered = self.register_recovery(&keys, password, true).await?;
+        self.home().save_account_secret(keys.id(), keys.secret())?;
+        Ok(registered)
+    }
+
+    async fn register_recovery(
+        &self,
+        keys: &AccountKeys,
+        password: &str,
+        replaces_account_key: bool,
+    ) -> Result<(RecoveryKey, u32), ApiError> {
+        let recovery = RecoveryKey::new(random()?);
+        let public = *DeviceKeys::from_secret(&recovery.signing_secret()).public().as_bytes();
+        let sealed = recovery.seal(random()?, &keys.id().0, keys.secret());
+        let message = &RegisterRecoveryRequest {
+            password: password.into(),
+            account_key: keys.public().0.to_vec().into(),
+            recovery_key: public.to_vec().into(),
+            signature: keys.sign(SigningContext::RecoveryRecord, &[&keys.id().0, &public, &sealed]).to_vec().into(),
+            sealed_secret: sealed.into(),
+            replaces_account_key,
+        };
+        let reply = self.read(|channel, request| async move {
+            RecoveryClient::new(channel).register(request.put(message.clone())).await
+        });
+        Ok((recovery, reply.await?.into_inner().revoked_devices))
+    }
+
+    /// Logs this device in to the account of a recovery key, sets its password, and keeps its key.
+    pub async fn recover(
+        &self,
+        recovery: &RecoveryKey,
+        new_password: &str,
+        device: &DeviceIdentity,
+    ) -> Result<LoginSession, ApiError> {
+        let (signing, challenge) = (DeviceKeys::from_secret(&recovery.signing_secret()), self.challenge().await?);
+        let request = &RecoverRequest {
+            recovery_key: signing.public().as_bytes().to_vec().into(),
+            signature: signing.sign(SigningContext::Recovery, &[&device.signing_key, &challenge]).to_vec().into(),
+            device: Some(device.claim(challenge)),
+            new_password: new_password.into(),
+        };
+        let recover = |channel| async move { RecoveryClient::new(channel).recover(request.clone()).await };
+        let reply = self.open(true, recover).await?.into_inner();
+        let login = reply.login.unwrap_or_default();
+        let account = login.account.as_ref().and_then(|account| account.account_id[..].try_into().ok()).map(AccountId);
+        let opened = account.and_then(|account| Some((account, recovery.open(&account.0, &reply.sealed_secret)?)));
+        let text =
+            "the cluster has answered with a key that is not your account's, so it was not taken. Tell its operator";
+        let (account, secret) = opened.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
+        self.home().save_account_secret(account, &secret)?;
+        self.keep_login(login).await
+    }
+}

@@ -1,0 +1,161 @@
+//! Ways into an account, and its devices.
+
+use std::sync::Arc;
+
+use rockpool_proto::DeviceId;
+use rockpool_proto::meta::v1::{AccountKind, Device, DeviceType, KeyRecord, Pool};
+use rockpool_seal::link::LinkCode;
+use rockpool_seal::{ExchangeSecret, RecoveryKey};
+use rockpool_trust::{Act, DeviceKeys};
+
+use super::{Warn, id_from};
+use crate::api::{ApiError, ErrorCode};
+use crate::client::{Cluster, DeviceIdentity, Invite, ServerAddress};
+use crate::home::{DeviceSecret, Home, LoginSession};
+
+/// A home keeps one exchange key for good. Whatever replaces that key has to count on.
+const EXCHANGE_KEY_NUMBER: u64 = 1;
+
+/// What the device with these keys says of itself.
+pub fn identity(secret: &DeviceSecret, name: String, kind: DeviceType) -> DeviceIdentity {
+    let keys = DeviceKeys::from_secret(&secret.signing);
+    let exchange_key = ExchangeSecret::new(secret.exchange).public();
+    DeviceIdentity {
+        name,
+        kind,
+        signing_key: *keys.public().as_bytes(),
+        key_record: KeyRecord {
+            number: EXCHANGE_KEY_NUMBER,
+            exchange_key: exchange_key.to_vec().into(),
+            signature: keys.sign_exchange_key(EXCHANGE_KEY_NUMBER, &exchange_key).to_vec().into(),
+        },
+        prove: Arc::new(move |challenge| keys.registration_proof(challenge, &exchange_key).to_vec()),
+    }
+}
+
+/// The cluster that has to be added for an invite. A link never replaces the one that a home knows: the next login would take the
+/// password there.
+pub fn server_to_add(home: &Home, invite: &Invite) -> Result<Option<ServerAddress>, ApiError> {
+    match (invite.server.as_deref().map(str::parse::<ServerAddress>).transpose()?, home.server()?) {
+        (Some(named), Some(known)) if named.fingerprint != known.fingerprint => Err(ApiError::new(
+            ErrorCode::Denied,
+            "this invite is to another cluster than this device uses. Give it another --home",
+        )),
+        (_, Some(_)) => Ok(None),
+        (named, None) => Ok(named),
+    }
+}
+
+/// A new account, which joins the pool of an invite at the cluster and in its ledger.
+pub async fn sign_up(
+    cluster: &Cluster,
+    login_name: &str,
+    display_name: &str,
+    password: &str,
+    device: &DeviceIdentity,
+    invite: Option<&Invite>,
+) -> Result<(LoginSession, Option<Pool>), ApiError> {
+    let ticket = invite.map_or(&[][..], |invite| &invite.ticket);
+    let (session, pool) = cluster.sign_up(login_name, display_name, password, device, ticket).await?;
+    if let Some(invite) = invite {
+        cluster.accept(invite, Some(session.login_name.clone())).await?;
+    }
+    Ok((session, pool))
+}
+
+/// Refuses a sign-up where somebody is logged in who is no guest.
+pub async fn must_be_guest(cluster: &Cluster) -> Result<(), ApiError> {
+    match cluster.profile().await {
+        Err(error) if error.code == ErrorCode::Unavailable => return Err(error),
+        Ok(account) if account.kind() == AccountKind::Guest => return Ok(()),
+        _ => {}
+    }
+    // Finishes an upgrade that was cut short; the refusal is the same either way.
+    tell_pools(cluster).await.ok();
+    let name = cluster.home().must_session()?.login_name;
+    let text = format!("{name} is logged in here. Log out first, or give the new account another --home");
+    Err(ApiError::new(ErrorCode::Denied, text))
+}
+
+/// Makes a guest a person, who keeps their pools.
+pub async fn upgrade(
+    cluster: &Cluster,
+    login_name: &str,
+    display_name: Option<&str>,
+    password: &str,
+    warn: Warn<'_>,
+) -> Result<(), ApiError> {
+    if let Some(name) = display_name {
+        cluster.rename_account(name).await?;
+    }
+    cluster.upgrade_guest(login_name, password).await?;
+    if let Err(error) = tell_pools(cluster).await {
+        warn(format!("Some pools still take you for a guest ({error}). Run this again to tell them"));
+    }
+    Ok(())
+}
+
+/// Writes the login name into each ledger that lacks it.
+async fn tell_pools(cluster: &Cluster) -> Result<(), ApiError> {
+    let (name, mut outcome) = (cluster.home().must_session()?.login_name, Ok(()));
+    for pool in cluster.pools().await? {
+        let pool = id_from(&hex::encode(pool.pool_id))?;
+        outcome = outcome.and(cluster.act(pool, Act::Name(name.clone())).await.map(drop));
+    }
+    outcome
+}
+
+/// A recovery key as it was typed.
+pub fn recovery_key(typed: &str) -> Result<RecoveryKey, ApiError> {
+    let text =
+        "that is not a recovery key, or there is a slip in it: one has eight groups of four characters. Try again";
+    RecoveryKey::parse(typed).ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
+}
+
+/// A new device's code as it was typed.
+pub fn link_code(typed: &str) -> Result<LinkCode, ApiError> {
+    let text = "that is not a code, or there is a slip in it: one has three groups of four characters. Try again";
+    LinkCode::parse(typed).ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
+}
+
+/// Gives a device another name, in the home too if it is this one.
+pub async fn rename_device(cluster: &Cluster, id: &[u8], name: &str) -> Result<Device, ApiError> {
+    let (renamed, home) = (cluster.rename_device(id, name).await?, cluster.home());
+    let _held = home.lock_session().await?;
+    let session = home.must_session()?;
+    if session.device_id == hex::encode(&renamed.device_id) {
+        home.save_session(&LoginSession { device_name: renamed.name.clone(), ..session })?;
+    }
+    Ok(renamed)
+}
+
+/// Revokes a device at the cluster, which is fast, and in every pool's ledger, which the cluster can't undo. `reload` tells the
+/// open pool, before that is cut off if the device is this one.
+pub async fn revoke_device(
+    cluster: &Cluster,
+    id: &[u8],
+    reload: impl Future<Output = ()>,
+    warn: Warn<'_>,
+) -> Result<Device, ApiError> {
+    let device = DeviceId::try_from(id).map_err(|error| ApiError::new(ErrorCode::Damaged, error.to_string()))?;
+    // This device needs its session until it has told the pools.
+    if cluster.home().must_session()?.device_id != device.to_string() {
+        cluster.revoke_device(id).await?;
+    }
+    for (pool, why) in cluster.revoke_in_pools(device).await? {
+        warn(format!("Only the cluster keeps it out of {pool} so far ({why}). Revoke it again to tell the members"));
+    }
+    reload.await;
+    cluster.revoke_device(id).await
+}
+
+/// What a device is, as it is shown.
+pub fn device_type(device: &Device) -> &'static str {
+    match device.r#type() {
+        DeviceType::Desktop => "desktop",
+        DeviceType::Mobile => "mobile",
+        DeviceType::Browser => "browser",
+        DeviceType::Server => "server",
+        DeviceType::Unspecified => "unknown",
+    }
+}

@@ -1,0 +1,160 @@
+//! The pools of an account, and who belongs to them. The ledger decides; the cluster's tables follow it.
+
+use rockpool_peer_core::Member;
+use rockpool_peer_core::names::sanitize_for_display;
+use rockpool_proto::meta::v1::{self as meta, Pool};
+use rockpool_proto::{AccountId, PoolId};
+use rockpool_trust::{Act, Commit, InviteId, Role, has_ledger};
+use serde::Deserialize;
+
+use super::{Warn, id_from};
+use crate::api::{ApiError, ErrorCode, MemberView};
+use crate::client::Cluster;
+use crate::home::{Home, KnownPool};
+
+/// A role as it is typed.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+#[serde(rename_all = "lowercase")]
+pub enum RoleWord {
+    /// Gives and takes roles, decides on the pool, removes admins and members
+    Owner,
+    /// Removes members and ends invites
+    Admin,
+    /// Talks and shares
+    Member,
+}
+
+impl RoleWord {
+    /// As the ledger and the cluster have it.
+    pub fn roles(self) -> (Role, meta::Role) {
+        match self {
+            RoleWord::Owner => (Role::Owner, meta::Role::Owner),
+            RoleWord::Admin => (Role::Admin, meta::Role::Admin),
+            RoleWord::Member => (Role::Member, meta::Role::Member),
+        }
+    }
+}
+
+/// A role as it is shown.
+pub fn role_word(role: meta::Role) -> &'static str {
+    match role {
+        meta::Role::Owner => "owner",
+        meta::Role::Admin => "admin",
+        meta::Role::Member | meta::Role::Unspecified => "member",
+    }
+}
+
+/// What is remembered of a pool.
+pub fn known(pool: &Pool) -> KnownPool {
+    KnownPool {
+        pool_id: hex::encode(&pool.pool_id),
+        name: pool.name.clone(),
+        role: role_word(pool.my_role()).into(),
+        members: pool.member_count,
+    }
+}
+
+/// The account's pools, and whether the list is fresh: while the cluster is out of reach it is the last one.
+pub async fn list(cluster: &Cluster, warn: Warn<'_>) -> Result<(Vec<KnownPool>, bool), ApiError> {
+    match cluster.pools().await {
+        Ok(pools) => {
+            let pools: Vec<_> = pools.iter().map(known).collect();
+            keep(cluster.home(), &pools, warn);
+            Ok((pools, true))
+        }
+        Err(error) if error.code == ErrorCode::Unavailable => Ok((cluster.home().known_pools()?, false)),
+        Err(error) => Err(error),
+    }
+}
+
+/// Adds a pool that was made or joined to the list in the home.
+pub fn remember(home: &Home, pool: &Pool, warn: Warn<'_>) -> KnownPool {
+    let pool = known(pool);
+    let mut pools = all_but(home, &pool.pool_id);
+    pools.push(pool.clone());
+    keep(home, &pools, warn);
+    pool
+}
+
+/// Leaves a pool for good.
+pub async fn leave(cluster: &Cluster, pool: PoolId, warn: Warn<'_>) -> Result<(), ApiError> {
+    cluster.leave_pool(pool).await?;
+    keep(cluster.home(), &all_but(cluster.home(), &pool.to_string()), warn);
+    Ok(())
+}
+
+fn all_but(home: &Home, pool_id: &str) -> Vec<KnownPool> {
+    home.known_pools().unwrap_or_default().into_iter().filter(|known| known.pool_id != pool_id).collect()
+}
+
+fn keep(home: &Home, pools: &[KnownPool], warn: Warn<'_>) {
+    if home.known_pools().is_ok_and(|known| known == pools) {
+        return;
+    }
+    if let Err(error) = home.save_known_pools(pools) {
+        warn(format!("(the list of pools is not kept for when the cluster is away: {error})"));
+    }
+}
+
+/// Refuses to open a pool that is not what the cluster's list says, or, unless `unsigned`, whose members nobody could check.
+pub async fn must_be_trusted(cluster: &Cluster, pool: &KnownPool, unsigned: bool) -> Result<(), ApiError> {
+    let (home, id, name) = (cluster.home(), id_from(&pool.pool_id)?, sanitize_for_display(&pool.name));
+    if !has_ledger(id) {
+        let text = format!(
+            "{name} was made by an earlier version, or made up by the cluster: nobody signs for its members, so the cluster's \
+             operator could join and read. Make a new pool, or add --trust-cluster"
+        );
+        return unsigned.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Denied, text));
+    }
+    home.must_account_keys()?;
+    if home.commits(id)?.is_empty() {
+        cluster.found(id, &pool.name).await?;
+    }
+    match home.commits(id)?.first().map(Commit::act) {
+        Some(Act::Found { pool_name, .. }) if *pool_name == pool.name => Ok(()),
+        _ => Err(ApiError::new(
+            ErrorCode::Damaged,
+            format!("the cluster lists another pool under the name {name}. Ask its operator"),
+        )),
+    }
+}
+
+/// Whom the cluster names.
+pub(super) async fn claimed(cluster: &Cluster, pool: PoolId) -> Result<Vec<Member>, ApiError> {
+    Ok(cluster.members(&pool.0).await?.iter().filter_map(|member| Member::from_wire(member).ok()).collect())
+}
+
+/// Who belongs by the ledger, then whom only the cluster names.
+pub async fn members(cluster: &Cluster, pool: PoolId) -> Result<Vec<MemberView>, ApiError> {
+    let (claimed, ledger) = (claimed(cluster, pool).await?, cluster.ledger(pool).await?);
+    crate::members::list(cluster.home(), has_ledger(pool).then_some(&ledger), claimed.iter().collect())
+}
+
+/// Puts somebody else out.
+pub async fn remove(cluster: &Cluster, pool: PoolId, account: AccountId) -> Result<(), ApiError> {
+    if account == cluster.home().account_id()? {
+        return Err(ApiError::new(ErrorCode::Invalid, "that is you. To go, run: rockpool pool leave"));
+    }
+    if !cluster.act(pool, Act::Remove { account, since_ms: None }).await? {
+        cluster.remove_member(&pool.0, &account.0, None).await?;
+    }
+    Ok(())
+}
+
+/// Gives somebody a role.
+pub async fn set_role(cluster: &Cluster, pool: PoolId, account: AccountId, role: RoleWord) -> Result<(), ApiError> {
+    let (signed, told) = role.roles();
+    if !cluster.act(pool, Act::SetRole(account, signed)).await? {
+        cluster.set_role(&pool.0, &account.0, told).await?;
+    }
+    Ok(())
+}
+
+/// Has an invite let nobody in any more.
+pub async fn end_invite(cluster: &Cluster, pool: PoolId, invite: &[u8]) -> Result<(), ApiError> {
+    if let Ok(signed) = invite.try_into() {
+        cluster.act(pool, Act::EndInvite(InviteId(signed))).await?;
+    }
+    cluster.end_invite(&pool.0, invite).await
+}

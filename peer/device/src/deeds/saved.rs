@@ -1,0 +1,79 @@
+//! Saved messages: straight from the cluster, with nothing but the account's key.
+
+use rockpool_peer_core::{EntryId, Saved};
+use serde::Serialize;
+
+use crate::api::{ApiError, ErrorCode, QuotaView};
+use crate::client::Cluster;
+
+/// A saved message.
+#[derive(Serialize)]
+pub struct SavedView {
+    /// `DEVICE:COUNTER`.
+    pub id: String,
+    /// In hex.
+    pub pool_id: String,
+    /// The pool's name when it was saved.
+    pub pool: String,
+    /// Who wrote it.
+    pub author: String,
+    /// On what.
+    pub device: String,
+    /// When, in milliseconds since 1970 UTC.
+    pub at_ms: u64,
+    /// The words.
+    pub text: String,
+}
+
+/// All that an account has saved.
+#[derive(Serialize)]
+pub struct SavedList {
+    /// The oldest first.
+    pub saved: Vec<SavedView>,
+    /// The ids of those that were altered, or saved under an earlier key.
+    pub unreadable: Vec<String>,
+    /// How much more fits.
+    pub quota: QuotaView,
+}
+
+/// Fetches and opens them.
+pub async fn list(cluster: &Cluster) -> Result<SavedList, ApiError> {
+    let keys = cluster.home().must_account_keys()?;
+    let (copies, quota) = cluster.saved().await?;
+    let (mut saved, mut unreadable) = (Vec::new(), Vec::new());
+    for (pool, entry, sealed) in copies {
+        let (id, pool_id) = (format!("{}:{}", entry.device, entry.counter), pool.to_string());
+        match Saved::open(&keys, pool, entry, &sealed) {
+            Some(Saved { pool_name: pool, author, device_name: device, at_ms, text }) => {
+                saved.push(SavedView { id, pool_id, pool, author, device, at_ms, text });
+            }
+            None => unreadable.push(id),
+        }
+    }
+    saved.sort_by_key(|it| it.at_ms);
+    Ok(SavedList { saved, unreadable, quota: quota.into() })
+}
+
+/// Deletes the one that is meant. Of the pool's id and the device's, beginnings will do.
+pub async fn delete(cluster: &Cluster, in_pool: &str, typed: &str) -> Result<QuotaView, ApiError> {
+    let is_meant = |id: &EntryId| {
+        let fits = |(device, counter)| id.device.to_string().starts_with(device) && id.counter.to_string() == counter;
+        typed.split_once(':').is_some_and(fits)
+    };
+    let (mut copies, _) = cluster.saved().await?;
+    copies.retain(|(pool, id, _)| pool.to_string().starts_with(in_pool) && is_meant(id));
+    let quota = match copies.as_slice() {
+        [(pool, id, _)] => cluster.delete_saved(*pool, *id).await?.into(),
+        [] => {
+            let text = format!("you have saved no message {typed}; rockpool saved shows the ids");
+            return Err(ApiError::new(ErrorCode::NotFound, text));
+        }
+        several => {
+            let ids: Vec<_> =
+                several.iter().map(|(pool, id, _)| format!("{pool}/{}:{}", id.device, id.counter)).collect();
+            let text = format!("several saved messages have this id; name one with its pool's:\n{}", ids.join("\n"));
+            return Err(ApiError::new(ErrorCode::Ambiguous, text));
+        }
+    };
+    Ok(quota)
+}

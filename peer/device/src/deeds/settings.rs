@@ -1,0 +1,141 @@
+//! What a pool's owners decide. All but retention stands in the ledger.
+
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::{self as meta, History, PoolSettings, Retention};
+use rockpool_trust::{Act, Role, Rules, has_ledger};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::pools::RoleWord;
+use crate::api::{ApiError, ErrorCode};
+use crate::client::Cluster;
+
+/// Who may do something.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+#[serde(rename_all = "lowercase")]
+pub enum Who {
+    /// Owners alone
+    Owner,
+    /// Admins and owners
+    Admins,
+    /// Every member
+    Everybody,
+}
+
+/// What newcomers may read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
+#[serde(rename_all = "kebab-case")]
+pub enum HistoryWord {
+    /// All that is kept of the past
+    All,
+    /// What is said after they joined
+    SinceJoining,
+}
+
+/// What holds in a pool.
+#[derive(Debug, Serialize)]
+pub struct Settings {
+    /// Who may make invites.
+    pub inviters: Who,
+    /// Who may announce without a vote.
+    pub announcers: Who,
+    /// Whether people without an account are let in.
+    pub guests: bool,
+    /// What those who join may read.
+    pub history: HistoryWord,
+    /// When every device erases a message; none: never.
+    pub keep_seconds: Option<u64>,
+}
+
+/// Those of the [`Settings`] that are to change.
+#[derive(Clone, Copy, Debug, Deserialize)]
+#[expect(missing_docs, reason = "they stand at `Settings`")]
+pub struct Change {
+    pub inviters: Option<Who>,
+    pub announcers: Option<Who>,
+    pub guests: Option<bool>,
+    pub history: Option<HistoryWord>,
+    #[serde(default, deserialize_with = "given")]
+    pub keep_seconds: Option<Option<u64>>,
+}
+
+/// Tells `null` from a field that is left out.
+fn given<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<u64>>, D::Error> {
+    Option::deserialize(from).map(Some)
+}
+
+impl Who {
+    /// The lowest role, as the ledger and the cluster have it.
+    fn roles(self) -> (Role, meta::Role) {
+        match self {
+            Who::Owner => RoleWord::Owner.roles(),
+            Who::Admins => RoleWord::Admin.roles(),
+            Who::Everybody => RoleWord::Member.roles(),
+        }
+    }
+
+    fn whose(is_lowest: impl Fn((Role, meta::Role)) -> bool) -> Who {
+        [Who::Owner, Who::Admins].into_iter().find(|who| is_lowest(who.roles())).unwrap_or(Who::Everybody)
+    }
+}
+
+impl From<HistoryWord> for History {
+    fn from(word: HistoryWord) -> History {
+        match word {
+            HistoryWord::All => History::All,
+            HistoryWord::SinceJoining => History::SinceJoining,
+        }
+    }
+}
+
+impl Settings {
+    /// As they are now.
+    pub async fn of(cluster: &Cluster, id: PoolId) -> Result<Settings, ApiError> {
+        let pool = cluster.pools().await?.into_iter().find(|pool| pool.pool_id == id.0[..]);
+        let (told, rules) =
+            (pool.and_then(|pool| pool.settings).unwrap_or_default(), cluster.ledger(id).await?.rules());
+        let (inviters, shares_history) = match has_ledger(id) {
+            true => (Who::whose(|(role, _)| role == rules.invites_from), rules.shares_history),
+            false => (Who::whose(|(_, role)| role == told.invites_from()), told.history() != History::SinceJoining),
+        };
+        Ok(Settings {
+            inviters,
+            announcers: Who::whose(|(role, _)| role == rules.announces_from),
+            guests: rules.admits_guests,
+            history: if shares_history { HistoryWord::All } else { HistoryWord::SinceJoining },
+            keep_seconds: told.retention.map(|retention| retention.keep_seconds),
+        })
+    }
+}
+
+impl Change {
+    /// Writes it into the ledger and tells the cluster.
+    pub async fn make(self, cluster: &Cluster, id: PoolId) -> Result<(), ApiError> {
+        let Change { inviters, announcers, guests, history, keep_seconds } = self;
+        if !has_ledger(id) && (announcers.is_some() || guests.is_some()) {
+            let text = "a pool of an earlier version has no guests and no announcements. Make a new pool for that";
+            return Err(ApiError::new(ErrorCode::Invalid, text));
+        }
+        let changed = |rules: Rules| Rules {
+            invites_from: inviters.map_or(rules.invites_from, |who| who.roles().0),
+            announces_from: announcers.map_or(rules.announces_from, |who| who.roles().0),
+            shares_history: history.map_or(rules.shares_history, |history| history == HistoryWord::All),
+            admits_guests: guests.unwrap_or(rules.admits_guests),
+        };
+        cluster
+            .act_by(id, &|ledger, _| {
+                Some(changed(ledger.rules())).filter(|to| *to != ledger.rules()).map(Act::SetRules)
+            })
+            .await?;
+        let wanted = PoolSettings {
+            invites_from: inviters.map(|who| who.roles().1).unwrap_or_default().into(),
+            history: history.map(History::from).unwrap_or_default().into(),
+            retention: keep_seconds.map(|keep| Retention { keep_seconds: keep.unwrap_or_default(), since_us: 0 }),
+        };
+        if wanted != PoolSettings::default() {
+            cluster.change_pool(&id.0, wanted).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,216 @@
+//! Requests about this device, its account, and the account's other devices.
+
+use rockpool_proto::DeviceId;
+use rockpool_proto::meta::v1::DeviceType;
+use rockpool_seal::link::LinkCode;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::oneshot;
+
+use super::errand::Errand;
+use crate::api::{ApiError, ErrorCode};
+use crate::client::{DeviceIdentity, ServerAddress};
+use crate::deeds::{account, id_from, pools};
+
+/// Not `Debug`: there are passwords in it.
+#[derive(Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(super) enum Request {
+    Home,
+    Doctor,
+    AddServer { address: String },
+    SignUp(SignUp),
+    LogIn { login_name: String, password: String, device_name: String },
+    Recover { recovery_key: String, password: String, device_name: String },
+    Visit { invite: String, display_name: String, device_name: String },
+    LogOut,
+    Rename { display_name: String },
+    ChangePassword { old: String, new: String, end_others: bool },
+    NewRecoveryKey { password: String },
+    Link { device_name: String },
+    ConfirmLink { code: String },
+    ApproveLink { yes: bool },
+    Devices,
+    RenameDevice { device: String, name: String },
+    RevokeDevice { device: String },
+}
+
+#[derive(Deserialize)]
+pub(super) struct SignUp {
+    login_name: String,
+    display_name: String,
+    password: String,
+    device_name: String,
+    invite: Option<String>,
+}
+
+pub(super) async fn answer(errand: &Errand, request: Request) -> Result<Value, ApiError> {
+    let (host, warn) = (&errand.host, &|text| errand.warn(text));
+    match request {
+        Request::Home => return home(errand).await,
+        Request::Doctor => return host.doctor().await,
+        Request::AddServer { address } => host.add_server(&address).await?,
+        Request::SignUp(request) => return sign_up(errand, request).await,
+        Request::LogIn { login_name, password, device_name } => {
+            host.cluster()?.login(&login_name, &password, &identity(errand, device_name)?).await?;
+            learn_pools(errand).await?;
+        }
+        Request::Recover { recovery_key, password, device_name } => {
+            let key = account::recovery_key(&recovery_key)?;
+            host.cluster()?.recover(&key, &password, &identity(errand, device_name)?).await?;
+            learn_pools(errand).await?;
+        }
+        Request::Visit { invite, display_name, device_name } => {
+            let (invite, cluster) = (errand.invite(&invite).await?, host.cluster()?);
+            if host.home().session()?.is_none() {
+                cluster.visit(&display_name, &invite.ticket, &identity(errand, device_name)?).await?;
+            }
+            return Ok(json!(pools::remember(host.home(), &cluster.join_by(&invite).await?, warn)));
+        }
+        Request::LogOut => {
+            host.cluster()?.logout().await?;
+            errand.close().await;
+        }
+        Request::Rename { display_name } => _ = host.cluster()?.rename_account(&display_name).await?,
+        Request::ChangePassword { old, new, end_others } => {
+            host.cluster()?.change_password(&old, &new, end_others).await?;
+        }
+        Request::NewRecoveryKey { password } => {
+            return Ok(json!(host.cluster()?.new_recovery_key(&password).await?.text()));
+        }
+        Request::Link { device_name } => link(errand, device_name).await?,
+        Request::ConfirmLink { code } => {
+            host.cluster()?.confirm_link(&account::link_code(&code)?, |name| approve(errand, name)).await?;
+        }
+        Request::ApproveLink { yes } => {
+            let told = errand.approval.lock().take().and_then(|waiting| waiting.send(yes).ok());
+            told.ok_or_else(|| ApiError::new(ErrorCode::NotFound, "no new device waits. Enter its code again"))?;
+        }
+        Request::Devices => return devices(errand).await,
+        Request::RenameDevice { device, name } => {
+            account::rename_device(&host.cluster()?, &id_from::<DeviceId>(&device)?.0, &name).await?;
+        }
+        Request::RevokeDevice { device } => {
+            let is_this_one = host.home().must_session()?.device_id == device;
+            account::revoke_device(&host.cluster()?, &id_from::<DeviceId>(&device)?.0, errand.reload(), warn).await?;
+            if is_this_one {
+                host.home().forget_session()?;
+            }
+        }
+    }
+    Ok(Value::Null)
+}
+
+/// All that is known without asking the cluster.
+async fn home(errand: &Errand) -> Result<Value, ApiError> {
+    let open_pool = errand.status().await.map(|status| status.pool_id);
+    let (home, about) = (errand.host.home(), errand.host.about());
+    let server = home.server()?.and_then(|server| {
+        Some(ServerAddress { address: server.addresses.first()?.clone(), fingerprint: server.fingerprint }.to_string())
+    });
+    let account = home.session()?.map(|session| {
+        json!({
+            "account_id": session.account_id,
+            "login_name": session.login_name,
+            "display_name": session.display_name,
+            "device_id": session.device_id,
+            "device_name": session.device_name,
+            "guest": session.is_guest(),
+            "has_key": home.must_account_keys().is_ok(),
+        })
+    });
+    let pools = if account.is_some() { home.known_pools()? } else { Vec::new() };
+    Ok(json!({
+        "tab": about.kind == DeviceType::Browser,
+        "server": server,
+        "account": account,
+        "pools": pools,
+        "open_pool": open_pool,
+        "device_name": about.device_name,
+        "downloads_folder": about.downloads_folder,
+        "previews_folder": about.previews_folder,
+    }))
+}
+
+fn identity(errand: &Errand, name: String) -> Result<DeviceIdentity, ApiError> {
+    let about = errand.host.about();
+    let name = if name.is_empty() { about.device_name } else { name };
+    Ok(account::identity(&errand.host.home().device_secret()?, name, about.kind))
+}
+
+/// So that `home` lists the pools of whoever has just come in.
+async fn learn_pools(errand: &Errand) -> Result<(), ApiError> {
+    pools::list(&errand.host.cluster()?, &|text| errand.warn(text)).await.map(drop)
+}
+
+async fn sign_up(errand: &Errand, request: SignUp) -> Result<Value, ApiError> {
+    let SignUp { login_name, display_name, password, device_name, invite } = request;
+    let invite = match invite.filter(|text| !text.is_empty()) {
+        Some(text) => Some(errand.invite(&text).await?),
+        None => None,
+    };
+    let (cluster, warn) = (errand.host.cluster()?, &|text| errand.warn(text));
+    let shown = Some(display_name.as_str()).filter(|name| !name.is_empty());
+    let pool = if cluster.home().session()?.is_some() {
+        account::must_be_guest(&cluster).await?;
+        account::upgrade(&cluster, &login_name, shown, &password, warn).await?;
+        errand.reload().await;
+        match &invite {
+            Some(invite) => cluster.join_by(invite).await.map_err(|error| warn(error.message)).ok(),
+            None => None,
+        }
+    } else {
+        let (shown, device) = (shown.unwrap_or(&login_name), identity(errand, device_name)?);
+        account::sign_up(&cluster, &login_name, shown, &password, &device, invite.as_ref()).await?.1
+    };
+    let pool = pool.map(|pool| pools::remember(cluster.home(), &pool, warn));
+    // The account stands even without one, and the page says so.
+    let recovery_key = cluster.new_recovery_key(&password).await.ok().map(|key| key.text());
+    Ok(json!({ "recovery_key": recovery_key, "pool": pool }))
+}
+
+async fn link(errand: &Errand, device_name: String) -> Result<(), ApiError> {
+    let show = |code: &LinkCode| {
+        let event = json!({ "event": "link_code", "code": code.text() });
+        async move {
+            errand.say("event", event).await;
+            errand.caller.gone().await;
+        }
+    };
+    errand.host.cluster()?.link(&identity(errand, device_name)?, show).await?;
+    learn_pools(errand).await
+}
+
+/// Asks the page whether the new device is its user's.
+async fn approve(errand: &Errand, device_name: String) -> Result<(), ApiError> {
+    let (waiting, answer) = oneshot::channel();
+    {
+        // A yes must never be taken for the answer to another question than the one that was shown.
+        let mut approval = errand.approval.lock();
+        if approval.as_ref().is_some_and(|earlier| !earlier.is_closed()) {
+            return Err(ApiError::new(ErrorCode::Limit, "another new device still waits for your answer"));
+        }
+        *approval = Some(waiting);
+    }
+    errand.say("event", json!({ "event": "link_asks", "device_name": device_name })).await;
+    let yes = tokio::select! {
+        answer = answer => answer == Ok(true),
+        () = errand.caller.gone() => false,
+    };
+    yes.then_some(()).ok_or_else(|| ApiError::new(ErrorCode::Cancelled, "the device was not let in"))
+}
+
+async fn devices(errand: &Errand) -> Result<Value, ApiError> {
+    let (devices, own) = (errand.host.cluster()?.devices().await?, errand.host.home().must_session()?.device_id);
+    let views = devices.iter().map(|device| {
+        let id = hex::encode(&device.device_id);
+        json!({
+            "device_id": id,
+            "name": device.name,
+            "kind": account::device_type(device),
+            "this_device": id == own,
+            "revoked": device.revoked_at_us != 0,
+        })
+    });
+    Ok(views.collect())
+}

@@ -1,0 +1,36 @@
+//! The commits that commands have seen. They run without the store, which an open pool has locked, and the cluster must not be
+//! able to take back from this device what it has once signed.
+
+use prost::Message as _;
+use rockpool_proto::PoolId;
+use rockpool_proto::peer::v1::LedgerNews;
+use rockpool_trust::Commit;
+
+use super::Home;
+use crate::api::ApiError;
+
+impl Home {
+    /// A pool's first commits, in order.
+    pub fn commits(&self, pool: PoolId) -> Result<Vec<Commit>, ApiError> {
+        let name = format!("{pool}.commits");
+        let bytes = self.shelf.read(&name)?.unwrap_or_default();
+        let kept = LedgerNews::decode(&bytes[..]).map_err(|_| self.damaged(&name))?;
+        kept.commits.into_iter().map(|commit| Commit::from_wire(commit).map_err(|_| self.damaged(&name))).collect()
+    }
+
+    /// Keeps them, unless another command has kept more meanwhile.
+    pub fn save_commits(&self, pool: PoolId, commits: &[Commit]) -> Result<(), ApiError> {
+        let _held = self.shelf.lock("commits.lock")?;
+        if self.commits(pool)?.len() >= commits.len() {
+            return Ok(());
+        }
+        let kept = LedgerNews { commits: commits.iter().map(Commit::to_wire).collect(), ..LedgerNews::default() };
+        self.shelf.replace(&format!("{pool}.commits"), &kept.encode_to_vec())
+    }
+
+    /// The pools that there are commits of.
+    pub fn pools_with_commits(&self) -> Result<Vec<PoolId>, ApiError> {
+        let pool = |name: &str| hex::decode(name.strip_suffix(".commits")?).ok()?.try_into().ok().map(PoolId);
+        Ok(self.shelf.names()?.iter().filter_map(|name| pool(name)).collect())
+    }
+}

@@ -1,0 +1,152 @@
+//! The account keys of people whom this device has met in pools: the first that was seen, or the one that was verified.
+//!
+//! A ledger proves that somebody was invited, not that they are the Bob of another pool or of last week. That is noticed here.
+//! Ids are the cluster's to give, so a known login name counts like a known id.
+
+use rockpool_peer_core::names::sanitize_for_display;
+use rockpool_proto::AccountId;
+use rockpool_proto::limits::CONTACTS_MAX;
+use rockpool_trust::{Fingerprint, Ledger, Person};
+use serde::{Deserialize, Serialize};
+
+use super::Home;
+use crate::api::{ApiError, Standing};
+
+/// Somebody with a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Contact {
+    /// In hex.
+    pub account_id: String,
+    /// In lower case; none for a guest.
+    pub login_name: Option<String>,
+    /// In hex.
+    pub key: String,
+    /// Whether two people have compared it.
+    pub verified: bool,
+}
+
+/// The text of the QR code that two people compare: the same for both.
+pub fn code_to_compare(own: Fingerprint, theirs: Fingerprint) -> String {
+    format!("ROCKPOOL:{}", hex::encode_upper([own.min(theirs).0, own.max(theirs).0].concat()))
+}
+
+impl Contact {
+    /// As a ledger has them.
+    pub fn of(account: AccountId, person: &Person) -> Contact {
+        let login_name = person.login_name.as_deref().map(str::to_lowercase);
+        Contact { account_id: hex::encode(account.0), login_name, key: hex::encode(person.key.0), verified: false }
+    }
+
+    fn passes_for(&self, other: &Contact) -> bool {
+        self.account_id == other.account_id || (self.login_name.is_some() && self.login_name == other.login_name)
+    }
+
+    /// What to call them, fit for a terminal.
+    pub fn name(&self) -> String {
+        self.login_name.as_deref().map_or_else(|| format!("guest-{:.8}", self.account_id), sanitize_for_display)
+    }
+
+    /// What is said as long as their key is not the remembered one. The command names them by id: they chose their name.
+    pub fn warning(&self) -> String {
+        format!(
+            "KEY CHANGED: {} has another key than this device remembers. They may have lost all their devices, or this is \
+             SOMEBODY ELSE. Ask them by another way before you say more: rockpool contact verify {:.12}",
+            self.name(),
+            self.account_id
+        )
+    }
+}
+
+/// Compares, and remembers whoever is new.
+fn meet(known: &mut Vec<Contact>, met: &Contact) -> Standing {
+    if known.iter().any(|contact| contact.passes_for(met) && contact.key != met.key) {
+        return Standing::Changed;
+    }
+    let Some(contact) = known.iter_mut().find(|contact| contact.passes_for(met)) else {
+        if known.len() < CONTACTS_MAX {
+            known.push(met.clone());
+        }
+        return Standing::Unverified;
+    };
+    if contact.login_name.is_none() {
+        contact.login_name.clone_from(&met.login_name);
+    }
+    if contact.verified && contact.login_name == met.login_name { Standing::Verified } else { Standing::Unverified }
+}
+
+impl Home {
+    /// Everybody who is remembered.
+    pub fn contacts(&self) -> Result<Vec<Contact>, ApiError> {
+        Ok(self.read("contacts.json")?.unwrap_or_default())
+    }
+
+    /// How the other members of a pool stand. Those who are new are remembered.
+    pub fn meet<'a>(&self, ledger: &'a Ledger) -> Result<Vec<(&'a Person, Contact, Standing)>, ApiError> {
+        let me = self.account_id()?;
+        let others = ledger.people().iter().filter(|(account, person)| **account != me && person.left.is_none());
+        self.change_contacts(|known| {
+            let contacts = others.map(|(account, person)| (person, Contact::of(*account, person)));
+            contacts.map(|(person, contact)| (person, contact.clone(), meet(known, &contact))).collect()
+        })
+    }
+
+    /// A sentence for each member whose key is not the remembered one, or for why that can't be known.
+    pub fn key_warnings(&self, ledger: &Ledger) -> Vec<String> {
+        match self.meet(ledger) {
+            Ok(met) => met
+                .iter()
+                .filter(|(.., standing)| *standing == Standing::Changed)
+                .map(|(_, who, _)| who.warning())
+                .collect(),
+            Err(error) => vec![format!("a changed key of a member may go unnoticed: {}", error.message)],
+        }
+    }
+
+    /// Remembers a key as compared, in place of any other of theirs.
+    pub fn save_verified(&self, contact: &Contact) -> Result<(), ApiError> {
+        self.change_contacts(|known| {
+            known.retain(|known| !known.passes_for(contact));
+            known.push(Contact { verified: true, ..contact.clone() });
+        })
+    }
+
+    /// Under a lock: the open pool's process and commands both write.
+    fn change_contacts<T>(&self, change: impl FnOnce(&mut Vec<Contact>) -> T) -> Result<T, ApiError> {
+        let _held = self.shelf.lock("contacts.lock")?;
+        let before = self.contacts()?;
+        let mut after = before.clone();
+        let outcome = change(&mut after);
+        if after != before {
+            self.write("contacts.json", &after)?;
+        }
+        Ok(outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn contact(id: &str, name: Option<&str>, key: &str) -> Contact {
+        Contact { account_id: id.into(), login_name: name.map(Into::into), key: key.into(), verified: false }
+    }
+
+    #[test]
+    fn a_known_id_or_name_with_another_key_stays_changed() {
+        let mut known = vec![Contact { verified: true, ..contact("1", Some("bob"), "b") }];
+        for (id, name, key, standing) in [
+            ("1", Some("bob"), "b", Standing::Verified),
+            ("1", Some("bob"), "x", Standing::Changed),
+            ("1", Some("bob"), "x", Standing::Changed),
+            ("9", Some("bob"), "x", Standing::Changed),
+            ("1", Some("boss"), "b", Standing::Unverified),
+            ("2", None, "g", Standing::Unverified),
+            ("3", None, "h", Standing::Unverified),
+            ("2", Some("bob"), "g", Standing::Changed),
+            ("2", Some("gus"), "g", Standing::Unverified),
+            ("9", Some("gus"), "x", Standing::Changed),
+        ] {
+            assert_eq!(meet(&mut known, &contact(id, name, key)), standing, "{id} {name:?} {key}");
+        }
+    }
+}

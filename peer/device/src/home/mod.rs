@@ -1,0 +1,262 @@
+//! What a device keeps of what it is: keys, login session, its cluster, pools and contacts as last seen.
+//!
+//! Each is a small file on a [`Shelf`], replaced whole. The message log and downloads are elsewhere.
+
+mod commits;
+pub mod contacts;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rockpool_proto::{AccountId, PoolId};
+use rockpool_trust::AccountKeys;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
+
+use crate::api::{ApiError, ErrorCode};
+
+/// A lock that is given up when this is dropped.
+pub type Held = Box<dyn Send>;
+
+/// Small files by name, which nobody else can read.
+#[async_trait::async_trait]
+pub trait Shelf: fmt::Debug + Send + Sync {
+    /// A file's bytes, if it is there.
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, ApiError>;
+    /// Replaces a file durably: a crash leaves the old one or the new one.
+    fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), ApiError>;
+    /// Removes a file, if it is there.
+    fn remove(&self, name: &str) -> Result<(), ApiError>;
+    /// The names of all files.
+    fn names(&self) -> Result<Vec<String>, ApiError>;
+    /// Where people find a file.
+    fn place(&self, name: &str) -> String;
+    /// Keeps other threads and programs out for a moment. Blocks; never held across an `await`.
+    fn lock(&self, name: &str) -> Result<Held, ApiError>;
+    /// Waits for the right to exchange session tokens.
+    async fn lock_session(&self) -> Result<Held, ApiError>;
+}
+
+/// A device's home. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Home {
+    shelf: Arc<dyn Shelf>,
+}
+
+/// The cluster that this device talks to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Server {
+    /// `HOST:PORT` of the nodes' gRPC listeners, the one to try first in front.
+    pub addresses: Vec<String>,
+    /// Lower-case hex SHA-256 of the certificate authority's certificate (DER).
+    pub fingerprint: String,
+    /// The certificate authority's certificate, PEM.
+    pub authority_pem: String,
+    /// Hex, empty until the cluster said it.
+    #[serde(default)]
+    pub cluster_id: String,
+}
+
+/// Who is logged in on this device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginSession {
+    /// The account's id, in hex.
+    pub account_id: String,
+    /// What one logs in with.
+    pub login_name: String,
+    /// What others see.
+    pub display_name: String,
+    /// The device's id, in hex.
+    pub device_id: String,
+    /// The device's name.
+    pub device_name: String,
+    /// The token that authorizes calls, in hex.
+    pub access_token: String,
+    /// The token that renews the access token, in hex.
+    pub refresh_token: String,
+    /// Microseconds since 1970 UTC, by the cluster's clock.
+    pub access_expires_at_us: i64,
+}
+
+impl LoginSession {
+    /// Whether the login name is the one that the cluster makes up for a guest.
+    pub fn is_guest(&self) -> bool {
+        self.login_name == format!("guest-{:.8}", self.account_id)
+    }
+}
+
+/// A pool as last seen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KnownPool {
+    /// The pool's id, in hex.
+    pub pool_id: String,
+    /// The pool's name, as users see it.
+    pub name: String,
+    /// `owner`, `admin` or `member`.
+    pub role: String,
+    /// Accounts in it.
+    pub members: u32,
+}
+
+/// The secret keys of a device.
+#[derive(Zeroize, ZeroizeOnDrop)]
+pub struct DeviceSecret {
+    /// Seed of the Ed25519 key that signs.
+    pub signing: [u8; 32],
+    /// The X25519 secret that whispers will be sealed to.
+    pub exchange: [u8; 32],
+}
+
+impl Home {
+    /// The home that lies on `shelf`.
+    pub fn new(shelf: impl Shelf + 'static) -> Home {
+        Home { shelf: Arc::new(shelf) }
+    }
+
+    /// The cluster, if one was added.
+    pub fn server(&self) -> Result<Option<Server>, ApiError> {
+        self.read("server.json")
+    }
+
+    /// The cluster, or the sentence that says how to add one.
+    pub fn must_server(&self) -> Result<Server, ApiError> {
+        self.server()?.ok_or_else(|| {
+            ApiError::new(
+                ErrorCode::Denied,
+                "no cluster is known here yet. Ask its operator for the address and run: rockpool server add rockpool://HOST:7400/#FINGERPRINT",
+            )
+        })
+    }
+
+    /// Keeps the cluster.
+    pub fn save_server(&self, server: &Server) -> Result<(), ApiError> {
+        self.write("server.json", server)
+    }
+
+    /// The login session, if there is one.
+    pub fn session(&self) -> Result<Option<LoginSession>, ApiError> {
+        self.read("session.json")
+    }
+
+    /// The login session, or the sentence that says how to get one.
+    pub fn must_session(&self) -> Result<LoginSession, ApiError> {
+        self.session()?.ok_or_else(|| {
+            ApiError::new(
+                ErrorCode::Denied,
+                "nobody is logged in here. Run: rockpool login NAME   (or: rockpool signup NAME)",
+            )
+        })
+    }
+
+    /// Keeps the login session.
+    pub fn save_session(&self, session: &LoginSession) -> Result<(), ApiError> {
+        self.write("session.json", session)
+    }
+
+    /// The pool list as last seen.
+    pub fn known_pools(&self) -> Result<Vec<KnownPool>, ApiError> {
+        Ok(self.read("pools.json")?.unwrap_or_default())
+    }
+
+    /// Keeps the pool list.
+    pub fn save_known_pools(&self, pools: &[KnownPool]) -> Result<(), ApiError> {
+        self.write("pools.json", &pools)
+    }
+
+    /// How long this device keeps the messages of a pool, if it has a rule of its own.
+    pub fn retention(&self, pool: PoolId) -> Result<Option<Duration>, ApiError> {
+        Ok(self.retentions()?.remove(&hex::encode(pool.as_bytes())).map(Duration::from_secs))
+    }
+
+    /// Sets that rule, or lifts it.
+    pub fn save_retention(&self, pool: PoolId, keep: Option<Duration>) -> Result<(), ApiError> {
+        let (mut seconds, pool) = (self.retentions()?, hex::encode(pool.as_bytes()));
+        match keep {
+            Some(keep) => seconds.insert(pool, keep.as_secs()),
+            None => seconds.remove(&pool),
+        };
+        self.write("retention.json", &seconds)
+    }
+
+    fn retentions(&self) -> Result<BTreeMap<String, u64>, ApiError> {
+        Ok(self.read("retention.json")?.unwrap_or_default())
+    }
+
+    /// The account that is logged in here.
+    pub fn account_id(&self) -> Result<AccountId, ApiError> {
+        let id = hex::decode(self.must_session()?.account_id).ok().and_then(|id| id.try_into().ok());
+        id.map(AccountId).ok_or_else(|| self.damaged("session.json"))
+    }
+
+    /// Its keys, or the sentence that says how to get them.
+    pub fn must_account_keys(&self) -> Result<AccountKeys, ApiError> {
+        let account = self.account_id()?;
+        let text = "this device lacks your account's key, which a password can't bring: the cluster never has it. Run: rockpool \
+                    device link   (or, with no other device left: rockpool recover; if none ever had one: rockpool account new-key)";
+        let secret = self.account_secret(account)?.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
+        Ok(AccountKeys::new(account, &secret))
+    }
+
+    pub(crate) async fn lock_session(&self) -> Result<Held, ApiError> {
+        self.shelf.lock_session().await
+    }
+
+    /// Forgets the login session; the device's keys and history stay.
+    pub fn forget_session(&self) -> Result<(), ApiError> {
+        self.shelf.remove("session.json")
+    }
+
+    /// This device's secret keys, made on first use.
+    pub fn device_secret(&self) -> Result<DeviceSecret, ApiError> {
+        let bytes = Zeroizing::new(match self.shelf.read("device.key")? {
+            Some(bytes) => bytes,
+            None => {
+                let fresh: [u8; 64] = random()?;
+                self.shelf.replace("device.key", &fresh)?;
+                fresh.to_vec()
+            }
+        });
+        match bytes.as_chunks() {
+            (&[signing, exchange], []) => Ok(DeviceSecret { signing, exchange }),
+            _ => Err(self.damaged("device.key")),
+        }
+    }
+
+    /// The secret of an account, if this device has been given it.
+    pub fn account_secret(&self, account: AccountId) -> Result<Option<Zeroizing<[u8; 32]>>, ApiError> {
+        let Some(bytes) = self.shelf.read("account.key")?.map(Zeroizing::new) else { return Ok(None) };
+        let secret = bytes.strip_prefix(&account.0[..]);
+        secret.map(|secret| secret.try_into().map(Zeroizing::new).map_err(|_| self.damaged("account.key"))).transpose()
+    }
+
+    /// Keeps it.
+    pub fn save_account_secret(&self, account: AccountId, secret: &[u8; 32]) -> Result<(), ApiError> {
+        self.shelf.replace("account.key", &Zeroizing::new([&account.0[..], secret].concat()))
+    }
+
+    fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, ApiError> {
+        self.shelf.read(name)?.map(|bytes| serde_json::from_slice(&bytes).map_err(|_| self.damaged(name))).transpose()
+    }
+
+    fn write<T: Serialize>(&self, name: &str, value: &T) -> Result<(), ApiError> {
+        self.shelf.replace(name, &serde_json::to_vec_pretty(value).expect("these types have string keys only"))
+    }
+
+    fn damaged(&self, name: &str) -> ApiError {
+        let place = self.shelf.place(name);
+        ApiError::new(
+            ErrorCode::Disk,
+            format!("{place} is damaged. Restore it from a backup, or move it away to start anew"),
+        )
+    }
+}
+
+/// Bytes from the system's generator.
+pub fn random<const N: usize>() -> Result<[u8; N], ApiError> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes)
+        .map_err(|error| ApiError::new(ErrorCode::Internal, format!("the system gives no random numbers: {error}")))?;
+    Ok(bytes)
+}

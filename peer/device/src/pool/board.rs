@@ -1,0 +1,94 @@
+//! Requests about the board.
+
+use rockpool_peer_core::{BoardCommand, Command, EntryId, OrderKey, Peer, Stretch, Stroke};
+
+use super::caller::Caller;
+use super::machine::Pending;
+use super::naming::find_message;
+use super::open::OpenPool;
+use super::svg;
+use super::view::message_id;
+use crate::api::{ApiError, BoardRequest, BoardView, ErrorCode, Ink, LINE_BYTES_MAX, Reply, StrokeView, SvgCursor};
+
+/// Strokes that one request reads, so that it holds up no message.
+const STROKES_MAX: usize = 500;
+/// Points after which an answer ends. Each takes 22 bytes of its line at most.
+const POINTS_MAX: usize = LINE_BYTES_MAX / 2 / 22;
+
+impl OpenPool {
+    pub(super) fn board_called(&mut self, request: BoardRequest, caller: Caller) {
+        let peer = &self.machine.peer;
+        let command = match request {
+            BoardRequest::Changes { since } => return self.audience.onlookers.ask(peer, since, caller),
+            BoardRequest::Strokes { first, last } => {
+                return caller.answer(strokes(peer, &first, &last).map(Reply::Board));
+            }
+            BoardRequest::Svg { after } => {
+                return caller.answer(Ok(Reply::Board(export(peer, after.unwrap_or_default()))));
+            }
+            BoardRequest::Draw(ink) => stroke(ink).map(BoardCommand::Draw),
+            BoardRequest::Erase { strokes } => {
+                strokes.iter().map(|id| find_message(peer, id)).collect::<Result<_, _>>().map(BoardCommand::Erase)
+            }
+            BoardRequest::Undo => newest_own(peer).map(|id| BoardCommand::Erase([id].into())),
+            BoardRequest::Clear { everybody } => Ok(BoardCommand::Clear { everybody }),
+        };
+        match command {
+            Ok(draw @ BoardCommand::Draw(_)) => self.command(Command::Board(draw), Pending::Draw(caller)),
+            Ok(other) => self.order(Command::Board(other), caller),
+            Err(error) => caller.answer(Err(error)),
+        }
+    }
+}
+
+fn stroke(Ink { colour, width, points }: Ink) -> Result<Stroke, ApiError> {
+    let digits = colour.strip_prefix('#').filter(|digits| digits.len() == 6);
+    let colour = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok()).ok_or("a colour is like #1d5fd1");
+    let stroke = colour.and_then(|colour| Stroke::new(colour, width, points));
+    stroke.map_err(|why| ApiError::new(ErrorCode::Invalid, format!("{why} (see: rockpool board draw --help)")))
+}
+
+fn newest_own(peer: &Peer) -> Result<EntryId, ApiError> {
+    let board = peer.board();
+    let own = board.devices().filter(|device| peer.directory().same_account(*device, peer.device_id()));
+    let last = own.filter_map(|device| board.shown(Stretch::whole(device)).next_back());
+    let newest = last.max_by_key(|id| peer.log().place(*id));
+    newest.ok_or_else(|| ApiError::new(ErrorCode::NotFound, "no stroke of yours is on the board"))
+}
+
+/// Text that sorts as places do: JSON's numbers are too short for them.
+fn layer(OrderKey { time, id }: OrderKey) -> String {
+    format!("{:016x}{:08x}{}{:016x}", time.ms, time.counter, id.device, id.counter)
+}
+
+fn strokes(peer: &Peer, first: &str, last: &str) -> Result<BoardView, ApiError> {
+    let stretch = Stretch { last: find_message(peer, last)?.counter, ..find_message(peer, first)?.into() };
+    let (board, mut strokes, mut points) = (peer.board(), Vec::new(), 0);
+    for (count, (id, stroke)) in board.read(board.shown(stretch)).enumerate() {
+        if count == STROKES_MAX || points >= POINTS_MAX {
+            return Ok(BoardView::Strokes { strokes, next: Some(message_id(id)) });
+        }
+        let Some((stroke, place)) = stroke.zip(peer.log().place(id)) else { continue };
+        points += stroke.points().len();
+        let colour = format!("#{:06x}", stroke.colour());
+        let ink = Ink { colour, width: stroke.width(), points: stroke.points().as_flattened().to_vec() };
+        strokes.push(StrokeView { id: message_id(id), layer: layer(place), ink });
+    }
+    Ok(BoardView::Strokes { strokes, next: None })
+}
+
+fn export(peer: &Peer, mut cursor: SvgCursor) -> BoardView {
+    let (board, mut back) = (peer.board(), String::new());
+    let shown = board.devices().flat_map(|device| board.shown(Stretch::whole(device)));
+    let mut places: Vec<OrderKey> = shown.filter_map(|id| peer.log().place(id)).collect();
+    places.sort();
+    let left = &places[places.partition_point(|place| layer(*place) <= cursor.layer)..];
+    for (count, (_, stroke)) in board.read(left.iter().map(|place| place.id)).enumerate() {
+        back.extend(stroke.map(|stroke| svg::stroke(&stroke, &mut cursor.bounds)));
+        if count == STROKES_MAX || back.len() >= LINE_BYTES_MAX / 2 {
+            let next = Some(SvgCursor { layer: layer(left[count]), ..cursor });
+            return BoardView::Svg { front: String::new(), back, next };
+        }
+    }
+    BoardView::Svg { front: svg::beginning(cursor.bounds), back: back + svg::END, next: None }
+}

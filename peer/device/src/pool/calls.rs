@@ -1,0 +1,212 @@
+//! Requests to an open pool.
+
+use std::path::PathBuf;
+
+use rockpool_peer_core::{Command, Input, Recipient, Root};
+use rockpool_proto::Epoch;
+use rockpool_trust::Act;
+
+use super::caller::{Call, Caller, Subscriber};
+use super::machine::Pending;
+use super::naming::{find_message, find_recipient};
+use super::open::OpenPool;
+use super::{conversation, map, view, votes};
+use crate::api::{Allowed, ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
+
+/// Messages in one answer.
+const HISTORY_MESSAGES_MAX: usize = 1_000;
+
+/// Offers in one answer.
+const OFFERS_MAX: usize = 1_000;
+
+/// Bytes of messages or offers in one answer, so that it fits a line.
+const LIST_BYTES_MAX: usize = LINE_BYTES_MAX / 2;
+
+/// The requests that only a driver can answer. Each is the [`Request`] of its name; a `Send` with `to` is a whisper.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "they stand at `Request`")]
+pub enum FileRequest {
+    Send { paths: Vec<PathBuf>, portable: bool, to: Option<Recipient> },
+    Contents { offer: String },
+    Get { offer: String, to: PathBuf, allow: Allowed },
+    Downloads { after: Option<String> },
+    DeleteDownload { offer: String },
+    Held { offer: String },
+    Cancel { offer: String, discard: bool },
+}
+
+impl OpenPool {
+    /// Handles a request, or gives it back if it is about files. `downloads` are those under way.
+    pub fn called(
+        &mut self,
+        Call { request, caller }: Call,
+        mut downloads: impl Iterator<Item = Root>,
+    ) -> Option<(FileRequest, Caller)> {
+        let refused = |error| caller.answer(Err(error));
+        let peer = &self.machine.peer;
+        match request {
+            Request::Status => caller.answer(Ok(Reply::Status(self.status(downloads)))),
+            Request::Say { text } => self.say(conversation::text(peer, &text).map(Command::Say), caller),
+            Request::Whisper { to, text } => self.say(conversation::whisper(peer, &to, &text), caller),
+            Request::WhisperFiles { to, paths } => match find_recipient(peer, &to) {
+                Ok(to) => return Some((FileRequest::Send { paths, portable: false, to: Some(to) }, caller)),
+                Err(error) => refused(error),
+            },
+            Request::Reply { message, text } => self.say(conversation::reply(peer, &message, &text), caller),
+            Request::Edit { message, text } => self.say(conversation::edit(peer, &message, &text), caller),
+            Request::React { message, sign, remove } => {
+                self.say(conversation::react(peer, &message, sign, remove), caller)
+            }
+            Request::Search(search) => caller.answer(conversation::search(peer, &search, self.machine.now_ms())),
+            Request::Retract { message } => match find_message(peer, &message) {
+                Ok(id) => self.command(Command::Retract(id), Pending::Plain(caller)),
+                Err(error) => refused(error),
+            },
+            Request::History { limit, before } => match before.map(|id| find_message(peer, &id)).transpose() {
+                Err(error) => refused(error),
+                Ok(before) => {
+                    let messages = view::messages_before(&self.machine.peer, before, self.machine.now_ms())
+                        .take(limit.min(HISTORY_MESSAGES_MAX));
+                    caller.answer(Ok(Reply::History(newest_that_fit(messages))));
+                }
+            },
+            Request::Offers => {
+                let offers = view::open_offers(&self.machine.peer).into_iter().rev().take(OFFERS_MAX);
+                let offers =
+                    offers.map(|(id, offer)| view::offer(&self.machine.peer, id, offer, self.machine.now_ms()));
+                caller.answer(Ok(Reply::Offers(newest_that_fit(offers))));
+            }
+            Request::Send { paths, portable } => {
+                return Some((FileRequest::Send { paths, portable, to: None }, caller));
+            }
+            Request::Withdraw { offer } => self.take_back(&offer, caller),
+            Request::Contents { offer } => return Some((FileRequest::Contents { offer }, caller)),
+            Request::Get { offer, to, allow } => return Some((FileRequest::Get { offer, to, allow }, caller)),
+            Request::Downloads { after } => return Some((FileRequest::Downloads { after }, caller)),
+            Request::DeleteDownload { offer } => return Some((FileRequest::DeleteDownload { offer }, caller)),
+            Request::Held { offer } => return Some((FileRequest::Held { offer }, caller)),
+            Request::Prefer { offer, first } => {
+                // A download outlives its offer while others have the files.
+                let under_way = downloads.find(|root| root.to_string() == offer);
+                match under_way.map_or_else(|| view::find_offer(peer, &offer).map(|(_, it)| it.manifest_root), Ok) {
+                    Ok(root) => self.order(Command::Prefer { root, first }, caller),
+                    Err(error) => refused(error),
+                }
+            }
+            Request::Preferred => {
+                caller.answer(Ok(Reply::Preferred(peer.preferred().iter().map(Root::to_string).collect())))
+            }
+            Request::Map => caller.answer(Ok(Reply::Map(map::map(peer, &self.paths)))),
+            Request::Cancel { offer, discard } => return Some((FileRequest::Cancel { offer, discard }, caller)),
+            Request::Remove { person } => match view::find_member(&self.machine.peer, &person) {
+                Ok(account) => self.command(Command::Remove(account), Pending::Plain(caller)),
+                Err(error) => refused(error),
+            },
+            Request::Propose { motion } => match votes::motion(&self.machine.peer, &motion) {
+                Ok(motion) => self.command(Command::Act(Act::Propose(motion)), Pending::Proposal(caller, None)),
+                Err(error) => refused(error),
+            },
+            Request::Vote { proposal, yes: true } if votes::is_blind(&self.machine.peer, Epoch(proposal)) => {
+                refused(ApiError::new(
+                    ErrorCode::NotFound,
+                    "the message that it is about is not on this device. Vote once it has come",
+                ));
+            }
+            Request::Vote { proposal, yes } => {
+                let proposal = Epoch(proposal);
+                self.command(Command::Act(Act::Vote(proposal, yes)), Pending::Proposal(caller, Some(proposal)));
+            }
+            Request::People => caller.answer(crate::members::of_open_pool(&self.home, peer).map(Reply::People)),
+            Request::Proposals => {
+                caller.answer(Ok(Reply::Proposals(votes::proposals(&self.machine.peer, self.machine.now_ms()))))
+            }
+            Request::Reload => {
+                match self.home.retention(self.pool).and_then(|keep| Ok((keep, self.home.commits(self.pool)?))) {
+                    Ok((keep, commits)) => {
+                        self.input(Input::Commits(commits));
+                        self.command(Command::Keep(keep), Pending::Plain(caller));
+                    }
+                    Err(error) => refused(error),
+                }
+            }
+            Request::Live(request) => self.live_called(request, caller),
+            Request::Board(request) => self.board_called(request, caller),
+            Request::Kept(request) => self.kept_called(request, caller),
+            Request::Subscribe => {
+                let mut subscriber = Subscriber::new(caller);
+                if subscriber.tell(&Event::Opened(self.status(downloads)))
+                    && self.key_warnings().all(|it| subscriber.tell(&it))
+                {
+                    self.audience.subscribers.push(subscriber);
+                    self.show_unread();
+                }
+            }
+            Request::Close => {
+                self.audience.closers.push(caller);
+                self.end("asked", "the pool was closed on this device", Ok(()));
+            }
+        }
+        None
+    }
+
+    fn say(&mut self, command: Result<Command, ApiError>, caller: Caller) {
+        match command {
+            Ok(command) => self.command(command, Pending::Say(caller)),
+            Err(error) => caller.answer(Err(error)),
+        }
+    }
+
+    fn take_back(&mut self, offer: &str, caller: Caller) {
+        let root = match view::find_offer(&self.machine.peer, offer) {
+            Ok((_, offer)) => offer.manifest_root,
+            Err(error) => return caller.answer(Err(error)),
+        };
+        let own = view::own_offers_of(&self.machine.peer, root);
+        let Some((last, others)) = own.split_last() else {
+            let why = "it is somebody else's offer: only who made it can take it back";
+            return caller.answer(Err(ApiError::new(ErrorCode::Denied, why)));
+        };
+        for id in others {
+            self.order(Command::Withdraw(*id), Caller::nobody());
+        }
+        self.order(Command::Withdraw(*last), caller);
+    }
+}
+
+/// As many as fit a line, at least one, in the order in which people read: the oldest first.
+fn newest_that_fit<T: serde::Serialize>(newest_first: impl Iterator<Item = T>) -> Vec<T> {
+    let mut bytes = 0;
+    let mut listed: Vec<T> = Vec::new();
+    for one in newest_first {
+        bytes += serde_json::to_vec(&one).map_or(0, |text| text.len());
+        if bytes > LIST_BYTES_MAX && !listed.is_empty() {
+            break;
+        }
+        listed.push(one);
+    }
+    listed.reverse();
+    listed
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pool::conversation::words;
+
+    #[test]
+    fn text_of_every_system_has_the_same_lines() {
+        assert_eq!(words("a\r\nb\rc\td\r\n\r\n"), Ok("a\nb\nc\td".into()));
+        assert_eq!(words("\u{feff}a\n b"), Ok("a\n b".into()));
+        assert_eq!(words("a\0b").unwrap_err().code, ErrorCode::Invalid);
+    }
+
+    #[test]
+    fn a_list_fits_a_line_and_is_never_cut_to_nothing() {
+        let escaped = "\u{1}".repeat(5_000);
+        let listed = newest_that_fit((0..1_000).map(|number| format!("{number} {escaped}")));
+        assert!(listed.len() > 1 && listed.len() < 20);
+        assert!(serde_json::to_vec(&listed).unwrap().len() < LINE_BYTES_MAX);
+        assert!(listed.last().unwrap().starts_with("0 "), "the newest is last");
+        assert_eq!(newest_that_fit(std::iter::once("x".repeat(LINE_BYTES_MAX))).len(), 1);
+    }
+}

@@ -1,0 +1,111 @@
+//! What the cluster says, as inputs of the machine.
+
+use rockpool_peer_core::{Absence, CallError, CallId, CallReply, Input, Member, Roster, RosterChange};
+use rockpool_proto::DeviceId;
+use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster};
+
+use super::open::{OpenPool, Work};
+use super::port::Answer;
+use crate::api::{ApiError, ErrorCode, Event};
+use crate::client::ClusterEvent;
+
+impl OpenPool {
+    /// Addresses of this device changed, or it has slept.
+    pub fn network_changed(&mut self) {
+        self.uplink.handle_network_changed();
+        self.input(Input::NetworkChanged);
+    }
+
+    pub(super) fn cluster_answered(&mut self, id: CallId, answer: Result<Answer, CallError>) {
+        let reply = answer.map(|answer| match answer {
+            Answer::Kept(reply) => CallReply::Kept(reply),
+            Answer::Members(members) => CallReply::Members(self.take_members(&members)),
+            Answer::Ledger(reply) => CallReply::Ledger(reply),
+            Answer::Held(lease) => CallReply::Held(lease),
+            Answer::Released => CallReply::Released,
+            Answer::Reported => CallReply::Reported,
+            Answer::Removed => CallReply::Removed,
+        });
+        self.input(Input::Called(id, reply));
+    }
+
+    /// Keeps members for the next start, and gives those that can be read.
+    fn take_members(&mut self, members: &[meta::Member]) -> Vec<Member> {
+        self.work.push_back(Work::Members(members.to_vec()));
+        let members: Vec<Member> = members.iter().filter_map(|member| Member::from_wire(member).ok()).collect();
+        self.notice_own_devices(&members);
+        members
+    }
+
+    pub(super) fn cluster_said(&mut self, event: ClusterEvent) {
+        let was_connected = self.machine.peer.is_attached();
+        match event {
+            ClusterEvent::Up(welcome) => {
+                self.work.push_back(Work::IceServers(welcome.ice_servers));
+                let members = self.take_members(&welcome.members);
+                match welcome.roster.as_ref().map(Roster::from_wire) {
+                    Some(Ok(roster)) => {
+                        let presence_epoch = welcome.presence_epoch;
+                        let absence = welcome.absence.as_ref().map(Absence::from_wire);
+                        self.input(Input::Attached { presence_epoch, roster, members, absence });
+                    }
+                    _ => tracing::warn!("a welcome without a roster that can be read"),
+                }
+                if self.uplink.take_recent_change() {
+                    self.input(Input::NetworkChanged);
+                }
+                self.tell_cluster(was_connected, "the cluster is in reach");
+            }
+            ClusterEvent::Message(from_cluster::Kind::Roster(event)) => match RosterChange::from_wire(&event) {
+                Ok(change) => self.input(Input::RosterChanged(change)),
+                Err(error) => tracing::warn!(%error, "a change of the roster"),
+            },
+            ClusterEvent::Message(from_cluster::Kind::Member(member)) => {
+                self.work.push_back(Work::Members(vec![member.clone()]));
+                match Member::from_wire(&member) {
+                    Ok(member) => {
+                        self.notice_own_devices(std::slice::from_ref(&member));
+                        self.input(Input::MemberChanged(member));
+                    }
+                    Err(error) => tracing::warn!(%error, "a change of a member"),
+                }
+            }
+            ClusterEvent::Message(from_cluster::Kind::IceServers(told)) => {
+                self.work.push_back(Work::IceServers(told.servers));
+            }
+            ClusterEvent::Message(from_cluster::Kind::Signal(signal)) => {
+                match DeviceId::try_from(signal.from_device_id.as_ref()) {
+                    Ok(from) => self.input(Input::Signal { from, payload: signal.payload }),
+                    Err(error) => tracing::warn!(%error, "a signal"),
+                }
+            }
+            ClusterEvent::Message(_) => {}
+            ClusterEvent::Lost { text } => {
+                self.input(Input::Detached);
+                self.tell_cluster(was_connected, &text);
+            }
+            ClusterEvent::Ended { reason, text } => {
+                let (name, code) = match reason {
+                    Reason::Fenced => ("fenced", ErrorCode::Denied),
+                    Reason::Revoked => ("revoked", ErrorCode::Denied),
+                    Reason::Left => ("left", ErrorCode::Denied),
+                    _ => ("expired", ErrorCode::Denied),
+                };
+                if reason == Reason::Revoked
+                    && let Err(error) = self.home.forget_session()
+                {
+                    tracing::warn!(%error, "the login session of a revoked device");
+                }
+                self.end(name, &text, Err(ApiError::new(code, text.clone())));
+            }
+        }
+    }
+
+    /// Tells that the cluster is in reach again, or isn't any more.
+    fn tell_cluster(&mut self, was_connected: bool, text: &str) {
+        let connected = self.machine.peer.is_attached();
+        if connected != was_connected {
+            self.audience.publish(Event::Cluster { connected, text: text.to_owned() });
+        }
+    }
+}

@@ -1,0 +1,232 @@
+//! What people are told: the machine's events as lines of the local API.
+
+use rockpool_peer_core::names::shown_name;
+use rockpool_peer_core::{ConnectionId, DownloadId, Event as CoreEvent, Item, Kind, Root, Warning};
+use rockpool_proto::DeviceId;
+use rockpool_trust::Change;
+
+use super::open::{OpenPool, Work};
+use super::paths::LinkPath;
+use super::transfers::{Counts, DownloadNews};
+use super::{view, votes};
+use crate::api::{DeviceView, Event, StatusView};
+
+impl OpenPool {
+    /// Tells subscribers, and those who wait for a download, what the machine says.
+    pub(super) fn tell(&mut self, event: CoreEvent) {
+        self.notice_changed_keys();
+        if let CoreEvent::DeviceJoined { device, .. } | CoreEvent::DeviceLeft(device) = event
+            && self.machine.peer.is_tab(device)
+        {
+            self.tell_offers_of_tab(device);
+        }
+        let event = match event {
+            CoreEvent::Entry(entry) => super::conversation::news(&self.machine.peer, &entry, self.machine.now_ms())
+                .filter(|news| !matches!(news, Event::Offer(_)) || !self.machine.peer.has_lapsed(entry.id)),
+            CoreEvent::Retracted(id) => Some(Event::Retracted { message: view::message_id(id) }),
+            CoreEvent::OfferWithdrawn(id) => {
+                let log = self.machine.peer.log();
+                let root = log.offer(id).map(|offer| offer.manifest_root).or_else(|| log.heard(id)?.files);
+                let offer = root.map(|root| root.to_string()).unwrap_or_default();
+                self.work.push_back(Work::Withdrawn(id));
+                let by = view::device(&self.machine.peer, id.device);
+                let reason = format!("{} on {} took it back, or its files changed", by.author, by.device);
+                Some(Event::Withdrawn { offer, reason })
+            }
+            CoreEvent::Board(changed) => return self.audience.onlookers.tell(&self.machine.peer, changed),
+            CoreEvent::Notice(..) => return self.show_unread(),
+            CoreEvent::MemberIn(account) => Some(Event::MemberIn(view::person(&self.machine.peer, account))),
+            CoreEvent::MemberOut(account) => Some(Event::MemberOut(view::person(&self.machine.peer, account))),
+            // Said by `notice_own_devices`, with what to do.
+            CoreEvent::NewDevice(device)
+                if self.machine.peer.directory().same_account(device, self.machine.peer.device_id()) =>
+            {
+                None
+            }
+            CoreEvent::NewDevice(device) => Some(Event::NewDevice(view::device(&self.machine.peer, device))),
+            CoreEvent::Ledger(Change::KeyChanged(account)) => {
+                Some(Event::KeyChanged(view::person(&self.machine.peer, account)))
+            }
+            CoreEvent::Ledger(Change::Proposal(number)) => {
+                votes::proposal(&self.machine.peer, number, self.machine.now_ms()).map(Event::Proposal)
+            }
+            CoreEvent::Ledger(_) => None,
+            CoreEvent::Retention(keep) => Some(Event::Retention { keep_seconds: keep.map(|keep| keep.as_secs()) }),
+            CoreEvent::DeviceJoined { device, .. } => Some(Event::Joined(view::device(&self.machine.peer, device))),
+            CoreEvent::DeviceLeft(device) => Some(Event::Left(view::device(&self.machine.peer, device))),
+            CoreEvent::LinkUp(device) => {
+                tracing::debug!(%device, spoken = ?self.machine.peer.agreement(device), "linked");
+                Some(Event::Linked(view::device(&self.machine.peer, device)))
+            }
+            CoreEvent::LinkDown(device) => Some(Event::Unlinked(view::device(&self.machine.peer, device))),
+            CoreEvent::MayHaveMissed(devices) => Some(Event::MayHaveMissed { devices: self.devices(&devices) }),
+            CoreEvent::Reported { device, cheat } => {
+                let DeviceView { device, author, .. } = view::device(&self.machine.peer, device);
+                let text = format!("{device} ({author}) {} and was reported (see: rockpool reports)", cheat.deed());
+                Some(Event::Warning { text })
+            }
+            CoreEvent::Live(event) => self.tell_live(event),
+            CoreEvent::ClusterReachable(_) => None,
+            CoreEvent::DownloadStarted { .. } => None,
+            CoreEvent::DownloadProgress { download, done_bytes, total_bytes, done_files, seeders } => {
+                self.hand_on(download, DownloadNews::Progress(Counts { done_bytes, total_bytes, done_files, seeders }))
+            }
+            CoreEvent::DownloadWaiting(id) => self.hand_on(id, DownloadNews::Waiting("nobody in reach has it".into())),
+            CoreEvent::DownloadUnreachable { download, seeders } => {
+                let whom = match seeders {
+                    1 => "the device that has it".to_owned(),
+                    _ => format!("any of the {seeders} devices that have it"),
+                };
+                let why = format!("no link can be made to {whom}, and others don't pass files on; see rockpool doctor");
+                self.hand_on(download, DownloadNews::Waiting(why))
+            }
+            // The driver answers once it is durable.
+            CoreEvent::DownloadFinished(_) => None,
+            CoreEvent::DownloadFailed { download, reason } => self.hand_on(download, DownloadNews::Failed(reason)),
+            CoreEvent::Warning(warning) => Some(Event::Warning { text: self.warning(&warning) }),
+        };
+        if let Some(event) = event {
+            self.audience.publish(event);
+        }
+    }
+
+    /// They come and go with it.
+    fn tell_offers_of_tab(&mut self, tab: DeviceId) {
+        let peer = &self.machine.peer;
+        for (id, offer) in peer.offers().into_iter().filter(|(id, _)| id.device == tab) {
+            let offer = view::offer(peer, id, offer, self.machine.now_ms());
+            if !peer.has_lapsed(id) {
+                self.audience.publish(Event::Offer(offer));
+            } else if view::find_offer(peer, &offer.id).is_err() {
+                let reason = format!("{} offered it from a browser's tab, which is gone", offer.from.author);
+                self.audience.publish(Event::Withdrawn { offer: offer.id, reason });
+            }
+        }
+    }
+
+    fn hand_on(&mut self, download: DownloadId, news: DownloadNews) -> Option<Event> {
+        self.work.push_back(Work::Download(download, news));
+        None
+    }
+
+    /// A connection has found its first path, or another one.
+    pub fn path_found(&mut self, id: ConnectionId, path: LinkPath) {
+        if let Some(event) = self.paths.found(&self.machine.peer, id, path) {
+            self.audience.publish(event);
+        }
+    }
+
+    /// A warning with the names that people know.
+    fn warning(&self, warning: &Warning) -> String {
+        let named = |id| {
+            let view = view::device(&self.machine.peer, id);
+            format!("{} ({})", view.device, view.author)
+        };
+        match warning {
+            Warning::WrongBytes { device, download, file } => {
+                let item = self.machine.peer.download_manifest(*download).and_then(|it| it.items().get(*file as usize));
+                let path = item.map_or_else(|| "a file".into(), Item::display_path);
+                format!("{} sent wrong bytes for {path}; it is not asked again in this download", named(*device))
+            }
+            Warning::SourceChanged { device, .. } => format!("the source of the files changed at {}", named(*device)),
+            Warning::OwnSourceChanged { offer } => {
+                let known = self.machine.peer.log().offer(*offer).map(|offer| shown_name(offer.name.as_bytes()));
+                let name = known.unwrap_or_else(|| offer.to_string());
+                format!("the files of your offer {name} changed or are gone, so it is withdrawn")
+            }
+            Warning::Equivocation(id) => {
+                format!("{} wrote entry {} twice, with different contents", named(id.device), id.counter)
+            }
+            Warning::Unfit { device, reason } => {
+                format!("{} wrote something that this version of rockpool does not show: {reason}", named(*device))
+            }
+            Warning::Full(device) => {
+                format!(
+                    "{} has filled all the room that one device has in a pool: what it writes from here on is refused",
+                    named(*device)
+                )
+            }
+            Warning::Refused { device, reason } => format!("refused from {}: {reason}", named(*device)),
+            Warning::FingerprintMismatch(device) => {
+                format!("the connection to {} is not with the device that signed for it", named(*device))
+            }
+            Warning::ClockSkew { device, ahead_ms } => {
+                let (much, way) = (about(ahead_ms.unsigned_abs()), if *ahead_ms > 0 { "ahead of" } else { "behind" });
+                format!("the clock of {} is {much} {way} this device's: set the wrong one right", named(*device))
+            }
+            Warning::OwnChainForked(_)
+            | Warning::Unadmitted(_)
+            | Warning::Withheld(_)
+            | Warning::LedgerForked(_)
+            | Warning::LedgerStuck(_) => warning.to_string(),
+        }
+    }
+
+    fn devices<'a>(&self, devices: impl IntoIterator<Item = &'a DeviceId>) -> Vec<DeviceView> {
+        devices.into_iter().map(|device| view::device(&self.machine.peer, *device)).collect()
+    }
+
+    pub(super) fn status(&self, downloads: impl Iterator<Item = Root>) -> StatusView {
+        let me = self.machine.peer.device_id();
+        let present = self.machine.peer.present().iter().chain([&me]);
+        StatusView {
+            pool_id: self.pool.to_string(),
+            pool: self.pool_name.clone(),
+            me: view::device(&self.machine.peer, me),
+            cluster_connected: self.machine.peer.is_attached(),
+            present: present.map(|device| view::device(&self.machine.peer, *device)).collect(),
+            paths: self.paths.all(&self.machine.peer),
+            linked: self.machine.peer.linked().map(|device| device.to_string()).collect(),
+            connecting: self.machine.peer.connecting().map(|device| device.to_string()).collect(),
+            messages: self.machine.peer.log().count(Kind::Text) as u64,
+            gaps: self.machine.peer.missing_entries() > 0,
+            unheard: self.devices(self.machine.peer.unheard()),
+            live: self.machine.peer.broadcast().map(|it| Box::new(self.live_view(it))),
+            may_broadcast: self.machine.peer.may_broadcast(me),
+            offers: view::open_offers(&self.machine.peer).len() as u64,
+            downloads: downloads.map(|root| root.to_string()).collect(),
+            pid: self.pid,
+        }
+    }
+}
+
+/// A span of time as people say it.
+fn about(span_ms: u64) -> String {
+    const MINUTE: u64 = 60_000;
+    const HOUR: u64 = 60 * MINUTE;
+    const DAY: u64 = 24 * HOUR;
+    let (count, one) = match span_ms {
+        ms if ms < 90_000 => (ms.div_ceil(1_000), "second"),
+        ms if ms < 90 * MINUTE => ((ms + MINUTE / 2) / MINUTE, "minute"),
+        ms if ms < 20 * HOUR => ((ms + HOUR / 2) / HOUR, "hour"),
+        ms if ms < 400 * DAY => ((ms + DAY / 2) / DAY, "day"),
+        ms => ((ms + 183 * DAY) / (365 * DAY), "year"),
+    };
+    match count {
+        1 => format!("about {} {one}", if one == "hour" { "an" } else { "a" }),
+        count => format!("about {count} {one}s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::about;
+
+    #[test]
+    fn spans_are_said_as_people_say_them() {
+        let hour = 3_600_000;
+        let said =
+            [4_200, 61_000, 10 * 60_000, hour, 5 * hour, 24 * hour - 9, 30 * hour, 74 * 365 * 24 * hour].map(about);
+        let expected = [
+            "about 5 seconds",
+            "about 61 seconds",
+            "about 10 minutes",
+            "about 60 minutes",
+            "about 5 hours",
+            "about a day",
+            "about a day",
+            "about 74 years",
+        ];
+        assert_eq!(said, expected);
+    }
+}

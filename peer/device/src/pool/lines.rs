@@ -1,0 +1,140 @@
+//! One connection that speaks the lines of [`crate::api`], whatever carries them: lines become calls, and answers lines.
+
+use std::sync::Arc;
+
+use serde::Deserialize;
+use tokio::sync::{Notify, Semaphore, mpsc};
+
+use super::caller::{ANSWERS_RESERVED, Call, Caller, QUEUED_MAX, REQUESTS_MAX, UnderWay};
+use crate::api::{ApiError, ErrorCode, LINE_BYTES_MAX, ReplyBody, ReplyLine, RequestLine};
+
+/// The two halves of a new connection.
+pub fn connection() -> (Asking, Answers) {
+    let ((sender, receiver), taken) = (mpsc::channel(QUEUED_MAX), Arc::new(Notify::new()));
+    let slots = Arc::new(Semaphore::new(REQUESTS_MAX));
+    (Asking { lines: sender, taken: taken.clone(), slots, under_way: Vec::new() }, Answers { lines: receiver, taken })
+}
+
+/// The half that is given what was read.
+pub struct Asking {
+    lines: mpsc::Sender<ReplyLine>,
+    taken: Arc<Notify>,
+    slots: Arc<Semaphore>,
+    under_way: Vec<(u64, UnderWay)>,
+}
+
+/// What a line was.
+pub enum Heard {
+    /// A request to the open pool.
+    Call(Call),
+    /// The end of an earlier request, which has been seen to.
+    Abort,
+    /// Neither.
+    Other {
+        /// Zero if it has none.
+        id: u64,
+        /// Waits for an answer all the same.
+        caller: Caller,
+        /// That answer, unless somebody else understands the line.
+        refusal: ApiError,
+    },
+}
+
+#[derive(Default, Deserialize)]
+struct Head {
+    id: u64,
+    #[serde(default)]
+    kind: serde_json::Value,
+}
+
+impl Asking {
+    /// Takes a line, once there is room for its answer: whoever does not read is heard no further.
+    pub async fn hear(&mut self, line: &[u8]) -> Heard {
+        let error = match serde_json::from_slice(line) {
+            Ok(RequestLine { id, request }) => return Heard::Call(Call { request, caller: self.caller(id).await }),
+            Err(error) => error,
+        };
+        let Head { id, kind } = serde_json::from_slice(line).unwrap_or_default();
+        if kind == "abort" {
+            self.under_way.extract_if(.., |(known, _)| *known == id).for_each(|(_, request)| request.abort());
+            return Heard::Abort;
+        }
+        Heard::Other { id, caller: self.caller(id).await, refusal: no_request(&error.to_string()) }
+    }
+
+    /// Answers what is not even a line.
+    pub async fn refuse(&mut self, bytes: &[u8], why: &str) {
+        let Head { id, .. } = serde_json::from_slice(bytes).unwrap_or_default();
+        self.caller(id).await.answer(Err(no_request(why)));
+    }
+
+    async fn caller(&mut self, id: u64) -> Caller {
+        while self.lines.capacity() < ANSWERS_RESERVED {
+            tokio::select! {
+                () = self.taken.notified() => {}
+                () = self.lines.closed() => break,
+            }
+        }
+        let slot = self.slots.clone().acquire_owned().await.expect("nobody closes it");
+        let caller = Caller::line(id, self.lines.clone(), slot);
+        self.under_way.retain(|(_, request)| !request.is_over());
+        self.under_way.push((id, caller.under_way()));
+        caller
+    }
+}
+
+fn no_request(why: &str) -> ApiError {
+    ApiError::new(ErrorCode::Invalid, format!("not a request: {why:.1000}"))
+}
+
+/// The half that gives what is to be written. When it is dropped, all callers are gone.
+pub struct Answers {
+    lines: mpsc::Receiver<ReplyLine>,
+    taken: Arc<Notify>,
+}
+
+impl Answers {
+    /// The next line, without a line feed; none once the other half and every caller are dropped.
+    pub async fn next(&mut self) -> Option<String> {
+        let line = self.lines.recv().await?;
+        self.taken.notify_one();
+        Some(text_of(&line))
+    }
+}
+
+/// A line that is too long, or has no JSON, becomes the error that says so.
+fn text_of(line: &ReplyLine) -> String {
+    let why = match serde_json::to_string(line) {
+        Ok(text) if text.len() < LINE_BYTES_MAX => return text,
+        Ok(text) => format!("it has {} bytes, more than a line may have", text.len()),
+        Err(error) => error.to_string(),
+    };
+    let error = ApiError::new(ErrorCode::Internal, format!("the answer cannot be written: {why}"));
+    serde_json::to_string(&ReplyLine { id: line.id, body: ReplyBody::Error(error) })
+        .expect("an error is a code and a text")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_with_a_path_that_is_no_text_becomes_an_error() {
+        use crate::api::{DownloadView, Reply};
+        use std::os::unix::ffi::OsStrExt;
+        let paths = vec![std::ffi::OsStr::from_bytes(b"/caf\xe9").into()];
+        let download = DownloadView {
+            offer: "aa".into(),
+            paths,
+            renamed: Vec::new(),
+            files: 1,
+            bytes: 1,
+            received_bytes: 1,
+            elapsed_ms: 1,
+        };
+        let text = text_of(&ReplyLine { id: 7, body: ReplyBody::Ok(Reply::Downloaded(download)) });
+        let line: ReplyLine = serde_json::from_str(&text).unwrap();
+        assert_eq!(line.id, 7);
+        assert!(matches!(line.body, ReplyBody::Error(error) if error.message.contains("cannot be written")));
+    }
+}

@@ -1,0 +1,83 @@
+//! Requests about broadcasts, and what the machine says of them.
+
+use rockpool_peer_core::live::{Broadcast, Counts, Ending, LiveEvent, Programme};
+use rockpool_peer_core::names::sanitize_for_display;
+use rockpool_peer_core::{Command, LiveCommand};
+use rockpool_proto::limits::LIVE_UPLOAD_BITS_PER_SECOND;
+
+use super::caller::{Caller, Said};
+use super::machine::Pending;
+use super::open::OpenPool;
+use super::view;
+use crate::api::{ApiError, ErrorCode, Event, LiveRequest, LiveView, Reply};
+
+impl OpenPool {
+    pub(super) fn live_called(&mut self, request: LiveRequest, caller: Caller) {
+        match request {
+            LiveRequest::Start { title, sound, pictures, upload_bits_per_second } => {
+                let bits_per_second = upload_bits_per_second.unwrap_or(LIVE_UPLOAD_BITS_PER_SECOND);
+                let start = LiveCommand::Start { programme: Programme { title, sound, pictures }, bits_per_second };
+                self.command(Command::Live(start), Pending::Speaker(caller));
+            }
+            LiveRequest::Frame(frame) => self.order(Command::Live(LiveCommand::Send(frame.into())), caller),
+            LiveRequest::Stop => self.order(Command::Live(LiveCommand::Stop), caller),
+            LiveRequest::Listen => self.audience.stage.admit(caller),
+        }
+    }
+
+    /// Tells those who feed or listen. Answers what all subscribers are to hear.
+    pub(super) fn tell_live(&mut self, event: LiveEvent) -> Option<Event> {
+        let me = self.peer().device_id();
+        let (source, event) = match event {
+            LiveEvent::Frame { source, sequence, frame } => {
+                self.audience.stage.play(&Event::LiveFrame {
+                    source: source.to_string(),
+                    sequence,
+                    frame: frame.into(),
+                });
+                return None;
+            }
+            LiveEvent::OnAir(broadcast) => {
+                if self.audience.stage.speaker.as_ref()?.event(Event::OnAir(self.live_view(&broadcast))) == Said::Gone {
+                    self.order(Command::Live(LiveCommand::Stop), Caller::nobody());
+                }
+                return None;
+            }
+            LiveEvent::Started(broadcast) => (broadcast.lease.source, Event::LiveStarted(self.live_view(&broadcast))),
+            LiveEvent::Ended(broadcast, why) => {
+                let trouble = match why {
+                    Ending::Stopped => None,
+                    Ending::Silent => Some("nothing of it comes any more"),
+                    Ending::Deposed => Some("the speaker has lost the turn, or the right to broadcast"),
+                };
+                let event = Event::LiveEnded { live: self.live_view(&broadcast), trouble: trouble.map(str::to_owned) };
+                if let Some(speaker) = self.audience.stage.speaker.take_if(|_| broadcast.lease.source == me) {
+                    let cut_off =
+                        |why| Err(ApiError::new(ErrorCode::Denied, format!("the broadcast was cut off: {why}")));
+                    speaker.event(event.clone());
+                    speaker.answer(trouble.map_or(Ok(Reply::Done), cut_off));
+                }
+                (broadcast.lease.source, event)
+            }
+        };
+        if source != me {
+            self.audience.stage.play(&event);
+        }
+        Some(event)
+    }
+
+    pub(super) fn live_view(&self, Broadcast { lease, programme, counts }: &Broadcast) -> LiveView {
+        let Counts { frames, lost_frames, stream_bytes, sent_bytes } = *counts;
+        LiveView {
+            speaker: view::device(self.peer(), lease.source),
+            title: sanitize_for_display(&programme.title),
+            sound: programme.sound,
+            pictures: programme.pictures,
+            since_ms: lease.since_us / 1_000,
+            frames,
+            lost_frames,
+            stream_bytes,
+            sent_bytes,
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Those who wait for the board to change, and where it has changed lately.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use rockpool_peer_core::{EntryId, Peer, Stretch};
+
+use super::caller::{Caller, REQUESTS_MAX};
+use super::view;
+use crate::api::{ApiError, BoardView, ErrorCode, Reply, StretchView};
+
+/// Changes that are remembered. Who is further behind reads the whole board.
+const CHANGES_MAX: usize = 1_024;
+/// Requests that wait. Some may have been given up, and must not use up their connection's.
+const WAITING_MAX: usize = REQUESTS_MAX / 4;
+/// Devices in one answer, so that it fits a line whatever they are called.
+const DEVICES_MAX: usize = 1_000;
+
+#[derive(Default)]
+pub(super) struct Onlookers {
+    version: u64,
+    /// The newest first: one for each version.
+    changes: VecDeque<Vec<Stretch>>,
+    waiting: VecDeque<Caller>,
+}
+
+impl Onlookers {
+    pub(super) fn ask(&mut self, peer: &Peer, since: Option<u64>, caller: Caller) {
+        if since != Some(self.version) {
+            return caller.answer(Ok(self.changes_since(peer, since)));
+        }
+        self.waiting.retain(|caller| !caller.is_gone());
+        self.waiting.push_back(caller);
+        if self.waiting.len() > WAITING_MAX
+            && let Some(oldest) = self.waiting.pop_front()
+        {
+            oldest.answer(Ok(self.changes_since(peer, since)));
+        }
+    }
+
+    pub(super) fn tell(&mut self, peer: &Peer, changed: Vec<Stretch>) {
+        self.changes.push_front(changed);
+        self.changes.truncate(CHANGES_MAX);
+        self.version += 1;
+        if !self.waiting.is_empty() {
+            let answer = self.changes_since(peer, Some(self.version - 1));
+            self.waiting.drain(..).for_each(|caller| caller.answer(Ok(answer.clone())));
+        }
+    }
+
+    pub(super) fn dismiss(&mut self, why: &str) {
+        self.waiting.drain(..).for_each(|caller| caller.answer(Err(ApiError::new(ErrorCode::Unavailable, why))));
+    }
+
+    fn changes_since(&self, peer: &Peer, since: Option<u64>) -> Reply {
+        let behind = since.and_then(|since| usize::try_from(self.version.checked_sub(since)?).ok());
+        let behind = behind.filter(|behind| *behind <= self.changes.len());
+        let (board, me, mut changed) = (peer.board(), peer.device_id(), BTreeMap::new());
+        let add = |stretch: Stretch| changed.entry(stretch.device).or_insert(stretch).widen(stretch);
+        match behind {
+            Some(behind) => self.changes.iter().take(behind).flatten().copied().for_each(add),
+            None => board.devices().map(Stretch::whole).for_each(add),
+        }
+        let stretches = changed.into_iter().take(DEVICES_MAX).map(|(device, stretch)| StretchView {
+            by: view::device(peer, device),
+            mine: peer.directory().same_account(device, me),
+            first: view::message_id(EntryId { device, counter: stretch.first }),
+            last: view::message_id(EntryId { device, counter: stretch.last }),
+            strokes: board.shown(stretch).count(),
+        });
+        Reply::Board(BoardView::Changes {
+            version: self.version,
+            whole: behind.is_none(),
+            moderator: peer.directory().moderates(me),
+            stretches: stretches.collect(),
+        })
+    }
+}

@@ -1,0 +1,285 @@
+//! The machine between its callers, the cluster and a driver.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use bytes::Bytes;
+use n0_future::time::{Interval, MissedTickBehavior, interval, sleep_until};
+use rockpool_peer_core::{
+    CallError, ChannelId, Command, CommandId, Config, ConnectionId, DeviceKeys, DownloadId, EntryId, FileCommand,
+    Input, LinkCommand, NotKept, Output, Peer, Record, Refusal, Reply as CoreReply, Restored, Secrets, Seed,
+};
+use rockpool_proto::meta::v1 as meta;
+use rockpool_proto::{DeviceId, PoolId};
+use rockpool_seal::ExchangeSecret;
+use rockpool_trust::{Breach, has_ledger};
+
+use super::audience::Audience;
+use super::caller::{Caller, Subscriber};
+use super::machine::{Machine, Pending};
+use super::paths::Paths;
+use super::port::{ClusterWay, Uplink};
+use super::transfers::DownloadNews;
+use super::{view, votes};
+use crate::api::{ApiError, BoardView, ErrorCode, Event, Reply};
+use crate::home::{Home, random};
+
+/// How often subscribers that were too slow are told what they missed.
+const CATCH_UP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// What a pool is opened with.
+pub struct Opening {
+    /// The device's.
+    pub home: Home,
+    /// The pool to be present in.
+    pub pool: PoolId,
+    /// Its name, as users see it.
+    pub pool_name: String,
+    /// What an earlier run left.
+    pub restored: Restored,
+    /// Of this process; 0 in a tab.
+    pub pid: u32,
+}
+
+/// What only a driver can do.
+#[derive(Debug)]
+pub enum Work {
+    /// As [`Output::Link`].
+    Link(LinkCommand),
+    /// As [`Output::Send`].
+    Send(ConnectionId, ChannelId, Vec<Bytes>),
+    /// Use these STUN and TURN servers from now on.
+    IceServers(Vec<meta::IceServer>),
+    /// As [`Output::Persist`]: its sequence number and its records.
+    Persist(u64, Vec<Record>),
+    /// Keep these for the next start.
+    Members(Vec<meta::Member>),
+    /// As [`Output::Files`].
+    Files(FileCommand),
+    /// The answer to [`OpenPool::ask`].
+    Reply(CommandId, Result<CoreReply, ApiError>),
+    /// Tell whoever waits for a download.
+    Download(DownloadId, DownloadNews),
+    /// An offer is gone, of this device or another.
+    Withdrawn(EntryId),
+}
+
+/// Why a pool closes.
+pub struct Ending {
+    reason: &'static str,
+    text: String,
+    outcome: Result<(), ApiError>,
+}
+
+impl Ending {
+    /// What those hear who still wait: that the disk refused, if that is why.
+    pub fn refusal(&self) -> ApiError {
+        let closed = || ApiError::new(ErrorCode::Unavailable, format!("the pool was closed: {}", self.text));
+        self.outcome.clone().err().unwrap_or_else(closed)
+    }
+}
+
+/// A pool that is open.
+pub struct OpenPool {
+    pub(super) home: Home,
+    pub(super) pool: PoolId,
+    pub(super) pool_name: String,
+    pub(super) pid: u32,
+    pub(super) machine: Machine,
+    pub(super) uplink: Uplink,
+    pub(super) audience: Audience,
+    pub(super) paths: Paths,
+    pub(super) work: VecDeque<Work>,
+    catch_up: Interval,
+    ending: Option<Ending>,
+}
+
+impl OpenPool {
+    /// Reads the log, then calls `connect`, which may still refuse.
+    pub fn new(
+        opening: Opening,
+        connect: impl FnOnce(DeviceId) -> Result<ClusterWay, ApiError>,
+    ) -> Result<OpenPool, ApiError> {
+        let Opening { home, pool, pool_name, restored, pid } = opening;
+        let (keep, commits, secret) = (home.retention(pool)?, home.commits(pool)?, home.device_secret()?);
+        let (keys, exchange) = (DeviceKeys::from_secret(&secret.signing), ExchangeSecret::new(secret.exchange));
+        let account = has_ledger(pool).then(|| home.must_account_keys()).transpose()?;
+        let secrets = account.map(|account| Secrets { account, exchange });
+        let machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
+        let uplink = Uplink::new(connect(machine.peer.device_id())?);
+        let mut catch_up = interval(CATCH_UP_INTERVAL);
+        catch_up.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (audience, paths, work) = Default::default();
+        let mut open =
+            OpenPool { home, pool, pool_name, pid, machine, uplink, audience, paths, work, catch_up, ending: None };
+        open.input(Input::Commits(commits));
+        open.order(Command::Keep(keep), Caller::nobody());
+        Ok(open)
+    }
+
+    /// The machine, to look at.
+    pub fn peer(&self) -> &Peer {
+        &self.machine.peer
+    }
+
+    /// What this device's clock shows, in milliseconds since 1970 UTC.
+    pub fn now_ms(&self) -> u64 {
+        self.machine.now_ms()
+    }
+
+    /// Waits for the cluster or the machine's timer, and handles that one thing. Dropping the future loses nothing.
+    pub async fn wait(&mut self) {
+        let timeout = self.machine.poll_timeout();
+        let timer = async {
+            match timeout {
+                Some(at) => sleep_until(at).await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            event = self.uplink.events.recv() => match event {
+                Some(event) => self.cluster_said(event),
+                None => self.end("asked", "the way to the cluster was closed", Ok(())),
+            },
+            Some((id, answer)) = self.uplink.answers.recv() => self.cluster_answered(id, answer),
+            () = timer => self.input(Input::Timeout),
+            _ = self.catch_up.tick() => self.audience.subscribers.retain_mut(Subscriber::catch_up),
+        }
+    }
+
+    /// Gives the machine an input.
+    pub fn input(&mut self, input: Input) {
+        self.paths.count(&input);
+        self.machine.handle_input(input);
+        while let Some(output) = self.machine.peer.poll_output() {
+            self.carry_out(output);
+        }
+    }
+
+    /// The next thing for the driver to do.
+    pub fn poll_work(&mut self) -> Option<Work> {
+        self.work.pop_front()
+    }
+
+    /// Gives a command that is answered to `caller` with [`Reply::Done`].
+    pub fn order(&mut self, command: Command, caller: Caller) {
+        self.command(command, Pending::Plain(caller));
+    }
+
+    /// Gives a command that is answered with [`Work::Reply`].
+    pub fn ask(&mut self, command: Command) -> CommandId {
+        let id = self.machine.register(Pending::Driver);
+        self.input(Input::Command(id, command));
+        id
+    }
+
+    /// Tells all subscribers.
+    pub fn publish(&mut self, event: Event) {
+        self.audience.publish(event);
+    }
+
+    /// The store refuses, which ends the pool.
+    pub fn store_failed(&mut self, error: impl std::fmt::Display) {
+        let text = format!("nothing can be kept any more: {error}");
+        self.end("disk", &text, Err(ApiError::new(ErrorCode::Disk, text.clone())));
+    }
+
+    /// Once the pool is to end: says goodbye on all links. The driver does that work, then calls [`OpenPool::close`].
+    pub fn poll_ending(&mut self) -> Option<Ending> {
+        let ending = self.ending.take()?;
+        self.order(Command::Leave, Caller::nobody());
+        Some(ending)
+    }
+
+    /// Tells everybody, and ends the presence. The error is why it ended, unless somebody asked for that.
+    pub async fn close(mut self, ending: Ending) -> Result<(), ApiError> {
+        self.audience.dismiss(ending.reason, &ending.text);
+        self.machine.close(&ending.refusal());
+        self.uplink.close().await;
+        ending.outcome
+    }
+
+    pub(super) fn end(&mut self, reason: &'static str, text: &str, outcome: Result<(), ApiError>) {
+        if self.ending.is_none() {
+            self.ending = Some(Ending { reason, text: text.to_owned(), outcome });
+        }
+    }
+
+    pub(super) fn command(&mut self, command: Command, pending: Pending) {
+        let id = self.machine.register(pending);
+        self.input(Input::Command(id, command));
+    }
+
+    fn carry_out(&mut self, output: Output) {
+        match output {
+            Output::SendSignal { to, payload } => {
+                if !self.uplink.port.signal(to, payload) {
+                    tracing::debug!(%to, "a signal that found no room");
+                }
+            }
+            Output::Call(id, call) => self.uplink.call(id, call),
+            Output::Link(command) => {
+                self.paths.observe(&command);
+                self.work.push_back(Work::Link(command));
+            }
+            Output::Send(connection, channel, frames) => self.work.push_back(Work::Send(connection, channel, frames)),
+            Output::Persist { sequence, records } => self.work.push_back(Work::Persist(sequence, records)),
+            Output::Files(command) => self.work.push_back(Work::Files(command)),
+            Output::Reply(id, reply) => self.replied(id, reply),
+            Output::Event(event) => self.tell(event),
+        }
+    }
+
+    fn replied(&mut self, id: CommandId, reply: Result<CoreReply, Refusal>) {
+        let Some(pending) = self.machine.take_pending(id) else { return };
+        match (pending, reply) {
+            (Pending::Say(caller), Ok(CoreReply::Appended(id))) => {
+                let peer = &self.machine.peer;
+                let shown = peer.log().amends(peer.directory(), id).unwrap_or(id);
+                let message = view::message_by_id(peer, shown, self.machine.now_ms());
+                let missing = || ApiError::new(ErrorCode::Internal, "the message is not in the log");
+                caller.answer(message.map(Reply::Message).ok_or_else(missing));
+            }
+            (Pending::Proposal(caller, number), Ok(CoreReply::Committed(epoch))) => {
+                let proposal = votes::proposal(&self.machine.peer, number.unwrap_or(epoch), self.machine.now_ms());
+                caller.answer(Ok(proposal.map_or(Reply::Done, Reply::Proposal)));
+            }
+            (Pending::Proposal(caller, _), Err(Refusal::Breach(Breach::NothingToDo))) => {
+                let text = "you have proposed that already, or it would change nothing (see: rockpool proposals)";
+                caller.answer(Err(ApiError::new(ErrorCode::Invalid, text)));
+            }
+            (Pending::Speaker(caller), Ok(_)) => self.audience.stage.speaker = Some(caller),
+            (Pending::Draw(caller), Ok(CoreReply::Appended(id))) => {
+                caller.answer(Ok(Reply::Board(BoardView::Drawn { stroke: view::message_id(id) })));
+            }
+            (Pending::Plain(caller), Ok(_)) => caller.answer(Ok(Reply::Done)),
+            (Pending::Kept(caller), Ok(reply)) => self.kept_replied(&caller, reply),
+            (Pending::Driver, reply) => self.work.push_back(Work::Reply(id, reply.map_err(|it| refused(&it)))),
+            (pending, Err(refusal)) => pending.refuse(&refused(&refusal)),
+            (pending, Ok(other)) => {
+                let text = format!("an answer to something else: {other:?}");
+                pending.refuse(&ApiError::new(ErrorCode::Internal, text));
+            }
+        }
+    }
+}
+
+fn refused(refusal: &Refusal) -> ApiError {
+    let code = match refusal {
+        Refusal::TextLength { .. } | Refusal::Manifest(_) => ErrorCode::Invalid,
+        Refusal::NoSign(_) => ErrorCode::Invalid,
+        Refusal::NoReader => ErrorCode::NotFound,
+        Refusal::TooMany { .. } | Refusal::NotKept(NotKept::Full(_)) => ErrorCode::Limit,
+        Refusal::NotKept(_) | Refusal::OnAir(_) | Refusal::NoSpeaker => ErrorCode::Denied,
+        Refusal::NotFound(_) | Refusal::Withdrawn => ErrorCode::NotFound,
+        Refusal::NotYours | Refusal::NotYourStroke | Refusal::NotAbove | Refusal::Forked(_) => ErrorCode::Denied,
+        Refusal::Breach(breach) => return (*breach).into(),
+        Refusal::Cluster(CallError::Refused(_)) | Refusal::NoLedger | Refusal::LedgerForked => ErrorCode::Denied,
+        Refusal::Cluster(CallError::Unavailable) => {
+            let text = "that takes the cluster, which did not answer. Try again once \"rockpool status\" says that it is in reach";
+            return ApiError::new(ErrorCode::Unavailable, text);
+        }
+        Refusal::Left | Refusal::NoKey => ErrorCode::Unavailable,
+    };
+    ApiError::new(code, refusal.to_string())
+}

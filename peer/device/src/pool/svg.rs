@@ -1,0 +1,49 @@
+//! Strokes as SVG. Nothing but numbers goes into it, so nobody can draw a script.
+//!
+//! A path has one width, so a stroke is a path for each run of about the same pressure; round ends hide the seams.
+
+use rockpool_peer_core::Stroke;
+
+/// The board's units in a pixel.
+const UNITS: i64 = 4;
+/// Paper around what is drawn, in units.
+const MARGIN: i64 = 64;
+/// Pressures are rounded to multiples of this.
+const PRESSURE_STEP: i32 = 16;
+
+/// What ends the document.
+pub(super) const END: &str = "</svg>\n";
+
+/// What begins a document whose strokes lie within these bounds.
+pub(super) fn beginning(bounds: Option<[i32; 4]>) -> String {
+    let [left, top, right, bottom] = bounds.unwrap_or_default().map(i64::from);
+    let (x, y, width, height) = (left - MARGIN, top - MARGIN, right - left + 2 * MARGIN, bottom - top + 2 * MARGIN);
+    format!(
+        r##"<svg xmlns="http://www.w3.org/2000/svg" width="{}" height="{}" viewBox="{x} {y} {width} {height}" fill="none" stroke-linecap="round" stroke-linejoin="round">
+<rect x="{x}" y="{y}" width="{width}" height="{height}" fill="#ffffff"/>
+"##,
+        width / UNITS,
+        height / UNITS,
+    )
+}
+
+/// One line of the document. Widens `bounds` to hold it.
+pub(super) fn stroke(stroke: &Stroke, bounds: &mut Option<[i32; 4]>) -> String {
+    let (points, reach) = (stroke.points(), stroke.width().cast_signed());
+    for [x, y, _] in points.iter().copied() {
+        let [left, top, right, bottom] = bounds.unwrap_or([x, y, x, y]);
+        *bounds = Some([left.min(x - reach), top.min(y - reach), right.max(x + reach), bottom.max(y + reach)]);
+    }
+    // A dot is a line to where it began.
+    let segments: Vec<_> = points.iter().zip(&points[usize::from(points.len() > 1)..]).collect();
+    let pressure =
+        |(from, to): &(&[i32; 3], &[i32; 3])| (from[2] + to[2] + PRESSURE_STEP) / 2 / PRESSURE_STEP * PRESSURE_STEP;
+    let mut text = format!(r##"<g stroke="#{:06x}">"##, stroke.colour());
+    for run in segments.chunk_by(|one, other| pressure(one) == pressure(other)) {
+        let width = f64::from(stroke.width()) * f64::from(pressure(&run[0]) + 42) / 170.0;
+        let steps: Vec<_> = run.iter().map(|(from, to)| format!("{} {}", to[0] - from[0], to[1] - from[1])).collect();
+        let [x, y, _] = run[0].0;
+        text += &format!(r#"<path stroke-width="{width:.1}" d="M{x} {y}l{}"/>"#, steps.join(" "));
+    }
+    text + "</g>\n"
+}

@@ -1,0 +1,234 @@
+//! What people see of devices, messages and offers.
+
+use rockpool_peer_core::names::{sanitize_for_display, shown_name};
+use rockpool_peer_core::{EntryId, FileOffer, Kind, Message, Peer, Recipient, Root, StoredEntry};
+use rockpool_proto::{AccountId, DeviceId};
+
+use super::naming::short_id;
+use crate::api::{ApiError, DeviceView, ErrorCode, MessageView, OfferView, PersonView};
+use crate::api::{Marks, MessageRef, ReactionView};
+
+/// People who are named with one reaction.
+const REACTORS_NAMED_MAX: usize = 5;
+
+/// How a message is called outside.
+pub(super) fn message_id(id: EntryId) -> String {
+    format!("{}:{}", id.device, id.counter)
+}
+
+/// A device, with the names that its account and itself chose, and what tells them from others that look alike.
+pub(super) fn device(peer: &Peer, id: DeviceId) -> DeviceView {
+    let directory = peer.directory();
+    DeviceView {
+        device_id: id.to_string(),
+        device: directory.name_of(id).unwrap_or_else(|| id.to_string()[..8].to_owned()),
+        author: directory.author_of(id).unwrap_or_else(|| "somebody unknown".into()),
+        this_device: id == peer.device_id(),
+    }
+}
+
+/// Somebody who belongs to the pool, or did.
+pub(super) fn person(peer: &Peer, account: AccountId) -> PersonView {
+    let member = peer.directory().members().find(|member| member.account == account);
+    let name = |name: Option<&str>| sanitize_for_display(name.unwrap_or("somebody unknown"));
+    PersonView {
+        login_name: name(member.map(|member| member.login_name.as_str())),
+        name: name(member.map(|member| member.display_name.as_str())),
+    }
+}
+
+/// The member who logs in with that name.
+pub(super) fn find_member(peer: &Peer, name: &str) -> Result<AccountId, ApiError> {
+    let mut members = peer.directory().members().filter(|member| peer.directory().belongs(member.account));
+    let member = members.find(|member| member.login_name.to_lowercase() == name.to_lowercase());
+    member.map(|member| member.account).ok_or_else(|| {
+        let text = format!("nobody who logs in as {name} belongs to the pool");
+        ApiError::new(ErrorCode::NotFound, text)
+    })
+}
+
+/// A chat message. `None` for entries of other kinds, and for one whose words have not come yet.
+pub(super) fn message(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Option<MessageView> {
+    let retracted = peer.log().is_retracted(peer.directory(), entry.id);
+    let said = match retracted {
+        true => (entry.kind == Kind::Text).then(Message::default)?,
+        false => peer.log().message(peer.directory(), entry)?,
+    };
+    Some(MessageView {
+        id: message_id(entry.id),
+        from: device(peer, entry.id.device),
+        at_ms: entry.shown_ms(now_ms),
+        retracted,
+        marks: Box::new(marks(peer, entry.id, &said)),
+        text: said.text.text,
+        gap_before: peer.has_gap_before(entry),
+    })
+}
+
+/// The same of a message that is in the log.
+pub(super) fn message_by_id(peer: &Peer, id: EntryId, now_ms: u64) -> Option<MessageView> {
+    message(peer, &*peer.log().entry(id)?, now_ms)
+}
+
+fn marks(peer: &Peer, id: EntryId, message: &Message) -> Marks {
+    let login = |account: &AccountId| person(peer, *account).login_name;
+    let me = peer.directory().member_of(peer.device_id());
+    let reactions = message.reactions.iter().map(|(sign, people)| ReactionView {
+        sign: sign.clone(),
+        count: people.len(),
+        by: people.iter().take(REACTORS_NAMED_MAX).map(login).collect(),
+    });
+    Marks {
+        short_id: short_id(peer, id),
+        whispered_to: message.to.map(|to| recipient(peer, to)),
+        reply_to: message.text.reply_to.map(|id| MessageRef { id: message_id(id), short_id: short_id(peer, id) }),
+        mentions: message.text.tagged.iter().map(login).collect(),
+        mentions_me: me.is_some_and(|me| message.text.tagged.contains(&me.account)),
+        edited: message.edited,
+        reactions: reactions.collect(),
+    }
+}
+
+/// `bob`, or `bob/phone`.
+fn recipient(peer: &Peer, to: Recipient) -> String {
+    match to {
+        Recipient::Person(account) => person(peer, account).login_name,
+        Recipient::Device(id) => {
+            let owner = peer.directory().member_of(id).map(|owner| person(peer, owner.account).login_name);
+            format!("{}/{}", owner.unwrap_or_default(), device(peer, id).device)
+        }
+    }
+}
+
+/// Messages that come before a given one, or all; the newest first.
+pub(super) fn messages_before(peer: &Peer, before: Option<EntryId>, now_ms: u64) -> impl Iterator<Item = MessageView> {
+    let older = peer.log().before(before.and_then(|id| peer.log().place(id)));
+    let older = older
+        .filter(|id| peer.log().kind(*id) == Some(Kind::Text) || peer.log().heard(*id).is_some())
+        .filter_map(|id| peer.log().entry(id));
+    older.filter_map(move |entry| message(peer, &entry, now_ms))
+}
+
+/// A file offer.
+pub(super) fn offer(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u64) -> OfferView {
+    OfferView {
+        id: offer.manifest_root.to_string(),
+        name: shown_name(offer.name.as_bytes()),
+        files: u64::from(offer.file_count),
+        bytes: offer.size_bytes,
+        from: device(peer, id.device),
+        whispered_to: peer.log().heard(id).map(|heard| recipient(peer, heard.to)),
+        seeders: peer.seeders_in_reach(offer.manifest_root),
+        at_ms: peer.log().entry(id).map_or(0, |entry| entry.shown_ms(now_ms)),
+    }
+}
+
+/// All file offers that hold, each content once: the newest of those who offer it, and our own before others'.
+pub fn open_offers(peer: &Peer) -> Vec<(EntryId, &FileOffer)> {
+    offers_among(peer, |id| !peer.has_lapsed(id))
+}
+
+/// What to download. By its whole id, as downloads that were begun have it, also what an absent tab has offered: that may come
+/// back, and others may have all of it.
+pub fn find_offer_to_get<'a>(peer: &'a Peer, id: &str) -> Result<(EntryId, &'a FileOffer), ApiError> {
+    let lapsed = || offers_among(peer, |_| true).into_iter().find(|(_, offer)| offer.manifest_root.to_string() == id);
+    find_offer(peer, id).or_else(|error| lapsed().ok_or(error))
+}
+
+fn offers_among(peer: &Peer, counts: impl Fn(EntryId) -> bool) -> Vec<(EntryId, &FileOffer)> {
+    let mut offers: Vec<(EntryId, &FileOffer)> = Vec::new();
+    for (id, offer) in peer.offers().into_iter().filter(|(id, _)| counts(*id)) {
+        match offers.iter_mut().find(|(_, known)| known.manifest_root == offer.manifest_root) {
+            Some(known) if known.0.device == peer.device_id() => {}
+            // What is fetched by way of an open offer is passed on: nobody can make a whisper open by offering its content.
+            Some(known)
+                if id.device != peer.device_id()
+                    && peer.log().heard(known.0).is_some()
+                    && peer.log().heard(id).is_none() => {}
+            Some(known) => *known = (id, offer),
+            None => offers.push((id, offer)),
+        }
+    }
+    offers
+}
+
+/// The one offer whose id begins like this.
+pub fn find_offer<'a>(peer: &'a Peer, beginning: &str) -> Result<(EntryId, &'a FileOffer), ApiError> {
+    let wanted = beginning.to_ascii_lowercase();
+    let matching =
+        open_offers(peer).into_iter().filter(|(_, offer)| offer.manifest_root.to_string().starts_with(&wanted));
+    let mut matching: Vec<_> = matching.collect();
+    match (matching.len(), wanted.is_empty()) {
+        (1, false) => Ok(matching.remove(0)),
+        (0, _) | (_, true) => Err(ApiError::new(
+            ErrorCode::NotFound,
+            format!("nothing that is on offer has an id that begins with {beginning:?}"),
+        )),
+        (count, _) => Err(ApiError::new(
+            ErrorCode::Ambiguous,
+            format!("{count} offers have an id that begins with {beginning:?}: give more of it"),
+        )),
+    }
+}
+
+/// Our own entries that offer this content.
+pub fn own_offers_of(peer: &Peer, root: Root) -> Vec<EntryId> {
+    let offers = peer.offers().into_iter();
+    offers
+        .filter(|(id, offer)| id.device == peer.device_id() && offer.manifest_root == root)
+        .map(|(id, _)| id)
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use prost::Message as _;
+    use rockpool_peer_core::entry::{Header, HybridTime};
+    use rockpool_peer_core::{Body, Config, DeviceKeys, Now, Restored, Seed, Table, Time, View};
+    use rockpool_proto::PoolId;
+
+    use super::*;
+
+    /// Records of the message log, in order.
+    #[derive(Debug)]
+    struct Records(Vec<(Vec<u8>, Vec<u8>)>);
+
+    impl View for Records {
+        fn scan(&self, table: Table, from: &[u8], take: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
+            for (key, value) in &self.0 {
+                if table == Table::Entries && key.as_slice() >= from && !take(key, value) {
+                    return;
+                }
+            }
+        }
+    }
+
+    fn open(entries: &[StoredEntry]) -> Peer {
+        let record = |entry: &StoredEntry| {
+            let key = [entry.id.device.as_bytes().as_slice(), &entry.id.counter.to_be_bytes()].concat();
+            // Its first byte says where the body is: with the entry, or nowhere.
+            let place = if entry.is_dropped() { 2 } else { 0 };
+            (key, [vec![place], entry.to_wire().encode_to_vec()].concat())
+        };
+        let view = Arc::new(Records(entries.iter().map(record).collect()));
+        let keys = DeviceKeys::from_secret(&[2; 32]);
+        let config = Config { pool: PoolId([1; 16]), keys, seed: Seed::new([3; 32]), secrets: None };
+        Peer::new(Now { time: Time(0), wall_ms: 9 }, config, Restored { view, ..Restored::default() })
+    }
+
+    #[test]
+    fn a_message_whose_words_have_not_come_is_not_shown_as_taken_back() {
+        let author = DeviceKeys::from_secret(&[1; 32]);
+        let write = |counter, previous, body| {
+            let header = Header { previous, time: HybridTime { ms: counter, counter: 0 }, ..Header::default() };
+            StoredEntry::write(&author, PoolId([1; 16]), counter, header, body)
+        };
+        let said = write(1, None, Body::Text("hello".into())).without_body();
+        let retract = write(2, Some(said.hash()), Body::Retract(said.id));
+        let shown = |entries: &[StoredEntry]| messages_before(&open(entries), None, 9).collect::<Vec<_>>();
+        assert!(shown(std::slice::from_ref(&said)).is_empty());
+        assert!(matches!(shown(&[said, retract]).as_slice(), [message] if message.retracted));
+    }
+}

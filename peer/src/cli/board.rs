@@ -1,0 +1,150 @@
+//! `board`: what a terminal can do with the open pool's board.
+
+use std::io::IsTerminal;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+use super::confirm::confirm;
+use super::local::{Local, LocalEvents, gone};
+use super::talk::unexpected;
+use super::{Context, paths, print, search};
+use crate::api::{ApiError, BoardRequest, BoardView, ErrorCode, Reply, ReplyBody, Request};
+
+/// Strokes that are sent before the first of them is answered: they reach the disk together.
+const UNANSWERED_MAX: usize = 64;
+
+// `board`.
+#[derive(Args, Debug)]
+#[command(after_help = "Examples:
+  rockpool board                     who has drawn how much
+  rockpool board export plan.svg
+  rockpool web                       to see it, and to draw by hand")]
+pub(super) struct BoardArgs {
+    #[command(subcommand)]
+    command: Option<BoardCommand>,
+}
+
+#[derive(Subcommand, Debug)]
+enum BoardCommand {
+    /// Write the board out as SVG. The copy is not encrypted
+    Export {
+        /// A new file, which only you can read [default: standard output]
+        #[arg(value_parser = paths::parser())]
+        file: Option<PathBuf>,
+    },
+    /// Draw the strokes on standard input, a line of JSON each
+    #[command(after_help = r##"Example:
+  echo '{"colour":"#1d5fd1","width":12,"points":[0,0,128, 400,200,255]}' | rockpool board draw
+
+A point is x, y and pressure (0 to 255; at 128 the line has its width), and a stroke has up to 2000.
+Lengths are in quarters of a pixel: widths up to 1024, x and y within a million of the middle."##)]
+    Draw,
+    /// Erase your newest stroke
+    Undo,
+    /// Erase all your strokes
+    Clear {
+        /// Those of everybody else, too: for owners and admins
+        #[arg(long)]
+        everybody: bool,
+        /// Don't ask
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+pub(super) async fn run(context: &Context, args: BoardArgs) -> Result<(), ApiError> {
+    let mut local = Local::connect(&context.home).await?;
+    match args.command {
+        None => {}
+        Some(BoardCommand::Export { file }) => return export(context, local, file).await,
+        Some(BoardCommand::Draw) => return draw(context, local).await,
+        Some(BoardCommand::Undo) => drop(local.ask(Request::Board(BoardRequest::Undo), drop).await?),
+        Some(BoardCommand::Clear { everybody, yes }) => {
+            let whose = if everybody { "everybody's" } else { "all your" };
+            confirm(context, &format!("Erase {whose} strokes from the board, for good?"), yes)?;
+            local.ask(Request::Board(BoardRequest::Clear { everybody }), drop).await?;
+        }
+    }
+    summary(context, local).await
+}
+
+async fn summary(context: &Context, mut local: Local) -> Result<(), ApiError> {
+    let mut drawn = match local.ask(Request::Board(BoardRequest::Changes { since: None }), drop).await? {
+        Reply::Board(BoardView::Changes { stretches, .. }) => stretches,
+        other => return Err(unexpected(&other)),
+    };
+    drawn.retain(|it| it.strokes > 0);
+    drawn.sort_by_key(|it| std::cmp::Reverse(it.strokes));
+    let count: usize = drawn.iter().map(|it| it.strokes).sum();
+    let devices: Vec<_> = drawn.iter().map(|it| json!({ "by": it.by, "strokes": it.strokes })).collect();
+    context.print(&json!({ "strokes": count, "devices": devices }), |_| {
+        match count {
+            0 => say!("The board is empty. To draw on it: rockpool web"),
+            _ => say!("{count} {} on the board", print::plural(count, "stroke is", "strokes are")),
+        }
+        drawn.iter().for_each(|it| say!("{:>7}  {}", it.strokes, print::device(&it.by)));
+    });
+    Ok(())
+}
+
+async fn export(context: &Context, mut local: Local, file: Option<PathBuf>) -> Result<(), ApiError> {
+    let (mut svg, mut after) = (String::new(), None);
+    loop {
+        match local.ask(Request::Board(BoardRequest::Svg { after }), drop).await? {
+            Reply::Board(BoardView::Svg { front, back, next }) => {
+                svg.insert_str(0, &front);
+                svg.push_str(&back);
+                after = next;
+            }
+            other => return Err(unexpected(&other)),
+        }
+        if after.is_none() {
+            break;
+        }
+    }
+    match file.filter(|file| file.as_os_str() != "-") {
+        None => context.print(&json!({ "svg": svg }), |_| say!("{}", svg.trim_end())),
+        Some(file) => {
+            search::write_new(&file, svg.lines().map(str::to_owned))?;
+            context
+                .print(&json!({ "file": file.to_string_lossy() }), |_| say!("The board is in {}", print::path(&file)));
+        }
+    }
+    Ok(())
+}
+
+async fn draw(context: &Context, local: Local) -> Result<(), ApiError> {
+    if super::diverted::is_on() {
+        return Err(ApiError::new(ErrorCode::Invalid, "it reads a pipe, so run it in a shell: rockpool board draw"));
+    }
+    if std::io::stdin().is_terminal() {
+        let why = "this takes strokes from a pipe (see: rockpool board draw --help). To draw by hand: rockpool web";
+        return Err(ApiError::new(ErrorCode::Invalid, why));
+    }
+    let ((mut answers, mut requests), mut count) = (local.split(), 0);
+    for line in std::io::stdin().lines().filter(|line| !line.as_ref().is_ok_and(|line| line.trim().is_empty())) {
+        count += 1;
+        let ink = line.and_then(|line| Ok(serde_json::from_str(&line)?)).map_err(|error| {
+            ApiError::new(ErrorCode::Invalid, format!("stroke {count}: {error} (see: rockpool board draw --help)"))
+        })?;
+        requests.send(Request::Board(BoardRequest::Draw(ink))).await?;
+        if count > UNANSWERED_MAX {
+            drawn(&mut answers).await?;
+        }
+    }
+    for _ in 0..count.min(UNANSWERED_MAX) {
+        drawn(&mut answers).await?;
+    }
+    context.print(&json!({ "drawn": count }), |_| say!("Drew {count} {}", print::plural(count, "stroke", "strokes")));
+    Ok(())
+}
+
+async fn drawn(answers: &mut LocalEvents) -> Result<(), ApiError> {
+    let line = answers.next().await?.ok_or_else(gone)?;
+    match line.body {
+        ReplyBody::Error(error) => Err(ApiError::new(error.code, format!("stroke {}: {error}", line.id))),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,166 @@
+//! The chat line by line, for screen readers and simple terminals.
+//!
+//! What one says is shown once. The typed line gives way to the message; where nothing can be erased it stays, and only the
+//! message's id is added.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+
+use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
+use rustyline::error::ReadlineError;
+use rustyline::{DefaultEditor, ExternalPrinter};
+use tokio::sync::{mpsc, oneshot};
+use unicode_width::UnicodeWidthStr;
+
+use super::signals::Signals;
+use super::slash::{self, Outcome};
+use super::typed::{FIRST_MESSAGES, NOTHING_ASKED, Typed, answer, closed, listed_first, typed};
+use super::{Context, fold, print};
+use crate::api::{ApiError, ErrorCode, Event, Reply, ReplyBody, Request};
+use crate::home::KnownPool;
+use crate::local::{LocalEvents, LocalRequests};
+
+const PROMPT: &str = "> ";
+
+/// Gives the terminal back as it was: the thread that reads lines may hold it in its own mode when the chat ends.
+struct Terminal {
+    before: Option<Termios>,
+}
+
+impl Terminal {
+    fn take() -> Terminal {
+        Terminal { before: tcgetattr(std::io::stdin()).ok() }
+    }
+}
+
+impl Drop for Terminal {
+    fn drop(&mut self) {
+        let Some(before) = self.before.take() else { return };
+        // Only what a prompt leaves behind is undone; after a line that was answered with the end there is none.
+        if tcgetattr(std::io::stdin()).is_ok_and(|now| now.local_modes != before.local_modes) {
+            let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &before);
+            // No pasting in brackets any more, and the next prompt is not ours: it gets a line of its own.
+            let mut out = std::io::stdout();
+            let _ = out.write_all(b"\x1b[?2004l\r\n").and_then(|()| out.flush());
+        }
+    }
+}
+
+/// A chat on a terminal: a thread reads lines, this task prints above the prompt.
+pub(super) async fn converse(
+    context: &Context,
+    pool: &KnownPool,
+    mut events: LocalEvents,
+    mut requests: LocalRequests,
+) -> Result<(), ApiError> {
+    let no_terminal =
+        |error: ReadlineError| ApiError::new(ErrorCode::Internal, format!("the terminal refuses: {error}"));
+    let mut told = Signals::new()?;
+    let _terminal = Terminal::take();
+    let mut editor = DefaultEditor::new().map_err(no_terminal)?;
+    // A terminal that can't move its cursor has none.
+    let mut printer = editor.create_external_printer().ok();
+    let (erases, pool_id) = (fold::moves_cursor(), pool.pool_id.clone());
+    let (lines, mut typed_lines) = mpsc::channel(1);
+    std::thread::spawn(move || {
+        while let Ok(line) = editor.readline(PROMPT) {
+            let _ = editor.add_history_entry(&line);
+            let typed = typed(&line).in_pool(&pool_id);
+            if erases && words(&typed).is_some() {
+                erase(&line);
+            }
+            // No prompt until the line is dealt with: a command may ask something.
+            let (go_on, dealt_with) = oneshot::channel();
+            if lines.blocking_send((typed, go_on)).is_err() || dealt_with.blocking_recv().is_err() {
+                return;
+            }
+        }
+    });
+    let mut show = move |text: String| match &mut printer {
+        Some(printer) => _ = printer.print(format!("{text}\n")),
+        None => say!("{text}"),
+    };
+    // What was said lately, less what has been shown by then as news.
+    let first = requests.send(Request::History { limit: FIRST_MESSAGES, before: None }).await?;
+    let mut shown = Some(BTreeSet::new());
+    // A download that was asked for, and comes once what is in it was seen.
+    let mut wanted = None;
+    // Words that still stand as they were typed.
+    let mut standing: Option<String> = None;
+    loop {
+        tokio::select! {
+            line = events.next() => {
+                let Some(line) = line? else { return Ok(()) };
+                match line.body {
+                    ReplyBody::Event(Event::Closed { reason, text }) => return closed(&reason, text),
+                    ReplyBody::Event(event) => {
+                        if let (Event::Message(message), Some(shown)) = (&event, &mut shown) {
+                            shown.insert(message.id.clone());
+                        }
+                        if let Event::Message(own) | Event::Edited(own) = &event
+                            && standing.take_if(|words| own.from.this_device && *words == own.text).is_some()
+                        {
+                            show(format!("* said as {}", own.marks.short_id));
+                        } else if let Some(text) = print::event(&event) {
+                            show(text);
+                        }
+                    }
+                    ReplyBody::Ok(Reply::History(mut messages)) if line.id == first => {
+                        let shown = shown.take().unwrap_or_default();
+                        messages.retain(|message| !shown.contains(&message.id));
+                        messages.iter().for_each(|message| show(print::message_in_history(message)));
+                    }
+                    ReplyBody::Ok(reply) => {
+                        if let Some(text) = answer(&reply) {
+                            show(text);
+                        }
+                    }
+                    ReplyBody::Error(error) => show(format!("! {}", print::clean_lines(&error.message))),
+                }
+            }
+            line = typed_lines.recv() => {
+                let Some((typed, go_on)) = line else { return Ok(()) };
+                standing = words(&typed).filter(|_| !erases).cloned();
+                match typed {
+                    Typed::Quit => return Ok(()),
+                    Typed::Nothing => {}
+                    Typed::Help(text) => show(text),
+                    Typed::Yes => match wanted.take() {
+                        Some(request) => _ = requests.send(request).await?,
+                        None => show(NOTHING_ASKED.into()),
+                    },
+                    Typed::Ask(request) => _ = requests.send(listed_first(request, &mut wanted)).await?,
+                    Typed::Command(line) => match slash::run(context, &pool.pool_id, &line, &mut told).await {
+                        Ok(Outcome::Done) => {}
+                        Ok(Outcome::Ask(request)) => _ = requests.send(request).await?,
+                        Ok(Outcome::Quit) => return Ok(()),
+                        Err(error) => show(format!("! {}", print::clean_lines(&error.message))),
+                    },
+                }
+                let _ = go_on.send(());
+            }
+            () = told.next() => return Ok(()),
+        }
+    }
+}
+
+/// The words that will come back as a message.
+fn words(typed: &Typed) -> Option<&String> {
+    match typed {
+        Typed::Ask(
+            Request::Say { text }
+            | Request::Whisper { text, .. }
+            | Request::Reply { text, .. }
+            | Request::Edit { text, .. },
+        ) => Some(text),
+        _ => None,
+    }
+}
+
+/// Takes the line that was just entered off the terminal.
+fn erase(line: &str) {
+    let columns = fold::columns().unwrap_or(usize::MAX);
+    let rows: usize = format!("{PROMPT}{line}").split('\n').map(|line| line.width() / columns + 1).sum();
+    let mut out = std::io::stdout();
+    let _ = write!(out, "\x1b[{rows}A\r\x1b[J").and_then(|()| out.flush());
+}

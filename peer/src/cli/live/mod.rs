@@ -1,0 +1,106 @@
+//! `rockpool live`: broadcasting files and pipes, and listening into them.
+//!
+//! Nothing is encoded or played here. Opus packets go from one Ogg stream into another as they are.
+
+mod listen;
+mod opus;
+mod speak;
+
+use std::path::Path;
+
+use clap::{Args, Subcommand};
+
+use super::talk::unexpected;
+use super::{Context, print};
+use crate::api::{ApiError, ErrorCode, LiveRequest, LiveView, Reply, Request};
+use crate::local::Local;
+
+const EXAMPLES: &str = "\
+Examples:
+  rockpool live                                  who speaks, and how well it arrives
+  rockpool live talk.ogg --title \"Low tide\"      Ogg Opus, at the speed at which it plays
+  rockpool live talk.ogg slides/*.jpg            with pictures, one after the other
+  arecord -f dat | opusenc --max-delay 20 - - | rockpool live -      a microphone
+  rockpool live listen | mpv -                   hear it
+  rockpool live listen talk.ogg --pictures seen  keep it
+
+A pool has one broadcast at a time. Who may announce may broadcast: admins and owners, until an
+owner says: rockpool pool settings POOL --announcers everybody
+The page (rockpool web) has microphone, camera and screen, and plays by itself.";
+
+#[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
+pub(super) struct LiveArgs {
+    #[command(subcommand)]
+    command: Option<LiveCommand>,
+    #[command(flatten)]
+    speak: speak::SpeakArgs,
+}
+
+#[derive(Subcommand, Debug)]
+enum LiveCommand {
+    /// Write what is broadcast into a file or a pipe, until it ends; waits for one to begin
+    Listen(listen::ListenArgs),
+    /// End this device's broadcast
+    Stop,
+}
+
+pub(super) async fn run(context: &Context, args: LiveArgs) -> Result<(), ApiError> {
+    match args.command {
+        Some(LiveCommand::Listen(args)) => listen::run(context, args).await,
+        Some(LiveCommand::Stop) => {
+            Local::connect(&context.home).await?.ask(Request::Live(LiveRequest::Stop), drop).await?;
+            context.print(&serde_json::json!({ "stopped": true }), |_| say!("the broadcast has ended"));
+            Ok(())
+        }
+        None if args.speak.files.is_empty() => show(context).await,
+        None => speak::run(context, args.speak).await,
+    }
+}
+
+async fn show(context: &Context) -> Result<(), ApiError> {
+    let status = match Local::connect(&context.home).await?.ask(Request::Status, drop).await? {
+        Reply::Status(status) => status,
+        other => return Err(unexpected(&other)),
+    };
+    context.print(&status.live, |live| match live {
+        None => say!("nobody is broadcasting (see: rockpool live --help)"),
+        Some(live) => {
+            let next = if live.speaker.this_device {
+                "end it: rockpool live stop"
+            } else {
+                "hear it: rockpool live listen | mpv -"
+            };
+            say!("{}\n{}\nTo {next}", print::live(live), counts(live));
+        }
+    });
+    Ok(())
+}
+
+fn counts(live: &LiveView) -> String {
+    let (frames, lost, sent) = (live.frames, live.lost_frames, print::bytes(live.sent_bytes));
+    match live.speaker.this_device {
+        true => format!("{frames} frames sent, {lost} left out, {sent} uploaded"),
+        false => format!("{frames} frames came, {lost} were lost, {sent} passed on"),
+    }
+}
+
+/// How the name of a picture's file ends, by its first bytes.
+fn picture_extension(data: &[u8]) -> Option<&'static str> {
+    match data {
+        [0xff, 0xd8, 0xff, ..] => Some("jpg"),
+        [0x89, b'P', b'N', b'G', ..] => Some("png"),
+        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => Some("webp"),
+        _ => None,
+    }
+}
+
+fn failed(path: &Path, error: &std::io::Error) -> ApiError {
+    use std::io::ErrorKind::{AlreadyExists, InvalidData, IsADirectory, NotFound};
+    let code = match error.kind() {
+        NotFound => ErrorCode::NotFound,
+        InvalidData | AlreadyExists | IsADirectory => ErrorCode::Invalid,
+        _ => ErrorCode::Disk,
+    };
+    ApiError::new(code, format!("{}: {error}", print::path(path)))
+}

@@ -1,0 +1,165 @@
+//! Feeding a broadcast from files or a pipe, at the speed at which they play.
+
+use std::fs::File;
+use std::io::{self, BufReader, Cursor, IsTerminal, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use clap::{Args, value_parser};
+use indicatif::ProgressBar;
+use rockpool_proto::limits::{LIVE_PICTURE_BYTES_MAX, LIVE_UPLOAD_BITS_PER_SECOND};
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+use super::{counts, failed, opus, picture_extension};
+use crate::api::{ApiError, ErrorCode, Event, FrameView, LiveRequest, ReplyBody, Request};
+use crate::cli::signals::Signals;
+use crate::cli::{Context, paths, print};
+use crate::local::{Local, gone};
+
+/// Sound that is later than this is not hurried after: the broadcast has had a pause.
+const LATE_MAX: Duration = Duration::from_millis(200);
+/// Enough to tell a picture by.
+const MAGIC_BYTES: u64 = 12;
+
+#[derive(Args, Debug)]
+pub(super) struct SpeakArgs {
+    /// Ogg Opus files, played in turn ("-" reads a pipe), and pictures (JPEG, PNG, WebP), shown meanwhile
+    #[arg(value_name = "FILE", value_parser = paths::parser())]
+    pub(super) files: Vec<PathBuf>,
+    /// What listeners see it called
+    #[arg(long, requires = "files")]
+    title: Option<String>,
+    /// How long each picture is shown; the last stays while there is sound
+    #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = value_parser!(u64).range(1..=86_400))]
+    every: u64,
+    /// The most to upload, all copies together. Sound takes 500 to 1000 in a large pool, pictures get the rest
+    #[arg(long, value_name = "KBIT/S", default_value_t = LIVE_UPLOAD_BITS_PER_SECOND / 1_000, value_parser = value_parser!(u64).range(100..=1_000_000))]
+    upload: u64,
+}
+
+type Feed = mpsc::Sender<Result<FrameView, ApiError>>;
+
+/// All files, opened and looked at before anything is broadcast.
+#[derive(Default)]
+struct Playlist {
+    sounds: Vec<(PathBuf, opus::Reader)>,
+    pictures: Vec<Bytes>,
+}
+
+impl Playlist {
+    fn add(&mut self, path: &Path) -> io::Result<()> {
+        let unfit = |text: String| Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        let mut input: Box<dyn Read + Send> = match path == Path::new("-") {
+            true if io::stdin().is_terminal() => return unfit("it reads a pipe (see: rockpool live --help)".into()),
+            true => Box::new(io::stdin()),
+            false => Box::new(BufReader::new(File::open(path)?)),
+        };
+        let mut data = Vec::new();
+        input.by_ref().take(MAGIC_BYTES).read_to_end(&mut data)?;
+        if picture_extension(&data).is_none() {
+            self.sounds.push((path.to_owned(), opus::Reader::open(Box::new(Cursor::new(data).chain(input)))?));
+            return Ok(());
+        }
+        input.take(LIVE_PICTURE_BYTES_MAX as u64).read_to_end(&mut data)?;
+        if data.len() > LIVE_PICTURE_BYTES_MAX {
+            let most = print::bytes(LIVE_PICTURE_BYTES_MAX as u64);
+            return unfit(format!(
+                "a picture has {most} at most. To shrink it: ffmpeg -i FILE -vf scale=1280:-1 small.jpg"
+            ));
+        }
+        self.pictures.push(data.into());
+        Ok(())
+    }
+
+    /// Feeds each frame when it is due, until all are through or nobody takes them.
+    fn play(self, every: Duration, feed: Feed) {
+        let (start, sound_feed) = (Instant::now(), feed.clone());
+        std::thread::spawn(move || {
+            if let Err(error) = play_sounds(self.sounds, start, &sound_feed) {
+                let _ = sound_feed.blocking_send(Err(error));
+            }
+        });
+        tokio::spawn(async move {
+            for data in self.pictures {
+                let _ =
+                    feed.send(Ok(FrameView { picture: true, at_us: start.elapsed().as_micros() as u64, data })).await;
+                tokio::time::sleep(every).await;
+            }
+        });
+    }
+}
+
+fn play_sounds(sounds: Vec<(PathBuf, opus::Reader)>, start: Instant, feed: &Feed) -> Result<(), ApiError> {
+    let mut at = Duration::ZERO;
+    for (path, mut reader) in sounds {
+        while let Some((data, duration_us)) = reader.next().map_err(|error| failed(&path, &error))? {
+            if start.elapsed() > at + LATE_MAX {
+                at = start.elapsed();
+            }
+            std::thread::sleep(at.saturating_sub(start.elapsed()));
+            feed.blocking_send(Ok(FrameView { picture: false, at_us: at.as_micros() as u64, data }))
+                .map_err(|_| gone())?;
+            at += Duration::from_micros(duration_us);
+        }
+    }
+    Ok(())
+}
+
+pub(super) async fn run(context: &Context, args: SpeakArgs) -> Result<(), ApiError> {
+    let (mut lines, mut requests) = Local::connect(&context.home).await?.split();
+    let mut playlist = Playlist::default();
+    args.files.iter().try_for_each(|path| playlist.add(path).map_err(|error| failed(path, &error)))?;
+    let start = LiveRequest::Start {
+        title: args.title.unwrap_or_default(),
+        sound: !playlist.sounds.is_empty(),
+        pictures: !playlist.pictures.is_empty(),
+        upload_bits_per_second: Some(args.upload * 1_000),
+    };
+    let start = requests.send(Request::Live(start)).await?;
+    let (feed, mut frames) = mpsc::channel(1);
+    let (mut waiting, mut stop, mut outcome) = (Some((playlist, feed)), None, Ok(()));
+    let mut signals = Signals::new()?;
+    let progress = if context.json { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
+    loop {
+        let line = tokio::select! {
+            line = lines.next() => line?.ok_or_else(gone)?,
+            frame = frames.recv(), if stop.is_none() => {
+                match frame.transpose() {
+                    Ok(Some(frame)) => drop(requests.send(Request::Live(LiveRequest::Frame(frame))).await?),
+                    end => (outcome, stop) = (end.map(drop), Some(requests.send(Request::Live(LiveRequest::Stop)).await?)),
+                }
+                continue;
+            }
+            () = signals.next() => {
+                if waiting.is_some() || stop.is_some() {
+                    return Err(ApiError::new(ErrorCode::Cancelled, "stopped"));
+                }
+                stop = Some(requests.send(Request::Live(LiveRequest::Stop)).await?);
+                continue;
+            }
+        };
+        match &line.body {
+            ReplyBody::Event(event @ Event::OnAir(live)) => {
+                if let Some((playlist, feed)) = waiting.take() {
+                    context.print(event, |_| say!("on air: {}. Ctrl-C ends it", print::live(live)));
+                    playlist.play(Duration::from_secs(args.every), feed);
+                }
+                let seconds = progress.elapsed().as_secs();
+                progress.set_message(format!("{}:{:02}  {}", seconds / 60, seconds % 60, counts(live)));
+            }
+            ReplyBody::Event(event @ Event::LiveEnded { live, .. }) => {
+                progress.finish_and_clear();
+                context.print(event, |_| say!("ended: {}", counts(live)));
+                if live.lost_frames > 0 && !context.json {
+                    note!("A higher --upload leaves out less.");
+                }
+            }
+            ReplyBody::Error(error) if Some(line.id) != stop => return Err(error.clone()),
+            // A stop is answered once the next speaker can begin.
+            ReplyBody::Ok(_) | ReplyBody::Error(_) if line.id == stop.unwrap_or(start) => return outcome,
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! What Tab offers for the word before the cursor: commands, options, people, messages, offers and paths.
+
+use super::transcript::Transcript;
+use crate::api::{MemberView, OfferView};
+use crate::cli::{print, slash, typed};
+
+/// The names in a folder as it was typed, those of folders with a slash at the end.
+pub(super) type ListFolder = fn(&str) -> Vec<String>;
+
+/// What there is to choose from.
+pub(super) struct Known<'a> {
+    pub people: &'a [MemberView],
+    pub offers: &'a [OfferView],
+    pub transcript: &'a Transcript,
+    pub list: ListFolder,
+}
+
+/// One way to go on.
+pub(super) struct Choice {
+    /// Takes the word's place.
+    pub text: String,
+    /// What the list shows.
+    pub label: String,
+}
+
+/// The byte at which the last word of a line begins, and what may stand there.
+pub(super) fn choices(line: &str, known: &Known<'_>) -> (usize, Vec<Choice>) {
+    let mut start = line.trim_end_matches(|c: char| !c.is_whitespace()).len();
+    let logins = || known.people.iter().map(|person| person.login_name.clone());
+    if line[start..].starts_with('@') || !line.starts_with('/') {
+        let word = format!("@{}", line[start..].trim_start_matches('@'));
+        return (start, beginning(&word, logins().map(|login| format!("@{login}"))));
+    }
+    // A space within quotes ends no word.
+    if line[..start].matches('"').count() % 2 == 1 {
+        start = line[..start].rfind('"').unwrap_or(start);
+    }
+    let word = line[start..].replace('"', "");
+    if start == 0 {
+        let all = format!("{} {}", slash::names(), typed::OWN_NAMES);
+        return (start, beginning(&word, all.split(' ').map(str::to_owned)));
+    }
+    let before = slash::words(&line[1..start]).unwrap_or_default();
+    let choices = match before.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        _ if word.starts_with('-') => beginning(&word, slash::following(&before).into_iter()),
+        ["send" | "export", ..] | ["get", _, ..] | ["whisper", _, "--file" | "-f", ..] => paths(&word, known.list),
+        ["get" | "offers" | "withdraw" | "cancel"] | ["downloads", _] => offers(&word, known.offers),
+        ["edit" | "retract"] => messages(&word, known.transcript, true),
+        ["reply" | "react" | "save"] | ["propose", "retract" | "announce"] => messages(&word, known.transcript, false),
+        ["whisper" | "report"] if word.contains('/') => {
+            let devices = known.people.iter().flat_map(|person| {
+                person.devices.iter().map(|device| format!("{}/{}", person.login_name, device.name))
+            });
+            beginning(&word, devices)
+        }
+        ["whisper" | "report"] | ["pool", "remove" | "role"] | ["propose" | "contact", _] | [.., "--from"] => {
+            beginning(&word, logins())
+        }
+        _ if word.starts_with(['.', '/', '~']) => paths(&word, known.list),
+        _ => beginning(&word, slash::following(&before).into_iter().filter(|name| !name.starts_with('-'))),
+    };
+    (start, choices)
+}
+
+fn begins(name: &str, word: &str) -> bool {
+    name.to_lowercase().starts_with(&word.to_lowercase())
+}
+
+/// Those names that begin with a word and can be typed, in order.
+fn beginning(word: &str, names: impl Iterator<Item = String>) -> Vec<Choice> {
+    let mut names: Vec<_> = names.filter(|name| begins(name, word) && print::clean(name) == *name).collect();
+    names.sort();
+    names.into_iter().map(|name| Choice { text: as_word(&name), label: name }).collect()
+}
+
+/// In quotes if it needs them, and ended by a space unless it is a folder.
+fn as_word(name: &str) -> String {
+    let end = if name.ends_with('/') { "" } else { " " };
+    match name.contains(|c: char| c.is_whitespace() || c == '"' || c == '\'') {
+        true => format!("\"{}\"{end}", name.replace('"', "\"'\"'\"")),
+        false => format!("{name}{end}"),
+    }
+}
+
+fn paths(word: &str, list: ListFolder) -> Vec<Choice> {
+    let (folder, begun) = word.split_at(word.rfind('/').map_or(0, |slash| slash + 1));
+    let names = list(folder).into_iter().filter(|name| !begun.is_empty() || !name.starts_with('.'));
+    let whole = |Choice { label, .. }| Choice { text: as_word(&format!("{folder}{label}")), label };
+    beginning(begun, names).into_iter().map(whole).collect()
+}
+
+/// By id or by name.
+fn offers(word: &str, offers: &[OfferView]) -> Vec<Choice> {
+    let meant = offers.iter().rev().filter(|offer| begins(&offer.id, word) || begins(&offer.name, word));
+    meant.map(|offer| Choice { text: format!("{:.12} ", offer.id), label: print::clean(&offer.name) }).collect()
+}
+
+/// The newest first.
+fn messages(word: &str, transcript: &Transcript, own: bool) -> Vec<Choice> {
+    let open = transcript.messages().rev().filter(|message| !message.retracted && (message.from.this_device || !own));
+    open.filter(|message| begins(&message.marks.short_id, word))
+        .map(|message| Choice {
+            text: format!("{} ", message.marks.short_id),
+            label: print::clean(&format!("{}: {:.20}", message.from.author, message.text)),
+        })
+        .collect()
+}

@@ -1,0 +1,215 @@
+//! The picture of a state. Colour never says anything alone, and what a small terminal has no room for is left out.
+
+use ratatui::Frame;
+use ratatui::layout::{Rect, Size};
+use ratatui::style::{Color, Modifier, Stylize};
+use ratatui::text::{Line, Span};
+use ratatui::widgets::{Block, Borders, Padding};
+
+use super::editor::Choosing;
+use super::rows::{self, Row};
+use super::state::State;
+use crate::api::{DeviceView, StatusView};
+use crate::cli::print::{self, clean};
+use crate::cli::progress::Stand;
+
+const MEMBERS_COLUMNS: u16 = 26;
+/// From this width on the members are shown unasked.
+const WIDE_COLUMNS: u16 = 80;
+/// Below this height there is only the conversation and what is typed.
+const TALL_ROWS: u16 = 6;
+const PROMPT: &str = "> ";
+
+/// Draws all of it, and says how much room the conversation has.
+pub(super) fn draw(state: &State, frame: &mut Frame<'_>, colours: bool) -> Size {
+    let mut rest = frame.area();
+    let (columns, height, tall) = (usize::from(rest.width), usize::from(rest.height), rest.height >= TALL_ROWS);
+
+    let (mut typing, (column, row)) = typing(state, columns);
+    let most = (height / 3).max(1);
+    let above = (row + 1).saturating_sub(most);
+    typing = typing.into_iter().skip(above).take(most).collect();
+    let area = at_bottom(frame, &mut rest, typing);
+    frame.set_cursor_position((column.min(columns.saturating_sub(1)) as u16, area.y + (row - above) as u16));
+
+    if tall {
+        at_bottom(frame, &mut rest, vec![hint(state, columns)]);
+        at_bottom(frame, &mut rest, at_most(transfers(state, columns), height / 5));
+        frame.render_widget(title(state), Rect { height: 1, ..rest });
+        (rest.y, rest.height) = (rest.y + 1, rest.height.saturating_sub(1));
+    }
+    if let Some(status) = state.status.as_ref().filter(|_| (rest.width >= WIDE_COLUMNS) != state.members_toggled) {
+        let width = MEMBERS_COLUMNS.min(rest.width * 2 / 3);
+        rest.width -= width;
+        let block = Block::new().borders(Borders::LEFT).border_style(Modifier::DIM).padding(Padding::left(1));
+        let area = Rect { x: rest.right(), width, ..rest };
+        fill(frame, block.inner(area), at_most(members(state, status), area.height.into()));
+        frame.render_widget(block, area);
+        rest.width = rest.width.saturating_sub(1);
+    }
+    let pane = rest.as_size();
+    at_bottom(frame, &mut rest, state.scroll.rows(&state.transcript, pane));
+    if !colours {
+        frame.buffer_mut().content.iter_mut().for_each(|cell| (cell.fg, cell.bg) = (Color::Reset, Color::Reset));
+    }
+    pane
+}
+
+fn fill(frame: &mut Frame<'_>, area: Rect, rows: Vec<Row>) {
+    for (row, y) in rows.iter().zip(area.top()..area.bottom()) {
+        frame.buffer_mut().set_line(area.x, y, row, area.width);
+    }
+}
+
+/// Takes the room for some rows off the bottom of an area.
+fn at_bottom(frame: &mut Frame<'_>, rest: &mut Rect, rows: Vec<Row>) -> Rect {
+    let height = rows.len().min(rest.height.into()) as u16;
+    rest.height -= height;
+    let area = Rect { y: rest.bottom(), height, ..*rest };
+    fill(frame, area, rows);
+    area
+}
+
+fn at_most(mut rows: Vec<Row>, most: usize) -> Vec<Row> {
+    if rows.len() > most {
+        rows.truncate(most.saturating_sub(1));
+        rows.push(Line::from("… and more: /status").dim());
+    }
+    rows
+}
+
+fn title(state: &State) -> Row {
+    let Some(status) = &state.status else { return Line::from(" opening").reversed() };
+    let parts = [
+        (!status.cluster_connected).then(|| "cluster out of reach".to_owned()),
+        (status.gaps || !status.unheard.is_empty()).then(|| "messages may be missing".to_owned()),
+        Some(format!("{} here", status.present.len())),
+        (!state.offers.is_empty()).then(|| format!("{} on offer", state.offers.len())),
+        state.page.as_ref().map(|page| format!("page at {page}")),
+    ];
+    let parts = parts.into_iter().flatten().map(|part| Span::from(format!(" · {part}")));
+    Line::from_iter([format!(" {}", clean(&status.pool)).bold()].into_iter().chain(parts)).reversed()
+}
+
+/// The line that is being typed, or a question with its answer; and the cursor's column and row.
+fn typing(state: &State, columns: usize) -> (Vec<Row>, (usize, usize)) {
+    if let Some(question) = state.questions.front() {
+        let answer = if question.secret { String::new() } else { clean(&question.answer) };
+        let rows =
+            rows::wrap(&[clean(&question.text.replace('\n', " ")).bold(), answer.into()], columns.saturating_sub(1));
+        let cursor = (rows.last().map_or(0, Line::width), rows.len() - 1);
+        return (rows, cursor);
+    }
+    let (rows, (column, row)) = state.editor.rows(columns.saturating_sub(PROMPT.len() + 1));
+    let led = |(at, row): (usize, String)| Line::from(vec![if at == 0 { PROMPT } else { "  " }.bold(), row.into()]);
+    (rows.into_iter().enumerate().map(led).collect(), (PROMPT.len() + column, row))
+}
+
+/// The rule above what is typed, with what matters most just now.
+fn hint(state: &State, columns: usize) -> Row {
+    let rule = |words: &str| rows::rule(words, columns);
+    if let Some(question) = state.questions.front() {
+        let hidden = if question.secret { " · what you type is not shown" } else { "" };
+        rule(&format!("Enter answers · Esc cancels{hidden}")).yellow()
+    } else if let Some(choosing) = &state.editor.choosing {
+        choices(choosing, columns)
+    } else if state.unread > 0 {
+        let mine = if state.unread_for_me > 0 { format!(", {} for you", state.unread_for_me) } else { String::new() };
+        rule(&format!("{} unread{mine} · Esc goes to the end", state.unread)).red().bold()
+    } else if !state.scroll.follows() {
+        rule("more below · Esc goes to the end").yellow()
+    } else if let Some(name) = state.commands.values().next_back() {
+        rule(&format!("/{} is running · Ctrl-C stops it", clean(name)))
+    } else if state.output.contains("://") {
+        rule("F3 shows the address in one piece, for copying")
+    } else {
+        rule("/help · F1 keys · Tab completes · Ctrl-D leaves").dim()
+    }
+}
+
+/// From as far to the left as keeps the chosen one in sight.
+fn choices(choosing: &Choosing, columns: usize) -> Row {
+    let label = |at: usize| {
+        let label = Span::from(format!(" {} ", choosing.choices[at].label));
+        if at == choosing.chosen { label.reversed() } else { label }
+    };
+    let mut used = 0;
+    let fitting = (0..=choosing.chosen).rev().take_while(|at| {
+        used += label(*at).width();
+        used <= columns
+    });
+    (fitting.last().unwrap_or(choosing.chosen)..choosing.choices.len()).take(columns).map(label).collect()
+}
+
+fn transfers(state: &State, columns: usize) -> Vec<Row> {
+    let hashing = state.hashing.values().map(|&(done, total)| {
+        Stand { what: "↑ reading", done, total, speed: 0.0, note: "Ctrl-C stops it" }.line(columns)
+    });
+    let downloads = state.downloads.values().map(|progress| {
+        let offer = state.offers.iter().find(|offer| offer.id == progress.offer);
+        let what = format!("↓ {:.16}", offer.map_or(progress.offer.clone(), |offer| clean(&offer.name)));
+        let note = progress.waiting.as_ref().map(|why| format!("waiting: {}", clean(why))).unwrap_or_default();
+        // One that has not begun doesn't know its size.
+        let total = progress.total_bytes.max(offer.map_or(1, |offer| offer.bytes));
+        Stand { what: &what, done: progress.done_bytes, total, speed: progress.bytes_per_second, note: &note }
+            .line(columns)
+    });
+    hashing.chain(downloads).map(|line| Line::from(line).cyan()).collect()
+}
+
+/// Who is here, with each device and the way to it; then who is not.
+fn members(state: &State, status: &StatusView) -> Vec<Row> {
+    let mut present: Vec<&DeviceView> = status.present.iter().collect();
+    present.sort_by_key(|device| (&device.author, &device.device));
+    let mut rows = Vec::new();
+    for devices in present.chunk_by(|one, next| one.author == next.author) {
+        let name = &devices[0].author;
+        rows.push(Line::from(vec!["● ".green(), clean(name).fg(rows::colour(name)).bold()]));
+        rows.extend(devices.iter().map(|device| {
+            let way = match status.paths.iter().find(|path| path.to.device_id == device.device_id) {
+                _ if device.this_device => "this one",
+                Some(path) => &path.way,
+                None if status.linked.contains(&device.device_id) => "linked",
+                None if status.connecting.contains(&device.device_id) => "connecting",
+                None => "via others",
+            };
+            Line::from(vec![format!("  {:<11.11} ", clean(&device.device)).into(), clean(way).dim()])
+        }));
+    }
+    let is_here = |id: &String| present.iter().any(|device| device.device_id == *id);
+    let away = state.people.iter().filter(|person| {
+        !person.me && person.role != "banned" && !person.devices.iter().any(|device| is_here(&device.device_id))
+    });
+    rows.extend(
+        away.map(|person| Line::from(format!("○ {}", print::named(&person.display_name, &person.login_name))).dim()),
+    );
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ratatui::crossterm::event::{Event, KeyCode};
+
+    #[test]
+    fn no_terminal_is_too_small() {
+        let mut state = State::new("aa", Some("http://127.0.0.1:7470/潮だまり"));
+        let me = serde_json::json!({ "device_id": "a", "device": "机", "author": "ann", "this_device": true });
+        let status = serde_json::json!({
+            "pool_id": "aa", "pool": "reef", "me": me, "cluster_connected": false, "present": [me], "linked": [],
+            "messages": 0, "gaps": true, "unheard": [], "offers": 0, "downloads": [], "pid": 1,
+        });
+        state.status = Some(serde_json::from_value(status).unwrap());
+        state.hashing.extend([(1, (1, 2)), (2, (0, 0))]);
+        state.editor.insert("潮だまり\n\nof several lines");
+        for (width, height) in (1..30).flat_map(|width| (1..9).map(move |height| (width, height))) {
+            let mut terminal = ratatui::Terminal::new(ratatui::backend::TestBackend::new(width, height)).unwrap();
+            for key in [KeyCode::PageUp, KeyCode::F(2), KeyCode::PageDown] {
+                state.input(Event::Key(key.into()), |_| Vec::new());
+                terminal.draw(|frame| state.pane = draw(&state, frame, true)).unwrap();
+                let cursor = terminal.get_cursor_position().unwrap();
+                assert!(cursor.x < width && cursor.y == height - 1, "{cursor} in {width} by {height}");
+            }
+        }
+    }
+}

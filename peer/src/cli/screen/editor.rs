@@ -1,0 +1,143 @@
+//! What is being typed, what was typed before, and the choices that Tab goes through.
+
+use std::collections::VecDeque;
+
+use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers};
+use ratatui::style::Style;
+use ratatui::text::Span;
+use tui_input::backend::crossterm::to_input_request;
+use tui_input::{Input, InputRequest};
+use unicode_width::UnicodeWidthStr;
+
+use super::complete::{self, Choice, Known};
+use super::limits::{RECALLED_LINES_MAX, TYPED_CHARS_MAX};
+use super::rows;
+
+/// Several choices, of which one stands in the line.
+pub(super) struct Choosing {
+    pub choices: Vec<Choice>,
+    pub chosen: usize,
+    /// The byte at which it begins.
+    start: usize,
+}
+
+#[derive(Default)]
+pub(super) struct Editor {
+    input: Input,
+    /// The newest first.
+    earlier: VecDeque<String>,
+    /// How many lines back the arrows have gone, and what was being typed before.
+    back: usize,
+    draft: String,
+    pub choosing: Option<Choosing>,
+}
+
+impl Editor {
+    pub(super) fn is_empty(&self) -> bool {
+        self.input.value().is_empty()
+    }
+
+    pub(super) fn key(&mut self, key: KeyEvent) {
+        self.choosing = None;
+        let request = match (key.code, key.modifiers) {
+            (KeyCode::Up, _) => return self.recall(self.back + 1),
+            (KeyCode::Down, _) => return self.recall(self.back.saturating_sub(1)),
+            (KeyCode::Char('b') | KeyCode::Left, KeyModifiers::ALT) => Some(InputRequest::GoToPrevWord),
+            (KeyCode::Char('f') | KeyCode::Right, KeyModifiers::ALT) => Some(InputRequest::GoToNextWord),
+            (KeyCode::Char('d'), KeyModifiers::CONTROL) => Some(InputRequest::DeleteNextChar),
+            _ => to_input_request(&Event::Key(key)),
+        };
+        match request {
+            Some(InputRequest::InsertChar(c)) => self.insert(&c.to_string()),
+            Some(request) => _ = self.input.handle(request),
+            None => {}
+        }
+    }
+
+    /// Puts text at the cursor. Its line breaks send nothing.
+    pub(super) fn insert(&mut self, text: &str) {
+        self.choosing = None;
+        let room = TYPED_CHARS_MAX.saturating_sub(self.input.value().chars().count());
+        let text = text.replace("\r\n", "\n").replace('\r', "\n");
+        let text: String = text.chars().filter(|c| !c.is_control() || matches!(c, '\n' | '\t')).take(room).collect();
+        self.replace(self.halves().0.len(), &text);
+    }
+
+    /// Empties the line, and remembers it.
+    pub(super) fn take(&mut self) -> String {
+        let line = self.input.value_and_reset();
+        (self.back, self.choosing) = (0, None);
+        if !line.trim().is_empty() && self.earlier.front() != Some(&line) {
+            self.earlier.push_front(line.clone());
+            self.earlier.truncate(RECALLED_LINES_MAX);
+        }
+        line
+    }
+
+    /// Completes the word before the cursor, or goes on to another choice.
+    pub(super) fn complete(&mut self, known: &Known<'_>, backwards: bool) {
+        let choosing = match self.choosing.take() {
+            Some(choosing) => {
+                let count = choosing.choices.len();
+                Choosing { chosen: (choosing.chosen + if backwards { count - 1 } else { 1 }) % count, ..choosing }
+            }
+            None => {
+                let (start, choices) = complete::choices(self.halves().0, known);
+                Choosing { choices, chosen: 0, start }
+            }
+        };
+        if let Some(choice) = choosing.choices.get(choosing.chosen) {
+            self.replace(choosing.start, &choice.text);
+        }
+        self.choosing = Some(choosing).filter(|choosing| choosing.choices.len() > 1);
+    }
+
+    /// The rows at a width, and the cursor's column and row.
+    pub(super) fn rows(&self, columns: usize) -> (Vec<String>, (usize, usize)) {
+        let before = broken(self.halves().0, columns);
+        (broken(self.input.value(), columns), (before.last().map_or(0, |row| row.width()), before.len() - 1))
+    }
+
+    fn recall(&mut self, back: usize) {
+        if back == self.back || back > self.earlier.len() {
+            return;
+        }
+        if self.back == 0 {
+            self.draft = self.input.value().to_owned();
+        }
+        self.back = back;
+        self.input = Input::new(back.checked_sub(1).map_or(&self.draft, |at| &self.earlier[at]).clone());
+    }
+
+    /// Before the cursor, and from it on.
+    fn halves(&self) -> (&str, &str) {
+        let line = self.input.value();
+        line.split_at(line.char_indices().nth(self.input.cursor()).map_or(line.len(), |(at, _)| at))
+    }
+
+    /// Replaces what stands between a byte and the cursor.
+    fn replace(&mut self, start: usize, text: &str) {
+        let (before, after) = self.halves();
+        let before = format!("{}{text}", &before[..start]);
+        let (cursor, line) = (before.chars().count(), before + after);
+        self.input = std::mem::take(&mut self.input).with_value(line).with_cursor(cursor);
+    }
+}
+
+/// At least one row. Words are not kept whole, so that nothing jumps while one types.
+fn broken(text: &str, columns: usize) -> Vec<String> {
+    let mut rows = Vec::new();
+    for line in text.split('\n') {
+        let (mut row, mut used) = (String::new(), 0);
+        for sign in Span::raw(rows::shown(line)).styled_graphemes(Style::new()) {
+            if used + sign.symbol.width() > columns {
+                rows.push(std::mem::take(&mut row));
+                used = 0;
+            }
+            used += sign.symbol.width();
+            row.push_str(sign.symbol);
+        }
+        rows.push(row);
+    }
+    rows
+}

@@ -1,0 +1,146 @@
+//! What keys, pasted text and the terminal's focus do to the state.
+
+use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers};
+
+use super::complete::{Known, ListFolder};
+use super::limits::{COMMANDS_MAX, TYPED_CHARS_MAX};
+use super::scroll::Scroll;
+use super::state::{Effect, Purpose, State};
+use super::transcript::Tone;
+use crate::api::Request;
+use crate::cli::typed::{self, Typed};
+
+const CONTROL: KeyModifiers = KeyModifiers::CONTROL;
+
+const HELP: &str = "  Tab         complete, or the next choice
+  Up, Down    what you typed before
+  Alt-Enter   a new line in the message
+  PgUp, PgDn  scroll; Esc goes to the end
+  F2          show or hide the members
+  F3          the last output alone, for copying
+  Ctrl-C      clear the line, stop a command, leave
+  /help       the commands";
+
+impl State {
+    pub(super) fn input(&mut self, event: Event, list: ListFolder) {
+        match event {
+            Event::Key(key) => self.key(key, list),
+            Event::Paste(text) if self.is_asking() => self.add_to_answer(&text),
+            Event::Paste(text) => self.editor.insert(&text),
+            Event::FocusGained => self.unfocused = false,
+            Event::FocusLost => self.unfocused = true,
+            Event::Resize(..) => self.effects.push(Effect::Repaint),
+            Event::Mouse(_) => {}
+        }
+    }
+
+    pub(super) fn is_asking(&self) -> bool {
+        self.between_secrets || !self.questions.is_empty()
+    }
+
+    fn key(&mut self, key: KeyEvent, list: ListFolder) {
+        self.unfocused = false;
+        let screenful = usize::from(self.pane.height).saturating_sub(2).max(1);
+        match (key.code, key.modifiers) {
+            (code, _) if self.copying || code == KeyCode::F(3) => {
+                self.copying = !self.copying;
+                self.effects.push(Effect::Repaint);
+            }
+            (KeyCode::Char('z'), CONTROL) => self.effects.push(Effect::Suspend),
+            (KeyCode::Char('l'), CONTROL) => self.effects.push(Effect::Repaint),
+            (KeyCode::PageUp, _) => self.scroll.up(&self.transcript, self.pane, screenful),
+            (KeyCode::PageDown, _) => self.scroll.down(&self.transcript, self.pane, screenful),
+            (KeyCode::F(2), _) => self.members_toggled = !self.members_toggled,
+            _ if !self.questions.is_empty() => self.answering(key),
+            (KeyCode::Char('c'), CONTROL) => self.interrupt(),
+            _ if self.between_secrets => {}
+            (KeyCode::Char('d'), CONTROL) if self.editor.is_empty() => self.effects.push(Effect::Quit),
+            (KeyCode::F(1), _) => {
+                self.scroll = Scroll::default();
+                self.transcript.note(Tone::Output, HELP.into());
+            }
+            (KeyCode::Esc, _) => (self.scroll, self.editor.choosing) = (Scroll::default(), None),
+            (KeyCode::Tab | KeyCode::BackTab, _) => {
+                let known = Known { people: &self.people, offers: &self.offers, transcript: &self.transcript, list };
+                self.editor.complete(&known, key.code == KeyCode::BackTab);
+            }
+            (KeyCode::Enter, KeyModifiers::NONE) => self.enter(),
+            (KeyCode::Enter, _) => self.editor.insert("\n"),
+            _ => self.editor.key(key),
+        }
+    }
+
+    /// Ctrl-C ends the nearest thing.
+    fn interrupt(&mut self) {
+        if !self.editor.is_empty() {
+            self.editor.take();
+        } else if let Some(number) = self.commands.keys().next_back() {
+            self.effects.push(Effect::Stop(*number));
+        } else if let Some((request, _)) = self.hashing.pop_last() {
+            self.effects.push(Effect::Abort(request));
+        } else {
+            self.effects.push(Effect::Quit);
+        }
+    }
+
+    /// An answer passes the editor by, which would remember it.
+    fn answering(&mut self, key: KeyEvent) {
+        let Some(question) = self.questions.front_mut() else { return };
+        match (key.code, key.modifiers) {
+            (KeyCode::Enter, _) => {
+                self.between_secrets = question.secret;
+                self.effects.push(Effect::Answer(self.questions.pop_front().map(|question| question.answer)));
+            }
+            (KeyCode::Esc, _) | (KeyCode::Char('c' | 'd'), CONTROL) => {
+                self.questions.pop_front();
+                self.effects.push(Effect::Answer(None));
+            }
+            (KeyCode::Backspace, _) | (KeyCode::Char('h'), CONTROL) => _ = question.answer.pop(),
+            (KeyCode::Char('u'), CONTROL) => question.answer.clear(),
+            (KeyCode::Char(c), KeyModifiers::NONE | KeyModifiers::SHIFT) => {
+                self.add_to_answer(c.encode_utf8(&mut [0; 4]))
+            }
+            _ => {}
+        }
+    }
+
+    fn add_to_answer(&mut self, text: &str) {
+        if let Some(question) = self.questions.front_mut() {
+            let room = TYPED_CHARS_MAX.saturating_sub(question.answer.chars().count());
+            question.answer.extend(text.chars().filter(|c| !c.is_control()).take(room));
+        }
+    }
+
+    fn enter(&mut self) {
+        let line = self.editor.take();
+        (self.scroll, self.transcript.first_unread) = (Scroll::default(), None);
+        if line.starts_with('/') {
+            self.output.clear();
+        }
+        match typed::typed(&line).in_pool(&self.pool_id) {
+            Typed::Nothing => {}
+            Typed::Quit => self.effects.push(Effect::Quit),
+            Typed::Help(text) => self.printed(text),
+            Typed::Yes => match self.wanted.take() {
+                Some(request) => self.ask(request),
+                None => self.printed(typed::NOTHING_ASKED.into()),
+            },
+            Typed::Ask(request) => {
+                let request = typed::listed_first(request, &mut self.wanted);
+                self.ask(request);
+            }
+            Typed::Command(_) if self.commands.len() >= COMMANDS_MAX => {
+                self.warn("too many commands are running. Ctrl-C stops the last");
+            }
+            Typed::Command(line) => {
+                let number = self.commands.keys().next_back().map_or(0, |last| last + 1);
+                self.commands.insert(number, line.split_whitespace().next().unwrap_or_default().to_owned());
+                self.effects.push(Effect::Run(number, line));
+            }
+        }
+    }
+
+    pub(super) fn ask(&mut self, request: Request) {
+        self.effects.push(Effect::Ask(Purpose::Typed, request));
+    }
+}

@@ -1,0 +1,238 @@
+//! The chat on a whole screen. This file is its driver; it decides nothing.
+//!
+//! ```text
+//!   keys, the open pool, commands  ->  state (transcript, scroll, editor)  ->  effects
+//!                                        '->  draw (rows)  ->  terminal
+//! ```
+//!
+//! Commands are those of the command line. Each runs on a thread of its own, where it may block on a question while the
+//! conversation goes on; what it prints and asks comes by way of [`super::diverted`].
+
+mod complete;
+mod draw;
+mod editor;
+mod keys;
+mod limits;
+mod rows;
+mod scroll;
+mod state;
+mod terminal;
+mod transcript;
+
+use std::collections::{BTreeMap, VecDeque};
+
+use ratatui::crossterm::event;
+use rustix::process::Signal;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::limits::{COMMANDS_DEADLINE, FOLDER_NAMES_MAX, FRAME, KEYS_QUEUED_MAX, TICK};
+use self::state::{Effect, Purpose, State};
+use self::terminal::Terminal;
+use self::transcript::Tone;
+use super::diverted::{Asker, Diversion, Said};
+use super::signals::{self, Signals};
+use super::slash::{self, Outcome};
+use super::{Context, paths, typed};
+use crate::api::{ApiError, ErrorCode, Event, ReplyBody, ReplyLine};
+use crate::local::{Local, LocalEvents, LocalRequests};
+
+/// Why a chat is over.
+#[derive(PartialEq, Eq)]
+pub(super) enum End {
+    Left,
+    PoolClosed,
+}
+
+/// Whether the chat can have the whole screen, and nobody has asked for lines.
+pub(super) fn is_wanted(context: &Context, plain: bool) -> bool {
+    !context.json && !plain && !is_set("ROCKPOOL_PLAIN") && terminal::is_capable()
+}
+
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| !value.is_empty())
+}
+
+/// Chats in the open pool. `page` is the address of this device's page, if that is served.
+pub(super) async fn run(context: &Context, pool_id: &str, page: Option<&str>) -> Result<End, ApiError> {
+    let (events, requests) = Local::connect(&context.home).await?.split();
+    let told = Signals::new()?;
+    let mut driver = Driver {
+        context,
+        terminal: Terminal::take().map_err(refused)?,
+        diversion: Diversion::begin(),
+        state: State::new(pool_id, page),
+        requests,
+        purposes: BTreeMap::new(),
+        commands: JoinSet::new(),
+        stops: BTreeMap::new(),
+        askers: VecDeque::new(),
+    };
+    let end = driver.drive(events, told).await;
+    driver.stops.clear();
+    driver.askers.clear();
+    let _ = timeout(COMMANDS_DEADLINE, async { while driver.commands.join_next().await.is_some() {} }).await;
+    end
+}
+
+fn refused(error: std::io::Error) -> ApiError {
+    ApiError::new(ErrorCode::Internal, format!("the terminal refuses: {error}. Try: rockpool open POOL --plain"))
+}
+
+struct Driver<'a> {
+    context: &'a Context,
+    terminal: Terminal,
+    diversion: Diversion,
+    state: State,
+    requests: LocalRequests,
+    /// Of the requests that are under way.
+    purposes: BTreeMap<u64, Purpose>,
+    commands: JoinSet<(u64, Result<Outcome, ApiError>)>,
+    /// Dropping one is its command's Ctrl-C.
+    stops: BTreeMap<u64, DropGuard>,
+    /// One for each of the state's questions.
+    askers: VecDeque<Asker>,
+}
+
+impl Driver<'_> {
+    async fn drive(&mut self, mut events: LocalEvents, mut told: Signals) -> Result<End, ApiError> {
+        let mut continued = signal(SignalKind::from_raw(Signal::CONT.as_raw())).map_err(refused)?;
+        let mut quit = signal(SignalKind::quit()).map_err(refused)?;
+        let (mut keys, mut ticks) = (read_keys(), interval(TICK));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut next_frame, mut changed) = (Instant::now(), true);
+        loop {
+            for effect in self.state.take_effects() {
+                if let Some(end) = self.carry_out(effect).await.map_err(refused)? {
+                    return Ok(end);
+                }
+            }
+            tokio::select! {
+                () = sleep_until(next_frame), if changed => {
+                    self.draw()?;
+                    (next_frame, changed) = (Instant::now() + FRAME, false);
+                    continue;
+                }
+                _ = ticks.tick() => {
+                    self.state.tick();
+                    changed |= self.terminal.is_lost();
+                    continue;
+                }
+                key = keys.recv() => match key {
+                    Some(key) => self.state.input(key, list_folder),
+                    None => return Ok(End::Left),
+                },
+                line = events.next() => match line? {
+                    Some(ReplyLine { body: ReplyBody::Event(Event::Closed { reason, text }), .. }) => {
+                        return typed::closed(&reason, text).map(|()| End::PoolClosed);
+                    }
+                    Some(line) => self.answered(line),
+                    None => return Ok(End::PoolClosed),
+                },
+                () = self.diversion.ready() => self.take_diverted(),
+                Some(Ok((number, outcome))) = self.commands.join_next() => self.ended(number, outcome),
+                _ = continued.recv() => self.terminal.resume().map_err(refused)?,
+                _ = quit.recv() => return Ok(End::Left),
+                () = told.next() => return Ok(End::Left),
+            }
+            changed = true;
+        }
+    }
+
+    fn draw(&mut self) -> Result<(), ApiError> {
+        let Driver { terminal, state, .. } = self;
+        if terminal.is_lost() {
+            return Err(ApiError::new(ErrorCode::Internal, "the fault above has ended the chat. Please report it"));
+        }
+        let drawn = match state.copying {
+            true => terminal.show(&rows::shown(&format!("{}\nAny key goes back.", state.output))),
+            false => terminal.draw(|frame| state.pane = draw::draw(state, frame, !is_set("NO_COLOR"))),
+        };
+        drawn.map_err(refused)
+    }
+
+    async fn carry_out(&mut self, effect: Effect) -> std::io::Result<Option<End>> {
+        match effect {
+            Effect::Ask(purpose, request) => match self.requests.send(request).await {
+                Ok(id) => _ = self.purposes.insert(id, purpose),
+                Err(error) => self.state.warn(&error.message),
+            },
+            Effect::Abort(id) => {
+                self.purposes.remove(&id);
+                self.requests.abort(id).await;
+            }
+            Effect::Run(number, line) => self.start(number, line),
+            Effect::Stop(number) => drop(self.stops.remove(&number)),
+            Effect::Answer(answer) => {
+                if let Some((asker, answer)) = self.askers.pop_front().zip(answer) {
+                    let _ = asker.try_send(answer);
+                }
+            }
+            Effect::Bell => terminal::write("\x07")?,
+            Effect::Repaint => self.terminal.repaint(),
+            Effect::Suspend => self.terminal.suspend()?,
+            Effect::Quit => return Ok(Some(End::Left)),
+        }
+        Ok(None)
+    }
+
+    fn answered(&mut self, ReplyLine { id, body }: ReplyLine) {
+        let purpose = match body {
+            ReplyBody::Event(_) => self.purposes.get(&id).copied(),
+            _ => self.purposes.remove(&id),
+        };
+        if let Some(purpose) = purpose {
+            self.state.answered(id, purpose, body);
+        }
+    }
+
+    fn start(&mut self, number: u64, line: String) {
+        let (context, pool) = (Context { home: self.context.home.clone(), json: false }, self.state.pool_id.clone());
+        let stop = CancellationToken::new();
+        self.stops.insert(number, stop.clone().drop_guard());
+        self.commands.spawn_blocking(move || {
+            let command = Box::pin(async { slash::run(&context, &pool, &line, &mut Signals::new()?).await });
+            (number, tokio::runtime::Handle::current().block_on(signals::CTRL_C.scope(stop, command)))
+        });
+    }
+
+    fn ended(&mut self, number: u64, outcome: Result<Outcome, ApiError>) {
+        // What it printed stands before how it ended.
+        self.take_diverted();
+        self.stops.remove(&number);
+        if let Ok(Outcome::Ask(request)) = &outcome {
+            self.state.ask(request.clone());
+        }
+        self.state.ended(number, outcome.map(drop));
+    }
+
+    fn take_diverted(&mut self) {
+        for said in self.diversion.take() {
+            match said {
+                Said::Printed(text) => self.state.printed(text),
+                Said::Logged(text) => self.state.transcript.note(Tone::News, text),
+                Said::Asked { question, secret, asker } => {
+                    self.askers.push_back(asker);
+                    self.state.asked(question, secret);
+                }
+            }
+        }
+    }
+}
+
+fn read_keys() -> mpsc::Receiver<event::Event> {
+    let (read, keys) = mpsc::channel(KEYS_QUEUED_MAX);
+    std::thread::spawn(move || while event::read().is_ok_and(|key| read.blocking_send(key).is_ok()) {});
+    keys
+}
+
+fn list_folder(typed: &str) -> Vec<String> {
+    let folder = paths::typed(&format!("{typed}.")).ok().and_then(|folder| folder.read_dir().ok());
+    let name = |entry: std::fs::DirEntry| {
+        Some(entry.file_name().into_string().ok()? + if entry.path().is_dir() { "/" } else { "" })
+    };
+    folder.into_iter().flatten().take(FOLDER_NAMES_MAX).flatten().filter_map(name).collect()
+}

@@ -1,0 +1,133 @@
+//! What an entry of the transcript looks like at a width.
+//!
+//! As in line mode, whatever continues a message is indented and marks stand before the author, so that no text can pass for
+//! another message. Everything that others chose is cleaned on its way in here.
+
+use ratatui::style::{Color, Style, Stylize};
+use ratatui::text::{Line, Span};
+use rockpool_peer_core::names::sanitize_lines_for_display;
+use unicode_width::UnicodeWidthStr;
+
+use super::transcript::{Body, Tone, Transcript};
+use crate::api::MessageView;
+use crate::cli::fold::INDENT;
+use crate::cli::print::{self, clean};
+
+pub(super) type Row = Line<'static>;
+
+/// The rows of one entry: at least one.
+pub(super) fn of(transcript: &Transcript, at: usize, columns: usize) -> Vec<Row> {
+    match &transcript.entries[at].body {
+        Body::Message(view, _) => message(transcript, view, columns),
+        Body::Note(tone, text) => {
+            let style = match tone {
+                Tone::News => Style::new().dim(),
+                Tone::Warning => Style::new().yellow().bold(),
+                Tone::Output => Style::new(),
+                Tone::Picture => Style::new().white().on_black(),
+            };
+            shown(text).split('\n').flat_map(|line| wrap(&[Span::styled(line, style)], columns)).collect()
+        }
+    }
+}
+
+/// A text with no control character but line breaks.
+pub(super) fn shown(text: &str) -> String {
+    sanitize_lines_for_display(text).replace('\t', "    ")
+}
+
+/// The colour that a name always has, from the terminal's own palette.
+pub(super) fn colour(name: &str) -> Color {
+    const COLOURS: [Color; 5] = [Color::Cyan, Color::Green, Color::Magenta, Color::LightBlue, Color::LightRed];
+    COLOURS[name.bytes().map(usize::from).sum::<usize>() % COLOURS.len()]
+}
+
+/// A line across, with words in it.
+pub(super) fn rule(words: &str, columns: usize) -> Row {
+    let begun = if words.is_empty() { String::new() } else { format!("── {words} ") };
+    Line::from(format!("{begun}{}", "─".repeat(columns.saturating_sub(begun.width()))))
+}
+
+fn message(transcript: &Transcript, view: &MessageView, columns: usize) -> Vec<Row> {
+    let (marks, mut rows) = (&view.marks, Vec::new());
+    if transcript.first_unread.as_ref() == Some(&view.id) {
+        rows.push(rule("new", columns).red());
+    }
+    if view.gap_before {
+        rows.push(rule(print::GAP, columns).yellow());
+    }
+    if let Some(answered) = marks.reply_to.as_ref().and_then(|target| transcript.find(&target.id)) {
+        let words = if answered.retracted { "(retracted)" } else { answered.text.lines().next().unwrap_or_default() };
+        rows.push(Line::from(format!("    ┌ {}: {}", clean(&answered.from.author), clean(words))).dim());
+    }
+    let mark = match (marks.mentions_me, &marks.whispered_to) {
+        (true, _) => Style::new().yellow().bold(),
+        (_, Some(_)) => Style::new().magenta().bold(),
+        _ => Style::new().dim(),
+    };
+    let (text, style) = match view.retracted {
+        true => ("(retracted)".to_owned(), Style::new().dim().italic()),
+        false if marks.whispered_to.is_some() => (shown(&view.text), Style::new().italic()),
+        false => (shown(&view.text), Style::new()),
+    };
+    let mut lines = text.split('\n').map(|line| Span::styled(line, style));
+    let first = [
+        format!("{} {}", print::time(view.at_ms), marks.short_id).dim(),
+        Span::styled(print::marks(marks), mark),
+        " <".dim(),
+        clean(&view.from.author).fg(colour(&view.from.author)).bold(),
+        format!(", {}> ", clean(&view.from.device)).dim(),
+        lines.next().unwrap_or_default(),
+    ];
+    rows.extend(wrap(&first, columns));
+    rows.extend(lines.flat_map(|line| wrap(&[indent(columns).into(), line], columns)));
+    if !marks.reactions.is_empty() {
+        let signs: Vec<String> = marks.reactions.iter().map(print::reaction).collect();
+        rows.extend(wrap(&[format!("    {}", signs.join("   ")).dim()], columns));
+    }
+    rows
+}
+
+fn indent(columns: usize) -> &'static str {
+    &INDENT[..INDENT.len().min(columns / 3)]
+}
+
+/// Breaks a line between words where it can, and never within what is seen as one character.
+pub(super) fn wrap(spans: &[Span<'_>], columns: usize) -> Vec<Row> {
+    let signs: Vec<_> = spans.iter().flat_map(|span| span.styled_graphemes(Style::new())).collect();
+    let (mut rest, mut rows) = (&signs[..], Vec::new());
+    while !rest.is_empty() || rows.is_empty() {
+        let lead = if rows.is_empty() { "" } else { indent(columns) };
+        let mut used = lead.len();
+        let over = rest.iter().position(|sign| {
+            used += sign.symbol.width();
+            used > columns
+        });
+        let end = over.map_or(rest.len(), |over| {
+            let space = rest[..=over].iter().rposition(|sign| sign.symbol == " ");
+            space.filter(|space| *space > over / 2).map_or(over.max(1), |space| space + 1)
+        });
+        let runs = rest[..end].chunk_by(|one, next| one.style == next.style);
+        let runs = runs.map(|run| Span::styled(run.iter().map(|sign| sign.symbol).collect::<String>(), run[0].style));
+        rows.push(Line::from_iter([Span::raw(lead)].into_iter().chain(runs)));
+        rest = &rest[end..];
+    }
+    rows
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wrapping_loses_nothing_fits_and_indents() {
+        let text = "tide 潮だまりの生き物たち 👨‍👩‍👧 cafe\u{301} averyveryverylongwordindeed 14:41 <bob> yes";
+        for columns in 0..60 {
+            let rows: Vec<String> = wrap(&[text.into()], columns).iter().map(Line::to_string).collect();
+            assert_eq!(rows.concat().replace(' ', ""), text.replace(' ', ""));
+            assert!(rows.iter().all(|row| row.trim_end().width() <= columns.max(2)), "{rows:?}");
+            assert!(rows[1..].iter().all(|row| row.starts_with(indent(columns))));
+            assert!(rows.iter().any(|row| row.contains("👨‍👩‍👧")));
+        }
+    }
+}

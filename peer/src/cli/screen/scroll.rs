@@ -1,0 +1,79 @@
+//! Which rows of the transcript are in sight.
+//!
+//! The place is an entry and not a row's number, so it stays while messages come, above or below, and while the width changes.
+//! Only entries near it are ever wrapped.
+
+use ratatui::layout::Size;
+use ratatui::style::Stylize;
+
+use super::rows::{self, Row};
+use super::transcript::Transcript;
+
+#[derive(Default)]
+pub(super) struct Scroll {
+    /// The key of the lowest entry in sight, and how many of its rows are. `None` follows the end.
+    held: Option<(u64, usize)>,
+}
+
+impl Scroll {
+    pub(super) fn follows(&self) -> bool {
+        self.held.is_none()
+    }
+
+    /// The rows in sight, from the top.
+    pub(super) fn rows(&self, transcript: &Transcript, size: Size) -> Vec<Row> {
+        let top = match transcript.complete {
+            true => "the beginning",
+            false if transcript.is_full() => "for older messages: /search, /export FILE",
+            false => "reading older messages",
+        };
+        let top = rows::rule(top, size.width.into()).dim();
+        let upwards = self.upwards(transcript, size).map(|(_, row)| row).chain([top]);
+        let mut rows: Vec<Row> = upwards.take(size.height.into()).collect();
+        rows.reverse();
+        rows
+    }
+
+    /// Whether the next screenful above may need more than there is.
+    pub(super) fn is_near_top(&self, transcript: &Transcript, size: Size) -> bool {
+        self.lowest(transcript).0 < 2 * usize::from(size.height)
+    }
+
+    pub(super) fn up(&mut self, transcript: &Transcript, size: Size, by: usize) {
+        // One row is the rule at the top.
+        let staying = usize::from(size.height).saturating_sub(1).max(1);
+        let places: Vec<_> = self.upwards(transcript, size).map(|(place, _)| place).take(by + staying).collect();
+        if places.len() > staying {
+            self.held = Some(places[places.len() - staying]);
+        }
+    }
+
+    pub(super) fn down(&mut self, transcript: &Transcript, size: Size, by: usize) {
+        let (lowest, seen) = self.lowest(transcript);
+        let mut below = (lowest..transcript.entries.len()).flat_map(|at| {
+            let count = rows::of(transcript, at, size.width.into()).len();
+            (if at == lowest { seen.min(count) } else { 1 }..=count).map(move |row| (transcript.entries[at].key, row))
+        });
+        self.held = below.nth(by).filter(|_| below.next().is_some());
+    }
+
+    /// As `held`, by index. An entry that is gone was among the oldest.
+    fn lowest(&self, transcript: &Transcript) -> (usize, usize) {
+        match self.held {
+            Some((key, seen)) => (transcript.entries.iter().rposition(|entry| entry.key == key).unwrap_or(0), seen),
+            None => (transcript.entries.len().saturating_sub(1), usize::MAX),
+        }
+    }
+
+    /// All rows from the lowest in sight, each with the place at which it would be that.
+    fn upwards(&self, transcript: &Transcript, size: Size) -> impl Iterator<Item = ((u64, usize), Row)> {
+        let (lowest, seen) = self.lowest(transcript);
+        transcript.entries.iter().enumerate().take(lowest + 1).rev().flat_map(move |(at, entry)| {
+            let mut rows = rows::of(transcript, at, size.width.into());
+            if at == lowest {
+                rows.truncate(seen);
+            }
+            rows.into_iter().enumerate().rev().map(|(number, row)| ((entry.key, number + 1), row))
+        })
+    }
+}

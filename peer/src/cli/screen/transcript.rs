@@ -1,0 +1,267 @@
+//! The newest stretch of the conversation in the device's order, with notes between the messages.
+//!
+//! An event doesn't say where its message belongs. It is shown at the end at once, and then the history is read backwards, page
+//! by page, until it has been met. The same reading fetches older messages and drops those that have expired.
+
+use std::collections::VecDeque;
+
+use super::limits::{ENTRIES_MAX, PAGE_MESSAGES};
+use crate::api::{MessageView, Request};
+
+/// What a note is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Tone {
+    News,
+    Warning,
+    Output,
+    /// Light on dark in any terminal: a QR code.
+    Picture,
+}
+
+/// How sure a message's place is.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    Heard,
+    /// Heard before the present reading began, which therefore has to meet it.
+    Sought,
+    Known,
+}
+
+pub(super) enum Body {
+    Message(MessageView, Place),
+    Note(Tone, String),
+}
+
+pub(super) struct Entry {
+    /// Stays with it wherever it moves.
+    pub key: u64,
+    pub body: Body,
+}
+
+impl Entry {
+    pub(super) fn message(&self) -> Option<&MessageView> {
+        match &self.body {
+            Body::Message(message, _) => Some(message),
+            Body::Note(..) => None,
+        }
+    }
+
+    fn is(&self, wanted: Place) -> bool {
+        matches!(self.body, Body::Message(_, place) if place == wanted)
+    }
+}
+
+/// How far back the history has to be read.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Depth {
+    News,
+    All,
+}
+
+struct Reading {
+    depth: Depth,
+    before: Option<String>,
+    asked: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Transcript {
+    pub entries: VecDeque<Entry>,
+    /// Nothing is older than the first entry.
+    pub complete: bool,
+    /// The id of the message above which the line of unread ones stands.
+    pub first_unread: Option<String>,
+    last_key: u64,
+    due: Option<Depth>,
+    reading: Option<Reading>,
+}
+
+impl Transcript {
+    pub(super) fn note(&mut self, tone: Tone, text: String) {
+        self.push(Body::Note(tone, text));
+    }
+
+    /// A message has arrived.
+    pub(super) fn heard(&mut self, message: MessageView) {
+        if self.index(&message.id).is_none() {
+            self.push(Body::Message(message, Place::Heard));
+        }
+        self.due = self.due.max(Some(Depth::News));
+    }
+
+    /// Changes a message where it stands, if it is here.
+    pub(super) fn change(&mut self, id: &str, change: impl FnOnce(&mut MessageView)) {
+        if let Some(Body::Message(message, _)) = self.index(id).map(|at| &mut self.entries[at].body) {
+            change(message);
+        }
+    }
+
+    pub(super) fn find(&self, id: &str) -> Option<&MessageView> {
+        self.entries[self.index(id)?].message()
+    }
+
+    pub(super) fn messages(&self) -> impl DoubleEndedIterator<Item = &MessageView> {
+        self.entries.iter().filter_map(Entry::message)
+    }
+
+    /// Anything may have changed.
+    pub(super) fn read_again(&mut self) {
+        self.due = Some(Depth::All);
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.entries.len() + PAGE_MESSAGES > ENTRIES_MAX
+    }
+
+    /// The page to ask for, one at a time. `older`: the first entry is in sight.
+    pub(super) fn request(&mut self, older: bool) -> Option<Request> {
+        if self.reading.is_none() {
+            self.reading = self.begin(older);
+        }
+        let reading = self.reading.as_mut().filter(|reading| !reading.asked)?;
+        reading.asked = true;
+        Some(Request::History { limit: PAGE_MESSAGES, before: reading.before.clone() })
+    }
+
+    fn begin(&mut self, older: bool) -> Option<Reading> {
+        if let Some(depth) = self.due.take() {
+            for entry in &mut self.entries {
+                if let Body::Message(_, place @ Place::Heard) = &mut entry.body {
+                    *place = Place::Sought;
+                }
+            }
+            return Some(Reading { depth, before: None, asked: false });
+        }
+        (older && !self.complete && !self.is_full()).then(|| {
+            let before = self.messages().next().map(|first| first.id.clone());
+            Reading { depth: Depth::News, before, asked: false }
+        })
+    }
+
+    /// The page was refused, as one before a message that has just expired is. Older ones aren't asked for over and over.
+    pub(super) fn refused(&mut self) {
+        (self.reading, self.complete) = (None, true);
+    }
+
+    /// The page that was asked for.
+    pub(super) fn page(&mut self, page: Vec<MessageView>) {
+        let Some(Reading { depth, before, .. }) = self.reading.take() else { return };
+        let Some(mut at) = before.map_or(Some(self.entries.len()), |id| self.index(&id)) else {
+            return self.read_again();
+        };
+        let first = page.first().map(|first| first.id.clone());
+        if first.is_none() {
+            at -= self.drop_known(0..at);
+            self.complete = true;
+        }
+        let joins = first.as_ref().and_then(|id| self.index(id)).is_some_and(|at| self.entries[at].is(Place::Known));
+        for message in page.into_iter().rev() {
+            at = self.place(message, at);
+        }
+        let sought = self.entries.iter().filter(|entry| entry.is(Place::Sought)).count();
+        let more = self.entries.range(..at).any(|entry| entry.is(Place::Known));
+        if more && (depth == Depth::All || sought > 0 || !joins) {
+            self.reading = Some(Reading { depth, before: first, asked: false });
+        } else if sought > 0 {
+            self.entries.retain(|entry| !entry.is(Place::Sought));
+            self.complete = false;
+            self.note(Tone::News, format!("* earlier messages have arrived, further up: {sought}"));
+        } else if !more && !joins && first.is_some() {
+            self.complete = false;
+        }
+        self.trim();
+    }
+
+    /// Makes a message the last known one before an entry, and says where it stands.
+    fn place(&mut self, message: MessageView, mut before: usize) -> usize {
+        let held = self.index(&message.id);
+        let body = Body::Message(message, Place::Known);
+        if let Some(at) = held.filter(|at| *at < before) {
+            self.entries[at].body = body;
+            self.drop_known(at + 1..before);
+            return at;
+        }
+        let key = held.and_then(|at| self.entries.remove(at)).map_or_else(|| self.new_key(), |entry| entry.key);
+        // What was said before this chat began stands above its first notes.
+        if self.entries.range(..before).all(|entry| entry.message().is_none()) {
+            before = 0;
+        }
+        self.entries.insert(before, Entry { key, body });
+        before
+    }
+
+    /// Drops messages that the history doesn't have there, and counts them.
+    fn drop_known(&mut self, range: std::ops::Range<usize>) -> usize {
+        range.rev().filter(|at| self.entries[*at].is(Place::Known) && self.entries.remove(*at).is_some()).count()
+    }
+
+    fn index(&self, id: &str) -> Option<usize> {
+        self.entries.iter().rposition(|entry| entry.message().is_some_and(|message| message.id == id))
+    }
+
+    fn new_key(&mut self) -> u64 {
+        self.last_key += 1;
+        self.last_key
+    }
+
+    fn push(&mut self, body: Body) {
+        let key = self.new_key();
+        self.entries.push_back(Entry { key, body });
+        self.trim();
+    }
+
+    fn trim(&mut self) {
+        while self.entries.len() > ENTRIES_MAX {
+            self.entries.pop_front();
+            self.complete = false;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::DeviceView;
+
+    fn message(number: &usize) -> MessageView {
+        let from = DeviceView { device_id: "a".into(), device: "a".into(), author: "a".into(), this_device: false };
+        let (id, text) = (number.to_string(), String::new());
+        MessageView { id, from, at_ms: 0, text, retracted: false, gap_before: false, marks: Box::default() }
+    }
+
+    /// Answers until nothing more is asked, and says what is shown.
+    fn read(transcript: &mut Transcript, log: &[usize], older: bool) -> Vec<usize> {
+        while let Some(Request::History { limit, before }) = transcript.request(older) {
+            let end = before.map_or(log.len(), |id| log.binary_search(&id.parse().unwrap()).unwrap());
+            transcript.page(log[end.saturating_sub(limit)..end].iter().map(message).collect());
+        }
+        transcript.messages().map(|message| message.id.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn what_is_shown_is_the_end_of_the_history_in_whatever_order_it_arrives_or_expires() {
+        for burst in [1, 7, 120] {
+            let (mut transcript, mut log) = (Transcript::default(), Vec::from_iter((0..400).step_by(2)));
+            for arriving in Vec::from_iter((0..250).map(|at| at * 77 % 250 * 2 + 1)).chunks(burst) {
+                arriving.iter().for_each(|number| transcript.heard(message(number)));
+                log.extend(arriving);
+                log.sort();
+                let shown = read(&mut transcript, &log, false);
+                assert!(shown.len() >= PAGE_MESSAGES && log.ends_with(&shown), "{shown:?}");
+            }
+            assert_eq!(read(&mut transcript, &log, true), log);
+            log.retain(|number| (100..480).contains(number) && number % 9 != 0);
+            transcript.read_again();
+            assert_eq!(read(&mut transcript, &log, false), log);
+        }
+    }
+
+    #[test]
+    fn a_long_history_and_many_notes_take_bounded_room() {
+        let mut transcript = Transcript::default();
+        (0..ENTRIES_MAX - 120).for_each(|_| transcript.note(Tone::News, String::new()));
+        assert_eq!(read(&mut transcript, &Vec::from_iter(0..1000), true), Vec::from_iter(900..1000));
+        (0..100).for_each(|_| transcript.note(Tone::News, String::new()));
+        assert_eq!(transcript.entries.len(), ENTRIES_MAX);
+    }
+}

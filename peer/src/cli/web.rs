@@ -1,0 +1,111 @@
+//! `web` and `open --web`: starts [`crate::web`], and shows a browser the way there.
+
+use std::process::Stdio;
+
+use clap::Args;
+use rockpool_device::deeds::id_from;
+use rockpool_pages::{LEFT_OUT, PAGE};
+use serde_json::json;
+
+use super::signals::Signals;
+use super::{Context, doctor, print, screen};
+use crate::api::{ApiError, ErrorCode};
+use crate::home::KnownPool;
+use crate::web::{self, Claim, Device, Tickets};
+
+/// What shows a file in the user's browser.
+const OPENER: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
+
+// `web`.
+#[derive(Args, Debug, Default)]
+#[command(after_help = "Examples:
+  rockpool web                 no account is needed yet: sign up in the page
+  rockpool web --no-browser    prints the address; from afar, first: ssh -L 7460:127.0.0.1:7460 HOST
+
+The page is for this machine only, and its address works once. For another browser run this again, while the first
+goes on. The other commands work beside it.")]
+pub(super) struct WebArgs {
+    /// The port on 127.0.0.1; 0 takes any [default: 7460, or any if that is taken]
+    #[arg(long)]
+    port: Option<u16>,
+    /// Only print the address
+    #[arg(long)]
+    no_browser: bool,
+}
+
+/// A pool to open before the page is served.
+#[derive(Clone, Copy)]
+pub(super) struct First<'a> {
+    pub pool: &'a KnownPool,
+    pub weak: Option<bool>,
+    /// Whether to chat in this terminal meanwhile.
+    pub whole_screen: bool,
+}
+
+/// Serves until this process is told to end.
+pub(super) async fn run(context: &Context, args: WebArgs, first: Option<First<'_>>) -> Result<(), ApiError> {
+    if !PAGE.is_built() {
+        return Err(ApiError::new(ErrorCode::NotFound, LEFT_OUT));
+    }
+    let (mut told, device) = (Signals::new()?, Device::new(context.home.clone(), doctor::ice_servers()?));
+    if let Some(First { pool, weak, .. }) = first {
+        device.open(id_from(&pool.pool_id)?, &pool.name, weak).await?;
+        note!("{} is open.", print::clean(&pool.name));
+    }
+    let serve = async {
+        match Claim::make(&context.home)? {
+            Claim::Ours(starting) => {
+                let (listener, port) = web::listen(args.port).await?;
+                let tickets = starting.listening_at(port)?;
+                let url = tickets.url();
+                show(context, &args, &url, "Ctrl-C ends the page.");
+                tokio::select! {
+                    _ = web::serve(listener, tickets, device.clone()) => {}
+                    () = chat(context, first, &url) => {}
+                }
+            }
+            Claim::Theirs(url) => {
+                show(context, &args, &url, "An earlier \"rockpool web\" goes on serving the page.");
+                tokio::select! {
+                    closed = device.closed() => closed?,
+                    () = chat(context, first, &url) => {}
+                }
+            }
+        }
+        Ok(())
+    };
+    let outcome = tokio::select! {
+        outcome = serve => outcome,
+        () = told.next() => Ok(()),
+    };
+    device.close().await;
+    outcome
+}
+
+/// Ends when the person leaves the chat. The page outlives a pool that is closed: it may be about to open another.
+async fn chat(context: &Context, first: Option<First<'_>>, url: &str) {
+    if let Some(First { pool, whole_screen: true, .. }) = first {
+        match screen::run(context, &pool.pool_id, Some(url)).await {
+            Ok(screen::End::Left) => return,
+            Ok(screen::End::PoolClosed) => note!("{} is closed.", print::clean(&pool.name)),
+            Err(error) => print::warn(error.message),
+        }
+    }
+    std::future::pending().await
+}
+
+fn show(context: &Context, args: &WebArgs, url: &str, further: &str) {
+    context.print(&json!({ "url": url }), |_| {
+        say!("This device's page:\n\n  {url}\n");
+        say!("The address works once; \"rockpool web\" gives the next. {further}");
+    });
+    if args.no_browser || context.json {
+        return;
+    }
+    let mut opener = tokio::process::Command::new(OPENER);
+    opener.arg(Tickets::signpost(&context.home)).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+    // In a group of its own, or Ctrl-C would end the browser too.
+    if let Err(error) = opener.process_group(0).spawn() {
+        note!("No browser could be started ({OPENER}: {error}). Open the address yourself.");
+    }
+}

@@ -1,0 +1,60 @@
+//! gRPC over TLS.
+
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use rockpool_device::client::{Channel, Cluster, Incoming, REPLY_BYTES_MAX, Transport};
+use rockpool_proto::meta::v1::ToCluster;
+use rockpool_proto::meta::v1::signalling_client::SignallingClient;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
+use tonic::{Request, Status};
+use tower::ServiceExt as _;
+
+use super::authority::CLUSTER_NAME;
+use crate::api::ApiError;
+use crate::home::Home;
+
+const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
+
+/// A client of the cluster that `home` knows. Connects when first needed.
+pub fn cluster_of(home: &Home) -> Result<Cluster, ApiError> {
+    let authority = Certificate::from_pem(home.must_server()?.authority_pem);
+    Cluster::new(home, Grpc { tls: ClientTlsConfig::new().ca_certificate(authority).domain_name(CLUSTER_NAME) })
+}
+
+struct Grpc {
+    tls: ClientTlsConfig,
+}
+
+#[async_trait::async_trait]
+impl Transport for Grpc {
+    async fn connect(&self, address: &str) -> Result<Channel, String> {
+        let endpoint = Endpoint::from_shared(format!("https://{address}"))
+            .and_then(|endpoint| endpoint.tls_config(self.tls.clone()))
+            .map_err(|error| error.to_string())?
+            .connect_timeout(CONNECT_DEADLINE)
+            .tcp_nodelay(true)
+            .http2_keep_alive_interval(Duration::from_secs(5))
+            .keep_alive_timeout(Duration::from_secs(5));
+        match tokio::time::timeout(CONNECT_DEADLINE * 2, endpoint.connect()).await {
+            Ok(Ok(channel)) => Ok(Channel::new(channel.map_err(|error| Status::from_error(Box::new(error))))),
+            Ok(Err(error)) => Err(root_cause(&error)),
+            Err(_) => Err("no answer in time".into()),
+        }
+    }
+
+    async fn attach(&self, channel: Channel, outgoing: Request<mpsc::Receiver<ToCluster>>) -> Result<Incoming, Status> {
+        let mut client = SignallingClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
+        Ok(client.attach(outgoing.map(ReceiverStream::new)).await?.into_inner().boxed())
+    }
+}
+
+fn root_cause(error: &dyn std::error::Error) -> String {
+    let mut cause = error;
+    while let Some(deeper) = cause.source() {
+        cause = deeper;
+    }
+    cause.to_string()
+}

@@ -1,0 +1,46 @@
+//! Where the files of an own offer or a finished download lie.
+
+use rockpool_device::pool::Caller;
+use rockpool_peer_core::FileName;
+
+use super::download_list::parse_root;
+use super::offers::{self, Restored};
+use super::pool_daemon::PoolDaemon;
+use super::storage::store_error;
+use crate::api::{ApiError, ErrorCode, HeldFile, LINE_BYTES_MAX, Reply};
+
+impl PoolDaemon {
+    pub(super) fn list_held(&self, offer: &str, caller: Caller) {
+        let root = match parse_root(offer) {
+            Ok(root) => root,
+            Err(error) => return caller.answer(Err(error)),
+        };
+        let own = self.storage.own_offers.iter().find_map(|(id, own)| (own.root == root).then_some(id.counter));
+        let (store, pool) = (self.storage.store.clone(), self.pool);
+        self.storage.workers.in_order(move || {
+            let record = match own {
+                Some(own) => store.offers(pool).map(|all| {
+                    all.into_iter().find(|(counter, _)| *counter == own).map(|(_, it)| (it.manifest, it.sources))
+                }),
+                None => store.download(pool, root).map(|found| found.map(|it| (it.manifest, it.sources))),
+            };
+            caller.answer(record.map_err(store_error).and_then(|record| {
+                let here = record.and_then(|(manifest, sources)| offers::restore(&manifest, &sources));
+                let why = "its files are not on this device, or were moved or changed: download it";
+                here.map(|here| Reply::Held(listed(here))).ok_or_else(|| ApiError::new(ErrorCode::NotFound, why))
+            }));
+        });
+    }
+}
+
+/// As many as fit a line. A place that is not UTF-8 has no JSON.
+fn listed(Restored { manifest, source }: Restored) -> Vec<HeldFile> {
+    let mut line_bytes = 0;
+    let files = manifest.items().iter().zip(source.files).filter_map(|(item, file)| {
+        let place = file?.path;
+        let held = HeldFile { path: item.path.iter().map(FileName::shown).collect(), bytes: item.size_bytes(), place };
+        line_bytes += serde_json::to_vec(&held).ok()?.len();
+        Some((line_bytes <= LINE_BYTES_MAX / 2).then_some(held))
+    });
+    files.map_while(|fitting| fitting).collect()
+}

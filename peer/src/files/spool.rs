@@ -1,0 +1,112 @@
+//! Copies of files that came without a path: a browser hands over names and bytes, and an offer needs files.
+//!
+//! Each drop has a folder, which whoever fills it keeps locked until it is on offer. A folder that is neither locked nor
+//! offered is rubbish, whatever became of its maker, and [`Spool::sweep`] removes it.
+
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use cap_std::fs::{Dir, OpenOptions};
+use rockpool_peer_core::names::check_component;
+use rockpool_proto::limits::FILE_DEPTH_MAX;
+
+use super::modes;
+use super::receive::SPARE_BYTES;
+
+/// Modes are part of an offer's root, and a browser tells none: these are what most files and folders have.
+const FILE_MODE: u32 = 0o644;
+const FOLDER_MODE: u32 = 0o755;
+
+/// The folder of one drop. It goes with this value, unless it is kept. Everything here blocks.
+#[derive(Debug)]
+pub struct Spool {
+    path: PathBuf,
+    /// Holds the lock.
+    folder: Dir,
+    kept: bool,
+}
+
+impl Spool {
+    /// Makes the folder `name` among the `spools`, if their disk has room for so many bytes.
+    pub fn make(spools: &Path, name: &str, needed_bytes: u64) -> io::Result<Spool> {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(spools)?;
+        // No sweep comes between making and locking.
+        let all = locked(spools)?;
+        let disk = rustix::fs::fstatvfs(&all)?;
+        let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(SPARE_BYTES);
+        if needed_bytes > free_bytes {
+            let why = format!("a copy needs {needed_bytes} bytes, and {free_bytes} are free");
+            return Err(io::Error::new(io::ErrorKind::StorageFull, why));
+        }
+        let path = spools.join(name);
+        fs::create_dir(&path)?;
+        Ok(Spool { folder: Dir::from_std_file(locked(&path)?), path, kept: false })
+    }
+
+    /// Makes a folder, in one that was made before.
+    pub fn folder(&self, names: &[String]) -> io::Result<()> {
+        let path = checked(names)?;
+        self.folder.create_dir(&path)?;
+        modes::set(self.folder.open(&path)?, FOLDER_MODE)
+    }
+
+    /// The same for a file.
+    pub fn file(&self, names: &[String]) -> io::Result<File> {
+        let file = self.folder.open_with(checked(names)?, OpenOptions::new().write(true).create_new(true))?;
+        modes::set(&file, FILE_MODE)?;
+        Ok(file.into_std())
+    }
+
+    /// What is to be offered.
+    pub fn tops(&self) -> io::Result<Vec<PathBuf>> {
+        fs::read_dir(&self.path)?.map(|entry| Ok(entry?.path())).collect()
+    }
+
+    /// It is on offer.
+    pub fn keep(mut self) {
+        self.kept = true;
+    }
+
+    /// Removes the `spools` that nobody is filling, and in which none of the `offered` files lies.
+    pub fn sweep(spools: &Path, offered: &[PathBuf]) {
+        let (Ok(all), Ok(entries)) = (locked(spools), fs::read_dir(spools)) else { return };
+        let is_rubbish = |spool: &PathBuf| {
+            !offered.iter().any(|file| file.starts_with(spool))
+                && File::open(spool).is_ok_and(|it| it.try_lock().is_ok())
+        };
+        let rubbish: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(is_rubbish).collect();
+        drop(all);
+        rubbish.iter().for_each(|spool| remove(spool));
+    }
+}
+
+impl Drop for Spool {
+    fn drop(&mut self) {
+        if !self.kept {
+            remove(&self.path);
+        }
+    }
+}
+
+fn remove(spool: &Path) {
+    if let Err(error) = fs::remove_dir_all(spool) {
+        tracing::warn!(%error, spool = %spool.display(), "a copy of dropped files cannot be removed");
+    }
+}
+
+fn locked(folder: &Path) -> io::Result<File> {
+    let folder = File::open(folder)?;
+    folder.lock()?;
+    Ok(folder)
+}
+
+fn checked(names: &[String]) -> io::Result<PathBuf> {
+    let unfit = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
+    if !(1..=FILE_DEPTH_MAX).contains(&names.len()) {
+        return Err(unfit(format!("a path has 1 to {FILE_DEPTH_MAX} names")));
+    }
+    names.iter().try_for_each(|name| check_component(name.as_bytes())).map_err(|why| unfit(why.to_string()))?;
+    Ok(names.iter().collect())
+}

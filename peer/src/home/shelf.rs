@@ -1,0 +1,79 @@
+//! The home's small files, in its folder.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Write};
+use std::path::PathBuf;
+
+use rockpool_device::home::{Held, Shelf};
+
+use super::guard::refuse;
+use crate::api::{ApiError, ErrorCode};
+use crate::private;
+
+#[derive(Clone, Debug)]
+pub(super) struct FolderShelf {
+    pub(super) root: PathBuf,
+}
+
+#[async_trait::async_trait]
+impl Shelf for FolderShelf {
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, ApiError> {
+        let path = self.root.join(name);
+        match private::read(&path) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            read => read.map(Some).map_err(|error| refuse(&path, "read", error)),
+        }
+    }
+
+    /// Replaces a file whole, readable by its owner only.
+    fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), ApiError> {
+        // The neighbour is named after the process, so its threads take turns.
+        static WRITING: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+        let _turn = WRITING.lock();
+        let path = &self.root.join(name);
+        let neighbour = path.with_extension(format!("{}.new", std::process::id()));
+        let written = (|| {
+            let mut file = private::open(&neighbour)?;
+            file.set_len(0)?;
+            file.write_all(bytes)?;
+            file.sync_all()?;
+            fs::rename(&neighbour, path)?;
+            File::open(&self.root)?.sync_all()
+        })();
+        written.map_err(|error| {
+            let _ = fs::remove_file(&neighbour);
+            refuse(path, "write", error)
+        })
+    }
+
+    fn remove(&self, name: &str) -> Result<(), ApiError> {
+        let path = self.root.join(name);
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(refuse(&path, "remove", error)),
+            _ => Ok(()),
+        }
+    }
+
+    fn names(&self) -> Result<Vec<String>, ApiError> {
+        let files = fs::read_dir(&self.root).map_err(|error| refuse(&self.root, "read", error))?;
+        Ok(files.filter_map(|file| file.ok()?.file_name().into_string().ok()).collect())
+    }
+
+    fn place(&self, name: &str) -> String {
+        self.root.join(name).display().to_string()
+    }
+
+    fn lock(&self, name: &str) -> Result<Held, ApiError> {
+        let path = self.root.join(name);
+        let file = private::open(&path).map_err(|error| refuse(&path, "open", error))?;
+        file.lock().map_err(|error| refuse(&path, "lock", error))?;
+        Ok(Box::new(file))
+    }
+
+    async fn lock_session(&self) -> Result<Held, ApiError> {
+        let shelf = self.clone();
+        tokio::task::spawn_blocking(move || shelf.lock("session.lock")).await.map_err(|error| {
+            ApiError::new(ErrorCode::Internal, format!("waiting for the session lock failed: {error}"))
+        })?
+    }
+}

@@ -1,0 +1,212 @@
+//! From dropped files to an offer: copied into a [`Spool`], then offered as `rockpool send` would.
+//!
+//! A drop lasts as long as the page reads its answer. So cancelling, closing the page and a crash of the browser are one case.
+
+use std::collections::HashMap;
+use std::convert::Infallible;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{self, DefaultBodyLimit, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use axum::routing::post;
+use bytes::Bytes;
+use futures::StreamExt;
+use parking_lot::Mutex;
+use rockpool_peer_core::names::shown_path;
+use rockpool_proto::limits::{FILES_PER_OFFER_MAX, MANIFEST_BYTES_MAX};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::sync::mpsc;
+use tokio::task::spawn_blocking;
+use tokio_stream::wrappers::ReceiverStream;
+
+use super::Refused;
+use crate::api::{ApiError, ErrorCode, Reply, ReplyBody, Request};
+use crate::files::Spool;
+use crate::home::{HomeFolder, random};
+use crate::local::Local;
+
+/// Drops under way at once. A page makes one at a time.
+const DROPS_MAX: usize = 8;
+/// Chunks of a body that wait for the disk.
+const CHUNKS_QUEUED_MAX: usize = 8;
+/// Lines that wait for the page. Progress that finds no room is left out.
+const LINES_QUEUED_MAX: usize = 64;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+struct Drops {
+    home: HomeFolder,
+    /// Where the bytes go, by ticket.
+    under_way: Mutex<HashMap<String, mpsc::Sender<Bytes>>>,
+}
+
+#[derive(Deserialize)]
+struct Dropped {
+    /// The pool that the page shows: another one may have been opened since.
+    pool: String,
+    /// Set for a whisper.
+    to: Option<String>,
+    items: Vec<Item>,
+}
+
+#[derive(Deserialize)]
+struct Item {
+    path: Vec<String>,
+    /// None of a folder.
+    bytes: Option<u64>,
+}
+
+pub(super) fn routes(home: HomeFolder) -> Router {
+    Router::new()
+        .route("/files/drops", post(begin).layer(DefaultBodyLimit::max(MANIFEST_BYTES_MAX)))
+        .route("/files/drops/{ticket}", post(feed))
+        .with_state(Arc::new(Drops { home, under_way: Mutex::default() }))
+}
+
+async fn begin(State(drops): State<Arc<Drops>>, body: Bytes) -> Result<impl IntoResponse, Refused> {
+    let dropped: Dropped = serde_json::from_slice(&body)
+        .map_err(|error| Refused::new(ErrorCode::Invalid, format!("not a list of files: {error}")))?;
+    if dropped.items.len() > FILES_PER_OFFER_MAX {
+        return Err(Refused::new(
+            ErrorCode::Limit,
+            format!("more than {FILES_PER_OFFER_MAX} files: share them in parts"),
+        ));
+    }
+    let ticket = hex::encode(random::<16>()?);
+    let (feeder, chunks) = mpsc::channel(CHUNKS_QUEUED_MAX);
+    {
+        let mut under_way = drops.under_way.lock();
+        if under_way.len() >= DROPS_MAX {
+            return Err(Refused::new(ErrorCode::Limit, "other pages are sharing files: wait for one of them"));
+        }
+        under_way.insert(ticket.clone(), feeder);
+    }
+    let (page, lines) = mpsc::channel(LINES_QUEUED_MAX);
+    tokio::spawn(async move {
+        let offered = offer(&drops.home, &ticket, dropped, chunks, &page).await;
+        drops.under_way.lock().remove(&ticket);
+        let _ = page.send(json!(offered.map_or_else(ReplyBody::Error, ReplyBody::Ok))).await;
+    });
+    let lines = ReceiverStream::new(lines).map(|line| Ok::<_, Infallible>(format!("{line}\n")));
+    Ok(([(CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)))
+}
+
+async fn feed(
+    State(drops): State<Arc<Drops>>,
+    extract::Path(ticket): extract::Path<String>,
+    body: Body,
+) -> Result<(), Refused> {
+    let over = || Refused::new(ErrorCode::NotFound, "no drop waits for these bytes");
+    let feeder = drops.under_way.lock().get(&ticket).cloned().ok_or_else(over)?;
+    let mut chunks = body.into_data_stream();
+    while let Some(chunk) = chunks.next().await {
+        let Ok(chunk) = chunk else {
+            // What came next would land at the wrong place.
+            drops.under_way.lock().remove(&ticket);
+            return Err(over());
+        };
+        feeder.send(chunk).await.map_err(|_| over())?;
+    }
+    Ok(())
+}
+
+async fn offer(
+    home: &HomeFolder,
+    ticket: &str,
+    Dropped { pool, to, items }: Dropped,
+    chunks: mpsc::Receiver<Bytes>,
+    page: &mpsc::Sender<Value>,
+) -> Result<Reply, ApiError> {
+    // One connection throughout, so one pool.
+    let mut local = Local::connect(home).await?;
+    if !matches!(local.ask(Request::Status, drop).await?, Reply::Status(open) if open.pool_id == pool) {
+        return Err(ApiError::new(ErrorCode::Unavailable, "nothing is shared: another pool is open now"));
+    }
+    let copying = {
+        let (spools, ticket, page) = (home.spools_path(&pool), ticket.to_owned(), page.clone());
+        spawn_blocking(move || copy(&spools, &ticket, &items, chunks, &page))
+    };
+    let copied = while_read(page, copying).await?.unwrap_or_else(|lost| Err(lost.into()));
+    let (spool, paths) = copied.map_err(not_copied)?;
+    let request = match to {
+        Some(to) => Request::WhisperFiles { to, paths },
+        None => Request::Send { paths, portable: false },
+    };
+    let asked = local.ask(request, |event| drop(page.try_send(json!(ReplyBody::Event(event)))));
+    let offered = while_read(page, asked).await.and_then(|answer| answer);
+    match offered {
+        Ok(_) => spool.keep(),
+        Err(_) => drop(spawn_blocking(move || drop(spool)).await),
+    }
+    offered
+}
+
+/// Gives `work` up when the page has gone.
+async fn while_read<T>(page: &mpsc::Sender<Value>, work: impl Future<Output = T>) -> Result<T, ApiError> {
+    tokio::select! {
+        biased;
+        () = page.closed() => Err(ApiError::new(ErrorCode::Cancelled, "stopped")),
+        done = work => Ok(done),
+    }
+}
+
+/// Cuts the chunks into the files. Blocks. Answers the spool, and what lies at its top.
+fn copy(
+    spools: &Path,
+    ticket: &str,
+    items: &[Item],
+    mut chunks: mpsc::Receiver<Bytes>,
+    page: &mpsc::Sender<Value>,
+) -> io::Result<(Spool, Vec<PathBuf>)> {
+    let files = items.iter().filter_map(|item| Some((&item.path, item.bytes?)));
+    let (total_files, total_bytes) = (files.clone().count(), files.clone().map(|it| it.1).fold(0, u64::saturating_add));
+    let spool = Spool::make(spools, ticket, total_bytes)?;
+    let mut folders: Vec<_> = items.iter().filter(|item| item.bytes.is_none()).map(|item| &item.path).collect();
+    folders.sort();
+    folders.into_iter().try_for_each(|path| spool.folder(path).map_err(at(path)))?;
+    let _ = page.try_send(json!({ "ticket": ticket }));
+
+    let (mut chunk, mut done_bytes, mut tell_at) = (Bytes::new(), 0, Instant::now());
+    for (done_files, (path, size_bytes)) in files.enumerate() {
+        let mut file = spool.file(path).map_err(at(path))?;
+        let end = done_bytes + size_bytes;
+        while done_bytes < end {
+            if chunk.is_empty() {
+                chunk = chunks.blocking_recv().ok_or(io::ErrorKind::UnexpectedEof.into()).map_err(at(path))?;
+            }
+            let part = chunk.split_to((end - done_bytes).min(chunk.len() as u64) as usize);
+            file.write_all(&part).map_err(at(path))?;
+            done_bytes += part.len() as u64;
+            if tell_at <= Instant::now() {
+                tell_at = Instant::now() + PROGRESS_INTERVAL;
+                let _ = page.try_send(json!({ "event": {
+                    "event": "copying",
+                    "done_bytes": done_bytes,
+                    "total_bytes": total_bytes,
+                    "done_files": done_files,
+                    "total_files": total_files,
+                }}));
+            }
+        }
+    }
+    let tops = spool.tops()?;
+    Ok((spool, tops))
+}
+
+fn at(path: &[String]) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", shown_path(path.join("/").as_bytes())))
+}
+
+fn not_copied(error: io::Error) -> ApiError {
+    let (code, advice) = match error.kind() {
+        io::ErrorKind::InvalidInput | io::ErrorKind::AlreadyExists => (ErrorCode::Invalid, "Give it another name"),
+        _ => (ErrorCode::Disk, "\"rockpool send PATH\" offers files where they lie, without a copy"),
+    };
+    ApiError::new(code, format!("nothing is shared: {error}. {advice}"))
+}

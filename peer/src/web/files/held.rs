@@ -1,0 +1,103 @@
+//! Files that are here, for `<img>` and `<a download>`.
+//!
+//! Others chose their bytes and names, so none is ever a document of the page's origin: each is an attachment in a sandbox, and
+//! has a type only if it begins like a raster picture. Such a request carries nothing but the cookie, which every server on
+//! loopback is shown, and all members know an offer's id; so an address ends in a tag that only this process can make.
+
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::response::IntoResponse;
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use serde_json::{Value, json};
+use tokio::io::AsyncReadExt;
+
+use super::Refused;
+use crate::api::{ApiError, ErrorCode, HeldFile, Reply, Request};
+use crate::files::open_regular;
+use crate::home::{HomeFolder, random};
+use crate::local::Local;
+
+const CHUNK_BYTES: usize = 256 * 1024;
+/// Where in a file which bytes mean which type.
+const RASTERS: [(usize, &[u8], &str); 5] = [
+    (0, b"\x89PNG\r\n\x1a\n", "image/png"),
+    (0, b"\xff\xd8\xff", "image/jpeg"),
+    (0, b"GIF8", "image/gif"),
+    (8, b"WEBP", "image/webp"),
+    (4, b"ftypavi", "image/avif"),
+];
+
+struct Holder {
+    home: HomeFolder,
+    key: Result<[u8; 32], ApiError>,
+}
+
+impl Holder {
+    /// Compares in constant time.
+    fn tag(&self, offer: &str) -> Result<blake3::Hash, ApiError> {
+        Ok(blake3::keyed_hash(&self.key.clone()?, offer.as_bytes()))
+    }
+
+    async fn files(&self, offer: &str) -> Result<Vec<HeldFile>, Refused> {
+        match Local::connect(&self.home).await?.ask(Request::Held { offer: offer.to_owned() }, drop).await? {
+            Reply::Held(files) => Ok(files),
+            _ => Err(missing()),
+        }
+    }
+}
+
+pub(super) fn routes(home: HomeFolder) -> Router {
+    Router::new()
+        .route("/files/held/{offer}", post(list))
+        .route("/files/held/{offer}/{number}/{tag}", get(serve))
+        .with_state(Arc::new(Holder { home, key: random() }))
+}
+
+fn missing() -> Refused {
+    Refused::new(ErrorCode::NotFound, "no such file is on this device")
+}
+
+async fn list(State(holder): State<Arc<Holder>>, Path(offer): Path<String>) -> Result<Json<Value>, Refused> {
+    let tag = holder.tag(&offer)?;
+    let files = holder.files(&offer).await?.into_iter().enumerate().map(|(number, file)| {
+        json!({ "path": file.path, "bytes": file.bytes, "url": format!("/files/held/{offer}/{number}/{tag}") })
+    });
+    Ok(Json(files.collect()))
+}
+
+async fn serve(
+    State(holder): State<Arc<Holder>>,
+    Path((offer, number, tag)): Path<(String, usize, String)>,
+) -> Result<impl IntoResponse, Refused> {
+    if blake3::Hash::from_hex(tag).ok() != Some(holder.tag(&offer)?) {
+        return Err(missing());
+    }
+    let HeldFile { place, bytes, .. } = holder.files(&offer).await?.into_iter().nth(number).ok_or_else(missing)?;
+    let Ok(Ok((file, kind))) = tokio::task::spawn_blocking(move || open(&place)).await else { return Err(missing()) };
+    let chunks = futures::stream::try_unfold(tokio::fs::File::from_std(file).take(bytes), |mut file| async move {
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        io::Result::Ok((file.read_buf(&mut chunk).await? > 0).then_some((chunk, file)))
+    });
+    let headers = [
+        ("content-type", kind),
+        ("content-disposition", "attachment"),
+        ("content-security-policy", "sandbox; default-src 'none'"),
+        ("x-content-type-options", "nosniff"),
+        ("cross-origin-resource-policy", "same-origin"),
+        ("cache-control", "no-store"),
+    ];
+    Ok((headers, [("content-length", bytes)], Body::from_stream(chunks)))
+}
+
+/// A file, and the type to serve it as. Blocks.
+fn open(place: &std::path::Path) -> io::Result<(std::fs::File, &'static str)> {
+    let (file, mut beginning) = (open_regular(place)?, [0; 12]);
+    let is_read = file.read_exact_at(&mut beginning, 0).is_ok();
+    let raster = RASTERS.iter().find(|(at, bytes, _)| is_read && beginning[*at..].starts_with(bytes));
+    Ok((file, raster.map_or("application/octet-stream", |(.., kind)| kind)))
+}

@@ -1,0 +1,146 @@
+//! This program as the place where a desk stands.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rockpool_device::desk::{About, Host};
+use rockpool_device::pool::Call;
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::DeviceType;
+use tokio::sync::mpsc;
+
+use super::relay;
+use crate::api::ApiError;
+use crate::client::{self, Cluster, cluster_of};
+use crate::daemon::{Daemon, DaemonOptions};
+use crate::home::{Home, HomeFolder};
+use crate::link::IceServer;
+use crate::{doctor, local};
+
+/// Calls of one page that wait for the local socket.
+const CALLS_QUEUED_MAX: usize = 16;
+
+/// What all pages share.
+pub(crate) struct Device {
+    pub(super) home: HomeFolder,
+    ice_servers: Vec<IceServer>,
+    /// With the fingerprint that it trusts: a command may add another cluster meanwhile.
+    cluster: Mutex<Option<(String, Cluster)>>,
+    /// The pool that this process opened last. Locked while one is opened.
+    daemon: tokio::sync::Mutex<Option<Daemon>>,
+}
+
+impl Device {
+    /// The device of a home. `ice_servers` are used instead of the cluster's, if there are any.
+    pub(crate) fn new(home: HomeFolder, ice_servers: Vec<IceServer>) -> Arc<Device> {
+        Arc::new(Device { home, ice_servers, cluster: Mutex::default(), daemon: tokio::sync::Mutex::default() })
+    }
+
+    fn cluster(&self) -> Result<Cluster, ApiError> {
+        let (fingerprint, mut kept) = (self.home.must_server()?.fingerprint, self.cluster.lock());
+        match &*kept {
+            Some((trusted, cluster)) if *trusted == fingerprint => Ok(cluster.clone()),
+            _ => Ok(kept.insert((fingerprint, cluster_of(&self.home)?)).1.clone()),
+        }
+    }
+
+    /// Opens a pool in this process, unless some process has it open.
+    pub(crate) async fn open(&self, pool: PoolId, name: &str, weak: Option<bool>) -> Result<(), ApiError> {
+        let mut daemon = self.daemon.lock().await;
+        if local::leave_other(&self.home, &pool.to_string(), |_| ()).await?.is_none() {
+            let (home, cluster, ice_servers) = (self.home.clone(), self.cluster()?, self.ice_servers.clone());
+            let options = DaemonOptions { home, cluster, pool, pool_name: name.to_owned(), weak, ice_servers };
+            *daemon = Some(Daemon::start(options).await?);
+        }
+        Ok(())
+    }
+
+    /// Waits for as long as this process has a pool open. Not beside pages: none could open another meanwhile.
+    pub(crate) async fn closed(&self) -> Result<(), ApiError> {
+        let mut daemon = self.daemon.lock().await;
+        let Some(open) = daemon.as_mut() else { return Ok(()) };
+        let ended = open.ended().await;
+        *daemon = None;
+        ended
+    }
+
+    /// Closes the pool if this process has it open.
+    pub(crate) async fn close(&self) {
+        if let Some(daemon) = self.daemon.lock().await.take()
+            && let Err(error) = daemon.stop().await
+        {
+            tracing::info!(%error, "the pool had ended before");
+        }
+    }
+}
+
+/// The device as one page has it.
+pub(super) struct PageHost {
+    device: Arc<Device>,
+    calls: mpsc::Sender<Call>,
+}
+
+impl PageHost {
+    pub(super) fn new(device: Arc<Device>) -> PageHost {
+        let (calls, to_carry) = mpsc::channel(CALLS_QUEUED_MAX);
+        tokio::spawn(relay::run(device.home.clone(), to_carry));
+        PageHost { device, calls }
+    }
+}
+
+#[async_trait::async_trait]
+impl Host for PageHost {
+    fn home(&self) -> &Home {
+        &self.device.home
+    }
+
+    fn about(&self) -> About {
+        let root = self.device.home.root();
+        About {
+            kind: DeviceType::Desktop,
+            device_name: client::host_name(),
+            downloads_folder: downloads_folder().unwrap_or_else(|| root.join("downloads")).display().to_string(),
+            previews_folder: root.join("previews").display().to_string(),
+        }
+    }
+
+    fn cluster(&self) -> Result<Cluster, ApiError> {
+        self.device.cluster()
+    }
+
+    async fn add_server(&self, address: &str) -> Result<(), ApiError> {
+        client::add_server(self.home(), &address.parse()?).await?;
+        self.cluster()?.describe().await.map(drop)
+    }
+
+    async fn open(&self, pool: PoolId, name: &str) -> Result<(), ApiError> {
+        self.device.open(pool, name, None).await
+    }
+
+    async fn call(&self, call: Call) {
+        // The relay ends only after this sender.
+        let _ = self.calls.send(call).await;
+    }
+
+    async fn doctor(&self) -> Result<serde_json::Value, ApiError> {
+        let report = doctor::examine(&self.device.home, self.device.ice_servers.clone()).await;
+        Ok(serde_json::json!(report))
+    }
+}
+
+/// Where this user's desktop puts downloads.
+fn downloads_folder() -> Option<PathBuf> {
+    let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let user = folder("HOME")?;
+    let config = folder("XDG_CONFIG_HOME").unwrap_or_else(|| user.join(".config"));
+    Some(downloads_by(&std::fs::read_to_string(config.join("user-dirs.dirs")).unwrap_or_default(), &user))
+}
+
+/// Reads `user-dirs.dirs`, where naming the user's home itself means that there is no such folder.
+fn downloads_by(user_dirs: &str, user: &Path) -> PathBuf {
+    let named =
+        user_dirs.lines().rev().find_map(|line| line.trim().strip_prefix("XDG_DOWNLOAD_DIR=\"")?.strip_suffix('"'));
+    let named = named.map(|path| user.join(Path::new(path).strip_prefix("$HOME").unwrap_or(Path::new(path))));
+    named.filter(|path| path != user).unwrap_or_else(|| user.join("Downloads"))
+}

@@ -1,0 +1,143 @@
+//! `rockpool web`: this device's page, for browsers on this machine.
+//!
+//! ```text
+//!   browser --> door --> /, /NAME   the page, which is no secret
+//!                        /enter     a token, once, for a cookie and a secret        ticket: where the next token lies
+//!                        /lines     WebSocket --> the desk --> host --> relay --.
+//!                        /files     uploads, and files to look at --------------+--> local socket --> the open pool
+//! ```
+//!
+//! The open pool is always reached through the local socket, so it is all the same whether this process has it open or another.
+
+mod door;
+mod files;
+mod host;
+mod relay;
+mod ticket;
+
+use std::io::ErrorKind;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use futures::{SinkExt as _, StreamExt as _};
+use hyper_util::rt::{TokioIo, TokioTimer};
+use rockpool_device::desk;
+use rockpool_pages::PAGE;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::JoinSet;
+use tower::ServiceExt as _;
+
+use crate::api::{ApiError, ErrorCode, LINE_BYTES_MAX};
+use door::Door;
+pub(crate) use host::Device;
+use host::PageHost;
+pub(crate) use ticket::{Claim, Tickets};
+
+/// Always the same if it is free, because a browser keeps a page's drafts and preferences by port.
+const USUAL_PORT: u16 = 7460;
+/// HTTP connections at once; further ones wait.
+const CONNECTIONS_MAX: usize = 128;
+/// Pages at once. Each has a connection to the local socket, where commands must find room too.
+const PAGES_MAX: usize = 16;
+/// How long a connection may take to say what it wants.
+const HEAD_DEADLINE: Duration = Duration::from_secs(10);
+/// Lines between a WebSocket and its desk, each way.
+const LINES_QUEUED_MAX: usize = 16;
+/// After a failed `accept`: out of file descriptors, most likely.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Listens on loopback: at `port`, or else at the usual one or any.
+pub(crate) async fn listen(port: Option<u16>) -> Result<(TcpListener, u16), ApiError> {
+    let wanted = port.unwrap_or(USUAL_PORT);
+    let listener = match TcpListener::bind((Ipv4Addr::LOCALHOST, wanted)).await {
+        Err(error) if error.kind() == ErrorKind::AddrInUse && port.is_none() => {
+            TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await
+        }
+        bound => bound,
+    };
+    listener.and_then(|listener| listener.local_addr().map(|at| (listener, at.port()))).map_err(|error| {
+        let text = format!("cannot listen at 127.0.0.1:{wanted}: {error}. Name another --port, or 0 for any");
+        ApiError::new(ErrorCode::Unavailable, text)
+    })
+}
+
+/// Serves until it is dropped.
+pub(crate) async fn serve(listener: TcpListener, tickets: Tickets, device: Arc<Device>) {
+    let pages = Arc::new(Semaphore::new(PAGES_MAX));
+    let inside = files::routes(device.home.clone()).route("/lines", get(move |upgrade| lines(upgrade, device, pages)));
+    let routes = Door::around(inside, Router::new().fallback(get(page)), tickets);
+    let mut connections = JoinSet::new();
+    loop {
+        tokio::select! {
+            Some(_) = connections.join_next() => {}
+            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
+                Ok((stream, _)) => _ = connections.spawn(serve_one(stream, routes.clone())),
+                Err(error) => {
+                    tracing::warn!(%error, "the page's listener");
+                    tokio::time::sleep(ACCEPT_PAUSE).await;
+                }
+            },
+        }
+    }
+}
+
+async fn serve_one(stream: TcpStream, routes: Router) {
+    let _ = stream.set_nodelay(true);
+    let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
+        routes.clone().oneshot(request)
+    });
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEAD_DEADLINE);
+    if let Err(error) = http.serve_connection(TokioIo::new(stream), service).with_upgrades().await {
+        tracing::debug!(%error, "a browser's connection");
+    }
+}
+
+async fn page(uri: Uri, headers: HeaderMap) -> Response {
+    PAGE.serve(uri.path(), &headers).map(Body::from)
+}
+
+async fn lines(upgrade: WebSocketUpgrade, device: Arc<Device>, pages: Arc<Semaphore>) -> Response {
+    let Ok(one) = pages.try_acquire_owned() else { return StatusCode::TOO_MANY_REQUESTS.into_response() };
+    let upgrade = upgrade.protocols([door::PROTOCOL]).max_message_size(LINE_BYTES_MAX).max_frame_size(LINE_BYTES_MAX);
+    upgrade.on_upgrade(|socket| async move {
+        carry(socket, device).await;
+        drop(one);
+    })
+}
+
+/// Carries lines between a page and a desk of its own.
+async fn carry(socket: WebSocket, device: Arc<Device>) {
+    let (mut to_page, mut from_page) = socket.split();
+    let (asked, requests) = mpsc::channel(LINES_QUEUED_MAX);
+    let (replies, mut answered) = mpsc::channel::<String>(LINES_QUEUED_MAX);
+    let read = async {
+        while let Some(Ok(message)) = from_page.next().await {
+            match message {
+                Message::Text(line) => _ = asked.send(line.as_str().to_owned()).await,
+                Message::Ping(_) | Message::Pong(_) => {}
+                Message::Binary(_) | Message::Close(_) => return,
+            }
+        }
+    };
+    let write = async {
+        while let Some(line) = answered.recv().await {
+            if to_page.send(Message::text(line)).await.is_err() {
+                return;
+            }
+        }
+    };
+    tokio::select! {
+        () = read => {}
+        () = write => {}
+        () = desk::serve(Arc::new(PageHost::new(device)), requests, replies) => {}
+    }
+}

@@ -1,0 +1,95 @@
+//! One page's calls, carried to the process that has the pool open over one connection, so that they keep their order.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
+use rockpool_device::pool::{Call, Caller, Said};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::api::{ApiError, ErrorCode, Event, ReplyBody, ReplyLine};
+use crate::home::HomeFolder;
+use crate::local::{self, Local, LocalEvents, LocalRequests};
+
+/// How often a page that has fallen behind is tried. Meanwhile the socket is not read, so the pool counts what is missed.
+const SLOW_READER_PAUSE: Duration = Duration::from_millis(10);
+
+/// Requests under way, by their number on the socket. Dropping the sender ends the watch for an abort.
+type Waiting = Mutex<HashMap<u64, (Caller, oneshot::Sender<()>)>>;
+
+/// Carries calls until there are no more, to one process after the other.
+pub(super) async fn run(home: HomeFolder, mut calls: mpsc::Receiver<Call>) {
+    while let Some(first) = calls.recv().await {
+        let none = || ApiError::new(ErrorCode::Unavailable, "no pool is open");
+        let (events, requests) = match Local::try_connect(&home).await.and_then(|local| local.ok_or_else(none)) {
+            Ok(local) => local.split(),
+            Err(error) => {
+                first.caller.answer(Err(error));
+                continue;
+            }
+        };
+        let waiting = Waiting::default();
+        let why = tokio::select! {
+            // The first call must be among the waiting before the connection can be found dead.
+            biased;
+            () = ask(requests, first, &mut calls, &waiting) => return,
+            ended = answer(events, &waiting) => ended.err().unwrap_or_else(local::gone),
+        };
+        waiting.into_inner().into_values().for_each(|(caller, _)| caller.answer(Err(why.clone())));
+    }
+}
+
+async fn ask(mut requests: LocalRequests, first: Call, calls: &mut mpsc::Receiver<Call>, waiting: &Waiting) {
+    let (mut next, mut watches) = (Some(first), FuturesUnordered::new());
+    while let Some(Call { request, caller }) = next {
+        let (id, (watching, answered)) = (requests.next_id(), oneshot::channel());
+        waiting.lock().insert(id, (caller.clone(), watching));
+        if let Err(error) = requests.send(request).await {
+            waiting.lock().remove(&id);
+            caller.answer(Err(error));
+        }
+        watches.push(async move {
+            tokio::select! {
+                () = caller.gone() => id,
+                _ = answered => id,
+            }
+        });
+        next = loop {
+            tokio::select! {
+                // An abort goes before what was asked after it.
+                biased;
+                Some(id) = watches.next() => {
+                    let is_aborted = waiting.lock().remove(&id).is_some();
+                    if is_aborted {
+                        requests.abort(id).await;
+                    }
+                }
+                call = calls.recv() => break call,
+            }
+        };
+    }
+}
+
+async fn answer(mut events: LocalEvents, waiting: &Waiting) -> Result<(), ApiError> {
+    while let Some(ReplyLine { id, body }) = events.next().await? {
+        let caller = match &body {
+            ReplyBody::Ok(_) | ReplyBody::Error(_) | ReplyBody::Event(Event::Closed { .. }) => {
+                waiting.lock().remove(&id).map(|(caller, _)| caller)
+            }
+            ReplyBody::Event(_) => waiting.lock().get(&id).map(|(caller, _)| caller.clone()),
+        };
+        let Some(caller) = caller else { continue };
+        match body {
+            ReplyBody::Ok(reply) => caller.answer(Ok(reply)),
+            ReplyBody::Error(error) => caller.answer(Err(error)),
+            ReplyBody::Event(event) => {
+                while caller.event(event.clone()) == Said::Full {
+                    tokio::time::sleep(SLOW_READER_PAUSE).await;
+                }
+            }
+        }
+    }
+    Ok(())
+}

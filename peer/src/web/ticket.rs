@@ -1,0 +1,135 @@
+//! The address that lets the next browser in.
+//!
+//! There is always one, and it lies in the home: who can read it there has the device's keys anyway. So a second `rockpool web`
+//! serves nothing and only reads it. A browser is started with a file that leads there, because every user can read arguments.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use subtle::ConstantTimeEq as _;
+
+use crate::api::{ApiError, ErrorCode};
+use crate::home::{HomeFolder, random};
+use crate::private;
+
+/// Locked by the process that serves the page.
+const SERVING: &str = "web.lock";
+/// The address. Locked while it is read or written, and while a server starts.
+const ADDRESS: &str = "web.url";
+const SIGNPOST: &str = "web.html";
+
+/// 128 bits that nobody can guess.
+#[derive(Clone)]
+pub(super) struct Secret(String);
+
+impl Secret {
+    pub(super) fn new() -> Result<Secret, ApiError> {
+        Ok(Secret(hex::encode(random::<16>()?)))
+    }
+
+    pub(super) fn is(&self, shown: &[u8]) -> bool {
+        self.0.as_bytes().ct_eq(shown).into()
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.0
+    }
+}
+
+/// Who serves a home's page.
+pub(crate) enum Claim {
+    /// This process is to.
+    Ours(Starting),
+    /// Another one does, and this address leads there.
+    Theirs(String),
+}
+
+/// The right to serve. Whoever else asks waits until there is an address.
+pub(crate) struct Starting {
+    serving: File,
+    address: File,
+    root: PathBuf,
+}
+
+impl Claim {
+    /// Finds out.
+    pub(crate) fn make(home: &HomeFolder) -> Result<Claim, ApiError> {
+        let root = home.root();
+        let claim = || {
+            let (address, serving) = (locked_address(root)?, private::open(&root.join(SERVING))?);
+            match serving.try_lock() {
+                Ok(()) => Ok(Claim::Ours(Starting { serving, address, root: root.to_owned() })),
+                Err(TryLockError::WouldBlock) => io::read_to_string(address).map(Claim::Theirs),
+                Err(TryLockError::Error(error)) => Err(error),
+            }
+        };
+        claim().map_err(|error| not_kept(root, &error))
+    }
+}
+
+impl Starting {
+    /// Makes the first address.
+    pub(crate) fn listening_at(self, port: u16) -> Result<Tickets, ApiError> {
+        let tickets = Tickets { _serving: self.serving, root: self.root, port, token: Secret::new()? };
+        tickets.write(self.address).map_err(|error| not_kept(&tickets.root, &error))?;
+        Ok(tickets)
+    }
+}
+
+/// One token after the other.
+pub(crate) struct Tickets {
+    _serving: File,
+    root: PathBuf,
+    port: u16,
+    token: Secret,
+}
+
+impl Tickets {
+    /// The file that leads a browser to the address.
+    pub(crate) fn signpost(home: &HomeFolder) -> PathBuf {
+        home.root().join(SIGNPOST)
+    }
+
+    /// The address that works now.
+    pub(crate) fn url(&self) -> String {
+        format!("http://127.0.0.1:{}/?token={}", self.port, self.token.text())
+    }
+
+    pub(super) fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// Whether this is the token. If so, it no longer is.
+    pub(super) fn redeem(&mut self, shown: &[u8]) -> Result<bool, ApiError> {
+        if !self.token.is(shown) {
+            return Ok(false);
+        }
+        self.token = Secret::new()?;
+        locked_address(&self.root).and_then(|file| self.write(file)).map_err(|error| not_kept(&self.root, &error))?;
+        Ok(true)
+    }
+
+    fn write(&self, address: File) -> io::Result<()> {
+        let url = self.url();
+        let page = format!(
+            "<!doctype html><title>Rockpool</title><meta http-equiv=\"refresh\" content=\"0;url={url}\">\
+             <a href=\"{url}\">Go on to Rockpool</a>\n"
+        );
+        for (mut file, text) in [(private::open(&self.root.join(SIGNPOST))?, page), (address, url)] {
+            file.set_len(0)?;
+            file.write_all(text.as_bytes())?;
+        }
+        Ok(())
+    }
+}
+
+fn locked_address(root: &Path) -> io::Result<File> {
+    let file = private::open(&root.join(ADDRESS))?;
+    file.lock()?;
+    Ok(file)
+}
+
+fn not_kept(root: &Path, error: &io::Error) -> ApiError {
+    ApiError::new(ErrorCode::Disk, format!("cannot keep the page's address in {}: {error}", root.display()))
+}

@@ -1,0 +1,183 @@
+//! Two and three daemons in one process, over real links on loopback and a small relay instead of a cluster.
+
+mod arriving;
+mod chat;
+mod local;
+mod offers;
+mod resuming;
+mod shut_out;
+mod talk;
+
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use crate::hub::{self, Hub};
+use rockpool_peer::api::{
+    Allowed, ApiError, BegunView, ContentsView, DownloadView, ErrorCode, Event, MessageView, OfferView, RenamedView,
+    RenamedWhy, Reply, ReplyBody, Request, StatusView,
+};
+use rockpool_peer::daemon::Daemon;
+use rockpool_peer::home::HomeFolder;
+use tokio::sync::mpsc;
+use tokio::time::Instant;
+
+const DEADLINE: Duration = Duration::from_secs(30);
+const ALL: Allowed = Allowed { hidden: true, executable: true };
+
+struct Person {
+    _folder: tempfile::TempDir,
+    home: HomeFolder,
+    daemon: Option<Daemon>,
+    name: &'static str,
+}
+
+impl Person {
+    async fn open(hub: &Hub, name: &'static str) -> Person {
+        let folder = tempfile::tempdir().unwrap();
+        let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
+        let daemon = Some(hub::open(&home, name, hub.address).await);
+        Person { _folder: folder, home, daemon, name }
+    }
+
+    fn daemon(&self) -> &Daemon {
+        self.daemon.as_ref().expect("this one is open")
+    }
+
+    async fn close(&mut self) {
+        self.daemon.take().expect("this one is open").stop().await.unwrap();
+    }
+
+    async fn reopen(&mut self, hub: &Hub) {
+        self.daemon = Some(hub::open(&self.home, self.name, hub.address).await);
+    }
+
+    async fn ask(&self, request: Request) -> Result<Reply, ApiError> {
+        answer(&mut self.daemon().ask(request).await).await
+    }
+
+    async fn say(&self, text: &str) -> MessageView {
+        match self.ask(Request::Say { text: text.into() }).await {
+            Ok(Reply::Message(message)) => message,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn history(&self) -> Vec<MessageView> {
+        match self.ask(Request::History { limit: 100, before: None }).await {
+            Ok(Reply::History(messages)) => messages,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn status(&self) -> StatusView {
+        match self.ask(Request::Status).await {
+            Ok(Reply::Status(status)) => status,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn offers(&self) -> Vec<OfferView> {
+        match self.ask(Request::Offers).await {
+            Ok(Reply::Offers(offers)) => offers,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn offer(&self, path: &Path) -> OfferView {
+        match self.ask(Request::Send { paths: vec![path.to_owned()], portable: false }).await {
+            Ok(Reply::Offered(offer)) => offer,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn get(&self, offer: &str, to: &Path) -> Result<DownloadView, ApiError> {
+        self.get_with(offer, to, Allowed::default()).await
+    }
+
+    async fn get_with(&self, offer: &str, to: &Path, allow: Allowed) -> Result<DownloadView, ApiError> {
+        match self.ask(Request::Get { offer: offer.into(), to: to.to_owned(), allow }).await? {
+            Reply::Downloaded(download) => Ok(download),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn look(&self, offer: &str) -> ContentsView {
+        match self.ask(Request::Contents { offer: offer.into() }).await {
+            Ok(Reply::Contents(contents)) => contents,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    async fn linked(&self, count: usize) {
+        until(async || self.status().await.linked.len() == count).await;
+    }
+
+    async fn sees_offer(&self, id: &str) {
+        until(async || self.offers().await.iter().any(|offer| offer.id == id)).await;
+    }
+
+    async fn hears(&self, text: &str) {
+        until(async || self.history().await.iter().any(|message| message.text == text)).await;
+    }
+}
+
+async fn until(mut holds: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + DEADLINE;
+    while !holds().await {
+        assert!(Instant::now() < deadline, "it did not come to hold");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// The last line of an answer.
+async fn answer(lines: &mut mpsc::Receiver<ReplyBody>) -> Result<Reply, ApiError> {
+    let read = async {
+        loop {
+            match lines.recv().await.expect("every request is answered") {
+                ReplyBody::Event(_) => {}
+                ReplyBody::Ok(reply) => return Ok(reply),
+                ReplyBody::Error(error) => return Err(error),
+            }
+        }
+    };
+    tokio::time::timeout(DEADLINE, read).await.expect("an answer in time")
+}
+
+/// Bytes that no two offsets share.
+fn content(seed: u8, bytes: usize) -> Vec<u8> {
+    let mut content = vec![0; bytes];
+    blake3::Hasher::new_derive_key("test content").update(&[seed]).finalize_xof().fill(&mut content);
+    content
+}
+
+fn tree(folder: &Path) -> Vec<(PathBuf, Option<Vec<u8>>, bool)> {
+    fn walk(root: &Path, at: &Path, found: &mut Vec<(PathBuf, Option<Vec<u8>>, bool)>) {
+        for entry in fs::read_dir(at).unwrap() {
+            let path = entry.unwrap().path();
+            let name = path.strip_prefix(root).unwrap().to_owned();
+            if path.is_dir() {
+                found.push((name, None, false));
+                walk(root, &path, found);
+            } else {
+                let executable = fs::metadata(&path).unwrap().permissions().mode() & 0o100 != 0;
+                found.push((name, Some(fs::read(&path).unwrap()), executable));
+            }
+        }
+    }
+    let mut found = Vec::new();
+    walk(folder, folder, &mut found);
+    found.sort();
+    found
+}
+
+fn mode(path: &Path) -> u32 {
+    fs::metadata(path).unwrap().permissions().mode() & 0o7777
+}
+
+fn count(folder: &Path) -> usize {
+    fs::read_dir(folder).unwrap().count()
+}

@@ -1,0 +1,74 @@
+//! Who serves an offer, and for how long.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn own_offers_are_not_waited_for() {
+    let hub = Hub::start().await;
+    let ann = Person::open(&hub, "ann").await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("file");
+    fs::write(&file, b"mine").unwrap();
+    let offer = ann.offer(&file).await;
+    let error = ann.get(&offer.id, &folder.path().join("to")).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::Invalid);
+    assert!(!folder.path().join("to").exists(), "no folder is made for nothing");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn who_has_finished_serves_others_and_offers_survive_a_restart() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("file");
+    fs::write(&file, content(2, 2_500_000)).unwrap();
+    let offer = ann.offer(&file).await;
+    bob.sees_offer(&offer.id).await;
+    bob.get(&offer.id, &folder.path().join("bob")).await.unwrap();
+
+    // Whoever looks at the list sees that two have it.
+    until(async || ann.offers().await[0].seeders == 2).await;
+    assert_eq!(bob.offers().await[0].seeders, 2);
+
+    // The offer's own device restarts and still serves it.
+    ann.close().await;
+    ann.reopen(&hub).await;
+    let cleo = Person::open(&hub, "cleo").await;
+    cleo.sees_offer(&offer.id).await;
+    cleo.get(&offer.id, &folder.path().join("cleo")).await.unwrap();
+
+    // It goes; who has finished serves, after a restart too.
+    bob.close().await;
+    bob.reopen(&hub).await;
+    ann.close().await;
+    let dora = Person::open(&hub, "dora").await;
+    dora.sees_offer(&offer.id).await;
+    dora.get(&offer.id, &folder.path().join("dora")).await.unwrap();
+    assert_eq!(fs::read(folder.path().join("dora/file")).unwrap(), content(2, 2_500_000));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_offer_whose_file_changed_or_went_is_withdrawn() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let (changing, going) = (folder.path().join("changing"), folder.path().join("going"));
+    fs::write(&changing, content(3, 2_000_000)).unwrap();
+    fs::write(&going, content(4, 2_000_000)).unwrap();
+    let (first, second) = (ann.offer(&changing).await, ann.offer(&going).await);
+    bob.sees_offer(&first.id).await;
+    bob.sees_offer(&second.id).await;
+
+    // Noticed when it is asked for.
+    fs::write(&changing, content(5, 2_000_000)).unwrap();
+    let error = bob.get(&first.id, &folder.path().join("to")).await.unwrap_err();
+    assert_eq!(error.code, ErrorCode::NotFound, "{error}");
+    assert!(!folder.path().join("to/changing").exists());
+    until(async || ann.offers().await.iter().all(|offer| offer.id != first.id)).await;
+
+    // Noticed at the start.
+    ann.close().await;
+    fs::remove_file(&going).unwrap();
+    ann.reopen(&hub).await;
+    until(async || bob.offers().await.is_empty()).await;
+}

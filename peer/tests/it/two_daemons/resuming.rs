@@ -1,0 +1,180 @@
+//! Downloads that are stopped, go on, or are given up.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_of_several_things_goes_on_in_its_folder_and_as_it_was_begun() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let (film, notes, to) = (folder.path().join("film"), folder.path().join(".notes"), folder.path().join("to"));
+    fs::write(&film, content(4, 200 << 20)).unwrap();
+    fs::write(&notes, "notes").unwrap();
+    let paths = vec![film.clone(), notes];
+    let Ok(Reply::Offered(offer)) = ann.ask(Request::Send { paths, portable: false }).await else { panic!("no offer") };
+    bob.sees_offer(&offer.id).await;
+    stopped(&bob, &offer, &to).await;
+    bob.close().await;
+    bob.reopen(&hub).await;
+    bob.sees_offer(&offer.id).await;
+    assert_eq!(bob.look(&offer.id).await.begun, Some(BegunView { to: to.clone(), allow: Allowed::default() }));
+    let refused = bob.get_with(&offer.id, &to, ALL).await.unwrap_err();
+    assert!(refused.message.contains("begun without --hidden"), "{refused}");
+    bob.get(&offer.id, &to).await.unwrap();
+    let names: Vec<PathBuf> = tree(&to).into_iter().map(|(path, ..)| path).collect();
+    assert_eq!(names, ["2 items", "2 items/%2Enotes", "2 items/film"].map(PathBuf::from));
+    assert_eq!(bob.look(&offer.id).await.begun, None);
+}
+
+/// A download that was stopped in the middle. Its lines end with the refusal. On a busy machine all of it may have come before
+/// anybody could stop it: then it is thrown away and tried again.
+async fn stopped(bob: &Person, offer: &OfferView, to: &Path) {
+    while !stopped_in_time(bob, offer, to).await {
+        for folder in [to.join("elsewhere"), to.to_owned()] {
+            if folder.exists() {
+                fs::remove_dir_all(folder).unwrap();
+            }
+        }
+    }
+}
+
+async fn stopped_in_time(bob: &Person, offer: &OfferView, to: &Path) -> bool {
+    let mut lines =
+        bob.daemon().ask(Request::Get { offer: offer.id.clone(), to: to.to_owned(), allow: Allowed::default() }).await;
+    loop {
+        match lines.recv().await.unwrap() {
+            ReplyBody::Event(Event::Progress(progress)) if progress.done_bytes > 10 << 20 => break,
+            ReplyBody::Event(_) => {}
+            ReplyBody::Ok(_) => return false,
+            other @ ReplyBody::Error(_) => panic!("{other:?}"),
+        }
+    }
+    let elsewhere = bob.get(&offer.id, &to.join("elsewhere")).await;
+    let cancelled = bob.ask(Request::Cancel { offer: offer.id.clone(), discard: false }).await;
+    let Err(end) = answer(&mut lines).await else { return false };
+    assert_eq!(end.code, ErrorCode::Cancelled);
+    let elsewhere = elsewhere.unwrap_err();
+    assert!(elsewhere.message.contains("is being downloaded into"), "{elsewhere}");
+    cancelled.unwrap();
+    true
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stopped_download_can_begin_in_another_folder() {
+    let hub = Hub::start().await;
+    let (ann, bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let (file, first, second) = (folder.path().join("file"), folder.path().join("first"), folder.path().join("second"));
+    fs::write(&file, content(7, 200 << 20)).unwrap();
+    let offer = ann.offer(&file).await;
+    bob.sees_offer(&offer.id).await;
+    stopped(&bob, &offer, &first).await;
+    bob.get(&offer.id, &second).await.unwrap();
+    assert_eq!(fs::read(second.join("file")).unwrap(), content(7, 200 << 20));
+    assert_eq!(count(&first), 1, "what had arrived there is kept");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_is_left_of_downloads_that_can_not_go_on_or_are_given_up() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let [one, two, three, four] = ["one", "two", "three", "four"].map(|name| folder.path().join(name));
+    let mut offers = Vec::new();
+    for (seed, file) in [&one, &two, &three, &four].into_iter().enumerate() {
+        fs::write(file, content(seed as u8, 100 << 20)).unwrap();
+        let offer = ann.offer(file).await;
+        bob.sees_offer(&offer.id).await;
+        offers.push(offer);
+    }
+    let to = |name: &str| folder.path().join("to").join(name);
+
+    // The sender takes it back.
+    stopped(&bob, &offers[0], &to("one")).await;
+    assert_eq!(count(&to("one")), 1);
+    ann.ask(Request::Withdraw { offer: offers[0].id.clone() }).await.unwrap();
+    until(async || count(&to("one")) == 0).await;
+
+    // The receiver wants nothing of it, at once and after a restart.
+    stopped(&bob, &offers[1], &to("two")).await;
+    bob.ask(Request::Cancel { offer: offers[1].id.clone(), discard: true }).await.unwrap();
+    assert_eq!(count(&to("two")), 0);
+    stopped(&bob, &offers[2], &to("three")).await;
+    stopped(&bob, &offers[3], &to("four")).await;
+    bob.close().await;
+    bob.reopen(&hub).await;
+    assert_eq!(count(&to("three")), 1);
+    bob.ask(Request::Cancel { offer: offers[2].id.clone(), discard: true }).await.unwrap();
+    assert_eq!(count(&to("three")), 0);
+    let again = bob.ask(Request::Cancel { offer: offers[2].id.clone(), discard: true }).await.unwrap_err();
+    assert_eq!(again.code, ErrorCode::NotFound);
+
+    // The file changes while the receiver is away.
+    bob.close().await;
+    fs::write(&four, b"another").unwrap();
+    ann.close().await;
+    ann.reopen(&hub).await;
+    bob.reopen(&hub).await;
+    until(async || count(&to("four")) == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_download_resumes_where_it_was_stopped() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let (file, to) = (folder.path().join("file"), folder.path().join("to"));
+    let bytes = 200 << 20;
+    fs::write(&file, content(6, bytes)).unwrap();
+    let offer = ann.offer(&file).await;
+    bob.sees_offer(&offer.id).await;
+    let mut lines =
+        bob.daemon().ask(Request::Get { offer: offer.id.clone(), to: to.clone(), allow: Allowed::default() }).await;
+    loop {
+        match lines.recv().await.unwrap() {
+            ReplyBody::Event(Event::Progress(progress)) if progress.done_bytes > 100 << 20 => break,
+            ReplyBody::Event(_) => {}
+            ReplyBody::Ok(_) => break, // Faster than anybody could stop it.
+            other @ ReplyBody::Error(_) => panic!("{other:?}"),
+        }
+    }
+    bob.close().await;
+    bob.reopen(&hub).await;
+    bob.sees_offer(&offer.id).await;
+    let download = bob.get(&offer.id, &to).await.unwrap();
+    assert!(download.received_bytes < 150 << 20, "{} bytes came again", download.received_bytes);
+    assert_eq!(fs::read(to.join("file")).unwrap(), content(6, bytes));
+    assert_eq!(tree(&to).len(), 1, "no .part file stays");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_was_under_way_goes_on_by_itself_after_a_restart_and_what_was_stopped_does_not() {
+    let hub = Hub::start().await;
+    let (mut ann, mut bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let (wanted, stopped, to) = (folder.path().join("wanted"), folder.path().join("stopped"), folder.path().join("to"));
+    fs::write(&wanted, content(7, 2_000_000)).unwrap();
+    fs::write(&stopped, content(8, 2_000_000)).unwrap();
+    let (wanted, stopped) = (ann.offer(&wanted).await, ann.offer(&stopped).await);
+    bob.sees_offer(&wanted.id).await;
+    bob.sees_offer(&stopped.id).await;
+    // Nobody has it any more, for now.
+    ann.close().await;
+    bob.linked(0).await;
+    for offer in [&wanted, &stopped] {
+        let mut lines =
+            bob.daemon().ask(Request::Get { offer: offer.id.clone(), to: to.clone(), allow: Allowed::default() }).await;
+        assert!(matches!(lines.recv().await, Some(ReplyBody::Event(Event::Progress(_)))));
+    }
+    bob.ask(Request::Cancel { offer: stopped.id.clone(), discard: false }).await.unwrap();
+    bob.close().await;
+    bob.reopen(&hub).await;
+    until(async || bob.status().await.downloads == [wanted.id.clone()]).await;
+    ann.reopen(&hub).await;
+    until(async || fs::read(to.join("wanted")).is_ok_and(|bytes| bytes == content(7, 2_000_000))).await;
+    until(async || bob.status().await.downloads.is_empty()).await;
+    assert!(!to.join("stopped").exists());
+    // It still can be had.
+    bob.get(&stopped.id, &to).await.unwrap();
+    assert_eq!(tree(&to).len(), 2);
+}

@@ -1,0 +1,102 @@
+//! Messages, their order and their history, with the cluster and without.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn people_talk_and_all_see_the_same_order_also_after_a_restart() {
+    let hub = Hub::start().await;
+    let mut ann = Person::open(&hub, "ann").await;
+    let bob = Person::open(&hub, "bob").await;
+    ann.linked(1).await;
+    bob.linked(1).await;
+    ann.say("hello bob").await;
+    bob.hears("hello bob").await;
+    bob.say("hello ann").await;
+    ann.hears("hello ann").await;
+    let (hers, his) = (ann.history().await, bob.history().await);
+    assert_eq!(hers.len(), 2);
+    let ids = |messages: &[MessageView]| messages.iter().map(|message| message.id.clone()).collect::<Vec<_>>();
+    assert_eq!(ids(&hers), ids(&his));
+    assert_eq!(his[0].from.author, "ann");
+    assert!(!his[0].from.this_device && his[1].from.this_device);
+
+    ann.close().await;
+    bob.say("are you there").await;
+    ann.reopen(&hub).await;
+    ann.hears("are you there").await;
+    assert_eq!(ids(&ann.history().await), ids(&bob.history().await));
+    let taken_back = ann.history().await[0].id.clone();
+    ann.ask(Request::Retract { message: taken_back.clone() }).await.unwrap();
+    until(async || bob.history().await.iter().any(|message| message.id == taken_back && message.retracted)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_history_comes_in_parts_that_fit_a_line() {
+    let hub = Hub::start().await;
+    let ann = Person::open(&hub, "ann").await;
+    // Each of these characters takes six bytes in JSON.
+    let texts: Vec<String> = (0..60).map(|number| format!("{number} {}", "\u{1}".repeat(4_900))).collect();
+    for text in &texts {
+        ann.say(text).await;
+    }
+    let mut found: Vec<MessageView> = Vec::new();
+    loop {
+        let before = found.first().map(|message| message.id.clone());
+        let Ok(Reply::History(part)) = ann.ask(Request::History { limit: 1_000, before }).await else { panic!() };
+        assert!(serde_json::to_vec(&part).unwrap().len() < rockpool_peer::api::LINE_BYTES_MAX);
+        if part.is_empty() {
+            break;
+        }
+        found.splice(0..0, part);
+    }
+    assert_eq!(found.into_iter().map(|message| message.text).collect::<Vec<_>>(), texts);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn talk_and_transfers_go_on_without_the_cluster() {
+    let hub = Hub::start().await;
+    let (ann, bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    ann.linked(1).await;
+    bob.linked(1).await;
+    hub.cut();
+    until(async || !ann.status().await.cluster_connected && !bob.status().await.cluster_connected).await;
+    ann.say("still here").await;
+    bob.hears("still here").await;
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("file");
+    fs::write(&file, content(1, 3_000_000)).unwrap();
+    let offer = ann.offer(&file).await;
+    bob.sees_offer(&offer.id).await;
+    bob.get(&offer.id, &folder.path().join("to")).await.unwrap();
+    assert_eq!(fs::read(folder.path().join("to/file")).unwrap(), content(1, 3_000_000));
+    hub.heal();
+    until(async || ann.status().await.cluster_connected).await;
+    ann.say("and back").await;
+    bob.hears("and back").await;
+}
+
+/// The machine takes such an offer back once its own chain is known to be whole. Were it written at once, others would have
+/// another entry with that counter, and nothing from this device would reach them any more.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_home_that_was_set_back_takes_an_offer_back_and_can_still_talk() {
+    let hub = Hub::start().await;
+    let (mut ann, bob) = (Person::open(&hub, "ann").await, Person::open(&hub, "bob").await);
+    let folder = tempfile::tempdir().unwrap();
+    let (file, backup) = (folder.path().join("file"), folder.path().join("backup"));
+    fs::write(&file, content(6, 1_000)).unwrap();
+    let offer = ann.offer(&file).await;
+    bob.sees_offer(&offer.id).await;
+    ann.close().await;
+    fs::copy(ann.home.store_path(), &backup).unwrap();
+    ann.reopen(&hub).await;
+    ann.say("not in the backup").await;
+    bob.hears("not in the backup").await;
+    ann.close().await;
+
+    fs::copy(&backup, ann.home.store_path()).unwrap();
+    fs::remove_file(&file).unwrap();
+    ann.reopen(&hub).await;
+    until(async || bob.offers().await.is_empty()).await;
+    ann.say("still here").await;
+    bob.hears("still here").await;
+}
