@@ -1,0 +1,30 @@
+// The device behind the page: the program `rockpool` on this machine, or one that runs in this very tab.
+
+import type { Calls, Event, OfferView } from "../api";
+
+export type Options = { onEvent?: (event: Event) => void; signal?: AbortSignal };
+
+/** A file that somebody has picked or dropped, or without `file` a folder. Every folder on the way is listed. */
+export type Picked = { path: string[]; file?: File };
+
+/** A file that is here: of an own offer, or of a finished download. */
+export type HeldFile = {
+  path: string[];
+  bytes: number;
+  /** For `<img>` and `<a download>`. It is never served as a document. */
+  url(): Promise<string>;
+  /** Its bytes, where the browser holds them. */
+  blob?(): Promise<Blob>;
+};
+
+export interface Device {
+  /** Rejects with an `ApiError`. */
+  ask<Kind extends keyof Calls>(kind: Kind, fields: Calls[Kind][0], options?: Options): Promise<Calls[Kind][1]>;
+  /** Offers to the open pool, or whispers `to` somebody. Says `hashing` meanwhile; aborted, it leaves nothing behind. */
+  offer(picked: Picked[], options?: Options & { to?: string }): Promise<OfferView>;
+  files(offer: string): Promise<HeldFile[]>;
+  /** Of a tab: erases all that it keeps, and loads the page again. */
+  erase?(): Promise<void>;
+  /** Why the device is gone, once it is. */
+  lost: Promise<string>;
+}

@@ -1,0 +1,57 @@
+// What only the browser can tell about itself. Nothing here asks for a permission or reaches out.
+
+import type { Check } from "../api";
+
+const NEWER = "A recent Chromium or Firefox has it";
+
+type Need = { name: string; means: string; advice: string; grave?: boolean; find(): Promise<[boolean, string]> };
+
+const has = (present: unknown): [boolean, string] => [!!present, present ? "available" : "missing"];
+
+const OF_EVERY_PAGE: Need[] = [
+  {
+    name: "live sound",
+    means: "broadcasts are heard and made with the browser's Opus codec",
+    advice: NEWER,
+    async find() {
+      const opus = { codec: "opus", sampleRate: 48_000, numberOfChannels: 1 };
+      const both = await Promise.all([AudioDecoder.isConfigSupported(opus), AudioEncoder.isConfigSupported(opus)]);
+      return has(both.every((it) => it.supported));
+    },
+  },
+  {
+    name: "microphone",
+    means: "needed only to speak live",
+    advice: "Plug one in, and allow this site to use it",
+    find: async () => has((await navigator.mediaDevices.enumerateDevices()).some((it) => it.kind === "audioinput")),
+  },
+];
+
+const OF_A_TAB: Need[] = [
+  {
+    name: "WebRTC",
+    means: "all that is said and shared travels by it",
+    advice: "A setting or an extension of this browser has switched it off. Allow it for this site",
+    grave: true,
+    async find() {
+      new RTCPeerConnection().close();
+      return has(true);
+    },
+  },
+  {
+    name: "lasting storage",
+    means: "unless it has promised not to, a browser may erase your keys and messages when space runs out",
+    advice: "Keep your recovery key, or link a second device",
+    async find() {
+      const promised = await navigator.storage.persisted();
+      return [promised, promised ? "promised" : "not promised"];
+    },
+  },
+];
+
+export const checkBrowser = (tab: boolean) => Promise.all([...(tab ? OF_A_TAB : []), ...OF_EVERY_PAGE].map(check));
+
+async function check({ name, means, advice, grave, find }: Need): Promise<Check> {
+  const [met, found] = await find().catch(() => has(false));
+  return { name, means, found, verdict: met ? "met" : grave ? "not_met" : "weak", advice: met ? null : advice };
+}

@@ -1,0 +1,63 @@
+import { For, Show } from "solid-js";
+import { bytes, counted } from "../../../proto/pages/format";
+import type { Allowed, ContentsView, ListView } from "../api";
+import { useApp } from "../context";
+import { Dialog } from "../ui/Dialog";
+import { Name, plain } from "./parts";
+
+const Names = (props: { list: ListView }) => (
+  <ul class="plain files-names">
+    <For each={props.list.first}>
+      {(name) => (
+        <li>
+          <Name of={name} />
+        </li>
+      )}
+    </For>
+    <Show when={props.list.count > props.list.first.length}>
+      <li class="muted">and {(props.list.count - props.list.first.length).toLocaleString()} more</li>
+    </Show>
+  </ul>
+);
+
+/** What is in an offer. Hidden names and the right to be run come only where somebody ticks them. */
+export function Contents(props: { of: ContentsView; onGet?: (allow: Allowed) => void; onClose: () => void }) {
+  const { home } = useApp();
+  const allow = { hidden: false, executable: false };
+  const Choice = (choice: { what: keyof Allowed; warning: string; label: string }) => (
+    <Show when={props.of[choice.what].count > 0}>
+      <div class="note warn stack">
+        <p>{choice.warning}</p>
+        <Names list={props.of[choice.what]} />
+        <label>
+          <input type="checkbox" onChange={(event) => (allow[choice.what] = event.target.checked)} /> {choice.label}
+        </label>
+      </div>
+    </Show>
+  );
+  return (
+    <Dialog title={plain(props.of.name)} onClose={props.onClose}>
+      <p class="muted">
+        {counted(props.of.files, "file")}, {bytes(props.of.bytes)}, from <bdi>{props.of.author}</bdi>. Its id is{" "}
+        <code>{props.of.id.slice(0, 12)}</code>.
+      </p>
+      <Names list={props.of.top} />
+      <Show when={props.onGet}>
+        <Choice
+          what="hidden"
+          warning="These names begin with a dot: they are not seen, and programs may obey them unasked. They get %2E in place of the dot."
+          label="Keep the hidden names"
+        />
+        <Show when={!home().tab}>
+          <Choice what="executable" warning="These are programs. They arrive as plain files." label="Let them be run" />
+          <p class="muted small">
+            Into <code>{home().downloads_folder}</code>. Nothing there is overwritten.
+          </p>
+        </Show>
+        <button class="primary" onClick={() => props.onGet!(allow)}>
+          Download
+        </button>
+      </Show>
+    </Dialog>
+  );
+}

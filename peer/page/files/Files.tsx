@@ -1,0 +1,118 @@
+import { For, type JSX, Show, createSignal } from "solid-js";
+import { bytes } from "../../../proto/pages/format";
+import { useApp, usePool } from "../context";
+import { sentence } from "../ui/sentence";
+import { Icon } from "../ui/Icon";
+import { Download } from "./Download";
+import { OfferCard } from "./OfferCard";
+import { ICONS, Name, plain } from "./parts";
+import { PREVIEW_BYTES_MAX, usePreviews } from "./previews";
+import { useSharing } from "./Sharing";
+import { useTransfers } from "./transfers";
+
+/** Cards that a list shows at first, and with each "Show more". */
+const LISTED_CARDS = 40;
+
+function Cards<T>(props: { title: string; each: T[]; empty: string; children: (item: T) => JSX.Element }) {
+  const [shown, setShown] = createSignal(LISTED_CARDS);
+  return (
+    <section class="stack" aria-label={props.title}>
+      <h2 class="row">
+        {props.title} <span class="badge">{props.each.length}</span>
+      </h2>
+      <For each={props.each.slice(0, shown())} fallback={<p class="empty">{props.empty}</p>}>
+        {props.children}
+      </For>
+      <Show when={props.each.length > shown()}>
+        <button onClick={() => setShown(shown() + LISTED_CARDS)}>Show more</button>
+      </Show>
+    </section>
+  );
+}
+
+/** The section: sharing, all that is on offer, and the downloads. */
+export function Files() {
+  const { home } = useApp();
+  const pool = usePool();
+  const sharing = useSharing();
+  const transfers = useTransfers();
+  const previews = usePreviews();
+  const [to, setTo] = createSignal<string>();
+  const [sought, setSought] = createSignal("");
+  const matches = ({ name }: { name: string }) => name.toLowerCase().includes(sought().trim().toLowerCase());
+  const empty = (text: string) => (!transfers.loaded() ? "Loading…" : sought() ? "Nothing has such a name." : text);
+  sharing.aim(to);
+  transfers.refresh();
+
+  return (
+    <div class="files stack">
+      <div class="files-share stack" classList={{ "files-whispered": !!to() }}>
+        <div class="row">
+          <button class="primary" onClick={() => sharing.pick(to())}>
+            <Icon path={ICONS.up} /> Share files
+          </button>
+          <button onClick={() => sharing.pickFolder(to())}>
+            <Icon path={ICONS.folder} /> Share a folder
+          </button>
+          <select aria-label="For whom" onChange={(event) => setTo(event.target.value || undefined)}>
+            <option value="">with everybody</option>
+            <For each={pool.members().filter((member) => !member.me && member.role !== "banned")}>
+              {(member) => (
+                <option value={member.login_name} selected={member.login_name === to()}>
+                  only with {plain(member.display_name)} ({member.login_name})
+                </option>
+              )}
+            </For>
+          </select>
+        </div>
+        <p class="small muted">
+          Or drop files and folders anywhere. They go from device to device, and no server keeps them.{" "}
+          <Show when={home().tab} fallback="This device keeps a copy until you withdraw the offer.">
+            <strong>Your offers end when this tab closes.</strong>
+          </Show>
+        </p>
+      </div>
+      <div class="row">
+        <input
+          type="search"
+          aria-label="Find a file"
+          placeholder="Find a file"
+          onInput={(event) => setSought(event.target.value)}
+        />
+        <label class="small muted">
+          <input
+            type="checkbox"
+            checked={previews.enabled()}
+            onChange={(event) => previews.enable(event.target.checked)}
+          />{" "}
+          Show pictures (fetches those up to {bytes(PREVIEW_BYTES_MAX)})
+        </label>
+      </div>
+      <Show when={transfers.failure()}>
+        <p class="note bad row" role="alert">
+          <span class="grow">These lists may be out of date. {sentence(transfers.failure())}</span>
+          <button onClick={transfers.refresh}>Try again</button>
+        </p>
+      </Show>
+      <div class="files-lists">
+        <Cards title="On offer" each={transfers.offers().filter(matches)} empty={empty("Nothing is on offer yet.")}>
+          {(offer) => <OfferCard offer={offer} listed />}
+        </Cards>
+        <Cards
+          title="Downloads"
+          each={transfers.downloads().filter(matches)}
+          empty={empty("What you download shows here.")}
+        >
+          {(download) => (
+            <div class="files-card" role="group" aria-label={plain(download.name)}>
+              <strong>
+                <Name of={download.name} />
+              </strong>
+              <Download of={download} />
+            </div>
+          )}
+        </Cards>
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,151 @@
+import { Match, Show, Switch, createSignal, onCleanup } from "solid-js";
+import { bytes, counted, moment } from "../../../proto/pages/format";
+import type { Allowed, ContentsView, OfferView } from "../api";
+import { useApp } from "../context";
+import { Icon } from "../ui/Icon";
+import { Contents } from "./Contents";
+import { Download } from "./Download";
+import { ICONS, Name, keepFocus, plain } from "./parts";
+import { Preview } from "./Preview";
+import { isPicture, usePreviews } from "./previews";
+import { Save } from "./Save";
+import { useTransfers } from "./transfers";
+
+/** An offer and its download. One that is `listed` says whose it is, and leaves the download to the list beside it. */
+export function OfferCard(props: { offer: OfferView; listed?: boolean }) {
+  const { device, home, attempt, confirm } = useApp();
+  const transfers = useTransfers();
+  const previews = usePreviews();
+  const [contents, setContents] = createSignal<ContentsView>();
+  const [looking, setLooking] = createSignal<AbortController>();
+  const [asked, setAsked] = createSignal(false);
+  const offer = () => transfers.offer(props.offer.id) ?? props.offer;
+  const name = () => plain(offer().name);
+  const download = () => transfers.download(offer().id);
+  const isGone = () => transfers.loaded() && !transfers.offer(offer().id);
+  const isAway = () => !offer().this_device && offer().seeders === 0 && !transfers.isOffererHere(offer());
+  const canGet = () => !offer().this_device && !download() && !isGone();
+  // A download that was asked for begins even if its card scrolls away.
+  onCleanup(() => asked() || looking()?.abort());
+
+  function look() {
+    const { signal } = setLooking(new AbortController());
+    return attempt(device.ask("contents", { offer: offer().id }, { signal })).finally(() => setLooking());
+  }
+
+  function get({ id, name }: OfferView, allow?: Allowed) {
+    setContents();
+    return transfers.get(id, plain(name), allow);
+  }
+
+  /** Asks first if it holds anything that its card does not say. */
+  async function begin() {
+    setAsked(true);
+    if (isAway()) return get(offer());
+    const found = await look();
+    if (!found) return;
+    const isMisnamed = found.top.count === 1 && found.top.first[0].replace(/\/$/, "") !== found.name;
+    if (isMisnamed || found.hidden.count > 0 || (found.executable.count > 0 && !home().tab)) setContents(found);
+    else await get(found);
+  }
+
+  async function withdraw() {
+    const { id } = offer();
+    if (await confirm(`Withdraw ${name()}? Who has downloaded it keeps it.`, "Withdraw")) transfers.withdraw(id);
+  }
+
+  return (
+    <div
+      class="files-card"
+      classList={{ "files-whispered": !!offer().whispered_to }}
+      role="group"
+      aria-label={name()}
+      tabindex="-1"
+    >
+      <div class="files-head">
+        <span class="files-icon">
+          <Icon path={isPicture(offer()) ? ICONS.picture : offer().files === 1 ? ICONS.file : ICONS.folder} />
+        </span>
+        <div class="grow">
+          <strong>
+            <Name of={offer().name} />
+          </strong>
+          <p class="small muted">
+            {bytes(offer().bytes)}
+            <Show when={offer().files !== 1}> · {counted(offer().files, "file")}</Show>
+            <Show when={props.listed}>
+              {" "}
+              · <bdi>{offer().author}</bdi> · {moment(offer().at_ms)}
+            </Show>
+            <Show when={offer().whispered_to}>
+              {" "}
+              · only for <bdi>{offer().whispered_to}</bdi>
+            </Show>
+            <Show when={isGone()}> · no longer on offer</Show>
+            <Show when={canGet() && isAway()}> · nobody who has it is here</Show>
+            <Show when={!isGone() && offer().this_device && home().tab}> · until this tab closes</Show>
+          </p>
+        </div>
+      </div>
+      <Show when={previews.enabled() && isPicture(offer()) && !isGone() && offer().id} keyed>
+        {(_) => <Preview offer={offer()} asked={asked()} />}
+      </Show>
+      <Switch>
+        <Match when={!props.listed && download()} keyed>
+          {(download) => <Download of={download} />}
+        </Match>
+        <Match when={looking()}>
+          <div class="row small">
+            <span class="muted" role="status">
+              Asking what is in it…
+            </span>
+            <button onClick={(event) => (keepFocus(event), looking()?.abort())}>Cancel</button>
+          </div>
+        </Match>
+        <Match when={!isGone()}>
+          <div class="row small">
+            <Switch>
+              <Match when={offer().this_device}>
+                <button aria-label={`Withdraw ${name()}`} onClick={withdraw}>
+                  Withdraw
+                </button>
+              </Match>
+              <Match when={download()}>
+                <span class="badge">In your downloads</span>
+              </Match>
+              {/* Its preview may be the only copy in reach. */}
+              <Match when={transfers.isComplete(offer().id) && !transfers.isOffererHere(offer())}>
+                <Save offer={offer().id} name={name()} />
+              </Match>
+              <Match when={canGet()}>
+                <button
+                  class="primary"
+                  aria-label={`Download ${name()}`}
+                  onClick={(event) => (keepFocus(event), begin())}
+                >
+                  <Icon path={ICONS.down} /> Download
+                </button>
+              </Match>
+            </Switch>
+            <button
+              class="quiet"
+              aria-label={`Contents of ${name()}`}
+              onClick={(event) => (keepFocus(event), look().then(setContents))}
+            >
+              Contents
+            </button>
+          </div>
+        </Match>
+      </Switch>
+      <Show when={contents()} keyed>
+        {(found) => (
+          <Contents
+            of={found}
+            onGet={canGet() ? (allow) => get(found, allow) : undefined}
+            onClose={() => setContents()}
+          />
+        )}
+      </Show>
+    </div>
+  );
+}

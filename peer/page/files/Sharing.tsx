@@ -1,0 +1,168 @@
+// Getting files on offer: dropped anywhere or picked, then read one offer at a time, with progress and a way out.
+
+import {
+  type Accessor,
+  For,
+  type ParentProps,
+  Show,
+  createContext,
+  createSignal,
+  onCleanup,
+  useContext,
+} from "solid-js";
+import { bytes } from "../../../proto/pages/format";
+import type { Counts, Event } from "../api";
+import { useApp, usePool } from "../context";
+import type { Picked } from "../device";
+import { Icon } from "../ui/Icon";
+import { ICONS, Name } from "./parts";
+import { type Selection, chosen, dropped, listed } from "./picking";
+import { PreviewsContext, createPreviews } from "./previews";
+import { TransfersContext, createTransfers } from "./transfers";
+import "./files.css";
+
+/** `to` is a login name or `name/device`, for a whisper. */
+export interface Shares {
+  pick(to?: string): void;
+  pickFolder(to?: string): void;
+  share(picked: Picked[], to?: string): void;
+  /** Says whom dropped files are for, until the calling component goes. The last to call has the word. */
+  aim(to: Accessor<string | undefined>): void;
+}
+
+const SharesContext = createContext<Shares>();
+export const useSharing = () => useContext(SharesContext)!;
+
+type Step = { doing: string; counts?: Counts };
+type Job = { name: string; step: Accessor<Step>; cancel(): void };
+
+/** Whether files are being dragged over the window. */
+function watchDrops(onDrop: (data: DataTransfer) => void): Accessor<boolean> {
+  // The next element is entered before the last one is left.
+  const [over, setOver] = createSignal<EventTarget | null>(null);
+  const gone = new AbortController();
+  onCleanup(() => gone.abort());
+  for (const name of ["dragenter", "dragover", "dragleave", "drop"] as const) {
+    const listen = (event: DragEvent) => {
+      if (!event.dataTransfer?.types.includes("Files")) return;
+      event.preventDefault();
+      if (name === "dragenter" || name === "dragover") setOver(event.target);
+      else if (name === "drop" || event.target === over()) setOver(null);
+      if (name === "drop") onDrop(event.dataTransfer);
+    };
+    window.addEventListener(name, listen, { signal: gone.signal });
+  }
+  return () => over() !== null;
+}
+
+const JobCard = (props: { job: Job }) => (
+  <div class="files-card">
+    <div class="files-head">
+      <strong class="grow">
+        <Name of={props.job.name} />
+      </strong>
+      <button class="small" aria-label={`Cancel sharing ${props.job.name}`} onClick={() => props.job.cancel()}>
+        Cancel
+      </button>
+    </div>
+    <progress
+      aria-label={props.job.step().doing}
+      value={props.job.step().counts?.done_bytes ?? 0}
+      max={props.job.step().counts?.total_bytes || 1}
+    />
+    <p class="small muted">
+      {props.job.step().doing}
+      <Show when={props.job.step().counts}>
+        {(it) => (
+          <>
+            {" "}
+            · {bytes(it().done_bytes)} of {bytes(it().total_bytes)}
+          </>
+        )}
+      </Show>
+    </p>
+  </div>
+);
+
+export function Sharing(props: ParentProps) {
+  const { device, attempt, notify } = useApp();
+  const pool = usePool();
+  const transfers = createTransfers();
+  const previews = createPreviews(transfers);
+  const [jobs, setJobs] = createSignal<Job[]>([]);
+  const [aims, setAims] = createSignal<Accessor<string | undefined>[]>([]);
+  const aimed = () => aims().at(-1)?.();
+  let queue: Promise<unknown> = Promise.resolve();
+  onCleanup(() => jobs().forEach((job) => job.cancel()));
+
+  function offer({ name, list }: Selection, to?: string) {
+    const [step, setStep] = createSignal<Step>({ doing: "Waiting for its turn" });
+    const stop = new AbortController();
+    const forget = () => setJobs((all) => all.filter((it) => it !== job));
+    const job: Job = { name, step, cancel: () => (stop.abort(), forget()) };
+    function onEvent(event: Event) {
+      if (event.event === "copying") setStep({ doing: "Copying", counts: event });
+      if (event.event === "hashing") setStep({ doing: "Hashing", counts: event });
+      if (event.event === "warning") notify(event.text);
+    }
+    async function run() {
+      if (stop.signal.aborted) return;
+      setStep({ doing: "Looking for files" });
+      await device.offer(await list(stop.signal), { to, onEvent, signal: stop.signal });
+      notify(to ? `${name} is on offer to ${to}.` : `${name} is on offer.`);
+    }
+    setJobs((all) => [...all, job]);
+    queue = queue.then(() => attempt(run())).then(forget);
+  }
+
+  const isDragging = watchDrops((data) => {
+    const selection = dropped(data);
+    if (selection) offer(selection, aimed());
+  });
+
+  let files!: HTMLInputElement;
+  let folder!: HTMLInputElement;
+  let pickedFor: string | undefined;
+  const shares: Shares = {
+    pick: (to) => ((pickedFor = to), files.click()),
+    pickFolder: (to) => ((pickedFor = to), folder.click()),
+    share: (picked, to) => picked.length > 0 && offer(listed(picked), to),
+    aim(to) {
+      setAims((all) => [...all, to]);
+      onCleanup(() => setAims((all) => all.filter((it) => it !== to)));
+    },
+  };
+  function take(input: HTMLInputElement) {
+    shares.share(chosen(input.files!), pickedFor ?? aimed());
+    [input.value, pickedFor] = ["", undefined];
+  }
+
+  return (
+    <TransfersContext.Provider value={transfers}>
+      <PreviewsContext.Provider value={previews}>
+        <SharesContext.Provider value={shares}>{props.children}</SharesContext.Provider>
+      </PreviewsContext.Provider>
+      <input ref={files} hidden type="file" multiple aria-label="Share files" onChange={() => take(files)} />
+      <input
+        ref={(input) => ((folder = input).webkitdirectory = true)}
+        hidden
+        type="file"
+        aria-label="Share a folder"
+        onChange={() => take(folder)}
+      />
+      <Show when={jobs().length > 0}>
+        <section class="files-jobs stack" aria-label="Being shared">
+          <For each={jobs()}>{(job) => <JobCard job={job} />}</For>
+        </section>
+      </Show>
+      <Show when={isDragging()}>
+        <div class="files-drop" classList={{ "files-whispered": !!aimed() }} aria-hidden="true">
+          <Icon path={ICONS.up} />
+          <p>
+            Drop to share {aimed() ? "only with" : "with everybody in"} <bdi>{aimed() ?? pool.status().pool}</bdi>
+          </p>
+        </div>
+      </Show>
+    </TransfersContext.Provider>
+  );
+}

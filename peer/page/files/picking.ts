@@ -1,0 +1,60 @@
+// From what a browser hands over to a list of files and folders.
+
+import { ApiError } from "../api";
+import type { Picked } from "../device";
+
+/** As `FILES_PER_OFFER_MAX`: nobody waits for the walk of a whole disk to hear that it is too much. */
+const ITEMS_MAX = 100_000;
+
+/** What is to be shared, under a name that is known before its folders were read. */
+export type Selection = { name: string; list(signal: AbortSignal): Promise<Picked[]> };
+
+const nameOf = (tops: string[]) => (tops.length === 1 ? tops[0] : `${tops.length} items`);
+
+export const listed = (picked: Picked[]): Selection => ({
+  name: nameOf([...new Set(picked.map(({ path }) => path[0]))]),
+  list: async () => picked,
+});
+
+/** Of an `<input type="file">`, which knows nothing of empty folders. */
+export function chosen(files: Iterable<File>): Picked[] {
+  const folders = new Set<string>();
+  const picked = [...files].map((file) => {
+    const path = (file.webkitRelativePath || file.name).split("/");
+    for (let depth = 1; depth < path.length; depth++) folders.add(path.slice(0, depth).join("/"));
+    return { path, file };
+  });
+  return [...[...folders].map((folder) => ({ path: folder.split("/") })), ...picked];
+}
+
+/** Call it within the event: afterwards the browser has taken the items back. */
+export function dropped(data: DataTransfer): Selection | undefined {
+  const tops = [...data.items].flatMap((item) => item.webkitGetAsEntry() ?? item.getAsFile() ?? []);
+  if (tops.length === 0) return;
+  return { name: nameOf(tops.map((top) => top.name)), list: (signal) => walk(tops, signal) };
+}
+
+async function walk(tops: (FileSystemEntry | File)[], signal: AbortSignal): Promise<Picked[]> {
+  const picked: Picked[] = [];
+  async function visit(entry: FileSystemEntry | File, above: string[]): Promise<unknown> {
+    if (signal.aborted) throw new ApiError("cancelled", "stopped");
+    if (picked.length >= ITEMS_MAX) throw new ApiError("limit", `more than ${ITEMS_MAX} files: share them in parts`);
+    const path = [...above, entry.name];
+    const read = <T>(begin: (done: (value: T) => void, failed: () => void) => void) =>
+      new Promise<T>((resolve, reject) =>
+        begin(resolve, () => reject(new ApiError("disk", `nothing is shared: ${path.join("/")} can't be read`))),
+      );
+    if (entry instanceof File) return picked.push({ path, file: entry });
+    if (entry.isFile) {
+      return picked.push({ path, file: await read<File>((...ends) => (entry as FileSystemFileEntry).file(...ends)) });
+    }
+    picked.push({ path });
+    const reader = (entry as FileSystemDirectoryEntry).createReader();
+    // Each call gives some of the entries; only an empty answer is the end.
+    for (let batch; (batch = await read<FileSystemEntry[]>((...ends) => reader.readEntries(...ends))).length;) {
+      await Promise.all(batch.map((inside) => visit(inside, path)));
+    }
+  }
+  for (const top of tops) await visit(top, []);
+  return picked;
+}

@@ -1,0 +1,95 @@
+// Offers and downloads of the open pool, kept up to date for every card that shows one.
+
+import { createContext, createMemo, createSignal, onCleanup, useContext } from "solid-js";
+import { createStore, reconcile } from "solid-js/store";
+import type { Allowed, ListedDownload, OfferView } from "../api";
+import { useApp, usePool } from "../context";
+
+/** No event says that a download has ended which a command or another page began. */
+const LOOK_EVERY_MS = 2000;
+
+export const isUnderWay = ({ state }: ListedDownload) => state === "running" || state === "waiting";
+
+/** Runs `load` one at a time; all who ask meanwhile share the next run. */
+function coalesced(load: () => Promise<void>) {
+  let last = Promise.resolve();
+  let next: Promise<void> | undefined;
+  return () => (next ??= last = last.then(() => ((next = undefined), load())));
+}
+
+export function createTransfers() {
+  const { device, home, attempt, notify } = useApp();
+  const pool = usePool();
+  const [offers, setOffers] = createStore<Record<string, OfferView>>({});
+  const [fetched, setFetched] = createStore<Record<string, ListedDownload>>({});
+  const [preferred, setPreferred] = createSignal<string[]>([]);
+  const [loaded, setLoaded] = createSignal(false);
+  const [failure, setFailure] = createSignal<string>();
+  const isPreview = (download?: ListedDownload) => download?.to === home().previews_folder;
+  const newestFirst = createMemo(() => Object.values(fetched).sort((one, other) => other.began_ms - one.began_ms));
+  let open = true;
+
+  const refresh = coalesced(async () => {
+    if (!open) return;
+    try {
+      const all: ListedDownload[] = [];
+      for (let page; (page = await device.ask("downloads", { after: all.at(-1)?.offer })).length;) all.push(...page);
+      setFetched(reconcile(Object.fromEntries(all.map((it) => [it.offer, it]))));
+      setOffers(reconcile(Object.fromEntries((await device.ask("offers", {})).map((it) => [it.id, it]))));
+      setLoaded(true);
+      if (all.some(isUnderWay)) setPreferred(await device.ask("preferred", {}));
+      setFailure();
+    } catch (error) {
+      setFailure((error as Error).message);
+    }
+  });
+  const change = <T>(work: Promise<T>) => attempt(work).finally(refresh);
+
+  pool.on("offer", (offer) => (setOffers(offer.id, { ...offer }), refresh()));
+  for (const name of ["withdrawn", "linked", "unlinked", "left", "skipped"] as const) pool.on(name, refresh);
+  pool.on("progress", ({ offer, done_bytes, total_bytes, bytes_per_second, waiting }) => {
+    if (fetched[offer]?.state !== "running" || waiting || done_bytes === total_bytes) refresh();
+    else setFetched(offer, { done_bytes, bytes_per_second });
+  });
+  const timer = setInterval(() => newestFirst().some(isUnderWay) && refresh(), LOOK_EVERY_MS);
+  onCleanup(() => ((open = false), clearInterval(timer)));
+  refresh();
+
+  return {
+    loaded,
+    failure,
+    refresh,
+    offers: createMemo(() => Object.values(offers).sort((one, other) => other.at_ms - one.at_ms)),
+    offer: (id: string): OfferView | undefined => offers[id],
+    /** What somebody has asked for. */
+    downloads: createMemo(() => newestFirst().filter((it) => !isPreview(it))),
+    download: (id: string) => (isPreview(fetched[id]) ? undefined : fetched[id]),
+    /** What the page has fetched by itself. */
+    previews: () => newestFirst().filter(isPreview),
+    isComplete: (id: string) => fetched[id]?.state === "finished",
+    isPreferred: (id: string) => preferred().includes(id),
+    isOffererHere: (offer: OfferView) => pool.status().present.some((it) => it.device_id === offer.device_id),
+
+    /** Begins or resumes, and does not wait for the end. */
+    async get(offer: string, name: string, allow?: Allowed, to = home().downloads_folder) {
+      // Its preview may have begun a moment ago, and a device keeps each content in one place.
+      await refresh();
+      if (isPreview(fetched[offer])) await attempt(device.ask("delete_download", { offer }));
+      const got = device.ask("get", { offer, to, allow }).then(
+        () => notify(`${name} has arrived.`),
+        // It goes on when its pool is opened again.
+        (error) => (open && error.code !== "unavailable" ? Promise.reject(error) : undefined),
+      );
+      change(got);
+      await refresh();
+    },
+    pause: (offer: string) => change(device.ask("cancel", { offer })),
+    prefer: (offer: string, first: boolean) => change(device.ask("prefer", { offer, first })),
+    remove: (offer: string) => change(device.ask("delete_download", { offer })),
+    withdraw: (offer: string) => change(device.ask("withdraw", { offer })),
+  };
+}
+
+export type Transfers = ReturnType<typeof createTransfers>;
+export const TransfersContext = createContext<Transfers>();
+export const useTransfers = () => useContext(TransfersContext)!;

@@ -1,0 +1,6 @@
+// The page of `rockpool web`.
+
+import { connect } from "./device/daemon";
+import { start } from "./start";
+
+start(connect);

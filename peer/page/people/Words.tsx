@@ -1,0 +1,42 @@
+import { For, createResource } from "solid-js";
+import type { MemberView } from "../api";
+import { useApp, usePool } from "../context";
+import { Form } from "../ui/Form";
+import { Loaded } from "../ui/Loaded";
+import { Qr } from "../ui/Qr";
+
+/** Two people's keys as words. What is verified is the key that was shown, whatever has come since. */
+export function Words(props: { member: MemberView; onDone(): void }) {
+  const [{ device }, pool] = [useApp(), usePool()];
+  const whom = { pool: pool.id, account: props.member.account_id };
+  const [words, { refetch }] = createResource(() => device.ask("words", whom));
+  const verify = (key: string) =>
+    device
+      .ask("verify", { ...whom, key })
+      .then(pool.refreshMembers)
+      .then(props.onDone);
+  const list = (title: string, all: string[]) => (
+    <div class="field">
+      <h3>{title}</h3>
+      <ol class="people-words" aria-label={title} translate="no">
+        <For each={all}>{(word) => <li>{word}</li>}</For>
+      </ol>
+    </div>
+  );
+  return (
+    <Loaded from={words} retry={refetch}>
+      {(words) => (
+        <Form deed="They are the same" onSubmit={() => verify(words().key)}>
+          <p>Meet or call, and both open this for each other. If you see the same words, nobody is between you.</p>
+          {list("Your words", words().mine)}
+          {list(`Words of @${props.member.login_name}`, words().theirs)}
+          <details class="people-code">
+            <summary>As a QR code</summary>
+            <Qr text={words().qr} label="Both keys as a QR code" />
+          </details>
+          <p class="muted small">If they differ, this member is not who you think. Tell the pool's owner.</p>
+        </Form>
+      )}
+    </Loaded>
+  );
+}

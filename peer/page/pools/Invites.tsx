@@ -1,0 +1,124 @@
+// Making invites, and ending those that are open.
+
+import { For, Show, createResource, createSignal } from "solid-js";
+import { counted, moment } from "../../../proto/pages/format";
+import type { Calls, Settings } from "../api";
+import { useApp, usePool } from "../context";
+import { RANK, useRank } from "../people/roles";
+import { Copyable } from "../ui/Copyable";
+import { Choice, type Entered, Form, Tick } from "../ui/Form";
+import { Loaded } from "../ui/Loaded";
+import { Qr } from "../ui/Qr";
+import { Opens, Panel } from "../ui/Sheet";
+import { DAY, HOUR, spans } from "./spans";
+
+type Made = Calls["invite"][1];
+const USES = { 1: "One person", 5: "Up to 5 people", 25: "Up to 25 people", 100: "Up to 100 people" };
+
+/** Counts the invites made on this page, so that the list knows when to ask again. */
+const [madeHere, setMadeHere] = createSignal(0);
+
+export function InviteButton() {
+  const rank = useRank();
+  return (
+    <Show when={rank() >= RANK.member}>
+      <Opens button="Invite" title="Invite people">
+        {() => <NewInvite />}
+      </Opens>
+    </Show>
+  );
+}
+
+function NewInvite() {
+  const [{ device }, { id: pool }, rank] = [useApp(), usePool(), useRank()];
+  const [settings, { refetch, mutate }] = createResource(() => device.ask("settings", { pool }));
+  const [made, setMade] = createSignal<Made>();
+  async function make({ uses, seconds, guests }: Entered) {
+    if (guests) mutate(await device.ask("settings", { pool, change: { guests: true } }));
+    setMade(await device.ask("invite", { pool, uses: Number(uses), ttl_seconds: Number(seconds) }));
+    setMadeHere((count) => count + 1);
+  }
+  return (
+    <Loaded from={settings} retry={refetch}>
+      {(settings) => (
+        <Show when={!made()} fallback={<ShownInvite made={made()!} settings={settings()} />}>
+          <Form deed="Create invite" onSubmit={make}>
+            <Choice label="For" name="uses" among={USES} />
+            <Choice label="Valid" name="seconds" value={DAY} among={spans(HOUR, DAY, 7 * DAY, 30 * DAY)} />
+            <Show when={!settings().guests && rank() === RANK.owner}>
+              <Tick name="guests">
+                Let guests in: a name is enough, for a day.{" "}
+                <span class="muted">This holds for all invites, until you change it under Settings.</span>
+              </Tick>
+            </Show>
+          </Form>
+        </Show>
+      )}
+    </Loaded>
+  );
+}
+
+function ShownInvite(props: { made: Made; settings: Settings }) {
+  const { attempt } = useApp();
+  const link = () => props.made.web_link ?? props.made.link;
+  return (
+    <>
+      <p role="alert">
+        Whoever has this link can join {props.settings.guests ? "" : "with an account "}until{" "}
+        {moment(props.made.expires_ms)}
+        {props.settings.history === "all" ? ", and read what was said before" : ""}. It is shown only now.
+      </p>
+      <Qr text={link()} label="The link as a QR code" />
+      <Copyable label="Invite link" text={link()}>
+        <Show when={"share" in navigator}>
+          <button onClick={() => attempt(navigator.share({ text: link() }))}>Share</button>
+        </Show>
+      </Copyable>
+      <Show
+        when={props.made.web_link}
+        fallback={
+          <p class="muted small">
+            They paste it into their Rockpool page, or into <code>rockpool join</code>.
+          </p>
+        }
+      >
+        <details>
+          <summary>For somebody who has the program installed</summary>
+          <Copyable label="Link for the program" text={props.made.link} />
+        </details>
+      </Show>
+    </>
+  );
+}
+
+export function OpenInvites() {
+  const [{ device, attempt }, pool] = [useApp(), usePool()];
+  const [invites, { refetch }] = createResource(madeHere, () => device.ask("invites", { pool: pool.id }));
+  pool.on("member_in", () => refetch());
+  const end = (invite: string) => attempt(device.ask("end_invite", { pool: pool.id, invite })).then(refetch);
+  return (
+    <Panel title="Open invites">
+      <Loaded from={invites} retry={refetch}>
+        {(all) => (
+          <ul class="ui-list">
+            <For each={all()} fallback={<li class="muted">None. Nobody can join without one.</li>}>
+              {(invite) => (
+                <li class="row">
+                  <div class="grow">
+                    By <bdi>{invite.by}</bdi>
+                    <p class="muted small">
+                      {counted(invite.uses_left, "use")} left, until {moment(invite.expires_ms)}
+                    </p>
+                  </div>
+                  <button class="danger" onClick={() => end(invite.invite_id)}>
+                    End
+                  </button>
+                </li>
+              )}
+            </For>
+          </ul>
+        )}
+      </Loaded>
+    </Panel>
+  );
+}

@@ -1,0 +1,62 @@
+// What is wrong in the open pool, for as long as it is; and warnings, until they are dismissed.
+
+import { Show, createEffect, createMemo, createSignal, onCleanup } from "solid-js";
+import { usePool } from "../context";
+import { sentence } from "../ui/sentence";
+import { watched } from "../ui/watched";
+import { CLUSTER_GRACE_MS, WARNINGS_MAX } from "./limits";
+
+export function Banners() {
+  const pool = usePool();
+  const online = watched(() => navigator.onLine, window, "online", "offline");
+  const connected = createMemo(() => pool.status().cluster_connected);
+  const [away, setAway] = createSignal(false);
+  createEffect(() => {
+    if (connected()) return void setAway(false);
+    const timer = setTimeout(() => setAway(true), CLUSTER_GRACE_MS);
+    onCleanup(() => clearTimeout(timer));
+  });
+
+  // The oldest stay: nobody can push a grave warning out by causing many slight ones.
+  const [warnings, setWarnings] = createSignal<string[]>([]);
+  pool.on("warning", ({ text }) => setWarnings((all) => [...new Set([...all, text])].slice(0, WARNINGS_MAX)));
+  const changed = () => pool.members().flatMap((it) => (it.standing === "changed" ? [it.login_name] : []));
+  // The device warns of those too, which counts while the members can't be asked for.
+  createEffect(() => {
+    const others = warnings().filter((text) => !changed().some((name) => text.startsWith(`KEY CHANGED: ${name} `)));
+    if (others.length < warnings().length) setWarnings(others);
+  });
+
+  return (
+    <div class="shell-banners" aria-live="polite">
+      <Show when={away()}>
+        <p class="note warn">
+          <Show
+            when={online()}
+            fallback="You are offline. What you write is kept, and goes out when the network is back."
+          >
+            <strong>The cluster is out of reach.</strong> Talk and files go on with those who are connected; joining,
+            inviting and saving wait until it is back.
+          </Show>
+        </p>
+      </Show>
+      <Show when={changed().length}>
+        <p class="note bad">
+          <strong>
+            The key of <bdi>{changed().join(", ")}</bdi> has changed.
+          </strong>{" "}
+          They may have lost all their devices, or this is somebody else. <a href="#/people">Compare words</a> before
+          you say more.
+        </p>
+      </Show>
+      <Show when={warnings().length}>
+        <p class="note warn row">
+          <span class="grow">{sentence(warnings()[0])}</span>
+          <button class="quiet" onClick={() => setWarnings((all) => all.slice(1))}>
+            {warnings().length > 1 ? `Next (${warnings().length - 1} more)` : "Got it"}
+          </button>
+        </p>
+      </Show>
+    </div>
+  );
+}

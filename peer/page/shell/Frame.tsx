@@ -1,0 +1,157 @@
+// The page of somebody who is logged in: the sidebar, which is a drawer on a phone, and one section beside it.
+
+import { ErrorBoundary, For, Show, createEffect, createMemo, createSignal, on, onCleanup } from "solid-js";
+import { Dynamic } from "solid-js/web";
+import type { KnownPool } from "../api";
+import { PoolContext, useApp } from "../context";
+import { AddPool, HeldInvite } from "../pools/AddPool";
+import { InviteButton } from "../pools/Invites";
+import { Dialog } from "../ui/Dialog";
+import { Icon } from "../ui/Icon";
+import { sentence } from "../ui/sentence";
+import { watched } from "../ui/watched";
+import { Banners } from "./Banners";
+import { NoPool } from "./NoPool";
+import { go, route } from "./route";
+import { AroundPool, DEVICE_SECTIONS, POOL_SECTIONS, type Section, sectionAt } from "./sections";
+import { createSession } from "./session";
+import { Sidebar } from "./Sidebar";
+import { createUnread } from "./unread";
+
+/** As in shell.css. */
+const NARROW = matchMedia("(max-width: 46rem)");
+
+export function Frame(props: { onEnded(why: string): void }) {
+  const { home, refresh } = useApp();
+  const session = createSession(props.onEnded);
+  const pool = createMemo(() => session.shown()?.pool);
+  const section = createMemo(() => sectionAt(route()));
+  const inPool = () => POOL_SECTIONS.includes(section());
+  const unread = createUnread(pool, () => section().name === "Talk");
+  const poolName = () => pool()?.status().pool ?? home().pools.find((it) => it.pool_id === session.shown()?.id)?.name;
+  const title = () => (inPool() ? (poolName() ?? "Welcome") : section().name);
+  createEffect(() => (document.title = `${unread() && `(${unread()}) `}${title()} · Rockpool`));
+  onCleanup(() => (document.title = "Rockpool"));
+
+  let heading!: HTMLHeadingElement;
+  let menu!: HTMLButtonElement;
+  const narrow = watched(() => NARROW.matches, NARROW, "change");
+  const [pulled, setPulled] = createSignal(false);
+  const drawer = createMemo(() => pulled() && narrow());
+  const focusDrawer = (open: boolean) =>
+    (open ? document.querySelector<HTMLElement>("#sidebar button")! : menu).focus();
+  // A section that has put the focus somewhere knows better.
+  const focusSection = () => document.activeElement?.closest(".shell-section:not([hidden]), dialog") || heading.focus();
+  createEffect(on(drawer, focusDrawer, { defer: true }));
+  createEffect(on([section, pool], () => queueMicrotask(focusSection), { defer: true }));
+
+  const [adding, setAdding] = createSignal(false);
+  async function added({ pool_id }: KnownPool) {
+    await refresh();
+    setAdding(false);
+    enter(pool_id);
+  }
+
+  function enter(id: string) {
+    setPulled(false);
+    go("talk");
+    if (pool()?.id !== id) void session.open(id);
+  }
+
+  return (
+    <div
+      class="shell"
+      classList={{ "shell-pulled": drawer() }}
+      onKeyDown={(e) => e.key === "Escape" && setPulled(false)}
+    >
+      <a class="shell-skip button" href="#content" onClick={(event) => (event.preventDefault(), heading.focus())}>
+        Skip to the content
+      </a>
+      <Sidebar
+        session={session}
+        unread={unread()}
+        onPool={enter}
+        onAdd={() => (setPulled(false), setAdding(true))}
+        onClose={() => setPulled(false)}
+      />
+      <div class="shell-shade" hidden={!drawer()} onClick={() => setPulled(false)} />
+      <main class="shell-main" inert={drawer()}>
+        <div class="shell-top">
+          <button ref={menu} class="quiet shell-narrow" aria-expanded={drawer()} onClick={() => setPulled(true)}>
+            <Icon path="M4 6h16M4 12h16M4 18h16" />
+            <span class="spoken">Menu</span>
+            <Show when={unread()}>
+              <span class="badge shell-count">{unread()}</span>
+            </Show>
+          </button>
+          <h1 ref={heading} id="content" tabindex="-1" class="grow shell-cut">
+            <bdi>{title()}</bdi>
+            <Show when={inPool() && pool()}>
+              <span class="shell-where"> / {section().name}</span>
+            </Show>
+          </h1>
+          <Show when={inPool() && pool()} keyed>
+            {(open) => (
+              <PoolContext.Provider value={open}>
+                <Show when={home().account?.guest} fallback={<InviteButton />}>
+                  <a class="button" href="#/account">
+                    Stay for good
+                  </a>
+                </Show>
+              </PoolContext.Provider>
+            )}
+          </Show>
+        </div>
+        <Show
+          when={pool()}
+          keyed
+          fallback={
+            <Show when={inPool()} fallback={<Sections all={DEVICE_SECTIONS} shown={section()} />}>
+              <NoPool session={session} onPool={added} />
+            </Show>
+          }
+        >
+          {(open) => (
+            <PoolContext.Provider value={open}>
+              <Banners />
+              <AroundPool>
+                <Sections all={[...POOL_SECTIONS, ...DEVICE_SECTIONS]} shown={section()} />
+              </AroundPool>
+            </PoolContext.Provider>
+          )}
+        </Show>
+      </main>
+      <Show when={adding()}>
+        <Dialog title="Add a pool" onClose={() => setAdding(false)}>
+          <AddPool onPool={added} />
+        </Dialog>
+      </Show>
+      <HeldInvite onPool={added} />
+    </div>
+  );
+}
+
+/** One that breaks leaves the others working. */
+function Sections(props: { all: Section[]; shown: Section }) {
+  const broken = (error: unknown, again: () => void) => {
+    reportError(error);
+    return (
+      <div class="shell-middle stack">
+        <h2>This could not be shown</h2>
+        <p role="alert">{sentence(error)}</p>
+        <button onClick={again}>Try again</button>
+      </div>
+    );
+  };
+  return (
+    <For each={props.all.filter((it) => it.stays || it === props.shown)}>
+      {(section) => (
+        <div class="shell-section" hidden={section !== props.shown}>
+          <ErrorBoundary fallback={broken}>
+            <Dynamic component={section.view} />
+          </ErrorBoundary>
+        </div>
+      )}
+    </For>
+  );
+}

@@ -1,0 +1,77 @@
+// Pools, the sections of the open one, and what belongs to the device.
+
+import { For, Index, Show } from "solid-js";
+import { useApp } from "../context";
+import { Brand } from "../ui/Cover";
+import { Icon } from "../ui/Icon";
+import { route } from "./route";
+import { DEVICE_SECTIONS, POOL_SECTIONS, type Section, pathOf, sectionAt } from "./sections";
+import type { Session } from "./session";
+import { THEMES, chooseTheme, theme } from "./theme";
+
+export function Sidebar(props: {
+  session: Session;
+  unread: string;
+  onPool(id: string): void;
+  onAdd(): void;
+  onClose(): void;
+}) {
+  const { home } = useApp();
+  const link = (section: Section) => (
+    <a
+      class="shell-item"
+      href={`#/${pathOf(section)}`}
+      aria-current={sectionAt(route()) === section ? "page" : undefined}
+      onClick={props.onClose}
+    >
+      <Icon path={section.icon} />
+      <span class="grow">{section.name}</span>
+      <Show when={section.name === "Talk" && props.unread}>
+        <span class="badge shell-count">
+          {props.unread}
+          <span class="spoken"> unread</span>
+        </span>
+      </Show>
+    </a>
+  );
+  return (
+    <header class="shell-side" id="sidebar">
+      <div class="shell-brand">
+        <Brand />
+        <button class="quiet shell-narrow" aria-label="Close the menu" onClick={props.onClose}>
+          ✕
+        </button>
+      </div>
+      <div role="group" aria-label="Your pools">
+        <div class="shell-pools">
+          <Index each={home().pools}>
+            {(pool) => (
+              <button
+                class="shell-item"
+                aria-current={props.session.shown()?.id === pool().pool_id}
+                onClick={() => props.onPool(pool().pool_id)}
+              >
+                <span class="shell-initial" aria-hidden="true" data-initial={[...pool().name][0]} />
+                <bdi class="shell-cut">{pool().name}</bdi>
+              </button>
+            )}
+          </Index>
+        </div>
+        <button class="shell-item" onClick={props.onAdd}>
+          <Icon path="M12 5v14M5 12h14" /> Add a pool
+        </button>
+      </div>
+      <Show when={props.session.shown()?.pool}>
+        <nav aria-label="Pool">
+          <For each={POOL_SECTIONS}>{link}</For>
+        </nav>
+      </Show>
+      <nav aria-label="This device" class="shell-foot">
+        <For each={DEVICE_SECTIONS}>{link}</For>
+        <button class="shell-item" onClick={() => chooseTheme(THEMES[(THEMES.indexOf(theme()) + 1) % THEMES.length])}>
+          <Icon path="M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10" /> Theme: {theme()}
+        </button>
+      </nav>
+    </header>
+  );
+}

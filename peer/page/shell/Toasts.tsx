@@ -1,0 +1,36 @@
+// What is said in passing.
+
+import { For, createSignal } from "solid-js";
+import { FAILURE_TOAST_MS, TOASTS_MAX, TOAST_MS } from "./limits";
+
+type Toast = { text: string; failure: boolean };
+
+export function createToasts() {
+  const [toasts, setToasts] = createSignal<Toast[]>([]);
+  const dismiss = (toast: Toast) => setToasts((all) => all.filter((it) => it !== toast));
+
+  const shelf = (
+    <div class="shell-toasts" popover="manual" aria-live="polite">
+      <For each={toasts()}>
+        {(toast) => (
+          <div class="shell-toast" classList={{ bad: toast.failure }} role={toast.failure ? "alert" : "status"}>
+            <bdi class="grow">{toast.text}</bdi>
+            <button class="quiet" aria-label="Dismiss" onClick={() => dismiss(toast)}>
+              ✕
+            </button>
+          </div>
+        )}
+      </For>
+    </div>
+  ) as HTMLElement;
+
+  function toast(text: string, failure = false) {
+    // What was shown last lies on top, even of a modal dialog.
+    if (shelf.isConnected) for (const shown of [false, true]) shelf.togglePopover(shown);
+    const made = { text, failure };
+    setToasts((all) => [...all.filter((it) => it.text !== text), made].slice(-TOASTS_MAX));
+    setTimeout(() => dismiss(made), failure ? FAILURE_TOAST_MS : TOAST_MS);
+  }
+
+  return { shelf, toast };
+}

@@ -1,0 +1,70 @@
+// From an empty document to the page, whatever device is behind it.
+
+import "../../proto/pages/base.css";
+import "./ui/ui.css";
+import "./shell/shell.css";
+import { ErrorBoundary } from "solid-js";
+import { render } from "solid-js/web";
+import type { Device } from "./device";
+import { App } from "./shell/App";
+import { followAddress } from "./shell/route";
+import { applyTheme } from "./shell/theme";
+import { Cover } from "./ui/Cover";
+import { Waiting } from "./ui/Loaded";
+import { sentence } from "./ui/sentence";
+
+/** Renders into the body. `connect` is called anew for every "Try again". */
+export function start(connect: () => Promise<Device>) {
+  let clear = () => {};
+  const show: (screen: Parameters<typeof render>[0]) => void = (screen) => {
+    clear();
+    document.title = "Rockpool";
+    clear = render(screen, document.body);
+  };
+  const Stopped = (props: { title: string; why: unknown }) => (
+    <Cover title={props.title}>
+      {/* As it was said: what brings a device back may well be a command. */}
+      <p role="alert">{sentence(props.why, { commands: true })}</p>
+      <button class="primary" onClick={begin}>
+        Try again
+      </button>
+    </Cover>
+  );
+
+  async function begin() {
+    show(() => (
+      <Cover title="One moment">
+        <Waiting>Starting Rockpool…</Waiting>
+      </Cover>
+    ));
+    try {
+      const device = await connect();
+      const home = await device.ask("home", {});
+      show(() => (
+        <ErrorBoundary fallback={(error) => <Broken error={error} />}>
+          <App device={device} home={home} />
+        </ErrorBoundary>
+      ));
+      const why = await device.lost;
+      show(() => <Stopped title="Rockpool has stopped" why={why} />);
+    } catch (error) {
+      show(() => <Stopped title="Rockpool could not start" why={error} />);
+    }
+  }
+
+  applyTheme();
+  followAddress();
+  void begin();
+}
+
+function Broken(props: { error: unknown }) {
+  reportError(props.error);
+  return (
+    <Cover title="Something went wrong">
+      <p role="alert">{sentence(props.error)}</p>
+      <button class="primary" onClick={() => location.reload()}>
+        Reload the page
+      </button>
+    </Cover>
+  );
+}

@@ -1,0 +1,237 @@
+// Where one writes. It always shows who will read it.
+
+import { For, Show, createEffect, createMemo, createSignal, on } from "solid-js";
+import { counted } from "../../../proto/pages/format";
+import { useApp, usePool } from "../context";
+import { useSharing } from "../files/Sharing";
+import { Icon } from "../ui/Icon";
+import { sentence } from "../ui/sentence";
+import { createCompletion } from "./completion";
+import type { Letter, Mode } from "./draft";
+import { TEXT_CHARS_MAX } from "./limits";
+import { Item, Menu } from "./Menu";
+import { Quote } from "./Message";
+import { ICONS, Tool } from "./parts";
+import { useTalk } from "./state";
+import { excerpt } from "./Words";
+
+/** Of a key that an input method has taken. Safari says only this of the Enter that ends a composition. */
+const COMPOSING_KEY_CODE = 229;
+const DOING = { say: "", whisper: "Whispering", reply: "Replying", edit: "Editing", announce: "Announcing" };
+
+function Unsent(props: { letter: Letter }) {
+  const { draft } = useTalk();
+  const { letter } = props;
+  const words = <bdi class="talk-line">{excerpt(letter.text)}</bdi>;
+  if (!letter.failure) return <div class="note talk-sending talk-late">Sending… {words}</div>;
+  return (
+    <div class="note bad row">
+      <p class="talk-unsent" role="alert">
+        <strong>Not sent:</strong> {sentence(letter.failure)} {words}
+      </p>
+      <button onClick={() => draft.retry(letter)}>Try again</button>
+      <button onClick={() => draft.rewrite(letter)}>Change</button>
+      <button onClick={() => draft.discard(letter)}>Discard</button>
+    </div>
+  );
+}
+
+function ModeBar(props: { mode: Mode }) {
+  const { draft } = useTalk();
+  const kind = () => props.mode.kind;
+  return (
+    <div class="talk-mode">
+      <Icon path={props.mode.hush ? ICONS.whisper : ICONS[kind() as Exclude<Mode["kind"], "say">]} />
+      <div class="grow">
+        <p id="talk-mode">
+          <strong>
+            {DOING[kind()]}
+            <Show when={props.mode.hush}>
+              {kind() !== "whisper" && " in a whisper"} to <bdi>{props.mode.hush?.name}</bdi>
+            </Show>
+          </strong>
+          {props.mode.hush
+            ? ": nobody else can read it"
+            : kind() === "announce" && ": pinned for everybody, also for who is away"}
+        </p>
+        <Show when={props.mode.kind === "reply" && props.mode.message} keyed>
+          {(id) => <Quote id={id} />}
+        </Show>
+        <Show when={kind() === "announce"}>
+          <label class="row">
+            <input
+              type="checkbox"
+              checked={props.mode.kind === "announce" && props.mode.propose}
+              onChange={(event) => draft.announce(event.target.checked)}
+            />
+            Let the members vote on it
+          </label>
+        </Show>
+      </div>
+      <Tool icon={ICONS.close} label={`Stop ${DOING[kind()].toLowerCase()}`} onClick={draft.leave} />
+    </div>
+  );
+}
+
+export function Composer() {
+  const [app, pool, talk, sharing] = [useApp(), usePool(), useTalk(), useSharing()];
+  const { draft, people } = talk;
+  let box!: HTMLTextAreaElement;
+  const [whisperButton, setWhisperButton] = createSignal<HTMLElement>();
+  const names = createCompletion(() => box, people.others, typed);
+  const hush = () => draft.mode().hush;
+  const excess = createMemo(() => [...draft.text()].length - TEXT_CHARS_MAX);
+  const maySend = () => !!draft.text().trim() && excess() <= 0;
+  const mayAttach = () => !hush() || !!hush()?.to;
+
+  createEffect(on(draft.mode, () => box.focus(), { defer: true }));
+  // Writing the same value again would end a composition.
+  createEffect(() => box.value !== draft.text() && (box.value = draft.text()));
+  // Files dropped in a whisper are whispered too. If it is not known to whom, they stay with this account.
+  sharing.aim(() => (talk.visible() && hush() ? (hush()?.to ?? people.myLogin()) : undefined));
+  // Not on a phone, where the keyboard would cover half of what there is to read.
+  const isFocusIdle = () => matchMedia("(pointer: fine)").matches && document.activeElement?.matches("body, h1");
+  createEffect(() => talk.visible() && isFocusIdle() && box.focus());
+
+  function typed() {
+    draft.setText(box.value);
+    names.look();
+  }
+
+  function send() {
+    if (!maySend()) return;
+    if (draft.mode().kind !== "edit") talk.setFollowing(true);
+    talk.unread.dismiss();
+    draft.send();
+    box.focus();
+  }
+
+  function editLast() {
+    const last = talk.history.messages().findLast(({ view }) => people.isMine(view()) && !view().retracted);
+    if (last) draft.edit(last.view());
+  }
+
+  function pressed(event: KeyboardEvent) {
+    if (event.isComposing || event.keyCode === COMPOSING_KEY_CODE) return;
+    if (names.pressed(event)) return event.preventDefault();
+    if (event.key === "Enter" && !event.shiftKey) send();
+    else if (event.key === "Escape") draft.mode().kind === "say" ? talk.unread.dismiss() : draft.leave();
+    else if (event.key === "ArrowUp" && !draft.text()) editLast();
+    else return;
+    event.preventDefault();
+  }
+
+  async function pasted(event: ClipboardEvent) {
+    const files = [...(event.clipboardData?.files ?? [])];
+    // Office programs put a picture of the text beside it.
+    const isText = ["text/plain", "text/html"].every((type) => event.clipboardData?.getData(type));
+    if (!files.length || isText || !mayAttach()) return;
+    event.preventDefault();
+    const to = hush()?.to;
+    const what = files.length === 1 ? files[0].name : counted(files.length, "file");
+    if (await app.confirm(`Share ${what} with ${to ? `${to} alone` : "everybody in the pool"}?`, "Share"))
+      sharing.share(
+        files.map((file) => ({ path: [file.name], file })),
+        to,
+      );
+  }
+
+  return (
+    <div class="talk-foot">
+      <div class="talk-outbox">
+        <For each={draft.outbox()}>{(letter) => <Unsent letter={letter} />}</For>
+      </div>
+      <div class="talk-composer" classList={{ "talk-hushed": !!hush() }}>
+        <Show when={names.choices().length}>
+          <ul id="talk-names" class="talk-names plain" role="listbox" aria-label="People to mention">
+            <For each={names.choices()}>
+              {(member, index) => (
+                <li
+                  id={`talk-name-${index()}`}
+                  role="option"
+                  aria-selected={member === names.chosen()}
+                  onMouseDown={(event) => (event.preventDefault(), names.take(member))}
+                >
+                  <bdi>{member.display_name}</bdi> <bdi class="muted">@{member.login_name}</bdi>
+                </li>
+              )}
+            </For>
+          </ul>
+        </Show>
+        <Show when={draft.mode().kind !== "say"}>
+          <ModeBar mode={draft.mode()} />
+        </Show>
+        <div class="talk-box" data-text={draft.text()}>
+          <textarea
+            ref={box}
+            rows="1"
+            dir="auto"
+            enterkeyhint="send"
+            aria-label="Message"
+            aria-autocomplete="list"
+            aria-controls={names.chosen() && "talk-names"}
+            aria-activedescendant={names.chosen() && `talk-name-${names.index()}`}
+            aria-describedby={draft.mode().kind === "say" ? undefined : "talk-mode"}
+            aria-invalid={excess() > 0}
+            placeholder={hush() ? `Whisper to ${hush()?.name}` : `Write to everybody in ${pool.status().pool}`}
+            onInput={typed}
+            onKeyDown={pressed}
+            onPaste={pasted}
+            onClick={names.look}
+            onBlur={names.close}
+          />
+        </div>
+        <div class="talk-buttons">
+          <Tool
+            icon={ICONS.attach}
+            label="Attach files"
+            disabled={!mayAttach()}
+            onClick={() => sharing.pick(hush()?.to)}
+          />
+          <Tool
+            icon={ICONS.whisper}
+            label="Whisper"
+            aria-haspopup="menu"
+            disabled={!people.others().length}
+            onClick={(event) => setWhisperButton(event.currentTarget)}
+          />
+          <Tool icon={ICONS.announce} label="Announce" onClick={() => draft.announce(!people.isAdmin())} />
+          <span class="grow small bad" aria-live="polite">
+            {excess() > 0 && `${counted(excess(), "character")} too many`}
+          </span>
+          <Tool
+            class="primary talk-tool"
+            icon={ICONS.send}
+            label={hush() ? "Send whisper" : "Send"}
+            disabled={!maySend()}
+            onClick={send}
+          />
+        </div>
+      </div>
+      <Show when={whisperButton()} keyed>
+        {(anchor) => (
+          <Menu label="Whisper to" anchor={anchor} onClose={() => setWhisperButton()}>
+            <For each={people.others()}>
+              {({ display_name, login_name, devices }) => (
+                <>
+                  <Item icon={ICONS.whisper} act={() => draft.whisper(login_name)}>
+                    <bdi>{display_name}</bdi> <bdi class="muted">@{login_name}</bdi>
+                  </Item>
+                  <For each={devices.length > 1 ? devices : []}>
+                    {({ name }) => (
+                      <Item act={() => draft.whisper(`${login_name}/${name}`)}>
+                        <span class="muted small">
+                          only <bdi>{`${login_name}/${name}`}</bdi>
+                        </span>
+                      </Item>
+                    )}
+                  </For>
+                </>
+              )}
+            </For>
+          </Menu>
+        )}
+      </Show>
+    </div>
+  );
+}

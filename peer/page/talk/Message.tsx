@@ -1,0 +1,158 @@
+// One message, with what it answers, its reactions and its tools.
+
+import { For, Show, createEffect, createMemo, createSignal, createUniqueId } from "solid-js";
+import { moment } from "../../../proto/pages/format";
+import type { DeviceView } from "../api";
+import { Avatar } from "../ui/Avatar";
+import { Icon } from "../ui/Icon";
+import type { Held } from "./history";
+import { ICONS, Tool } from "./parts";
+import { type Opened, jumpTo, useTalk } from "./state";
+import { hour } from "./time";
+import { Words, excerpt } from "./Words";
+
+/** One line of another message, as that stands now. */
+export function Quote(props: { id: string }) {
+  const { history } = useTalk();
+  const [peeked, setPeeked] = createSignal<Held>();
+  const quoted = createMemo(() => (peeked(), history.get(props.id)));
+  createEffect(() => quoted() || history.complete() || history.peek(props.id).then(setPeeked));
+  return (
+    <button type="button" class="talk-quote" onClick={() => jumpTo(props.id)}>
+      <span class="spoken">In reply to </span>
+      <Show
+        when={quoted()?.view()}
+        fallback={<i>{history.complete() ? "A message that is not on this device" : "An earlier message"}</i>}
+      >
+        {(it) => (
+          <>
+            <bdi class="talk-author">{it().author}</bdi>{" "}
+            {it().retracted ? <i>Taken back</i> : <bdi>{excerpt(it().text)}</bdi>}
+          </>
+        )}
+      </Show>
+    </button>
+  );
+}
+
+/** Who speaks, from which device, when, and to whom. A message that continues another says it to screen readers alone. */
+export function Heading(props: {
+  id?: string;
+  of: DeviceView & { at_ms: number; whispered_to: string | null };
+  continued?: boolean;
+}) {
+  const { people } = useTalk();
+  const listener = () => (props.of.whispered_to === people.myLogin() ? "you" : props.of.whispered_to);
+  return (
+    <>
+      {props.continued ? (
+        <span class="talk-hour" aria-hidden="true" data-hour={hour(props.of.at_ms)} />
+      ) : (
+        <Avatar name={props.of.author} />
+      )}
+      <div id={props.id} class={props.continued ? "spoken" : "talk-byline"}>
+        <bdi class="talk-author">{props.of.author}</bdi> <bdi>{props.of.device}</bdi>{" "}
+        <time title={props.continued ? undefined : moment(props.of.at_ms)}>{hour(props.of.at_ms)}</time>{" "}
+        <Show when={props.of.whispered_to}>
+          <span class="talk-hush">
+            <Icon path={ICONS.whisper} /> Whisper to <bdi>{listener()}</bdi>
+          </span>
+        </Show>
+      </div>
+    </>
+  );
+}
+
+function Reaction(props: { message: Held; sign: string }) {
+  const talk = useTalk();
+  const reaction = () => props.message.view().reactions.find((it) => it.sign === props.sign) ?? { by: [], count: 0 };
+  const unnamed = () => reaction().count - reaction().by.length;
+  return (
+    <button
+      aria-pressed={talk.hasReacted(props.message.view(), props.sign)}
+      title={reaction().by.join(", ") + (unnamed() ? ` and ${unnamed()} more` : "")}
+      onClick={() => talk.toggleReaction(props.message.view(), props.sign)}
+    >
+      <bdi>{props.sign}</bdi> {reaction().count}
+    </button>
+  );
+}
+
+export function Message(props: { message: Held; continued: boolean; tabindex: number; place?: number; among: number }) {
+  const talk = useTalk();
+  const { view, id } = props.message;
+  const [heading, body] = [createUniqueId(), createUniqueId()];
+  // Most messages are only scrolled past.
+  const [approached, setApproached] = createSignal(false);
+  const open = (what: Opened["what"]) => (event: { currentTarget: HTMLElement }) =>
+    talk.open({ what, message: props.message, anchor: event.currentTarget });
+
+  function pressed(event: KeyboardEvent & { currentTarget: HTMLElement }) {
+    if (event.target !== event.currentTarget || event.ctrlKey || event.metaKey || event.altKey || view().retracted)
+      return;
+    if (event.key === "Enter") open("menu")(event);
+    else if (event.key === "r") talk.draft.reply(view());
+    else if (event.key === "e" && talk.people.isMine(view())) talk.draft.edit(view());
+    else return;
+    event.preventDefault();
+  }
+
+  return (
+    <article
+      class="talk-item"
+      classList={{
+        "talk-continued": props.continued,
+        "talk-whispered": !!view().whispered_to,
+        "talk-mentioned": view().mentions_me,
+        "talk-opened": talk.opened()?.message === props.message,
+      }}
+      tabindex={props.tabindex}
+      aria-posinset={props.place}
+      aria-setsize={props.among}
+      aria-labelledby={heading}
+      aria-describedby={body}
+      onKeyDown={pressed}
+      onPointerEnter={() => setApproached(true)}
+      onFocusIn={() => setApproached(true)}
+    >
+      <Heading id={heading} of={view()} continued={props.continued} />
+      <Show
+        when={!view().retracted}
+        fallback={
+          <i id={body} class="muted">
+            This message was taken back.
+          </i>
+        }
+      >
+        <Show when={view().reply_to?.id} keyed>
+          {(id) => <Quote id={id} />}
+        </Show>
+        <div id={body} class="talk-body">
+          <Words text={view().text} mentions={view().mentions} />
+          <Show when={view().edited}>
+            <span class="talk-aside">(edited)</span>
+          </Show>
+          <Show when={talk.isPinned(id)}>
+            <span class="badge">{view().edited ? "Announced as first written" : "Announced"}</span>
+          </Show>
+        </div>
+        <Show when={view().reactions.length}>
+          <div class="talk-reactions">
+            <For each={view().reactions.map((it) => it.sign)}>
+              {(sign) => <Reaction message={props.message} sign={sign} />}
+            </For>
+          </div>
+        </Show>
+        <div class="talk-tools">
+          <Show when={approached()}>
+            <Tool icon={ICONS.react} label="React" onClick={open("react")} />
+            <Tool icon={ICONS.reply} label="Reply" onClick={() => talk.draft.reply(view())} />
+          </Show>
+          <button class="quiet talk-tool" aria-label="Actions" aria-haspopup="menu" onClick={open("menu")}>
+            {approached() && <Icon path={ICONS.more} />}
+          </button>
+        </div>
+      </Show>
+    </article>
+  );
+}

@@ -1,0 +1,92 @@
+// The messages that this account has saved, of all its pools.
+
+import { For, Show, createMemo, createSignal } from "solid-js";
+import { bytes, counted } from "../../../proto/pages/format";
+import type { SavedView } from "../api";
+import { useApp, usePool } from "../context";
+import { Panel, Sheet } from "../ui/Sheet";
+import { createFollowed } from "./lists";
+import { Awaited, Byline, ICONS, Tool } from "./parts";
+import { jumpTo } from "./state";
+import { Words } from "./Words";
+
+export function Saved() {
+  const [app, pool] = [useApp(), usePool()];
+  const kept = createFollowed(() => app.device.ask("saved", {}), "retracted", "cluster");
+  const [filter, setFilter] = createSignal("");
+  const all = () => kept.value()?.saved ?? [];
+  const matches = (it: SavedView) =>
+    `${it.author} ${it.pool} ${it.text}`.toLowerCase().includes(filter().toLowerCase());
+  const shown = createMemo(() =>
+    all()
+      .filter(matches)
+      .sort((a, b) => b.at_ms - a.at_ms),
+  );
+
+  async function remove(saved: SavedView) {
+    if (!(await app.confirm("Delete your saved copy of this message?", "Delete"))) return;
+    await app.attempt(app.device.ask("delete_saved", { pool: saved.pool_id, message: saved.id }));
+    await kept.refresh();
+  }
+
+  return (
+    <Sheet>
+      <Panel
+        title="Saved messages"
+        about="Copies for all your devices, sealed so that only you can read them."
+        action={
+          <Show when={all().length}>
+            <input
+              type="search"
+              aria-label="Filter"
+              placeholder="Filter"
+              onInput={(event) => setFilter(event.target.value)}
+            />
+          </Show>
+        }
+      >
+        <Awaited list={kept} />
+        <Show when={kept.value() && !shown().length}>
+          <p class="empty">
+            {all().length ? "Nothing matches." : "Nothing is saved. Choose Save among a message's actions in Talk."}
+          </p>
+        </Show>
+        <ul class="plain stack" aria-label="Saved messages">
+          <For each={shown()}>
+            {(saved) => (
+              <li class="card talk-kept">
+                <div class="row">
+                  <div class="grow">
+                    <Byline of={saved} />
+                  </div>
+                  <Tool icon={ICONS.retract} label="Delete the copy" onClick={() => remove(saved)} />
+                </div>
+                <Words text={saved.text} />
+                <Show
+                  when={saved.pool_id === pool.id}
+                  fallback={
+                    <p class="muted small">
+                      Said in <bdi>{saved.pool}</bdi>
+                    </p>
+                  }
+                >
+                  <button class="talk-link" onClick={() => jumpTo(saved.id)}>
+                    Show in the conversation
+                  </button>
+                </Show>
+              </li>
+            )}
+          </For>
+        </ul>
+        <Show when={all().length > 0 && kept.value()?.quota}>
+          {(quota) => (
+            <p class="muted small">
+              {quota().messages} of {counted(quota().messages_max, "message")}, {bytes(quota().bytes)} of{" "}
+              {bytes(quota().bytes_max)}
+            </p>
+          )}
+        </Show>
+      </Panel>
+    </Sheet>
+  );
+}

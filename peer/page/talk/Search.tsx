@@ -1,0 +1,123 @@
+// Looking through the whole history, a stretch at a time and the newest first.
+
+import { For, Show, createEffect, createSignal, on, onCleanup, onMount } from "solid-js";
+import { counted } from "../../../proto/pages/format";
+import type { MessageView } from "../api";
+import { useApp, usePool } from "../context";
+import { EXCERPT_CHARS_MAX, SEARCH_PAUSE_MS, SEARCH_RESULTS } from "./limits";
+import { Byline, Failure } from "./parts";
+import { jumpTo } from "./state";
+import { excerpt } from "./Words";
+
+/** The text around the first of the words, with all of them marked. */
+function marked(text: string, words: string[]) {
+  if (!words.length) return excerpt(text);
+  const any = new RegExp(`(${words.map((word) => word.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|")})`, "i");
+  const from = Math.max(text.search(any) - EXCERPT_CHARS_MAX / 4, 0);
+  const pieces = excerpt((from ? "…" : "") + text.slice(from)).split(any);
+  return pieces.map((piece, index) => (index % 2 ? <mark>{piece}</mark> : piece));
+}
+
+export function Search() {
+  const [{ device }, pool] = [useApp(), usePool()];
+  const [words, setWords] = createSignal<string[]>([]);
+  const [from, setFrom] = createSignal("");
+  const [mentions, setMentions] = createSignal(false);
+  const [results, setResults] = createSignal<MessageView[]>([]);
+  const [wanted, setWanted] = createSignal(SEARCH_RESULTS);
+  const [busy, setBusy] = createSignal(false);
+  const [failure, setFailure] = createSignal<string>();
+  /** Where to go on; null at the beginning of the history. */
+  const [before, setBefore] = createSignal<string | null>();
+  const isAsked = () => words().length > 0 || !!from() || mentions();
+  let search: AbortController;
+  let input!: HTMLInputElement;
+
+  async function goOn() {
+    const { signal } = search;
+    setBusy(true);
+    setFailure();
+    try {
+      while (before() !== null && results().length <= wanted()) {
+        const fields = {
+          words: words(),
+          from: from() || undefined,
+          mentions: mentions(),
+          before: before() ?? undefined,
+        };
+        const found = await device.ask("search", fields, { signal });
+        setResults([...results(), ...found.messages]);
+        setBefore(found.before);
+      }
+    } catch (error) {
+      if (signal.aborted) return;
+      setFailure((error as Error).message);
+    }
+    setBusy(false);
+  }
+
+  createEffect(
+    on([words, from, mentions], () => {
+      search = new AbortController();
+      setResults([]);
+      setBefore();
+      setWanted(SEARCH_RESULTS);
+      setBusy(isAsked());
+      const timer = setTimeout(() => isAsked() && goOn(), SEARCH_PAUSE_MS);
+      onCleanup(() => (clearTimeout(timer), search.abort()));
+    }),
+  );
+  pool.on("retracted", ({ message }) => setResults((all) => all.filter((it) => it.id !== message)));
+  pool.on("edited", (message) => setResults((all) => all.map((it) => (it.id === message.id ? message : it))));
+  onMount(() => input.focus());
+
+  function summary() {
+    if (!isAsked()) return "Looks through all that this device has.";
+    if (busy()) return "Searching…";
+    if (results().length > wanted()) return `The newest ${wanted()} results`;
+    return results().length ? counted(results().length, "result") : "Nothing found.";
+  }
+
+  return (
+    <>
+      <input
+        ref={input}
+        type="search"
+        aria-label="Words to look for"
+        placeholder="Words to look for"
+        onInput={(event) => setWords(event.target.value.match(/\S+/g) ?? [])}
+      />
+      <div class="row small">
+        <select class="grow" aria-label="Written by" onChange={(event) => setFrom(event.target.value)}>
+          <option value="">By anybody</option>
+          <For each={pool.members().map((it) => it.login_name)}>
+            {(login) => <option value={login}>By {login}</option>}
+          </For>
+        </select>
+        <label class="row">
+          <input type="checkbox" onChange={(event) => setMentions(event.target.checked)} /> Mentions me
+        </label>
+      </div>
+      <p class="muted small" role="status">
+        {summary()}
+      </p>
+      <ul class="plain">
+        <For each={results().slice(0, wanted())}>
+          {(found) => (
+            <li>
+              <button class="quiet talk-result" onClick={() => jumpTo(found.id)}>
+                <Byline of={found} />
+                {found.whispered_to && <span class="talk-hush small">Whisper</span>}
+                <bdi>{marked(found.text, words())}</bdi>
+              </button>
+            </li>
+          )}
+        </For>
+      </ul>
+      <Failure why={failure()} retry={goOn} />
+      <Show when={results().length > wanted()}>
+        <button onClick={() => (setWanted(wanted() + SEARCH_RESULTS), goOn())}>Older results</button>
+      </Show>
+    </>
+  );
+}

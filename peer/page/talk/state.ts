@@ -1,0 +1,73 @@
+// What the parts of the conversation share.
+
+import { createContext, createEffect, createSignal, onCleanup, useContext } from "solid-js";
+import type { MessageView } from "../api";
+import { useApp } from "../context";
+import { go } from "../shell/route";
+import { createDraft } from "./draft";
+import { type Held, createHistory } from "./history";
+import { createNotices } from "./lists";
+import { createPeople } from "./people";
+import { createUnread } from "./unread";
+
+/** The message that the list is to go to. */
+export const [sought, setSought] = createSignal<string>();
+
+/** Shows a message in its place, from any section. */
+export function jumpTo(id: string) {
+  go("talk");
+  setSought(id);
+}
+
+/** What is open about one message. It lives outside of the list, whose rows come and go. */
+export type Opened = { what: "menu" | "react" | "report"; message: Held; anchor: HTMLElement };
+
+export function createTalk() {
+  const app = useApp();
+  const people = createPeople();
+  /** The list is at its end, and stays there as more comes. */
+  const [following, setFollowing] = createSignal(true);
+  const [visible, setVisible] = createSignal(false);
+  const [opened, open] = createSignal<Opened>();
+  const watching = () => following() && visible();
+  const unread = createUnread(people, watching);
+  const history = createHistory({ following, opened: unread.opened, arrived: unread.arrived });
+  createEffect(
+    () => watching() && history.ready() && unread.readUpTo(history.messages().at(-1) ?? { id: "", at_ms: 0 }),
+  );
+  onCleanup(() => setSought());
+
+  // The device names only the first few who have reacted.
+  const [ownSigns, setOwnSigns] = createSignal<Record<string, boolean>>({});
+  function hasReacted(message: MessageView, sign: string) {
+    const { by, count } = message.reactions.find((it) => it.sign === sign) ?? { by: [] as string[], count: 0 };
+    return by.includes(people.myLogin()) || (count > by.length && !!ownSigns()[`${message.id} ${sign}`]);
+  }
+  async function toggleReaction(message: MessageView, sign: string) {
+    const remove = hasReacted(message, sign);
+    const done = await app.attempt(app.device.ask("react", { message: message.id, sign, remove }));
+    if (done) setOwnSigns({ ...ownSigns(), [`${message.id} ${sign}`]: !remove });
+  }
+
+  const [draft, pinned] = [createDraft(people), createNotices("announcement")];
+  const isPinned = (id: string) => !!pinned.value()?.list.some((it) => it.id === id);
+  return {
+    people,
+    history,
+    unread,
+    draft,
+    pinned,
+    isPinned,
+    following,
+    setFollowing,
+    visible,
+    setVisible,
+    opened,
+    open,
+    hasReacted,
+    toggleReaction,
+  };
+}
+
+export const TalkContext = createContext<ReturnType<typeof createTalk>>();
+export const useTalk = () => useContext(TalkContext)!;

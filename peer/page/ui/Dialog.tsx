@@ -1,0 +1,29 @@
+import { type ParentProps, createUniqueId, onCleanup, onMount } from "solid-js";
+
+/** A modal dialog, open for as long as it is rendered. */
+export function Dialog(props: ParentProps<{ title: string; onClose: () => void }>) {
+  const id = createUniqueId();
+  const opener = document.activeElement as HTMLElement | null;
+  let dialog!: HTMLDialogElement;
+  onMount(() => {
+    dialog.showModal();
+    // By itself the browser picks the button that closes it.
+    dialog.querySelector<HTMLElement>("[autofocus], input[required]")?.focus();
+  });
+  onCleanup(() => queueMicrotask(() => document.activeElement === document.body && opener?.focus()));
+  return (
+    <dialog ref={dialog} aria-labelledby={id} onClose={() => props.onClose()}>
+      <div class="stack">
+        <div class="row">
+          <h2 id={id} class="grow">
+            {props.title}
+          </h2>
+          <button class="quiet" aria-label="Close" onClick={() => dialog.close()}>
+            ✕
+          </button>
+        </div>
+        {props.children}
+      </div>
+    </dialog>
+  );
+}

@@ -1,0 +1,185 @@
+// The ways in, one screen each, and how one leads to another.
+
+import { type JSX, type ParentProps, Show, createComputed, createSignal } from "solid-js";
+import { Dynamic } from "solid-js/web";
+import { Anew } from "../account/Anew";
+import { InviteField, KEYS_IN_BROWSER } from "../account/fields";
+import { SignUp, type SignedUp } from "../account/SignUp";
+import type { KnownPool } from "../api";
+import { useApp } from "../context";
+import { go, holdInvite, invite } from "../shell/route";
+import { rememberPool } from "../shell/session";
+import { Cover } from "../ui/Cover";
+import { Form } from "../ui/Form";
+import { sentence } from "../ui/sentence";
+import { hasBeenHere } from "./returning";
+import { ClusterForm, GuestForm, LinkForm, LogInForm, RecoverForm } from "./forms";
+
+type Door =
+  "signUp" | "guest" | "paste" | "logIn" | "noKey" | "link" | "recover" | "cluster" | "anew" | "revoked" | "stayOver";
+
+export function Doors(props: { ended?: string; onChanged(made?: SignedUp): Promise<void> }) {
+  const { device, home, attempt } = useApp();
+  const wasGuest = home().account?.guest;
+  function first(): Door {
+    if (props.ended && wasGuest) return "stayOver";
+    if (props.ended) return props.ended.includes("was revoked") ? "revoked" : "logIn";
+    if (home().account) return "noKey";
+    if (invite()) return "guest";
+    return hasBeenHere() ? "logIn" : "signUp";
+  }
+  const [door, setDoor] = createSignal(first());
+  // An invite that is used up must not show another door for the moment until the device says that we are in.
+  const [through, setThrough] = createSignal(false);
+  createComputed(() => through() || setDoor(first()));
+
+  const done = () => props.onChanged();
+  const logOut = () => attempt(device.ask("log_out", {}).finally(done));
+  function joined(pool: KnownPool | null, made?: SignedUp) {
+    setThrough(true);
+    if (pool) {
+      rememberPool(pool.pool_id);
+      holdInvite(undefined);
+    }
+    go("talk");
+    return props.onChanged(made).finally(() => setThrough(false));
+  }
+
+  const To = (to: ParentProps<{ door: Door }>) => <button onClick={() => setDoor(to.door)}>{to.children}</button>;
+  const Screen = (screen: ParentProps<{ title: string; about?: string; others?: JSX.Element }>) => (
+    <Cover title={screen.title}>
+      <Show when={screen.about}>
+        <p class="muted">{screen.about}</p>
+      </Show>
+      {screen.children}
+      <div class="welcome-others">
+        {screen.others ?? <To door={first()}>Back</To>}
+        <Show when={hasBeenHere() && door() !== "anew"}>
+          <To door="anew">Start as a new device</To>
+        </Show>
+      </div>
+      <Show when={home().tab}>
+        <p class="muted small welcome-foot">{KEYS_IN_BROWSER}</p>
+      </Show>
+      <Show when={!home().tab && !home().account && door() !== "cluster"}>
+        <p class="muted small welcome-foot welcome-others">
+          Cluster: {home().server?.split("/")[2]} <To door="cluster">Change</To>
+        </p>
+      </Show>
+    </Cover>
+  );
+
+  const screens: Record<Door, () => JSX.Element> = {
+    signUp: () => (
+      <Screen
+        title="Create your account"
+        about={
+          invite()
+            ? "Then you are in the pool that you were invited to."
+            : "Talk and share files straight between your devices and your friends', encrypted end to end. No email, no phone number."
+        }
+        others={
+          <>
+            <To door="logIn">I have an account</To>
+            <To door="paste">I have {invite() ? "another" : "an"} invite</To>
+          </>
+        }
+      >
+        <SignUp invite={invite()} onDone={(made) => joined(made.pool, made)} />
+      </Screen>
+    ),
+    guest: () => (
+      <Screen
+        title="You are invited"
+        about="A pool is a private place to talk and share files. Come in as a guest for a day; you can make an account later and stay."
+        others={
+          <>
+            <To door="signUp">Sign up instead</To>
+            <To door="logIn">I have an account</To>
+            <button onClick={() => holdInvite(undefined)}>Not now</button>
+          </>
+        }
+      >
+        <GuestForm invite={invite()!} onDone={joined} />
+      </Screen>
+    ),
+    paste: () => (
+      <Screen title="Use an invite">
+        <Form deed="Continue" onSubmit={(entered) => (holdInvite(entered.invite.trim()), setDoor("guest"))}>
+          <InviteField />
+        </Form>
+      </Screen>
+    ),
+    logIn: () => (
+      <Screen
+        title="Welcome back"
+        others={
+          <>
+            <To door="link">Link this device</To>
+            <To door="recover">Use my recovery key</To>
+            <Show when={!home().account}>
+              <To door="signUp">Sign up instead</To>
+            </Show>
+          </>
+        }
+      >
+        <Show when={props.ended}>
+          <p class="note warn" role="alert">
+            {sentence(props.ended)}
+          </p>
+        </Show>
+        <LogInForm onDone={done} />
+      </Screen>
+    ),
+    noKey: () => (
+      <Screen
+        title="This device needs your key"
+        about="You are logged in, but your pools open only with your account's key. The cluster never has it, so a password can't bring it. One of your other devices can, or your recovery key."
+        others={<button onClick={logOut}>Log out</button>}
+      >
+        <button class="primary" onClick={() => setDoor("link")}>
+          Link this device
+        </button>
+        <To door="recover">Use my recovery key</To>
+      </Screen>
+    ),
+    link: () => (
+      <Screen title="Link this device" about="A device that you use already lets this one in. Have it at hand.">
+        <LinkForm onDone={done} />
+      </Screen>
+    ),
+    recover: () => (
+      <Screen title="Recover your account" about="This sets a new password and logs your other devices out.">
+        <RecoverForm onDone={done} />
+      </Screen>
+    ),
+    cluster: () => (
+      <Screen title="Use another cluster">
+        <ClusterForm onDone={() => done().then(() => setDoor(first()))} />
+      </Screen>
+    ),
+    anew: () => (
+      <Screen
+        title="Start as a new device"
+        about="A device belongs to one account for good, and a revoked one stays revoked."
+      >
+        <Anew />
+      </Screen>
+    ),
+    revoked: () => (
+      <Cover title="This device was revoked">
+        <p class="muted">
+          It is cut off from your account for good. A new one can be linked, or use your recovery key.
+        </p>
+        <Anew />
+      </Cover>
+    ),
+    stayOver: () => (
+      <Cover title="Your visit is over">
+        <p class="muted">Guests stay for a day. Coming back takes a new invite and a new device.</p>
+        <Anew />
+      </Cover>
+    ),
+  };
+  return <Dynamic component={screens[door()]} />;
+}

@@ -1,0 +1,51 @@
+// From a device that knows nothing to one that can open pools: a cluster, an account, and the account's key.
+
+import "./welcome.css";
+import { type JSX, Match, Switch, createEffect, createMemo, createSignal } from "solid-js";
+import { RecoveryKey } from "../account/RecoveryKey";
+import type { SignedUp } from "../account/SignUp";
+import { useApp } from "../context";
+import { Cover } from "../ui/Cover";
+import { Doors } from "./Doors";
+import { ClusterForm } from "./forms";
+import { rememberVisit } from "./returning";
+
+/** Shows `Inside` once nothing is missing. That tells when the cluster has ended the login, and why. */
+export function Welcome(props: { Inside(props: { onEnded(why: string): void }): JSX.Element }) {
+  const { home, refresh } = useApp();
+  const [made, setMade] = createSignal<SignedUp>();
+  const [ended, setEnded] = createSignal<string>();
+  createEffect(() => home().account && rememberVisit("yes"));
+  // Unasked, a browser may erase an account's keys when it runs short of space. The Doctor tells what it answered.
+  const worthKeeping = createMemo(() => home().tab && home().account?.has_key && !home().account?.guest);
+  createEffect(() => worthKeeping() && navigator.storage.persist().catch(() => false));
+  async function changed(account?: SignedUp) {
+    if (account?.recovery_key) return void setMade(account);
+    await refresh();
+    setEnded();
+    setMade();
+  }
+  return (
+    <Switch fallback={<props.Inside onEnded={setEnded} />}>
+      <Match when={made()?.recovery_key} keyed>
+        {(key) => (
+          <Cover title="Keep your recovery key">
+            <RecoveryKey text={key} login={made()!.login} onKept={() => changed()} />
+          </Cover>
+        )}
+      </Match>
+      <Match when={!home().server && !home().tab}>
+        <Cover title="Welcome">
+          <p class="muted">
+            Rockpool carries talk and files straight from device to device. A cluster helps devices find each other, and
+            can read none of it.
+          </p>
+          <ClusterForm onDone={refresh} />
+        </Cover>
+      </Match>
+      <Match when={ended() || !home().account?.has_key}>
+        <Doors ended={ended()} onChanged={changed} />
+      </Match>
+    </Switch>
+  );
+}

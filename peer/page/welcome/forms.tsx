@@ -1,0 +1,122 @@
+// The forms behind the doors. Each stays busy until its `onDone` has settled.
+
+import { Show, createSignal, onCleanup } from "solid-js";
+import { DeviceName, LoginName, NewPassword, Password } from "../account/fields";
+import type { Event, KnownPool } from "../api";
+import { useApp } from "../context";
+import { holdInvite } from "../shell/route";
+import { Copyable } from "../ui/Copyable";
+import { type Entered, Field, Form, VERBATIM } from "../ui/Form";
+import { Waiting } from "../ui/Loaded";
+import { Qr } from "../ui/Qr";
+
+type Step = { onDone(): unknown };
+
+/** An invite begins with its cluster's address, so it does as well. */
+export function ClusterForm(props: Step) {
+  const { device } = useApp();
+  async function add(entered: Entered) {
+    const [address, code] = entered.address.trim().split("/invite/");
+    if (/^https?:/.test(address)) {
+      throw new Error(
+        "That link is for a browser alone: open it in a new tab. Or ask for the one that begins with rockpool://",
+      );
+    }
+    await device.ask("add_server", { address });
+    if (code) holdInvite(code);
+    await props.onDone();
+  }
+  return (
+    <Form deed="Continue" onSubmit={add}>
+      <Field
+        label="Cluster address or invite"
+        name="address"
+        {...VERBATIM}
+        placeholder="rockpool://…"
+        hint="From whoever invited you, or runs the cluster. To run your own: rockpool-node start"
+      />
+    </Form>
+  );
+}
+
+export function GuestForm(props: { invite: string; onDone(pool: KnownPool): unknown }) {
+  const { device, home } = useApp();
+  async function visit({ name }: Entered) {
+    const { device_name } = home();
+    await props.onDone(await device.ask("visit", { invite: props.invite, display_name: name.trim(), device_name }));
+  }
+  return (
+    <Form deed="Join" onSubmit={visit}>
+      <Field label="Your name" name="name" autocomplete="nickname" dir="auto" />
+    </Form>
+  );
+}
+
+export function LogInForm(props: Step) {
+  const { device, home } = useApp();
+  async function logIn({ login_name, password, device_name }: Entered) {
+    await device.ask("log_in", { login_name: login_name.trim(), password, device_name });
+    await props.onDone();
+  }
+  return (
+    <Form deed="Log in" onSubmit={logIn}>
+      <LoginName value={home().account?.login_name ?? ""} />
+      <Password label="Password" />
+      <DeviceName />
+    </Form>
+  );
+}
+
+export function RecoverForm(props: Step) {
+  const { device, notify } = useApp();
+  async function recover({ recovery_key, new_password, device_name }: Entered) {
+    await device.ask("recover", { recovery_key, password: new_password, device_name });
+    await props.onDone();
+    notify("Your account is back. Revoke the devices that you have lost, under Account.");
+  }
+  return (
+    <Form deed="Recover account" onSubmit={recover}>
+      <Field label="Recovery key" name="recovery_key" {...VERBATIM} hint="Eight groups of four characters." />
+      <NewPassword label="New password" />
+      <DeviceName />
+    </Form>
+  );
+}
+
+export function LinkForm(props: Step) {
+  const { device } = useApp();
+  const [code, setCode] = createSignal<string>();
+  const leaving = new AbortController();
+  onCleanup(() => leaving.abort());
+  async function link({ device_name }: Entered) {
+    const onEvent = (event: Event) => event.event === "link_code" && setCode(event.code);
+    try {
+      await device.ask("link", { device_name }, { onEvent, signal: leaving.signal });
+      await props.onDone();
+    } finally {
+      setCode();
+    }
+  }
+  return (
+    <>
+      <div hidden={!!code()}>
+        <Form deed="Show a code" onSubmit={link}>
+          <DeviceName />
+        </Form>
+      </div>
+      <Show when={code()} keyed>
+        {(code) => (
+          <>
+            <p role="alert">
+              There, go to <strong>Account</strong>, choose <strong>Link a device</strong> and enter this code. In a
+              terminal: <code>rockpool device confirm</code>
+            </p>
+            <Copyable label="Link code" text={code} large />
+            <Qr text={code} label="The same as a QR code" />
+            <Waiting>Waiting for your other device…</Waiting>
+          </>
+        )}
+      </Show>
+    </>
+  );
+}

@@ -1,0 +1,85 @@
+// Whether this tab and its network are fit. A page can find out less than `rockpool doctor`, and nothing about its NAT's kind.
+
+import { bytes } from "../../../proto/pages/format";
+import type { Check } from "../../page/api";
+
+const GATHERING_MS = 5_000;
+const CLOCK_OFF_MS_MAX = 60_000;
+const ROOM_BYTES_MIN = 256 << 20;
+
+/** What the worker has from the cluster. */
+export type Findings = { servers: RTCIceServer[]; round_trip_ms: number; ahead_ms: number };
+
+const check = (
+  name: string,
+  met: boolean,
+  otherwise: Check["verdict"],
+  found: string,
+  means: string,
+  advice: string,
+): Check => ({ name, verdict: met ? "met" : otherwise, found, means, advice: met ? null : advice });
+
+/** The kinds of candidates that this browser finds. */
+async function gather(iceServers: RTCIceServer[]) {
+  const connection = new RTCPeerConnection({ iceServers });
+  const kinds = new Set<string | null>();
+  connection.createDataChannel("doctor");
+  await connection.setLocalDescription();
+  await new Promise((done) => {
+    connection.onicecandidate = ({ candidate }) => (candidate ? kinds.add(candidate.type) : done(null));
+    setTimeout(done, GATHERING_MS);
+  });
+  connection.close();
+  return kinds;
+}
+
+export async function examine(asked: Promise<Findings>) {
+  const found = await asked.catch(() => undefined);
+  const { quota = 0, usage = 0 } = await navigator.storage.estimate();
+  const checks = [
+    check(
+      "cluster",
+      !!found,
+      "not_met",
+      found ? `answers in ${found.round_trip_ms} ms` : "does not answer",
+      "logging in, joining, and finding other devices",
+      "see whether this device is online, then ask the operator",
+    ),
+    check(
+      "room",
+      quota - usage >= ROOM_BYTES_MIN,
+      "weak",
+      `${bytes(usage)} used of ${bytes(quota)}`,
+      "messages and downloads lie in the browser's storage",
+      "delete downloads that you have saved",
+    ),
+  ];
+  if (found) {
+    const kinds = await gather(found.servers);
+    const off = Math.abs(found.ahead_ms);
+    const way = (name: string, scheme: string, kind: string, means: string) =>
+      found.servers.some(({ urls }) => String(urls).includes(scheme))
+        ? check(
+            name,
+            kinds.has(kind),
+            "weak",
+            kinds.has(kind) ? "answers" : "does not answer",
+            means,
+            "try another network, or tell the operator",
+          )
+        : check(name, false, "unknown", "the cluster names none", means, "ask the operator for one");
+    checks.push(
+      check(
+        "clock",
+        off <= CLOCK_OFF_MS_MAX,
+        "not_met",
+        `${(off / 1000).toFixed(1)} s from the cluster's`,
+        "the times of your messages",
+        "let this device set its clock by itself",
+      ),
+      way("stun", "stun", "srflx", "links to devices in other networks"),
+      way("relay", "turn", "relay", "links where routers allow no direct one"),
+    );
+  }
+  return { fit: checks.every(({ verdict }) => verdict !== "not_met"), checks };
+}

@@ -1,0 +1,34 @@
+// Erasing all that a tab keeps.
+
+/** Nothing tells when the browser has closed the files of a worker that was ended. */
+const TRIES_MAX = 50;
+const PAUSE_MS = 100;
+
+/** The worker must have been ended. Its lock keeps other tabs from starting meanwhile. */
+export async function eraseStorage() {
+  await navigator.locks.request("rockpool", async () => {
+    // Keys first: one that outlived its log would sign a second message for a place in its chain.
+    const root = await navigator.storage.getDirectory();
+    const names = [];
+    for await (const name of root.keys()) names.push(name);
+    for (const name of names) await remove(root, name);
+    await new Promise((erased, failed) => {
+      const request = indexedDB.deleteDatabase("rockpool");
+      request.onsuccess = erased;
+      request.onerror = () => failed(request.error);
+    });
+    localStorage.clear();
+    sessionStorage.clear();
+  });
+}
+
+async function remove(folder: FileSystemDirectoryHandle, name: string) {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await folder.removeEntry(name, { recursive: true });
+    } catch (error) {
+      if (tries === TRIES_MAX) throw error;
+      await new Promise((rested) => setTimeout(rested, PAUSE_MS));
+    }
+  }
+}

@@ -1,0 +1,114 @@
+// The worker's disk: IndexedDB for records, the origin private file system for keys and downloads.
+
+/** Records that are read at once. */
+const PAGE_MAX = 4096;
+/** A tab that was killed lets go of its files a moment after its lock, and nothing tells when. */
+const OPEN_ATTEMPTS = 50;
+const OPEN_PAUSE_MS = 100;
+
+/** Buffers for reading that are kept. Left to the collector, a hundred MiB of them would pile up during a transfer. */
+const SPARE_MAX = 8;
+const SPARE_BYTES = { min: 256 << 10, max: 2 << 20 };
+
+type Bytes = Uint8Array<ArrayBuffer>;
+
+const done = <T>(request: IDBRequest<T>) =>
+  new Promise<T>((resolve, reject) => {
+    request.onsuccess = () => resolve(request.result);
+    request.onerror = () => reject(request.error);
+  });
+
+/** One that reads into a buffer of ours, in browsers that have it. */
+function fillingReader(blob: Blob) {
+  try {
+    return blob.stream().getReader({ mode: "byob" });
+  } catch {
+    return undefined;
+  }
+}
+
+export async function openStorage() {
+  const folder = await navigator.storage.getDirectory();
+  const opening = indexedDB.open("rockpool", 1);
+  opening.onupgradeneeded = () => opening.result.createObjectStore("records");
+  const database = await done(opening);
+  const spare: ArrayBuffer[] = [];
+  return {
+    async bytes(blob: Blob) {
+      const reader = blob.size >= SPARE_BYTES.min && blob.size <= SPARE_BYTES.max && fillingReader(blob);
+      if (!reader) return new Uint8Array(await blob.arrayBuffer());
+      let buffer = spare.pop() ?? new ArrayBuffer(SPARE_BYTES.max + 1);
+      for (let at = 0; ;) {
+        const { value, done } = await reader.read(new Uint8Array(buffer, at));
+        [buffer, at] = [value!.buffer, at + value!.length];
+        if (done) return new Uint8Array(buffer, 0, at);
+      }
+    },
+
+    /** Takes back what `bytes` gave. */
+    free: ({ buffer }: Bytes) =>
+      buffer.byteLength === SPARE_BYTES.max + 1 && spare.length < SPARE_MAX && spare.push(buffer),
+
+    async load(pool: string, after: Bytes) {
+      // An array sorts behind all bytes.
+      const range = IDBKeyRange.bound([pool, after.slice()], [pool, []], true);
+      const records = database.transaction("records").objectStore("records");
+      const [keys, values] = await Promise.all([
+        done(records.getAllKeys(range, PAGE_MAX)),
+        done(records.getAll(range, PAGE_MAX)),
+      ]);
+      return keys.map((key, at) => [(key as IDBValidKey[])[1], values[at]]);
+    },
+
+    store: (pool: string, rows: [Bytes, Bytes?][]) =>
+      new Promise((resolve, reject) => {
+        // Others hear of an entry only once it is on disk: after a power cut its counter must not be used again.
+        const transaction = database.transaction("records", "readwrite", { durability: "strict" });
+        const records = transaction.objectStore("records");
+        for (const [key, value] of rows) value ? records.put(value, [pool, key]) : records.delete([pool, key]);
+        transaction.oncomplete = resolve;
+        transaction.onabort = () => reject(transaction.error);
+        transaction.commit();
+      }),
+
+    async open(name: string) {
+      const file = await folder.getFileHandle(name, { create: true });
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return handleOf(await file.createSyncAccessHandle());
+        } catch (error) {
+          if ((error as Error).name !== "NoModificationAllowedError" || attempt === OPEN_ATTEMPTS) throw error;
+          await new Promise((resolve) => setTimeout(resolve, OPEN_PAUSE_MS));
+        }
+      }
+    },
+
+    file: async (name: string) => (await folder.getFileHandle(name)).getFile(),
+
+    /** Removes the downloads of a pool that was left: nothing could show or delete them any more. */
+    async forget(pool: string) {
+      const names = [];
+      for await (const name of folder.keys()) if (name.startsWith(`${pool}-`)) names.push(name);
+      await Promise.allSettled(names.map((name) => folder.removeEntry(name)));
+    },
+
+    remove: (name: string) =>
+      folder.removeEntry(name).catch((error) => error.name === "NotFoundError" || Promise.reject(error)),
+  };
+}
+
+const handleOf = (file: FileSystemSyncAccessHandle) => ({
+  size: () => file.getSize(),
+  resize: (bytes: number) => file.truncate(bytes),
+  read() {
+    const bytes = new Uint8Array(file.getSize());
+    // Less would look like a torn write, and the keys like none.
+    if (file.read(bytes, { at: 0 }) !== bytes.length) throw new Error("a file could not be read to its end");
+    return bytes;
+  },
+  write(at: number, bytes: Bytes) {
+    if (file.write(bytes, { at }) !== bytes.length) throw new DOMException("written in part", "QuotaExceededError");
+  },
+  sync: () => file.flush(),
+  close: () => file.close(),
+});

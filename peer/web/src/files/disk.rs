@@ -1,0 +1,151 @@
+//! Carries out the machine's file commands, and tells how downloads stand.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use rockpool_device::api::{ApiError, Event, ProgressView, Reply};
+use rockpool_device::pool::transfers::{self, DownloadNews};
+use rockpool_device::pool::{Caller, OpenPool, Said};
+use rockpool_peer_core::{Command, DownloadFailure, DownloadId, FileCommand, Input, Manifest, ReadFailure, Root};
+
+use super::download::{Download, Run, State, downloaded};
+use super::pack::{Layout, Pack};
+use super::source::Source;
+use super::{Done, Files};
+use crate::browser::storage_error;
+
+impl Files {
+    pub(crate) async fn command(&mut self, open: &mut OpenPool, command: FileCommand) {
+        match command {
+            FileCommand::Read(ticket, range) => {
+                let (browser, source) = (self.browser.clone(), self.source(range.manifest_root).cloned());
+                let read = async move { source.ok_or(ReadFailure::SourceChanged)?.read(&browser, &range).await };
+                self.jobs.push(Box::pin(async move { Done::Read(Box::new(Input::RangeRead(ticket, read.await))) }));
+            }
+            FileCommand::Prepare { download, manifest } => self.prepare(open, download, manifest).await,
+            FileCommand::Store(ticket, range) => {
+                let Some((_, Download { run: Some(run), .. })) = self.running(range.download) else { return };
+                let Some(pack) = &run.pack else { return };
+                run.received_bytes +=
+                    range.pieces.iter().flat_map(|it| &it.data).map(|it| it.len() as u64).sum::<u64>();
+                open.input(Input::RangeStored(ticket, pack.store(&range)));
+            }
+            // There are no names to give, and nothing claims these files before the next sync.
+            FileCommand::Finish { download, items } => {
+                open.input(Input::FilesFinished { download, items, result: Ok(()) })
+            }
+            FileCommand::Checkpoint(id, journal) => {
+                let Some((root, Download { run: Some(run), record, .. })) = self.running(id) else { return };
+                match run.pack.as_ref().map_or(Ok(()), |pack| pack.handle.sync()) {
+                    Ok(()) => {
+                        record.journal = journal.encode().into();
+                        self.remember(root);
+                    }
+                    Err(thrown) => {
+                        open.order(Command::Cancel(id), Caller::nobody());
+                        self.failed(root, &DownloadFailure::Disk(storage_error(thrown).message)).await;
+                    }
+                }
+            }
+            FileCommand::Complete(id) => {
+                let Some((root, Some(run))) = self.running(id).map(|(root, it)| (root, it.run.take())) else { return };
+                match self.complete(root, run).await {
+                    Ok(reply) => self.known(root).answer(&Ok(reply)),
+                    Err(error) => self.failed(root, &DownloadFailure::Disk(error.message)).await,
+                }
+            }
+            // With the failure that follows.
+            FileCommand::Discard(_) => {}
+        }
+    }
+
+    fn running(&mut self, id: DownloadId) -> Option<(Root, &mut Download)> {
+        let mut all = self.downloads.iter_mut().map(|(root, download)| (*root, download));
+        all.find(|(_, download)| download.run.as_ref().is_some_and(|run| run.id == id))
+    }
+
+    fn known(&mut self, root: Root) -> &mut Download {
+        self.downloads
+            .get_mut(&root)
+            .expect("the root was taken from the list, and the loop has done nothing else since")
+    }
+
+    async fn prepare(&mut self, open: &mut OpenPool, id: DownloadId, manifest: Arc<Manifest>) {
+        if let Some((offer, caller)) = self.looks.remove(&id) {
+            let offer = transfers::offer_at(open.peer(), offer, open.now_ms());
+            caller.answer(offer.map(|offer| transfers::contents(offer, &manifest, None)));
+            return open.order(Command::Cancel(id), Caller::nobody());
+        }
+        let (browser, name) = (self.browser.clone(), self.pack_name(manifest.root()));
+        let Some((root, Download { run: Some(run), record, manifest: encoded, .. })) = self.running(id) else { return };
+        (*encoded, record.total_bytes) = (manifest.encoded().clone(), manifest.size_bytes());
+        let prepared = Pack::open(&browser, &name, Layout::of(manifest)).await.map(|pack| run.pack = Some(pack));
+        self.remember_manifest(root);
+        self.remember(root);
+        open.input(Input::DownloadPrepared(id, prepared.map_err(|thrown| storage_error(thrown).message)));
+    }
+
+    async fn complete(
+        &mut self,
+        root: Root,
+        Run { pack, started, received_bytes, .. }: Run,
+    ) -> Result<Reply, ApiError> {
+        let pack = pack.expect("the machine completes only what was prepared");
+        pack.handle.sync().map_err(storage_error)?;
+        let manifest = pack.layout.manifest.clone();
+        drop(pack);
+        let file = self.browser.file(&self.pack_name(root)).await.map_err(storage_error)?;
+        let Download { record, source, .. } = self.known(root);
+        *source = Some(Rc::new(Source::packed(Layout::of(manifest.clone()), file)));
+        let elapsed_ms = started.elapsed().as_millis().max(1) as u64;
+        (record.done_bytes, record.bytes_per_second) = (record.total_bytes, received_bytes * 1_000 / elapsed_ms);
+        record.journal.clear();
+        record.set_state(State::Finished);
+        self.remember(root);
+        self.records.settled().await?;
+        Ok(downloaded(&manifest, received_bytes, elapsed_ms))
+    }
+
+    pub(crate) async fn tell(&mut self, open: &mut OpenPool, id: DownloadId, news: DownloadNews) {
+        let Some((root, Download { run: Some(run), record, waiters, .. })) = self.running(id) else {
+            return self.tell_look(open, id, news);
+        };
+        let progress = match news {
+            DownloadNews::Failed(reason) => return self.failed(root, &reason).await,
+            DownloadNews::Waiting(why) => run.gauge.waits(root, &why),
+            DownloadNews::Progress(counts) => {
+                let total_files = run.pack.as_ref().map_or(0, |pack| pack.layout.manifest.file_count());
+                let progress = run.gauge.progressed(root, total_files, counts);
+                record.done_bytes = progress.done_bytes;
+                progress
+            }
+        };
+        waiters.retain(|waiter| waiter.event(Event::Progress(progress.clone())) != Said::Gone);
+        open.publish(Event::Progress(progress));
+    }
+
+    fn tell_look(&mut self, open: &OpenPool, id: DownloadId, news: DownloadNews) {
+        let Some((offer, caller)) = self.looks.get(&id) else { return };
+        match (news, open.peer().log().offer(*offer)) {
+            (DownloadNews::Waiting(why), Some(offer)) => {
+                caller.event(Event::Progress(ProgressView::waiting(offer.manifest_root.to_string(), &why)));
+            }
+            (DownloadNews::Failed(reason), _) => {
+                caller.answer(Err(transfers::failed(&reason)));
+                self.looks.remove(&id);
+            }
+            _ => {}
+        }
+    }
+
+    /// What has come is kept only where trying again may help.
+    pub(super) async fn failed(&mut self, root: Root, reason: &DownloadFailure) {
+        self.known(root).fail(transfers::failed(reason));
+        if !matches!(reason, DownloadFailure::Disk(_)) {
+            self.known(root).forget_progress();
+            // Should it stay, deleting the download tries again.
+            let _ = self.browser.remove(&self.pack_name(root)).await;
+        }
+        self.remember(root);
+    }
+}

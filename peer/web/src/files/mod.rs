@@ -1,0 +1,168 @@
+//! Offers and downloads of a tab.
+//!
+//! ```text
+//!   calls      what the page asks             source   what is served: dropped files, finished downloads
+//!   disk       what the machine asks          pack     a download on disk
+//!   download   what is remembered of one
+//! ```
+//!
+//! Hashing and reading are jobs beside the pool's loop. Opening and removing a pack are short and awaited within it, so that
+//! nothing about one download overtakes anything else.
+
+mod calls;
+mod disk;
+mod download;
+mod pack;
+mod source;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use futures::future::LocalBoxFuture;
+use futures::stream::FuturesUnordered;
+use prost::Message as _;
+use rockpool_device::api::{ApiError, ErrorCode};
+use rockpool_device::pool::Caller;
+use rockpool_peer_core::{CommandId, DownloadId, EntryId, Input, Manifest, Recipient, Root};
+use rockpool_proto::PoolId;
+
+use crate::browser::{Blob, Browser};
+use crate::records::{Records, key};
+use download::{Download, Record, State};
+use pack::Layout;
+use source::Source;
+
+const DOWNLOADS: &str = "downloads";
+/// Apart, since they are large and written once.
+const MANIFESTS: &str = "manifests";
+
+pub(crate) struct Files {
+    browser: Browser,
+    pool: PoolId,
+    records: Records,
+    offers: BTreeMap<EntryId, Rc<Source>>,
+    downloads: BTreeMap<Root, Download>,
+    /// Downloads that end when their manifest has come, and who wants to see it.
+    looks: BTreeMap<DownloadId, (EntryId, Caller)>,
+    pending: BTreeMap<CommandId, Pending>,
+    /// Who waits for files to be hashed, by the number of the job.
+    hashing: BTreeMap<u64, Caller>,
+    hashed: u64,
+    jobs: FuturesUnordered<LocalBoxFuture<'static, Done>>,
+}
+
+/// What is done when the machine answers a command.
+enum Pending {
+    Offer(Rc<Source>, Caller),
+    Look(EntryId, Caller),
+    Get(Root),
+}
+
+/// What a job brings.
+pub(crate) enum Done {
+    Read(Box<Input>),
+    Hashed(u64, Result<Rc<Source>, ApiError>, Option<Recipient>),
+}
+
+impl Files {
+    /// Compares what is remembered with what the browser still has.
+    pub(crate) async fn open(browser: Browser, pool: PoolId, records: Records) -> Files {
+        let (offers, downloads, looks, pending, hashing, jobs) = Default::default();
+        let mut files = Files { browser, pool, records, offers, downloads, looks, pending, hashing, hashed: 0, jobs };
+        for record in files.records.all::<Record>(DOWNLOADS) {
+            let Ok(root) = Root::try_from(&record.root[..]) else { continue };
+            let manifest = files.records.get(MANIFESTS, &root.0).unwrap_or_default();
+            let mut download = Download { record, manifest, ..Download::default() };
+            let found =
+                download.manifest(root).map(Layout::of).zip(files.browser.file(&files.pack_name(root)).await.ok());
+            match (found.filter(|(layout, pack)| layout.fits(pack)), download.record.state()) {
+                (Some((layout, pack)), State::Finished) => {
+                    download.source = Some(Rc::new(Source::packed(layout, pack)))
+                }
+                (Some(_), _) => {}
+                (None, state) => {
+                    download.forget_progress();
+                    if state == State::Finished {
+                        download.fail(ApiError::new(ErrorCode::Disk, "the browser no longer has it"));
+                    }
+                }
+            }
+            files.downloads.insert(root, download);
+        }
+        files
+    }
+
+    /// Finished downloads that others may have from here.
+    pub(crate) fn seeds(&self) -> Vec<Arc<Manifest>> {
+        let public = self.downloads.values().filter(|it| !it.record.whispered);
+        public.filter_map(|it| Some(it.source.as_ref()?.manifest.clone())).collect()
+    }
+
+    pub(crate) fn under_way(&self) -> impl Iterator<Item = Root> {
+        self.downloads.iter().filter(|(_, it)| it.record.state() == State::Open).map(|(root, _)| *root)
+    }
+
+    /// The next job that is done. Dropping the future loses nothing.
+    pub(crate) async fn wait(&mut self) -> Done {
+        match self.jobs.next().await {
+            Some(done) => done,
+            None => std::future::pending().await,
+        }
+    }
+
+    pub(crate) fn withdrawn(&mut self, id: EntryId) {
+        self.offers.remove(&id);
+    }
+
+    /// The files of an offer, if they are here, under names that are fit to save.
+    pub(crate) fn held(&self, offer: &str) -> Vec<(Vec<String>, Blob)> {
+        let Some(source) = root_of(offer).and_then(|root| self.source(root)) else { return Vec::new() };
+        let may_hide = self.downloads.get(&source.manifest.root()).is_none_or(|it| it.record.hidden);
+        let files = (0..).zip(source.manifest.items()).filter_map(|(at, item)| {
+            let mut path: Vec<String> = item.path.iter().map(|name| name.shown()).collect();
+            if let Some(rest) = path[0].strip_prefix('.').filter(|_| !may_hide) {
+                path[0] = format!("%2E{rest}");
+            }
+            Some((path, source.file(at)?))
+        });
+        files.collect()
+    }
+
+    /// Tells everybody who waits that nothing more will come.
+    pub(crate) fn close(self, why: &ApiError) {
+        let asked = self.pending.into_values().filter_map(|pending| match pending {
+            Pending::Offer(_, caller) | Pending::Look(_, caller) => Some(caller),
+            Pending::Get(_) => None,
+        });
+        let waiting =
+            self.downloads.into_values().flat_map(|download| download.waiters).chain(self.hashing.into_values());
+        asked.chain(waiting).chain(self.looks.into_values().map(|it| it.1)).for_each(|it| it.answer(Err(why.clone())));
+    }
+
+    fn source(&self, root: Root) -> Option<&Rc<Source>> {
+        let offered = self.offers.values().rfind(|source| source.manifest.root() == root);
+        offered.or_else(|| self.downloads.get(&root)?.source.as_ref())
+    }
+
+    fn pack_name(&self, root: Root) -> String {
+        format!("{}-{root}", self.pool)
+    }
+
+    fn remember_manifest(&self, root: Root) {
+        let value = self.downloads.get(&root).map(|it| it.manifest.clone());
+        self.records.put(vec![(key(MANIFESTS, &root.0), value)], drop);
+    }
+
+    /// Writes down how a download stands, or that there is none. A failure ends the pool with the machine's next record.
+    fn remember(&self, root: Root) {
+        let value = self.downloads.get(&root).map(|it| it.record.encode_to_vec().into());
+        self.records.put(vec![(key(DOWNLOADS, &root.0), value)], drop);
+    }
+}
+
+/// The page names offers by their whole ids.
+fn root_of(offer: &str) -> Option<Root> {
+    Root::try_from(&hex::decode(offer).ok()?[..]).ok()
+}

@@ -1,0 +1,84 @@
+//! A download in the origin private file system: one file, however many the offer has.
+//!
+//! ```text
+//!   | item 0 | its group hashes | item 1 | its group hashes | ...
+//! ```
+//!
+//! No name that a sender chose reaches the disk, ten thousand small files cost one sync, and the browser says at the start
+//! whether there is room for all of it.
+
+use std::sync::Arc;
+
+use rockpool_peer_core::transfer::{GROUP_BYTES, GroupHash, group_count};
+use rockpool_peer_core::{Manifest, StoreFailure, StoreRange, verify_piece};
+use wasm_bindgen::JsValue;
+
+use crate::browser::{Blob, Browser, Handle, storage_error};
+
+const HASH_BYTES: u64 = size_of::<GroupHash>() as u64;
+
+/// Where each item begins, and where the last one ends.
+pub(super) struct Layout {
+    pub(super) manifest: Arc<Manifest>,
+    starts: Vec<u64>,
+    end: u64,
+}
+
+impl Layout {
+    pub(super) fn of(manifest: Arc<Manifest>) -> Layout {
+        let (mut starts, mut end) = (Vec::new(), 0u64);
+        for item in manifest.items() {
+            starts.push(end);
+            end = end.saturating_add(item.size_bytes()).saturating_add(group_count(item.size_bytes()) * HASH_BYTES);
+        }
+        Layout { manifest, starts, end }
+    }
+
+    pub(super) fn fits(&self, pack: &Blob) -> bool {
+        pack.size() == self.end as f64
+    }
+
+    /// A file's bytes, and its group hashes.
+    pub(super) fn parts(&self, pack: &Blob, file: u32) -> Option<(Blob, Blob)> {
+        let ((size, _), start) = (self.manifest.file(file)?, self.starts[file as usize]);
+        Some((pack.part(start, size), pack.part(start + size, group_count(size) * HASH_BYTES)))
+    }
+}
+
+/// One that is being written.
+pub(super) struct Pack {
+    pub(super) layout: Layout,
+    pub(super) handle: Handle,
+}
+
+impl Pack {
+    pub(super) async fn open(browser: &Browser, name: &str, layout: Layout) -> Result<Pack, JsValue> {
+        let pack = Pack { layout, handle: browser.open(name).await? };
+        if pack.handle.size()? != pack.layout.end as f64 {
+            pack.handle.resize(pack.layout.end as f64)?;
+        }
+        Ok(pack)
+    }
+
+    /// Verifies, then writes.
+    pub(super) fn store(&self, range: &StoreRange) -> Result<(), StoreFailure> {
+        let write = |at: u64, bytes: &[u8]| {
+            self.handle.write(at as f64, bytes).map_err(|thrown| StoreFailure::Disk(storage_error(thrown).message))
+        };
+        for piece in &range.pieces {
+            let (size, _) = self.layout.manifest.file(piece.file).expect("the machine asks for files of the manifest");
+            verify_piece(piece, size)?;
+            let start = self.layout.starts[piece.file as usize];
+            write(start + size + piece.range.first * HASH_BYTES, piece.hashes.as_flattened())?;
+            // A call into the browser costs more than the copy.
+            write(start + piece.range.first * GROUP_BYTES as u64, &piece.data.concat())?;
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Pack {
+    fn drop(&mut self) {
+        self.handle.close();
+    }
+}

@@ -1,0 +1,132 @@
+//! What a tab can serve: files that somebody has dropped, read where they lie, and downloads that are finished.
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::try_join_all;
+use n0_future::time::{Duration, Instant};
+use rockpool_device::api::{ApiError, ErrorCode, Event};
+use rockpool_device::pool::Caller;
+use rockpool_peer_core::manifest::shown;
+use rockpool_peer_core::transfer::{GROUP_BYTES, range_bytes};
+use rockpool_peer_core::{
+    FileName, Item, ItemKind, Manifest, Outboard, OutboardBuilder, ReadFailure, ReadPiece, ReadRange, encode_range,
+};
+
+use super::pack::Layout;
+use crate::browser::{Blob, Browser, Picked};
+
+/// Bytes that are hashed before anything else has its turn: some milliseconds.
+const HASHED_AT_ONCE_BYTES: usize = 2 << 20;
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+/// Browsers don't tell modes. These are what the usual umask gives, and with them the root is the command line's.
+const FILE_MODE: u32 = 0o644;
+const FOLDER_MODE: u32 = 0o755;
+
+/// The files of one manifest.
+pub(crate) struct Source {
+    pub(super) manifest: Arc<Manifest>,
+    files: Place,
+    outboards: RefCell<HashMap<u32, Outboard>>,
+}
+
+enum Place {
+    Dropped(HashMap<u32, Blob>),
+    Packed(Layout, Blob),
+}
+
+impl Source {
+    pub(super) fn packed(layout: Layout, pack: Blob) -> Source {
+        Source { manifest: layout.manifest.clone(), files: Place::Packed(layout, pack), outboards: RefCell::default() }
+    }
+
+    /// Hashes what was dropped, for as long as `caller` listens.
+    pub(super) async fn hash(browser: &Browser, picked: Vec<Picked>, caller: &Caller) -> Result<Source, ApiError> {
+        let invalid = |why: String| ApiError::new(ErrorCode::Invalid, format!("this cannot be offered: {why}"));
+        let sizes = picked.iter().filter_map(|it| Some(it.file()?.size() as u64));
+        let (total_bytes, total_files) = (sizes.clone().sum(), sizes.count() as u64);
+        let (mut items, mut hashed, mut done_bytes, mut due) = (Vec::new(), HashMap::new(), 0, Instant::now());
+        for one in picked {
+            let path: Vec<FileName> = one.path().iter().map(|name| name.as_str().into()).collect();
+            let Some(file) = one.file() else {
+                items.push(Item { path, kind: ItemKind::Folder { mode: FOLDER_MODE } });
+                continue;
+            };
+            let mut builder = OutboardBuilder::new();
+            for at in (0..file.size() as u64).step_by(HASHED_AT_ONCE_BYTES) {
+                let bytes = browser.read(file.part(at, HASHED_AT_ONCE_BYTES as u64)).await;
+                let bytes = bytes.map_err(|_| invalid(format!("{} has changed, or may not be read", shown(&path))))?;
+                if caller.is_gone() {
+                    return Err(ApiError::new(ErrorCode::Cancelled, "stopped"));
+                }
+                builder.update(&bytes);
+                done_bytes += bytes.len() as u64;
+                if Instant::now() >= due {
+                    due = Instant::now() + PROGRESS_INTERVAL;
+                    caller.event(Event::Hashing {
+                        done_bytes,
+                        total_bytes,
+                        done_files: hashed.len() as u64,
+                        total_files,
+                    });
+                }
+            }
+            let outboard = builder.finish();
+            let (size_bytes, root, zero_bytes) = (outboard.size_bytes(), outboard.root(), outboard.zero_bytes());
+            items.push(Item {
+                path: path.clone(),
+                kind: ItemKind::File { size_bytes, root, zero_bytes, mode: FILE_MODE },
+            });
+            hashed.insert(path, (file, outboard));
+        }
+        let manifest = Arc::new(Manifest::new(items).map_err(|error| invalid(error.to_string()))?);
+        let placed = (0..).zip(manifest.items()).filter_map(|(at, item)| Some((at, hashed.remove(&item.path)?)));
+        let (files, outboards) = placed.map(|(at, (file, outboard))| ((at, file), (at, outboard))).unzip();
+        Ok(Source { manifest, files: Place::Dropped(files), outboards: RefCell::new(outboards) })
+    }
+
+    /// The file at a position of the manifest.
+    pub(super) fn file(&self, file: u32) -> Option<Blob> {
+        match &self.files {
+            Place::Dropped(files) => files.get(&file).cloned(),
+            Place::Packed(layout, pack) => layout.parts(pack, file).map(|(bytes, _)| bytes),
+        }
+    }
+
+    /// Reads a part of a request into frames. A browser refuses to read a file that has changed since it was dropped.
+    pub(super) async fn read(&self, browser: &Browser, range: &ReadRange) -> Result<Vec<Bytes>, ReadFailure> {
+        let reads =
+            range.pieces.iter().map(async |piece| self.fetch(browser, piece).await.ok_or(ReadFailure::SourceChanged));
+        let fetched = try_join_all(reads).await?;
+        let outboards = self.outboards.borrow();
+        encode_range(
+            range,
+            |file| outboards.get(&file),
+            |file, offset, buffer| {
+                let found = range.pieces.iter().zip(&fetched).filter(|(piece, _)| piece.file == file).find_map(
+                    |(piece, bytes)| {
+                        let within = offset.checked_sub(piece.range.first * GROUP_BYTES as u64)?;
+                        bytes.get(usize::try_from(within).ok()?..)?.get(..buffer.len())
+                    },
+                );
+                buffer.copy_from_slice(found.ok_or(ReadFailure::SourceChanged)?);
+                Ok(())
+            },
+        )
+    }
+
+    async fn fetch(
+        &self,
+        browser: &Browser,
+        &ReadPiece { file, range, size_bytes, root }: &ReadPiece,
+    ) -> Option<Vec<u8>> {
+        let lacks_outboard = size_bytes > GROUP_BYTES as u64 && !self.outboards.borrow().contains_key(&file);
+        if lacks_outboard && let Place::Packed(layout, pack) = &self.files {
+            let hashes = browser.read(layout.parts(pack, file)?.1).await.ok()?;
+            self.outboards.borrow_mut().insert(file, Outboard::new(size_bytes, root, hashes.into()).ok()?);
+        }
+        browser.read(self.file(file)?.part(range.first * GROUP_BYTES as u64, range_bytes(range, size_bytes))).await.ok()
+    }
+}

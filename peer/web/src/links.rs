@@ -1,0 +1,131 @@
+//! The machine's connections as the page's thread knows them (`host/links.ts`): by number, and in JSON.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use bytes::Bytes;
+use rockpool_device::pool::{LinkPath, OpenPool};
+use rockpool_peer_core::{Candidate, ChannelId, ConnectionId, Fingerprint, Input, LinkCommand};
+use rockpool_proto::meta::v1::IceServer;
+use serde_json::{Value, json};
+
+use crate::browser::Browser;
+
+/// No number is used twice, so that what a closed pool's link says late reaches no other.
+static NUMBERS: AtomicU32 = AtomicU32::new(0);
+
+/// What a connection says.
+#[derive(serde::Deserialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+pub(crate) enum LinkEvent {
+    Description {
+        sdp: String,
+    },
+    Candidate {
+        candidate: String,
+        mid: String,
+        index: u16,
+    },
+    Gathered,
+    Error {
+        reason: String,
+    },
+    Connected {
+        fingerprint: [u8; 32],
+    },
+    Path(LinkPath),
+    Open {
+        reliable: bool,
+    },
+    Sent {
+        reliable: bool,
+        bytes: u64,
+    },
+    #[serde(skip)]
+    Frame {
+        reliable: bool,
+        frame: Bytes,
+    },
+    Disconnected,
+    Closed,
+}
+
+pub(crate) struct Links {
+    browser: Browser,
+    pub(crate) servers: Vec<IceServer>,
+    numbers: BTreeMap<ConnectionId, u32>,
+}
+
+/// As `RTCIceServer`s.
+pub(crate) fn servers_json(servers: &[IceServer]) -> Value {
+    servers.iter().map(|it| json!({ "urls": it.urls, "username": it.user, "credential": it.credential })).collect()
+}
+
+impl Links {
+    pub(crate) fn new(browser: Browser) -> Links {
+        Links { browser, servers: Vec::new(), numbers: BTreeMap::new() }
+    }
+
+    pub(crate) fn command(&mut self, command: LinkCommand) {
+        let (id, command) = match command {
+            LinkCommand::CreateOffer { connection, ice_restart } => (
+                connection,
+                json!({ "command": "offer", "restart": ice_restart, "servers": servers_json(&self.servers) }),
+            ),
+            LinkCommand::AcceptOffer { connection, sdp } => {
+                (connection, json!({ "command": "answer", "sdp": sdp, "servers": servers_json(&self.servers) }))
+            }
+            LinkCommand::AcceptAnswer { connection, sdp } => (connection, json!({ "command": "accept", "sdp": sdp })),
+            LinkCommand::AddCandidate { connection, candidate: Some(it) } => {
+                (connection, json!({ "command": "candidate", "candidate": it.candidate, "index": it.sdp_mline_index }))
+            }
+            // Checks run into the machine's deadlines.
+            LinkCommand::AddCandidate { candidate: None, .. } => return,
+            LinkCommand::Close(connection) => {
+                return self.numbers.remove(&connection).into_iter().for_each(|it| self.close(it));
+            }
+        };
+        let number = self.numbers.entry(id).or_insert_with(|| NUMBERS.fetch_add(1, Ordering::Relaxed));
+        self.browser.link(*number, &command.to_string());
+    }
+
+    fn close(&self, number: u32) {
+        self.browser.link(number, r#"{"command":"close"}"#);
+    }
+
+    pub(crate) fn send(&self, id: ConnectionId, channel: ChannelId, frames: &[Bytes]) {
+        let Some(number) = self.numbers.get(&id) else { return };
+        frames.iter().for_each(|frame| self.browser.send(*number, channel == ChannelId::Reliable, frame));
+    }
+
+    pub(crate) fn happened(&self, open: &mut OpenPool, number: u32, event: LinkEvent) {
+        let Some((&connection, _)) = self.numbers.iter().find(|(_, known)| **known == number) else { return };
+        let channel = |reliable| if reliable { ChannelId::Reliable } else { ChannelId::Unreliable };
+        let input = match event {
+            LinkEvent::Description { sdp } => Input::LocalDescription { connection, sdp },
+            LinkEvent::Candidate { candidate, mid, index } => Input::LocalCandidate {
+                connection,
+                candidate: Some(Candidate { candidate, sdp_mid: mid, sdp_mline_index: index }),
+            },
+            LinkEvent::Gathered => Input::LocalCandidate { connection, candidate: None },
+            LinkEvent::Error { reason } => Input::ConnectionError { connection, reason },
+            LinkEvent::Connected { fingerprint } => Input::Connected { connection, remote: Fingerprint(fingerprint) },
+            LinkEvent::Path(path) => return open.path_found(connection, path),
+            LinkEvent::Open { reliable } => Input::ChannelOpen(connection, channel(reliable)),
+            LinkEvent::Sent { reliable, bytes } => Input::Sent(connection, channel(reliable), bytes),
+            LinkEvent::Frame { reliable, frame } => {
+                self.browser.handled(number, frame.len());
+                Input::Frame(connection, channel(reliable), frame)
+            }
+            LinkEvent::Disconnected => Input::Disconnected(connection),
+            LinkEvent::Closed => Input::Closed(connection),
+        };
+        open.input(input);
+    }
+}
+
+impl Drop for Links {
+    fn drop(&mut self) {
+        self.numbers.values().for_each(|number| self.close(*number));
+    }
+}

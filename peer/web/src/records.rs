@@ -1,0 +1,130 @@
+//! A pool's records in IndexedDB: the core's tables, members, downloads.
+//!
+//! The core reads by plain calls, and IndexedDB answers later. So an open pool's records are in memory as well; a write gets
+//! there once it is durable. Writes that wait together share one transaction.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use js_sys::{Array, Uint8Array};
+use parking_lot::RwLock;
+use rockpool_device::api::ApiError;
+use rockpool_peer_core::{Table, View};
+use rockpool_proto::PoolId;
+use tokio::sync::{mpsc, oneshot};
+use wasm_bindgen::JsCast as _;
+use wasm_bindgen_futures::spawn_local;
+
+use crate::browser::{Browser, storage_error};
+
+/// A [`key`] and its value; none removes it.
+pub(crate) type Row = (Vec<u8>, Option<Bytes>);
+type Batch = (Vec<Row>, Box<dyn FnOnce(Result<(), ApiError>)>);
+
+pub(crate) fn key(table: &str, name: &[u8]) -> Vec<u8> {
+    [table.as_bytes(), &[0], name].concat()
+}
+
+/// What is durable.
+pub(crate) struct Mirror(RwLock<BTreeMap<Vec<u8>, Box<[u8]>>>);
+
+#[derive(Clone)]
+pub(crate) struct Records {
+    pub(crate) mirror: Arc<Mirror>,
+    /// The machine bounds how many wait.
+    batches: mpsc::UnboundedSender<Batch>,
+}
+
+impl Records {
+    pub(crate) async fn open(browser: &Browser, pool: PoolId) -> Result<Records, ApiError> {
+        let (pool, mut rows) = (pool.to_string(), BTreeMap::<Vec<u8>, _>::new());
+        loop {
+            let last = rows.keys().next_back().map_or(&[0][..], Vec::as_slice);
+            let page: Array = browser.load(&pool, last).await.map_err(storage_error)?.unchecked_into();
+            if page.length() == 0 {
+                break;
+            }
+            for row in page {
+                let column = |at| Uint8Array::new(&row.unchecked_ref::<Array>().get(at)).to_vec();
+                rows.insert(column(0), column(1).into());
+            }
+        }
+        let (mirror, (batches, waiting)) = (Arc::new(Mirror(RwLock::new(rows))), mpsc::unbounded_channel());
+        spawn_local(write(browser.clone(), pool, mirror.clone(), waiting));
+        Ok(Records { mirror, batches })
+    }
+
+    /// Makes rows durable, after all before them, and says so.
+    pub(crate) fn put(&self, rows: Vec<Row>, done: impl FnOnce(Result<(), ApiError>) + 'static) {
+        // The writer lives as long as any sender.
+        let _ = self.batches.send((rows, Box::new(done)));
+    }
+
+    /// Waits for all that was put.
+    pub(crate) async fn settled(&self) -> Result<(), ApiError> {
+        let (done, outcome) = oneshot::channel();
+        self.put(Vec::new(), |written| drop(done.send(written)));
+        outcome.await.expect("the writer answers every batch")
+    }
+
+    pub(crate) fn get(&self, table: &str, name: &[u8]) -> Option<Bytes> {
+        self.mirror.0.read().get(&key(table, name)).map(|value| Bytes::copy_from_slice(value))
+    }
+
+    /// The values of a table of this driver's, as far as they decode.
+    pub(crate) fn all<M: prost::Message + Default>(&self, table: &str) -> Vec<M> {
+        let mut all = Vec::new();
+        self.mirror.scan_named(table, &[], &mut |_, value| {
+            all.extend(M::decode(value).ok());
+            true
+        });
+        all
+    }
+}
+
+/// After one failure nothing is written: what comes later may build on what was lost.
+async fn write(browser: Browser, pool: String, mirror: Arc<Mirror>, mut waiting: mpsc::UnboundedReceiver<Batch>) {
+    let (mut batches, mut outcome) = (Vec::new(), Ok(()));
+    while waiting.recv_many(&mut batches, usize::MAX).await > 0 {
+        if outcome.is_ok() {
+            let rows = batches.iter().flat_map(|(rows, _)| rows).map(|(key, value)| {
+                [&key[..]].into_iter().chain(value.as_deref()).map(Uint8Array::from).collect::<Array>()
+            });
+            outcome = browser.store(&pool, rows.collect()).await.map_err(storage_error);
+        }
+        for (rows, done) in batches.drain(..) {
+            for (key, value) in rows.into_iter().filter(|_| outcome.is_ok()) {
+                match value {
+                    Some(value) => mirror.0.write().insert(key, value[..].into()),
+                    None => mirror.0.write().remove(&key),
+                };
+            }
+            done(outcome.clone());
+        }
+    }
+}
+
+impl Mirror {
+    fn scan_named(&self, table: &str, from: &[u8], take: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
+        let prefix = key(table, &[]);
+        for (key, value) in self.0.read().range(key(table, from)..) {
+            if !key.strip_prefix(&prefix[..]).is_some_and(|name| take(name, value)) {
+                break;
+            }
+        }
+    }
+}
+
+impl View for Mirror {
+    fn scan(&self, table: Table, from: &[u8], take: &mut dyn FnMut(&[u8], &[u8]) -> bool) {
+        self.scan_named(table.name(), from, take);
+    }
+}
+
+impl fmt::Debug for Mirror {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Mirror")
+    }
+}

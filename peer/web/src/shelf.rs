@@ -1,0 +1,97 @@
+//! The home's small files, in the origin private file system.
+//!
+//! They must be durable when the call returns: a refresh token works once. Only a file that is open already can be written
+//! without waiting, and none can be replaced in one step. So two files stay open and take turns at holding all of it, numbered
+//! and with a checksum; a crash spoils the one that was being written at most.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use prost::Message as _;
+use rockpool_device::api::ApiError;
+use rockpool_device::home::{Held, Shelf};
+use rockpool_peer_core::Root;
+use send_wrapper::SendWrapper;
+use tokio::sync::Mutex;
+use wasm_bindgen::JsValue;
+
+use crate::browser::{Browser, Handle, storage_error};
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Edition {
+    #[prost(uint64, tag = "1")]
+    number: u64,
+    #[prost(btree_map = "string, bytes", tag = "2")]
+    files: BTreeMap<String, Vec<u8>>,
+}
+
+pub(crate) struct TabShelf {
+    slots: SendWrapper<[Handle; 2]>,
+    newest: SendWrapper<RefCell<Edition>>,
+    session: Arc<Mutex<()>>,
+}
+
+impl TabShelf {
+    pub(crate) async fn open(browser: &Browser) -> Result<TabShelf, JsValue> {
+        let slots = [browser.open("home-0").await?, browser.open("home-1").await?];
+        let whole = [slots[0].read()?, slots[1].read()?].into_iter().filter_map(|bytes| {
+            let (_, encoded) = bytes.split_first_chunk().filter(|(sum, encoded)| Root::of(encoded).0 == **sum)?;
+            Edition::decode(encoded).ok()
+        });
+        let newest = RefCell::new(whole.max_by_key(|edition| edition.number).unwrap_or_default());
+        Ok(TabShelf { slots: SendWrapper::new(slots), newest: SendWrapper::new(newest), session: Arc::default() })
+    }
+
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<String, Vec<u8>>)) -> Result<(), JsValue> {
+        let mut next = self.newest.borrow().clone();
+        next.number += 1;
+        change(&mut next.files);
+        let (slot, encoded) = (&self.slots[(next.number % 2) as usize], next.encode_to_vec());
+        slot.resize(0.0)?;
+        slot.write(0.0, &[&Root::of(&encoded).0, &encoded[..]].concat())?;
+        slot.sync()?;
+        self.newest.replace(next);
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl Shelf for TabShelf {
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, ApiError> {
+        Ok(self.newest.borrow().files.get(name).cloned())
+    }
+
+    fn replace(&self, name: &str, bytes: &[u8]) -> Result<(), ApiError> {
+        self.change(|files| drop(files.insert(name.into(), bytes.into()))).map_err(storage_error)
+    }
+
+    fn remove(&self, name: &str) -> Result<(), ApiError> {
+        // From both.
+        self.change(|files| drop(files.remove(name))).and_then(|()| self.change(|_| ())).map_err(storage_error)
+    }
+
+    fn names(&self) -> Result<Vec<String>, ApiError> {
+        Ok(self.newest.borrow().files.keys().cloned().collect())
+    }
+
+    fn place(&self, name: &str) -> String {
+        format!("{name} in this site's storage")
+    }
+
+    /// There is one thread, and one tab at a time.
+    fn lock(&self, _: &str) -> Result<Held, ApiError> {
+        Ok(Box::new(()))
+    }
+
+    async fn lock_session(&self) -> Result<Held, ApiError> {
+        Ok(Box::new(self.session.clone().lock_owned().await))
+    }
+}
+
+impl fmt::Debug for TabShelf {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TabShelf")
+    }
+}

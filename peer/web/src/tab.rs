@@ -1,0 +1,169 @@
+//! What the worker calls, and what the desk needs of the place where it runs.
+
+use std::cell::RefCell;
+use std::sync::Arc;
+
+use js_sys::{Array, Date};
+use rockpool_device::api::{ApiError, ErrorCode, Request};
+use rockpool_device::client::{Cluster, ServerAddress};
+use rockpool_device::desk::{self, About, Host};
+use rockpool_device::home::{Home, Server};
+use rockpool_device::pool::{Call, Caller};
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::DeviceType;
+use send_wrapper::SendWrapper;
+use serde_json::{Value, json};
+use tokio::sync::{Mutex, mpsc, oneshot};
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::spawn_local;
+
+use crate::browser::{Browser, storage_error};
+use crate::links::{LinkEvent, servers_json};
+use crate::pool::{self, Happening, Happenings};
+use crate::shelf::TabShelf;
+use crate::transport::WebTransport;
+
+/// Lines that wait between the page and the desk, either way.
+const LINES_QUEUED_MAX: usize = 256;
+
+/// The device in this tab.
+#[wasm_bindgen]
+pub struct Tab {
+    host: Arc<TabHost>,
+    requests: mpsc::Sender<String>,
+}
+
+struct TabHost {
+    browser: SendWrapper<Browser>,
+    cluster: Cluster,
+    device_name: String,
+    pool: SendWrapper<RefCell<Option<Happenings>>>,
+    opening: Mutex<()>,
+}
+
+#[wasm_bindgen]
+impl Tab {
+    /// Opens the home. `server` is the `rockpool://` address of the cluster behind `origin`.
+    pub async fn start(browser: Browser, origin: String, server: String, device_name: String) -> Result<Tab, JsError> {
+        let browser = SendWrapper::new(browser);
+        let witness = browser.clone();
+        std::panic::set_hook(Box::new(move |panic| witness.crashed(&panic.to_string())));
+        let home = Home::new(TabShelf::open(&browser).await.map_err(storage_error)?);
+        let ServerAddress { address, fingerprint } = server.parse()?;
+        // Only invites name it: the browser has judged the node's certificate.
+        // A tab without room must still start, so that room can be made.
+        if home.server()?.is_none_or(|known| known.fingerprint != fingerprint || !known.addresses.contains(&address)) {
+            home.save_server(&Server {
+                addresses: vec![address],
+                fingerprint,
+                authority_pem: String::new(),
+                cluster_id: String::new(),
+            })?;
+        }
+        let cluster = Cluster::new(&home, WebTransport { browser: browser.clone(), origin })?;
+        let (pool, opening) = (SendWrapper::new(RefCell::default()), Mutex::default());
+        let host = Arc::new(TabHost { browser: browser.clone(), cluster, device_name, pool, opening });
+        let ((requests, asked), (answer, mut replies)) =
+            (mpsc::channel(LINES_QUEUED_MAX), mpsc::channel(LINES_QUEUED_MAX));
+        spawn_local(desk::serve(host.clone(), asked, answer));
+        spawn_local(async move {
+            while let Some(line) = replies.recv().await {
+                browser.line(&line);
+            }
+        });
+        Ok(Tab { host, requests })
+    }
+
+    /// A line of the page.
+    pub async fn request(&self, line: String) {
+        // The desk reads for as long as this lives.
+        let _ = self.requests.send(line).await;
+    }
+
+    /// A connection says something, in JSON.
+    pub fn link(&self, link: u32, event: &str) {
+        let event = serde_json::from_str(event).unwrap_or_else(|error| LinkEvent::Error { reason: error.to_string() });
+        self.host.tell(Happening::Link(link, event));
+    }
+
+    /// A message came on a data channel.
+    pub fn frame(&self, link: u32, reliable: bool, frame: Vec<u8>) {
+        self.host.tell(Happening::Link(link, LinkEvent::Frame { reliable, frame: frame.into() }));
+    }
+
+    /// The device has slept, or has another network.
+    pub fn woke(&self) {
+        self.host.tell(Happening::NetworkChanged);
+    }
+
+    /// `[path, blob]` for each file of an own offer or a finished download.
+    pub async fn held(&self, offer: String) -> Array {
+        let (answer, files) = oneshot::channel();
+        self.host.tell(Happening::Held(offer, answer));
+        files.await.into_iter().flatten().map(|(path, blob)| Array::of2(&path.into(), &blob)).collect()
+    }
+}
+
+impl TabHost {
+    fn tell(&self, happening: Happening) {
+        let refused = match &*self.pool.borrow() {
+            Some(pool) => pool.send(happening).err().map(|error| error.0),
+            None => Some(happening),
+        };
+        if let Some(Happening::Call(call)) = refused {
+            call.caller.answer(Err(ApiError::new(ErrorCode::Unavailable, "no pool is open")));
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Host for TabHost {
+    fn home(&self) -> &Home {
+        self.cluster.home()
+    }
+
+    fn about(&self) -> About {
+        let (downloads_folder, previews_folder) = ("/downloads".into(), "/previews".into());
+        About { kind: DeviceType::Browser, device_name: self.device_name.clone(), downloads_folder, previews_folder }
+    }
+
+    fn cluster(&self) -> Result<Cluster, ApiError> {
+        Ok(self.cluster.clone())
+    }
+
+    async fn add_server(&self, _: &str) -> Result<(), ApiError> {
+        Err(ApiError::new(
+            ErrorCode::Invalid,
+            "a tab belongs to the cluster that serves it. Open the other cluster's own page",
+        ))
+    }
+
+    async fn open(&self, pool: PoolId, name: &str) -> Result<(), ApiError> {
+        SendWrapper::new(async {
+            let _alone = self.opening.lock().await;
+            self.tell(Happening::Call(Call { request: Request::Close, caller: Caller::nobody() }));
+            let before = self.pool.borrow().clone();
+            if let Some(before) = before {
+                before.closed().await;
+            }
+            self.pool.replace(Some(pool::start(&self.browser, self.cluster.clone(), pool, name).await?));
+            Ok(())
+        })
+        .await
+    }
+
+    async fn call(&self, call: Call) {
+        self.tell(Happening::Call(call));
+    }
+
+    /// What the cluster says. `host/doctor.ts` tries the servers, and judges.
+    async fn doctor(&self) -> Result<Value, ApiError> {
+        let servers = servers_json(&self.cluster.ways().await?);
+        let asked_ms = Date::now();
+        let there_ms = self.cluster.describe().await?.now_us as f64 / 1e3;
+        let round_trip_ms = Date::now() - asked_ms;
+        Ok(
+            json!({ "servers": servers, "round_trip_ms": round_trip_ms, "ahead_ms": asked_ms + round_trip_ms / 2.0 - there_ms }),
+        )
+    }
+}

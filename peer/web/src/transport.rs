@@ -1,0 +1,88 @@
+//! The way to the node that served the page: gRPC-web for calls, and a WebSocket for the one stream that goes both ways.
+
+use futures::StreamExt as _;
+use js_sys::Uint8Array;
+use prost::Message as _;
+use rockpool_device::client::{Channel, Incoming, Transport};
+use rockpool_proto::meta::v1::{FromCluster, ToCluster};
+use send_wrapper::SendWrapper;
+use tokio::sync::mpsc;
+use tonic::body::Body;
+use tonic::{Code, Request, Status};
+use tower::ServiceExt as _;
+use wasm_bindgen::JsCast as _;
+use wasm_bindgen_futures::spawn_local;
+
+use crate::browser::{Browser, Socket};
+
+const AWAY: &str = "the cluster can't be reached. Talking and transfers between connected devices go on; logging in, joining \
+    and inviting wait until it is back";
+
+pub(crate) struct WebTransport {
+    pub(crate) browser: SendWrapper<Browser>,
+    pub(crate) origin: String,
+}
+
+#[async_trait::async_trait]
+impl Transport for WebTransport {
+    /// A page has one origin; which node stands behind that is the name server's business.
+    async fn connect(&self, _: &str) -> Result<Channel, String> {
+        let client = tonic_web_wasm_client::Client::new(self.origin.clone());
+        Ok(Channel::new(tower::service_fn(move |request: http::Request<Body>| {
+            let call = client.clone().oneshot(request);
+            SendWrapper::new(async { Ok(call.await.map_err(|_| Status::unavailable(AWAY))?.map(Body::new)) })
+        })))
+    }
+
+    async fn attach(&self, _: Channel, outgoing: Request<mpsc::Receiver<ToCluster>>) -> Result<Incoming, Status> {
+        SendWrapper::new(async { attach(self.browser.socket(), outgoing).await }).await
+    }
+}
+
+async fn attach(socket: Socket, outgoing: Request<mpsc::Receiver<ToCluster>>) -> Result<Incoming, Status> {
+    socket.send(outgoing.metadata().get("authorization").and_then(|it| it.to_str().ok()).unwrap_or_default().into());
+    let (reader, mut outgoing) = (Reader(socket.clone()), outgoing.into_inner());
+    spawn_local(async move {
+        while let Some(message) = outgoing.recv().await {
+            socket.send(Uint8Array::from(&message.encode_to_vec()[..]).into());
+        }
+        socket.send("end".into());
+    });
+    // The first status says whether the stream was taken.
+    reader.next().await?;
+    let incoming =
+        futures::stream::try_unfold(reader, |reader| async { Ok(reader.next().await?.map(|it| (it, reader))) });
+    Ok(SendWrapper::new(incoming).boxed())
+}
+
+/// The cluster's half. Dropping it hangs up.
+struct Reader(Socket);
+
+#[derive(serde::Deserialize)]
+struct Verdict {
+    code: i32,
+    message: String,
+}
+
+impl Reader {
+    /// `None` for a status that says OK.
+    async fn next(&self) -> Result<Option<FromCluster>, Status> {
+        let message = self.0.next().await;
+        if let Some(bytes) = message.dyn_ref::<Uint8Array>() {
+            return FromCluster::decode(&bytes.to_vec()[..])
+                .map(Some)
+                .map_err(|error| Status::internal(error.to_string()));
+        }
+        match message.as_string().and_then(|text| serde_json::from_str(&text).ok()) {
+            Some(Verdict { code: 0, .. }) => Ok(None),
+            Some(Verdict { code, message }) => Err(Status::new(Code::from(code), message)),
+            None => Err(Status::unavailable(AWAY)),
+        }
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        self.0.close();
+    }
+}
