@@ -14,25 +14,33 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 
-.PHONY: help setup build demo test lint unit wasm crate simulate overlay history campaign storm squall convict fuzz audit upgrade clients interop nat fresh bench bench-engine clean
+.PHONY: help setup build demo test lint unit pages web web-test web-bench crate simulate overlay history campaign storm squall convict fuzz audit upgrade clients interop nat fresh bench bench-engine clean
 
 help: ## This list
-	@grep -hE '^[a-z]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## (.*)/  make \1\t\2/' | expand -t 18
+	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## (.*)/  make \1\t\2/' | expand -t 21
 
 setup: ## Install what the build needs (Debian; elsewhere it names the packages), and compile RocksDB once
 	@scripts/setup
 	@scripts/rocksdb
 
-build: setup ## Build rockpool-node, rockpool and rockpool-bench into target/release
+web: setup ## Build the pages for browsers, which the binaries carry (Node.js)
+	@scripts/web
+
+# The same where that can be done.
+pages: setup
+	@scripts/web --if-possible
+
+build: pages ## Build rockpool-node, rockpool and rockpool-bench into target/release
 	$(CARGO) build --release --locked --workspace --bins
 
 demo: build ## Show the whole thing working in two minutes; KEEP=1 leaves it running
-	@scripts/lab iproute2 nftables || echo "Going on without them."
+	@scripts/lab iproute2 nftables chromium || echo "Going on without them."
 	target/release/rockpool-demo $(if $(KEEP),--keep)
 
-test: lint unit wasm simulate squall ## Everything that CI checks
+test: lint unit web-test simulate squall ## Everything that CI checks
 
-lint: setup
+lint: web
+	npm run --silent check
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --release --locked --workspace --all-targets -- -D warnings
 	@scripts/audit
@@ -45,9 +53,13 @@ unit: build
 	  $(CARGO) test --release --locked --workspace --tests; \
 	fi
 
-# A browser's tab is to run it.
-wasm: setup
-	@scripts/wasm
+web-test: web build ## The pages and the tab in Chromium and Firefox ESR, with screenshots in target/web-test; ONLY=tab,board
+	@scripts/lab chromium firefox-esr openssl
+	npm test --silent -- $$(tr , ' ' <<<'$(ONLY)')
+
+web-bench: web build ## What a tab carries, beside two daemons and beside a page that only sends bytes
+	@scripts/lab chromium
+	ROCKPOOL_BENCH=1 npm test --silent
 
 crate: setup ## Test one crate after a change to it: make crate CRATE=rockpool-sql
 	@test -n "$(CRATE)" || { echo "Which? make crate CRATE=rockpool-sql (ARCHITECTURE.md lists them)" >&2; exit 2; }
@@ -98,6 +110,11 @@ nat: build ## Devices behind every kind of NAT, in network namespaces with cotur
 	@scripts/lab iproute2 nftables coturn openssl
 	target/release/rockpool-nat $(if $(ONLY),--only $(ONLY))
 
+.PHONY: acme
+acme: build ## A node gets, keeps and renews its certificate for browsers from Debian's pebble: one minute
+	@scripts/lab pebble curl openssl
+	@scripts/acme
+
 interop: build ## Chat with Chromium, node-datachannel and aiortc, each offering and answering; ONLY=aiortc
 	target/release/rockpool-clients --webrtc $(if $(ONLY),--only $(ONLY))
 
@@ -112,4 +129,4 @@ bench-engine: build ## The store against its goals, beside Debian's postgresql a
 
 clean: ## Remove what was built and what the demonstration left; the compiled RocksDB stays (scripts/rocksdb --path)
 	$(CARGO) clean
-	rm -rf demo-data .build
+	rm -rf demo-data .build node_modules

@@ -13,6 +13,7 @@ mod nat;
 mod outage;
 mod story;
 mod summary;
+mod tab;
 
 use anyhow::{Context, Result};
 use clap::Parser;

@@ -29,6 +29,8 @@ const MARKER: &str = "marker-7c1f0e5b-only-for-the-pool";
 pub(crate) struct Story {
     pub summary: Summary,
     cluster: Cluster,
+    /// An invite for browsers.
+    link: String,
     /// Kept because a pool is open only as long as its process runs.
     _open: Vec<OpenPool>,
 }
@@ -136,6 +138,9 @@ impl Story {
             &mut summary,
         )?;
 
+        let link = crate::tab::invite(&cluster.nodes[survivor], &laptop, POOL)?;
+        crate::tab::show(data, &link, &laptop, &mut at_laptop, &mut summary)?;
+
         step("Fingerprints and tables");
         let wanted = files::fingerprints(&share)?;
         let name = share.file_name().context("the shared folder has a name")?;
@@ -171,7 +176,7 @@ impl Story {
         );
         summary.check(tables, "the surviving nodes answer SQL");
         summary.check(seen == 0, "the cluster has seen no content");
-        Ok(Story { summary, cluster, _open: vec![at_laptop, at_desktop, at_phone] })
+        Ok(Story { summary, cluster, link, _open: vec![at_laptop, at_desktop, at_phone] })
     }
 
     /// Says how to join in. Everything runs until this program is interrupted.
@@ -181,6 +186,13 @@ impl Story {
         let rockpool = process::binary("rockpool")?.display().to_string();
         let home = |device: &str| data.join(device).display().to_string();
         step("Everything is left running. Ctrl-C ends it");
+        println!("   Join in a tab:    {}", self.link);
+        println!("   See Ann's page:   {rockpool} --home {} web", home("ann-laptop"));
+        println!(
+            "   The console:      http://{}/   (root, with the password in {})",
+            node.http,
+            node.pgpass().display()
+        );
         println!("   Ask the tables:   {}", psql_line(node));
         println!("   Be Ann's phone:   {rockpool} --home {} history", home("ann-phone"));
         println!("   Say something:    {rockpool} --home {} say hello", home("bob-desktop"));
@@ -214,7 +226,7 @@ fn copy_sources(root: &Path, folder: &Path, to: &Path, data: &Path) -> Result<()
         let name = entry.file_name();
         let kind = entry.file_type()?;
         // Neither what was built, nor git's own store, nor demonstrations, nor a node's folder with its keys.
-        let left_out = ["target", ".build", "demo-data", "rockpool-data"];
+        let left_out = ["target", ".build", "node_modules", "demo-data", "rockpool-data"];
         let at_top = folder == root && left_out.iter().any(|prefix| name.to_string_lossy().starts_with(prefix));
         if path == data || name == ".git" || at_top {
             continue;

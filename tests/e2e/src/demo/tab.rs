@@ -1,0 +1,44 @@
+//! Somebody who has installed nothing joins the pool from a browser.
+
+use crate::summary::Summary;
+use anyhow::{Context, Result};
+use rockpool_e2e::process::Process;
+use rockpool_e2e::{Device, Node, OpenPool};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use std::{env, fs};
+
+/// Long enough for a browser's first start on any disk.
+const BROWSER_DEADLINE: Duration = Duration::from_secs(180);
+
+/// A link with which browsers join `pool` at `node`.
+pub(crate) fn invite(node: &Node, owner: &Device, pool: &str) -> Result<String> {
+    let made = owner.must(&["pool", "invite", pool, "--uses", "10"])?;
+    let (_, code) = made["invite"].as_str().and_then(|link| link.split_once("/invite/")).context("an invite")?;
+    Ok(format!("http://{}/#/invite/{code}", node.web))
+}
+
+/// Shows it, or says why this machine can't.
+pub(crate) fn show(data: &Path, link: &str, ann: &Device, at_ann: &mut OpenPool, summary: &mut Summary) -> Result<()> {
+    println!("\n── A browser's tab joins by a link, and is a device like the others");
+    let folders = env::var_os("PATH").unwrap_or_default();
+    let chromium = env::split_paths(&folders).map(|folder| folder.join("chromium")).find(|path| path.exists());
+    let Some(chromium) = chromium.filter(|_| Path::new(".build/pages/tab/index.html").exists()) else {
+        println!("   Left out: it takes chromium, and what `make web` builds.");
+        return Ok(());
+    };
+    let (invite, picture) = (data.join("tab.invite"), data.join("tab.png"));
+    fs::write(&invite, link)?;
+    let mut command = Command::new("node");
+    command.arg("tests/web/demo.mjs").args([&chromium, &invite, &picture]);
+    let mut browser = Process::start("the browser", command, &data.join("tab.log"), false)?;
+    let heard = at_ann.wait_for("the tab's message", BROWSER_DEADLINE, |event| event["text"] == "hello from a tab");
+    let heard = heard.map_err(|error| browser.complain(&error.to_string()))?;
+    println!("   ann-laptop <Tess, {}> hello from a tab", heard["device"].as_str().unwrap_or("?"));
+    ann.must(&["say", "hello Tess"])?;
+    let answered = browser.wait(BROWSER_DEADLINE)?.success();
+    println!("   what Tess saw: {}", picture.display());
+    summary.check(answered, "a tab and a daemon talked, over the browser's own WebRTC");
+    Ok(())
+}

@@ -1,0 +1,120 @@
+// What a test has: a node of its own, people with devices, and pages that may not complain.
+
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type Browser, type BrowserContextOptions, type Page, test as base, expect } from "@playwright/test";
+import axe from "axe-core";
+import { Native, Node, PASSWORD, Program } from "./programs";
+
+export { expect, PASSWORD };
+
+/** The hash of `body {}`, which Playwright puts into Firefox for each screenshot. */
+const SCREENSHOT_STYLE = "sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCO";
+
+export class World {
+  readonly folder = mkdtempSync(join(tmpdir(), "rockpool-web-"));
+  /** Uncaught errors and breaches of the content security policy; any of them fails the test. */
+  readonly complaints: string[] = [];
+  readonly pages: Page[] = [];
+  #node?: Node;
+
+  constructor(readonly browser: Browser) {}
+
+  /** Started when it is first asked for, with these flags. */
+  node = (...flags: string[]) => (this.#node ??= new Node(join(this.folder, "node"), flags));
+
+  /** A device that knows nothing yet. */
+  device = (name: string) => new Native(join(this.folder, name));
+
+  /** Somebody with an account on the device `laptop`: `ann` is shown as `Ann`. */
+  async person(name: string): Promise<Native> {
+    const device = this.device(name);
+    await device.run("server", "add", await this.node().address());
+    const shown = name[0].toUpperCase() + name.slice(1);
+    await device.fed(PASSWORD, "signup", name, "--display", shown, "--device", "laptop", "--password-file", "-");
+    return device;
+  }
+
+  /** People who have the first one's pool `reef` open. */
+  async pool(...names: string[]): Promise<Native[]> {
+    const people = await Promise.all(names.map((name) => this.person(name)));
+    await people[0].run("pool", "create", "reef");
+    for (const person of people.slice(1)) await person.fed(await people[0].invite(), "pool", "join", "-");
+    await Promise.all(people.map((person) => person.open()));
+    return people;
+  }
+
+  /** Opens an address in a browser profile of its own. */
+  async visit(url: string, options?: BrowserContextOptions): Promise<Page> {
+    const page = this.watch(await (await this.browser.newContext(options)).newPage());
+    await page.goto(url);
+    return page;
+  }
+
+  watch(page: Page): Page {
+    page.on("pageerror", (error) => this.complaints.push(error.stack ?? error.message));
+    page.on("console", (line) => /Content.Security.Policy/.test(line.text()) && this.complaints.push(line.text()));
+    this.pages.push(page);
+    return page;
+  }
+
+  /** The page of `rockpool web`. */
+  async pageOf(device: Native, options?: BrowserContextOptions): Promise<Page> {
+    return this.visit(await device.start("web", "--port", "0", "--no-browser").says(/"url":"([^"]+)"/), options);
+  }
+}
+
+export const test = base.extend<{ world: World }>({
+  world: async ({ browser }, use, info) => {
+    const world = new World(browser);
+    await use(world);
+    for (const [number, page] of world.pages.entries()) {
+      if (info.status !== "passed") await shot(page, `failed-${number}`).catch(() => {});
+    }
+    await Promise.all([...Program.running].map((program) => program.kill()));
+    for (const page of world.pages) await page.context().close();
+    rmSync(world.folder, { recursive: true, force: true });
+    expect(world.complaints.filter((it) => !it.includes(SCREENSHOT_STYLE))).toEqual([]);
+  },
+});
+
+/** Keeps a picture among the artefacts of the run, in target/web-test. */
+export const shot = (page: Page, name: string) => page.screenshot({ path: test.info().outputPath(`${name}.png`) });
+
+/** What is shown passes axe and fits the width: in light as it is, and in dark on a phone. Keeps both pictures. */
+export async function inspect(page: Page, name: string) {
+  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
+  for (const [theme, size] of [
+    ["dark", { width: 360, height: 700 }],
+    ["light", page.viewportSize()!],
+  ] as const) {
+    await page.setViewportSize(size);
+    const found = await page.evaluate(async (theme) => {
+      document.documentElement.dataset.theme = theme;
+      await new Promise((drawn) => requestAnimationFrame(() => requestAnimationFrame(drawn)));
+      const { violations } = await (window as unknown as { axe: typeof axe }).axe.run({
+        resultTypes: ["violations"],
+        preload: false,
+      });
+      const found = violations.flatMap(({ id, nodes }) => nodes.map((it) => `${id}: ${it.html} ${it.failureSummary}`));
+      return document.documentElement.scrollWidth > innerWidth ? [...found, "wider than the screen"] : found;
+    }, theme);
+    await shot(page, `${name}-${theme}`);
+    expect.soft(found, `${name}, ${theme}`).toEqual([]);
+  }
+}
+
+/** Goes to a part of the open pool. */
+export const section = (page: Page, name: string) =>
+  page.getByRole("navigation", { name: "Pool" }).getByRole("link", { name }).click();
+
+/** Writes a message in the conversation. */
+export async function say(page: Page, text: string) {
+  const box = page.getByRole("textbox", { name: "Message", exact: true });
+  await box.fill(text);
+  await box.press("Enter");
+}
+
+/** A message of the conversation, by some of its words. */
+export const message = (page: Page, words: string | RegExp) => page.getByRole("article").filter({ hasText: words });
