@@ -4,7 +4,7 @@
 //!   sql        durable single-row inserts and point selects over pgwire, several connections; --against another server
 //!   queries    single queries that join tables without an index; --against another server
 //!   failover   how long no write is acknowledged when the leader is killed
-//!   transfer   file to file between two devices, straight over WebRTC
+//!   transfer   file to file between two devices, beside a plain WebRTC channel
 //!   idle       memory of a node and of a peer that have nothing to do
 //!   abuse      what a normal load and a node notice of floods of connections and calls
 //!   all        all of the above, as docs/performance.md states them
@@ -80,7 +80,7 @@ enum Command {
         #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..=1000))]
         rounds: u32,
     },
-    /// Measure how fast a file goes from one device to another
+    /// Measure how fast a file goes from one device to another, beside a plain WebRTC channel
     Transfer {
         /// The file's size
         #[arg(long, default_value_t = 1024, value_parser = value_parser!(u64).range(1..=TRANSFER_MIB_MAX))]

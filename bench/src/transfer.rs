@@ -1,9 +1,13 @@
-//! A file from one device to another: read, hashed, encrypted, sent, verified, written, synced.
+//! A file from one device to another: read, hashed, encrypted, sent, verified, written, synced. In turn with it a plain channel
+//! (`rockpool-channel`) carries as much, once from file to file and once without any disk.
+//!
+//! Between two processes of one machine a transfer has packets that no network carries, so all is measured with both kinds.
 
 use crate::report::Report;
-use anyhow::{Context, Result};
-use rockpool_e2e::{Cluster, Device, files};
+use anyhow::{Context, Result, ensure};
+use rockpool_e2e::{Cluster, Device, OpenPool, files, process};
 use std::path::Path;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 const PASSWORD: &str = "correct horse battery";
@@ -12,37 +16,74 @@ const PASSWORD: &str = "correct horse battery";
 pub(crate) fn run(root: &Path, mib: u64, rounds: u32, report: &mut Report) -> Result<()> {
     std::fs::create_dir_all(root)?;
     let cluster = Cluster::start(root, 1)?;
-    let (ann, bob) = pair(root, &cluster)?;
-    let mut at_ann = ann.open("bench")?;
-    let mut at_bob = bob.open("bench")?;
-    at_ann.wait_linked("bob")?;
-    at_bob.wait_linked("ann")?;
-    let (mut rates, mut hashings) = (Vec::new(), Vec::new());
-    for round in 0..rounds {
-        let path = root.join(format!("file{round}.bin"));
-        files::generate(&path, mib << 20, u64::from(round))?;
-        let hashing = Instant::now();
-        let offer = ann.must(&["send", path.to_str().context("a printable path")?])?;
-        let hashing = hashing.elapsed();
-        let id = offer["id"].as_str().context("an offer has an id")?;
-        at_bob
-            .wait_for("the offer", Duration::from_secs(20), |event| event["event"] == "offer" && event["id"] == id)?;
-        let to = root.join(format!("to{round}"));
-        let done = bob.must(&["get", id, "--to", to.to_str().context("a printable path")?])?;
-        let seconds = done["elapsed_ms"].as_u64().context("elapsed_ms")? as f64 / 1e3;
-        let bits = done["received_bytes"].as_u64().context("received_bytes")? as f64 * 8.0;
-        anyhow::ensure!(files::hash(&path)? == files::hash(&to.join(format!("file{round}.bin")))?, "the copy differs");
-        rates.push(bits / seconds / 1e9);
-        hashings.push(hashing.as_secs_f64());
-        eprintln!("  round {} of {rounds}: {:.2} Gbit/s", round + 1, bits / seconds / 1e9);
-        std::fs::remove_file(&path)?;
-        std::fs::remove_dir_all(&to)?;
+    let (ann, mut bob) = pair(root, &cluster)?;
+    let (source, copy, mut seed) = (root.join("file.bin"), root.join("copy"), 0);
+    for (section, large_packets) in
+        [("Transfer, loopback, packets as on a network", false), ("Transfer, loopback, packets of one machine", true)]
+    {
+        eprintln!("{section}");
+        bob.standard_packets = !large_packets;
+        let (mut at_ann, mut at_bob) = (ann.open("bench")?, bob.open("bench")?);
+        at_ann.wait_linked("bob")?;
+        at_bob.wait_linked("ann")?;
+        let (mut ours, mut filed, mut bare, mut hashings) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        for round in 1..=rounds {
+            seed += 1;
+            files::generate(&source, mib << 20, seed)?;
+            // Or the kernel would write it out in the middle of somebody's turn.
+            std::fs::File::open(&source)?.sync_all()?;
+            let hashing = Instant::now();
+            let offer = ann.must(&["send", printable(&source)?])?;
+            hashings.push(hashing.elapsed().as_secs_f64());
+            let rates = [
+                download(&bob, &mut at_bob, offer["id"].as_str().context("an offer has an id")?, &copy)?,
+                plain(mib, large_packets, &["--from", printable(&source)?, "--to", printable(&copy.join("plain"))?])?,
+                plain(mib, large_packets, &[])?,
+            ];
+            let wanted = files::hash(&source)?;
+            for name in ["file.bin", "plain"] {
+                ensure!(files::hash(&copy.join(name))? == wanted, "the copy {name} differs");
+            }
+            eprintln!("  round {round} of {rounds}: {:.2} Gbit/s", rates[0]);
+            [&mut ours, &mut filed, &mut bare].into_iter().zip(rates).for_each(|(all, rate)| all.push(rate));
+            std::fs::remove_dir_all(&copy)?;
+            std::fs::remove_file(&source)?;
+        }
+        let share = |theirs: &[f64]| ours.iter().zip(theirs).map(|(ours, theirs)| 100.0 * ours / theirs).collect();
+        let (of_filed, of_bare) = (share(&filed), share(&bare));
+        let note = format!("{mib} MiB, from the request to the last fsync and rename");
+        report.figure(section, "file to file", "Gbit/s", ours, note);
+        report.figure(section, "plain channel, file to file", "Gbit/s", filed, "synced; not verified, no journal");
+        report.figure(section, "plain channel, no disk", "Gbit/s", bare, "zeros that are only counted");
+        report.figure(section, "ours of plain, file to file", "%", of_filed, "round by round");
+        report.figure(section, "ours of plain, no disk", "%", of_bare, "round by round");
+        report.figure(section, "offering it (hashing)", "s", hashings, "before anybody asks for it");
+        for open in [&mut at_ann, &mut at_bob] {
+            open.process.terminate(Duration::from_secs(10))?;
+        }
     }
-    let section = "Transfer, two processes, loopback";
-    let note = format!("{mib} MiB, from the request to the last fsync and rename");
-    report.figure(section, "file to file", "Gbit/s", rates, note);
-    report.figure(section, "offering it (hashing)", "s", hashings, "before anybody asks for it");
     Ok(())
+}
+
+/// Gbit/s.
+fn download(device: &Device, open: &mut OpenPool, id: &str, to: &Path) -> Result<f64> {
+    open.wait_for("the offer", Duration::from_secs(20), |event| event["event"] == "offer" && event["id"] == id)?;
+    let done = device.must(&["get", id, "--to", printable(to)?])?;
+    let ms = done["elapsed_ms"].as_u64().context("elapsed_ms")?.max(1);
+    Ok(done["received_bytes"].as_u64().context("received_bytes")? as f64 * 8e-6 / ms as f64)
+}
+
+/// Gbit/s.
+fn plain(mib: u64, large_packets: bool, files: &[&str]) -> Result<f64> {
+    let mut command = Command::new(process::binary("rockpool-channel")?);
+    command.args(["--mib", &mib.to_string()]).args(large_packets.then_some("--large-packets")).args(files);
+    let (child, _listed) = process::spawn(command.stdout(Stdio::piped()))?;
+    let said = String::from_utf8(child.wait_with_output()?.stdout)?;
+    said.split(' ').next().and_then(|rate| rate.parse().ok()).context("the plain channel has failed")
+}
+
+fn printable(path: &Path) -> Result<&str> {
+    path.to_str().context("a printable path")
 }
 
 /// Two people with a device each, in one pool.

@@ -140,3 +140,17 @@ fn a_missing_rival_is_named_with_its_package() -> Result<()> {
     assert!(!output.status.success() && text.contains("apt-get install etcd-server"), "{text}");
     Ok(())
 }
+
+/// The run fails if a copy differs from its source.
+#[test]
+fn a_transfer_is_held_against_a_plain_channel_with_both_kinds_of_packets() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let output =
+        bench().current_dir(folder.path()).args(["--json", "transfer", "--mib", "3", "--rounds", "1"]).output()?;
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let report: Value = serde_json::from_slice(&output.stdout)?;
+    let figures = report["figures"].as_array().context("figures")?;
+    let rates = figures.iter().filter(|it| it["unit"] == "Gbit/s" && it["median"].as_f64() > Some(0.0));
+    assert_eq!(rates.count(), 6, "{report}");
+    Ok(())
+}

@@ -4,6 +4,8 @@
 //! that triples the throughput. Each description carries a token of the machine it was written on: a keyed hash of the
 //! boot's random id and of the network namespace, which says nothing to anybody else. It is covered by the device's
 //! signature like the rest of the description; a device that lies about it only slows down its own link.
+//!
+//! With `ROCKPOOL_STANDARD_PACKETS=1` a device has no token, so that one machine can measure what a network would see.
 
 use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
@@ -14,6 +16,9 @@ const ATTRIBUTE: &str = "a=x-rockpool-machine:";
 fn line() -> Option<&'static str> {
     static LINE: OnceLock<Option<String>> = OnceLock::new();
     LINE.get_or_init(|| {
+        if std::env::var_os("ROCKPOOL_STANDARD_PACKETS").is_some_and(|value| value == "1") {
+            return None;
+        }
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         let namespace = std::fs::metadata("/proc/self/ns/net").ok()?.ino();
         let mut hasher = blake3::Hasher::new_derive_key("rockpool 2026 one machine v1");

@@ -36,6 +36,8 @@ pub struct Device {
     pub network: Option<Namespace>,
     /// The certificates that it trusts at relays, if not the system's.
     pub authorities: Option<PathBuf>,
+    /// Whether its packets are those of a network, also to devices on this machine.
+    pub standard_packets: bool,
 }
 
 impl Device {
@@ -48,7 +50,8 @@ impl Device {
 
     /// The same before it knows any cluster.
     pub fn unconfigured(root: &Path, name: &str) -> Device {
-        Device { home: root.join(name), name: name.to_string(), file_bytes_max: None, network: None, authorities: None }
+        let (home, name) = (root.join(name), name.to_string());
+        Device { home, name, file_bytes_max: None, network: None, authorities: None, standard_packets: false }
     }
 
     /// A command of this device.
@@ -57,6 +60,7 @@ impl Device {
         command.arg("--home").arg(&self.home).arg("--json").args(words);
         let mut command = limited(command, self.file_bytes_max);
         command.envs(self.authorities.iter().map(|file| ("SSL_CERT_FILE", file)));
+        command.envs(self.standard_packets.then_some(("ROCKPOOL_STANDARD_PACKETS", "1")));
         Ok(match &self.network {
             Some(network) => network.enter(&command),
             None => command,

@@ -1,0 +1,240 @@
+//! `rockpool-channel`: what a plain WebRTC channel carries over loopback, between two processes. `rockpool-bench transfer` holds
+//! a transfer against it.
+//!
+//! It is a link like any of ours, with the same library, buffers and allocator, and nothing on top: no requests, no hashes, no
+//! journal. The parent sends, the child (this program again) receives; descriptions and candidates travel over the child's
+//! standard input and output, one JSON line each. Prints Gbit/s as the receiver sees it, from the first byte to the last.
+
+use std::fs::File;
+use std::io::{Read, Write};
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail};
+use bytes::{Bytes, BytesMut};
+use clap::value_parser;
+use rockpool_peer::link::{FrameSender, Link, LinkCandidate, LinkConfig, LinkEvent};
+use rockpool_peer_core::ChannelId;
+use rockpool_proto::limits::PEER_FRAME_BYTES_MAX;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::sync::mpsc;
+use tokio::task::{JoinSet, spawn_blocking};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// Messages between a file's thread and the link, which wake that thread once.
+const BATCH: usize = 16;
+/// Batches that wait there.
+const BATCHES_QUEUED: usize = 8;
+
+/// Measure what a plain WebRTC channel carries between two processes
+#[derive(Clone, clap::Parser)]
+#[command(name = "rockpool-channel", max_term_width = 100)]
+struct Options {
+    /// Mebibytes to send
+    #[arg(long, default_value_t = 1024, value_parser = value_parser!(u32).range(1..))]
+    mib: u32,
+    /// Bytes in one message
+    #[arg(long, default_value_t = 65_536, value_parser = value_parser!(u32).range(1..=PEER_FRAME_BYTES_MAX as i64))]
+    frame: u32,
+    /// Packets as large as a transfer has within one machine [default: those that pass every network]
+    #[arg(long)]
+    large_packets: bool,
+    /// Receive window in bytes
+    #[arg(long)]
+    window: Option<u32>,
+    /// Send the beginning of this file [default: bytes from memory]
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
+    /// Write what comes to this new file, and sync it [default: count it]
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Set for the receiving process
+    #[arg(long, hide = true)]
+    receive: bool,
+}
+
+impl Options {
+    fn config(&self) -> LinkConfig {
+        let listen = vec!["127.0.0.1:0".into()];
+        let config = LinkConfig { listen, receive_window_bytes: self.window, ..LinkConfig::default() };
+        if self.large_packets { config.on_one_machine() } else { config }
+    }
+
+    fn bytes(&self) -> u64 {
+        u64::from(self.mib) << 20
+    }
+
+    /// How long each message is.
+    fn lengths(&self) -> impl Iterator<Item = usize> + use<> {
+        let (bytes, frame) = (self.bytes(), u64::from(self.frame));
+        (0..bytes).step_by(frame as usize).map(move |at| frame.min(bytes - at) as usize)
+    }
+}
+
+/// What the two ends tell each other outside the link.
+#[derive(Serialize, Deserialize)]
+enum Signal {
+    Offer(String),
+    Answer(String),
+    Candidate(String, String, u16),
+    Received { seconds: f64 },
+}
+
+impl From<LinkCandidate> for Signal {
+    fn from(found: LinkCandidate) -> Self {
+        Signal::Candidate(found.candidate, found.sdp_mid, found.sdp_mline_index)
+    }
+}
+
+type Signals = (mpsc::Sender<Signal>, mpsc::Receiver<Signal>);
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let options = <Options as clap::Parser>::parse();
+    if options.receive {
+        let received = receive(&options, lines(tokio::io::stdin(), tokio::io::stdout())).await;
+        // Returning would wait for a read of the standard input, which can't be cancelled.
+        std::process::exit(received.map_err(|error| eprintln!("Error: {error:#}")).is_err().into());
+    }
+    let mut child = tokio::process::Command::new(std::env::current_exe()?)
+        .args(std::env::args().skip(1))
+        .arg("--receive")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()?;
+    let stdout = child.stdout.take().context("the child's standard output is piped")?;
+    let stdin = child.stdin.take().context("the child's standard input is piped")?;
+    send(&options, lines(stdout, stdin)).await
+}
+
+/// Signals as JSON lines.
+fn lines(
+    read: impl tokio::io::AsyncRead + Unpin + Send + 'static,
+    mut write: impl tokio::io::AsyncWrite + Unpin + Send + 'static,
+) -> Signals {
+    let (in_tx, in_rx) = mpsc::channel(64);
+    let (out_tx, mut out_rx) = mpsc::channel::<Signal>(64);
+    tokio::spawn(async move {
+        let mut lines = BufReader::new(read).lines();
+        while let Ok(Some(line)) = lines.next_line().await {
+            let Ok(signal) = serde_json::from_str(&line) else { break };
+            if in_tx.send(signal).await.is_err() {
+                break;
+            }
+        }
+    });
+    tokio::spawn(async move {
+        while let Some(signal) = out_rx.recv().await {
+            let line = serde_json::to_string(&signal).expect("strings and numbers are JSON") + "\n";
+            if write.write_all(line.as_bytes()).await.is_err() || write.flush().await.is_err() {
+                break;
+            }
+        }
+    });
+    (out_tx, in_rx)
+}
+
+async fn send(options: &Options, (out, mut signals): Signals) -> Result<()> {
+    let (link, mut events) = Link::new(&options.config()).await?;
+    out.send(Signal::Offer(link.create_offer().await?)).await?;
+    let mut flooding = JoinSet::new();
+    loop {
+        tokio::select! {
+            Some(event) = events.recv() => match event {
+                LinkEvent::Candidate(Some(found)) => out.send(found.into()).await?,
+                LinkEvent::Open(ChannelId::Reliable, sender) => drop(flooding.spawn(flood(options.clone(), sender))),
+                LinkEvent::Closed(reason) => bail!("the link went down: {reason}"),
+                _ => {}
+            },
+            Some(flooded) = flooding.join_next() => flooded??,
+            signal = signals.recv() => match signal.context("the receiver is gone")? {
+                Signal::Answer(sdp) => link.apply_answer(&sdp).await?,
+                Signal::Candidate(candidate, sdp_mid, sdp_mline_index) => {
+                    link.add_candidate(LinkCandidate { candidate, sdp_mid, sdp_mline_index }).await?;
+                }
+                Signal::Received { seconds } => {
+                    println!("{:.3} Gbit/s", options.bytes() as f64 * 8e-9 / seconds);
+                    return Ok(());
+                }
+                Signal::Offer(_) => bail!("an offer to the offerer"),
+            },
+        }
+    }
+}
+
+async fn flood(options: Options, sender: FrameSender) -> Result<()> {
+    let Some(path) = &options.from else {
+        for length in options.lengths() {
+            sender.send(BytesMut::zeroed(length)).await?;
+        }
+        return Ok(());
+    };
+    let mut file = File::open(path).with_context(|| format!("opening {}", path.display()))?;
+    let (read, mut batches) = mpsc::channel::<Vec<BytesMut>>(BATCHES_QUEUED);
+    let reading = spawn_blocking(move || {
+        let mut lengths = options.lengths().peekable();
+        while lengths.peek().is_some() {
+            let mut batch: Vec<_> = lengths.by_ref().take(BATCH).map(BytesMut::zeroed).collect();
+            batch.iter_mut().try_for_each(|frame| file.read_exact(frame)).context("reading as much as --mib says")?;
+            read.blocking_send(batch)?;
+        }
+        Ok(())
+    });
+    while let Some(batch) = batches.recv().await {
+        for frame in batch {
+            sender.send(frame).await?;
+        }
+    }
+    reading.await?
+}
+
+async fn receive(options: &Options, (out, mut signals): Signals) -> Result<()> {
+    let (link, mut events) = Link::new(&options.config()).await?;
+    let create = |path: &PathBuf| File::create_new(path).with_context(|| format!("making {}", path.display()));
+    let mut file = options.to.as_ref().map(create).transpose()?;
+    let (write, mut batches) = mpsc::channel::<Vec<Bytes>>(BATCHES_QUEUED);
+    let writing = spawn_blocking(move || {
+        while let (Some(batch), Some(file)) = (batches.blocking_recv(), &mut file) {
+            batch.iter().try_for_each(|frame| file.write_all(frame))?;
+        }
+        file.map_or(Ok(()), |file| file.sync_data())
+    });
+    let (mut bytes, mut started, mut batch) = (0, Instant::now(), Vec::new());
+    while bytes < options.bytes() {
+        tokio::select! {
+            Some(event) = events.recv() => match event {
+                LinkEvent::Candidate(Some(found)) => out.send(found.into()).await?,
+                LinkEvent::Frame(_, frame) => {
+                    if bytes == 0 {
+                        started = Instant::now();
+                    }
+                    bytes += frame.len() as u64;
+                    batch.extend(options.to.is_some().then_some(frame));
+                    let full = batch.len() == BATCH || bytes == options.bytes();
+                    if full && write.send(std::mem::take(&mut batch)).await.is_err() {
+                        break;
+                    }
+                }
+                LinkEvent::Closed(reason) => bail!("the link went down: {reason}"),
+                _ => {}
+            },
+            signal = signals.recv() => match signal.context("the sender is gone")? {
+                Signal::Offer(sdp) => out.send(Signal::Answer(link.accept_offer(&sdp).await?)).await?,
+                Signal::Candidate(candidate, sdp_mid, sdp_mline_index) => {
+                    link.add_candidate(LinkCandidate { candidate, sdp_mid, sdp_mline_index }).await?;
+                }
+                Signal::Answer(_) | Signal::Received { .. } => bail!("not for the receiver"),
+            },
+        }
+    }
+    drop(write);
+    writing.await?.context("writing")?;
+    out.send(Signal::Received { seconds: started.elapsed().as_secs_f64() }).await?;
+    while signals.recv().await.is_some() {}
+    Ok(())
+}
