@@ -3,7 +3,7 @@
 use crate::summary::Summary;
 use anyhow::{Context, Result};
 use rockpool_e2e::process::Process;
-use rockpool_e2e::{Device, Node, OpenPool};
+use rockpool_e2e::{Device, Node, OpenPool, wait_until};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -33,8 +33,11 @@ pub(crate) fn show(data: &Path, link: &str, ann: &Device, at_ann: &mut OpenPool,
     let mut command = Command::new("node");
     command.arg("tests/web/demo.mjs").args([&chromium, &invite, &picture]);
     let mut browser = Process::start("the browser", command, &data.join("tab.log"), false)?;
-    let heard = at_ann.wait_for("the tab's message", BROWSER_DEADLINE, |event| event["text"] == "hello from a tab");
-    let heard = heard.map_err(|error| browser.complain(&error.to_string()))?;
+    let heard = wait_until("the tab's message", BROWSER_DEADLINE, || {
+        let heard = at_ann.seen().find(|event| event["text"] == "hello from a tab").cloned();
+        (heard.is_some() || !browser.is_running()).then_some(heard)
+    });
+    let heard = heard.ok().flatten().ok_or_else(|| browser.complain("the tab has said nothing"))?;
     println!("   ann-laptop <Tess, {}> hello from a tab", heard["device"].as_str().unwrap_or("?"));
     ann.must(&["say", "hello Tess"])?;
     let answered = browser.wait(BROWSER_DEADLINE)?.success();

@@ -1,6 +1,7 @@
 //! Faults that wait for their moment, and reads that come at the worst one. The invariants judge what these are answered.
 
 use super::*;
+use crate::plan::Fault;
 use crate::wire::{Said, Says};
 
 /// The longest that a reboot takes.

@@ -1,6 +1,7 @@
 //! Faults as they strike, what ends them, and what an operator asks for meanwhile.
 
 use super::*;
+use crate::plan::Fault;
 use crate::plan::{LONG_PAUSE_US, SHRINKING_US};
 
 impl World {
