@@ -37,13 +37,15 @@ export function createStage() {
   };
 
   createEffect(() => setLive(pool.status().live));
+  let cutOff: number | undefined;
   pool.on("live_started", (it) => {
-    setLive(it);
+    // After an outage a broadcast may come back, and is then played without another click. No other one is.
+    batch(() => (setLive(it), it.since_ms === cutOff || setListening(false)));
     if (!it.speaker.this_device) app.notify(`${it.speaker.author} is live.`);
   });
   pool.on("live_ended", ({ trouble }) => {
     if (listening()) app.notify(trouble ? `The broadcast was cut off: ${trouble}.` : "The broadcast has ended.");
-    // After an outage it may come back, and is then played without another click.
+    cutOff = live()?.since_ms ?? cutOff;
     batch(() => (setLive(null), trouble || setListening(false)));
   });
   onCleanup(() => speaking()?.abort());

@@ -15,6 +15,7 @@
 mod device;
 mod engine;
 mod formats;
+mod live;
 mod node;
 mod script;
 mod sql;
@@ -57,6 +58,7 @@ targets! {
     frames: device::frames, device::frame_seeds;
     entries: device::entries, device::entry_seeds;
     signals: device::signals, device::signal_seeds;
+    live: live::packets, live::seeds;
     manifests: formats::manifests, formats::manifest_seeds;
     sdp: formats::sdp, formats::sdp_seeds;
     commits: trust::commits, trust::commit_seeds;

@@ -14,6 +14,8 @@ use crate::time::Time;
 
 /// After so long without a packet a lane is missing, and a broadcast gives way to another.
 const QUIET_AFTER: Duration = Duration::from_secs(1);
+/// Four beacons. Without them a broadcast is no longer in anybody's way, so a recording can't be drawn out to block the pool.
+const UNANNOUNCED_AFTER: Duration = Duration::from_secs(2);
 const SILENT_AFTER: Duration = Duration::from_secs(10);
 /// The end takes the fastest way, and may overtake the last sound.
 const LINGER: Duration = Duration::from_millis(300);
@@ -28,6 +30,7 @@ pub(super) struct Listener {
     sequences: [Option<u32>; 2],
     lanes_heard_at: [Time; SEATS as usize],
     heard_at: Time,
+    beacon_at: Option<Time>,
     stopped_at: Option<Time>,
     settled_at: Time,
 }
@@ -42,6 +45,7 @@ impl Listener {
             sequences: [None; 2],
             lanes_heard_at: [now; SEATS as usize],
             heard_at: now,
+            beacon_at: None,
             stopped_at: None,
             settled_at: now,
         }
@@ -64,8 +68,10 @@ impl Listener {
     pub(super) fn insert(&mut self, now: Time, packet: &Packet) {
         self.heard_at = now;
         self.tracks[packet.label.track as usize].insert(now, packet);
-        if packet.label.track == Track::End {
-            self.stopped_at.get_or_insert(now);
+        match packet.label.track {
+            Track::Beacon => self.beacon_at = Some(now),
+            Track::End => self.stopped_at = self.stopped_at.or(Some(now)),
+            Track::Sound | Track::Picture => {}
         }
     }
 
@@ -74,8 +80,18 @@ impl Listener {
         self.lanes_heard_at.iter().enumerate().map(|(lane, at)| u8::from(now.since(*at) > QUIET_AFTER) << lane).sum()
     }
 
-    pub(super) fn gives_way(&self, now: Time) -> bool {
+    fn is_quiet(&self, now: Time) -> bool {
         self.stopped_at.is_some() || now.since(self.heard_at) > QUIET_AFTER
+    }
+
+    /// Whether it goes on as a broadcast does: shown, and with its beacons.
+    pub(super) fn is_on_air(&self, now: Time) -> bool {
+        self.is_told && !self.is_quiet(now) && self.beacon_at.is_some_and(|at| now.since(at) <= UNANNOUNCED_AFTER)
+    }
+
+    /// Whether another device's broadcast takes its place.
+    pub(super) fn gives_way(&self, now: Time, to: Lease) -> bool {
+        self.is_quiet(now) || (!self.is_on_air(now) && self.broadcast.lease.since_us < to.since_us)
     }
 
     /// When and how it ends if nothing more comes.

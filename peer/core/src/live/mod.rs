@@ -117,7 +117,7 @@ impl Live {
     pub fn speaking(&self, now: Time) -> Option<DeviceId> {
         match &self.part {
             Part::Speaking(_) => Some(self.me),
-            Part::Listening(listener) if !listener.gives_way(now) => Some(listener.broadcast.lease.source),
+            Part::Listening(listener) if listener.is_on_air(now) => Some(listener.broadcast.lease.source),
             _ => None,
         }
     }
@@ -245,7 +245,7 @@ impl Live {
             Part::Listening(listener) => match listener.broadcast.lease {
                 known if known == lease => return listener.notice(now, hop, packet),
                 known if known.source == lease.source => known.since_us < lease.since_us,
-                _ => listener.gives_way(now),
+                _ => listener.gives_way(now, lease),
             },
         };
         is_free && packet.label.number >= self.floors(lease)[packet.label.track as usize]

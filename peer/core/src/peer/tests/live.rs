@@ -202,3 +202,31 @@ fn pictures_yield_on_a_link_where_words_wait_and_come_back() {
     world.delay_us = usual;
     world.run_until(10 * SECOND, |world| played(world, 1, 0) == 4);
 }
+
+#[test]
+fn a_recording_that_a_member_draws_out_blocks_neither_speaking_nor_hearing() {
+    let mut world = pool(3);
+    start(&mut world, 1).unwrap();
+    send(&mut world, 1, Medium::Sound, 100);
+    // The second byte is the track.
+    let mut recording = Vec::from_iter(std::mem::take(&mut world.media).into_iter().filter(|packet| packet[1] == 0));
+    stop(&mut world, 1);
+    recording.sort_by(|one, other| one[1..].cmp(&other[1..]));
+    recording.dedup_by(|one, other| one[1..] == other[1..]);
+    // It remembers no broadcast now.
+    world.kill(2);
+    world.start(2);
+    world.run_for(20 * SECOND);
+    let mut recording = recording.chunks(1);
+
+    inject(&mut world, 2, recording.next().unwrap());
+    start(&mut world, 0).unwrap();
+    for _ in 0..4 {
+        inject(&mut world, 2, recording.next().unwrap());
+        send(&mut world, 0, Medium::Sound, 3);
+    }
+    assert_eq!(played(&world, 2, 0), 12);
+    stop(&mut world, 0);
+    inject(&mut world, 2, recording.next_back().unwrap());
+    assert_eq!(start(&mut world, 2), Ok(Reply::Done));
+}

@@ -1,0 +1,113 @@
+//! Ann's part in a broadcast of Eve's, who may speak, has the pool's key, and signs whatever she likes.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rockpool_peer_core::identity::{SIGNATURE_BYTES, SigningContext};
+use rockpool_peer_core::live::{Around, Ending, Frame, Live, LiveEvent, Medium, Neighbour, Programme, Room};
+use rockpool_peer_core::overlay::Overlay;
+use rockpool_peer_core::{DeviceKeys, Roster, Seed, Time};
+use rockpool_proto::{Epoch, PoolId};
+use rockpool_seal::Key;
+
+use crate::script::{script, steps};
+
+// The kinds of step. Any other lets so many times 10 ms pass.
+/// A message as it is: a plea, or a forgery.
+const RAW: u8 = 1;
+/// A packet without its signature.
+const PACKET: u8 = 2;
+/// A track, and what is inside the seal of its next block.
+const BLOCK: u8 = 3;
+
+const POOL: PoolId = PoolId([1; 16]);
+const EPOCH: Epoch = Epoch(1);
+const SINCE_US: u64 = 7;
+const ANN: [u8; 32] = [1; 32];
+const EVE: [u8; 32] = [2; 32];
+
+fn key() -> Key {
+    Key::new([3; 32])
+}
+
+/// Runs the machine of a device that is linked to one other.
+fn with_live<T>(me: [u8; 32], other: [u8; 32], act: impl FnOnce(&mut Live, Around<'_>) -> T) -> T {
+    let [keys, other, eve] = [me, other, EVE].map(|secret| DeviceKeys::from_secret(&secret));
+    let around = Around {
+        overlay: &Overlay::of(&Roster::new(1, 1, [])),
+        linked: &[Neighbour { device: other.device_id(), weak: false, room: Room::default() }],
+        keys: &keys,
+        pool_keys: &BTreeMap::from([(EPOCH, key())]),
+        may_seal: true,
+        speaker_key: &|_| Some(eve.public().clone()),
+    };
+    act(&mut Live::new(POOL, keys.device_id(), &Seed::new(me)), around)
+}
+
+fn signed(eve: &DeviceKeys, packet: &[u8]) -> Bytes {
+    let signature = eve.sign(SigningContext::Live, &[&POOL.0, packet.get(1..).unwrap_or_default()]);
+    [packet, &signature].concat().into()
+}
+
+/// The packets of a short block, without parity, as `live/packet.rs` lays them out.
+fn packets_of(eve: &DeviceKeys, track: u8, number: u32, plain: &[u8]) -> Vec<Bytes> {
+    let label = [&[track][..], &eve.device_id().0, &SINCE_US.to_be_bytes(), &number.to_be_bytes()].concat();
+    let context = [&b"rockpool 2026 live block v1\0"[..], &label].concat();
+    let mut block = [&EPOCH.0.to_be_bytes()[..], &key().seal([0; 16], &context, plain)].concat();
+    let length = (block.len() as u32).to_be_bytes();
+    let shards = if track < 2 { 2 } else { 1 };
+    block.resize(if shards == 2 { block.len().next_multiple_of(4) } else { block.len() }, 0);
+    let shards = (0u16..).zip(block.chunks(block.len() / shards));
+    shards
+        .map(|(index, shard)| signed(eve, &[&[0][..], &label, &index.to_be_bytes(), &length, shard].concat()))
+        .collect()
+}
+
+/// Sound if a frame was handed out.
+pub(crate) fn packets(input: &[u8]) -> bool {
+    let eve = DeviceKeys::from_secret(&EVE);
+    with_live(ANN, EVE, |ann, around| {
+        let mut now = Time(0);
+        for (number, (kind, step)) in (0..).zip(steps(input)) {
+            let messages = match (kind, step.split_first()) {
+                (RAW, _) => vec![step],
+                (PACKET, _) => vec![signed(&eve, &step)],
+                (BLOCK, Some((track, plain))) => packets_of(&eve, *track, number, plain),
+                _ => {
+                    now = now.plus_us(u64::from(kind) * 10_000);
+                    Vec::new()
+                }
+            };
+            for message in messages {
+                let _ = ann.handle_message(now, around, eve.device_id(), message);
+            }
+            ann.handle_timeout(now, around);
+            assert!(ann.poll_timeout().is_none_or(|at| at > now), "it asks to be woken in the past");
+        }
+        ann.handle_timeout(now.plus_us(60_000_000), around);
+        assert!(ann.broadcast().is_none(), "a broadcast outlives a minute of silence");
+        std::iter::from_fn(|| ann.poll_event()).any(|event| matches!(event, LiveEvent::Frame { .. }))
+    })
+}
+
+pub(crate) fn seeds() -> Vec<Vec<u8>> {
+    let spoken = with_live(EVE, ANN, |eve, around| {
+        eve.start(Time(0), around, SINCE_US, Programme::default(), u64::MAX);
+        // Ann asks for all lanes.
+        let _ = eve.handle_message(Time(0), around, around.linked[0].device, Bytes::from_static(&[3, 7]));
+        for (at_us, medium, bytes) in [(0, Medium::Picture, 2_500), (20_000, Medium::Sound, 80)] {
+            eve.send(Time(at_us), around, Frame { medium, at_us, data: vec![9; bytes].into() });
+        }
+        while let Some(at) = eve.poll_timeout().filter(|at| at.0 < 100_000) {
+            eve.handle_timeout(at, around);
+        }
+        eve.end(Time(100_000), around, Ending::Stopped);
+        let copies = std::iter::from_fn(|| eve.poll_copy());
+        Vec::from_iter(copies.map(|(_, packet)| (PACKET, packet[..packet.len() - SIGNATURE_BYTES].to_vec())))
+    });
+    // So that parity is needed.
+    let lane_lost = spoken.iter().cloned().enumerate().filter(|(at, _)| at % 3 != 1).map(|(_, step)| step);
+    let frame = |track: u8| (BLOCK, [&[track, 0, 0, 0, 1][..], &[0; 6], &[0, 0, 2, 5, 5]].concat());
+    let written = [(BLOCK, b"\x02\x03title".to_vec()), frame(0), (RAW, vec![3, 7]), frame(1), (30, Vec::new())];
+    vec![script(lane_lost), script(spoken), script(written)]
+}
