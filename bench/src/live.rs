@@ -91,10 +91,12 @@ pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Resu
     let (mut running, mut sockets, (hear, heard)) = (Vec::new(), Vec::new(), channel());
     let mut media_table = Table::new(
         "Broadcast, loopback, upload capped at 9 Mbit/s: delay and loss of sound; kbit/s without transport headers",
-        &["p50 ms", "p99 ms", "lost %", "copies", "speaker", "busiest relay", "heard, median"],
+        &["p50 ms", "p99 ms", "lost %", "copies", "speaker", "busiest relay", "heard, least"],
     );
-    let mut word_table =
-        Table::new("Words meanwhile, start and stop included", &["p50 ms", "p95 ms", "links made", "cores busy"]);
+    let mut word_table = Table::new(
+        "Words meanwhile, start and stop included",
+        &["p50 ms", "p95 ms", "max ms", "links made", "cores busy"],
+    );
     for size in sizes {
         for device in &devices[running.len()..size as usize] {
             let mut process = Running::start(device)?;
@@ -111,8 +113,8 @@ pub(crate) fn run(root: &Path, settings: &Settings, report: &mut Report) -> Resu
             eprintln!("  {what}");
             let mut tally = measure(&sockets, &heard, media, settings.seconds)?;
             let cores = Usage::of(&pids).since(&before).processor_us as f64 / start.elapsed().as_micros() as f64;
-            let [p50, p95] = percentiles(&mut tally.word_ms, [50, 95]);
-            word_table.row(&what, vec![p50, p95, tally.links_made.into(), cores]);
+            let [p50, p95, max] = percentiles(&mut tally.word_ms, [50, 95, 100]);
+            word_table.row(&what, vec![p50, p95, max, tally.links_made.into(), cores]);
             if media != Media::Silence {
                 media_table.row(what, figures(tally, sockets.len(), settings.seconds));
             }
@@ -151,14 +153,15 @@ fn measure(sockets: &[UnixStream], heard: &Receiver<Heard>, media: Media, second
         {
             tally.note(start, line)?;
         }
-        if tick % TICKS_PER_WORD == 0 {
+        let starts = speaks && tick == TICKS_PER_SECOND;
+        if tick % TICKS_PER_WORD == 0 || starts || tally.frames + 1 == frames {
             tally.said.insert(tick.to_string(), Instant::now());
             send(
                 if tick % 2 == 0 { speaker } else { writer },
                 json!({ "id": 3, "kind": "say", "text": tick.to_string() }),
             )?;
         }
-        if speaks && tick == TICKS_PER_SECOND {
+        if starts {
             let mut start = json!({ "id": 4, "kind": "live", "what": "start", "sound": true, "pictures": true });
             start["upload_bits_per_second"] = CAP_BITS_PER_SECOND.into();
             send(speaker, start)?;
@@ -166,8 +169,8 @@ fn measure(sockets: &[UnixStream], heard: &Receiver<Heard>, media: Media, second
         if !tally.on_air || tally.frames == frames {
             continue;
         }
-        // Its first sample is a tick old.
-        let at_us = (start.elapsed() - TICK).as_micros() as u64;
+        // Its first sample was taken a tick before it was due, however late this program is.
+        let at_us = (TICK * (tick - 1)).as_micros() as u64;
         let frame = |picture: bool, bytes: usize| {
             let data = "AAAA".repeat(bytes / 3);
             json!({ "id": 5, "kind": "live", "what": "frame", "picture": picture, "at_us": at_us, "data": data })
@@ -197,12 +200,12 @@ fn figures(mut tally: Tally, devices: usize, seconds: u32) -> Vec<f64> {
     // Parity counts as upload, and not as stream.
     let copies = 1.5 * count(0, "sent_bytes") / count(0, "stream_bytes");
     let lost = 1.0 - tally.sound_ms.len() as f64 / (f64::from(tally.frames) * (devices - 1) as f64);
-    let [heard] = percentiles(&mut Vec::from_iter(tally.heard_bytes.values().map(|bytes| *bytes as f64)), [50]);
+    let heard = (1..devices).map(|device| tally.heard_bytes.get(&device).copied().unwrap_or(0)).min().unwrap_or(0);
     let [p50, p99] = percentiles(&mut tally.sound_ms, [50, 99]);
-    vec![p50, p99, 100.0 * lost, copies, kbit(count(0, "sent_bytes")), kbit(relayed), kbit(heard)]
+    vec![p50, p99, 100.0 * lost, copies, kbit(count(0, "sent_bytes")), kbit(relayed), kbit(heard as f64)]
 }
 
 fn percentiles<const N: usize>(values: &mut [f64], percents: [usize; N]) -> [f64; N] {
     values.sort_by(f64::total_cmp);
-    percents.map(|percent| values.get(values.len() * percent / 100).copied().unwrap_or(f64::NAN))
+    percents.map(|percent| values.get(values.len().saturating_sub(1) * percent / 100).copied().unwrap_or(f64::NAN))
 }
