@@ -45,8 +45,9 @@ export class Painter {
     const job = (this.#job = this.#next(now));
     const view = { ...job.view, scale: job.view.scale * job.paper.ratio };
     while (job.drawn < job.strokes.length && performance.now() - now < SLICE_MS) {
-      for (let work = 0; job.drawn < job.strokes.length && work < WORK_UNTIMED; job.drawn++) {
+      for (let work = 0; job.drawn < job.strokes.length && work < WORK_UNTIMED;) {
         work += this.#raster.stroke(job.strokes[job.drawn], view, job.paper.dark);
+        if (!this.#raster.isAmid) job.drawn++;
       }
     }
     const isFinished = job.drawn === job.strokes.length;

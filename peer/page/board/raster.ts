@@ -9,6 +9,8 @@ import type { Stroke } from "./strokes";
 const STEP_MIN = 3;
 /** However far one zooms out, a line stays visible. */
 const RADIUS_MIN = 0.35;
+/** Pixels after which a stroke is left unfinished: a broad one may cross the screen two thousand times. */
+const WORK_AT_ONCE = 1_000_000;
 
 export class Raster {
   readonly image: ImageData;
@@ -17,6 +19,8 @@ export class Raster {
   private readonly marks: Int32Array;
   private mark = 0;
   private ink = 0;
+  /** Where the stroke that was left unfinished goes on: its last point drawn, or 0. */
+  private resumeAt = 0;
 
   constructor(
     readonly width: number,
@@ -29,10 +33,15 @@ export class Raster {
 
   clear([red, green, blue]: number[]) {
     this.pixels.fill((255 << 24) | (blue << 16) | (green << 8) | red);
-    this.marks.fill((this.mark = 0));
+    this.marks.fill((this.mark = this.resumeAt = 0));
   }
 
-  /** Draws on top of what is there. Answers about how many pixels that took. */
+  /** Whether the last stroke has to be given again. */
+  get isAmid() {
+    return this.resumeAt > 0;
+  }
+
+  /** Draws on top of what is there, or some of it. Answers about how many pixels that took. */
   stroke({ ink, box }: Stroke, { x, y, scale }: View, dark: boolean): number {
     // Whole numbers are the middles of pixels.
     const left = (this.width - 1) / 2 - x * scale;
@@ -41,18 +50,20 @@ export class Raster {
     if (box.bottom * scale + top < -1 || box.top * scale + top > this.height) return 1;
     const rgb = shade(ink.colour, dark);
     this.ink = (255 << 24) | ((rgb & 255) << 16) | (rgb & 0xff00) | (rgb >> 16);
-    this.mark += 256;
+    if (!this.isAmid) this.mark += 256;
     const { points } = ink;
     let work = points.length;
-    for (let to = 0, from = 0; to < points.length; to += 3) {
+    for (let from = this.resumeAt, to = from && from + 3; to < points.length; to += 3) {
       const dx = (points[to] - points[from]) * scale;
       const dy = (points[to + 1] - points[from + 1]) * scale;
       if (dx * dx + dy * dy < STEP_MIN * STEP_MIN && to + 3 < points.length) continue;
       const first = Math.max(radius(ink.width, points[from + 2]) * scale, RADIUS_MIN) + 0.5;
       const last = Math.max(radius(ink.width, points[to + 2]) * scale, RADIUS_MIN) + 0.5;
       work += this.segment(points[from] * scale + left, points[from + 1] * scale + top, dx, dy, first, last);
-      from = to;
+      from = this.resumeAt = to;
+      if (work > WORK_AT_ONCE && to > 0 && to + 3 < points.length) return work;
     }
+    this.resumeAt = 0;
     return work;
   }
 

@@ -75,9 +75,14 @@ impl MessageLog {
 
     /// The spans by which an erasure hides something of other chains.
     fn hiding(&self, directory: &Directory, erasure: EntryId) -> impl Iterator<Item = Span> {
+        // The end of a chain is cut when its device is put out, and with it the proof.
+        let is_proved = |span: &Span| match self.span_of(span.stretch) {
+            Some(here) => here == *span,
+            None => directory.silent_since_ms(span.stretch.device).is_some(),
+        };
         self.strokes.erasures.get(&erasure).into_iter().flatten().copied().filter(move |span| {
             directory.may_erase(erasure.device, span.stretch.device)
-                && self.span_of(span.stretch) == Some(*span)
+                && is_proved(span)
                 && self.unerased(span.stretch).next().is_some()
         })
     }

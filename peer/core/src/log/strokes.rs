@@ -15,6 +15,9 @@ use rockpool_proto::limits::SNAPSHOT_ENTRIES_MAX;
 
 use crate::entry::{EntryId, Kind, Span, Stretch};
 
+/// Spans of other chains that count of one chain: its newest. Anybody may write them, and each is looked at when the board is read.
+pub(super) const FOREIGN_SPANS_MAX: usize = 16_384;
+
 /// A snapshot that is the home of some strokes.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Home {
@@ -31,6 +34,8 @@ pub(super) struct Strokes {
     pub(super) snapshots: BTreeMap<EntryId, Home>,
     /// Erasure -> what it names of other chains.
     pub(super) erasures: BTreeMap<EntryId, Vec<Span>>,
+    /// How many spans those of each device have.
+    foreign_spans: BTreeMap<DeviceId, usize>,
     /// The last entry of each such span, and the erasure.
     ends: BTreeSet<(EntryId, EntryId)>,
     /// Entries whose bodies have just become needless.
@@ -59,6 +64,12 @@ impl Strokes {
                     self.erasures.entry(id).or_default().push(*span);
                     self.ends.insert((span.stretch.end(), id));
                     self.touch_strokes(span.stretch);
+                    *self.foreign_spans.entry(id.device).or_default() += 1;
+                }
+                while self.foreign_spans.get(&id.device).is_some_and(|count| *count > FOREIGN_SPANS_MAX)
+                    && let Some((oldest, _)) = self.erasures.range(Stretch::whole(id.device).ids()).next()
+                {
+                    self.forget_erasures((*oldest).into());
                 }
             }
             _ => {}
@@ -102,7 +113,12 @@ impl Strokes {
     /// The beginning of a chain has left the log, or all of it.
     pub(super) fn forget(&mut self, stretch: Stretch) {
         self.remove(stretch);
+        self.forget_erasures(stretch);
+    }
+
+    fn forget_erasures(&mut self, stretch: Stretch) {
         for (id, spans) in self.erasures.extract_if(stretch.ids(), |_, _| true).collect::<Vec<_>>() {
+            self.foreign_spans.entry(id.device).and_modify(|count| *count -= spans.len());
             for span in spans {
                 self.ends.remove(&(span.stretch.end(), id));
                 self.touch_strokes(span.stretch);

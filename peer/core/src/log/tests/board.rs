@@ -163,6 +163,35 @@ fn what_a_revoked_device_did_to_the_board_too_late_comes_undone() {
 }
 
 #[test]
+fn what_an_admin_cleared_stays_away_when_the_vandals_last_strokes_do_not_count() {
+    let mut session = Session::new();
+    let drawn = [1, 2, 3].map(|n| session.write(2, Body::Stroke(line(n))));
+    session.erase(ADMIN, &drawn.into());
+    let Session { logs: [mut log, ..], mut people, .. } = session;
+    people.put(member(2, Some(1_001)));
+    log.drop_late(&people);
+    assert_eq!(log.unerased_count(), 2);
+    assert_eq!(picture(&log, &people), BTreeMap::new());
+}
+
+#[test]
+fn of_a_flood_of_erasures_only_the_newest_are_kept() {
+    let mut session = Session::new();
+    let [early, late] = [1, 2].map(|n| session.write(2, Body::Stroke(line(n))));
+    session.erase(ADMIN, &[early].into());
+    let idle = vec![Span { stretch: Stretch::whole(early.device), seen: 0 }; limits::ERASURE_SPANS_MAX];
+    let floods = super::super::strokes::FOREIGN_SPANS_MAX / idle.len();
+    for _ in 0..floods {
+        session.write(ADMIN, Body::Erasure(idle.clone()));
+    }
+    session.erase(ADMIN, &[late].into());
+    for log in &session.logs {
+        assert_eq!(log.strokes.erasures.len(), floods);
+        assert_eq!(picture(log, &session.people), [(early, line(1))].into());
+    }
+}
+
+#[test]
 fn a_board_that_an_earlier_version_kept_unread_is_shown_and_compacted() {
     let (Session { people, entries, .. }, model) = scribble(&mut Stream::new(1, "earlier"));
     let mut disk = Memory::default();
