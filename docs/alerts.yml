@@ -121,3 +121,11 @@ groups:
         annotations:
           summary: "No backup was taken for over a day."
           description: "Run rockpool-node backup."
+
+      - alert: RockpoolWebCertificateEnds
+        expr: rockpool_web_certificate_expiry_timestamp_seconds - time() < 7 * 86400
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate for browsers of {{ $labels.instance }} ends within a week, or there is none."
+          description: "No tab gets past one that has ended. Replace it; with --acme, the node's log says why renewing fails."

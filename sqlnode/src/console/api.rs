@@ -205,7 +205,11 @@ async fn token(State(console): Shared, Extension(operator): Extension<Operator>)
 
 async fn remove(State(console): Shared, Extension(operator): Extension<Operator>, Path(node): Path<u64>) -> Answer {
     let node = NodeId(node);
-    console.node.admin.remove(node).await?;
-    tracing::info!(%node, role = operator.role, "a node was removed at the console");
+    // Goes on when the page hangs up, so that no removal lacks its line in the log.
+    let removing = tokio::spawn(async move {
+        let removed = console.node.admin.remove(node).await;
+        removed.map(|_| tracing::info!(%node, role = operator.role, "a node was removed at the console"))
+    });
+    removing.await.map_err(|_| Status::unavailable("this node is stopping"))??;
     Ok(Json(json!({})))
 }

@@ -25,6 +25,8 @@ const TO_LOOK_WITHIN: Duration = Duration::from_secs(1);
 const TO_CHANGE_WITHIN: Duration = Duration::from_secs(4);
 /// Rounds of hashing for one password. In SCRAM they are the client's work; here they are the node's.
 const ITERATIONS_MAX: u32 = 1_000_000;
+/// Up to so many are an ordinary password's. Any role may give itself more, and must not make others wait by that.
+const ITERATIONS_USUAL_MAX: u32 = 20_000;
 
 /// What a request is for.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -60,13 +62,13 @@ struct Proof {
 
 pub(super) struct Logins {
     tickets: Mutex<Tickets<Proof>>,
-    /// One password is hashed at a time.
-    hashing: Arc<Semaphore>,
+    /// One ordinary password is hashed at a time, and one with more rounds.
+    hashing: [Arc<Semaphore>; 2],
 }
 
 impl Default for Logins {
     fn default() -> Self {
-        Logins { tickets: Mutex::new(Tickets::new()), hashing: Arc::new(Semaphore::new(1)) }
+        Logins { tickets: Mutex::new(Tickets::new()), hashing: [(); 2].map(|()| Arc::new(Semaphore::new(1))) }
     }
 }
 
@@ -106,7 +108,8 @@ impl Logins {
             );
             return Err(Status::failed_precondition(text));
         }
-        let turn = Arc::clone(&self.hashing).acquire_owned().await;
+        let queue = &self.hashing[usize::from(verifier.iterations > ITERATIONS_USUAL_MAX)];
+        let turn = Arc::clone(queue).acquire_owned().await;
         let checking = tokio::task::spawn_blocking(move || {
             // Held here, since hanging up does not stop the work.
             let _turn = turn;

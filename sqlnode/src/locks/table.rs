@@ -147,11 +147,19 @@ pub(super) fn all(tx: &mut Tx<'_>) -> Result<Vec<Queued>, DbError> {
     rows.iter().map(queued).collect()
 }
 
-/// All claims whose run lives, as `pg_locks` shows them.
+/// The first 10,000 claims, as far as their runs live: what `pg_locks` shows, and every node's console reads all the time.
 pub(super) fn listed(tx: &mut Tx<'_>) -> Result<Vec<LockRow>, DbError> {
+    let runs = tx.query("SELECT run FROM system.lock_runs", &[])?;
+    let runs = runs.iter().map(|row| row.uuid(0).map(Run)).collect::<Result<BTreeSet<_>, _>>()?;
+    let claims = tx.query(
+        "SELECT kind, key, ticket, run, process, claim, exclusive, granted, asked_at FROM system.advisory_locks \
+         ORDER BY kind, key, ticket LIMIT 10000",
+        &[],
+    )?;
     let mut rows = Vec::new();
-    for one in all(tx)? {
-        if lives(tx, one.holder.run)? {
+    for one in claims.iter().map(queued) {
+        let one = one?;
+        if runs.contains(&one.holder.run) {
             let waits_since_us = (!one.granted).then_some(one.asked_at_us);
             let (key, mode, pid, granted) = (one.key, one.mode, one.holder.process, one.granted);
             rows.push(LockRow { key, mode, pid, granted, waits_since_us });

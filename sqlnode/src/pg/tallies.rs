@@ -66,6 +66,12 @@ pub(crate) struct StatementRow {
 #[derive(Default)]
 pub(super) struct Tallies(Mutex<HashMap<(Arc<str>, u64), Arc<Tally>>>);
 
+/// What one costs that runs for the first time is not known yet, and the slowest take longest to say it.
+fn cost(tally: &Arc<Tally>) -> u64 {
+    let first_runs = tally.calls.load(Relaxed) == 0 && Arc::strong_count(tally) > 1;
+    if first_runs { u64::MAX } else { tally.total_us.load(Relaxed) }
+}
+
 impl Tallies {
     pub(super) fn of(&self, role: &Arc<str>, statement: &Statement) -> Arc<Tally> {
         let key = (Arc::clone(role), statement.shape());
@@ -76,7 +82,7 @@ impl Tallies {
         let fresh = Arc::new(Tally { text: statement.shape_text(), ..Tally::default() });
         let mut table = self.0.lock();
         if table.len() >= SHAPES_MAX {
-            let mut costs: Vec<_> = table.values().map(|tally| (tally.total_us.load(Relaxed), tally)).collect();
+            let mut costs: Vec<_> = table.values().map(|tally| (cost(tally), tally)).collect();
             let (cheapest, ..) = costs.select_nth_unstable_by_key(SHAPES_MAX / 10, |(cost, _)| *cost);
             cheapest.iter().for_each(|(_, tally)| tally.evicted.store(true, Relaxed));
             table.retain(|_, tally| tally.counts());
@@ -122,6 +128,7 @@ mod tests {
             ("INSERT INTO \"it's\" VALUES (1, 'é', true), (-2, NULL, $1)", "INSERT INTO \"it's\" VALUES (?, ...)"),
             ("SELECT f(1, a), (2) WHERE b IN (1,2)", "SELECT f(?, a), (?) WHERE b IN (?, ...)"),
             ("CREATE USER ann PASSWORD 'x'", "CREATE USER ..."),
+            ("ALTER ROLE ann IN DATABASE rockpool SET app.key TO bare", "ALTER ROLE ..."),
             ("SET app.key TO bare", "SET app.key ..."),
             ("SET app.key=\"quoted\"", "SET app.key ..."),
         ] {
@@ -137,12 +144,13 @@ mod tests {
     fn a_flood_of_shapes_is_bounded_and_leaves_the_dear_ones() {
         let (tallies, role) = (Tallies::default(), Arc::from("ann"));
         tallies.of(&role, &parsed("SELECT dear")).add(Duration::from_secs(1), Some(3));
-        let cheap = tallies.of(&role, &parsed("SELECT cheap"));
+        let [cheap, running] = ["SELECT cheap", "SELECT running"].map(|sql| tallies.of(&role, &parsed(sql)));
+        cheap.add(Duration::from_micros(1), Some(1));
         for number in 0..SHAPES_MAX + 10 {
             tallies.of(&role, &parsed(&format!("SELECT c{number}"))).add(Duration::from_millis(1), None);
         }
         let rows = tallies.rows(None);
-        assert!(rows.len() <= SHAPES_MAX && !cheap.counts());
+        assert!(rows.len() <= SHAPES_MAX && !cheap.counts() && running.counts());
         assert_eq!((&*rows[0].text, rows[0].rows, rows[1].failures), ("SELECT dear", 3, 1));
         assert!(tallies.rows(Some("bob")).is_empty());
     }

@@ -46,7 +46,7 @@ fn walk(sql: &str, kind: &StatementKind, mut piece: impl FnMut(bool, &str)) {
         count += 1;
         // In these a bare word may be a value.
         let values_follow = match kind {
-            StatementKind::Role(_) => count > 2,
+            StatementKind::Role(_) | StatementKind::Unsupported(_) => count > 2,
             StatementKind::Set { .. } => text.starts_with('=') || text.eq_ignore_ascii_case("to"),
             _ => false,
         };

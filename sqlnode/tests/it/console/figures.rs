@@ -39,25 +39,26 @@ async fn every_figure_is_a_metric_and_a_node_that_restarts_alone_still_shows_its
     while parts.message().await.unwrap().is_some() {}
 
     let ticket = log_in(&first, "root", &password).await.unwrap();
-    let figures = until("the census and the backup", async || {
+    // A survey leaves out what has not answered in time.
+    let surveyed = [r#"rockpool_member_up{node="2"}"#, r#"rockpool_sql_locks_held{kind="advisory"}"#];
+    let (figures, text) = until("a whole survey, the census and the backup", async || {
         let figures = ask(&first, &ticket, "GET /api/overview").await.unwrap()["cluster"]["figures"].take();
-        (figures["rockpool_pools"] == 0.0 && figures["rockpool_backup_last_size_bytes"].is_number()).then_some(figures)
+        let text = metrics(&first).await;
+        let is_whole = surveyed.iter().all(|it| figures[it] == 1.0 && text.contains(&format!("\n{it} 1")));
+        let is_all = figures["rockpool_pools"] == 0.0 && figures["rockpool_backup_last_size_bytes"].is_number();
+        (is_whole && is_all).then_some((figures, text))
     })
     .await;
-    let text = metrics(&first).await;
     assert!(!text.contains("telltale"));
     for series in figures.as_object().unwrap().keys() {
         assert!(text.contains(&format!("\n{series} ")), "{series} is no metric");
     }
-    for series in [
-        r#"rockpool_member_up{node="2"}"#,
-        r#"rockpool_sql_locks_held{kind="advisory"}"#,
-        r#"rockpool_sql_sessions{state="idle"}"#,
-        r#"rockpool_device_calls_total{code="Unauthenticated"}"#,
-    ] {
+    for series in [r#"rockpool_sql_sessions{state="idle"}"#, r#"rockpool_device_calls_total{code="Unauthenticated"}"#] {
         assert_eq!(figures[series], 1.0, "{series} in\n{text}");
     }
-    let served: BTreeSet<_> = text.lines().filter(|line| !line.starts_with('#')).flat_map(names).collect();
+    let mut served: BTreeSet<_> = text.lines().filter(|line| !line.starts_with('#')).flat_map(names).collect();
+    // Only of nodes that serve browsers by TLS.
+    served.insert("rockpool_web_certificate_expiry_timestamp_seconds");
     for path in ["console", "src/console/history.rs", "../docs/grafana.json", "../docs/alerts.yml"] {
         let text = source(path);
         assert!(names(&text).len() > 10, "{path}");
