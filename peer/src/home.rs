@@ -95,7 +95,7 @@ impl HomeFolder {
 
     /// Folder of the copies of files that were dropped on the page, for the pool with this id.
     pub fn spools_path(&self, pool: &str) -> PathBuf {
-        self.root.join("spool").join(pool)
+        FolderShelf { root: self.root.clone() }.spools_path(pool)
     }
 
     /// Where a detached process writes its log.

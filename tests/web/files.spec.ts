@@ -119,6 +119,17 @@ test("a dropped folder has the root of the command line, and one that is given u
     await expect.poll(() => spools(ann)).toEqual([]);
     expect(await ann.run("offers")).toEqual([]);
   });
+
+  await test.step("the pool is left", async () => {
+    const bens = await world.pageOf(ben);
+    await section(bens, "Files");
+    await bens.getByLabel("Share files").setInputFiles(join(shore, "shells/1"));
+    await ann.daemon!.says(/"event":"offer","id":"\w+","name":"1"/);
+    await ben.run("close");
+    expect(spools(ben)).toHaveLength(1);
+    await ben.run("pool", "leave", "reef");
+    expect(spools(ben)).toEqual([]);
+  });
 });
 
 test("pictures show, downloads are steered, and the map has the link @firefox", async ({ world }) => {

@@ -5,7 +5,7 @@ import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from "nod
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { drop } from "./drop";
-import { agree, askToLink, button, isIn, own, press, visitAsGuest } from "./steps";
+import { agree, askToLink, button, createPool, isIn, own, press, visitAsGuest } from "./steps";
 import { MIB, Profile, digest, finished, generate, guestLink, save, serve, share, signal, weigh } from "./tabs";
 import { expect, inspect, message, say, section, test } from "./world";
 
@@ -161,6 +161,44 @@ test("a folder dropped on a tab has the command line's root; the tab is examined
   await press(page, "Erase everything here");
   await agree(page, "Erase");
   await page.getByRole("heading", { name: "Create your account" }).waitFor();
+});
+
+test("a tab keeps room for words, its offers over a visit to another pool, and nothing of a pool that put it out", async ({
+  world,
+}) => {
+  const url = await serve(world);
+  const [ann, bob] = await world.pool("ann", "bob");
+  const page = await world.visit(url);
+  await bob.run("device", "confirm", "--yes", await askToLink(page, "tab"));
+  await section(page, "Files");
+  const offer = await share(page, await generate(join(world.folder, "mine.bin"), 1), ann);
+  await press(page, "Add a pool");
+  await createPool(page, "lagoon");
+  await page.getByRole("group", { name: "Your pools" }).getByRole("button", { name: "reef" }).click();
+  await isIn(page);
+  await expect.poll(() => ann.run("offers")).toHaveLength(1);
+  await ann.run("get", offer, "--to", ann.folder);
+
+  const browser = await page.context().newCDPSession(page);
+  const quota = (mib: number) => browser.send("Storage.overrideQuotaForOrigin", { origin: url, quotaSize: mib * MIB });
+  await quota(20);
+  await ann.run("send", await generate(join(world.folder, "tight.bin"), 8));
+  await section(page, "Files");
+  await press(page, "Download tight.bin");
+  await expect(page.getByRole("group", { name: "tight.bin" })).toContainText("no more room");
+  await quota(100);
+  await press(page, "Retry tight.bin");
+  await finished(page, "tight.bin");
+
+  const kept = () =>
+    page.evaluate(async () => {
+      const names = [];
+      for await (const name of (await navigator.storage.getDirectory()).keys()) names.push(name);
+      return names.filter((name) => !name.startsWith("home"));
+    });
+  expect(await kept()).toHaveLength(1);
+  await ann.run("pool", "remove", "reef", "bob", "--yes");
+  await expect.poll(kept).toEqual([]);
 });
 
 test("a tab draws, shows a picture, broadcasts and listens", async ({ world }) => {

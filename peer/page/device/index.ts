@@ -25,6 +25,8 @@ export interface Device {
   files(offer: string): Promise<HeldFile[]>;
   /** Of a tab: erases all that it keeps, and loads the page again. */
   erase?(): Promise<void>;
+  /** Of a tab: makes room when there is too little to keep the pool open. */
+  deleteDownloads?(pool: string): Promise<void>;
   /** Why the device is gone, once it is. */
   lost: Promise<string>;
 }

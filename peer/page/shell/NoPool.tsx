@@ -15,9 +15,14 @@ const TITLES: Record<string, string> = {
 };
 
 export function NoPool(props: { session: Session; onPool(pool: KnownPool): unknown }) {
-  const { home } = useApp();
+  const { device, home } = useApp();
   const shown = props.session.shown;
   const belongs = () => home().pools.some((it) => it.pool_id === shown()?.id);
+  async function makeRoom() {
+    const { id } = shown()!;
+    await device.deleteDownloads!(id);
+    await props.session.open(id);
+  }
   return (
     <Switch>
       <Match when={shown() ? !shown()?.closed : props.session.looking()}>
@@ -35,6 +40,9 @@ export function NoPool(props: { session: Session; onPool(pool: KnownPool): unkno
             <button class="primary" onClick={() => props.session.open(shown()?.id)}>
               Open it again
             </button>
+            <Show when={closed().reason === "disk" && device.deleteDownloads}>
+              <button onClick={makeRoom}>Delete this pool's downloads, and open it</button>
+            </Show>
           </div>
         )}
       </Match>

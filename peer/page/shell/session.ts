@@ -51,7 +51,10 @@ export function createSession(onEnded: (why: string) => void) {
     const closed = await device
       .ask("open_pool", { pool: id })
       .then(() => watch(signal))
-      .catch((error: Error) => ({ reason: "failed", text: error.message }));
+      .catch((error: Error) => ({
+        reason: error instanceof ApiError && error.code === "disk" ? "disk" : "failed",
+        text: error.message,
+      }));
     if (signal.aborted) return;
     subscription.abort();
     setShown({ id, closed });

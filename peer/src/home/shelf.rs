@@ -5,14 +5,22 @@ use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 
 use rockpool_device::home::{Held, Shelf};
+use rockpool_proto::PoolId;
 
 use super::guard::refuse;
 use crate::api::{ApiError, ErrorCode};
+use crate::files::Spool;
 use crate::private;
 
 #[derive(Clone, Debug)]
 pub(super) struct FolderShelf {
     pub(super) root: PathBuf,
+}
+
+impl FolderShelf {
+    pub(super) fn spools_path(&self, pool: &str) -> PathBuf {
+        self.root.join("spool").join(pool)
+    }
 }
 
 #[async_trait::async_trait]
@@ -57,6 +65,10 @@ impl Shelf for FolderShelf {
     fn names(&self) -> Result<Vec<String>, ApiError> {
         let files = fs::read_dir(&self.root).map_err(|error| refuse(&self.root, "read", error))?;
         Ok(files.filter_map(|file| file.ok()?.file_name().into_string().ok()).collect())
+    }
+
+    fn remove_files_of(&self, pool: PoolId) {
+        Spool::sweep(&self.spools_path(&pool.to_string()), &[]);
     }
 
     fn place(&self, name: &str) -> String {

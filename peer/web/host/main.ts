@@ -7,6 +7,7 @@ import { examine } from "./doctor";
 import { eraseStorage } from "./erase";
 import { Link } from "./links";
 import type { FromWorker, ToWorker } from "./messages";
+import { forget } from "./storage";
 
 /** A frame so large, so lately, means that somebody is downloading. */
 const SERVING = { frame_bytes: 16 << 10, ms: 3_000 };
@@ -70,11 +71,9 @@ async function connect(): Promise<Device> {
         () => lines.close("Not everything could be erased. Clear this site's data in the browser's settings."),
       );
     },
-    ask: (async (kind: string, fields: { pool: string }, options?: Options) => {
-      if (kind === "doctor") return examine(lines.ask(kind, fields, options));
-      const answer = await lines.ask(kind, fields, options);
-      if (kind === "leave_pool") post({ type: "left", pool: fields.pool });
-      return answer;
+    deleteDownloads: forget,
+    ask: (async (kind: string, fields: object, options?: Options) => {
+      return kind === "doctor" ? examine(lines.ask(kind, fields, options)) : lines.ask(kind, fields, options);
     }) as Device["ask"],
     offer(picked, options) {
       const name = crypto.randomUUID();

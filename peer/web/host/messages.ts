@@ -18,7 +18,6 @@ export type ToWorker =
   /** `event` is a `LinkEvent` of src/links.rs. */
   | { type: "link"; link: number; event: object }
   | { type: "woke" }
-  | { type: "left"; pool: string }
   | Frame;
 
 export type FromWorker =

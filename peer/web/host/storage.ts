@@ -18,6 +18,25 @@ const done = <T>(request: IDBRequest<T>) =>
     request.onerror = () => reject(request.error);
   });
 
+/** Tries again while somebody has the file open. */
+async function patiently<T>(attempt: () => Promise<T>) {
+  for (let count = 1; ; count++) {
+    try {
+      return await attempt();
+    } catch (error) {
+      if ((error as Error).name !== "NoModificationAllowedError" || count === OPEN_ATTEMPTS) throw error;
+      await new Promise((resolve) => setTimeout(resolve, OPEN_PAUSE_MS));
+    }
+  }
+}
+
+/** Removes the downloads of a pool. Their records learn of it when the pool is opened. */
+export async function forget(pool: string) {
+  const [folder, names] = [await navigator.storage.getDirectory(), [] as string[]];
+  for await (const name of folder.keys()) if (name.startsWith(`${pool}-`)) names.push(name);
+  await Promise.allSettled(names.map((name) => patiently(() => folder.removeEntry(name))));
+}
+
 /** One that reads into a buffer of ours, in browsers that have it. */
 function fillingReader(blob: Blob) {
   try {
@@ -73,24 +92,12 @@ export async function openStorage() {
 
     async open(name: string) {
       const file = await folder.getFileHandle(name, { create: true });
-      for (let attempt = 1; ; attempt++) {
-        try {
-          return handleOf(await file.createSyncAccessHandle());
-        } catch (error) {
-          if ((error as Error).name !== "NoModificationAllowedError" || attempt === OPEN_ATTEMPTS) throw error;
-          await new Promise((resolve) => setTimeout(resolve, OPEN_PAUSE_MS));
-        }
-      }
+      return handleOf(await patiently(() => file.createSyncAccessHandle()));
     },
 
     file: async (name: string) => (await folder.getFileHandle(name)).getFile(),
 
-    /** Removes the downloads of a pool that was left: nothing could show or delete them any more. */
-    async forget(pool: string) {
-      const names = [];
-      for await (const name of folder.keys()) if (name.startsWith(`${pool}-`)) names.push(name);
-      await Promise.allSettled(names.map((name) => folder.removeEntry(name)));
-    },
+    forget,
 
     remove: (name: string) =>
       folder.removeEntry(name).catch((error) => error.name === "NotFoundError" || Promise.reject(error)),

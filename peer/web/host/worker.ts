@@ -125,7 +125,7 @@ async function start() {
     `rockpool://${address}/#${fingerprint}`,
     deviceName(),
   );
-  onmessage = ({ data }) => (data.type === "left" ? storage.forget(data.pool) : take(tab, data));
+  onmessage = ({ data }) => take(tab, data);
   let ticked = Date.now();
   setInterval(() => {
     if (Date.now() - ticked > SLEPT_MS) tab.woke();

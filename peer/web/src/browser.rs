@@ -34,6 +34,9 @@ extern "C" {
     pub(crate) async fn file(this: &Browser, name: &str) -> Result<Blob, JsValue>;
     #[wasm_bindgen(method, catch)]
     pub(crate) async fn remove(this: &Browser, name: &str) -> Result<(), JsValue>;
+    /// Removes all downloads of a pool, by and by.
+    #[wasm_bindgen(method)]
+    pub(crate) fn forget(this: &Browser, pool: &str);
     #[wasm_bindgen(method, catch)]
     async fn bytes(this: &Browser, blob: Blob) -> Result<Uint8Array, JsValue>;
     #[wasm_bindgen(method)]

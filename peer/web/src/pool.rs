@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use wasm_bindgen_futures::spawn_local;
 
 use crate::browser::{Blob, Browser};
-use crate::files::Files;
+use crate::files::{Files, Offers};
 use crate::links::{LinkEvent, Links};
 use crate::records::{Records, key};
 
@@ -43,12 +43,13 @@ pub(crate) async fn start(
     cluster: Cluster,
     pool: PoolId,
     name: &str,
+    offers: Offers,
 ) -> Result<Happenings, ApiError> {
     let records = Records::open(browser, pool).await?;
-    let mut files = Files::open(browser.clone(), pool, records.clone()).await;
+    let mut files = Files::open(browser.clone(), pool, records.clone(), offers.clone()).await;
     let members = records.all::<meta::Member>(MEMBERS).iter().filter_map(|it| Member::from_wire(it).ok()).collect();
-    // No offer is restored, so the machine withdraws those of the tab before.
-    let restored = Restored { view: records.mirror.clone(), members, seeds: files.seeds(), ..Restored::default() };
+    // The machine withdraws all other offers: those of the tab before.
+    let restored = Restored { view: records.mirror.clone(), members, offers: offers.manifests(), seeds: files.seeds() };
     let opening = Opening { home: cluster.home().clone(), pool, pool_name: name.into(), restored, pid: 0 };
     let mut open = OpenPool::new(opening, |me| Ok(way_to(cluster, pool, me, None)))?;
     files.go_on(&mut open).await;

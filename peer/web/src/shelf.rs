@@ -13,6 +13,7 @@ use prost::Message as _;
 use rockpool_device::api::ApiError;
 use rockpool_device::home::{Held, Shelf};
 use rockpool_peer_core::Root;
+use rockpool_proto::PoolId;
 use send_wrapper::SendWrapper;
 use tokio::sync::Mutex;
 use wasm_bindgen::JsValue;
@@ -28,6 +29,7 @@ struct Edition {
 }
 
 pub(crate) struct TabShelf {
+    browser: SendWrapper<Browser>,
     slots: SendWrapper<[Handle; 2]>,
     newest: SendWrapper<RefCell<Edition>>,
     session: Arc<Mutex<()>>,
@@ -41,7 +43,8 @@ impl TabShelf {
             Edition::decode(encoded).ok()
         });
         let newest = RefCell::new(whole.max_by_key(|edition| edition.number).unwrap_or_default());
-        Ok(TabShelf { slots: SendWrapper::new(slots), newest: SendWrapper::new(newest), session: Arc::default() })
+        let (browser, slots) = (SendWrapper::new(browser.clone()), SendWrapper::new(slots));
+        Ok(TabShelf { browser, slots, newest: SendWrapper::new(newest), session: Arc::default() })
     }
 
     fn change(&self, change: impl FnOnce(&mut BTreeMap<String, Vec<u8>>)) -> Result<(), JsValue> {
@@ -74,6 +77,10 @@ impl Shelf for TabShelf {
 
     fn names(&self) -> Result<Vec<String>, ApiError> {
         Ok(self.newest.borrow().files.keys().cloned().collect())
+    }
+
+    fn remove_files_of(&self, pool: PoolId) {
+        self.browser.forget(&pool.to_string());
     }
 
     fn place(&self, name: &str) -> String {

@@ -1,6 +1,7 @@
 //! What the worker calls, and what the desk needs of the place where it runs.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use js_sys::{Array, Date};
@@ -18,6 +19,7 @@ use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::spawn_local;
 
 use crate::browser::{Browser, storage_error};
+use crate::files::Offers;
 use crate::links::{LinkEvent, servers_json};
 use crate::pool::{self, Happening, Happenings};
 use crate::shelf::TabShelf;
@@ -38,6 +40,7 @@ struct TabHost {
     cluster: Cluster,
     device_name: String,
     pool: SendWrapper<RefCell<Option<Happenings>>>,
+    offers: SendWrapper<RefCell<BTreeMap<PoolId, Offers>>>,
     opening: Mutex<()>,
 }
 
@@ -62,7 +65,8 @@ impl Tab {
         }
         let cluster = Cluster::new(&home, WebTransport { browser: browser.clone(), origin })?;
         let (pool, opening) = (SendWrapper::new(RefCell::default()), Mutex::default());
-        let host = Arc::new(TabHost { browser: browser.clone(), cluster, device_name, pool, opening });
+        let offers = SendWrapper::new(RefCell::default());
+        let host = Arc::new(TabHost { browser: browser.clone(), cluster, device_name, pool, offers, opening });
         let ((requests, asked), (answer, mut replies)) =
             (mpsc::channel(LINES_QUEUED_MAX), mpsc::channel(LINES_QUEUED_MAX));
         spawn_local(desk::serve(host.clone(), asked, answer));
@@ -146,7 +150,8 @@ impl Host for TabHost {
             if let Some(before) = before {
                 before.closed().await;
             }
-            self.pool.replace(Some(pool::start(&self.browser, self.cluster.clone(), pool, name).await?));
+            let offers = self.offers.borrow_mut().entry(pool).or_default().clone();
+            self.pool.replace(Some(pool::start(&self.browser, self.cluster.clone(), pool, name, offers).await?));
             Ok(())
         })
         .await

@@ -31,6 +31,8 @@ pub trait Shelf: fmt::Debug + Send + Sync {
     fn remove(&self, name: &str) -> Result<(), ApiError>;
     /// The names of all files.
     fn names(&self) -> Result<Vec<String>, ApiError>;
+    /// Removes the files of a pool that nothing could show or delete any more: copies of dropped ones, a tab's downloads.
+    fn remove_files_of(&self, pool: PoolId);
     /// Where people find a file.
     fn place(&self, name: &str) -> String;
     /// Keeps other threads and programs out for a moment. Blocks; never held across an `await`.
@@ -160,8 +162,14 @@ impl Home {
         Ok(self.read("pools.json")?.unwrap_or_default())
     }
 
-    /// Keeps the pool list.
+    /// Keeps the pool list. Of a pool that is on it no longer, the files go.
     pub fn save_known_pools(&self, pools: &[KnownPool]) -> Result<(), ApiError> {
+        let before = self.known_pools().unwrap_or_default().into_iter().map(|known| known.pool_id);
+        for gone in before.filter(|id| pools.iter().all(|known| known.pool_id != *id)) {
+            if let Some(pool) = hex::decode(gone).ok().and_then(|id| PoolId::try_from(&id[..]).ok()) {
+                self.shelf.remove_files_of(pool);
+            }
+        }
         self.write("pools.json", &pools)
     }
 

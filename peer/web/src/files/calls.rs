@@ -177,7 +177,7 @@ impl Files {
     }
 
     fn offered(&mut self, open: &OpenPool, id: EntryId, source: Rc<Source>, caller: &Caller) {
-        self.offers.insert(id, source);
+        self.offers.0.borrow_mut().insert(id, source);
         caller.answer(transfers::offer_at(open.peer(), id, open.now_ms()).map(Reply::Offered));
     }
 

@@ -18,7 +18,7 @@ impl Files {
     pub(crate) async fn command(&mut self, open: &mut OpenPool, command: FileCommand) {
         match command {
             FileCommand::Read(ticket, range) => {
-                let (browser, source) = (self.browser.clone(), self.source(range.manifest_root).cloned());
+                let (browser, source) = (self.browser.clone(), self.source(range.manifest_root));
                 let read = async move { source.ok_or(ReadFailure::SourceChanged)?.read(&browser, &range).await };
                 self.jobs.push(Box::pin(async move { Done::Read(Box::new(Input::RangeRead(ticket, read.await))) }));
             }
@@ -77,12 +77,18 @@ impl Files {
             return open.order(Command::Cancel(id), Caller::nobody());
         }
         let (browser, name) = (self.browser.clone(), self.pack_name(manifest.root()));
-        let Some((root, Download { run: Some(run), record, manifest: encoded, .. })) = self.running(id) else { return };
+        let Some((root, Download { record, manifest: encoded, .. })) = self.running(id) else { return };
         (*encoded, record.total_bytes) = (manifest.encoded().clone(), manifest.size_bytes());
-        let prepared = Pack::open(&browser, &name, Layout::of(manifest)).await.map(|pack| run.pack = Some(pack));
         self.remember_manifest(root);
         self.remember(root);
-        open.input(Input::DownloadPrepared(id, prepared.map_err(|thrown| storage_error(thrown).message)));
+        // The record first: the journal of a pack that is gone would vouch for the zeros of a new one.
+        let pack = match self.records.settled().await {
+            Ok(()) => Pack::open(&browser, &name, Layout::of(manifest)).await.map_err(storage_error),
+            Err(error) => Err(error),
+        };
+        let Some(run) = &mut self.known(root).run else { return };
+        let prepared = pack.map(|pack| run.pack = Some(pack));
+        open.input(Input::DownloadPrepared(id, prepared.map_err(|error| error.message)));
     }
 
     async fn complete(

@@ -15,6 +15,7 @@ mod download;
 mod pack;
 mod source;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -42,7 +43,7 @@ pub(crate) struct Files {
     browser: Browser,
     pool: PoolId,
     records: Records,
-    offers: BTreeMap<EntryId, Rc<Source>>,
+    offers: Offers,
     downloads: BTreeMap<Root, Download>,
     /// Downloads that end when their manifest has come, and who wants to see it.
     looks: BTreeMap<DownloadId, (EntryId, Caller)>,
@@ -51,6 +52,16 @@ pub(crate) struct Files {
     hashing: BTreeMap<u64, Caller>,
     hashed: u64,
     jobs: FuturesUnordered<LocalBoxFuture<'static, Done>>,
+}
+
+/// What this tab offers in a pool. It outlasts the pool's being open.
+#[derive(Clone, Default)]
+pub(crate) struct Offers(Rc<RefCell<BTreeMap<EntryId, Rc<Source>>>>);
+
+impl Offers {
+    pub(crate) fn manifests(&self) -> Vec<(EntryId, Arc<Manifest>)> {
+        self.0.borrow().iter().map(|(id, source)| (*id, source.manifest.clone())).collect()
+    }
 }
 
 /// What is done when the machine answers a command.
@@ -68,8 +79,8 @@ pub(crate) enum Done {
 
 impl Files {
     /// Compares what is remembered with what the browser still has.
-    pub(crate) async fn open(browser: Browser, pool: PoolId, records: Records) -> Files {
-        let (offers, downloads, looks, pending, hashing, jobs) = Default::default();
+    pub(crate) async fn open(browser: Browser, pool: PoolId, records: Records, offers: Offers) -> Files {
+        let (downloads, looks, pending, hashing, jobs) = Default::default();
         let mut files = Files { browser, pool, records, offers, downloads, looks, pending, hashing, hashed: 0, jobs };
         for record in files.records.all::<Record>(DOWNLOADS) {
             let Ok(root) = Root::try_from(&record.root[..]) else { continue };
@@ -113,7 +124,7 @@ impl Files {
     }
 
     pub(crate) fn withdrawn(&mut self, id: EntryId) {
-        self.offers.remove(&id);
+        self.offers.0.borrow_mut().remove(&id);
     }
 
     /// The files of an offer, if they are here, under names that are fit to save.
@@ -141,9 +152,9 @@ impl Files {
         asked.chain(waiting).chain(self.looks.into_values().map(|it| it.1)).for_each(|it| it.answer(Err(why.clone())));
     }
 
-    fn source(&self, root: Root) -> Option<&Rc<Source>> {
-        let offered = self.offers.values().rfind(|source| source.manifest.root() == root);
-        offered.or_else(|| self.downloads.get(&root)?.source.as_ref())
+    fn source(&self, root: Root) -> Option<Rc<Source>> {
+        let offered = self.offers.0.borrow().values().rfind(|source| source.manifest.root() == root).cloned();
+        offered.or_else(|| self.downloads.get(&root)?.source.clone())
     }
 
     fn pack_name(&self, root: Root) -> String {

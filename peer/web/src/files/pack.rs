@@ -16,6 +16,8 @@ use wasm_bindgen::JsValue;
 use crate::browser::{Blob, Browser, Handle, storage_error};
 
 const HASH_BYTES: u64 = size_of::<GroupHash>() as u64;
+/// What a download leaves of the site's quota, for messages.
+const SPARE_BYTES: u64 = 16 << 20;
 
 /// Where each item begins, and where the last one ends.
 pub(super) struct Layout {
@@ -55,6 +57,8 @@ impl Pack {
     pub(super) async fn open(browser: &Browser, name: &str, layout: Layout) -> Result<Pack, JsValue> {
         let pack = Pack { layout, handle: browser.open(name).await? };
         if pack.handle.size()? != pack.layout.end as f64 {
+            // Asking is the only way to learn of room: what browsers say of their quota is made up, against fingerprinting.
+            pack.handle.resize(pack.layout.end.saturating_add(SPARE_BYTES) as f64)?;
             pack.handle.resize(pack.layout.end as f64)?;
         }
         Ok(pack)
