@@ -6,7 +6,7 @@
 //! standard input and output, one JSON line each. Prints Gbit/s as the receiver sees it, from the first byte to the last.
 
 use std::fs::File;
-use std::io::{Read, Write};
+use std::io::{IoSlice, Read, Write};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Instant;
@@ -200,7 +200,13 @@ async fn receive(options: &Options, (out, mut signals): Signals) -> Result<()> {
     let (write, mut batches) = mpsc::channel::<Vec<Bytes>>(BATCHES_QUEUED);
     let writing = spawn_blocking(move || {
         while let (Some(batch), Some(file)) = (batches.blocking_recv(), &mut file) {
-            batch.iter().try_for_each(|frame| file.write_all(frame))?;
+            // In one call, as a transfer writes.
+            let mut slices = Vec::from_iter(batch.iter().map(|frame| IoSlice::new(frame)));
+            let mut left = &mut slices[..];
+            while !left.is_empty() {
+                let written = file.write_vectored(left)?;
+                IoSlice::advance_slices(&mut left, written);
+            }
         }
         file.map_or(Ok(()), |file| file.sync_data())
     });

@@ -24,27 +24,28 @@
 //! just before the crash is found again by its content.
 
 mod delete;
+mod groups;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
 use std::os::fd::AsFd;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use cap_std::ambient_authority;
 use cap_std::fs::{Dir, OpenOptions, OpenOptionsExt};
 use parking_lot::Mutex;
 use rockpool_peer_core::manifest;
-use rockpool_peer_core::transfer::{GROUP_BYTES, ZERO_GROUP, is_zeros};
+use rockpool_peer_core::transfer::GROUP_BYTES;
 use rockpool_peer_core::{
     FileName, Item, ItemKind, Manifest, Outboard, Root, StoreFailure, StorePiece, StoreRange, verify_piece,
 };
 use rustix::fs::{FallocateFlags, Mode, RenameFlags};
 
+use self::groups::write_groups;
 use super::error::DiskError;
 use super::hash::hash_open;
 use super::landing::{Landing, open_chosen};
@@ -598,58 +599,6 @@ fn reserve(part: &File, item: &Item) -> io::Result<()> {
         Ok(()) => part.set_len(size_bytes),
         Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => part.set_len(size_bytes),
         Err(error) => Err(error.into()),
-    }
-}
-
-/// Writes whole groups; of zeros among them it makes holes.
-fn write_groups(part: &File, mut offset: u64, data: &[Bytes]) -> io::Result<()> {
-    // Zeros that end at `offset` and are not yet there.
-    let mut zeros = 0;
-    for data in data {
-        // As few writes as there are runs of the one or the other kind.
-        for run in runs(data) {
-            if is_zeros(&run[..run.len().min(GROUP_BYTES)]) {
-                zeros += run.len() as u64;
-            } else {
-                make_hole(part, offset - zeros, zeros)?;
-                zeros = 0;
-                part.write_all_at(run, offset)?;
-            }
-            offset += run.len() as u64;
-        }
-    }
-    make_hole(part, offset - zeros, zeros)
-}
-
-/// Cuts data between groups that are zeros and groups that are not.
-fn runs(data: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = data;
-    std::iter::from_fn(move || {
-        let first = is_zeros(rest.chunks(GROUP_BYTES).next()?);
-        let same = rest.chunks(GROUP_BYTES).take_while(|group| is_zeros(group) == first).map(<[u8]>::len).sum();
-        let (run, behind) = rest.split_at(same);
-        rest = behind;
-        Some(run)
-    })
-}
-
-/// Zeros that take no room, whatever lay there.
-fn make_hole(part: &File, offset: u64, length: u64) -> io::Result<()> {
-    use rustix::io::Errno;
-    if length == 0 {
-        return Ok(());
-    }
-    match rustix::fs::fallocate(part, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length) {
-        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => {
-            let mut at = offset;
-            while at < offset + length {
-                let some = (offset + length - at).min(GROUP_BYTES as u64);
-                part.write_all_at(&ZERO_GROUP[..some as usize], at)?;
-                at += some;
-            }
-            Ok(())
-        }
-        other => other.map_err(io::Error::from),
     }
 }
 

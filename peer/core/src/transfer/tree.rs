@@ -353,9 +353,6 @@ fn encode_piece(
     frames.push(bulk::encode_proof(request, piece.file, range, &proof));
 
     let groups = group_count(piece.size_bytes);
-    let frame_count = range.count.div_ceil(bulk::DATA_GROUPS_MAX) as usize;
-    let data_bytes = usize::try_from(range_bytes(range, piece.size_bytes)).expect("at most a block");
-    let mut buffer = BytesMut::with_capacity(data_bytes + frame_count * bulk::HEADER_BYTES);
     let mut first = range.first;
     // Groups before `first` that are zeros and not yet told of.
     let mut zeros = 0;
@@ -363,9 +360,11 @@ fn encode_piece(
         let left = u32::try_from(range.end() - first).expect("at most a block");
         let part = GroupRange { first, count: left.min(bulk::DATA_GROUPS_MAX) };
         let header = BulkHeader { kind: BulkKind::Data, count: part.count as u16, request, file: piece.file, first };
+        let (start, data_bytes) = (bulk::HEADER_BYTES, range_bytes(part, piece.size_bytes) as usize);
+        // Memory of its own for each frame: a link would have to copy one that shares it.
+        let mut buffer = BytesMut::with_capacity(start + data_bytes);
         header.encode(&mut buffer);
-        let start = buffer.len();
-        buffer.resize(start + range_bytes(part, piece.size_bytes) as usize, 0);
+        buffer.resize(start + data_bytes, 0);
         read_at(piece.file, first * GROUP_BYTES as u64, &mut buffer[start..])?;
         for (group, data) in (first..).zip(buffer[start..].chunks(GROUP_BYTES)) {
             if group_hash(group, groups, data) != outboard.leaf(group) {
@@ -373,11 +372,10 @@ fn encode_piece(
             }
         }
         if buffer[start..].chunks(GROUP_BYTES).all(is_zeros) {
-            buffer.clear();
             zeros += part.count;
         } else {
             flush_zeros(request, piece.file, first, &mut zeros, frames);
-            frames.push(buffer.split().freeze());
+            frames.push(buffer.freeze());
         }
         first = part.end();
     }
