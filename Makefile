@@ -13,6 +13,7 @@ SEEDS ?= 200
 MINUTES ?= 10
 CRATE ?=
 ONLY ?=
+MIB ?=
 
 .PHONY: help setup build demo test lint unit pages web web-test web-bench crate simulate overlay history campaign storm squall convict fuzz audit upgrade clients interop nat fresh bench bench-engine clean
 
@@ -53,13 +54,13 @@ unit: build
 	  $(CARGO) test --release --locked --workspace --tests; \
 	fi
 
-web-test: web build ## The pages and the tab in Chromium and Firefox ESR, with screenshots in target/web-test; ONLY=tab,board
+web-test: web build ## The pages and the tab in Chromium and Firefox ESR, with screenshots in target/web-test; ONLY=tab,board, MIB=1024
 	@scripts/lab chromium firefox-esr openssl
-	npm test --silent -- $$(tr , ' ' <<<'$(ONLY)')
+	ROCKPOOL_TAB_MIB=$(MIB) npm test --silent -- $$(tr , ' ' <<<'$(ONLY)')
 
-web-bench: web build ## What a tab carries, beside two daemons and beside a page that only sends bytes
+web-bench: web build ## What a tab carries, beside two daemons and beside a page that only sends bytes; MIB=128
 	@scripts/lab chromium
-	ROCKPOOL_BENCH=1 npm test --silent
+	ROCKPOOL_TAB_MIB=$(MIB) ROCKPOOL_BENCH=1 npm test --silent
 
 crate: setup ## Test one crate after a change to it: make crate CRATE=rockpool-sql
 	@test -n "$(CRATE)" || { echo "Which? make crate CRATE=rockpool-sql (ARCHITECTURE.md lists them)" >&2; exit 2; }

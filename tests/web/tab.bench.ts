@@ -12,7 +12,7 @@ import { agree, button, press } from "./steps";
 import { MIB, Profile, finished, generate, serve, share } from "./tabs";
 import { section, test } from "./world";
 
-const [mib, rounds] = [Number(process.env.ROCKPOOL_TAB_MIB ?? 256), 3];
+const [mib, rounds] = [Number(process.env.ROCKPOOL_TAB_MIB || 128), 3];
 
 function installDataChannel() {
   const folder = resolve(".build/node-datachannel");

@@ -62,8 +62,9 @@ test("a tab and a daemon talk, whisper, and pass on files of every awkward size 
   expect(bob.daemon!.said.split("fleeting.bin")[1]).not.toContain('"warning"');
 });
 
-test("a gibibyte goes both ways in little memory, and goes on after the tab is killed", async ({ world }) => {
-  const mib = Number(process.env.ROCKPOOL_TAB_MIB ?? 1024);
+// 256 MiB would not fit beside what a tab needs anyway; `make web-test MIB=1024` is the long form.
+test("a large file goes both ways in little memory, and goes on after the tab is killed", async ({ world }) => {
+  const mib = Number(process.env.ROCKPOOL_TAB_MIB || 256);
   await serve(world);
   const [ann] = await world.pool("ann");
   const profile = await Profile.launch(world, "profile");
@@ -185,7 +186,7 @@ test("a tab keeps room for words, its offers over a visit to another pool, and n
   await ann.run("send", await generate(join(world.folder, "tight.bin"), 8));
   await section(page, "Files");
   await press(page, "Download tight.bin");
-  await expect(page.getByRole("group", { name: "tight.bin" })).toContainText("no more room");
+  await expect(page.getByRole("group", { name: "tight.bin" }).last()).toContainText("no more room");
   await quota(100);
   await press(page, "Retry tight.bin");
   await finished(page, "tight.bin");
