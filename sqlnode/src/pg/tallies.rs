@@ -62,9 +62,12 @@ pub(crate) struct StatementRow {
     longest_us: u64,
 }
 
+/// A role, and the number of a shape.
+type Key = (Arc<str>, u64);
+
 /// All tallies of a node.
 #[derive(Default)]
-pub(super) struct Tallies(Mutex<HashMap<(Arc<str>, u64), Arc<Tally>>>);
+pub(super) struct Tallies(Mutex<HashMap<Key, Arc<Tally>>>);
 
 /// What one costs that runs for the first time is not known yet, and the slowest take longest to say it.
 fn cost(tally: &Arc<Tally>) -> u64 {

@@ -162,7 +162,7 @@ mod tests {
         queue.push(RequestId(3), DEADLINE);
         queue.finish_round(&second, LogIndex(9));
         queue.finish_round(&first, LogIndex(5));
-        assert_eq!(ids(&queue.applied(LogIndex(8))), []);
+        assert!(queue.applied(LogIndex(8)).is_empty());
         assert_eq!(ids(&queue.applied(LogIndex(9))), [0, 1, 2]);
         assert_eq!(
             (queue.len(), queue.applied(LogIndex(99)).len()),
@@ -206,7 +206,7 @@ mod tests {
         queue.push(RequestId(3), Time(2_000));
         queue.restart();
         queue.finish_round(&lost, LogIndex(1));
-        assert_eq!(ids(&queue.applied(LogIndex(1))), [], "what an old leader says no longer counts");
+        assert!(queue.applied(LogIndex(1)).is_empty(), "what an old leader says no longer counts");
         let round = start(&mut queue, 1);
         assert_eq!(ids(&queue.expire(DEADLINE)), [0, 1, 2]);
         queue.finish_round(&round, LogIndex(1));
