@@ -20,6 +20,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
 const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// How often it asks which nodes there are: one that has joined since can be tried when this one is gone.
+const LEARN_NODES_INTERVAL: Duration = Duration::from_secs(60);
 /// How often a standing stream sees to the session's tokens.
 const KEEP_SESSION_INTERVAL: Duration = Duration::from_secs(12 * 60 * 60);
 /// Silence after which the stream counts as broken.
@@ -190,6 +192,8 @@ async fn run(
     // After a sleep, one ping says as much as all that were missed.
     pings.set_missed_tick_behavior(n0_future::time::MissedTickBehavior::Delay);
     let mut session = n0_future::time::interval(KEEP_SESSION_INTERVAL);
+    let mut nodes = n0_future::time::interval_at(Instant::now() + LEARN_NODES_INTERVAL, LEARN_NODES_INTERVAL);
+    nodes.set_missed_tick_behavior(n0_future::time::MissedTickBehavior::Delay);
     let mut heard = Instant::now();
     let mut probe_deadline = None;
     loop {
@@ -261,6 +265,14 @@ async fn run(
             _ = pings.tick() => {
                 nonce += 1;
                 let _ = up.try_send(meta::ToCluster { kind: Some(to_cluster::Kind::Ping(meta::Ping { nonce })) });
+            }
+            _ = nodes.tick() => {
+                let cluster = cluster.clone();
+                n0_future::task::spawn(async move {
+                    if let Err(error) = cluster.describe().await {
+                        tracing::debug!(%error, "the cluster cannot be described");
+                    }
+                });
             }
             _ = session.tick() => {
                 let cluster = cluster.clone();
