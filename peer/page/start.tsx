@@ -3,12 +3,13 @@
 import "../../proto/pages/base.css";
 import "./ui/ui.css";
 import "./shell/shell.css";
-import { ErrorBoundary } from "solid-js";
+import { ErrorBoundary, Show } from "solid-js";
 import { render } from "solid-js/web";
 import type { Device } from "./device";
 import { App } from "./shell/App";
-import { followAddress } from "./shell/route";
+import { followAddress, invite } from "./shell/route";
 import { applyTheme } from "./shell/theme";
+import { Copyable } from "./ui/Copyable";
 import { Cover } from "./ui/Cover";
 import { Waiting } from "./ui/Loaded";
 import { sentence } from "./ui/sentence";
@@ -25,6 +26,10 @@ export function start(connect: () => Promise<Device>) {
     <Cover title={props.title}>
       {/* As it was said: what brings a device back may well be a command. */}
       <p role="alert">{sentence(props.why, { commands: true })}</p>
+      <Show when={invite()}>
+        <p class="muted">Where Rockpool is open already, paste your invite under “Add a pool”.</p>
+        <Copyable label="Your invite" text={invite()!} />
+      </Show>
       <button class="primary" onClick={begin}>
         Try again
       </button>

@@ -47,7 +47,10 @@ export function Backups(props: { overview: Overview; cluster: Cluster }) {
           empty="No backup is known. Replicas don’t help against a dropped table."
         />
       </Panel>
-      <Panel title="Taking one" hint="On a member’s host, with its data folder. The cluster goes on meanwhile.">
+      <Panel
+        title="Taking one"
+        hint="On a member’s host, with its own data folder after --data. The cluster goes on meanwhile."
+      >
         <Copyable
           name="Command to take a backup"
           text={`rockpool-node backup --data /var/lib/rockpool --to ${folder}`}

@@ -5,9 +5,9 @@ import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from "nod
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { drop } from "./drop";
-import { agree, askToLink, button, createPool, isIn, own, press, visitAsGuest } from "./steps";
+import { agree, askToLink, button, createPool, invite, isIn, own, press, submit, visitAsGuest } from "./steps";
 import { MIB, Profile, digest, finished, generate, guestLink, save, serve, share, signal, weigh } from "./tabs";
-import { expect, inspect, message, say, section, test } from "./world";
+import { PASSWORD, expect, inspect, message, say, section, test } from "./world";
 
 test.describe.configure({ mode: "parallel" });
 
@@ -200,6 +200,25 @@ test("a tab keeps room for words, its offers over a visit to another pool, and n
   expect(await kept()).toHaveLength(1);
   await ann.run("pool", "remove", "reef", "bob", "--yes");
   await expect.poll(kept).toEqual([]);
+});
+
+test("a sign-up whose answer is lost is finished by logging in; an invite leads to an account", async ({ world }) => {
+  const page = await world.visit(await serve(world));
+  await page.context().route("**/SignUp", (route) => route.fetch().then(() => route.abort()), { times: 1 });
+  const kim = { "Login name": "kim", Password: PASSWORD };
+  await submit(page, kim, "Create account");
+  await page.getByRole("alert").filter({ hasText: /./ }).waitFor();
+  await page.reload();
+  await press(page, "I have an account");
+  await submit(page, kim, "Log in");
+  await createPool(page);
+  await expect(page.getByText("Without a recovery key")).toBeVisible();
+
+  const link = await invite(page);
+  const second = world.watch(await page.context().newPage());
+  await second.goto(link);
+  await expect(second.getByRole("status", { name: "Your invite" })).toHaveText(link.split("/invite/")[1]);
+  await expect((await world.visit(link)).getByText("Then you are in the pool that you were invited to")).toBeVisible();
 });
 
 test("a tab draws, shows a picture, broadcasts and listens", async ({ world }) => {

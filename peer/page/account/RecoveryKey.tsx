@@ -1,5 +1,6 @@
 import { onCleanup } from "solid-js";
 import { Copyable } from "../ui/Copyable";
+import { setUnkept } from "./unkept";
 
 /** The one time that a recovery key is shown. */
 export function RecoveryKey(props: { text: string; login: string; onKept(): void }) {
@@ -20,7 +21,7 @@ export function RecoveryKey(props: { text: string; login: string; onKept(): void
         It is shown only now. Keep it somewhere other than this device, and secret: whoever has it can take over your
         account.
       </p>
-      <button class="primary" onClick={() => props.onKept()}>
+      <button class="primary" onClick={() => (setUnkept(""), props.onKept())}>
         I have kept it
       </button>
     </>

@@ -3,6 +3,7 @@ import type { Calls } from "../api";
 import { useApp } from "../context";
 import { type Entered, Field, Form } from "../ui/Form";
 import { LoginName, NewPassword } from "./fields";
+import { setUnkept } from "./unkept";
 import { tellingWarnings } from "./warnings";
 
 export type SignedUp = Calls["sign_up"][1] & { login: string };
@@ -20,6 +21,8 @@ export function SignUp(props: { invite?: string; onDone(made: SignedUp): unknown
       device_name: (guest ?? home()).device_name,
       invite: props.invite,
     };
+    // Before asking: a reload may come between the answer and the person.
+    setUnkept(login.toLowerCase());
     const made = await device.ask("sign_up", fields, tellingWarnings(notify));
     if (!made.recovery_key) notify("You have no recovery key yet. Make one under Account.");
     await props.onDone({ ...made, login });

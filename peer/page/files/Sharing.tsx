@@ -109,7 +109,7 @@ export function Sharing(props: ParentProps) {
       if (stop.signal.aborted) return;
       setStep({ doing: "Looking for files" });
       await device.offer(await list(stop.signal), { to, onEvent, signal: stop.signal });
-      notify(to ? `${name} is on offer to ${to}.` : `${name} is on offer.`);
+      notify(to ? `On offer to ${to}: ${name}.` : `On offer: ${name}.`);
     }
     setJobs((all) => [...all, job]);
     queue = queue.then(() => attempt(run())).then(forget);

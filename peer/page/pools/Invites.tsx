@@ -5,6 +5,7 @@ import { counted, moment } from "../../../proto/pages/format";
 import type { Calls, Settings } from "../api";
 import { useApp, usePool } from "../context";
 import { RANK, useRank } from "../people/roles";
+import { NO_GUESTS } from "../shell/route";
 import { Copyable } from "../ui/Copyable";
 import { Choice, type Entered, Form, Tick } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
@@ -60,7 +61,8 @@ function NewInvite() {
 
 function ShownInvite(props: { made: Made; settings: Settings }) {
   const { attempt } = useApp();
-  const link = () => props.made.web_link ?? props.made.link;
+  const link = () =>
+    props.made.web_link?.replace("#", props.settings.guests ? "#" : `${NO_GUESTS}#`) ?? props.made.link;
   return (
     <>
       <p role="alert">

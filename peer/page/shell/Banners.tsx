@@ -1,13 +1,14 @@
 // What is wrong in the open pool, for as long as it is; and warnings, until they are dismissed.
 
 import { Show, createEffect, createMemo, createSignal, onCleanup } from "solid-js";
-import { usePool } from "../context";
+import { setUnkept, unkept } from "../account/unkept";
+import { useApp, usePool } from "../context";
 import { sentence } from "../ui/sentence";
 import { watched } from "../ui/watched";
 import { CLUSTER_GRACE_MS, WARNINGS_MAX } from "./limits";
 
 export function Banners() {
-  const pool = usePool();
+  const [{ home }, pool] = [useApp(), usePool()];
   const online = watched(() => navigator.onLine, window, "online", "offline");
   const connected = createMemo(() => pool.status().cluster_connected);
   const [away, setAway] = createSignal(false);
@@ -47,6 +48,16 @@ export function Banners() {
           </strong>{" "}
           They may have lost all their devices, or this is somebody else. <a href="#/people">Compare words</a> before
           you say more.
+        </p>
+      </Show>
+      <Show when={unkept() && unkept() === home().account?.login_name}>
+        <p class="note warn row">
+          <span class="grow">
+            Without a recovery key, your account ends with this device. <a href="#/account">Make one</a>.
+          </span>
+          <button class="quiet" onClick={() => setUnkept("")}>
+            I have one
+          </button>
         </p>
       </Show>
       <Show when={warnings().length}>

@@ -6,6 +6,9 @@ const [route, setRoute] = createSignal("talk");
 const [invite, setInvite] = createSignal<string>();
 export { invite, route };
 
+/** Stands in a link to a pool that takes accounts only, so that it leads to signing up. */
+export const NO_GUESTS = "?account";
+
 /** Keeps an invite until it is used or refused. This entry of the history has it too, so that a reload doesn't lose it. */
 export function holdInvite(code: string | undefined) {
   history.replaceState({ invite: code }, "", `#/${route()}`);

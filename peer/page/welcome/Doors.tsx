@@ -7,7 +7,7 @@ import { InviteField, KEYS_IN_BROWSER } from "../account/fields";
 import { SignUp, type SignedUp } from "../account/SignUp";
 import type { KnownPool } from "../api";
 import { useApp } from "../context";
-import { go, holdInvite, invite } from "../shell/route";
+import { NO_GUESTS, go, holdInvite, invite } from "../shell/route";
 import { rememberPool } from "../shell/session";
 import { Cover } from "../ui/Cover";
 import { Form } from "../ui/Form";
@@ -25,7 +25,7 @@ export function Doors(props: { ended?: string; onChanged(made?: SignedUp): Promi
     if (props.ended && wasGuest) return "stayOver";
     if (props.ended) return props.ended.includes("was revoked") ? "revoked" : "logIn";
     if (home().account) return "noKey";
-    if (invite()) return "guest";
+    if (invite() && location.search !== NO_GUESTS) return "guest";
     return hasBeenHere() ? "logIn" : "signUp";
   }
   const [door, setDoor] = createSignal(first());

@@ -195,7 +195,11 @@ async fn follow(
     daemon: Option<Daemon>,
 ) -> Result<(), ApiError> {
     let outcome = match whole_screen {
-        true => screen::run(context, &pool.pool_id, None).await.map(drop),
+        true => screen::run(context, &pool.pool_id, None).await.map(|end| {
+            if matches!(end, screen::End::PoolClosed) {
+                note!("{} is closed.", print::clean(&pool.name));
+            }
+        }),
         false => follow_in_lines(context, pool).await,
     };
     match daemon {

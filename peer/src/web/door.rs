@@ -32,7 +32,7 @@ const BROWSERS_MAX: usize = 32;
 
 const STRANGER: (StatusCode, &str) = (
     StatusCode::UNAUTHORIZED,
-    "This browser has not been let in: an address works only once. Run \"rockpool web\" for a new one.",
+    "This browser has not been let in: an address works only once. Run \"rockpool web\", and open the one that it prints.",
 );
 
 pub(super) struct Door {

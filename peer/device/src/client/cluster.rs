@@ -104,7 +104,8 @@ impl Cluster {
             }
         }
         let cluster_id = hex::encode(&reply.cluster_id);
-        if addresses != state.server.addresses || cluster_id != state.server.cluster_id {
+        let is_news = addresses.iter().any(|address| !state.server.addresses.contains(address));
+        if is_news || cluster_id != state.server.cluster_id {
             state.server.addresses = addresses;
             state.server.cluster_id = cluster_id;
             self.shared.home.save_server(&state.server)?;
@@ -129,6 +130,8 @@ impl Cluster {
             device: Some(device.claim(challenge)),
             invite: invite.to_vec().into(),
         };
+        // Stays when the answer is lost, and when a second try is then told that the name is taken.
+        self.home().note_sign_up(login_name)?;
         let mut reply = self
             .open(false, |channel| {
                 let request = request.clone();
@@ -136,8 +139,8 @@ impl Cluster {
             })
             .await?;
         let pool = reply.pool.take();
-        let (session, home) = (self.keep_login(reply).await?, self.home());
-        home.save_account_secret(home.account_id()?, &crate::home::random()?)?;
+        let session = self.keep_login(reply).await?;
+        self.home().finish_sign_up()?;
         Ok((session, pool))
     }
 
@@ -157,7 +160,15 @@ impl Cluster {
                 async move { AuthClient::new(channel).login(request).await.map(|reply| reply.into_inner()) }
             })
             .await?;
-        self.keep_login(reply).await
+        let (session, home) = (self.keep_login(reply).await?, self.home());
+        // An account that this device has made, and that no other was ever in, can have no key anywhere.
+        if home.has_begun_sign_up(&session.login_name)?
+            && home.account_secret(home.account_id()?)?.is_none()
+            && self.devices().await?.len() == 1
+        {
+            home.finish_sign_up()?;
+        }
+        Ok(session)
     }
 
     /// Ends the login session, on the cluster and here.

@@ -244,6 +244,21 @@ impl Home {
         self.shelf.replace("account.key", &Zeroizing::new([&account.0[..], secret].concat()))
     }
 
+    /// Notes that an account of this name is asked for, so that logging in can finish what a lost answer has left.
+    pub(crate) fn note_sign_up(&self, login_name: &str) -> Result<(), ApiError> {
+        self.write("sign-up.json", &login_name.trim().to_lowercase())
+    }
+
+    pub(crate) fn has_begun_sign_up(&self, login_name: &str) -> Result<bool, ApiError> {
+        Ok(self.read::<String>("sign-up.json")? == Some(login_name.to_lowercase()))
+    }
+
+    /// Makes the secret of the new account that is logged in here.
+    pub(crate) fn finish_sign_up(&self) -> Result<(), ApiError> {
+        self.save_account_secret(self.account_id()?, &random()?)?;
+        self.shelf.remove("sign-up.json")
+    }
+
     fn read<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, ApiError> {
         self.shelf.read(name)?.map(|bytes| serde_json::from_slice(&bytes).map_err(|_| self.damaged(name))).transpose()
     }
