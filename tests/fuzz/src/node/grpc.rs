@@ -94,8 +94,9 @@ impl Caller {
             .header("authorization", format!("Bearer {}", hex::encode(&self.token)));
         let answer = self.router.call(request.body(Body::from(Vec::from_iter(framed))).ok()?).await.ok()?;
         let status = tonic::Status::from_header_map(answer.headers());
-        let is_ours =
-            |status: &tonic::Status| status.code() == tonic::Code::Internal && !status.message().contains("decode");
+        // The library has this code, too, for what it refuses before any service sees it.
+        let is_librarys = |text: &str| text.contains("decode") || text.contains("request message");
+        let is_ours = |status: &tonic::Status| status.code() == tonic::Code::Internal && !is_librarys(status.message());
         assert!(!status.as_ref().is_some_and(is_ours), "{call}: {status:?}");
         let body = to_bytes(answer.into_body(), usize::MAX).await.ok()?;
         (body.len() >= 5).then(|| body.slice(5..))
