@@ -169,7 +169,8 @@ test("a tab keeps room for words, its offers over a visit to another pool, and n
 }) => {
   const url = await serve(world);
   const [ann, bob] = await world.pool("ann", "bob");
-  const page = await world.visit(url);
+  // A private window's files have no quota.
+  const page = await (await Profile.launch(world, "profile")).open(url);
   await bob.run("device", "confirm", "--yes", await askToLink(page, "tab"));
   await section(page, "Files");
   const offer = await share(page, await generate(join(world.folder, "mine.bin"), 1), ann);
