@@ -25,9 +25,9 @@ export class Program {
     Program.running.add(this);
   }
 
-  /** Waits until it has said something like this; answers the first group, or all of it. */
-  async says(pattern: RegExp): Promise<string> {
-    await expect.poll(() => this.said, { intervals: [25] }).toMatch(pattern);
+  /** Waits until it has said something like this; answers the first group, or all of it. `timeout`: 0 for long work. */
+  async says(pattern: RegExp, timeout?: number): Promise<string> {
+    await expect.poll(() => this.said, { intervals: [25], timeout }).toMatch(pattern);
     const [whole, group] = this.said.match(pattern)!;
     return group ?? whole;
   }

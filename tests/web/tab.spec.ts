@@ -65,6 +65,7 @@ test("a tab and a daemon talk, whisper, and pass on files of every awkward size 
 // 256 MiB would not fit beside what a tab needs anyway; `make web-test MIB=1024` is the long form.
 test("a large file goes both ways in little memory, and goes on after the tab is killed", async ({ world }) => {
   const mib = Number(process.env.ROCKPOOL_TAB_MIB || 256);
+  test.setTimeout((test.info().timeout * mib) / Math.min(mib, 256));
   await serve(world);
   const [ann] = await world.pool("ann");
   const profile = await Profile.launch(world, "profile");

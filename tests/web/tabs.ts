@@ -106,7 +106,7 @@ export async function digest(path: string) {
 /** Offers a file from a tab, and answers its id once `other` has heard of it. */
 export async function share(page: Page, path: string, other: Native) {
   await page.getByLabel("Share files").setInputFiles(path);
-  return other.daemon!.says(new RegExp(`"event":"offer","id":"(\\w+)","name":"${path.split("/").at(-1)}"`));
+  return other.daemon!.says(new RegExp(`"event":"offer","id":"(\\w+)","name":"${path.split("/").at(-1)}"`), 0);
 }
 
 export const finished = (page: Page, name: string) => button(page, `Save ${name}`).waitFor({ timeout: 0 });
