@@ -9,6 +9,8 @@ const OPEN_PAUSE_MS = 100;
 /** Buffers for reading that are kept. Left to the collector, a hundred MiB of them would pile up during a transfer. */
 const SPARE_MAX = 8;
 const SPARE_BYTES = { min: 256 << 10, max: 2 << 20 };
+/** A read that takes longer is made again, the plain way. */
+const STALLED_MS = 2_000;
 
 type Bytes = Uint8Array<ArrayBuffer>;
 
@@ -46,6 +48,24 @@ function fillingReader(blob: Blob) {
   }
 }
 
+/** All that a reader has, or nothing if it stalls: in Chromium a read of a file's stream now and then never ends. */
+async function fill(reader: ReadableStreamBYOBReader, buffer: ArrayBuffer): Promise<Bytes | undefined> {
+  let watchdog: ReturnType<typeof setTimeout> | undefined;
+  const stalled = new Promise<undefined>((giveUp) => {
+    watchdog = setTimeout(() => (giveUp(undefined), reader.cancel().catch(() => {})), STALLED_MS);
+  });
+  try {
+    for (let at = 0; ;) {
+      const read = await Promise.race([stalled, reader.read(new Uint8Array(buffer, at))]);
+      if (!read?.value) return undefined;
+      [buffer, at] = [read.value.buffer, at + read.value.length];
+      if (read.done) return new Uint8Array(buffer, 0, at);
+    }
+  } finally {
+    clearTimeout(watchdog);
+  }
+}
+
 export async function openStorage() {
   const folder = await navigator.storage.getDirectory();
   const opening = indexedDB.open("rockpool", 1);
@@ -55,13 +75,8 @@ export async function openStorage() {
   return {
     async bytes(blob: Blob) {
       const reader = blob.size >= SPARE_BYTES.min && blob.size <= SPARE_BYTES.max && fillingReader(blob);
-      if (!reader) return new Uint8Array(await blob.arrayBuffer());
-      let buffer = spare.pop() ?? new ArrayBuffer(SPARE_BYTES.max + 1);
-      for (let at = 0; ;) {
-        const { value, done } = await reader.read(new Uint8Array(buffer, at));
-        [buffer, at] = [value!.buffer, at + value!.length];
-        if (done) return new Uint8Array(buffer, 0, at);
-      }
+      const filled = reader && (await fill(reader, spare.pop() ?? new ArrayBuffer(SPARE_BYTES.max + 1)));
+      return filled || new Uint8Array(await blob.arrayBuffer());
     },
 
     /** Takes back what `bytes` gave. */
