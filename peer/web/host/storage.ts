@@ -48,7 +48,10 @@ function fillingReader(blob: Blob) {
   }
 }
 
-/** All that a reader has, or nothing if it stalls: in Chromium a read of a file's stream now and then never ends. */
+/**
+ * All that a reader has, or nothing if it stalls. The watchdog also keeps the reader alive: in Chromium, a read of a file's
+ * stream that nothing refers to may never end once garbage is collected.
+ */
 async function fill(reader: ReadableStreamBYOBReader, buffer: ArrayBuffer): Promise<Bytes | undefined> {
   let watchdog: ReturnType<typeof setTimeout> | undefined;
   const stalled = new Promise<undefined>((giveUp) => {
