@@ -21,6 +21,8 @@ use crate::home::KnownPool;
 use crate::local::{LocalEvents, LocalRequests};
 
 const PROMPT: &str = "> ";
+/// Texts that wait for their turn above the prompt. Beyond that, news wait in the open pool's process.
+const TEXTS_QUEUED_MAX: usize = 64;
 
 /// Gives the terminal back as it was: the thread that reads lines may hold it in its own mode when the chat ends.
 struct Terminal {
@@ -46,7 +48,24 @@ impl Drop for Terminal {
     }
 }
 
-/// A chat on a terminal: a thread reads lines, this task prints above the prompt.
+/// Prints above the prompt, on a thread of its own. The editor takes keys before texts, and its printer blocks while one
+/// text waits; after Enter that lasts until the next prompt. So who deals with typed lines must never be who prints.
+fn above_the_prompt(editor: &mut DefaultEditor) -> mpsc::Sender<String> {
+    // A terminal that can't move its cursor has none.
+    let mut printer = editor.create_external_printer().ok();
+    let (texts, mut queued) = mpsc::channel::<String>(TEXTS_QUEUED_MAX);
+    std::thread::spawn(move || {
+        while let Some(text) = queued.blocking_recv() {
+            match &mut printer {
+                Some(printer) => _ = printer.print(format!("{text}\n")),
+                None => say!("{text}"),
+            }
+        }
+    });
+    texts
+}
+
+/// A chat on a terminal: a thread reads lines, another prints news, this task deals with both.
 pub(super) async fn converse(
     context: &Context,
     pool: &KnownPool,
@@ -58,8 +77,7 @@ pub(super) async fn converse(
     let mut told = Signals::new()?;
     let _terminal = Terminal::take();
     let mut editor = DefaultEditor::new().map_err(no_terminal)?;
-    // A terminal that can't move its cursor has none.
-    let mut printer = editor.create_external_printer().ok();
+    let texts = above_the_prompt(&mut editor);
     let (erases, pool_id) = (fold::moves_cursor(), pool.pool_id.clone());
     let (lines, mut typed_lines) = mpsc::channel(1);
     std::thread::spawn(move || {
@@ -76,10 +94,6 @@ pub(super) async fn converse(
             }
         }
     });
-    let mut show = move |text: String| match &mut printer {
-        Some(printer) => _ = printer.print(format!("{text}\n")),
-        None => say!("{text}"),
-    };
     // What was said lately, less what has been shown by then as news.
     let first = requests.send(Request::History { limit: FIRST_MESSAGES, before: None }).await?;
     let mut shown = Some(BTreeSet::new());
@@ -89,9 +103,9 @@ pub(super) async fn converse(
     let mut standing: Option<String> = None;
     loop {
         tokio::select! {
-            line = events.next() => {
-                let Some(line) = line? else { return Ok(()) };
-                match line.body {
+            (room, line) = async { (texts.reserve().await, events.next().await) } => {
+                let (Ok(room), Some(line)) = (room, line?) else { return Ok(()) };
+                let text = match line.body {
                     ReplyBody::Event(Event::Closed { reason, text }) => return closed(&reason, text),
                     ReplyBody::Event(event) => {
                         if let (Event::Message(message), Some(shown)) = (&event, &mut shown) {
@@ -100,41 +114,41 @@ pub(super) async fn converse(
                         if let Event::Message(own) | Event::Edited(own) = &event
                             && standing.take_if(|words| own.from.this_device && *words == own.text).is_some()
                         {
-                            show(format!("* said as {}", own.marks.short_id));
-                        } else if let Some(text) = print::event(&event) {
-                            show(text);
+                            Some(format!("* said as {}", own.marks.short_id))
+                        } else {
+                            print::event(&event)
                         }
                     }
                     ReplyBody::Ok(Reply::History(mut messages)) if line.id == first => {
                         let shown = shown.take().unwrap_or_default();
                         messages.retain(|message| !shown.contains(&message.id));
-                        messages.iter().for_each(|message| show(print::message_in_history(message)));
+                        answer(&Reply::History(messages))
                     }
-                    ReplyBody::Ok(reply) => {
-                        if let Some(text) = answer(&reply) {
-                            show(text);
-                        }
-                    }
-                    ReplyBody::Error(error) => show(format!("! {}", print::clean_lines(&error.message))),
+                    ReplyBody::Ok(reply) => answer(&reply),
+                    ReplyBody::Error(error) => Some(format!("! {}", print::clean_lines(&error.message))),
+                };
+                if let Some(text) = text {
+                    room.send(text);
                 }
             }
             line = typed_lines.recv() => {
                 let Some((typed, go_on)) = line else { return Ok(()) };
                 standing = words(&typed).filter(|_| !erases).cloned();
+                // There is no prompt now to print above.
                 match typed {
                     Typed::Quit => return Ok(()),
                     Typed::Nothing => {}
-                    Typed::Help(text) => show(text),
+                    Typed::Help(text) => say!("{text}"),
                     Typed::Yes => match wanted.take() {
                         Some(request) => _ = requests.send(request).await?,
-                        None => show(NOTHING_ASKED.into()),
+                        None => say!("{NOTHING_ASKED}"),
                     },
                     Typed::Ask(request) => _ = requests.send(listed_first(request, &mut wanted)).await?,
                     Typed::Command(line) => match slash::run(context, &pool.pool_id, &line, &mut told).await {
                         Ok(Outcome::Done) => {}
                         Ok(Outcome::Ask(request)) => _ = requests.send(request).await?,
                         Ok(Outcome::Quit) => return Ok(()),
-                        Err(error) => show(format!("! {}", print::clean_lines(&error.message))),
+                        Err(error) => say!("! {}", print::clean_lines(&error.message)),
                     },
                 }
                 let _ = go_on.send(());

@@ -167,3 +167,18 @@ async fn line_mode_is_there_for_who_needs_it_and_shows_typed_words_once() {
         assert_eq!(pty.text().matches(word).count(), 1, "{}", pty.text());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_line_that_is_typed_while_news_pour_in_is_said() {
+    let hub = Hub::start().await;
+    let ann = Person::open(&hub, "ann").await;
+    let pty = ann.terminal(&format!("{OPEN} --plain"));
+    for round in 0..10 {
+        pty.until("the prompt", |text| text.lines().last().is_some_and(|last| last.trim_end() == ">")).await;
+        // So long that the editor is still busy with it when the news come.
+        let line = format!("{round}{}", "é".repeat(1_500));
+        pty.types(&format!("{line}\r"));
+        futures::future::join_all((0..5).map(|_| ann.say("news"))).await;
+        ann.hears(&line).await;
+    }
+}
