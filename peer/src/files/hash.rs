@@ -1,5 +1,7 @@
 //! Reading what is to be offered: each file once, on all cores, into its hash tree.
 //!
+//! Files are hashed side by side, and so are the parts of a large one: a group's hash depends on its bytes and its place alone.
+//!
 //! A hash tree that was computed before is used again while size, time and inode are the same. What is cached is not
 //! believed: group hashes that do not lead to the remembered root are computed anew, and the sender compares every group
 //! with its hash once more when it sends.
@@ -12,15 +14,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use rayon::prelude::*;
+use rockpool_peer_core::transfer::GROUP_BYTES;
 use rockpool_peer_core::{Outboard, OutboardBuilder, Root};
 use rustix::fs::SeekFrom;
 
 use super::walk::{FileStamp, Found, WalkError, open_regular};
 
-/// Bytes read at a time: whole groups.
-const READ_BYTES: usize = 1024 * 1024;
-/// Bytes of a hole between two looks whether to go on.
-const ZEROS_AT_ONCE: u64 = 64 * 1024 * 1024;
+/// Bytes read at a time: whole groups, and few enough to be hashed while they are in the processor's cache.
+const READ_BYTES: usize = 256 * 1024;
+/// Bytes that one core hashes in a row: whole groups, and enough that a turning disk reads more than it seeks.
+const PART_BYTES: usize = 4 * 1024 * 1024;
+/// Bytes that the cores share between two looks whether to go on.
+const STRIPE_BYTES: usize = 16 * PART_BYTES;
 /// Files smaller than this have no outboard on disk: hashing them is as fast as reading it.
 const KEPT_SIZE_BYTES_MIN: u64 = 1024 * 1024;
 
@@ -145,43 +150,37 @@ pub fn hash_file(path: &Path, stamp: &FileStamp, progress: &HashProgress) -> Res
     outboard.ok_or(WalkError::Cancelled)
 }
 
-/// The hash tree of an open file, of whose holes nothing is read. `go_on` hears how many bytes were done, and says whether
+/// The hash tree of an open file, of whose large holes nothing is read. `go_on` hears how many bytes were done, and says whether
 /// to go on; `None` where it said no.
 pub(super) fn hash_open(
     file: &File,
     size_bytes: u64,
     mut go_on: impl FnMut(u64) -> bool,
 ) -> io::Result<Option<Outboard>> {
-    let mut builder = OutboardBuilder::new();
-    let length = usize::try_from(size_bytes).unwrap_or(READ_BYTES).clamp(1, READ_BYTES);
-    let mut buffer = vec![0; length];
-    let mut at = 0;
-    // Known to be no hole up to here.
-    let mut data_end = 0;
-    while at < size_bytes {
-        if at >= data_end {
-            let data = next_data(file, at).min(size_bytes);
-            while at < data {
-                let zeros = (data - at).min(ZEROS_AT_ONCE);
-                builder.update_zeros(zeros);
-                at += zeros;
-                if !go_on(zeros) {
-                    return Ok(None);
-                }
-            }
-            data_end = next_hole(file, at);
-            continue;
-        }
-        let left = data_end.min(size_bytes) - at;
-        let part = &mut buffer[..usize::try_from(left).unwrap_or(READ_BYTES).min(length)];
-        file.read_exact_at(part, at)?;
-        builder.update(part);
-        at += part.len() as u64;
-        if !go_on(part.len() as u64) {
+    let mut whole = OutboardBuilder::new();
+    for start in (0..size_bytes).step_by(STRIPE_BYTES) {
+        let end = size_bytes.min(start + STRIPE_BYTES as u64);
+        let offsets = Vec::from_iter((start..end).step_by(PART_BYTES));
+        let hash = |buffer: &mut Vec<u8>, at: u64| hash_part(file, at, end.min(at + PART_BYTES as u64), buffer);
+        let parts: io::Result<Vec<_>> = offsets.into_par_iter().map_init(Vec::new, hash).collect();
+        parts?.into_iter().for_each(|part| whole.append(part));
+        if !go_on(end - start) {
             return Ok(None);
         }
     }
-    Ok(Some(builder.finish()))
+    Ok(Some(whole.finish()))
+}
+
+fn hash_part(file: &File, start: u64, end: u64, buffer: &mut Vec<u8>) -> io::Result<OutboardBuilder> {
+    let mut part = OutboardBuilder::from_group(start / GROUP_BYTES as u64);
+    let data = next_data(file, start).min(end);
+    part.update_zeros(data - start);
+    for at in (data..end).step_by(READ_BYTES) {
+        buffer.resize((end - at).min(READ_BYTES as u64) as usize, 0);
+        file.read_exact_at(buffer, at)?;
+        part.update(buffer);
+    }
+    Ok(part)
 }
 
 /// Where data begins at or after an offset; at it, on a file system that doesn't tell.
@@ -192,11 +191,6 @@ pub(super) fn next_data(file: &File, at: u64) -> u64 {
         Err(rustix::io::Errno::NXIO) => u64::MAX,
         Err(_) => at,
     }
-}
-
-/// Where a hole begins after an offset that lies in data.
-fn next_hole(file: &File, at: u64) -> u64 {
-    rustix::fs::seek(file, SeekFrom::Hole(at)).ok().filter(|hole| *hole > at).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
@@ -265,6 +259,25 @@ mod tests {
             let data: u64 = pieces.iter().map(|(_, length)| length).sum();
             assert!(outboard.zero_bytes() <= size - data && outboard.zero_bytes() + data + 8 * 16_384 > size);
         }
+    }
+
+    #[test]
+    fn a_file_hashed_in_parts_on_all_cores_has_the_root_of_the_whole() {
+        let mut content = vec![0; STRIPE_BYTES + PART_BYTES + 1];
+        blake3::Hasher::new().finalize_xof().fill(&mut content);
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(&content, 0).unwrap();
+        for edge in [1, GROUP_BYTES, PART_BYTES, STRIPE_BYTES, STRIPE_BYTES + PART_BYTES] {
+            for size in edge - 1..=edge + 1 {
+                let mut told = 0;
+                let outboard = hash_open(&file, size as u64, |bytes| {
+                    told += bytes;
+                    true
+                });
+                assert_eq!((outboard.unwrap().unwrap().root(), told), (Root::of(&content[..size]), size as u64));
+            }
+        }
+        assert!(hash_open(&file, content.len() as u64, |_| false).unwrap().is_none());
     }
 
     #[test]

@@ -177,9 +177,11 @@ impl Outboard {
     }
 }
 
-/// Takes a file's bytes in order and makes its outboard.
+/// Takes a file's bytes in order and makes its outboard. Several can take a part each, and be joined.
 #[derive(Debug, Default)]
 pub struct OutboardBuilder {
+    /// Groups of the file before those taken here.
+    groups_before: u64,
     hashes: BytesMut,
     /// Of the group that is not complete yet.
     partial: Vec<u8>,
@@ -193,6 +195,25 @@ impl OutboardBuilder {
     /// For a new file.
     pub fn new() -> OutboardBuilder {
         OutboardBuilder::default()
+    }
+
+    /// For the part of a file that begins with this group. What it takes counts once it is [appended](Self::append).
+    pub fn from_group(groups_before: u64) -> OutboardBuilder {
+        OutboardBuilder { groups_before, ..OutboardBuilder::default() }
+    }
+
+    /// Takes what another has taken.
+    ///
+    /// # Panics
+    /// Unless that one began where this one ends.
+    pub fn append(&mut self, next: OutboardBuilder) {
+        let end = self.groups_before * GROUP_BYTES as u64 + self.size_bytes;
+        assert_eq!(end, next.groups_before * GROUP_BYTES as u64, "parts are joined in order");
+        self.hashes.extend_from_slice(&next.hashes);
+        self.partial = next.partial;
+        self.size_bytes += next.size_bytes;
+        self.zero_bytes += next.zero_bytes;
+        self.first.extend(next.first);
     }
 
     /// Takes the next bytes; fastest in pieces of whole groups.
@@ -225,7 +246,7 @@ impl OutboardBuilder {
     }
 
     fn push(&mut self, group: &[u8]) {
-        let at = (self.hashes.len() / HASH_BYTES) as u64;
+        let at = self.groups_before + (self.hashes.len() / HASH_BYTES) as u64;
         if at == 0 {
             self.first = group.to_vec();
         }
