@@ -45,6 +45,8 @@ const PART_SUFFIX: &str = ".part";
 
 /// Workers that read, hash and write. Two keep disk and network busy; more only compete for the network's core.
 const WORKERS: usize = 2;
+/// By how much they stand back. They work megabytes ahead of the network, whose thread has only a window to go on.
+const WORKERS_NICENESS: i32 = 10;
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -64,9 +66,9 @@ impl Workers {
         let quick_jobs = Arc::new(Mutex::new(quick_jobs));
         let mut threads = Vec::with_capacity(WORKERS + 1);
         for number in 0..WORKERS {
-            threads.push(spawn(format!("rockpool-file{number}"), quick_jobs.clone())?);
+            threads.push(spawn(format!("rockpool-file{number}"), WORKERS_NICENESS, quick_jobs.clone())?);
         }
-        threads.push(spawn("rockpool-disk".into(), Arc::new(Mutex::new(orderly_jobs)))?);
+        threads.push(spawn("rockpool-disk".into(), 0, Arc::new(Mutex::new(orderly_jobs)))?);
         Ok(Workers { quick: Some(quick), orderly: Some(orderly), threads })
     }
 
@@ -90,8 +92,14 @@ impl Drop for Workers {
     }
 }
 
-fn spawn(name: String, jobs: Arc<Mutex<mpsc::Receiver<Job>>>) -> std::io::Result<thread::JoinHandle<()>> {
+fn spawn(
+    name: String,
+    niceness: i32,
+    jobs: Arc<Mutex<mpsc::Receiver<Job>>>,
+) -> std::io::Result<thread::JoinHandle<()>> {
     thread::Builder::new().name(name).spawn(move || {
+        // On Linux this is the thread's own. Refused, it costs only speed.
+        let _ = rustix::process::nice(niceness);
         loop {
             // The lock is held while waiting: whoever holds it takes the next job, the others wait for the lock.
             let job = jobs.lock().recv();

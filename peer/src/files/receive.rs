@@ -23,6 +23,7 @@
 //! that is gone or short after a crash loses its claims ([`Download::prepare`] says which). A file that was renamed
 //! just before the crash is found again by its content.
 
+mod behind;
 mod delete;
 mod groups;
 
@@ -45,6 +46,7 @@ use rockpool_peer_core::{
 };
 use rustix::fs::{FallocateFlags, Mode, RenameFlags};
 
+use self::behind::WriteBehind;
 use self::groups::write_groups;
 use super::error::DiskError;
 use super::hash::hash_open;
@@ -78,6 +80,7 @@ pub struct Download {
     name_bytes_max: usize,
     /// In the names of `.part` files: the beginning of the manifest's root.
     tag: String,
+    behind: WriteBehind,
     state: Mutex<State>,
 }
 
@@ -110,7 +113,8 @@ impl Download {
         let holds = Holds { hidden: landing.hidden, ..holds };
         let layout = Layout::new(&manifest, &holds);
         let name_bytes_max = holds.bytes_max;
-        Ok(Download { root, root_path, manifest, landing, layout, name_bytes_max, tag, state: Mutex::default() })
+        let (behind, state) = Default::default();
+        Ok(Download { root, root_path, manifest, landing, layout, name_bytes_max, tag, behind, state })
     }
 
     /// Folders that an earlier run of the same download made.
@@ -201,6 +205,9 @@ impl Download {
         let part = self.part(piece.file, item)?;
         let offset = piece.range.first * GROUP_BYTES as u64;
         write_groups(&part, offset, &piece.data).map_err(|error| self.io(Some(item), error))?;
+        if item.size_bytes() >= behind::FILE_BYTES_MIN {
+            self.behind.written(&part, offset, piece.data.iter().map(|data| data.len() as u64).sum());
+        }
         let mut state = self.state.lock();
         state.unsynced.insert(piece.file);
         if item.size_bytes() > GROUP_BYTES as u64 {
