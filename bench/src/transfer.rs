@@ -51,6 +51,9 @@ pub(crate) fn run(root: &Path, mib: u64, rounds: u32, report: &mut Report) -> Re
         }
         let share = |theirs: &[f64]| ours.iter().zip(theirs).map(|(ours, theirs)| 100.0 * ours / theirs).collect();
         let (of_filed, of_bare) = (share(&filed), share(&bare));
+        let seconds = |gbit_per_s: f64| (mib << 20) as f64 * 8e-9 / gbit_per_s;
+        let turns = hashings.iter().zip(ours.iter().zip(&filed));
+        let extra = turns.map(|(hashing, (ours, filed))| hashing + seconds(*ours) - seconds(*filed)).collect();
         let note = format!("{mib} MiB, from the request to the last fsync and rename");
         report.figure(section, "file to file", "Gbit/s", ours, note);
         report.figure(section, "plain channel, file to file", "Gbit/s", filed, "synced; not verified, no journal");
@@ -58,6 +61,7 @@ pub(crate) fn run(root: &Path, mib: u64, rounds: u32, report: &mut Report) -> Re
         report.figure(section, "ours of plain, file to file", "%", of_filed, "round by round");
         report.figure(section, "ours of plain, no disk", "%", of_bare, "round by round");
         report.figure(section, "offering it (hashing)", "s", hashings, "before anybody asks for it");
+        report.figure(section, "extra time for being sure", "s", extra, "hashing and ours, less plain file to file");
         for open in [&mut at_ann, &mut at_bob] {
             open.process.terminate(Duration::from_secs(10))?;
         }
