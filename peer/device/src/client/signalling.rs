@@ -212,7 +212,15 @@ async fn run(
                         if matches!(status.code(), tonic::Code::Unavailable | tonic::Code::Unknown | tonic::Code::Cancelled) {
                             cluster.rotate();
                         }
-                        return match refused(ApiError::new(classify(&status), status.message())) {
+                        // A status with a source is the transport's own, in words for those who write transports.
+                        let text = match std::error::Error::source(&status) {
+                            Some(cause) => {
+                                tracing::debug!(%cause, "the stream broke");
+                                "the connection to its node broke"
+                            }
+                            None => status.message(),
+                        };
+                        return match refused(ApiError::new(classify(&status), text)) {
                             StreamEnd::Broken { text, .. } => StreamEnd::Broken { text, worked },
                             end => end,
                         };

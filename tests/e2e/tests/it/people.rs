@@ -148,7 +148,9 @@ fn with_the_whole_cluster_gone_connected_people_go_on_talking_and_sharing() -> R
     let (mut at_ann, mut at_bob) = scene.open()?;
     scene.cluster.nodes[0].kill9()?;
     for at in [&mut at_ann, &mut at_bob] {
-        at.wait_for("the news", DEADLINE, |event| event["event"] == "cluster" && event["connected"] == false)?;
+        let lost = |event: &Value| event["event"] == "cluster" && event["connected"] == false;
+        let (_, news) = at.wait_for("the news", DEADLINE, lost)?;
+        assert!(news["text"].as_str().is_some_and(|text| text.contains("node") && !text.contains("h2")), "{news}");
     }
     scene.ann.must(&["say", "is anybody there"])?;
     at_bob.wait_message("is anybody there")?;
