@@ -159,6 +159,7 @@ test("every kind of talk goes both ways between the page and a command line", as
     );
     const hostile = message(page, "<img src=x onerror=alert(1)>");
     await expect(hostile.getByRole("link")).toHaveText(["https://example.org/tides", "https://xn--exmple-4nf.org/"]);
+    expect(await hostile.textContent()).toContain(" exe.gnp");
     await button(page, "Notices, new").click();
     await expect(page.getByRole("region", { name: "Notices" })).toContainText("@ann <img");
     await page.getByLabel("Mute notices").check();

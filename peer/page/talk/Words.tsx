@@ -6,8 +6,11 @@ import { EXCERPT_CHARS_MAX, UNFOLDED_LINES_MAX } from "./limits";
 const PIECE =
   /```\n?([^]+?)\n?```\n?|`([^`\n]+)`|(?<!\S)\*\*(\S[^*\n]*)\*\*|\b(https?:\/\/[^\s<>"`\p{C}]+)|(?<![\p{L}\p{N}])@([\p{L}\p{N}._-]*[\p{L}\p{N}])/giu;
 
+/** Overrides show letters in another order than they have. No script needs them; its marks and isolates stay. */
+const inOrder = (text: string) => text.replace(/[\u202d\u202e]/g, "");
+
 export const excerpt = (text: string) =>
-  text.length > EXCERPT_CHARS_MAX ? `${text.slice(0, EXCERPT_CHARS_MAX)}…` : text;
+  inOrder(text.length > EXCERPT_CHARS_MAX ? `${text.slice(0, EXCERPT_CHARS_MAX)}…` : text);
 
 /** A link shows where it leads: a host in look-alike letters is spelled out, and `https://bank@thief` is none. */
 function link(found: string): JSX.Element {
@@ -50,7 +53,7 @@ export function Words(props: { text: string; mentions?: string[] }) {
   return (
     <>
       <p class="talk-words" dir="auto">
-        {pieces(text(), mentions())}
+        {pieces(inOrder(text()), mentions())}
       </p>
       <Show when={lines().length > UNFOLDED_LINES_MAX}>
         <button class="talk-link" aria-expanded={unfolded()} onClick={() => setUnfolded(!unfolded())}>
