@@ -161,3 +161,29 @@ fn standing(database: &Database, view: &mut Transaction, name: &str) -> Result<O
     let known = database.read(view, |tx| roles::verifier_of(tx, name))?;
     Ok(stored.zip(known).map(|(stored, (verifier, superuser))| (Proof { verifier, made: stored.made }, superuser)))
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_password_of_many_rounds_holds_up_its_like_and_no_ordinary_one() {
+        let logins = Logins::default();
+        let password = || Zeroizing::new("hush".to_owned());
+        let ordinary = Verifier::of_password("hush", [7; 16]);
+        let dear = Verifier { iterations: ITERATIONS_USUAL_MAX + 1, ..ordinary.clone() };
+
+        // It has to stand in line, is given its turn, and keeps that for as long as it is not polled again.
+        let turns = logins.hashing.each_ref().map(|queue| queue.try_acquire().unwrap());
+        let mut slow = Box::pin(logins.accepts(dear, password()));
+        assert!(slow.as_mut().now_or_never().is_none());
+        drop(turns);
+        assert_eq!(logins.hashing.each_ref().map(|queue| queue.available_permits()), [1, 0]);
+
+        let quick = tokio::time::timeout(Duration::from_secs(60), logins.accepts(ordinary, password()));
+        assert!(quick.await.expect("an ordinary password waits for no dear one").unwrap());
+        assert!(!slow.await.unwrap(), "its keys were made with other rounds");
+    }
+}

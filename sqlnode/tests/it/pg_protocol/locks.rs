@@ -239,3 +239,20 @@ async fn a_node_that_stops_leaves_no_lock_behind() {
     first.pg.drained(Duration::from_secs(5)).await;
     assert!(truth(&two, "SELECT pg_try_advisory_lock(1)").await);
 }
+
+/// Every node's console reads this list all the time, and any role can make it long.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_more_than_ten_thousand_locks_are_listed() {
+    let server = Server::start().await;
+    let client = server.connect().await;
+    // As rows, of a run at another node: taken one by one, each lock would be a commit.
+    let run = "'00000000-0000-0000-0000-000000000007'::uuid";
+    let flood = format!(
+        "INSERT INTO system.lock_runs (run, node_id, began_at) VALUES ({run}, 2, now()); \
+         INSERT INTO system.advisory_locks (kind, key, ticket, run, process, claim, exclusive, granted, asked_at) \
+         SELECT 1, g, 1, {run}, 2000001, g, true, true, now() FROM generate_series(1, 10001) g"
+    );
+    client.batch_execute(&flood).await.unwrap();
+    assert_eq!(number(&client, "SELECT count(*) FROM system.advisory_locks").await, 10_001);
+    assert_eq!(number(&client, HELD).await, 10_000);
+}
