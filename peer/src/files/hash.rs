@@ -24,7 +24,7 @@ use super::walk::{FileStamp, Found, WalkError, open_regular};
 const READ_BYTES: usize = 256 * 1024;
 /// Bytes that one core hashes in a row: whole groups, and enough that a turning disk reads more than it seeks.
 const PART_BYTES: usize = 4 * 1024 * 1024;
-/// Bytes that the cores share between two looks whether to go on.
+/// Bytes that the cores share at a time, so that they read near each other.
 const STRIPE_BYTES: usize = 16 * PART_BYTES;
 /// Files smaller than this have no outboard on disk: hashing them is as fast as reading it.
 const KEPT_SIZE_BYTES_MIN: u64 = 1024 * 1024;
@@ -104,30 +104,29 @@ pub fn hash_files(
     folder: &OutboardFolder,
     progress: &HashProgress,
 ) -> Result<Vec<Hashed>, WalkError> {
-    found
-        .into_par_iter()
-        .map(|found| {
-            let Some(stamp) = found.stamp else {
-                return Ok(Hashed { found, outboard: None, zero_bytes: 0 });
-            };
-            let known = cache.root(&found.path, &stamp);
-            let known = known.and_then(|(root, zeros)| Some((folder.load(root, stamp.size_bytes)?, zeros)));
-            let (outboard, zero_bytes) = match known {
-                Some(known) => {
-                    progress.done_bytes.fetch_add(stamp.size_bytes, Ordering::Relaxed);
-                    known
-                }
-                None => {
-                    let outboard = hash_file(&found.path, &stamp, progress)?;
-                    folder.keep(&outboard);
-                    let zero_bytes = outboard.zero_bytes();
-                    (outboard, zero_bytes)
-                }
-            };
-            progress.done_files.fetch_add(1, Ordering::Relaxed);
-            Ok(Hashed { found, outboard: Some(outboard), zero_bytes })
-        })
-        .collect()
+    let hashed = found.into_par_iter().map(|found| {
+        let Some(stamp) = found.stamp else {
+            return Ok(Hashed { found, outboard: None, zero_bytes: 0 });
+        };
+        let known = cache.root(&found.path, &stamp);
+        let known = known.and_then(|(root, zeros)| Some((folder.load(root, stamp.size_bytes)?, zeros)));
+        let (outboard, zero_bytes) = match known {
+            Some(known) => {
+                progress.done_bytes.fetch_add(stamp.size_bytes, Ordering::Relaxed);
+                known
+            }
+            None => {
+                let outboard = hash_file(&found.path, &stamp, progress)?;
+                folder.keep(&outboard);
+                let zero_bytes = outboard.zero_bytes();
+                (outboard, zero_bytes)
+            }
+        };
+        progress.done_files.fetch_add(1, Ordering::Relaxed);
+        Ok(Hashed { found, outboard: Some(outboard), zero_bytes })
+    });
+    // A single file would be hashed on the caller's thread.
+    rayon::scope(|_| hashed.collect())
 }
 
 /// Hashes one file, which must be what `stamp` says from the first byte to the last.
@@ -152,21 +151,27 @@ pub fn hash_file(path: &Path, stamp: &FileStamp, progress: &HashProgress) -> Res
 
 /// The hash tree of an open file, of whose large holes nothing is read. `go_on` hears how many bytes were done, and says whether
 /// to go on; `None` where it said no.
+///
+/// It takes all cores only when it is called on rayon's threads. Others hash by themselves: in that pool they would wait
+/// behind a whole offer, and so would the downloads that they serve.
 pub(super) fn hash_open(
     file: &File,
     size_bytes: u64,
-    mut go_on: impl FnMut(u64) -> bool,
+    go_on: impl Fn(u64) -> bool + Sync,
 ) -> io::Result<Option<Outboard>> {
-    let mut whole = OutboardBuilder::new();
-    for start in (0..size_bytes).step_by(STRIPE_BYTES) {
-        let end = size_bytes.min(start + STRIPE_BYTES as u64);
-        let offsets = Vec::from_iter((start..end).step_by(PART_BYTES));
-        let hash = |buffer: &mut Vec<u8>, at: u64| hash_part(file, at, end.min(at + PART_BYTES as u64), buffer);
-        let parts: io::Result<Vec<_>> = offsets.into_par_iter().map_init(Vec::new, hash).collect();
-        parts?.into_iter().for_each(|part| whole.append(part));
-        if !go_on(end - start) {
-            return Ok(None);
-        }
+    let hash = |buffer: &mut Vec<u8>, start: u64| {
+        let end = size_bytes.min(start + PART_BYTES as u64);
+        hash_part(file, start, end, buffer).map(|part| go_on(end - start).then_some(part))
+    };
+    let (mut whole, mut buffer) = (OutboardBuilder::new(), Vec::new());
+    for stripe in (0..size_bytes).step_by(STRIPE_BYTES) {
+        let starts = Vec::from_iter((stripe..size_bytes.min(stripe + STRIPE_BYTES as u64)).step_by(PART_BYTES));
+        let parts: io::Result<Option<Vec<_>>> = match rayon::current_thread_index() {
+            Some(_) => starts.into_par_iter().map_init(Vec::new, hash).collect(),
+            None => starts.into_iter().map(|start| hash(&mut buffer, start)).collect(),
+        };
+        let Some(parts) = parts? else { return Ok(None) };
+        parts.into_iter().for_each(|part| whole.append(part));
     }
     Ok(Some(whole.finish()))
 }
@@ -269,15 +274,17 @@ mod tests {
         file.write_all_at(&content, 0).unwrap();
         for edge in [1, GROUP_BYTES, PART_BYTES, STRIPE_BYTES, STRIPE_BYTES + PART_BYTES] {
             for size in edge - 1..=edge + 1 {
-                let mut told = 0;
-                let outboard = hash_open(&file, size as u64, |bytes| {
-                    told += bytes;
+                let told = AtomicU64::new(0);
+                let count = |bytes| {
+                    told.fetch_add(bytes, Ordering::Relaxed);
                     true
-                });
-                assert_eq!((outboard.unwrap().unwrap().root(), told), (Root::of(&content[..size]), size as u64));
+                };
+                let hash = || hash_open(&file, size as u64, count).unwrap().unwrap().root();
+                assert_eq!([hash(), rayon::scope(|_| hash())], [Root::of(&content[..size]); 2]);
+                assert_eq!(told.into_inner(), 2 * size as u64);
             }
         }
-        assert!(hash_open(&file, content.len() as u64, |_| false).unwrap().is_none());
+        assert!(rayon::scope(|_| hash_open(&file, content.len() as u64, |_| false)).unwrap().is_none());
     }
 
     #[test]
