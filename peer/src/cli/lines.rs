@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io::Write;
+use std::time::Duration;
 
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
@@ -23,6 +24,8 @@ use crate::local::{LocalEvents, LocalRequests};
 const PROMPT: &str = "> ";
 /// Texts that wait for their turn above the prompt. Beyond that, news wait in the open pool's process.
 const TEXTS_QUEUED_MAX: usize = 64;
+/// How long they may still take when the pool is closed. Without a prompt the printer would wait for good.
+const LAST_TEXTS_DEADLINE: Duration = Duration::from_millis(500);
 
 /// Gives the terminal back as it was: the thread that reads lines may hold it in its own mode when the chat ends.
 struct Terminal {
@@ -50,10 +53,13 @@ impl Drop for Terminal {
 
 /// Prints above the prompt, on a thread of its own. The editor takes keys before texts, and its printer blocks while one
 /// text waits; after Enter that lasts until the next prompt. So who deals with typed lines must never be who prints.
-fn above_the_prompt(editor: &mut DefaultEditor) -> mpsc::Sender<String> {
+///
+/// Answers where texts go, and what ends once that is dropped and all are printed.
+fn above_the_prompt(editor: &mut DefaultEditor) -> (mpsc::Sender<String>, oneshot::Receiver<()>) {
     // A terminal that can't move its cursor has none.
     let mut printer = editor.create_external_printer().ok();
     let (texts, mut queued) = mpsc::channel::<String>(TEXTS_QUEUED_MAX);
+    let (done, printed) = oneshot::channel();
     std::thread::spawn(move || {
         while let Some(text) = queued.blocking_recv() {
             match &mut printer {
@@ -61,8 +67,9 @@ fn above_the_prompt(editor: &mut DefaultEditor) -> mpsc::Sender<String> {
                 None => say!("{text}"),
             }
         }
+        let _ = done.send(());
     });
-    texts
+    (texts, printed)
 }
 
 /// A chat on a terminal: a thread reads lines, another prints news, this task deals with both.
@@ -77,7 +84,7 @@ pub(super) async fn converse(
     let mut told = Signals::new()?;
     let _terminal = Terminal::take();
     let mut editor = DefaultEditor::new().map_err(no_terminal)?;
-    let texts = above_the_prompt(&mut editor);
+    let (texts, printed) = above_the_prompt(&mut editor);
     let (erases, pool_id) = (fold::moves_cursor(), pool.pool_id.clone());
     let (lines, mut typed_lines) = mpsc::channel(1);
     std::thread::spawn(move || {
@@ -101,12 +108,12 @@ pub(super) async fn converse(
     let mut wanted = None;
     // Words that still stand as they were typed.
     let mut standing: Option<String> = None;
-    loop {
+    let ended = loop {
         tokio::select! {
             (room, line) = async { (texts.reserve().await, events.next().await) } => {
-                let (Ok(room), Some(line)) = (room, line?) else { return Ok(()) };
+                let (Ok(room), Some(line)) = (room, line?) else { break Ok(()) };
                 let text = match line.body {
-                    ReplyBody::Event(Event::Closed { reason, text }) => return closed(&reason, text),
+                    ReplyBody::Event(Event::Closed { reason, text }) => break closed(&reason, text),
                     ReplyBody::Event(event) => {
                         if let (Event::Message(message), Some(shown)) = (&event, &mut shown) {
                             shown.insert(message.id.clone());
@@ -155,7 +162,10 @@ pub(super) async fn converse(
             }
             () = told.next() => return Ok(()),
         }
-    }
+    };
+    drop(texts);
+    let _ = tokio::time::timeout(LAST_TEXTS_DEADLINE, printed).await;
+    ended
 }
 
 /// The words that will come back as a message.

@@ -173,8 +173,8 @@ async fn a_line_that_is_typed_while_news_pour_in_is_said() {
     let hub = Hub::start().await;
     let ann = Person::open(&hub, "ann").await;
     let pty = ann.terminal(&format!("{OPEN} --plain"));
+    pty.until("the prompt", |text| text.contains("is open") && text.contains("\n>")).await;
     for round in 0..10 {
-        pty.until("the prompt", |text| text.lines().last().is_some_and(|last| last.trim_end() == ">")).await;
         // So long that the editor is still busy with it when the news come.
         let line = format!("{round}{}", "é".repeat(1_500));
         pty.types(&format!("{line}\r"));
