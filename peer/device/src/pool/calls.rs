@@ -137,7 +137,7 @@ impl OpenPool {
                 if subscriber.tell(&Event::Opened(self.status(downloads)))
                     && self.key_warnings().all(|it| subscriber.tell(&it))
                 {
-                    self.audience.subscribers.push(subscriber);
+                    self.audience.admit(subscriber);
                     self.show_unread();
                 }
             }

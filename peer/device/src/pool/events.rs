@@ -83,6 +83,14 @@ impl OpenPool {
             // The driver answers once it is durable.
             CoreEvent::DownloadFinished(_) => None,
             CoreEvent::DownloadFailed { download, reason } => self.hand_on(download, DownloadNews::Failed(reason)),
+            CoreEvent::Warning(
+                warning @ (Warning::OwnChainForked(_)
+                | Warning::Equivocation(_)
+                | Warning::Unadmitted(_)
+                | Warning::Withheld(_)
+                | Warning::LedgerForked(_)
+                | Warning::LedgerStuck(_)),
+            ) => return self.audience.warn(self.warning(&warning)),
             CoreEvent::Warning(warning) => Some(Event::Warning { text: self.warning(&warning) }),
         };
         if let Some(event) = event {

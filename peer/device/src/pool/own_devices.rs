@@ -8,7 +8,6 @@ use rockpool_peer_core::roster::{Directory, Member, MemberDevice};
 use rockpool_proto::DeviceId;
 
 use super::open::OpenPool;
-use crate::api::Event;
 
 impl OpenPool {
     /// Looks at members before the machine takes them over.
@@ -18,7 +17,7 @@ impl OpenPool {
         let texts: Vec<String> = new.map(sentence).collect();
         for text in texts {
             tracing::warn!("{text}");
-            self.audience.publish(Event::Warning { text });
+            self.audience.warn(text);
         }
     }
 }

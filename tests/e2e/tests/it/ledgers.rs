@@ -139,6 +139,22 @@ fn a_removal_that_the_cluster_hides_is_noticed_and_holds() -> Result<()> {
 }
 
 #[test]
+fn a_warning_that_nobody_heard_is_given_to_who_comes_next() -> Result<()> {
+    let (scene, [ann, bob, cid]) = Scene::new()?;
+    meet([&ann, &bob, &cid])?;
+    scene.hide_removal(&ann)?;
+
+    ann.must(&["open", POOL, "--detach"])?;
+    let is_attached = || (ann.must(&["status"]).ok()?["cluster_connected"] == true).then_some(());
+    rockpool_e2e::process::wait_until("the cluster", DEADLINE, is_attached)?;
+    // Words wait for a new key until it is known that none will come.
+    ann.must(&["say", SECRET])?;
+    let heard = warned(&mut ann.open(POOL)?, "holds back");
+    ann.must(&["close"])?;
+    heard
+}
+
+#[test]
 fn a_cluster_that_forks_a_ledger_is_convicted_and_nothing_more_is_said() -> Result<()> {
     let (scene, [ann, bob, cid]) = Scene::new()?;
     meet([&ann, &bob, &cid])?;
