@@ -154,4 +154,4 @@ pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerpri
 pub use state::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
 pub use txn::{Savepoint, Transaction, TransactionScan};
-pub use version::{UnknownVersion, VERSION_2, VersionRange};
+pub use version::{UnknownVersion, VERSION_2, VERSION_3, VersionRange};

@@ -29,6 +29,9 @@ use std::fmt;
 /// Cluster version 2, which added leases, row locks, the scrub, and garbage collection by the store.
 pub const VERSION_2: ClusterVersion = ClusterVersion(2);
 
+/// Cluster version 3, which added transactions of any size and schema changes that run in the background.
+pub const VERSION_3: ClusterVersion = ClusterVersion(3);
+
 /// The cluster versions that a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
@@ -40,7 +43,7 @@ pub struct VersionRange {
 
 impl VersionRange {
     /// The versions that this build supports.
-    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_2 };
+    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_3 };
 
     /// Returns true if `version` is in the range.
     pub fn contains(&self, version: ClusterVersion) -> bool {

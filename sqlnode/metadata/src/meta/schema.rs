@@ -415,6 +415,12 @@ const MIGRATIONS: &[Migration] = &[
     },
 ];
 
+/// `CREATE … IF NOT EXISTS` statements for tables that earlier releases can ignore, one list for each module.
+///
+/// They are no migrations, because a release refuses a folder with a migration that it does not know, which would
+/// prevent a rollback.
+const ADDITIONAL_TABLES: &[&[&str]] = &[];
+
 /// The metadata schema version that this program creates. It refuses a data folder with a higher one.
 pub const VERSION: usize = MIGRATIONS.len();
 
@@ -437,6 +443,9 @@ pub async fn migrate(database: &dyn Backend) -> Result<(), DbError> {
                 "the metadata tables were changed"
             );
         }
+    }
+    for statements in ADDITIONAL_TABLES {
+        database.transaction(|tx| statements.iter().try_for_each(|sql| tx.execute_script(sql).map(drop))).await?;
     }
     backfill::finish(database).await
 }
