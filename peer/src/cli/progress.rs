@@ -63,6 +63,9 @@ impl Progress {
                 None => note!("going on"),
             }
         }
+        if waiting.is_some() && !self.terminal {
+            return;
+        }
         let note = match waiting {
             Some(reason) => format!("waiting: {}", print::sanitize_line(reason)),
             None if *total_files > 1 => format!("{done_files}/{total_files} files, from {seeders}"),

@@ -119,7 +119,7 @@ impl Device {
     pub fn link_by(&self, carry: impl FnOnce(&str) -> Result<()>) -> Result<Value> {
         let command = self.command(&["device", "link", "--device", &self.name])?;
         let mut process = Process::start(&self.name, command, &self.home.join("link.log"), true)?;
-        let mut lines = BufReader::new(process.take_stdout().context("standard output is piped")?).lines();
+        let mut lines = process.take_lines(Duration::from_secs(30) * TIMEOUT_FACTOR)?;
         let mut next = || -> Result<Value> {
             let line: Value = serde_json::from_str(&lines.next().context("device link has ended early")??)?;
             anyhow::ensure!(line["error"].is_null(), "{}: rockpool device link failed: {line}", self.name);

@@ -4,9 +4,11 @@ use anyhow::{Context, Result, anyhow, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::collections::BTreeSet;
 use std::fs::File;
+use std::io::{BufRead, BufReader};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -185,6 +187,19 @@ impl Process {
     /// Takes the piped standard output. Later calls return `None`.
     pub fn take_stdout(&mut self) -> Option<std::process::ChildStdout> {
         self.child.stdout.take()
+    }
+
+    /// Takes the piped standard output as lines. The iterator fails if a line takes longer than `deadline`.
+    pub fn take_lines(&mut self, deadline: Duration) -> Result<impl Iterator<Item = Result<String>> + use<>> {
+        let stdout = self.take_stdout().context("standard output is piped")?;
+        let (sender, lines) = mpsc::channel();
+        std::thread::spawn(move || BufReader::new(stdout).lines().try_for_each(|line| sender.send(line)));
+        let name = self.name.clone();
+        Ok(std::iter::from_fn(move || match lines.recv_timeout(deadline) {
+            Ok(line) => Some(line.map_err(Into::into)),
+            Err(RecvTimeoutError::Timeout) => Some(Err(anyhow!("{name} printed nothing for {deadline:?}"))),
+            Err(RecvTimeoutError::Disconnected) => None,
+        }))
     }
 
     pub fn pid(&self) -> u32 {

@@ -32,6 +32,13 @@ pub struct Downloads {
     /// The manager's commands that await the peer's reply.
     commands: BTreeMap<CommandId, Token>,
     attempts: BTreeMap<Root, AttemptView>,
+    last_updates: BTreeMap<DownloadId, LastUpdate>,
+}
+
+/// A transfer's latest progress. A stalled transfer reports only once, so callers that join it later get this.
+struct LastUpdate {
+    progress: ProgressView,
+    shown_to: Vec<RequestId>,
 }
 
 /// The information that callers are shown about a download in progress.
@@ -45,9 +52,9 @@ struct AttemptView {
 impl Downloads {
     /// Restores the downloads from their stored records.
     pub fn new(records: impl IntoIterator<Item = (Root, DownloadRecord)>) -> Downloads {
-        let (callers, commands, attempts) = Default::default();
+        let (callers, commands, attempts, last_updates) = Default::default();
         let manager = DownloadManager::new(records);
-        Downloads { manager, started: Instant::now(), callers, last_request: 0, commands, attempts }
+        Downloads { manager, started: Instant::now(), callers, last_request: 0, commands, attempts, last_updates }
     }
 
     /// Returns the state machine, for reading.
@@ -174,8 +181,22 @@ impl Downloads {
             caller.event(Event::Progress(progress.clone()));
         }
         if record.is_some() {
-            open.publish(Event::Progress(progress));
+            open.publish(Event::Progress(progress.clone()));
         }
+        self.last_updates.insert(transfer, LastUpdate { progress, shown_to: requests.to_vec() });
+    }
+
+    /// Shows each transfer's latest progress to the callers that have joined it since.
+    fn update_new_callers(&mut self) {
+        self.last_updates.retain(|transfer, last| {
+            let Some(Watchers { requests, .. }) = self.manager.watchers(*transfer) else { return false };
+            let joined = requests.iter().filter(|request| !last.shown_to.contains(request));
+            for caller in joined.filter_map(|request| self.callers.get(request)) {
+                caller.event(Event::Progress(last.progress.clone()));
+            }
+            requests.clone_into(&mut last.shown_to);
+            true
+        });
     }
 
     /// Sets the paths that the reply to `get` shows. Call it before reporting that the download is complete.
@@ -186,8 +207,8 @@ impl Downloads {
 
     /// Passes the state machine's outputs to the pool and to callers, up to the next one that needs the disk.
     pub fn poll_disk(&mut self, open: &mut OpenPool) -> Option<DiskAction> {
-        loop {
-            match self.manager.poll_output()? {
+        while let Some(output) = self.manager.poll_output() {
+            match output {
                 ManagerOutput::Disk(action) => return Some(action),
                 ManagerOutput::Command(Some(token), command) => _ = self.commands.insert(open.ask(command), token),
                 ManagerOutput::Command(None, command) => open.submit(command, Caller::nobody()),
@@ -200,6 +221,8 @@ impl Downloads {
                 ManagerOutput::Ended(root) => drop(self.attempts.remove(&root)),
             }
         }
+        self.update_new_callers();
+        None
     }
 
     fn reply(&self, open: &OpenPool, answer: Answer) -> Result<Reply, ApiError> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use rockpool_e2e::{Cluster, Device, files, wait_until};
+use rockpool_e2e::{Cluster, Device, Process, files, wait_until};
 use serde_json::{Value, json};
 
 pub(crate) const POOL: &str = "reef";
@@ -37,6 +37,28 @@ fn as_str(value: &Value) -> &str {
 fn download_states(device: &Device) -> Result<Value> {
     let all = device.must(&["downloads"])?;
     Ok(all.as_array().context("a list")?.iter().map(|it| (as_str(&it["name"]), it["state"].clone())).collect())
+}
+
+#[test]
+fn every_command_that_joins_a_stalled_download_is_told_why_it_waits() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let (_cluster, [ann, bob]) = start_pool_with_users(folder.path(), ["ann", "bob"])?;
+    let (source, to) = (folder.path().join("film"), folder.path().join("to"));
+    files::generate(&source, 100_000, 1)?;
+    let (mut at_ann, mut at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    let id = ann.must(&["send", &source.to_string_lossy()])?["id"].clone();
+    at_bob.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["id"] == id)?;
+    at_ann.process.terminate(DEADLINE)?;
+
+    let (offers, get) = (["offers", as_str(&id)], ["get", as_str(&id), "--to", &to.to_string_lossy()]);
+    let mut waiting = Vec::new();
+    for words in [&offers[..], &offers, &get, &get] {
+        let mut process = Process::start("bob", bob.command(words)?, &folder.path().join("get.log"), true)?;
+        let event: Value = serde_json::from_str(&process.take_lines(DEADLINE)?.next().context("no output")??)?;
+        assert!(event["waiting"].is_string(), "{words:?}: {event}");
+        waiting.push(process);
+    }
+    Ok(())
 }
 
 #[test]

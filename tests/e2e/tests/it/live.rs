@@ -1,7 +1,6 @@
 //! End-to-end tests of `rockpool live`.
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -17,7 +16,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// Starts a command and waits for its first event. Returns the process and its remaining output lines.
 fn start_and_await_event(device: &Device, words: &[&str]) -> Result<(Process, impl Iterator<Item = Value> + use<>)> {
     let mut process = Process::start(&device.name, device.command(words)?, &device.home.join("live.log"), true)?;
-    let lines = BufReader::new(process.take_stdout().context("it is piped")?).lines();
+    let lines = process.take_lines(DEADLINE * 4)?;
     let mut lines = lines.map_while(|line| serde_json::from_str::<Value>(&line.ok()?).ok());
     let first = lines.next().unwrap_or_default();
     anyhow::ensure!(first["event"].is_string(), "{words:?}: {first}");

@@ -68,7 +68,7 @@ fn record_interrupted_status(env: &TestEnv, Pool { phone, bob, open, .. }: &Pool
     for case in ["get interrupted", "get cancelled"] {
         let command = bob.command(&["get", &offer, "--to", path_as_utf8(&env.root.join("files/paused"))?])?;
         let mut get = Process::start("get", command, &env.root.join("get.log"), true)?;
-        let mut lines = BufReader::new(get.take_stdout().context("standard output is piped")?).lines();
+        let mut lines = get.take_lines(DEADLINE)?;
         env.record_json("event progress", &serde_json::from_str(&lines.next().context("get printed nothing")??)?);
         if case == "get interrupted" {
             get.signal(Signal::INT)?;
