@@ -18,11 +18,14 @@ pub(crate) fn parse_size(value: &str) -> Result<usize, String> {
 
 /// Returns the default memory limit for SQL sessions: a quarter of the memory available to this process.
 pub(crate) fn default_sql_memory() -> usize {
+    (process_memory().unwrap_or_default() / 4).max(SQL_MEMORY_BYTES_MIN)
+}
+
+/// Returns the machine's memory, or this process's cgroup limit if that is lower.
+pub(crate) fn process_memory() -> Option<usize> {
     let machine = fs::read_to_string("/proc/meminfo").ok().and_then(|text| parse_meminfo_total(&text));
-    // A container's cgroup limit may be lower than the machine's memory.
-    let container = fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
-    let least = machine.into_iter().chain(container).min().unwrap_or_default();
-    (least / 4).max(SQL_MEMORY_BYTES_MIN)
+    let cgroup = rockpool_os::memory_limit_bytes().and_then(|limit| usize::try_from(limit).ok());
+    machine.into_iter().chain(cgroup).min()
 }
 
 fn parse_meminfo_total(meminfo: &str) -> Option<usize> {

@@ -16,7 +16,6 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use sha2::{Digest, Sha256};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// The name that every node's certificate carries, whatever its addresses.
@@ -55,8 +54,9 @@ pub async fn fetch_authority(server: &ServerAddress) -> Result<String, ApiError>
         .dangerous()
         .with_custom_certificate_verifier(verifier.clone())
         .with_no_client_auth();
+    let stream = rockpool_os::connect(&server.address, CONNECT_TIMEOUT).await;
+    let stream = stream.map_err(|error| unreachable(error.to_string()))?;
     let handshake = async {
-        let stream = TcpStream::connect(&server.address).await.map_err(|error| unreachable(error.to_string()))?;
         let name = ServerName::try_from(CLUSTER_TLS_NAME).expect("a constant DNS name");
         TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
             if verifier.mismatch.get().is_some() {

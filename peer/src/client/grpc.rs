@@ -34,11 +34,12 @@ impl Transport for Grpc {
         let endpoint = Endpoint::from_shared(format!("https://{address}"))
             .and_then(|endpoint| endpoint.tls_config(self.tls.clone()))
             .map_err(|error| error.to_string())?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_secs(5))
             .keep_alive_timeout(Duration::from_secs(5));
-        match tokio::time::timeout(CONNECT_TIMEOUT * 2, endpoint.connect()).await {
+        // The first lookup of a name may take longer than the timeout below, and later ones don't.
+        rockpool_os::resolve(address).await.map_err(|error| error.to_string())?;
+        let connect = endpoint.connect_with_connector(rockpool_os::Connector(CONNECT_TIMEOUT));
+        match tokio::time::timeout(CONNECT_TIMEOUT * 2, connect).await {
             Ok(Ok(channel)) => Ok(Channel::new(channel.map_err(|error| Status::from_error(Box::new(error))))),
             Ok(Err(error)) => Err(root_cause(&error)),
             Err(_) => Err("no answer in time".into()),

@@ -57,8 +57,7 @@ fn mb_per_s<T>(work: impl Fn() -> T) -> f64 {
 fn available_memory_bytes() -> Option<u64> {
     let info = std::fs::read_to_string("/proc/meminfo").ok()?;
     let kib: u64 = info.split_once("MemAvailable:")?.1.split_whitespace().next()?.parse().ok()?;
-    let limit = std::fs::read_to_string("/sys/fs/cgroup/memory.max").ok().and_then(|text| text.trim().parse().ok());
-    Some(kib.saturating_mul(1024).min(limit.unwrap_or(u64::MAX)))
+    Some(kib.saturating_mul(1024).min(rockpool_os::memory_limit_bytes().unwrap_or(u64::MAX)))
 }
 
 fn write_durably(home: &Path, block: &[u8]) -> io::Result<()> {

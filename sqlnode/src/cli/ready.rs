@@ -46,7 +46,7 @@ pub(super) async fn check_node_ready(folder: &Path) -> Result<(), StartError> {
 
 /// The folder records the advertised host, but the HTTP port is often bound to loopback only.
 async fn connect(address: &str) -> std::io::Result<TcpStream> {
-    let advertised = timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await;
+    let advertised = timeout(CONNECT_TIMEOUT, rockpool_os::connect(address, CONNECT_TIMEOUT)).await;
     match (advertised.unwrap_or_else(|late| Err(late.into())), split_port(address)) {
         (Err(_), Some((host, Some(port)))) if !is_loopback(host) => TcpStream::connect(("127.0.0.1", port)).await,
         (result, _) => result,

@@ -1,7 +1,8 @@
 //! gRPC client for other nodes. Joining authenticates with a token, and all other calls with this node's certificate.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
+use rockpool_os::Connector;
 use rockpool_proto::cluster::v1 as wire;
 use rockpool_proto::cluster::v1::admin_client::AdminClient;
 use rockpool_proto::cluster::v1::membership_client::MembershipClient;
@@ -17,7 +18,7 @@ use super::upgrade::Upgrade;
 use crate::error::StartError;
 use crate::identity::{ClusterId, Fingerprint, INTERNAL_NAME, JoinToken, NodeKey, NodeTls};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const CONNECTOR: Connector = Connector(Duration::from_secs(3));
 /// Timeout for calls that change state. It is longer than a node waits for a commit and its outcome.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for the TLS handshake.
@@ -42,7 +43,7 @@ fn endpoint(address: &str, tls: ClientTlsConfig) -> Result<Endpoint, StartError>
         // The kernel of a frozen node still completes the TCP handshake, so TLS needs its own timeout.
         .tls_config(tls.domain_name(INTERNAL_NAME).timeout(HANDSHAKE_TIMEOUT))
         .map_err(|error| StartError::Tls(error.to_string()))
-        .map(|endpoint| endpoint.connect_timeout(CONNECT_TIMEOUT).timeout(CALL_TIMEOUT))
+        .map(|endpoint| endpoint.timeout(CALL_TIMEOUT))
 }
 
 /// Returns the root cause of a failed call: the last error in the source chain. Earlier ones only name transport
@@ -74,7 +75,10 @@ impl NodeClient {
         let config = ClientTlsConfig::new()
             .ca_certificate(Certificate::from_pem(tls.authority_pem()))
             .identity(TlsIdentity::from_pem(tls.chain_pem(), tls.key_pem().as_bytes()));
-        Ok(NodeClient { address: address.to_owned(), channel: endpoint(address, config)?.connect_lazy() })
+        Ok(NodeClient {
+            address: address.to_owned(),
+            channel: endpoint(address, config)?.connect_with_connector_lazy(CONNECTOR),
+        })
     }
 
     /// Returns the underlying channel, for use with other gRPC services.
@@ -108,10 +112,19 @@ impl NodeClient {
 
     /// Fetches the node's status report.
     pub async fn report(&self) -> Result<NodeReport, String> {
+        Ok(self.report_with_time().await?.0)
+    }
+
+    /// Fetches the node's status report, and its clock to the second from the response's `Date` header.
+    pub(crate) async fn report_with_time(&self) -> Result<(NodeReport, Option<SystemTime>), String> {
         let mut client = MembershipClient::new(self.channel.clone());
         let call = client.report(wire::ReportRequest {});
         match tokio::time::timeout(REPORT_TIMEOUT, call).await {
-            Ok(Ok(reply)) => NodeReport::try_from(reply.into_inner()),
+            Ok(Ok(reply)) => {
+                let date = reply.metadata().get("date").and_then(|date| date.to_str().ok());
+                let time = date.and_then(|date| httpdate::parse_http_date(date).ok());
+                Ok((NodeReport::try_from(reply.into_inner())?, time))
+            }
             Ok(Err(status)) => Err(root_cause(&status)),
             Err(_) => Err(format!("no answer within {} s", REPORT_TIMEOUT.as_secs())),
         }
@@ -172,7 +185,7 @@ pub async fn join(address: &str, token: &JoinToken, key: &NodeKey, own: &Address
     let authority = trust::fetch_ca_certificate(address, token.fingerprint).await?;
     let pem = NodeTls::pem_of(&authority);
     let config = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem));
-    let channel = endpoint(address, config)?.connect().await.map_err(|error| {
+    let channel = endpoint(address, config)?.connect_with_connector(CONNECTOR).await.map_err(|error| {
         StartError::Unreachable(format!(
             "can't reach {address} to join: {error}; is a node of the cluster running there?"
         ))

@@ -12,7 +12,6 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::error::StartError;
@@ -41,8 +40,9 @@ pub(super) async fn fetch_ca_certificate(
             "can't reach {address} to join ({why}); is a node of the cluster running there?"
         ))
     };
+    let socket = rockpool_os::connect(address, HANDSHAKE_TIMEOUT).await;
+    let socket = socket.map_err(|error| unreachable(error.to_string()))?;
     let handshake = async {
-        let socket = TcpStream::connect(address).await.map_err(|error| unreachable(error.to_string()))?;
         let name = ServerName::try_from(INTERNAL_NAME).map_err(|error| StartError::Tls(error.to_string()))?;
         TlsConnector::from(Arc::new(config)).connect(name, socket).await.map_err(|error| {
             let refused = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());

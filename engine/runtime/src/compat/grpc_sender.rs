@@ -38,7 +38,6 @@ impl GrpcSender {
             .identity(Identity::from_pem(&tls.certificate_pem, &tls.key_pem))
             .domain_name(&tls.server_name);
         let endpoint = Endpoint::from_shared(format!("https://{address}"))?
-            .tcp_nodelay(true)
             .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
@@ -56,7 +55,7 @@ impl GrpcSender {
         let carry = |class: TrafficClass| async move {
             let queue = &queues[class as usize];
             queue.wait_nonempty().await;
-            match tokio::time::timeout(connect_timeout, self.connect()).await {
+            match tokio::time::timeout(connect_timeout, self.connect(connect_timeout)).await {
                 Ok(Ok(client)) => {
                     self.streaming.store(true, Ordering::Relaxed);
                     self.deliver(class, queue, client).await.message().to_owned()
@@ -74,8 +73,9 @@ impl GrpcSender {
         error
     }
 
-    async fn connect(&self) -> Result<TransportClient<Channel>, String> {
-        let channel = self.endpoint.connect().await.map_err(|error| format_error_chain(&error))?;
+    async fn connect(&self, timeout: Duration) -> Result<TransportClient<Channel>, String> {
+        let channel = self.endpoint.connect_with_connector(rockpool_os::Connector(timeout)).await;
+        let channel = channel.map_err(|error| format_error_chain(&error))?;
         Ok(TransportClient::new(channel).max_encoding_message_size(NODE_MESSAGE_BYTES_MAX))
     }
 

@@ -13,12 +13,11 @@ use std::error::Error;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// The backoff between connection attempts.
 const RECONNECT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
-/// The timeout for connecting, including TLS. The kernel of a frozen node still completes the TCP handshake.
+/// The timeout for connecting, and again for TLS. The kernel of a frozen node still completes the TCP handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Builds a TLS connector that presents this node's certificate, trusts only the cluster CA, and offers the link
@@ -50,17 +49,16 @@ pub(super) async fn maintain_connection(transport: &Transport, peer: &Peer, tls:
         let connected = tokio::select! {
             biased;
             () = transport.wait_for_link_state(peer.node, true) => None,
-            connected = tokio::time::timeout(CONNECT_TIMEOUT, connect(peer, tls)) => Some(connected),
+            connected = connect(peer, tls) => Some(connected),
         };
         let error = match connected {
             None => None,
-            Some(Ok(Ok(Some(link)))) => {
+            Some(Ok(Some(link))) => {
                 transport.on_link_opened(link);
                 None
             }
-            Some(Ok(Ok(None))) => Some(peer.grpc.run(&peer.queues, CONNECT_TIMEOUT).await),
-            Some(Ok(Err(error))) => Some(error.to_string()),
-            Some(Err(_)) => Some("no answer to the handshake".to_owned()),
+            Some(Ok(None)) => Some(peer.grpc.run(&peer.queues, CONNECT_TIMEOUT).await),
+            Some(Err(error)) => Some(error.to_string()),
         };
         if let Some(error) = error {
             tracing::debug!(node = %peer.node, address = %peer.address, error, "can't connect to a node");
@@ -83,9 +81,9 @@ pub(super) async fn maintain_connection(transport: &Transport, peer: &Peer, tls:
 /// Connects to a node. Returns `None` if its build supports only gRPC.
 async fn connect(peer: &Peer, tls: &TlsOptions) -> io::Result<Option<Link>> {
     let name = ServerName::try_from(tls.server_name.clone()).map_err(io::Error::other)?;
-    let socket = TcpStream::connect(&peer.address).await?;
-    socket.set_nodelay(true)?;
-    let (socket, session) = peer.connector.connect(name, socket).await?.into_inner();
+    let socket = rockpool_os::connect(&peer.address, CONNECT_TIMEOUT).await?;
+    let handshake = tokio::time::timeout(CONNECT_TIMEOUT, peer.connector.connect(name, socket)).await;
+    let (socket, session) = handshake.map_err(|_| io::Error::other("no answer to the handshake"))??.into_inner();
     match tls.certified_node(&session) {
         Some(node) if node != peer.node => Err(io::Error::other(format!("{node} listens there, not {}", peer.node))),
         None => Err(io::Error::other("the certificate names no node")),

@@ -1,4 +1,4 @@
-//! `LD_PRELOAD` libraries that change a process's disk behaviour. They need no root, and intercept all I/O that goes
+//! `LD_PRELOAD` libraries that change a process's disk or DNS behaviour. They need no root, and intercept all I/O that goes
 //! through the C library, including that of Rust's `std`, RocksDB and PostgreSQL.
 
 use std::path::{Path, PathBuf};
@@ -18,6 +18,12 @@ pub fn slow_syncs(folder: &Path, delay: Duration) -> Result<Environment> {
         ("LD_PRELOAD".into(), library.display().to_string()),
         ("SYNC_DELAY_MICROS".into(), delay.as_micros().to_string()),
     ])
+}
+
+/// Returns environment variables that make each name under `.test` resolve to 127.0.0.1 after `seconds`.
+pub fn slow_dns(folder: &Path, seconds: u32) -> Result<Environment> {
+    let library = build(folder, "slow_dns", include_str!("slow_dns.c"))?;
+    Ok(vec![("LD_PRELOAD".into(), library.display().to_string()), ("LOOKUP_DELAY_SECONDS".into(), seconds.to_string())])
 }
 
 /// Compiles C `source` to a shared library in `folder`. The source may include `real.h` and other files in `folder`.
