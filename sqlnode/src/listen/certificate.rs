@@ -61,6 +61,11 @@ impl CertificateResolver {
         Ok(Validity { from_s: from.timestamp(), until_s: until.timestamp() })
     }
 
+    /// Returns the current certificate without its chain.
+    pub(super) fn leaf(&self) -> Option<CertificateDer<'static>> {
+        self.current.lock().as_ref()?.cert.first().cloned()
+    }
+
     /// Returns a TLS acceptor that offers `protocols` by ALPN and presents the certificate current at each handshake.
     pub(super) fn acceptor(self: &Arc<Self>, protocols: &[&[u8]]) -> Result<TlsAcceptor, StartError> {
         let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))

@@ -4,65 +4,35 @@
 //! be open. The account and certificate are stored in the data folder, so startup never waits for the CA.
 
 use std::error::Error;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use instant_acme::{
-    Account, AccountBuilder, AuthorizationStatus, ChallengeType, Identifier, NewAccount, NewOrder, Order, OrderStatus,
-    RetryPolicy,
+    Account, AccountBuilder, AuthorizationStatus, CertificateIdentifier, ChallengeType, Identifier, NewAccount,
+    NewOrder, Order, OrderStatus, RetryPolicy,
 };
-use rockpool_base::Backoff;
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::PrivatePkcs8KeyDer;
 use zeroize::Zeroizing;
 
+use super::renewal::{RenewalSchedule, Step};
 use crate::config::WebConfig;
 use crate::database::Environment;
 use crate::error::ConfigError;
 use crate::identity::{read_small_file, write_atomically};
 use crate::listen::certificate::{CertificateResolver, Validity};
 
-/// Backoff between attempts to obtain a certificate. CAs allow about five failures per name per hour.
-const BACKOFF: Backoff = Backoff::new(Duration::from_secs(120), Duration::from_secs(6 * 3_600));
 /// Timeout for one attempt to obtain a certificate.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(300);
 /// Retry policy for polling an ACME order.
 const ORDER_POLL_POLICY: RetryPolicy = RetryPolicy::new().timeout(Duration::from_secs(120));
-/// Longest sleep before rechecking the wall clock, which can be changed or jump when a machine is paused.
-const SLEEP_MAX: Duration = Duration::from_secs(600);
 /// The ACME error type for an account that the CA no longer knows.
 const NO_SUCH_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 
 /// Any ACME failure. All are handled alike: logged and retried later.
 type AcmeError = Box<dyn Error + Send + Sync>;
-
-/// The schedule for requesting a certificate. Times are seconds since 1970.
-#[derive(Debug, Default)]
-struct RenewalSchedule {
-    due_s: i64,
-    failures: u32,
-}
-
-impl RenewalSchedule {
-    /// Schedules renewal after two thirds of the certificate's lifetime, leaving a third for retries.
-    fn from_validity(Validity { from_s, until_s }: Validity) -> RenewalSchedule {
-        RenewalSchedule { due_s: until_s - (until_s - from_s) / 3, failures: 0 }
-    }
-
-    /// Schedules the next attempt to obtain a certificate. A new certificate that is already due for renewal counts as
-    /// a failure, since a clock must be wrong.
-    fn record_attempt(&mut self, now_s: i64, got: Option<Validity>, jitter: u64) {
-        *self = got.map(RenewalSchedule::from_validity).filter(|next| next.due_s > now_s).unwrap_or(RenewalSchedule {
-            due_s: now_s.saturating_add_unsigned(BACKOFF.pause(self.failures, jitter).as_secs()),
-            failures: self.failures.saturating_add(1),
-        });
-    }
-
-    fn time_until_due(&self, now_s: i64) -> Option<Duration> {
-        (self.due_s > now_s).then(|| Duration::from_secs(self.due_s.abs_diff(now_s)).min(SLEEP_MAX))
-    }
-}
 
 /// ACME client that keeps one domain name's certificate renewed with one CA.
 pub(super) struct AcmeClient {
@@ -76,6 +46,9 @@ pub(super) struct AcmeClient {
     certificate_file: PathBuf,
     certificate: Arc<CertificateResolver>,
     schedule: RenewalSchedule,
+    /// The current certificate, once the CA has given renewal information for it. Naming it in the next order exempts
+    /// that from rate limits.
+    replaces: Option<CertificateIdentifier<'static>>,
 }
 
 impl AcmeClient {
@@ -87,18 +60,17 @@ impl AcmeClient {
         data: &Path,
         certificate: Arc<CertificateResolver>,
     ) -> Result<AcmeClient, ConfigError> {
-        // Name the files by CA, so that switching from staging to production does not reuse the staging certificate.
-        let authority = hex::encode(&blake3::hash(directory.as_bytes()).as_bytes()[..4]);
         let mut acme = AcmeClient {
             directory: directory.to_owned(),
             root: config.acme_ca.clone(),
             contact: config.acme_email.as_ref().map(|address| format!("mailto:{address}")),
             terms_agreed: config.acme_agree_terms,
             name: name.to_owned(),
-            account_file: data.join(format!("tls/acme-{authority}.json")),
-            certificate_file: data.join(format!("tls/acme-{authority}-{name}.pem")),
+            account_file: data.join(format!("{}.json", file_prefix(directory))),
+            certificate_file: acme_certificate_file(data, directory, name),
             certificate,
             schedule: RenewalSchedule::default(),
+            replaces: None,
         };
         acme.account_builder().map_err(|error| {
             ConfigError::Combination(format!(
@@ -123,24 +95,50 @@ impl AcmeClient {
     /// Obtains a certificate whenever one is due, forever.
     pub(super) async fn renew_forever(mut self, environment: Arc<dyn Environment>) {
         let now_s = || environment.now_us() / 1_000_000;
+        let jitter = || u64::from_le_bytes(environment.random());
         loop {
-            while let Some(wait) = self.schedule.time_until_due(now_s()) {
-                tokio::time::sleep(wait).await;
-            }
-            tracing::info!(name = self.name, directory = self.directory, "asking for a certificate");
-            let got = tokio::time::timeout(ATTEMPT_TIMEOUT, self.obtain_certificate()).await;
-            let got = got.unwrap_or_else(|_| Err("the authority did not answer in time".into()));
-            *self.certificate.challenge.lock() = None;
-            self.schedule.record_attempt(now_s(), got.as_ref().ok().copied(), u64::from_le_bytes(environment.random()));
-            if let Err(error) = got {
-                let (name, seconds) = (&self.name, self.schedule.due_s - now_s());
-                tracing::warn!(
-                    error = &*error as &(dyn Error + 'static),
-                    "no certificate for {name}: this node has to reach the authority, and the authority this node's \
-                     --web at {name}:443. The next attempt is in {seconds} s"
-                );
+            match self.schedule.next_step(now_s()) {
+                Step::Sleep(wait) => tokio::time::sleep(wait).await,
+                Step::AskForRenewalInfo => {
+                    let info = with_timeout(self.fetch_renewal_info()).await;
+                    let info = info.inspect_err(|error| tracing::debug!(%error, "no renewal information from the CA"));
+                    self.schedule.record_info(now_s(), info.ok(), jitter());
+                }
+                Step::Renew => {
+                    tracing::info!(name = self.name, directory = self.directory, "asking for a certificate");
+                    let got = with_timeout(self.obtain_certificate()).await;
+                    *self.certificate.challenge.lock() = None;
+                    // Also after a failure, because a CA refuses to replace the same certificate twice.
+                    self.replaces = None;
+                    self.schedule.record_attempt(now_s(), got.as_ref().ok().copied(), jitter());
+                    if let Err(error) = got {
+                        let (name, seconds) = (&self.name, self.schedule.due_s - now_s());
+                        tracing::warn!(
+                            error = &*error as &(dyn Error + 'static),
+                            "no certificate for {name}: this node has to reach the authority, and the authority this \
+                             node's --web at {name}:443. The next attempt is in {seconds} s"
+                        );
+                    }
+                }
             }
         }
+    }
+
+    /// Returns the window in which the CA wants the current certificate renewed, and when to ask again.
+    async fn fetch_renewal_info(&mut self) -> Result<(Range<i64>, Duration), AcmeError> {
+        let current = self.certificate.leaf().ok_or("there is no certificate")?;
+        let id = CertificateIdentifier::try_from(&current)?.into_owned();
+        let account = self.stored_account().await?.ok_or("there is no account")?;
+        let (info, retry_after) = account.renewal_info(&id).await?;
+        self.replaces = Some(id);
+        let window = info.suggested_window;
+        Ok((window.start.unix_timestamp()..window.end.unix_timestamp(), retry_after))
+    }
+
+    async fn stored_account(&self) -> Result<Option<Account>, AcmeError> {
+        let stored = read_small_file(&self.account_file)?.map(Zeroizing::new);
+        let Some(credentials) = stored.and_then(|json| serde_json::from_str(&json).ok()) else { return Ok(None) };
+        Ok(Some(self.account_builder()?.from_credentials(credentials).await?))
     }
 
     async fn obtain_certificate(&self) -> Result<Validity, AcmeError> {
@@ -164,10 +162,12 @@ impl AcmeClient {
     /// Places an order with the stored account, or with a new account if the CA does not know it.
     async fn place_order(&self) -> Result<Order, AcmeError> {
         let names = [Identifier::Dns(self.name.clone())];
-        let stored = read_small_file(&self.account_file)?.map(Zeroizing::new);
-        if let Some(credentials) = stored.and_then(|json| serde_json::from_str(&json).ok()) {
-            let account = self.account_builder()?.from_credentials(credentials).await?;
-            match account.new_order(&NewOrder::new(&names)).await {
+        if let Some(account) = self.stored_account().await? {
+            let order = match self.replaces.clone() {
+                Some(id) => NewOrder::new(&names).replaces(id),
+                None => NewOrder::new(&names),
+            };
+            match account.new_order(&order).await {
                 Err(instant_acme::Error::Api(problem)) if problem.r#type.as_deref() == Some(NO_SUCH_ACCOUNT) => {}
                 order => return Ok(order?),
             }
@@ -207,6 +207,21 @@ impl AcmeClient {
     }
 }
 
+/// Returns the file that holds the key and the chain for `name` from the CA at `directory`.
+pub(crate) fn acme_certificate_file(data: &Path, directory: &str, name: &str) -> PathBuf {
+    data.join(format!("{}-{name}.pem", file_prefix(directory)))
+}
+
+/// Names files by CA, so that switching from staging to production does not reuse the staging certificate.
+fn file_prefix(directory: &str) -> String {
+    format!("tls/acme-{}", hex::encode(&blake3::hash(directory.as_bytes()).as_bytes()[..4]))
+}
+
+async fn with_timeout<T>(request: impl Future<Output = Result<T, AcmeError>>) -> Result<T, AcmeError> {
+    let answer = tokio::time::timeout(ATTEMPT_TIMEOUT, request).await;
+    answer.unwrap_or_else(|_| Err("the authority did not answer in time".into()))
+}
+
 /// Creates the self-signed certificate that answers a TLS-ALPN-01 challenge.
 fn challenge_certificate(name: &str, digest: &[u8]) -> Result<CertifiedKey, AcmeError> {
     let key = rcgen::KeyPair::generate()?;
@@ -219,27 +234,4 @@ fn challenge_certificate(name: &str, digest: &[u8]) -> Result<CertifiedKey, Acme
 async fn store_secret(path: &Path, secret: String) -> Result<(), AcmeError> {
     let (path, secret) = (path.to_owned(), Zeroizing::new(secret));
     Ok(tokio::task::spawn_blocking(move || write_atomically(&path, secret.as_bytes(), 0o600)).await??)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn renews_after_two_thirds_of_lifetime_and_backs_off_on_failure() {
-        const DAY_SECONDS: i64 = 86_400;
-        assert_eq!(RenewalSchedule::default().time_until_due(DAY_SECONDS), None);
-        let first = Validity { from_s: 0, until_s: 90 * DAY_SECONDS };
-        let mut schedule = RenewalSchedule::from_validity(first);
-        let waits = [0, 60 * DAY_SECONDS - 1, 60 * DAY_SECONDS].map(|now_s| schedule.time_until_due(now_s));
-        assert_eq!(waits, [Some(SLEEP_MAX), Some(Duration::from_secs(1)), None]);
-        let mut pause_after = |got| {
-            schedule.record_attempt(60 * DAY_SECONDS, got, 0);
-            schedule.due_s - 60 * DAY_SECONDS
-        };
-        assert_eq!([None, Some(first), None].map(&mut pause_after), [120, 240, 480]);
-        assert_eq!([None; 40].map(&mut pause_after)[39], DAY_SECONDS / 4);
-        let short = Validity { from_s: 60 * DAY_SECONDS, until_s: 66 * DAY_SECONDS };
-        assert_eq!([Some(short), None].map(&mut pause_after), [4 * DAY_SECONDS, 120]);
-    }
 }

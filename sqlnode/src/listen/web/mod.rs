@@ -11,7 +11,10 @@
 
 mod acme;
 mod attach;
+mod renewal;
 mod site;
+
+pub(crate) use acme::acme_certificate_file;
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
