@@ -10,6 +10,7 @@
 //!   locks         cluster-wide advisory locks            address      parsing of hosts and ports
 //!   error         startup and command errors             backup       backup and restore
 //!   console       the operator's web page                traces       OpenTelemetry spans
+//!   doctor        checks of the host and its network
 //! ```
 //!
 //! The gRPC services that devices call are in `rockpool-metadata`, and run on `database`.
@@ -26,6 +27,7 @@ mod compat;
 pub mod config;
 mod console;
 pub mod database;
+mod doctor;
 pub mod error;
 pub mod identity;
 pub mod listen;

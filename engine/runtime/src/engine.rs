@@ -131,7 +131,8 @@ impl Engine {
         let weak = Arc::downgrade(&shared);
         let (disk_bytes, stores) = (running.disk_bytes, folder.store_paths());
         tokio::spawn(async move {
-            let mut period = tokio::time::interval(HOUSEKEEPING_PERIOD);
+            let mut period =
+                tokio::time::interval(HOUSEKEEPING_PERIOD.min(keep_versions / 2).max(Duration::from_secs(1)));
             let mut history = CommitHistory::default();
             loop {
                 tokio::select! {

@@ -21,6 +21,15 @@ impl KnownNodes {
         &self.own
     }
 
+    /// Returns the addresses of all members, this folder's node first.
+    pub(super) fn members(&self) -> Vec<Addresses> {
+        std::iter::once(&self.own).chain(&self.others).cloned().collect()
+    }
+
+    pub(super) fn tls(&self) -> &NodeTls {
+        &self.tls
+    }
+
     /// Returns a client for this folder's node only.
     pub(super) fn local_node_client(&self) -> Result<NodeClient, StartError> {
         NodeClient::new(&self.own.grpc, &self.tls)

@@ -10,6 +10,7 @@
 
 mod address;
 mod backup;
+mod doctor;
 mod example_config;
 mod folder;
 mod join_folder;
@@ -28,7 +29,7 @@ use std::process::ExitCode;
 
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 
-use crate::config::SETTINGS;
+use crate::config::{SETTINGS, data_folder_in};
 use crate::error::StartError;
 
 const ABOUT: &str =
@@ -44,7 +45,8 @@ First steps:
 
 const START_AFTER_HELP: &str = "\
 Settings come from a TOML file (--config, or rockpool.toml in the data folder), from the environment and from flags; \
-later ones win. A key in the file is the flag's name with underscores (see `rockpool-node example-config`):
+later ones win. The node remembers flags and variables for later starts, until you change the setting in the file or pass \
+--forget. A key in the file is the flag's name with underscores (see `rockpool-node example-config`):
 
   grpc = \"10.0.0.5:7400\"
   advertise = \"node1.example.org\"
@@ -84,6 +86,7 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
         Some(("backup", matches)) => backup::run(matches),
         Some(("restore", matches)) => backup::restore(matches),
         Some(("status", matches)) => status::run(matches),
+        Some(("doctor", matches)) => doctor::run(matches),
         Some(("ready", matches)) => ready::run(matches),
         Some(("address", matches)) => address::run(matches),
         Some(("example-config", _)) => print_stdout(&example_config::example_config_text()),
@@ -123,6 +126,11 @@ fn command() -> Command {
             .env("ROCKPOOL_CONFIG")
             .help("TOML file with settings; without it, rockpool.toml in --data is read if it is there"),
     );
+
+    start =
+        start.arg(Arg::new("forget").long("forget").value_name("NAME").action(ArgAction::Append).help(
+            "Drop a setting that is remembered from an earlier start, such as sign-ups, config or all. Repeatable",
+        ));
 
     Command::new("rockpool-node")
         .about(ABOUT)
@@ -165,12 +173,32 @@ fn command() -> Command {
         .subcommand(
             Command::new("status")
                 .about("Show members, leader, terms, applied indexes, lag and disk use")
+                .after_help("Exits with 4 if no node answers or the cluster has no leader.")
                 .arg(data())
                 .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON instead of a table")),
         )
-        .subcommands([ready::command(data()), address::command(data())])
+        .subcommands([doctor::command(data()), ready::command(data()), address::command(data())])
         .subcommands(backup::commands(data()))
         .subcommands(manual::commands())
+        .mut_subcommands(with_config_argument)
+}
+
+/// Lets an operator's command find the data folder in the node's configuration file.
+fn with_config_argument(command: Command) -> Command {
+    let command = command.mut_subcommands(with_config_argument);
+    let has_config = command.get_arguments().any(|argument| argument.get_long() == Some("config"));
+    let data = command.get_arguments().find(|argument| argument.get_id() == "data");
+    let Some(is_global) = data.filter(|_| !has_config).map(Arg::is_global_set) else {
+        return command;
+    };
+    let folder_in = |file: &str| match data_folder_in(file.as_ref()) {
+        Ok(folder) => folder.ok_or_else(|| "the file has no setting `data`; use --data".to_owned()),
+        Err(error) => Err(error.to_string()),
+    };
+    let config = Arg::new("config-data").long("config").value_name("FILE").value_parser(folder_in).global(is_global);
+    command.arg(
+        config.conflicts_with("data").help("The node's configuration file, whose `data` is used in place of --data"),
+    )
 }
 
 /// Writes to stdout. A broken pipe, as after `| head`, is not an error.
@@ -185,7 +213,8 @@ fn print_stdout(text: &str) -> Result<(), StartError> {
 }
 
 fn data_folder(matches: &ArgMatches) -> PathBuf {
-    matches.get_one::<PathBuf>("data").cloned().unwrap_or_else(|| PathBuf::from("rockpool-data"))
+    let configured = matches.try_get_one::<PathBuf>("config-data").ok().flatten();
+    configured.or_else(|| matches.get_one("data")).cloned().unwrap_or_else(|| PathBuf::from("rockpool-data"))
 }
 
 /// Runs a future to completion on a new tokio runtime.

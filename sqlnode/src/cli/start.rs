@@ -11,7 +11,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::join_folder::JoinFolders;
 use super::{block_on, print_stdout};
 use crate::address::{host_of, is_loopback};
-use crate::config::{Config, SETTINGS, log_filter};
+use crate::config::{Config, SETTINGS, Sources, StartConfig, log_filter};
 use crate::error::StartError;
 use crate::node::Node;
 
@@ -19,7 +19,8 @@ const TOKEN_WARNING: &str = "other users of this machine can read the value of -
      --token-file or ROCKPOOL_TOKEN instead";
 
 pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
-    let (config, flags) = load_config_and_flags(matches)?;
+    let (start, flags) = load_config_and_flags(matches)?;
+    let config = &start.config;
     let filter = log_filter(&config.log).unwrap_or_default();
     // Honour the `NO_COLOR` convention (https://no-color.org).
     let plain = std::env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
@@ -31,18 +32,20 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
         // Print the warning directly, because a log filter could hide it.
         let _ = writeln!(std::io::stderr(), "rockpool-node: warning: {TOKEN_WARNING}");
     }
+    for notice in &start.notices {
+        let _ = writeln!(std::io::stderr(), "rockpool-node: {notice}");
+    }
     raise_open_files_limit(config.pg_connections_max);
     // Install a process-wide crypto provider for TLS libraries that ask for the default one.
     let _ = rustls::crypto::ring::default_provider().install_default();
-    block_on(serve(config, flags, JoinFolders::from_matches(matches)))
+    block_on(serve(start, flags, JoinFolders::from_matches(matches)))
 }
 
 /// Command-line flags as pairs of setting name and value.
 type Flags = Vec<(&'static str, String)>;
 
-/// Loads the settings, and returns the flags to persist for the next start. None are persisted with `--config`, which
-/// the next start must pass again.
-fn load_config_and_flags(matches: &ArgMatches) -> Result<(Config, Flags), StartError> {
+/// Loads the settings, and returns the flags whose addresses belong in `rockpool.toml`, which is unused with `--config`.
+fn load_config_and_flags(matches: &ArgMatches) -> Result<(StartConfig, Flags), StartError> {
     let flags: Flags = SETTINGS
         .iter()
         .filter(|setting| setting.has_flag() && matches.value_source(setting.key) == Some(ValueSource::CommandLine))
@@ -50,11 +53,14 @@ fn load_config_and_flags(matches: &ArgMatches) -> Result<(Config, Flags), StartE
         .collect();
     let environment = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let named = matches.get_one::<PathBuf>("config");
-    let config = Config::gather(&flags, environment, named.map(PathBuf::as_path))?;
-    Ok((config, if named.is_some() { Vec::new() } else { flags }))
+    let forget: Vec<String> = matches.get_many("forget").into_iter().flatten().cloned().collect();
+    let file = named.map(PathBuf::as_path);
+    let start = StartConfig::load(&Sources { flags: &flags, environment: &environment, file, forget: &forget })?;
+    Ok((start, if named.is_some() { Vec::new() } else { flags }))
 }
 
-async fn serve(config: Config, flags: Flags, join: JoinFolders) -> Result<(), StartError> {
+async fn serve(start: StartConfig, flags: Flags, join: JoinFolders) -> Result<(), StartError> {
+    let config = &start.config;
     let broken = |error: std::io::Error| StartError::Store(format!("signal handlers can't be installed: {error}"));
     let mut terminate = signal(SignalKind::terminate()).map_err(broken)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(broken)?;
@@ -71,14 +77,14 @@ async fn serve(config: Config, flags: Flags, join: JoinFolders) -> Result<(), St
         started = async { Node::start(join.add_join_settings(config.clone()).await?).await } => started?,
         () = signalled() => return Ok(()),
     };
-    if let Err(error) = config.remember_addresses(&flags) {
-        tracing::warn!(%error, "this node's addresses could not be saved; pass the same flags at each start");
+    if let Err(error) = start.save().and_then(|()| config.remember_addresses(&flags)) {
+        tracing::warn!(%error, "this node's settings could not be saved; pass the same flags at each start");
     }
     tokio::select! {
         ready = node.ready() => match ready {
             Ok(()) => {
                 // Keep serving even if stdout is closed.
-                let _ = print_stdout(&banner(&node, &config));
+                let _ = print_stdout(&banner(&node, config));
             }
             Err(error) => {
                 let failed = StartError::Failed(error);

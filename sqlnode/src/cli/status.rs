@@ -14,9 +14,13 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     let nodes = KnownNodes::read(&data_folder(matches))?;
     let report = block_on(nodes.call_any_node(|client| async move { client.status().await }))?;
     if matches.get_flag("json") {
-        print_stdout(&format!("{:#}\n", as_json(&report)))
+        print_stdout(&format!("{:#}\n", as_json(&report)))?;
     } else {
-        print_stdout(&as_table(&report))
+        print_stdout(&as_table(&report))?;
+    }
+    match report.summary().leader {
+        Some(_) => Ok(()),
+        None => Err(StartError::Undecided("the cluster has no leader".to_owned())),
     }
 }
 

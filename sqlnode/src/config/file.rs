@@ -1,6 +1,6 @@
 //! Parses the TOML configuration file, a flat list of settings, and records each setting's line number.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use toml::de::{DeTable, DeValue};
 
@@ -46,6 +46,11 @@ pub(super) fn read(path: &Path) -> Result<Vec<FileSetting>, ConfigError> {
         written.push(FileSetting { setting, value, origin });
     }
     Ok(written)
+}
+
+/// Returns the data folder that a configuration file names, if it names one.
+pub(crate) fn data_folder_in(path: &Path) -> Result<Option<PathBuf>, ConfigError> {
+    Ok(read(path)?.into_iter().find(|line| line.setting.key == "data").map(|line| line.value.into()))
 }
 
 /// The settings that determine a node's addresses, which must persist across restarts.

@@ -9,9 +9,12 @@
 //!   defaults  <  file (--config, or rockpool.toml in the data folder)  <  environment  <  flags
 //! ```
 //!
+//! `rockpool-node start` also remembers flags and variables for the next start (`remembered.rs`).
+//!
 //! Invalid settings are rejected before anything is opened, with their location: `node.toml, line 3: ...`.
 
 mod file;
+mod remembered;
 mod settings;
 mod token;
 mod web;
@@ -20,6 +23,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub(crate) use file::data_folder_in;
+pub(crate) use remembered::{Sources, StartConfig};
 pub use settings::log_filter;
 pub use settings::{SETTINGS, Setting};
 pub use token::TokenSource;
@@ -72,6 +77,8 @@ pub struct Config {
     pub leases: bool,
     /// How long an open transaction may be idle. Zero means no limit.
     pub idle_in_transaction_timeout: Duration,
+    /// How long old row versions are kept, which bounds the duration of a transaction.
+    pub keep_versions: Duration,
     /// Lifetime of a guest account.
     pub guest_stay: Duration,
     /// The web origin for passkeys. `None` disables passkeys.
@@ -118,6 +125,7 @@ impl Default for Config {
             statement_timeout: Duration::ZERO,
             leases: true,
             idle_in_transaction_timeout: Duration::from_secs(600),
+            keep_versions: Duration::from_secs(600),
             guest_stay: Duration::from_secs(rockpool_proto::limits::GUEST_STAY_SECONDS),
             passkey_origin: None,
             sign_ups: SignUpRule::default(),
@@ -141,15 +149,17 @@ impl Config {
         // Don't validate the settings until the file has been applied.
         let default_file = Config::default().with_overrides(flags, &environment)?.default_file();
         let file = file.or(Some(&*default_file).filter(|default_file| default_file.is_file()));
-        let mut config = Config::default();
-        if let Some(path) = file {
-            for written in file::read(path)? {
-                config.apply_setting(written.setting, &written.value, written.origin)?;
-            }
-        }
-        let config = config.with_overrides(flags, &environment)?;
+        let written = file.map(file::read).transpose()?.unwrap_or_default();
+        let config = Config::default().with_file(&written)?.with_overrides(flags, &environment)?;
         config.validate()?;
         Ok(config)
+    }
+
+    fn with_file<'a>(mut self, lines: impl IntoIterator<Item = &'a file::FileSetting>) -> Result<Config, ConfigError> {
+        for line in lines {
+            self.apply_setting(line.setting, &line.value, line.origin.clone())?;
+        }
+        Ok(self)
     }
 
     /// Overrides these settings with `environment` and then `flags`.
@@ -175,8 +185,8 @@ impl Config {
         self.data.join("rockpool.toml")
     }
 
-    /// Saves the address flags to `rockpool.toml` in the data folder, unless that exists, so that a restart without
-    /// flags uses the same addresses.
+    /// Saves the address flags to `rockpool.toml` in the data folder, unless that exists, so that even an earlier
+    /// release, after a rollback, uses the same addresses.
     pub fn remember_addresses(&self, flags: &[(&'static str, String)]) -> Result<(), StartError> {
         let path = self.default_file();
         match file::address_settings_text(flags) {

@@ -2,6 +2,7 @@
 
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rockpool_metadata::ice::TurnSecret;
 use rockpool_metadata::meta::model::SignUpRule;
@@ -317,6 +318,18 @@ pub const SETTINGS: &[Setting] = &[
         secret: false,
         set: |config, value| {
             config.idle_in_transaction_timeout = duration(value)?;
+            Ok(())
+        },
+    },
+    Setting {
+        key: "keep_versions",
+        value_name: "DURATION",
+        help: "How long old row versions are kept, which is how long a transaction may last: 5s to 6h, the same on all nodes \
+               [default: 10min]",
+        secret: false,
+        set: |config, value| {
+            let is_in_range = |time: &Duration| (5..=6 * 3_600).contains(&time.as_secs());
+            config.keep_versions = Some(duration(value)?).filter(is_in_range).ok_or("5s to 6h is expected")?;
             Ok(())
         },
     },

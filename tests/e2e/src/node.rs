@@ -101,7 +101,8 @@ impl Node {
     /// Returns the output of `status --json`.
     pub fn status(&self) -> Result<Value> {
         let output = self.run(&["status", "--json"])?;
-        anyhow::ensure!(output.status.success(), "status failed: {}", String::from_utf8_lossy(&output.stderr));
+        // Without a leader the command prints the status and exits with 4.
+        anyhow::ensure!(!output.stdout.is_empty(), "status failed: {}", String::from_utf8_lossy(&output.stderr));
         Ok(serde_json::from_slice(&output.stdout)?)
     }
 

@@ -12,6 +12,7 @@ mod ledgers;
 mod live;
 mod nat;
 mod node_failures;
+mod operations;
 mod pgbench;
 mod pool_upgrade;
 mod service;

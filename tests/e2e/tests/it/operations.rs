@@ -1,0 +1,123 @@
+//! End-to-end tests of a node's settings, `status` and `doctor`, and of slow DNS.
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rockpool_e2e::process::{binary, free_port};
+use rockpool_e2e::{Cluster, Device, Node, Process, preload, wait_until};
+use serde_json::Value;
+
+fn start(node: &mut Node, command: Command) -> Result<()> {
+    node.process = Some(Process::start("node", command, &node.log, false)?);
+    node.wait_ready()
+}
+
+fn start_with(node: &mut Node, flags: &[&str]) -> Result<()> {
+    let mut command = node.start_command()?;
+    command.args(flags);
+    start(node, command)
+}
+
+/// Returns the exit status of `doctor`, and its findings as lines of `level check detail`.
+fn run_doctor(node: &Node, environment: &preload::Environment) -> Result<(Option<i32>, String)> {
+    let mut command = Command::new(binary("rockpool-node")?);
+    let output = command.args(["doctor", "--json", "--data"]).arg(&node.data).envs(environment.clone()).output()?;
+    let report: Value = serde_json::from_slice(&output.stdout).context(format!("{output:?}"))?;
+    let line =
+        |it: &Value| ["level", "check", "detail"].map(|key| it[key].as_str().unwrap_or_default()).join(" ") + "\n";
+    Ok((output.status.code(), report["findings"].as_array().context("findings")?.iter().map(line).collect()))
+}
+
+#[test]
+fn restart_without_flags_keeps_sign_ups_closed_and_the_latest_address() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut node = Node::new(&folder.path().join("node"))?;
+    start_with(&mut node, &["--sign-ups", "closed"])?;
+    node.kill9()?;
+    node.grpc = format!("127.0.0.1:{}", free_port()?);
+    start_with(&mut node, &[])?;
+    node.kill9()?;
+
+    let mut bare = Command::new(binary("rockpool-node")?);
+    bare.arg("start").arg("--data").arg(&node.data);
+    start(&mut node, bare)?;
+    let address = String::from_utf8(node.run(&["address"])?.stdout)?;
+    assert!(address.contains(&node.grpc), "{address}");
+    let ann = Device::new(folder.path(), "ann", address.trim())?;
+    let refusal = ann.sign_up("ann", "Ann", "correct horse battery").expect_err("sign-ups are closed").to_string();
+    assert!(refusal.contains("sign-up") || refusal.contains("account"), "{refusal}");
+    assert!(std::fs::read_to_string(&node.log)?.contains("--sign-ups closed"));
+
+    node.kill9()?;
+    start_with(&mut node, &["--forget", "sign-ups"])?;
+    ann.sign_up("ann", "Ann", "correct horse battery").map(drop)
+}
+
+#[test]
+fn status_and_doctor_fail_without_a_majority() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut cluster = Cluster::start(folder.path(), 2)?;
+    let config = folder.path().join("node.toml");
+    std::fs::write(&config, format!("data = {:?}", cluster.nodes[0].data))?;
+    let program = binary("rockpool-node")?;
+    let status = || Command::new(&program).args(["status", "--config"]).arg(&config).output().ok()?.status.code();
+    wait_until("a leader", Duration::from_secs(15), || status().filter(|code| *code == 0))?;
+
+    cluster.nodes[1].kill9()?;
+    wait_until("status 4", Duration::from_secs(15), || status().filter(|code| *code == 4))?;
+    let (code, findings) = run_doctor(&cluster.nodes[0], &Vec::new())?;
+    assert!(code == Some(1) && findings.contains("problem members n2 at"), "{findings}");
+    Ok(())
+}
+
+#[test]
+fn doctor_checks_the_settings_of_the_last_start() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut node = Node::new(&folder.path().join("node"))?;
+    let (stun, dead) = (format!("127.0.0.1:{}", free_port()?), format!("stun:127.0.0.1:{}", free_port()?));
+    start_with(&mut node, &["--stun", &stun, "--ice-servers", &dead])?;
+    let (code, findings) = run_doctor(&node, &preload::slow_syncs(folder.path(), Duration::from_millis(300))?)?;
+    let expected = [
+        "ok clock n1 agrees",
+        "ok certificates the node's certificate names 127.0.0.1",
+        &format!("ok stun stun:{stun} sees this host as 127.0.0.1"),
+        &format!("problem stun {dead}"),
+        "problem disk a sync takes",
+        "warning turn no TURN server",
+    ];
+    assert!(code == Some(1) && expected.iter().all(|line| findings.contains(line)), "{findings}");
+    Ok(())
+}
+
+#[test]
+fn nodes_and_devices_connect_although_every_lookup_takes_five_seconds() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let slow_dns = preload::slow_dns(folder.path(), 5)?;
+    let mut nodes = [Node::new(&folder.path().join("n1"))?, Node::new(&folder.path().join("n2"))?];
+    let launch = |node: &mut Node, flags: &[&str]| -> Result<()> {
+        let mut command = node.start_command()?;
+        command.args(["--advertise", "node.test"]).args(flags).envs(slow_dns.clone());
+        node.process = Some(Process::start("node", command, &node.log, false)?);
+        Ok(())
+    };
+    launch(&mut nodes[0], &[])?;
+    nodes[0].wait_ready()?;
+    let first = nodes[0].data.to_string_lossy().into_owned();
+    launch(&mut nodes[1], &["--join-folder", &first])?;
+    nodes[1].wait_ready()?;
+
+    // Restarted nodes know no addresses.
+    for node in &mut nodes {
+        node.kill9()?;
+        launch(node, &[])?;
+    }
+    nodes.iter_mut().try_for_each(Node::wait_ready)?;
+    let ann = Device::unconfigured(folder.path(), "ann");
+    let output = ann.command(&["server", "add", &nodes[0].address()?])?.envs(slow_dns.clone()).output()?;
+    assert!(output.status.success(), "{output:?}");
+    assert!(std::fs::read_to_string(&nodes[1].log)?.contains("the DNS lookup of node.test"));
+    let (_, findings) = run_doctor(&nodes[0], &slow_dns)?;
+    assert!(findings.contains("warning dns node.test resolves in") && findings.contains("2 of 2 answer"), "{findings}");
+    Ok(())
+}
