@@ -15,7 +15,7 @@ use rockpool_base::Rng;
 use rockpool_e2e::process::{remove_folder, within};
 
 use crate::check::{Checker, states_agree};
-use crate::clients::{Clients, ROLES};
+use crate::clients::{Clients, Counts, ROLES};
 use crate::faults::{Fault, FaultyCluster};
 use crate::history::{Lists, Outcome};
 use crate::host::{self, Host, Knob};
@@ -24,6 +24,7 @@ use crate::options::Options;
 use crate::proxy::Proxy;
 use crate::rockpool::Rockpool;
 use crate::system::{System, non_ephemeral_port, retry_until_ok};
+use crate::table_changes::TOTALS_SQL;
 
 /// Maximum lifetime of one cluster.
 const CLUSTER_SECONDS_MAX: f64 = 300.0;
@@ -40,8 +41,7 @@ pub(crate) struct Campaign<'a> {
     /// Fault kinds not yet drawn. Drawing without replacement makes each kind occur once before any repeats.
     undrawn_faults: Vec<Fault>,
     faults: BTreeMap<Fault, u64>,
-    /// Transaction counts by kind and [`Outcome`].
-    transactions: BTreeMap<&'static str, [u64; 3]>,
+    transactions: Counts,
     undone: usize,
     /// Number of fault bursts that found a different leader than the previous burst of their round.
     new_leaders: usize,
@@ -94,7 +94,8 @@ impl Campaign<'_> {
         };
         system.bootstrap(&mut hosts)?;
         hosts.iter().try_for_each(|host| host.set_fault_setting(Knob::SkipSyncs, self.options.lying_disk.into()))?;
-        let mut cluster = FaultyCluster { hosts, proxy, torn_writes: !self.options.is_checker_self_test(), undone: 0 };
+        let mut cluster =
+            FaultyCluster { hosts, proxy, torn_writes: !self.options.is_checker_self_test(), undone: 0, lost: None };
         let fault_log = File::create(folder.join("faults.txt"))?;
         let (mut checker, mut first) = (Checker::default(), 0);
         loop {
@@ -142,15 +143,33 @@ impl Campaign<'_> {
                 let rng = Rng::new(self.rng.next_u64(), "client");
                 scope.spawn(move || clients.run_client(system, node, role, pause, rng));
             }
+            // A checker self-test must fail in the history checker, not here.
+            let table_nodes = if self.options.is_checker_self_test() { 0..0 } else { 0..count };
+            let table_clients = Vec::from_iter(table_nodes.map(|node| {
+                let rng = Rng::new(self.rng.next_u64(), "table client");
+                scope.spawn(move || clients.run_table_client(system, node, rng))
+            }));
             let result = self.run_fault_bursts(system, cluster, clients, fault_log, end);
             clients.stop.store(true, Relaxed);
             if result.is_err() {
                 // Kills the nodes, so that their folders are preserved as they are and no client blocks on them.
                 cluster.hosts.clear();
             }
+            for (what, counts) in table_clients.into_iter().flat_map(|client| client.join().expect("no client panics"))
+            {
+                self.transactions
+                    .entry(what)
+                    .or_default()
+                    .iter_mut()
+                    .zip(counts)
+                    .for_each(|(sum, count)| *sum += count);
+            }
             result
         })?;
         let state = verify_recovery(system, &mut cluster.hosts, clients)?;
+        if !self.options.is_checker_self_test() {
+            verify_table(system, &mut cluster.hosts, clients)?;
+        }
         cluster.hosts.iter_mut().try_for_each(|host| host.check_alive().and(host.check_log_for_panic()))?;
         clients.wrong.get().map_or(Ok(state), |wrong| Err(anyhow!("an answer that no fault excuses: {wrong}")))
     }
@@ -266,4 +285,15 @@ fn verify_recovery(system: &dyn System, hosts: &mut [Host], clients: &Clients) -
         }
     }
     bail!("the lists keep growing although no client is writing")
+}
+
+/// Checks the totals of the table workload on every node.
+fn verify_table(system: &dyn System, hosts: &mut [Host], clients: &Clients) -> Result<()> {
+    (0..hosts.len()).try_for_each(|node| {
+        retry_until_ok(&format!("the totals at node{} after healing", node + 1), hosts, || {
+            let (outcome, why) = clients.classify(system.connect(node)?.run_on_table(TOTALS_SQL), node, "final totals");
+            ensure!(outcome == Outcome::Done || clients.wrong.get().is_some(), why);
+            Ok(())
+        })
+    })
 }

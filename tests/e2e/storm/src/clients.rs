@@ -3,6 +3,7 @@
 //! All clients use a small window of keys, to cause contention. The window advances as keys fill, so that lists stay
 //! short and new rows keep being inserted.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::sleep;
@@ -12,6 +13,7 @@ use rockpool_base::Rng;
 
 use crate::history::{Element, Key, Lists, Outcome, Step, Transaction};
 use crate::system::{Action, Connection, Failure, Plan, System};
+use crate::table_changes::{TableChange, random_change};
 
 /// Number of keys in use at a time.
 const ACTIVE_KEY_COUNT: Key = 8;
@@ -23,6 +25,10 @@ const TRANSACTIONS_MAX: usize = 200_000;
 const LARGE_WRITE_INTERVAL_MS: u64 = 250;
 /// Delay between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
+const TABLE_CHANGE_PAUSE_MS_MAX: u64 = 400;
+
+/// Transaction counts by kind and [`Outcome`].
+pub(crate) type Counts = BTreeMap<&'static str, [u64; 3]>;
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Role {
@@ -131,6 +137,43 @@ impl Clients {
         }
     }
 
+    /// Runs the table workload on one node until it is stopped. Returns the counts by kind and [`Outcome`].
+    pub(crate) fn run_table_client(&self, system: &dyn System, node: usize, mut rng: Rng) -> Counts {
+        let (mut connection, mut counts) = (None, Counts::new());
+        while !self.stop.load(Relaxed) {
+            sleep(Duration::from_millis(rng.below(TABLE_CHANGE_PAUSE_MS_MAX)));
+            // Phases with few writes exercise read leases, which this workload would prevent.
+            if self.writes_permille.load(Relaxed) <= 50 {
+                continue;
+            }
+            let Some(open) = &mut connection else {
+                connection = system.connect(node).ok();
+                continue;
+            };
+            let TableChange { what, statements } = random_change(&mut rng, node == 0);
+            let result = statements.iter().try_for_each(|sql| open.run_on_table(sql));
+            let (outcome, _) = self.classify(result, node, what);
+            counts.entry(what).or_default()[outcome as usize] += 1;
+            if outcome == Outcome::Unknown {
+                connection = None;
+            }
+        }
+        counts
+    }
+
+    /// Returns a result's outcome and error text, and records the first wrong reply.
+    pub(crate) fn classify(&self, result: Result<(), Failure>, node: usize, what: &str) -> (Outcome, String) {
+        match result {
+            Ok(()) => (Outcome::Done, String::new()),
+            Err(Failure::Refused(error_text)) => (Outcome::Refused, error_text),
+            Err(Failure::Unknown(error_text)) => (Outcome::Unknown, error_text),
+            Err(Failure::Wrong(error_text)) => {
+                self.wrong.get_or_init(|| format!("node{}, {what}: {error_text}", node + 1));
+                (Outcome::Unknown, error_text)
+            }
+        }
+    }
+
     /// Performs one write to check that a node is serving.
     pub(crate) fn probe_write(&self, connection: &mut dyn Connection, node: usize) -> Transaction {
         self.run_and_record(
@@ -150,15 +193,7 @@ impl Clients {
     ) -> Transaction {
         let now = || self.start.elapsed().as_micros() as u64;
         let (began, mut steps) = (now(), Vec::new());
-        let (outcome, error_text) = match connection.run(plan, &mut steps) {
-            Ok(()) => (Outcome::Done, String::new()),
-            Err(Failure::Refused(error_text)) => (Outcome::Refused, error_text),
-            Err(Failure::Unknown(error_text)) => (Outcome::Unknown, error_text),
-            Err(Failure::Wrong(error_text)) => {
-                self.wrong.get_or_init(|| format!("node{}, {what}: {error_text}", node + 1));
-                (Outcome::Unknown, error_text)
-            }
-        };
+        let (outcome, error_text) = self.classify(connection.run(plan, &mut steps), node, what);
         let txn = Transaction { node, what, began, ended: now(), steps, outcome, error_text };
         if let (Outcome::Done, Some((key, _))) = (outcome, txn.appends().last()) {
             self.last_written.store(key, Relaxed);

@@ -38,6 +38,8 @@ pub(crate) enum Fault {
     SlowDisk,
     /// The wall clock is set wrong by seconds or by weeks, either way, and stays so
     ClockJump,
+    /// One node loses its disk; it is removed, and an empty node joins in its place
+    Replace,
 }
 
 impl Fault {
@@ -54,6 +56,8 @@ pub(crate) struct FaultyCluster {
     pub torn_writes: bool,
     /// Number of file changes that power losses have undone.
     pub undone: usize,
+    /// The node whose disk is lost, until it is replaced.
+    pub lost: Option<usize>,
 }
 
 impl FaultyCluster {
@@ -71,8 +75,12 @@ impl FaultyCluster {
     /// Injects a fault, and returns a description for the fault log.
     pub(crate) fn inject(&mut self, fault: Fault, leader: Option<usize>, rng: &mut Rng) -> Result<String> {
         let all = 0..self.hosts.len();
-        let victims =
-            if fault == Fault::Blackout { all.clone().collect() } else { self.pick_target_nodes(leader, rng) };
+        let victims = match fault {
+            Fault::Blackout => all.clone().collect(),
+            // Only one disk at a time, since two may hold the only copies of a write.
+            Fault::Replace => vec![self.lost.unwrap_or_else(|| self.pick_target_nodes(leader, rng)[0])],
+            _ => self.pick_target_nodes(leader, rng),
+        };
         let hit = |node| victims.contains(&node);
         let mut detail = String::new();
         let mut set_knob = |knob, value, unit| {
@@ -123,6 +131,10 @@ impl FaultyCluster {
             Fault::FullDisk => set_knob(Knob::Full, 2, "(nothing is written)")?,
             Fault::SlowDisk => set_knob(Knob::SyncMicros, 1_500_000 >> rng.below(7), "µs a sync")?,
             Fault::ClockJump => set_knob(Knob::ClockSeconds, (if either { 1 } else { -1 }) << rng.below(22), "s")?,
+            Fault::Replace => {
+                self.hosts[victims[0]].lose_disk()?;
+                self.lost = Some(victims[0]);
+            }
         }
         let name = |node: &usize| format!("node{}{}", node + 1, if Some(*node) == leader { " (leader)" } else { "" });
         Ok(format!("{} of {} {detail}", fault.name(), victims.iter().map(name).collect::<Vec<_>>().join(", ")))
@@ -134,10 +146,14 @@ impl FaultyCluster {
         for (node, host) in self.hosts.iter_mut().enumerate() {
             host.set_fault_setting(Knob::Full, 0)?;
             host.set_fault_setting(Knob::SyncMicros, HEALTHY_FSYNC_MICROS)?;
-            if host.is_up() { host.signal(Signal::CONT)? } else { host.start(system.command(node)?)? }
+            if host.is_up() {
+                host.signal(Signal::CONT)?;
+            } else if self.lost != Some(node) {
+                host.start(system.command(node)?)?;
+            }
         }
         sleep(Duration::from_millis(20));
         self.proxy.update_link_faults(|_, _, link| *link = LinkFaults { resets: link.resets, ..LinkFaults::default() });
-        Ok(())
+        self.lost.take().map_or(Ok(()), |node| system.replace(node, &mut self.hosts))
     }
 }

@@ -5,6 +5,7 @@
 //!   campaign   clusters, rounds, counts
 //!   faults     the injected faults, through `proxy` (network) and `host` (process, disk, clock)
 //!   clients    the workload on a `system`: `rockpool`, or `nats`, which is known to lose writes
+//!   table_changes   a second workload, of deletes and schema changes
 //!   check      checks the clients' `history` for anomalies
 //! ```
 
@@ -19,6 +20,7 @@ mod options;
 mod proxy;
 mod rockpool;
 mod system;
+mod table_changes;
 
 use std::hash::{BuildHasher, RandomState};
 use std::process::ExitCode;

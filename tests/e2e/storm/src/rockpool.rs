@@ -4,17 +4,21 @@ use std::collections::HashMap;
 use std::ops::Range;
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use rockpool_e2e::node::http_get;
 use rockpool_e2e::{Node, sql};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_postgres::types::ToSql;
-use tokio_postgres::{Client, Row, Statement};
+use tokio_postgres::{Client, Row, SimpleQueryMessage, Statement};
 
 use crate::history::{Element, Key, Lists, Step};
 use crate::host::Host;
 use crate::system::{Action, CLIENT_TIMEOUT, Connection, Failure, Plan, System, non_ephemeral_port, retry_until_ok};
+use crate::table_changes;
+
+/// Short, so that garbage collection runs during faults.
+const KEEP_VERSIONS: &str = "5s";
 
 const CREATE_TABLES_SQL: &str = "CREATE TABLE IF NOT EXISTS lists (k bigint PRIMARY KEY, v text NOT NULL);
     CREATE TABLE IF NOT EXISTS ballast (k bigint PRIMARY KEY, v text)";
@@ -32,6 +36,9 @@ const LARGE_WRITE_SQL: &str =
     "INSERT INTO ballast VALUES (1, repeat('ballast ', 16000)) ON CONFLICT (k) DO UPDATE SET v = excluded.v";
 
 const NOT_NULL_VIOLATION_SQLSTATE: &str = "23502";
+/// A schema change whose client has given up may still run: the table is in use, or the index, constraint or column
+/// exists after all.
+const UNFINISHED_SCHEMA_CHANGE_SQLSTATES: [&str; 4] = ["55006", "42P07", "42710", "42701"];
 
 impl From<tokio_postgres::Error> for Failure {
     /// Classifies an error by its SQLSTATE, as documented in docs/reference/sql-errors.md.
@@ -60,6 +67,32 @@ impl Rockpool {
         hosts.iter().zip(ports).map(node).collect::<Result<_>>().map(Rockpool)
     }
 
+    /// Starts a node that joins through `sponsor`, or creates the cluster, and waits until it is ready.
+    fn start_empty_node(&self, node: usize, sponsor: Option<usize>, hosts: &mut [Host]) -> Result<()> {
+        let mut command = self.command(node)?;
+        if let Some(sponsor) = sponsor.map(|sponsor| &self.0[sponsor]) {
+            let token = retry_until_ok("a token", hosts, || sponsor.token())?;
+            command.args(["--join", &sponsor.grpc]).env("ROCKPOOL_TOKEN", token);
+        }
+        hosts[node].start(command)?;
+        retry_until_ok("a new node to be ready", hosts, || {
+            let (status, why) = http_get(&self.0[node].http, "/ready")?;
+            ensure!(status == 200, why);
+            Ok(())
+        })
+    }
+
+    fn wait_until_all_vote(&self, asked: usize, hosts: &mut [Host]) -> Result<()> {
+        retry_until_ok("all nodes to vote", hosts, || {
+            let status = self.0[asked].status()?;
+            let members = status["members"].as_array().context("no members")?;
+            let voters = members.iter().filter(|member| member["role"] == "leader" || member["role"] == "follower");
+            let counts = [Some(voters.count()), self.read_metric(asked, "rockpool_raft_voters")];
+            ensure!(counts == [Some(self.0.len()); 2], "{status}");
+            Ok(())
+        })
+    }
+
     fn read_metric(&self, node: usize, name: &str) -> Option<usize> {
         let (_, metrics) = http_get(&self.0[node].http, "/metrics").ok()?;
         metrics.lines().find(|line| line.starts_with(name))?.rsplit(' ').next()?.parse().ok()
@@ -76,29 +109,36 @@ impl Rockpool {
 
 impl System for Rockpool {
     fn bootstrap(&self, hosts: &mut [Host]) -> Result<()> {
-        for (number, node) in self.0.iter().enumerate() {
-            let mut command = node.start_command()?;
-            if number > 0 {
-                let token = retry_until_ok("a token", hosts, || self.0[0].token())?;
-                command.args(["--join", &self.0[0].grpc]).env("ROCKPOOL_TOKEN", token);
-            }
-            hosts[number].start(command)?;
-            retry_until_ok("a new node to be ready", hosts, || {
-                let (status, why) = http_get(&node.http, "/ready")?;
-                ensure!(status == 200, why);
-                Ok(())
-            })?;
+        for number in 0..self.0.len() {
+            self.start_empty_node(number, (number > 0).then_some(0), hosts)?;
         }
+        self.wait_until_all_vote(0, hosts)?;
+        let tables = format!("{CREATE_TABLES_SQL}; {}", table_changes::create_table_sql());
         retry_until_ok("the tables", hosts, || {
-            ensure!(self.read_metric(0, "rockpool_raft_voters") == Some(self.0.len()), "not all nodes vote");
             let Sql { session, runtime } = self.connect_to_node(0)?;
-            Ok(runtime
-                .block_on(async { timeout(CLIENT_TIMEOUT, session.client.batch_execute(CREATE_TABLES_SQL)).await })??)
+            Ok(runtime.block_on(async { timeout(CLIENT_TIMEOUT, session.client.batch_execute(&tables)).await })??)
         })
     }
 
     fn command(&self, node: usize) -> Result<Command> {
-        self.0[node].start_command()
+        let mut command = self.0[node].start_command()?;
+        // A variable, because older builds would reject the flag.
+        command.env("ROCKPOOL_KEEP_VERSIONS", KEEP_VERSIONS);
+        Ok(command)
+    }
+
+    fn replace(&self, node: usize, hosts: &mut [Host]) -> Result<()> {
+        let sponsor = (node + 1) % self.0.len();
+        retry_until_ok("the removal of a lost node", hosts, || {
+            let status = self.0[sponsor].status()?;
+            let mut members = status["members"].as_array().context("no members")?.iter();
+            let Some(lost) = members.find(|member| member["grpc"] == *self.0[node].grpc) else { return Ok(()) };
+            let output = self.0[sponsor].run(&["remove", &lost["node_id"].to_string()])?;
+            ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+            Ok(())
+        })?;
+        self.start_empty_node(node, Some(sponsor), hosts)?;
+        self.wait_until_all_vote(node, hosts)
     }
 
     fn connect(&self, node: usize) -> Result<Box<dyn Connection>> {
@@ -138,6 +178,22 @@ impl Connection for Sql {
 
     fn read_all(&mut self) -> Result<Lists, Failure> {
         with_timeout(&self.runtime, self.session.scan(&(0..Key::MAX)))
+    }
+
+    fn run_on_table(&mut self, sql: &str) -> Result<(), Failure> {
+        let answer = with_timeout(&self.runtime, async { Ok(self.session.client.simple_query(sql).await) })?;
+        let messages = answer.map_err(|error| match error.code().map(|code| code.code()) {
+            Some(code) if UNFINISHED_SCHEMA_CHANGE_SQLSTATES.contains(&code) => Failure::Refused(code.to_owned()),
+            // Slots are unique and positive, so these errors are as wrong as any other.
+            Some(code) if code.starts_with("23") => Failure::Wrong(format!("{error:?}")),
+            _ => error.into(),
+        })?;
+        messages.iter().try_for_each(|message| match message {
+            SimpleQueryMessage::Row(row) => {
+                table_changes::check_totals(row.get(0).unwrap_or("NULL")).map_err(Failure::Wrong)
+            }
+            _ => Ok(()),
+        })
     }
 }
 

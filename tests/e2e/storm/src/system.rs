@@ -63,6 +63,10 @@ pub(crate) trait Connection: Send {
     /// Runs a transaction, recording each write in `steps` before it is sent and each read after it returns.
     fn run(&mut self, plan: &Plan, steps: &mut Vec<Step>) -> Result<(), Failure>;
     fn read_all(&mut self) -> Result<Lists, Failure>;
+    /// Runs a statement of the table workload, and checks the totals if it returns rows.
+    fn run_on_table(&mut self, _sql: &str) -> Result<(), Failure> {
+        Err(Failure::Refused("this system has no tables".into()))
+    }
 }
 
 pub(crate) trait System: Sync {
@@ -73,6 +77,10 @@ pub(crate) trait System: Sync {
     fn connect(&self, node: usize) -> Result<Box<dyn Connection>>;
     /// Returns false if the system supports only a single [`Action::Append`] at a time.
     fn has_transactions(&self) -> bool;
+    /// Replaces a member whose disk is lost by an empty node, and waits until that votes.
+    fn replace(&self, _node: usize, _hosts: &mut [Host]) -> Result<()> {
+        Err(anyhow!("this system's members can't be replaced"))
+    }
     /// Returns whether a node reports being the leader. Faults target the leader more often.
     fn is_leader(&self, _node: usize) -> bool {
         false

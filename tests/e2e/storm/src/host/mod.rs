@@ -124,6 +124,13 @@ impl Host {
         Ok(fs::create_dir(&self.journals)?)
     }
 
+    /// Kills the process and deletes its data.
+    pub(crate) fn lose_disk(&mut self) -> Result<()> {
+        self.kill_keeping_writes()?;
+        rockpool_e2e::process::remove_folder(&self.data);
+        Ok(fs::create_dir(&self.data)?)
+    }
+
     /// Fails if the process has exited unexpectedly.
     pub(crate) fn check_alive(&mut self) -> Result<()> {
         let Some(process) = &mut self.process else { return Ok(()) };
