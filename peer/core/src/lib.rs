@@ -61,7 +61,7 @@ pub use common::time::{Now, Time};
 pub use entry::{Body, EntryId, FileOffer, Kind, OrderKey, Removal, StoredEntry, Text};
 pub use entry::{Edit, EntryRange, Reaction, Recipient, Stroke, Whisper};
 pub use identity::{DeviceKeys, DevicePublicKey};
-pub use ledger::Secrets;
+pub use ledger::{MLS_STATE_RECORD, Secrets};
 pub use log::absence::Absence;
 pub use log::{Board, Fork, Message, MessageLog, WhisperInfo};
 pub use network::capabilities::{Capabilities, Features};

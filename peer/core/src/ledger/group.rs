@@ -27,7 +27,8 @@ use crate::common::record::{Record, Table, View};
 
 const COMMIT: &[u8] = b"c";
 const FORK: &[u8] = b"f";
-const MLS: &[u8] = b"m";
+/// The name of the record that holds the MLS state, and with it a copy of the device's signing key.
+pub const MLS: &[u8] = b"m";
 /// The number of recent commits cached in memory, since they may not be on disk yet.
 const RECENT_MAX: usize = 256;
 

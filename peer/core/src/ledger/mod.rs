@@ -10,10 +10,11 @@
 
 mod gossip;
 mod group;
+mod leaves;
 mod members;
 mod requests;
 mod state;
 
 pub(crate) use self::group::CommitEffects;
-pub use self::group::Secrets;
+pub use self::group::{MLS as MLS_STATE_RECORD, Secrets};
 pub(crate) use self::state::{LedgerContext, LedgerState, REMOVAL_RETRY_AFTER};

@@ -19,6 +19,7 @@ use rockpool_trust::{Action, Author, Commit, Ledger, LedgerReply, LedgerRequest,
 
 use super::gossip::Gossip;
 use super::group::{CommitEffects, Group, Secrets};
+use super::leaves;
 use super::members::MemberList;
 use super::requests::{LedgerRequests, PendingCall};
 use crate::api::call::{Call, CallError, CallId, CallReply};
@@ -449,6 +450,8 @@ impl LedgerState {
             }
         } else if let Some(Ok(commit)) = self.expired_guest_removal(ctx).map(|action| self.draft(ctx, reply, action)) {
             self.call_cluster(outbox, Some(commit), Bytes::new());
+        } else if let Some(Ok(commit)) = self.unsigned_revocation(ctx).map(|action| self.draft(ctx, reply, action)) {
+            self.call_cluster(outbox, Some(commit), Bytes::new());
         } else if self.needs_rekey(ctx, reply) {
             self.send_rekey(ctx, outbox, reply, has_group_info);
         } else if self.members.has_unadmitted() {
@@ -467,9 +470,19 @@ impl LedgerState {
         Some(Action::Remove { account: *account, since_ms: None })
     }
 
+    /// Returns the action that revokes a device of our account which only the cluster lists as revoked, as after a
+    /// revocation from a password-only login.
+    fn unsigned_revocation(&self, ctx: LedgerContext<'_>) -> Option<Action> {
+        let own = ctx.directory.member_of(ctx.local.id)?.devices.iter();
+        let mut revoked = own.filter(|it| it.revoked_at_ms.is_some()).map(|it| it.key.device_id());
+        revoked.find(|device| *device != ctx.local.id && self.ledger().admits(*device)).map(Action::Revoke)
+    }
+
     fn needs_rekey(&self, ctx: LedgerContext<'_>, reply: &LedgerReply) -> bool {
-        let age_ms = reply.now_ms.saturating_sub(self.ledger().last_rekey().ms);
-        (self.no_rotation_until <= ctx.now && age_ms > KEY_AGE_MS_MAX)
+        let is_old = reply.now_ms.saturating_sub(self.ledger().last_rekey().ms) > KEY_AGE_MS_MAX
+            || leaves::needs_refresh(self.ledger(), ctx.local.id, reply.now_ms)
+            || !leaves::expired(self.ledger(), ctx.roster, reply.now_ms).is_empty();
+        (self.no_rotation_until <= ctx.now && is_old)
             || (!self.group.has_leaf() && !self.has_joined_group)
             || (self.wants_key_since.is_some() && !self.has_safe_key(ctx))
     }
@@ -478,7 +491,8 @@ impl LedgerState {
         if !self.group.has_leaf() && !has_group_info {
             return self.requests.schedule_call_now(ctx.now);
         }
-        let removed: Vec<DeviceId> = self.removed_key_holders(ctx).collect();
+        let expired = leaves::expired(self.ledger(), ctx.roster, reply.now_ms);
+        let removed: Vec<DeviceId> = self.removed_key_holders(ctx).chain(expired).collect();
         let rekey = self.group.rekey(&reply.group_info, &|device| removed.contains(&device));
         let drafted = rekey.map_err(|error| error.to_string()).and_then(|(action, group_info)| {
             Ok((self.draft(ctx, reply, action).map_err(|violation| violation.to_string())?, group_info))

@@ -399,12 +399,7 @@ impl MessageLog {
             // Whispers, edits and reactions are indexed when they are reported, which may be much later if their keys
             // arrive late.
             Body::Envelope(_) | Body::Whisper(_) | Body::Edit(_) | Body::Reaction(_) => {}
-            Body::Vouch(devices) => {
-                for last in devices {
-                    // Only the first statement that a device makes about a revoked device's last entry counts.
-                    self.vouched.entry(last.device).or_default().entry(id.device).or_insert(*last);
-                }
-            }
+            Body::Vouch(devices) => devices.iter().for_each(|last| self.record_vouch(id.device, *last)),
             Body::RemoveMember(Removal { account, since_change }) => {
                 let (account, since_change, since_ms) = (*account, *since_change, entry.header.time.ms);
                 self.removal_claims.insert(id, RemovalClaim { by: id.device, account, since_change, since_ms });

@@ -9,6 +9,9 @@
 //! entry they know, as soon as they learn of the revocation and have caught up. Until one has done so, an entry's own
 //! timestamp decides. If several vouch, the highest counter wins. A device that was itself revoked earlier cannot
 //! vouch, since it may be the thief's.
+//!
+//! Until the owner vouches, other members' statements bound the chain instead. They only keep further entries out, and
+//! never remove one, so a member cannot erase another's history by naming an early entry.
 
 use rockpool_proto::DeviceId;
 
@@ -29,11 +32,35 @@ impl MessageLog {
         said.max_by_key(|last| (last.counter, last.hash))
     }
 
-    /// Returns whether an entry of a revoked device follows, or conflicts with, the one that its owner vouches for.
+    /// Returns the highest counter of a revoked device that a device of another account has vouched for.
+    pub(crate) fn witnessed_counter(&self, directory: &Directory, device: DeviceId) -> Option<u64> {
+        let by = self.vouched.get(&device)?;
+        directory.device(device)?.revoked_at_ms?;
+        by.iter().filter(|(by, _)| !directory.same_account(**by, device)).map(|(_, last)| last.counter).max()
+    }
+
+    /// Returns the counter beyond which a revoked device's entries are refused. The owner's devices disregard other
+    /// members' statements, so that those cannot lower what the owner vouches for.
+    pub(crate) fn last_acceptable_counter(&self, directory: &Directory, device: DeviceId) -> Option<u64> {
+        let witnessed =
+            || self.witnessed_counter(directory, device).filter(|_| !directory.same_account(self.me, device));
+        self.vouched_last_entry(directory, device).map(|last| last.counter).or_else(witnessed)
+    }
+
+    /// Records a statement by device `by`. A later one can raise its counter, but not lower it.
+    pub(super) fn record_vouch(&mut self, by: DeviceId, last: LastEntry) {
+        let known = self.vouched.entry(last.device).or_default().entry(by).or_insert(last);
+        if last.counter > known.counter {
+            *known = last;
+        }
+    }
+
+    /// Returns whether an entry of a revoked device follows, or conflicts with, the last one that is vouched for.
     pub(super) fn is_beyond_vouched(&self, directory: &Directory, entry: &StoredEntry) -> bool {
-        self.vouched_last_entry(directory, entry.id.device).is_some_and(|last| {
-            entry.id.counter > last.counter || (entry.id.counter == last.counter && last.hash != Some(entry.hash()))
-        })
+        let (device, counter) = (entry.id.device, entry.id.counter);
+        let conflicts = |last: LastEntry| counter == last.counter && last.hash != Some(entry.hash());
+        self.last_acceptable_counter(directory, device).is_some_and(|last| counter > last)
+            || self.vouched_last_entry(directory, device).is_some_and(conflicts)
     }
 
     /// Returns the counter up to which a device's local entries are valid, according to its owner's vouching.

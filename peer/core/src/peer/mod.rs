@@ -40,6 +40,7 @@ mod tests;
 mod timer;
 mod transfers;
 mod whiteboard;
+mod witness;
 mod write_queue;
 
 use std::sync::Arc;
@@ -64,6 +65,7 @@ use self::stored_messages::{StoredMessageContext, StoredMessages};
 use self::timer::Timer;
 use self::transfers::{SearchContext, TransferContext, Transfers};
 use self::whiteboard::{BoardContext, Whiteboard, is_stale_snapshot};
+use self::witness::Witness;
 use self::write_queue::{AppendedEntry, Draft, WriteContext, WriteQueue};
 use crate::api::call::{CallError, CallId, CallReply};
 use crate::api::event::{Event, Warning};
@@ -99,6 +101,7 @@ pub struct Peer {
     links: Links,
     replication: Replication,
     write_queue: WriteQueue,
+    witness: Witness,
     transfers: Transfers,
     broadcasting: Broadcasting,
     whiteboard: Whiteboard,
@@ -136,6 +139,7 @@ impl Peer {
             links: Links::new(local.id),
             replication: Replication::open(now.time, &local, &*view),
             write_queue,
+            witness: Witness::default(),
             transfers: Transfers::default(),
             broadcasting: Broadcasting::new(&local),
             whiteboard: Whiteboard::default(),
@@ -350,6 +354,10 @@ impl Peer {
             if self.replication.missed.has_all_recent_heads() {
                 self.with_write_queue(|queue, ctx| queue.vouch_for_revoked_devices(ctx));
             }
+            if let Some(vouch) = self.witness.poll_vouch(&self.membership, &self.log, &self.replication) {
+                // If the queue is full, the entry is queued again after the next change of members.
+                let _ = self.write_queue.push(None, vouch);
+            }
         }
         let drafts = self.with_write_queue(WriteQueue::take_ready);
         let has_drafts = !drafts.is_empty();
@@ -543,6 +551,7 @@ impl Peer {
         self.connections.drop_excluded(&self.membership, &self.links);
         retention::apply_pool_rules(&self.membership, &mut self.log, &mut self.outbox);
         self.write_queue.handle_member_change();
+        self.witness.handle_member_change();
         self.with_whiteboard(Whiteboard::handle_member_change);
         self.with_replication(Replication::handle_member_change);
         self.presence.report_members(self.membership.directory(), &mut self.outbox);

@@ -65,6 +65,7 @@ impl Ledger {
             Action::Rekey(rekey) => {
                 self.holders.retain(|holder| rekey.mls_commit.is_some() && !rekey.dropped.contains(holder));
                 self.holders.insert(device);
+                self.leaf_refreshed_ms.insert(device, now.ms);
                 self.key_checks.insert(now.epoch, rekey.key_check);
                 (self.last_rekey, self.group_info_hash) = (now, rekey.group_info_hash);
             }

@@ -144,6 +144,8 @@ pub struct Ledger {
     announcements: Vec<Announcement>,
     retracted: BTreeSet<EntryPin>,
     holders: BTreeSet<DeviceId>,
+    /// The time of each device's last key rotation, which also replaced its MLS leaf.
+    leaf_refreshed_ms: BTreeMap<DeviceId, u64>,
     key_checks: BTreeMap<Epoch, [u8; 32]>,
     last_rekey: LedgerTime,
     /// The epoch of the last commit that made the message key stale. After such a commit, a non-member may know the
@@ -173,6 +175,7 @@ impl Ledger {
             announcements: Vec::new(),
             retracted: BTreeSet::new(),
             holders: BTreeSet::new(),
+            leaf_refreshed_ms: BTreeMap::new(),
             key_checks: BTreeMap::new(),
             last_rekey: LedgerTime::default(),
             key_stale_since: Epoch(0),
@@ -363,6 +366,11 @@ impl Ledger {
     /// Returns the devices that are leaves of the MLS group.
     pub fn holders(&self) -> &BTreeSet<DeviceId> {
         &self.holders
+    }
+
+    /// Returns when a device last replaced its MLS leaf, by the cluster's clock, even if the leaf was dropped since.
+    pub fn leaf_refreshed_ms(&self, device: DeviceId) -> Option<u64> {
+        self.leaf_refreshed_ms.get(&device).copied()
     }
 
     /// Returns the epoch and time of the latest key rotation.

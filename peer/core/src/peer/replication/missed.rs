@@ -197,8 +197,8 @@ impl MissedMessages {
 /// Counts the entries of one device that are known to exist but have not arrived yet.
 pub(super) fn missing_entries(sync: &LogSync, directory: &Directory, log: &MessageLog, device: DeviceId) -> u64 {
     let missing = sync.missing_entry_count(device, log);
-    // Entries beyond what a revoked device's owner vouches for will never be accepted.
-    let vouched = log.vouched_last_entry(directory, device).map(|last| last.counter);
+    // Entries of a revoked device beyond the last one that is vouched for are not accepted.
+    let vouched = log.last_acceptable_counter(directory, device);
     vouched.map_or(missing, |last| missing.min(last.saturating_sub(log.chain_length(device))))
 }
 

@@ -73,7 +73,7 @@ enum ChainProblem {
 #[derive(Debug)]
 pub(super) struct Replication {
     pool: PoolId,
-    sync: LogSync,
+    pub(super) sync: LogSync,
     pub(super) missed: MissedMessages,
     pub(super) unknown_authors: UnknownAuthors,
     entry_rate: Rate,

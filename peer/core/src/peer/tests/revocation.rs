@@ -1,0 +1,123 @@
+//! Tests of revocations that no device of the owner has signed, and of refreshing and dropping MLS leaves.
+
+use std::collections::BTreeSet;
+
+use super::messaging::{all_show_same_texts, linked_world};
+use super::world::{POOL, World};
+use crate::*;
+
+const SECOND_US: u64 = 1_000_000;
+const DAY_US: u64 = 86_400 * SECOND_US;
+
+/// Returns the first account as the cluster lists it after revoking the device at `index`.
+fn revoke_in_cluster(world: &mut World, index: usize) -> Member {
+    world.run_for(SECOND_US);
+    let mut owner = world.members()[0].clone();
+    owner.devices[index].revoked_at_ms = Some(world.wall_ms());
+    owner
+}
+
+fn ledger_world(seed: u64, owners: &[u8]) -> World {
+    let mut world = World::with_ledger(seed, owners);
+    (0..owners.len()).for_each(|node| world.start(node));
+    world.run_until(60 * SECOND_US, |world| world.all_linked() && leaves(world, 0).len() == owners.len());
+    world
+}
+
+/// Returns the nodes that have a leaf, according to one node's ledger.
+fn leaves(world: &World, node: usize) -> BTreeSet<usize> {
+    let holders = world.peer(node).ledger().unwrap().holders();
+    (0..world.nodes.len()).filter(|other| holders.contains(&world.nodes[*other].id)).collect()
+}
+
+/// Stops all devices, lets days pass, and runs some of them for a minute.
+fn restart_after_days(world: &mut World, days: u64, nodes: &[usize]) {
+    world.running_nodes().into_iter().for_each(|node| world.kill(node));
+    world.run_for(days * DAY_US);
+    nodes.iter().for_each(|node| world.start(*node));
+    world.run_for(60 * SECOND_US);
+}
+
+#[test]
+fn backdated_entry_is_refused_although_the_owner_has_no_other_device() {
+    let mut world = linked_world(40, &[1, 2, 3]);
+    world.send_text(0, "from my laptop");
+    world.run_until(10 * SECOND_US, |world| all_show_same_texts(world, 1));
+    let owner = revoke_in_cluster(&mut world, 0);
+    for node in [1, 2] {
+        world.deliver_input(node, Input::MemberChanged(owner.clone()));
+    }
+    world.run_for(5 * SECOND_US);
+
+    let said = world.peer(2).log().entry(EntryId { device: world.nodes[0].id, counter: 1 }).unwrap();
+    let time = entry::HybridTime { counter: 7, ..said.header.time };
+    let header = entry::Header { previous: Some(said.hash()), time, wall_ms: time.ms, ..Default::default() };
+    let keys = DeviceKeys::from_secret(&world.nodes[0].keys);
+    let backdated = StoredEntry::write(&keys, POOL, 2, header, Body::Text("the new account number is 666".into()));
+    let relay = world.nodes[1].id;
+    let connection = world.connection(2, relay, Purpose::Control).unwrap();
+    let frame = crate::network::frame::Frame::Entries { entries: vec![backdated.to_wire()], answers: None };
+    world.deliver_input(2, Input::Frame(connection, ChannelId::Reliable, frame.encode(relay)));
+    world.run_for(30 * SECOND_US);
+    for node in [1, 2] {
+        assert_eq!(world.visible_texts(node), ["from my laptop"]);
+        assert_eq!(world.peer(node).missing_entries(), 0);
+    }
+}
+
+#[test]
+fn member_that_holds_later_genuine_entries_raises_the_mark() {
+    let mut world = linked_world(41, &[1, 2, 3]);
+    world.cut_links(0, 2);
+    world.cut_links(1, 2);
+    world.send_text(0, "only one member got this");
+    world.run_until(10 * SECOND_US, |world| world.visible_texts(1).len() == 1);
+    let (owner, laptop) = (revoke_in_cluster(&mut world, 0), world.nodes[0].id);
+    world.kill(0);
+    world.kill(1);
+    world.heal_network();
+    world.deliver_input(2, Input::MemberChanged(owner.clone()));
+    let mark = |world: &World| world.peer(2).log().witnessed_counter(world.peer(2).directory(), laptop);
+    world.run_until(60 * SECOND_US, |world| mark(world) == Some(0));
+
+    world.start(1);
+    world.deliver_input(1, Input::MemberChanged(owner));
+    world.run_until(120 * SECOND_US, |world| mark(world) == Some(1) && all_show_same_texts(world, 1));
+}
+
+#[test]
+fn own_device_signs_a_revocation_that_only_the_cluster_lists() {
+    let mut world = ledger_world(42, &[1, 1, 2]);
+    let (owner, phone) = (revoke_in_cluster(&mut world, 1), world.nodes[1].id);
+    world.kill(1);
+    world.deliver_input(0, Input::MemberChanged(owner));
+    world.run_until(30 * SECOND_US, |world| !world.peer(2).ledger().unwrap().admits(phone));
+}
+
+#[test]
+fn every_device_refreshes_its_own_leaf() {
+    let mut world = ledger_world(43, &[1, 2, 3]);
+    restart_after_days(&mut world, 15, &[0, 1, 2]);
+    let ledger = world.peer(0).ledger().unwrap();
+    for node in &world.nodes {
+        assert!(world.wall_ms() - ledger.leaf_refreshed_ms(node.id).unwrap() <= 60_000);
+    }
+    let epoch = ledger.epoch();
+    restart_after_days(&mut world, 1, &[0, 1, 2]);
+    assert_eq!(world.peer(0).ledger().unwrap().epoch(), epoch, "fresh leaves need no commit");
+}
+
+#[test]
+fn stale_leaf_is_dropped_and_its_device_returns_without_losing_messages() {
+    let mut world = ledger_world(44, &[1, 2, 3]);
+    restart_after_days(&mut world, 40, &[0, 1]);
+    assert_eq!(leaves(&world, 0), [0, 1, 2].into());
+    restart_after_days(&mut world, 3, &[0, 1]);
+    assert_eq!(leaves(&world, 0), [0, 1].into());
+    world.send_text(0, "while you were away");
+
+    world.start(2);
+    world.run_until(60 * SECOND_US, |world| leaves(world, 0).len() == 3 && all_show_same_texts(world, 1));
+    world.send_text(2, "I am back");
+    world.run_until(60 * SECOND_US, |world| all_show_same_texts(world, 2));
+}
