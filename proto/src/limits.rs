@@ -33,6 +33,12 @@ pub const DEVICE_LINK_MESSAGE_BYTES_MAX: usize = 512;
 pub const GUEST_STAY_SECONDS: u64 = 24 * 60 * 60;
 /// The maximum number of passkeys of one account.
 pub const PASSKEYS_PER_ACCOUNT_MAX: usize = 16;
+/// The maximum number of rotations of an account's secret. A rotation that follows a revocation is allowed beyond this.
+pub const SECRET_GENERATIONS_MAX: u32 = 256;
+/// The maximum number of characters in the reason that an operator gives for a suspension.
+pub const SUSPENSION_REASON_CHARS_MAX: usize = 200;
+/// The maximum number of accounts or pools on one page of an operator's list.
+pub const ADMINISTRATION_PAGE_ROWS_MAX: u32 = 1_000;
 /// The maximum number of contacts whose keys a device pins automatically.
 pub const CONTACTS_MAX: usize = 10_000;
 /// The maximum number of pools that an account may belong to.

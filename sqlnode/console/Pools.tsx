@@ -1,5 +1,6 @@
-// People and pools, in numbers only.
+// Counts of people and pools, and the list of pools.
 
+import { Administration } from "./Administration";
 import type { Cluster } from "./api";
 import { short, shown } from "./figures";
 import { Tile } from "./parts";
@@ -25,6 +26,7 @@ export function Pools(props: { cluster: Cluster }) {
         <Tile name="Memberships" value={count("rockpool_pool_memberships")} hint="in all pools" />
       </dl>
       <Plots charts={CHARTS} />
+      <Administration kind="pools" />
       <p class="muted small">
         What is said and shared in a pool is encrypted between its devices. No node can read it.
       </p>

@@ -3,6 +3,7 @@
 import { For, Show, createEffect, createMemo, createSignal, onCleanup } from "solid-js";
 import { Dynamic } from "solid-js/web";
 import icon from "../../proto/pages/icon.svg";
+import { Accounts } from "./Administration";
 import { type Overview, logOut, poll } from "./api";
 import { Backups } from "./Backups";
 import { Members } from "./Members";
@@ -16,6 +17,7 @@ const SECTIONS = [
   { name: "Cluster", hash: "#/cluster", part: Members },
   { name: "Statements", hash: "#/statements", part: Statements, forAll: true },
   { name: "Sessions", hash: "#/sessions", part: Sessions, forAll: true },
+  { name: "Accounts", hash: "#/accounts", part: Accounts },
   { name: "Pools", hash: "#/pools", part: Pools },
   { name: "Backups", hash: "#/backups", part: Backups },
 ];

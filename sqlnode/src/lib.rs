@@ -9,6 +9,7 @@
 //!   database      transactions over the engine           admission    connection limits and eviction
 //!   locks         cluster-wide advisory locks            address      parsing of hosts and ports
 //!   error         startup and command errors             backup       backup and restore
+//!   administration  accounts and pools, for the operator
 //!   console       the operator's web page                traces       OpenTelemetry spans
 //! ```
 //!
@@ -16,6 +17,7 @@
 //! RocksDB's and raft's types stay below the engine; pgwire's stay in `pg`.
 
 mod address;
+mod administration;
 pub mod admission;
 mod aliases;
 mod backup;

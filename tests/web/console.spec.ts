@@ -90,7 +90,7 @@ test("an operator grows a cluster, frees a lock, and sees it through the loss of
   await inspect(page, "backups");
   await go(page, "Pools");
   await expect(page.getByText("1 open now")).toBeVisible();
-  await expect(page.getByRole("main")).not.toContainText("reef");
+  await expect(rows(page, "Pools", "reef")).toContainText("active");
   await expect(page.getByRole("img", { name: /^Presence/ })).toBeVisible();
   await shot(page, "pools");
 

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!   services      request handlers: validate, run one or two transactions, reply
+//!   administration  the operator's commands for accounts and pools
 //!   coordinators  signalling streams, and the driver of each pool's coordinator
 //!   meta          the tables of accounts, pools and presence, and the SQL on them; `meta::compat` supports older data
 //!   rate_limits   limits on the calls of accounts and devices
@@ -22,6 +23,7 @@
 //! [`services::Services::routes`] on its listener, and periodically runs [`meta::sweep::sweep`] and
 //! [`meta::guests::remove_expired`].
 
+pub mod administration;
 mod aliases;
 pub mod coordinators;
 pub mod database;

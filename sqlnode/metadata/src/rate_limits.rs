@@ -50,10 +50,12 @@ pub(crate) enum CallKind {
     Commit,
     /// Any call that asks for the password again.
     Password,
+    /// Reading or rotating the account's secret, which precedes each use of saved messages.
+    Secrets,
 }
 
 /// For each kind of call: its description in error messages, a device's burst, and the time to regain one call.
-const RATE_LIMITS: [(CallKind, &str, u32, Duration); 16] = [
+const RATE_LIMITS: [(CallKind, &str, u32, Duration); 17] = [
     (CallKind::Any, "made so many requests", 1_000, Duration::from_millis(50)),
     (CallKind::LogIn, "logged in so often", 30, Duration::from_secs(60)),
     (CallKind::ConfirmLink, "tried so many codes", 10, Duration::from_secs(60)),
@@ -70,6 +72,7 @@ const RATE_LIMITS: [(CallKind, &str, u32, Duration); 16] = [
     (CallKind::Invite, "made so many invites", 500, Duration::from_secs(10)),
     (CallKind::Commit, "changed pools so often", 1_000, Duration::from_secs(2)),
     (CallKind::Password, "was asked for the password so often", 10, Duration::from_secs(30)),
+    (CallKind::Secrets, "fetched the account's secrets so often", 1_000, Duration::from_secs(1)),
 ];
 
 /// An account's rate limit, as a multiple of a device's.

@@ -9,6 +9,7 @@
 //! | 4 | temporary failure: a port is in use, or no node answers |
 
 mod address;
+mod administration;
 mod backup;
 mod example_config;
 mod folder;
@@ -77,6 +78,8 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
     };
     let result = match matches.subcommand() {
         Some(("start", matches)) => start::run(matches),
+        Some(("accounts", matches)) => administration::run(administration::Kind::Account, matches),
+        Some(("pools", matches)) => administration::run(administration::Kind::Pool, matches),
         Some(("scrub", matches)) => scrub::run(matches),
         Some(("token", matches)) => token::run(matches),
         Some(("remove", matches)) => remove::run(matches),
@@ -170,6 +173,7 @@ fn command() -> Command {
         )
         .subcommands([ready::command(data()), address::command(data())])
         .subcommands(backup::commands(data()))
+        .subcommands(administration::commands(data()))
         .subcommands(manual::commands())
 }
 

@@ -16,6 +16,7 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::access::{Access, check_access};
+use super::administration::{self, Action, Kind, ListQuery};
 use super::login::{AccessKind, Operator};
 use super::{Console, LIST_ROWS_MAX};
 use crate::cluster::NodeStatus;
@@ -61,6 +62,8 @@ impl Console {
             .route("/api/statements", get(list_statements))
             .route("/api/sessions", get(list_sessions_and_locks))
             .route("/api/sessions/{pid}", delete(end_session))
+            .route("/api/administration/{kind}", get(list_accounts_or_pools))
+            .route("/api/administration/{kind}/{subject}", get(show_account_or_pool).post(change_account_or_pool))
             .route("/api/tokens", post(create_join_token))
             .route("/api/members/{node}", delete(remove_node))
             .route_layer(from_fn_with_state(Arc::clone(&self), authenticate))
@@ -203,6 +206,34 @@ async fn end_session(
     }
     tracing::info!(pid, role = operator.role, "a session was ended at the console");
     Ok(Json(json!({})))
+}
+
+async fn list_accounts_or_pools(
+    State(console): Shared,
+    Extension(operator): Extension<Operator>,
+    Path(kind): Path<Kind>,
+    Query(query): Query<ListQuery>,
+) -> ApiResult {
+    operator.must_be_superuser()?;
+    Ok(Json(administration::list(&console.node.database, kind, query).await?))
+}
+
+async fn show_account_or_pool(
+    State(console): Shared,
+    Extension(operator): Extension<Operator>,
+    Path((kind, subject)): Path<(Kind, String)>,
+) -> ApiResult {
+    operator.must_be_superuser()?;
+    Ok(Json(administration::show(&console.node.database, kind, &subject).await?))
+}
+
+async fn change_account_or_pool(
+    State(console): Shared,
+    Extension(operator): Extension<Operator>,
+    Path(subject): Path<(Kind, String)>,
+    Json(action): Json<Action>,
+) -> ApiResult {
+    Ok(Json(administration::change(&console.node.administration, operator.role, subject, action).await?))
 }
 
 async fn create_join_token(State(console): Shared, Extension(operator): Extension<Operator>) -> ApiResult {

@@ -10,6 +10,7 @@
 //! locks, backups), whose totals are in `/metrics`.
 
 mod access;
+mod administration;
 mod api;
 mod gauges;
 mod history;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
+use crate::administration::AdministrationService;
 use crate::cluster::AdminService;
 use crate::database::Database;
 use crate::listen::Probe;
@@ -42,6 +44,7 @@ const LIST_ROWS_MAX: usize = 500;
 pub(crate) struct DataSources {
     pub(crate) probe: Arc<dyn Probe>,
     pub(crate) admin: AdminService,
+    pub(crate) administration: AdministrationService,
     pub(crate) database: Database,
     pub(crate) pg: Arc<PgServer>,
     pub(crate) metrics: Arc<Metrics>,

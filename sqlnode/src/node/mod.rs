@@ -33,6 +33,7 @@ use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 
 use crate::address::is_loopback;
+use crate::administration::AdministrationService;
 use crate::admission::DescriptorBudget;
 use crate::backup::{BackupHistory, BackupService};
 use crate::cluster::{Addresses, AdminService, MemberTable, Members, MembershipService};
@@ -219,9 +220,11 @@ impl Node {
         let backups = BackupService::server(Arc::clone(&probe) as _, engine.clone(), served, context.stopping.clone());
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&context.changed));
+        let administration = AdministrationService::new(Arc::clone(&probe) as _, database.clone());
         let sources = DataSources {
             probe: probe.clone(),
             admin: admin.clone(),
+            administration: administration.clone(),
             database: database.clone(),
             pg: pg.clone(),
             metrics,
@@ -230,6 +233,7 @@ impl Node {
         let routes = Routes::new(engine.grpc_service())
             .add_service(membership.server())
             .add_service(admin.server())
+            .add_service(administration.server())
             .add_service(backups);
         let grpc =
             GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?.with_links(engine.link_acceptor());

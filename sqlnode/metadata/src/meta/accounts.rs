@@ -8,6 +8,7 @@ use super::compat::unsigned_keys;
 use super::exchange_keys;
 use super::model::{Account, AccountKind, Device, DeviceKind, KeyRecord};
 use super::passwords::{PASSWORD_ALGORITHM, PasswordHash};
+use super::restrictions::{self, Quota, Subject};
 use super::secrets::DeviceProof;
 use super::validate::LoginName;
 use crate::database::{DbError, Refusal, RefusalKind, Row, Tx, time, uuid};
@@ -73,8 +74,9 @@ pub fn account(tx: &mut Tx<'_>, id: AccountId) -> Result<Account, DbError> {
     account_from_row(&tx.query_one(sql, &[uuid(id.as_bytes())])?)
 }
 
-/// Refuses an account that has expired. Otherwise returns its expiry time, if it has one.
+/// Refuses an account that has expired or is suspended. Otherwise returns its expiry time, if it has one.
 pub fn must_not_have_expired(tx: &mut Tx<'_>, id: AccountId) -> Result<Option<i64>, DbError> {
+    restrictions::must_be_unrestricted(tx, Subject::Account(id))?;
     let row = tx.query_one("SELECT expires_at FROM meta.accounts WHERE account_id = $1", &[uuid(id.as_bytes())])?;
     let expires_us = row.time_us_opt(0)?;
     if expires_us.is_some_and(|expires_us| expires_us <= tx.now_us()) {
@@ -183,6 +185,14 @@ pub fn own_device(tx: &mut Tx<'_>, owner: AccountId, id: DeviceId) -> Result<Dev
     })
 }
 
+/// Refuses a device that was revoked after its call was authenticated, in an earlier transaction.
+pub(crate) fn must_not_be_revoked(tx: &mut Tx<'_>, owner: AccountId, id: DeviceId) -> Result<(), DbError> {
+    match own_device(tx, owner, id)?.revoked_at_us {
+        Some(_) => Err(Refusal::new(RefusalKind::Unauthenticated, "This device was revoked.").into()),
+        None => Ok(()),
+    }
+}
+
 /// Lists an account's devices, oldest first.
 pub fn devices(tx: &mut Tx<'_>, owner: AccountId) -> Result<Vec<Device>, DbError> {
     let sql = concat!(
@@ -230,6 +240,7 @@ pub fn admit_device(
         &[uuid(owner.as_bytes())],
     )?;
     let (ever, revoked) = (ever.count(0)?, ever.count(1)?);
+    restrictions::must_be_below_quota(tx, Subject::Account(owner), Quota::Devices, ever - revoked)?;
     if ever - revoked >= DEVICES_PER_ACCOUNT_MAX as u64 {
         let text = format!("This account has {DEVICES_PER_ACCOUNT_MAX} devices, which is the most. Revoke one first.");
         return Err(Refusal::new(RefusalKind::Exhausted, text).into());
@@ -282,6 +293,8 @@ pub(crate) fn close_account(tx: &mut Tx<'_>, id: AccountId) -> Result<(), DbErro
     tx.execute("DELETE FROM meta.account_keys WHERE account_id = $1", &key)?;
     tx.execute("DELETE FROM meta.passkeys WHERE account_id = $1", &key)?;
     tx.execute("DELETE FROM meta.credentials WHERE account_id = $1", &key)?;
+    tx.execute("DELETE FROM meta.secret_shares WHERE account_id = $1", &key)?;
+    tx.execute("DELETE FROM meta.secret_generations WHERE account_id = $1", &key)?;
     let now = time(tx.now_us());
     tx.execute(
         "UPDATE meta.sessions SET ended_at = $2, end_reason = 'closed' WHERE account_id = $1 AND ended_at IS NULL",
@@ -293,6 +306,16 @@ pub(crate) fn close_account(tx: &mut Tx<'_>, id: AccountId) -> Result<(), DbErro
         &[account, now],
     )?;
     Ok(())
+}
+
+/// Returns whether an account was deleted, by its owner or by the operator.
+pub(crate) fn is_closed(tx: &mut Tx<'_>, id: AccountId) -> Result<bool, DbError> {
+    let row = tx.query_one("SELECT login_key FROM meta.accounts WHERE account_id = $1", &[uuid(id.as_bytes())])?;
+    row.text(0).map(is_closed_login_key)
+}
+
+pub(crate) fn is_closed_login_key(login_key: &str) -> bool {
+    login_key.starts_with("closed ")
 }
 
 /// Returns the hashed key that reserves a closed account's login name. It contains a space, so it cannot collide with a

@@ -119,7 +119,8 @@ pub fn is_former(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<bo
     Ok(tx.query_opt(sql, &[uuid(pool.as_bytes()), uuid(account.as_bytes())])?.is_some())
 }
 
-fn delete_pool(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
+/// Deletes a pool that has no members.
+pub(crate) fn delete_pool(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
     for sql in [
         "DELETE FROM meta.commits WHERE pool_id = $1",
         "DELETE FROM meta.group_infos WHERE pool_id = $1",

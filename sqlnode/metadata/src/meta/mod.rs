@@ -8,6 +8,8 @@
 //!   ledgers                       the members' signed record of membership
 //!   guests, links, webauthn       temporary accounts; mailboxes for linking a device; passkey verification
 //!   reports                       abuse reports and suspensions
+//!   restrictions                  the operator's suspensions and quotas
+//!   unlinked_devices, secret_generations, passkeys    what a device's revocation ends or rotates
 //!   stored_messages               saved messages, notices and announcements
 //!   broadcasts                    the lease on a pool's broadcast
 //!   model, convert                rows as Rust values, and their protobuf forms
@@ -31,16 +33,20 @@ pub mod ledgers;
 pub(crate) mod links;
 pub mod membership;
 pub mod model;
+pub(crate) mod passkeys;
 pub(crate) mod passwords;
 pub mod pools;
 pub mod presence;
 pub mod reports;
+pub(crate) mod restrictions;
 pub mod rights;
 pub mod schema;
+pub(crate) mod secret_generations;
 pub mod secrets;
 pub mod sessions;
 pub mod stored_messages;
 pub mod sweep;
+pub(crate) mod unlinked_devices;
 pub mod validate;
 pub mod webauthn;
 

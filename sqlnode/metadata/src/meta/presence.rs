@@ -15,6 +15,7 @@ use rockpool_types::Value;
 
 use super::accounts::{self, touch_pool};
 use super::model::{Caller, DeviceKind, SessionId};
+use super::restrictions::{self, Subject};
 use super::{leases, pools};
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
@@ -106,6 +107,7 @@ pub fn open(tx: &mut Tx<'_>, caller: &Caller, pool: PoolId, node: NodeId) -> Res
         return Err(Refusal::new(RefusalKind::Unauthenticated, text).into());
     }
     let expires_us = accounts::must_not_have_expired(tx, caller.account)?;
+    restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
     pools::must_belong(tx, pool, caller.account)?;
     super::reports::must_not_be_suspended(tx, pool, caller.device)?;
     let device = uuid(caller.device.as_bytes());

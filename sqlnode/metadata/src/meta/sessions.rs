@@ -149,7 +149,7 @@ pub fn caller(tx: &mut Tx<'_>, access: &[u8]) -> Result<Caller, DbError> {
         return Err(unauthenticated_error("The access token is not known (any more). Refresh the session, or log in."));
     };
     if row.time_us_opt(4)?.is_some() {
-        return Err(unauthenticated_error(session_ended_message(row.text(5)?)));
+        return Err(unauthenticated_error(session_ended_message(row.text(5).unwrap_or_default())));
     }
     if row.time_us(3)? <= tx.now_us() {
         return Err(unauthenticated_error("The access token has expired. Refresh the session."));
@@ -168,6 +168,8 @@ fn session_ended_message(reason: &str) -> &'static str {
             "A refresh token of this session was used twice, so somebody else may have had it; the session was ended. Log in again."
         }
         "password" => "The password was changed on another device, which ended this session. Log in with the new one.",
+        "operator" => "The cluster's operator ended this session. Log in again.",
+        "closed" => "This account was deleted, by its owner or by the cluster's operator.",
         _ => "This session was ended. Log in again.",
     }
 }
@@ -213,7 +215,7 @@ pub fn refresh(tx: &mut Tx<'_>, refresh: &[u8], next: &Tokens) -> Result<Refresh
         },
     };
     if row.time_us_opt(4)?.is_some() {
-        return Err(unauthenticated_error(session_ended_message(row.text(5)?)));
+        return Err(unauthenticated_error(session_ended_message(row.text(5).unwrap_or_default())));
     }
     if row.time_us(3)? <= now_us {
         return Err(unauthenticated_error("The refresh token has expired. Log in again."));

@@ -9,8 +9,7 @@
 //! ```
 
 use rockpool_proto::limits::{
-    ANNOUNCEMENTS_PINNED_MAX, DEPOSITS_PER_ACCOUNT_MAX, NOTICE_LIFE_MS, NOTICES_MAX, SAVED_BYTES_MAX,
-    SAVED_MESSAGES_MAX,
+    ANNOUNCEMENTS_PINNED_MAX, DEPOSITS_PER_ACCOUNT_MAX, NOTICE_LIFE_MS, NOTICES_MAX, SAVED_MESSAGES_MAX,
 };
 use rockpool_proto::{AccountId, DeviceId, Epoch, PoolId};
 use rockpool_trust::{EntryPin, LedgerChange};
@@ -62,7 +61,9 @@ pub fn save(tx: &mut Tx<'_>, account: AccountId, id: MessageId, sealed: &[u8]) -
     if let Some(earlier) = tx.query_opt(earlier, &id.to_params_with([uuid(&account.0)]))? {
         (messages, bytes) = (messages - 1, bytes - earlier.count(0)?);
     }
-    if messages >= SAVED_MESSAGES_MAX || bytes + sealed.len() as u64 > SAVED_BYTES_MAX {
+    if messages >= SAVED_MESSAGES_MAX
+        || bytes + sealed.len() as u64 > super::restrictions::saved_bytes_limit(tx, account)?
+    {
         return Ok(false);
     }
     delete_saved(tx, account, id)?;

@@ -9,14 +9,18 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ciborium::Value as Cbor;
-use ring::signature::{ECDSA_P256_SHA256_ASN1, UnparsedPublicKey};
+use ring::signature::{ECDSA_P256_SHA256_ASN1, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey};
 use sha2::{Digest, Sha256};
 
 /// The COSE algorithm id of Ed25519.
 pub(crate) const COSE_ALG_EDDSA: i32 = -8;
 /// The COSE algorithm id of ECDSA over P-256 with SHA-256.
 pub(crate) const COSE_ALG_ES256: i32 = -7;
+/// The COSE algorithm id of RSASSA-PKCS1-v1_5 with SHA-256, which Windows Hello uses.
+pub(crate) const COSE_ALG_RS256: i32 = -257;
 
+/// The sizes of an RSA modulus that are accepted: 2048 to 8192 bits.
+const RSA_MODULUS_BYTES: std::ops::RangeInclusive<usize> = 256..=1024;
 const USER_PRESENT_AND_VERIFIED: u8 = 0b101;
 const FLAG_ATTESTED_CREDENTIAL: u8 = 0x40;
 const AAGUID_BYTES: usize = 16;
@@ -35,7 +39,7 @@ pub(crate) enum PasskeyError {
     Site,
     #[error("it has not verified its user by a PIN or the like")]
     Unverified,
-    #[error("its key is neither a sound ES256 nor a sound EdDSA one")]
+    #[error("its key is no valid ES256, EdDSA or RS256 key (of 2048 to 8192 bits)")]
     Key,
     #[error("it is not known here, or its signature is wrong")]
     Signature,
@@ -74,7 +78,8 @@ impl FromStr for RelyingParty {
 /// The stored public part of a passkey.
 pub(crate) struct Credential {
     pub(crate) algorithm: i32,
-    /// The public key: 32 bytes for EdDSA, or an uncompressed point for ES256.
+    /// The public key: 32 bytes for EdDSA, an uncompressed point for ES256, or for RS256 the exponent (4 bytes,
+    /// big-endian) followed by the modulus.
     pub(crate) public_key: Vec<u8>,
     /// The signature counter. It stays 0 for authenticators that do not count.
     pub(crate) counter: u64,
@@ -121,6 +126,10 @@ impl RelyingParty {
         let (key, signature) = (&credential.public_key[..], assertion.signature);
         let is_signed = match credential.algorithm {
             COSE_ALG_ES256 => UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, key).verify(&signed, signature).is_ok(),
+            COSE_ALG_RS256 => key.split_at_checked(4).is_some_and(|(e, n)| {
+                let key = RsaPublicKeyComponents { n, e: without_leading_zeros(e) };
+                key.verify(&RSA_PKCS1_2048_8192_SHA256, &signed, signature).is_ok()
+            }),
             _ => parse_ed25519_key(key)
                 .zip(signature.try_into().ok())
                 .is_some_and(|(key, it)| key.verify_strict(&signed, &it).is_ok()),
@@ -167,21 +176,46 @@ fn parse_ed25519_key(key: &[u8]) -> Option<ed25519_dalek::VerifyingKey> {
     ed25519_dalek::VerifyingKey::try_from(key).ok().filter(|key| !key.is_weak())
 }
 
-/// Parses a COSE public key. The labels and values are from RFC 9053, section 7.
+/// Parses a COSE public key. The labels and values are from RFC 9053, section 7, and RFC 8230, section 4.
 fn parse_cose_key(key: &Cbor) -> Option<(i32, Vec<u8>)> {
     let number = |label: i32| i32::try_from(cbor_map_field(key, label)?.as_integer()?).ok();
     let coordinate = |label: i32| cbor_map_field(key, label)?.as_bytes().filter(|bytes| bytes.len() == 32);
-    let (key_type, algorithm, curve) = (number(1)?, number(3)?, number(-1)?);
-    match (key_type, algorithm, curve) {
-        (2, COSE_ALG_ES256, 1) => Some((COSE_ALG_ES256, [&[4][..], coordinate(-2)?, coordinate(-3)?].concat())),
-        (1, COSE_ALG_EDDSA, 6) => Some((COSE_ALG_EDDSA, parse_ed25519_key(coordinate(-2)?)?.to_bytes().into())),
+    let integer = |label: i32| cbor_map_field(key, label)?.as_bytes().map(|bytes| without_leading_zeros(bytes));
+    match (number(1)?, number(3)?, number(-1)) {
+        (3, COSE_ALG_RS256, _) => Some((COSE_ALG_RS256, encode_rsa_key(integer(-1)?, integer(-2)?)?)),
+        (2, COSE_ALG_ES256, Some(1)) => Some((COSE_ALG_ES256, [&[4][..], coordinate(-2)?, coordinate(-3)?].concat())),
+        (1, COSE_ALG_EDDSA, Some(6)) => Some((COSE_ALG_EDDSA, parse_ed25519_key(coordinate(-2)?)?.to_bytes().into())),
         _ => None,
     }
+}
+
+/// Validates an RSA public key, and returns the form in which it is stored.
+fn encode_rsa_key(modulus: &[u8], exponent: &[u8]) -> Option<Vec<u8>> {
+    let mut padded = [0; 4];
+    padded.get_mut(4_usize.checked_sub(exponent.len())?..)?.copy_from_slice(exponent);
+    let is_odd = |integer: &[u8]| integer.last().is_some_and(|byte| byte & 1 == 1);
+    let is_valid = RSA_MODULUS_BYTES.contains(&modulus.len())
+        && is_odd(modulus)
+        && is_odd(exponent)
+        && u32::from_be_bytes(padded) >= 3;
+    is_valid.then(|| [&padded[..], modulus].concat())
+}
+
+fn without_leading_zeros(integer: &[u8]) -> &[u8] {
+    &integer[integer.iter().take_while(|byte| **byte == 0).count()..]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn weak_rsa_keys_are_refused() {
+        assert_eq!(encode_rsa_key(&[0xff; 256], &[1, 0, 1]).unwrap()[..5], [0, 1, 0, 1, 0xff]);
+        for (modulus, exponent) in [(128, &[1, 0, 1][..]), (1025, &[3]), (256, &[1]), (256, &[4]), (256, &[1; 5])] {
+            assert_eq!(encode_rsa_key(&vec![0xff; modulus], exponent), None, "{modulus} {exponent:?}");
+        }
+    }
 
     #[test]
     fn origins_are_normalized_like_browsers_do() {

@@ -15,7 +15,8 @@ use crate::coordinators::EndReason;
 use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::model::Caller;
 use crate::meta::passwords::{ClientClass, PasswordHash};
-use crate::meta::{accounts, guests, sessions, validate};
+use crate::meta::presence::EndedPresence;
+use crate::meta::{accounts, guests, passkeys, presence, sessions, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -30,11 +31,17 @@ impl Accounts for Services {
         let checked = self.verify_password(&caller, &request.password).await?;
         let permit = self.hasher().acquire_permit(ClientClass::Device, None).await?;
         let hash = self.hasher().hash(permit, &**self.database().environment(), &new).await?;
+        // Clients verify the password by setting it again, which must end nothing.
+        let is_new = *new != *validate::password(&request.password).map_err(DbError::from)?;
         let changed = self.database().transaction(|tx| {
             confirm_password(tx, &caller, &checked)?;
             accounts::set_password(tx, caller.account, &hash)?;
+            if is_new {
+                passkeys::delete_all(tx, caller.account)?;
+            }
             match request.end_other_sessions {
                 true => sessions::end_others(tx, &caller, "password"),
+                false if is_new => end_distrusted_sessions(tx, &caller),
                 false => Ok((0, Vec::new())),
             }
         });
@@ -86,6 +93,21 @@ impl Accounts for Services {
     }
 }
 
+/// Ends the sessions that rest on the old password alone, if the account has revoked a device: its thief may have opened
+/// them. Returns their number and the presences that ended.
+fn end_distrusted_sessions(tx: &mut Tx<'_>, caller: &Caller) -> Result<(u32, Vec<EndedPresence>), DbError> {
+    let (mut ended, mut withdrawn) = (0, Vec::new());
+    for login in sessions::list_logins(tx, caller.account)? {
+        let is_other = login.ended_at_us.is_none() && login.device != caller.device;
+        if is_other && unlinked_devices::is_distrusted(tx, caller.account, login.device)? {
+            sessions::end_all(tx, login.device, "password")?;
+            withdrawn.extend(presence::withdraw(tx, login.device, |_| true)?);
+            ended += 1;
+        }
+    }
+    Ok((ended, withdrawn))
+}
+
 /// Builds a request to leave a pool, with the current caller's credentials.
 fn leave_request(metadata: &MetadataMap, pool: PoolId) -> Request<wire::LeaveRequest> {
     let message = wire::LeaveRequest { pool_id: Bytes::copy_from_slice(pool.as_bytes()) };
@@ -95,6 +117,7 @@ fn leave_request(metadata: &MetadataMap, pool: PoolId) -> Request<wire::LeaveReq
 /// Confirms that a password checked earlier is still the account's, and clears the device's failed attempts. Call it in
 /// the transaction that acts on the password.
 pub(super) fn confirm_password(tx: &mut Tx<'_>, caller: &Caller, checked: &PasswordHash) -> Result<(), DbError> {
+    accounts::must_not_be_revoked(tx, caller.account, caller.device)?;
     must_be_unchanged(accounts::read_password_hash(tx, caller.account)?, checked)?;
     login_throttle::refund_attempt(tx, &[ThrottleSubject::Device(caller.device)])
 }

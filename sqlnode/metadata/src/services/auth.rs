@@ -20,7 +20,7 @@ use crate::meta::model::{Account, Device, DeviceKind, KeyRecord, SessionId};
 use crate::meta::passwords::ClientClass;
 use crate::meta::secrets::{Challenger, DeviceProof};
 use crate::meta::sessions::{self, RefreshOutcome, Tokens};
-use crate::meta::{accounts, invites, schema, validate};
+use crate::meta::{accounts, invites, schema, unlinked_devices, validate};
 use crate::network::Network;
 use crate::rate_limits::CallKind;
 
@@ -114,6 +114,7 @@ impl Auth for Services {
                 return Err(Refusal::new(RefusalKind::Unauthenticated, text).into());
             }
             login_throttle::refund_attempt(tx, &subjects)?;
+            unlinked_devices::mark_if_new(tx, claim.proof.id)?;
             let (device, changed_pools) = accounts::admit_device(tx, account, &claim.proof, &claim.name, claim.kind)?;
             let withdrawn = sessions::begin_session(tx, session, account, device.id, &tokens, address)?;
             Ok((accounts::account(tx, account)?, device, withdrawn, changed_pools))

@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 use super::Services;
 use crate::coordinators::EndReason;
 use crate::database::{DbError, Tx, time, uuid};
-use crate::meta::{accounts, presence, sessions, validate};
+use crate::meta::{accounts, passkeys, presence, sessions, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -61,9 +61,10 @@ impl Devices for Services {
     }
 }
 
-/// Revokes a device, ending its sessions and its presence.
+/// Revokes a device, ending its sessions, its presence and the passkeys that it registered.
 pub(super) fn revoke_device(tx: &mut Tx<'_>, id: DeviceId) -> Result<Option<presence::EndedPresence>, DbError> {
     tx.execute("UPDATE meta.devices SET revoked_at = $2 WHERE device_id = $1", &[uuid(&id.0), time(tx.now_us())])?;
+    passkeys::delete_registered_by(tx, id)?;
     sessions::end_all(tx, id, "revoked")?;
     presence::withdraw(tx, id, |_| true)
 }

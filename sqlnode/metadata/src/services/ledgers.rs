@@ -17,7 +17,7 @@ use crate::meta::compat::ledgerless_pools;
 use crate::meta::model::{AccountKind, Caller};
 use crate::meta::pools::{former_members, members, must_belong, role_of};
 use crate::meta::presence::EndedPresence;
-use crate::meta::{accounts, ledgers, membership, stored_messages, validate};
+use crate::meta::{accounts, ledgers, membership, restrictions, stored_messages, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -35,6 +35,8 @@ impl Ledgers for Services {
                 must_match_caller(tx, &caller, commit)?;
                 let mut ledger = Arc::unwrap_or_clone(self.load_ledger(tx, pool)?);
                 ledgerless_pools::prepare_upgrade(tx, pool, caller.account, &mut ledger, commit)?;
+                unlinked_devices::check_commit(tx, &caller, &ledger, commit)?;
+                restrictions::check_commit(tx, pool, commit)?;
                 let ordered;
                 (ordered, changes) =
                     sequencer.order(&mut ledger, commit, &request.group_info, now_ms).map_err(rule_violation_error)?;

@@ -10,7 +10,7 @@ use super::Services;
 use super::passwordless::client_network;
 use crate::database::{DbError, Refusal, RefusalKind};
 use crate::meta::links::{self, HandshakeStep, Link, LinkParty};
-use crate::meta::{accounts, validate};
+use crate::meta::{accounts, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 type StateReply = Result<Response<wire::LinkState>, Status>;
@@ -28,6 +28,7 @@ impl Links for Services {
 
     async fn answer(&self, request: Request<wire::LinkStep>) -> StateReply {
         let caller = self.authenticate_for(CallKind::ConfirmLink, request.metadata()).await?;
+        self.database().transaction(|tx| unlinked_devices::must_be_trusted(tx, caller.account, caller.device)).await?;
         self.advance_link(LinkParty::Sponsor(caller.device), HandshakeStep::Answer, request.get_ref(), None).await
     }
 
@@ -56,7 +57,10 @@ impl Links for Services {
             // revoked.
             let sponsor = accounts::device(tx, sponsor)?.filter(|device| device.revoked_at_us.is_none());
             links::delete_mailbox(tx, &slot)?;
-            Ok((sponsor.ok_or_else(links::unknown_link_error)?.account, ()))
+            let sponsor = sponsor.ok_or_else(links::unknown_link_error)?;
+            unlinked_devices::must_be_trusted(tx, sponsor.account, sponsor.id)?;
+            unlinked_devices::mark_linked(tx, claim.proof.id)?;
+            Ok((sponsor.account, ()))
         });
         Ok(Response::new(entered.await?.0))
     }

@@ -25,6 +25,7 @@ mod pools;
 mod profiles;
 mod recovery;
 mod reports;
+mod revocations;
 mod sign_ups;
 mod stored_messages;
 
@@ -45,6 +46,7 @@ use rockpool_proto::meta::v1::pools_server::PoolsServer;
 use rockpool_proto::meta::v1::profiles_server::ProfilesServer;
 use rockpool_proto::meta::v1::recovery_server::RecoveryServer;
 use rockpool_proto::meta::v1::reports_server::ReportsServer;
+use rockpool_proto::meta::v1::revocations_server::RevocationsServer;
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_trust::Sequencer;
 use tonic::metadata::MetadataMap;
@@ -128,6 +130,7 @@ impl Services {
             .add_service(CheckupServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(BroadcastsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ReportsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(RevocationsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(KeptServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

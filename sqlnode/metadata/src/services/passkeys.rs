@@ -13,8 +13,10 @@ use super::Services;
 use super::accounts::confirm_password;
 use super::passwordless::client_network;
 use crate::database::{DbError, Refusal, RefusalKind, Row, Tx, count, time, uuid};
-use crate::meta::validate;
-use crate::meta::webauthn::{Assertion, COSE_ALG_EDDSA, COSE_ALG_ES256, Credential, PasskeyError, RelyingParty};
+use crate::meta::webauthn::{
+    Assertion, COSE_ALG_EDDSA, COSE_ALG_ES256, COSE_ALG_RS256, Credential, PasskeyError, RelyingParty,
+};
+use crate::meta::{passkeys, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 type ListReply = Result<Response<wire::PasskeyList>, Status>;
@@ -25,7 +27,7 @@ impl Passkeys for Services {
         Ok(Response::new(wire::PasskeyOptions {
             relying_party: self.relying_party()?.id.clone(),
             challenge: self.challenger().challenge(&**self.database().environment()).into(),
-            algorithms: vec![COSE_ALG_EDDSA, COSE_ALG_ES256],
+            algorithms: vec![COSE_ALG_EDDSA, COSE_ALG_ES256, COSE_ALG_RS256],
         }))
     }
 
@@ -46,6 +48,7 @@ impl Passkeys for Services {
             confirm_password(tx, &caller, &checked)?;
             consume_challenge(tx, &request.challenge, RefusalKind::Invalid)?;
             insert_passkey(tx, caller.account, &id, &name, &credential)?;
+            passkeys::record_device(tx, credential_id_hash(&id), caller.device)?;
             list_passkeys(tx, caller.account)
         });
         Ok(Response::new(registered.await?))
@@ -74,6 +77,7 @@ impl Passkeys for Services {
                 "UPDATE meta.passkeys SET counter = $2, used_at = $3 WHERE id_hash = $1",
                 &[credential_id_hash(&request.credential_id), count(counter), time(tx.now_us())],
             )?;
+            unlinked_devices::mark_if_new(tx, claim.proof.id)?;
             Ok((account, ()))
         });
         Ok(Response::new(entered.await?.0))

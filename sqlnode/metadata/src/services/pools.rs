@@ -19,6 +19,7 @@ use crate::meta::invites::{self, NewInvite};
 use crate::meta::model::{Pool, Role};
 use crate::meta::pools::{change_settings, member_count, members, must_belong, pool_of, role_of, settings};
 use crate::meta::presence::EndedPresence;
+use crate::meta::restrictions::{self, Quota, Subject};
 use crate::meta::{guests, membership, rights, validate};
 use crate::rate_limits::CallKind;
 
@@ -38,6 +39,7 @@ impl Pools for Services {
         let made = self.database().transaction(|tx| {
             guests::must_not_be_guest(tx, caller.account)?;
             check_pool_limit(tx, caller.account)?;
+            restrictions::must_be_unrestricted(tx, Subject::Pool(id))?;
             if tx.query_opt("SELECT name FROM meta.pools WHERE pool_id = $1", &[uuid(id.as_bytes())])?.is_some() {
                 return Err(Refusal::new(RefusalKind::AlreadyExists, "Another pool has that id. Try again.").into());
             }
@@ -97,6 +99,7 @@ impl Pools for Services {
         let invite = NewInvite { id: environment.random(), secret: environment.random(), uses, ttl_us };
         let made = self.database().transaction(|tx| {
             let role = must_belong(tx, pool, caller.account)?;
+            restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
             rights::invite(role, &settings(tx, pool)?)?;
             invites::insert(tx, pool, caller.account, &invite)
         });
@@ -276,7 +279,9 @@ fn roles_of_others(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<
 
 fn check_pool_limit(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError> {
     let sql = "SELECT count(*) FROM meta.members WHERE account_id = $1";
-    if tx.query_one(sql, &[uuid(account.as_bytes())])?.count(0)? >= POOLS_PER_ACCOUNT_MAX as u64 {
+    let pools = tx.query_one(sql, &[uuid(account.as_bytes())])?.count(0)?;
+    restrictions::must_be_below_quota(tx, Subject::Account(account), Quota::Pools, pools)?;
+    if pools >= POOLS_PER_ACCOUNT_MAX as u64 {
         let text = format!("You belong to {POOLS_PER_ACCOUNT_MAX} pools, which is the most. Leave one first.");
         return Err(Refusal::new(RefusalKind::Exhausted, text).into());
     }
@@ -293,7 +298,10 @@ pub(super) fn join_with_invite(tx: &mut Tx<'_>, invite: &[u8; 32], account: Acco
     invites::must_be_open(tx, &invite)?;
     invites::must_postdate_departure(tx, &invite, account)?;
     check_pool_limit(tx, account)?;
-    if member_count(tx, pool)? >= POOL_MEMBERS_MAX as u64 {
+    restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
+    let members = member_count(tx, pool)?;
+    restrictions::must_be_below_quota(tx, Subject::Pool(pool), Quota::Members, members)?;
+    if members >= POOL_MEMBERS_MAX as u64 {
         let text = format!("This pool has {POOL_MEMBERS_MAX} members, which is the most it can have.");
         return Err(Refusal::new(RefusalKind::Exhausted, text).into());
     }

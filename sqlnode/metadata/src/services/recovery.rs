@@ -19,7 +19,7 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx, time, uuid};
 use crate::meta::model::Caller;
 use crate::meta::passwords::ClientClass;
 use crate::meta::presence::{self, EndedPresence};
-use crate::meta::{accounts, sessions, validate};
+use crate::meta::{accounts, passkeys, secret_generations, sessions, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -48,7 +48,15 @@ impl Recovery for Services {
             let account = uuid(&caller.account.0);
             let sql = "DELETE FROM meta.account_keys WHERE account_id = $1 RETURNING account_key";
             let before = tx.query_opt(sql, std::slice::from_ref(&account))?.map(|row| row.array(0)).transpose()?;
-            let is_another = before.is_some_and(|before| before != key.0);
+            let is_distrusted = unlinked_devices::is_distrusted(tx, caller.account, caller.device)?;
+            match request.replaces_account_key {
+                true if is_distrusted => self.retire_account_keys(tx, caller.account, before.map(AccountKey))?,
+                true => {}
+                false => unlinked_devices::must_be_trusted(tx, caller.account, caller.device)?,
+            }
+            unlinked_devices::must_not_be_retired(tx, caller.account, key)?;
+            unlinked_devices::mark_linked(tx, caller.device)?;
+            let is_another = is_distrusted || before.is_some_and(|before| before != key.0);
             if is_another && !request.replaces_account_key {
                 let text = "Your account has another key than this device. Link this device again.";
                 return Err(Refusal::new(RefusalKind::FailedPrecondition, text).into());
@@ -62,6 +70,9 @@ impl Recovery for Services {
                 return Err(
                     Refusal::new(RefusalKind::AlreadyExists, "This recovery key is in use. Make another.").into()
                 );
+            }
+            if is_another {
+                secret_generations::delete_all(tx, caller.account)?;
             }
             match is_another {
                 true => Ok((revoke_other_devices(tx, &caller)?, accounts::touch_pools(tx, caller.account)?)),
@@ -93,11 +104,29 @@ impl Recovery for Services {
         let entered = self.log_in_device(&claim, address, |tx| {
             let (account, sealed) = find_by_recovery_key(tx, &request.recovery_key)?;
             accounts::set_password(tx, account, &hash)?;
+            unlinked_devices::mark_linked(tx, claim.proof.id)?;
             Ok((account, (sealed, revoke_access(tx, account)?)))
         });
         let (login, (sealed, withdrawn)) = entered.await?;
         withdrawn.into_iter().for_each(|withdrawn| self.coordinators().evict_withdrawn(withdrawn, EndReason::Expired));
         Ok(Response::new(wire::RecoverReply { login: Some(login), sealed_secret: sealed.into() }))
+    }
+}
+
+impl Services {
+    /// Retires every key that the account is known by. Otherwise a thief with the password could replace the key to
+    /// have a device trusted, and then use the stolen key on it.
+    fn retire_account_keys(
+        &self,
+        tx: &mut Tx<'_>,
+        account: AccountId,
+        registered: Option<AccountKey>,
+    ) -> Result<(), DbError> {
+        let mut keys = Vec::from_iter(registered);
+        for pool in accounts::list_account_pools(tx, account)? {
+            keys.extend(self.load_ledger(tx, pool)?.people().get(&account).map(|person| person.key));
+        }
+        keys.into_iter().try_for_each(|key| unlinked_devices::retire_key(tx, account, key))
     }
 }
 
@@ -116,7 +145,7 @@ fn find_by_recovery_key(tx: &mut Tx<'_>, recovery_key: &[u8]) -> Result<(Account
 
 /// Revokes all access that does not need the new password: sessions, passkeys and pending device links.
 fn revoke_access(tx: &mut Tx<'_>, account: AccountId) -> Result<Vec<Option<EndedPresence>>, DbError> {
-    tx.execute("DELETE FROM meta.passkeys WHERE account_id = $1", &[uuid(&account.0)])?;
+    passkeys::delete_all(tx, account)?;
     let mut withdrawn = Vec::new();
     for device in accounts::devices(tx, account)?.iter().filter(|device| device.revoked_at_us.is_none()) {
         sessions::end_all(tx, device.id, "password")?;

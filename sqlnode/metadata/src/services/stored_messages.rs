@@ -2,8 +2,7 @@
 
 use prost::Message as _;
 use rockpool_proto::limits::{
-    ANNOUNCEMENTS_PINNED_MAX, KEPT_MESSAGE_BYTES_MAX, MESSAGE_TAGS_MAX, NOTICES_MAX, SAVED_BYTES_MAX,
-    SAVED_MESSAGES_MAX,
+    ANNOUNCEMENTS_PINNED_MAX, KEPT_MESSAGE_BYTES_MAX, MESSAGE_TAGS_MAX, NOTICES_MAX, SAVED_MESSAGES_MAX,
 };
 use rockpool_proto::meta::v1::{self as wire, kept_server::Kept};
 use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryRef};
@@ -12,8 +11,9 @@ use tonic::{Request, Response, Status};
 
 use super::Services;
 use crate::database::{DbError, Refusal, RefusalKind, Tx};
+use crate::meta::restrictions::{self, Subject};
 use crate::meta::stored_messages::{self, MessageId};
-use crate::meta::{accounts, convert, pools, validate};
+use crate::meta::{accounts, convert, pools, unlinked_devices, validate};
 use crate::rate_limits::CallKind;
 
 type ReplyResult<T> = Result<Response<T>, Status>;
@@ -33,10 +33,11 @@ impl Kept for Services {
     }
 
     async fn list_saved(&self, request: Request<wire::ListSavedRequest>) -> ReplyResult<wire::ListSavedReply> {
-        let account = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?.account;
-        let found = self
-            .database()
-            .transaction(|tx| Ok((stored_messages::saved(tx, account)?, read_saved_quota(tx, account)?)));
+        let caller = self.authenticate_for(CallKind::StoredMessages, request.metadata()).await?;
+        let found = self.database().transaction(|tx| {
+            unlinked_devices::must_be_trusted(tx, caller.account, caller.device)?;
+            Ok((stored_messages::saved(tx, caller.account)?, read_saved_quota(tx, caller.account)?))
+        });
         let (copies, quota) = found.await?;
         let copies = copies.into_iter().map(|(id, sealed)| wire::SavedCopy {
             message: Some(wire::KeptMessage { pool_id: convert::id(&id.pool.0), entry: Some(entry_ref(id)) }),
@@ -73,6 +74,7 @@ impl Kept for Services {
         let entry = entry.encode_to_vec();
         self.run_as_member(id.pool, account, |tx| {
             accounts::own_device(tx, account, id.device)?;
+            restrictions::must_be_unrestricted(tx, Subject::Pool(id.pool))?;
             stored_messages::deposit(tx, account, id, &entry)?;
             for tagged in &notify_account_ids {
                 stored_messages::notify(tx, id, AccountId(validate::bytes("account's id", tagged)?))?;
@@ -145,7 +147,12 @@ impl Services {
 
 fn read_saved_quota(tx: &mut Tx<'_>, account: AccountId) -> Result<wire::SavedQuota, DbError> {
     let (messages, bytes) = stored_messages::saved_size(tx, account)?;
-    Ok(wire::SavedQuota { messages, messages_max: SAVED_MESSAGES_MAX, bytes, bytes_max: SAVED_BYTES_MAX })
+    Ok(wire::SavedQuota {
+        messages,
+        messages_max: SAVED_MESSAGES_MAX,
+        bytes,
+        bytes_max: restrictions::saved_bytes_limit(tx, account)?,
+    })
 }
 
 fn read_deposited_message(

@@ -1,5 +1,6 @@
 //! Tests of the console's API, metrics and traces on complete nodes. `tests/web/console.spec.ts` tests the page.
 
+mod administration;
 mod login;
 mod metric_names;
 mod traces;

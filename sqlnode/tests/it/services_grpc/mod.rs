@@ -4,6 +4,7 @@
 //! for conditions with a deadline, instead of sleeping.
 
 mod accounts;
+mod administration;
 mod auth;
 mod broadcasts;
 mod coordinator_failover;
@@ -15,6 +16,7 @@ mod passkeys;
 mod pools;
 mod query_plans;
 mod reports;
+mod revocation;
 mod stored_messages;
 mod stream_forwarding;
 mod support;

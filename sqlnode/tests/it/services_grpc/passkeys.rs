@@ -4,6 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_ASN1_SIGNING as P256, EcdsaKeyPair, Ed25519KeyPair, KeyPair};
+use ring::signature::{RSA_PKCS1_SHA256, RsaKeyPair, RsaPublicKeyComponents};
 use rockpool_proto::meta::v1::{self as wire, passkeys_client::PasskeysClient};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
@@ -14,6 +15,7 @@ use super::support::{Cluster, Login, Node, PASSKEY_ORIGIN, PASSWORD, TestDevice,
 enum Authenticator {
     Es256(EcdsaKeyPair),
     EdDsa(Ed25519KeyPair),
+    Rs256(RsaKeyPair),
 }
 
 /// The client data and authenticator data that a WebAuthn signature covers.
@@ -36,11 +38,13 @@ impl Ceremony {
 }
 
 impl Authenticator {
-    fn one_per_algorithm() -> [Self; 2] {
+    fn one_per_algorithm() -> [Self; 3] {
         let document = EcdsaKeyPair::generate_pkcs8(&P256, &SystemRandom::new()).unwrap();
         [
             Self::Es256(EcdsaKeyPair::from_pkcs8(&P256, document.as_ref(), &SystemRandom::new()).unwrap()),
             Self::EdDsa(Ed25519KeyPair::from_seed_unchecked(&[9; 32]).unwrap()),
+            // A fixed key, because `ring` cannot generate RSA keys.
+            Self::Rs256(RsaKeyPair::from_pkcs8(include_bytes!("../../data/test-passkey-rs256.der")).unwrap()),
         ]
     }
 
@@ -51,6 +55,10 @@ impl Authenticator {
                 [b"\xa5\x01\x02\x03\x26\x20\x01\x21\x58\x20", x, b"\x22\x58\x20", y].concat()
             }
             Self::EdDsa(key) => [b"\xa4\x01\x01\x03\x27\x20\x06\x21\x58\x20", key.public_key().as_ref()].concat(),
+            Self::Rs256(key) => {
+                let RsaPublicKeyComponents::<Vec<u8>> { n, e } = key.public().into();
+                [&b"\xa4\x01\x03\x03\x39\x01\x00\x20\x59\x01\x00"[..], &n, b"\x21\x43", &e].concat()
+            }
         }
     }
 
@@ -65,7 +73,8 @@ impl Authenticator {
         let ceremony = Ceremony::new("webauthn.create", &challenge, 0x45);
         let mut data = [ceremony.authenticator_data(), vec![0; 16], vec![0, 32], self.id(), self.cose_key()].concat();
         data.truncate(data.len() - cut);
-        let attestation = [&b"\xa3\x63fmt\x64none\x67attStmt\xa0\x68authData\x58"[..], &[data.len() as u8], &data];
+        let length = (data.len() as u16).to_be_bytes();
+        let attestation = [&b"\xa3\x63fmt\x64none\x67attStmt\xa0\x68authData\x59"[..], &length, &data];
         wire::RegisterPasskeyRequest {
             password: PASSWORD.into(),
             name: "key ring".into(),
@@ -81,15 +90,20 @@ impl Authenticator {
         change(&mut ceremony);
         let signed = [ceremony.authenticator_data(), Sha256::digest(ceremony.client.to_string()).to_vec()].concat();
         let signature = match self {
-            Self::Es256(key) => key.sign(&SystemRandom::new(), &signed).unwrap(),
-            Self::EdDsa(key) => key.sign(&signed),
+            Self::Es256(key) => key.sign(&SystemRandom::new(), &signed).unwrap().as_ref().to_vec(),
+            Self::EdDsa(key) => key.sign(&signed).as_ref().to_vec(),
+            Self::Rs256(key) => {
+                let mut signature = vec![0; key.public().modulus_len()];
+                key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), &signed, &mut signature).unwrap();
+                signature
+            }
         };
         wire::PasskeyLoginRequest {
             device: Some(device),
             credential_id: self.id().into(),
             client_data_json: ceremony.client.to_string().into(),
             authenticator_data: ceremony.authenticator_data().into(),
-            signature: signature.as_ref().to_vec().into(),
+            signature: signature.into(),
             user_handle: owner.account.account_id.clone(),
         }
     }
@@ -146,7 +160,7 @@ async fn passkey_registration_requires_password_and_complete_unique_credential()
             .map(drop)
             .map_err(|it| it.code())
     };
-    let [key, _] = Authenticator::one_per_algorithm();
+    let [key, ..] = Authenticator::one_per_algorithm();
     for cut in [1, 77, 90, 110, 120, 130, 164] {
         assert_eq!(register(&ann, key.registration_request(&node, cut).await).await, Err(Code::InvalidArgument));
     }
@@ -155,4 +169,27 @@ async fn passkey_registration_requires_password_and_complete_unique_credential()
     assert_eq!(register(&ann, guessed).await, Err(Code::PermissionDenied));
     assert_eq!(register(&ann, good).await, Ok(()));
     assert_eq!(register(&bob, key.registration_request(&node, 0).await).await, Err(Code::AlreadyExists));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn passkeys_end_with_their_device_and_with_the_password() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let laptop = node.sign_up("ann").await;
+    let phone = node.login("ann", PASSWORD, &TestDevice::new("phone")).await.unwrap();
+    let passkeys = || PasskeysClient::new(node.channel.clone());
+    let [of_laptop, of_phone, _] = Authenticator::one_per_algorithm();
+    for (device, key) in [(&laptop, &of_laptop), (&phone, &of_phone)] {
+        passkeys().register(device.authorized(key.registration_request(&node, 0).await)).await.unwrap();
+    }
+    let works =
+        async |key: &Authenticator| passkeys().login(key.login_request(&node, &laptop, |_| {}).await).await.is_ok();
+    let revoke = wire::RevokeDeviceRequest { device_id: phone.device.device_id.clone() };
+    node.devices().revoke(laptop.authorized(revoke)).await.unwrap();
+    assert!(!works(&of_phone).await);
+    for (new_password, keeps_passkeys) in [(PASSWORD, true), ("another password", false)] {
+        let (password, new_password) = (PASSWORD.into(), new_password.into());
+        let change = wire::ChangePasswordRequest { password, new_password, end_other_sessions: false };
+        node.accounts().change_password(laptop.authorized(change)).await.unwrap();
+        assert_eq!(works(&of_laptop).await, keeps_passkeys);
+    }
 }
