@@ -17,7 +17,7 @@ export function Devices() {
     await Promise.all([refetch(), refresh()]);
   }
   async function revoke(own: OwnDevice) {
-    const question = `Revoke “${own.name}”? It is cut off at once, and reads nothing that is written from then on.`;
+    const question = `Revoke “${own.name}”? It is cut off at once and erases its keys. If it was lost or stolen, change your password too.`;
     if (!(await confirm(question, "Revoke"))) return;
     await attempt(device.ask("revoke_device", { device: own.device_id }, tellingWarnings(notify)));
     await refetch();

@@ -3,10 +3,11 @@
 //! A recovery key is not derived from the account's secret, and no device stores it. A stolen device therefore cannot
 //! recover the account once it is revoked.
 
+use ed25519_dalek::{SigningKey, VerifyingKey};
 use zeroize::Zeroizing;
 
 use crate::base32;
-use crate::key::{Key, NONCE_BYTES};
+use crate::key::{ExchangeSecret, Key, NONCE_BYTES};
 
 /// A recovery key, printed as eight groups of four characters.
 pub struct RecoveryKey(Zeroizing<[u8; 31]>);
@@ -30,6 +31,17 @@ impl RecoveryKey {
     /// Derives the seed of the signing key with which the holder authenticates to the cluster.
     pub fn signing_secret(&self) -> Zeroizing<[u8; 32]> {
         Zeroizing::new(blake3::derive_key("rockpool 2026 recovery signing key v1", &*self.0))
+    }
+
+    /// Returns the X25519 form of the signing key. Devices encrypt rotated secrets to it, since the signing key's
+    /// public half is all that they know of a recovery key.
+    pub fn exchange_secret(&self) -> ExchangeSecret {
+        ExchangeSecret::new(SigningKey::from_bytes(&self.signing_secret()).to_scalar_bytes())
+    }
+
+    /// Converts a recovery key's public signing key to the public half of [`RecoveryKey::exchange_secret`].
+    pub fn exchange_key_of(signing_key: &[u8; 32]) -> Option<[u8; 32]> {
+        VerifyingKey::from_bytes(signing_key).ok().map(|key| key.to_montgomery().to_bytes())
     }
 
     /// Encrypts an account's secret for storage in the cluster.

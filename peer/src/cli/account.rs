@@ -3,9 +3,10 @@
 pub(super) mod guests;
 mod linking;
 pub(super) mod recovery;
+pub(super) mod revoke;
 
 use super::secret::{self, PasswordArgs};
-use super::{Context, local_client, pools, print};
+use super::{Context, pools, print};
 use crate::api::{ApiError, ErrorCode};
 use crate::client::{DeviceIdentity, add_server, cluster_of, host_name};
 use crate::home::{DeviceSecret, KnownPool, LoginSession};
@@ -85,10 +86,7 @@ pub(super) enum DeviceCommand {
         name: String,
     },
     /// Revoke a device: end its logins and disconnect it everywhere
-    Revoke {
-        /// The device's name, id or unique id prefix
-        device: String,
-    },
+    Revoke(revoke::RevokeArgs),
 }
 
 /// Subcommands of `rockpool server`.
@@ -205,19 +203,7 @@ pub(super) async fn run_device_command(context: &Context, command: DeviceCommand
                 say!("The device is now named {}", print::sanitize_line(&renamed.name))
             });
         }
-        DeviceCommand::Revoke { device } => {
-            let devices = cluster.devices().await?;
-            let device = find_device(&devices, &device)?;
-            let own = context.home.must_session()?.device_id;
-            let revoked = operations::revoke_device(
-                &cluster,
-                &device.device_id,
-                local_client::request_daemon_reload(&context.home),
-                &print::warn,
-            )
-            .await?;
-            context.print(&device_json(&revoked, &own), |_| say!("{} is revoked", print::sanitize_line(&revoked.name)));
-        }
+        DeviceCommand::Revoke(args) => revoke::run(context, &cluster, args).await?,
     }
     Ok(())
 }

@@ -19,6 +19,11 @@ pub(super) fn confirm(context: &Context, question: &str, yes: bool) -> Result<()
     }
 }
 
+/// Asks about a recommended step, for which Enter means yes.
+pub(super) fn ask_default_yes(question: &str) -> bool {
+    prompt_line(&format!("{question} [Y/n] ")).is_some_and(|answer| answer.trim().is_empty() || is_yes(&answer))
+}
+
 /// Prints a prompt and blocks until a line is typed. Returns `None` at the end of input.
 pub(super) fn prompt_line(question: &str) -> Option<String> {
     if let Some(answer) = super::output_redirect::prompt_in_chat(question, false) {

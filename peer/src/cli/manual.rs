@@ -38,6 +38,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ),
     ("device.key", "The device's secret keys. Deleting the file makes this a new device"),
     ("account.key", "The account's secret key"),
+    ("revoked.json", "Replaces the two key files once the device is revoked"),
     ("session.json", "Login tokens"),
     ("server.json", "The cluster's addresses and CA certificate"),
     ("pools.json, POOL.commits", "The last known list of pools, and each pool's signed membership log"),

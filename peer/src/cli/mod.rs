@@ -6,6 +6,7 @@
 //!             device link|confirm, recover, join                                         cluster
 //!   profile   profile, account export            contacts   contact ls|verify            cluster
 //!   security  password logins, account delete                                            cluster
+//!   passkeys  passkey ls|rm                                                              cluster
 //!   pools     pool create|ls|invite|join|leave                                           cluster
 //!   members   pool show|set|remove|role|invites|uninvite                                 cluster
 //!   open      open: presence, detaching; the chat is in screen or line_mode              daemon
@@ -53,6 +54,7 @@ mod manual;
 mod members;
 mod open;
 mod output_redirect;
+mod passkeys;
 mod paths;
 mod pool_upgrade;
 mod pools;
@@ -152,8 +154,11 @@ enum Command {
     Logout,
     /// Show who is logged in on this device
     Whoami,
-    /// Change your password
+    /// Change your password, which also removes your passkeys
     Password(security::ChangeArgs),
+    /// List and remove your account's passkeys
+    #[command(subcommand)]
+    Passkey(passkeys::PasskeyCommand),
     /// List your account's logins of the last 30 days: time, address and device
     Logins,
     /// Export or delete your account, or replace its keys
@@ -311,8 +316,13 @@ pub fn main_with_commit(commit: &str) -> ExitCode {
 async fn run(cli: Cli) -> Result<(), ApiError> {
     let home = HomeFolder::open(cli.common.home.as_deref())?;
     crate::compat::check_and_migrate_home(&home)?;
-    let context = Context { home, json: cli.common.json };
-    match cli.command {
+    let outcome = dispatch(Context { home: home.clone(), json: cli.common.json }, cli.command).await;
+    account::revoke::finish_erasing_keys(&home);
+    outcome
+}
+
+async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
+    match command {
         Command::Signup(args) => account::signup(&context, args).await,
         Command::Login(args) => account::login(&context, args).await,
         Command::Join(args) => account::guests::join(&context, args).await,
@@ -322,6 +332,7 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Logout => account::logout(&context).await,
         Command::Whoami => account::whoami(&context).await,
         Command::Password(args) => security::change_password(&context, args).await,
+        Command::Passkey(command) => passkeys::run(&context, command).await,
         Command::Logins => security::list_logins(&context).await,
         Command::Account(command) => security::run_account_command(&context, command).await,
         Command::Device(command) => account::run_device_command(&context, command).await,

@@ -16,6 +16,7 @@
 mod compat;
 mod download_codec;
 mod record;
+mod revoked;
 mod scrub;
 mod view;
 mod writer;

@@ -7,6 +7,7 @@
 //! a home and a refresh token works only once, so the refresh runs under the home's session lock. A process that gets
 //! the lock second uses the tokens that the first one saved.
 
+use super::revocation::Standing;
 use super::transport::{Channel, Incoming, Transport};
 use crate::api::{ApiError, ErrorCode, Remedy};
 use crate::home::{Home, LoginSession, Server};
@@ -400,7 +401,14 @@ impl Cluster {
     where
         F: Future<Output = Result<T, Status>>,
     {
-        self.call_with_failover(true, call).await.map_err(login_error)
+        match self.call_with_failover(true, call).await {
+            // A suspended or expired account is refused with the same code as a revoked device.
+            Err(status) if status.code() == Code::PermissionDenied => match self.erase_keys_if_revoked().await? {
+                Standing::NotRevoked => Err(status_to_error(status)),
+                Standing::Unknown => Err(login_error(status)),
+            },
+            outcome => outcome.map_err(login_error),
+        }
     }
 
     async fn call_with_failover<T, F>(&self, repeatable: bool, call: impl Fn(Channel) -> F) -> Result<T, Status>
@@ -498,6 +506,7 @@ impl Cluster {
         let tokens = match renewed {
             Ok(tokens) => tokens,
             Err(status) if status.code() == Code::Unauthenticated => {
+                self.erase_keys_if_revoked().await?;
                 let cause = format!("the login session has ended ({})", status.message());
                 let advice = format!(". Run: rockpool login {}", session.login_name);
                 return Err(ApiError::new(ErrorCode::Denied, cause).with_remedy(Remedy::LogIn, &advice));

@@ -124,9 +124,10 @@ impl Cluster {
             mailbox.send_step(Step::Grant(device), &sponsor.grant(&credentials)).await.map(|_| (device, name))
         };
         let granted = granted.await;
-        if granted.is_err() {
+        match &granted {
+            Ok((device, _)) => self.share_secrets(Some(*device)).await,
             // Cancel so that the new device stops waiting.
-            mailbox.cancel().await;
+            Err(_) => mailbox.cancel().await,
         }
         granted
     }

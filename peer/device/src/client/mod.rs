@@ -7,6 +7,7 @@
 //!   ledgers     reading a pool's ledger and writing commits; `invite`: invite links
 //!   compat      pools and accounts that predate ledgers
 //!   linking, recovery, profiles   login without a password; display names and guests
+//!   revocation, secrets, keyring  erasing a revoked device's keys; rotating the account's secret
 //!   stored      RPCs for saved messages, notices and announcements
 //!   signalling  one stream per open pool, on any reachable node
 //! ```
@@ -19,12 +20,16 @@ mod cluster;
 mod compat;
 mod diagnostics;
 mod invite;
+mod keyring;
 mod ledgers;
 mod linking;
+mod passkeys;
 mod pools;
 mod profiles;
 mod recovery;
 mod reports;
+mod revocation;
+mod secrets;
 mod signalling;
 mod stored;
 mod transport;
@@ -34,5 +39,6 @@ pub use cluster::{Cluster, DeviceIdentity};
 pub(crate) use compat::UpgradeEvidence;
 pub use compat::UpgradePlan;
 pub use invite::Invite;
+pub(crate) use secrets::SecretUse;
 pub use signalling::{ClusterEvent, Signalling, SignallingHandle};
 pub use transport::{Channel, Incoming, REPLY_BYTES_MAX, Transport};

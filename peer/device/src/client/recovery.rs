@@ -7,6 +7,7 @@ use rockpool_seal::RecoveryKey;
 use rockpool_trust::identity::SigningContext;
 use rockpool_trust::{AccountKeys, DeviceKeys};
 
+use super::SecretUse;
 use super::cluster::{Cluster, DeviceIdentity};
 use crate::api::{ApiError, ErrorCode};
 use crate::home::{LoginSession, random};
@@ -14,7 +15,9 @@ use crate::home::{LoginSession, random};
 impl Cluster {
     /// Creates a recovery key that replaces the previous one. The key is not stored anywhere.
     pub async fn new_recovery_key(&self, password: &str) -> Result<RecoveryKey, ApiError> {
-        Ok(self.register_recovery(&self.account_keys().await?, password, false).await?.0)
+        let (recovery, _) = self.register_recovery(&self.account_keys().await?, password, false).await?;
+        self.share_secrets(None).await;
+        Ok(recovery)
     }
 
     /// Replaces the account key. Returns the new recovery key and the number of devices revoked.
@@ -70,6 +73,9 @@ impl Cluster {
         let text = "the cluster returned a key that is not your account's, so it was rejected. Tell its operator";
         let (account, secret) = opened.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
         self.home().save_account_secret(account, &secret)?;
-        self.store_login(login).await
+        let session = self.store_login(login).await?;
+        // The recovery key is not stored, so its shares of rotated secrets can be decrypted only now.
+        self.sync_secrets(SecretUse::Recover(recovery)).await?;
+        Ok(session)
     }
 }

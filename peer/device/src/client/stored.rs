@@ -37,6 +37,7 @@ impl Cluster {
         let refs = |ids: Vec<EntryId>| ids.into_iter().map(entry_ref_to_wire).collect();
         let meta::KeptDone {} = match call {
             StoredMessageCall::Save(id, sealed) => {
+                let sealed = self.reseal_saved_message(pool, id, &sealed).await?;
                 let reply =
                     call_service!(self, save, meta::SavedCopy { message: Some(message_ref_to_wire(pool, id)), sealed });
                 let quota = quota_from_wire(reply.quota.unwrap_or_default());

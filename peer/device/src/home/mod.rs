@@ -5,6 +5,7 @@
 mod commits;
 mod compat;
 pub mod contacts;
+mod revoked;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub use self::compat::UnsignedPool;
+pub use self::revoked::RevokedDevice;
 use crate::api::{ApiError, ErrorCode, Remedy};
 
 #[doc(hidden)]
@@ -147,6 +149,7 @@ impl Home {
 
     /// Returns the login session, or an error that explains how to log in.
     pub fn must_session(&self) -> Result<LoginSession, ApiError> {
+        self.must_not_be_revoked()?;
         self.session()?.ok_or_else(|| {
             ApiError::new(ErrorCode::Denied, "nobody is logged in here")
                 .with_remedy(Remedy::LogIn, ". Run: rockpool login NAME   (or: rockpool signup NAME)")
@@ -220,6 +223,7 @@ impl Home {
 
     /// Returns this device's secret keys, generating them on first use.
     pub fn device_secret(&self) -> Result<DeviceSecret, ApiError> {
+        self.must_not_be_revoked()?;
         let bytes = Zeroizing::new(match self.files.read("device.key")? {
             Some(bytes) => bytes,
             None => {

@@ -10,7 +10,7 @@ use rockpool_trust::{Action, DeviceKeys};
 
 use super::{Warn, WarnWithRemedy, parse_id};
 use crate::api::{ApiError, ErrorCode, Remedy, WarningView};
-use crate::client::{Cluster, DeviceIdentity, Invite, ServerAddress};
+use crate::client::{Cluster, DeviceIdentity, Invite, SecretUse, ServerAddress};
 use crate::home::{DeviceSecret, Home, LoginSession};
 
 #[doc(hidden)]
@@ -145,8 +145,8 @@ pub async fn rename_device(cluster: &Cluster, id: &[u8], name: &str) -> Result<D
 }
 
 /// Revokes a device in two places: on the cluster, which is fast, and in every pool's ledger, which the cluster cannot
-/// undo. `reload` notifies the open pool. If the device revokes itself, `reload` runs before the cluster disconnects
-/// the pool.
+/// undo. It also rotates the account's secret. `reload` notifies the open pool. If the device revokes itself, `reload`
+/// runs before the cluster disconnects the pool, and the device then erases its keys.
 pub async fn revoke_device(
     cluster: &Cluster,
     id: &[u8],
@@ -163,17 +163,31 @@ pub(crate) async fn revoke_device_with_remedies(
     warn: WarnWithRemedy<'_>,
 ) -> Result<Device, ApiError> {
     let device = DeviceId::try_from(id).map_err(|error| ApiError::new(ErrorCode::Damaged, error.to_string()))?;
+    let (home, account) = (cluster.home(), cluster.home().account_id()?);
+    let is_own = home.must_session()?.device_id == device.to_string();
     // A device that revokes itself needs its session until the ledgers are updated.
-    if cluster.home().must_session()?.device_id != device.to_string() {
+    if !is_own {
         cluster.revoke_device(id).await?;
+        // Any device with the account's key rotates before it next uses the secret, so this need not succeed.
+        if home.account_secret(account)?.is_some()
+            && let Err(error) = cluster.sync_secrets(SecretUse::Write).await
+        {
+            tracing::warn!(%error, "the account's secret is not rotated yet");
+        }
     }
     for (pool, error) in cluster.revoke_in_pools(device).await? {
-        warn(WarningView::from(error).in_context(|why| format!(
-"It is revoked on the cluster, but not yet in the ledger of {pool} ({why}). Revoke it again to tell the members"
-)));
+        let outcome = "The members refuse it already, and your next device that opens the pool signs the revocation";
+        warn(
+            WarningView::from(error)
+                .in_context(|why| format!("The ledger of {pool} is not updated ({why}). {outcome}")),
+        );
     }
     reload.await;
-    cluster.revoke_device(id).await
+    let revoked = cluster.revoke_device(id).await?;
+    if is_own {
+        home.erase_keys(account, device)?;
+    }
+    Ok(revoked)
 }
 
 /// Returns the display name of a device's type.

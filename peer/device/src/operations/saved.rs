@@ -4,7 +4,7 @@ use rockpool_peer_core::{EntryId, SavedMessage};
 use serde::Serialize;
 
 use crate::api::{ApiError, ErrorCode, QuotaView, Remedy};
-use crate::client::Cluster;
+use crate::client::{Cluster, SecretUse};
 
 #[derive(Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -36,12 +36,12 @@ pub struct SavedList {
 
 /// Fetches and decrypts the account's saved messages.
 pub async fn list(cluster: &Cluster) -> Result<SavedList, ApiError> {
-    let keys = cluster.home().must_account_keys()?;
+    let keys = cluster.sync_secrets(SecretUse::Read).await?.newest_first();
     let (copies, quota) = cluster.saved().await?;
     let (mut saved, mut unreadable) = (Vec::new(), Vec::new());
     for (pool, entry, sealed) in copies {
         let (id, pool_id) = (format!("{}:{}", entry.device, entry.counter), pool.to_string());
-        match SavedMessage::open(&keys, pool, entry, &sealed) {
+        match keys.iter().find_map(|keys| SavedMessage::open(keys, pool, entry, &sealed)) {
             Some(SavedMessage { pool_name: pool, author, device_name: device, at_ms, text }) => {
                 saved.push(SavedView { id, pool_id, pool, author, device, at_ms, text });
             }

@@ -99,11 +99,6 @@ impl OpenPool {
                     Reason::Left => "left",
                     _ => "expired",
                 };
-                if reason == Reason::Revoked
-                    && let Err(error) = self.home.forget_session()
-                {
-                    tracing::warn!(%error, "could not delete the login session of this revoked device");
-                }
                 let error = ApiError::new(ErrorCode::Denied, text.clone());
                 let error = match reason {
                     Reason::Fenced | Reason::Left => error,

@@ -223,7 +223,10 @@ impl OpenPool {
 
     /// Notifies all callers and ends the device's presence in the pool. Returns the cause as an error, unless closing
     /// was requested.
-    pub async fn close(mut self, ending: CloseReason) -> Result<(), ApiError> {
+    pub async fn close(mut self, mut ending: CloseReason) -> Result<(), ApiError> {
+        if ending.reason == "revoked" {
+            ending.outcome = self.uplink.port.erase_keys_if_revoked().await.and(ending.outcome);
+        }
         self.clients.close_all(ending.reason, &ending.text);
         self.machine.fail_pending_commands(&ending.refusal());
         self.uplink.close().await;

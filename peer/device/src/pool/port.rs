@@ -34,6 +34,11 @@ pub trait ClusterPort: Send {
         Box::pin(async { false })
     }
 
+    /// Erases this device's keys if the cluster confirms that it was revoked, and then fails with that reason.
+    fn erase_keys_if_revoked(&self) -> BoxFuture<'static, Result<(), ApiError>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Ends this device's presence in the pool.
     async fn close(self: Box<Self>);
 }
@@ -115,6 +120,11 @@ impl ClusterPort for GrpcClusterPort {
     fn follow_upgrade(&self) -> BoxFuture<'static, bool> {
         let (cluster, pool) = (self.cluster.clone(), self.pool);
         Box::pin(async move { cluster.has_ledger(pool).await.unwrap_or(false) })
+    }
+
+    fn erase_keys_if_revoked(&self) -> BoxFuture<'static, Result<(), ApiError>> {
+        let cluster = self.cluster.clone();
+        Box::pin(async move { cluster.erase_keys_if_revoked().await.map(drop) })
     }
 
     async fn close(self: Box<Self>) {

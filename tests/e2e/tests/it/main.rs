@@ -2,6 +2,7 @@
 
 mod abuse;
 mod accounts;
+mod administration;
 mod backup;
 mod clients;
 mod conversation;
@@ -14,6 +15,7 @@ mod nat;
 mod node_failures;
 mod pgbench;
 mod pool_upgrade;
+mod revocation;
 mod service;
 mod sql;
 mod stored_messages;
