@@ -2,6 +2,7 @@
 
 mod abuse;
 mod accounts;
+mod administration;
 mod backup;
 mod clients;
 mod conversation;
@@ -15,6 +16,7 @@ mod node_failures;
 mod operations;
 mod pgbench;
 mod pool_upgrade;
+mod revocation;
 mod service;
 mod sql;
 mod stored_messages;
