@@ -180,6 +180,8 @@ pub const COMMIT_BYTES_MAX: usize = 62 * 1024;
 pub const LEDGER_BYTES_PER_ACCOUNT_MAX: u64 = 8 * 1024 * 1024;
 /// The maximum total bytes of commits that all accounts together may write into a pool's ledger.
 pub const LEDGER_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// How long a pool waits for its devices after a restore of the cluster, from when the first one returns.
+pub const RECOVERY_WAIT_SECONDS: u64 = 24 * 60 * 60;
 /// The maximum number of devices in a pool's MLS group. The next device starts a new group, which the others join when
 /// they want to write.
 pub const KEY_HOLDERS_MAX: usize = 600;

@@ -1,6 +1,7 @@
 //! Clears state that a restored cluster must not inherit from the old one: members, join tokens, locks, leases and
-//! presences.
+//! presences. Also marks the tables as restored, so that the cluster takes back from devices what it has lost.
 
+use rockpool_metadata::meta::restore;
 use rockpool_metadata::meta::schema::migrate;
 use rockpool_proto::NodeId;
 use rockpool_sql::Value;
@@ -86,5 +87,6 @@ pub(super) async fn reset_tables(
     for (statement, parameters) in advances.into_iter().chain([(END_PRESENCES_SQL, [time(now_us)])]) {
         while database.transaction(|tx| tx.execute(statement, &parameters)).await? > 0 {}
     }
+    restore::mark(database, now_us).await?;
     Ok((!fits).then_some(fresh))
 }

@@ -31,7 +31,7 @@ use crate::admission::{ConnectionSlot, ResponseGuard, Upload, UploadTracker};
 /// Path prefix of all gRPC calls for devices.
 pub(super) const DEVICE_SERVICES_PREFIX: &str = "/rockpool.meta.v1.";
 /// Path prefixes of the calls that succeed only with a token or a password, and so authenticate the connection.
-const AUTHENTICATING_CALLS: [&str; 10] = [
+const AUTHENTICATING_CALLS: [&str; 13] = [
     "Accounts/",
     "Checkup/",
     "Devices/",
@@ -42,6 +42,9 @@ const AUTHENTICATING_CALLS: [&str; 10] = [
     "Auth/Login",
     "Auth/Refresh",
     "Auth/WhoAmI",
+    "Resync/RenewTicket",
+    "Resync/ReturnCommits",
+    "Resync/EndWait",
 ];
 
 /// Timeouts for clients that are not nodes.

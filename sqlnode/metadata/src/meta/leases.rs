@@ -31,7 +31,11 @@ pub fn claim(
         Some(owner) if owner != me => read_heartbeat(tx, owner)?.map(|(beat, _)| beat),
         _ => None,
     };
-    let holder = ownership::claim(me, hosted, lease, beat, stopped);
+    let stored = match lease {
+        Some(lease) => lease,
+        None => Lease { owner: None, epoch: LeaseEpoch(super::restore::epoch_floor(tx)?) },
+    };
+    let holder = ownership::claim(me, hosted, Some(stored), beat, stopped);
     let LeaseOutcome::Taken { lease_epoch, .. } = holder else { return Ok(holder) };
     ensure_heartbeat_row(tx, me)?;
     let sql = if lease.is_some() {

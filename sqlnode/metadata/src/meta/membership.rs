@@ -120,6 +120,7 @@ pub fn is_former(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<bo
 }
 
 fn delete_pool(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
+    super::restore::record_deletion(tx, pool)?;
     for sql in [
         "DELETE FROM meta.commits WHERE pool_id = $1",
         "DELETE FROM meta.group_infos WHERE pool_id = $1",

@@ -10,6 +10,8 @@
 //!   reports                       abuse reports and suspensions
 //!   stored_messages               saved messages, notices and announcements
 //!   broadcasts                    the lease on a pool's broadcast
+//!   restore, recovery_wait        the mark that a restore leaves; a pool's wait for its devices after one
+//!   returned_commits, returned_accounts, session_tickets, resumed_sessions   rebuilding what a restore has lost
 //!   model, convert                rows as Rust values, and their protobuf forms
 //!   rights, secrets, validate     no database: permission rules, proofs and hashes, input validation
 //!   passwords                     password hashing, with limited concurrency and fair queueing
@@ -34,10 +36,16 @@ pub mod model;
 pub(crate) mod passwords;
 pub mod pools;
 pub mod presence;
+pub(crate) mod recovery_wait;
 pub mod reports;
+pub mod restore;
+pub(crate) mod resumed_sessions;
+pub(crate) mod returned_accounts;
+pub(crate) mod returned_commits;
 pub mod rights;
 pub mod schema;
 pub mod secrets;
+pub(crate) mod session_tickets;
 pub mod sessions;
 pub mod stored_messages;
 pub mod sweep;

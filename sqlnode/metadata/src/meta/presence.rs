@@ -15,7 +15,7 @@ use rockpool_types::Value;
 
 use super::accounts::{self, touch_pool};
 use super::model::{Caller, DeviceKind, SessionId};
-use super::{leases, pools};
+use super::{leases, pools, restore};
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
 #[doc(hidden)]
@@ -117,15 +117,14 @@ pub fn open(tx: &mut Tx<'_>, caller: &Caller, pool: PoolId, node: NodeId) -> Res
         std::slice::from_ref(&device),
     )?;
     let mut elsewhere = None;
-    let mut presence_epoch = PresenceEpoch(1);
-    if let Some(older) = &older {
-        let older_epoch = PresenceEpoch(older.count(1)?);
-        presence_epoch = older_epoch.next();
-        if let Some(other) = older.uuid_opt(0)? {
-            close_interval(tx, caller.device, older_epoch, None)?;
-            let withdrawn = EndedPresence { device: caller.device, pool: PoolId(other), presence_epoch: older_epoch };
-            elsewhere = (withdrawn.pool != pool).then_some(withdrawn);
-        }
+    let older_epoch = PresenceEpoch(older.as_ref().map_or_else(|| restore::epoch_floor(tx), |older| older.count(1))?);
+    let presence_epoch = older_epoch.next();
+    if let Some(older) = &older
+        && let Some(other) = older.uuid_opt(0)?
+    {
+        close_interval(tx, caller.device, older_epoch, None)?;
+        let withdrawn = EndedPresence { device: caller.device, pool: PoolId(other), presence_epoch: older_epoch };
+        elsewhere = (withdrawn.pool != pool).then_some(withdrawn);
     }
     if let Some(withdrawn) = elsewhere {
         touch_pool(tx, withdrawn.pool)?;

@@ -20,7 +20,13 @@ struct ExpiryRule {
 }
 
 /// The expiry rules. Spent tokens are deleted before the sessions that they refer to.
-const EXPIRY_RULES: [ExpiryRule; 9] = [
+const EXPIRY_RULES: [ExpiryRule; 10] = [
+    ExpiryRule {
+        age_us: 365 * DAY_US,
+        find: "SELECT pool_id FROM meta.deleted_pools WHERE deleted_at < $1 LIMIT 100",
+        key_columns: 1,
+        remove: "DELETE FROM meta.deleted_pools WHERE pool_id = $1",
+    },
     ExpiryRule {
         age_us: 0,
         find: "SELECT slot FROM meta.links WHERE expires_at < $1 LIMIT 100",

@@ -17,7 +17,7 @@ use crate::meta::compat::ledgerless_pools;
 use crate::meta::model::{AccountKind, Caller};
 use crate::meta::pools::{former_members, members, must_belong, role_of};
 use crate::meta::presence::EndedPresence;
-use crate::meta::{accounts, ledgers, membership, stored_messages, validate};
+use crate::meta::{accounts, ledgers, membership, recovery_wait, stored_messages, validate};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
@@ -34,6 +34,9 @@ impl Ledgers for Services {
             if let Some(commit) = request.commit.as_ref().filter(|commit| commit.epoch() == epoch.next()) {
                 must_match_caller(tx, &caller, commit)?;
                 let mut ledger = Arc::unwrap_or_clone(self.load_ledger(tx, pool)?);
+                if let Some(refusal) = recovery_wait::refuse_commit(tx, pool, &ledger, caller.device)? {
+                    return Ok(Err(refusal));
+                }
                 ledgerless_pools::prepare_upgrade(tx, pool, caller.account, &mut ledger, commit)?;
                 let ordered;
                 (ordered, changes) =
@@ -50,9 +53,9 @@ impl Ledgers for Services {
                 sequencer_key: sequencer.key(),
             };
             // Apply the commit's membership changes last, because removing the last member deletes the pool.
-            Ok((reply, !changes.is_empty(), apply_changes(tx, pool, &changes)?))
+            Ok(Ok((reply, !changes.is_empty(), apply_changes(tx, pool, &changes)?)))
         });
-        let (reply, has_changed, withdrawn) = exchanged.await?;
+        let (reply, has_changed, withdrawn) = exchanged.await??;
         if has_changed {
             self.evict_and_refresh(pool, withdrawn);
         }

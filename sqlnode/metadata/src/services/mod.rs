@@ -3,6 +3,7 @@
 //! ```text
 //!   accounts, auth, devices, pools, info    one file each: validate, one or two transactions, reply
 //!   links, recovery, passkeys, profiles     logins without a password; `passwordless` has their shared code
+//!   resync                                  takes back from devices what a restore has lost
 //!   login_throttle, sign_ups                rate limits on password guesses and on new accounts
 //! ```
 //!
@@ -25,6 +26,7 @@ mod pools;
 mod profiles;
 mod recovery;
 mod reports;
+mod resync;
 mod sign_ups;
 mod stored_messages;
 
@@ -45,6 +47,7 @@ use rockpool_proto::meta::v1::pools_server::PoolsServer;
 use rockpool_proto::meta::v1::profiles_server::ProfilesServer;
 use rockpool_proto::meta::v1::recovery_server::RecoveryServer;
 use rockpool_proto::meta::v1::reports_server::ReportsServer;
+use rockpool_proto::meta::v1::resync_server::ResyncServer;
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_trust::Sequencer;
 use tonic::metadata::MetadataMap;
@@ -57,6 +60,7 @@ use crate::meta::model::{Caller, SignUpRule};
 use crate::meta::passwords::PasswordHasher;
 use crate::meta::schema;
 use crate::meta::secrets::Challenger;
+use crate::meta::session_tickets::TicketCipher;
 use crate::rate_limits::CallKind;
 pub use passwordless::PasswordlessSettings;
 use sign_ups::SignUps;
@@ -76,6 +80,7 @@ struct Shared {
     challenger: Challenger,
     hasher: PasswordHasher,
     sequencer: Sequencer,
+    tickets: TicketCipher,
     ledgers: LedgerCache,
     sign_ups: SignUps,
     coordinators: Coordinators,
@@ -92,7 +97,8 @@ impl Services {
     ) -> Result<Self, DbError> {
         schema::migrate(&database).await?;
         let challenger = auth::load_challenger(&database).await?;
-        let sequencer = Sequencer::new(&schema::cluster_secret(&database, "sequencer").await?);
+        let secret = schema::cluster_secret(&database, "sequencer").await?;
+        let (sequencer, tickets) = (Sequencer::new(&secret), TicketCipher::new(&secret));
         let ledgers = LedgerCache::default();
         let hasher = PasswordHasher::new(&**database.environment());
         let sign_ups = SignUps::new(sign_ups, sign_ups_per_hour);
@@ -103,6 +109,7 @@ impl Services {
                 challenger,
                 hasher,
                 sequencer,
+                tickets,
                 ledgers,
                 sign_ups,
                 coordinators,
@@ -131,6 +138,7 @@ impl Services {
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(KeptServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(ResyncServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PoolsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ClusterInfoServer::new(this).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(self.coordinators().signalling_server())
