@@ -80,6 +80,7 @@ type WithoutResult =
   | "revoke_device"
   | "leave_pool"
   | "open_pool"
+  | "resume_pool"
   | "end_invite"
   | "set_role"
   | "remove_member"

@@ -37,6 +37,8 @@ function advice({ kind }: Remedy): string | undefined {
       return "Its owner can upgrade it.";
     case "confirm_upgrade":
       return "Ask them whether it is true.";
+    case "resume_pool":
+      return "See the note at the top of the pool.";
     case "wait_for_cluster":
       return "Try again when it is back.";
     case "restart_daemon":

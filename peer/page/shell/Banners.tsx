@@ -9,7 +9,7 @@ import { watched } from "../ui/watched";
 import { CLUSTER_GRACE_MS, WARNINGS_MAX } from "./limits";
 
 export function Banners() {
-  const [{ home }, pool] = [useApp(), usePool()];
+  const [{ home, device, attempt, confirm }, pool] = [useApp(), usePool()];
   const online = watched(() => navigator.onLine, window, "online", "offline");
   const connected = createMemo(() => pool.status().cluster_connected);
   const [away, setAway] = createSignal(false);
@@ -35,6 +35,13 @@ export function Banners() {
     if (others.length < warnings().length) setWarnings(others);
   });
 
+  async function resume(forked: boolean) {
+    const question = forked
+      ? "Continue only if the operator confirms a restore from a backup. Changes of members that the cluster has lost are undone here, and the pool closes."
+      : "If one of those devices knows of a later change, such as a new member, that change is lost. Only an owner can do this.";
+    if (await confirm(question, "Continue")) await attempt(device.ask("resume_pool", { pool: pool.id }));
+  }
+
   return (
     <div class="shell-banners" aria-live="polite">
       <Show when={away()}>
@@ -47,6 +54,18 @@ export function Banners() {
             inviting and saving wait until it is back.
           </Show>
         </p>
+      </Show>
+      <Show when={pool.status().problem}>
+        {(problem) => (
+          <p class="note row" classList={{ warn: problem().can_write, bad: !problem().can_write }}>
+            <span class="grow">{sentence(problem().reason.cause ?? problem().reason.text)}</span>
+            <Show when={problem().reason.remedy?.kind === "resume_pool"}>
+              <button class="quiet" onClick={() => void resume(problem().kind === "forked")}>
+                {problem().kind === "forked" ? "Follow the cluster" : "Stop waiting"}
+              </button>
+            </Show>
+          </p>
+        )}
       </Show>
       <Show when={changed().length}>
         <p class="note bad">

@@ -39,6 +39,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("device.key", "The device's secret keys. Deleting the file makes this a new device"),
     ("account.key", "The account's secret key"),
     ("session.json", "Login tokens"),
+    ("resync.json, POOL.fork", "A ticket for getting back in after a restore of the cluster, and a pool's fork"),
     ("server.json", "The cluster's addresses and CA certificate"),
     ("pools.json, POOL.commits", "The last known list of pools, and each pool's signed membership log"),
     ("contacts.json, retention.json", "Contacts' keys, and the limits set with `pool keep`"),

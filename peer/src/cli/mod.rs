@@ -54,6 +54,7 @@ mod members;
 mod open;
 mod output_redirect;
 mod paths;
+mod pool_resume;
 mod pool_upgrade;
 mod pools;
 mod print;

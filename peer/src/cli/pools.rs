@@ -65,6 +65,18 @@ pub(super) enum PoolCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Get a pool going again after its cluster was restored from a backup
+    ///
+    /// If the pool waits for devices that will not return, an owner ends the wait. If the pool went on without changes
+    /// that this device has, this device gives them up. Shows what is lost, and asks.
+    #[command(after_help = "Example:\n  rockpool pool resume reef")]
+    Resume {
+        /// The pool's name, id or unique id prefix
+        pool: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
     /// Show a pool's members, roles and settings
     Show {
         /// The pool's name, id or unique id prefix
@@ -183,6 +195,7 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
             context.print(&pool, |pool| say!("You left {}", print::sanitize_line(&pool.name)));
         }
         PoolCommand::Upgrade { pool, yes } => super::pool_upgrade::run(context, &cluster, &pool, yes).await?,
+        PoolCommand::Resume { pool, yes } => super::pool_resume::run(context, &cluster, &pool, yes).await?,
         PoolCommand::Show { pool } => members::show_pool(context, &cluster, &pool).await?,
         PoolCommand::Members { pool } => members::list_members(context, &cluster, &pool).await?,
         PoolCommand::Settings(args) => settings::run(context, &cluster, args).await?,

@@ -261,6 +261,10 @@ pub(super) fn print_pool_status(status: &StatusView) {
         "cluster   {}",
         if status.cluster_connected { "connected" } else { "unreachable: chat continues, joining and inviting wait" }
     );
+    if let Some(problem) = &status.problem {
+        let label = if problem.can_write { "waiting  " } else { "read-only" };
+        say!("{}", wrap_to_terminal(format!("{label} {}", sanitize_line(&problem.reason.text))));
+    }
     for present in &status.present {
         let link = if present.this_device {
             "this device"

@@ -140,7 +140,7 @@ pub enum Warning {
     /// The cluster has signed two different ledger commits for one epoch. Membership is now ambiguous, so nothing more
     /// is sent or forwarded.
     #[error(
-        "the cluster has signed two different changes {0} of who belongs to this pool: it lies, or was set back to an old copy. Nothing is said or passed on here any more. Make a new pool"
+        "the cluster has signed two different changes {0} of who belongs to this pool: it lies, or was set back to an old copy. Nothing is said or passed on here any more"
     )]
     LedgerForked(Epoch),
     /// The cluster sent an invalid commit, or this device cannot join the MLS group.

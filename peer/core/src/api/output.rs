@@ -125,9 +125,7 @@ pub enum Refusal {
     #[error("this device has no key of the pool yet. It gets one as soon as the cluster is in reach")]
     NoKey,
     /// The pool's ledger has forked: see [`Warning::LedgerForked`](crate::Warning::LedgerForked).
-    #[error(
-        "nothing is said in this pool any more: its cluster has told members different things about who belongs to it"
-    )]
+    #[error("nothing can be said in this pool: its cluster has told members different things about who belongs to it")]
     LedgerForked,
     /// The file offer was withdrawn.
     #[error("this file offer was withdrawn")]

@@ -6,10 +6,13 @@
 //!
 //! | record in `Table::Ledger` | value |
 //! |---|---|
+//! | `a`, hash | 1: the commit is of a branch that the user has abandoned |
 //! | `c`, epoch | a commit |
 //! | `f` | a head that contradicts the stored commits |
 //! | `k`, epoch | a key, written by the message log |
 //! | `m` | the MLS state |
+
+mod branch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,6 +28,7 @@ use rockpool_trust::{AccountKeys, Action, Commit, DeviceKeys, Head, Ledger, Ledg
 
 use crate::common::record::{Record, Table, View};
 
+const ABANDONED: &[u8] = b"a";
 const COMMIT: &[u8] = b"c";
 const FORK: &[u8] = b"f";
 const MLS: &[u8] = b"m";
@@ -65,6 +69,8 @@ pub(crate) struct Group {
     /// The MLS group state that replaces `mls` if our last rekey commit is accepted.
     proposed: Option<rockpool_seal::Group>,
     fork: Option<Head>,
+    /// The hashes of commits that no longer count as proof of a fork.
+    abandoned: BTreeSet<[u8; 32]>,
     taken: CommitEffects,
 }
 
@@ -72,11 +78,12 @@ impl Group {
     /// Loads the stored ledger and MLS state. Commits after a corrupt one are fetched again.
     pub(crate) fn open(pool: PoolId, keys: &DeviceKeys, seed: &[u8; 32], view: Arc<dyn View>) -> Group {
         let (mut ledger, leaf) = (Ledger::new(pool), Leaf::new(pool.0, keys.secret(), seed));
-        let (mut mls, mut fork) = (None, None);
+        let (mut mls, mut fork, mut abandoned) = (None, None, BTreeSet::new());
         view.scan(Table::Ledger, &[], &mut |name, value| {
             match name {
                 MLS => mls = leaf.load(value).ok(),
                 FORK => fork = wire::LedgerHead::decode(value).ok().and_then(|head| Head::from_wire(&head).ok()),
+                _ if name.starts_with(ABANDONED) => abandoned.extend(name.last_chunk::<32>()),
                 _ if name.starts_with(COMMIT) => drop(Commit::decode(value).and_then(|commit| ledger.restore(&commit))),
                 _ => {}
             }
@@ -94,6 +101,7 @@ impl Group {
             mls_changed: false,
             proposed: None,
             fork,
+            abandoned,
             taken,
         }
     }
@@ -156,11 +164,12 @@ impl Group {
     }
 
     /// Detects a fork by comparing a head that the cluster signed for another device with our own at that epoch.
-    pub(super) fn check_for_fork(&mut self, head: Head) -> Result<(), RuleViolation> {
+    pub(crate) fn check_for_fork(&mut self, head: Head) -> Result<(), RuleViolation> {
         if !self.ledger.is_genuine(&head) {
             return Err(RuleViolation::Forged);
         }
-        if self.fork.is_none() && self.ledger.head(head.epoch).is_some_and(|ours| ours.hash != head.hash) {
+        let conflicts = self.ledger.head(head.epoch).is_some_and(|ours| ours.hash != head.hash);
+        if conflicts && self.fork.is_none() && !self.abandoned.contains(&head.hash) {
             (self.fork, self.taken.forked) = (Some(head), Some(head.epoch));
             self.persist(FORK.to_vec(), Some(head.to_wire().encode_to_vec().into()));
         }
@@ -179,7 +188,7 @@ impl Group {
         std::mem::take(&mut self.taken)
     }
 
-    pub(super) fn commit(&self, epoch: Epoch) -> Option<Commit> {
+    pub(crate) fn commit(&self, epoch: Epoch) -> Option<Commit> {
         let mut found = self.recent.get(&epoch).cloned();
         if found.is_none() && epoch <= self.ledger.epoch() {
             self.view.scan(Table::Ledger, &commit_name(epoch), &mut |_, value| {

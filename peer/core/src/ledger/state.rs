@@ -128,6 +128,18 @@ impl LedgerState {
         self.group.ledger()
     }
 
+    pub(crate) fn group(&self) -> &Group {
+        &self.group
+    }
+
+    pub(crate) fn group_mut(&mut self) -> &mut Group {
+        &mut self.group
+    }
+
+    pub(crate) fn is_commit_withheld(&self) -> bool {
+        matches!(self.last_warning, Some(Warning::Withheld(_)))
+    }
+
     pub(crate) fn secrets(&self) -> &Secrets {
         &self.secrets
     }
@@ -327,7 +339,7 @@ impl LedgerState {
             ctx.now
         });
         let has_any_key = !ctx.pool_keys.is_empty();
-        let is_hopeless = !ctx.attached || matches!(self.last_warning, Some(Warning::Withheld(_)));
+        let is_hopeless = !ctx.attached || self.is_commit_withheld();
         match (has_any_key, since.after(NEW_KEY_TIMEOUT) <= ctx.now) {
             (false, true) => Err(Refusal::NoKey),
             (_, is_late) => Ok(has_any_key && (is_late || is_hopeless)),

@@ -288,6 +288,19 @@ fn decode_entry_record(value: &[u8]) -> Option<(wire::Entry, BodyLocation)> {
     Some((wire::Entry::decode(Bytes::copy_from_slice(entry)).ok()?, place))
 }
 
+/// Loads the keys of abandoned ledger branches, whose record names have a suffix after the epoch.
+pub(super) fn retired_keys(view: &dyn View) -> Vec<(Epoch, Key)> {
+    let mut keys = Vec::new();
+    view.scan(Table::Ledger, EPOCH_KEY_PREFIX, &mut |name, value| {
+        let Some(name) = name.strip_prefix(EPOCH_KEY_PREFIX) else { return false };
+        if let (Some((epoch, [_, ..])), Ok(key)) = (name.split_first_chunk(), value.try_into()) {
+            keys.push((Epoch(u64::from_be_bytes(*epoch)), Key::new(key)));
+        }
+        true
+    });
+    keys
+}
+
 /// Loads the pool's epoch keys.
 pub(super) fn stored_keys(view: &dyn View) -> BTreeMap<Epoch, Key> {
     let mut keys = BTreeMap::new();

@@ -17,6 +17,9 @@ use crate::entry::{Body, EntryId, Kind, StoredEntry};
 impl MessageLog {
     /// Returns the entry with its body decrypted, if the key is available.
     pub fn unseal(&self, mut entry: StoredEntry) -> StoredEntry {
+        if let Some(opened) = self.unseal_with_retired_key(&entry) {
+            return opened;
+        }
         if let (Body::Sealed, Some(key)) = (&entry.body, self.keys.get(&Epoch(entry.header.group_epoch))) {
             entry.unseal(key);
         }

@@ -33,6 +33,7 @@ mod fork;
 mod queries;
 mod quota;
 mod retention;
+mod retired_keys;
 mod rules;
 mod stroke_index;
 pub(crate) mod sync;
@@ -114,6 +115,7 @@ pub struct MessageLog {
     /// The time from which this device may read other devices' entry bodies. Earlier bodies do not count as missing.
     reads_from_ms: u64,
     keys: BTreeMap<Epoch, Key>,
+    retired_keys: Vec<(Epoch, Key)>,
     /// Encrypted entries that wait for the key of an epoch.
     sealed: BTreeMap<EntryId, Epoch>,
     /// Entries retracted by a vote.
@@ -141,6 +143,7 @@ impl MessageLog {
             pool,
             me,
             keys: disk::stored_keys(&*view),
+            retired_keys: disk::retired_keys(&*view),
             sealed: BTreeMap::new(),
             retracted_by_vote: BTreeSet::new(),
             disk: LogStorage::new(pool, view),

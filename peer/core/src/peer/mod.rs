@@ -29,6 +29,7 @@ mod membership;
 mod misbehaviour;
 mod presence;
 mod queries;
+mod recovery;
 mod replication;
 mod retention;
 mod sender;

@@ -22,6 +22,7 @@ mod files;
 mod live;
 mod map;
 mod members;
+mod problem;
 mod remedy;
 mod stored;
 mod votes;
@@ -37,6 +38,7 @@ pub use files::{
 pub use live::{FrameView, LiveRequest, LiveView};
 pub use map::{MapView, MappedDevice, OwnLink, PlaceView};
 pub use members::{KeyTrust, MemberDeviceView, MemberView};
+pub use problem::{PoolProblem, ProblemKind};
 pub use remedy::Remedy;
 pub use stored::{NoticeView, QuotaView, StoredMessageRequest, StoredMessageView};
 pub use votes::{MotionText, ProposalView};
@@ -564,6 +566,9 @@ pub struct StatusView {
     /// Whether this account's role allows broadcasting.
     #[serde(default)]
     pub may_broadcast: bool,
+    /// Why the pool waits or cannot be written, if it does.
+    #[serde(default)]
+    pub problem: Option<Box<PoolProblem>>,
     pub offers: u64,
     pub downloads: Vec<String>,
     /// Process id; 0 in a tab.

@@ -33,6 +33,8 @@ pub enum Remedy {
     UpgradePool,
     /// Ask the owner whether they upgraded the pool, and if so, trust the cluster once.
     ConfirmUpgrade,
+    /// After a restore of the cluster, end a pool's wait for its devices, or leave its fork.
+    ResumePool,
     /// Retry when the cluster is reachable.
     WaitForCluster,
     /// Restart the process that has the pool open, which may be older than the client.

@@ -7,16 +7,18 @@
 //! a home and a refresh token works only once, so the refresh runs under the home's session lock. A process that gets
 //! the lock second uses the tokens that the first one saved.
 
+pub(super) use super::identity::DeviceIdentity;
 use super::transport::{Channel, Incoming, Transport};
 use crate::api::{ApiError, ErrorCode, Remedy};
 use crate::home::{Home, LoginSession, Server};
 use n0_future::time::{Duration, SystemTime};
 use parking_lot::Mutex;
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::meta::v1::accounts_client::AccountsClient;
 use rockpool_proto::meta::v1::auth_client::AuthClient;
 use rockpool_proto::meta::v1::cluster_info_client::ClusterInfoClient;
 use rockpool_proto::meta::v1::devices_client::DevicesClient;
-use rockpool_proto::meta::v1::{self as meta, DeviceClaim, DeviceType, KeyRecord};
 use std::future::Future;
 use std::sync::Arc;
 use tonic::metadata::MetadataValue;
@@ -25,38 +27,6 @@ use tonic::{Code, Request, Status};
 const RPC_TIMEOUT: Duration = Duration::from_secs(15);
 /// The remaining lifetime below which an access token is refreshed.
 const REFRESH_BEFORE_US: i64 = 60_000_000;
-
-/// A callback that signs the cluster's challenge with the device's key.
-pub(super) type ChallengeSigner = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
-
-/// The name and keys that a device presents when it signs up or logs in.
-#[derive(Clone)]
-pub struct DeviceIdentity {
-    pub name: String,
-    /// The kind of client that the device runs.
-    pub kind: DeviceType,
-    /// Ed25519 public key.
-    pub signing_key: [u8; 32],
-    /// The device's X25519 key, signed so that other devices can verify it.
-    pub key_record: KeyRecord,
-    /// Proves possession of the signing key. Given the challenge, returns the signature over "rockpool 2026 device
-    /// registration v1\0" || challenge || exchange key.
-    pub prove: ChallengeSigner,
-}
-
-impl DeviceIdentity {
-    pub(super) fn signed_claim(&self, challenge: Vec<u8>) -> DeviceClaim {
-        DeviceClaim {
-            name: self.name.clone(),
-            r#type: self.kind as i32,
-            signing_key: self.signing_key.to_vec().into(),
-            proof: (self.prove)(&challenge).into(),
-            challenge: challenge.into(),
-            key_record: Some(self.key_record.clone()),
-            ..DeviceClaim::default()
-        }
-    }
-}
 
 /// A client of the cluster. Cheap to clone.
 #[derive(Clone)]
@@ -147,6 +117,7 @@ impl Cluster {
         let pool = reply.pool.take();
         let session = self.store_login(reply).await?;
         self.home().finish_sign_up()?;
+        self.renew_ticket().await;
         Ok((session, pool))
     }
 
@@ -174,6 +145,7 @@ impl Cluster {
         {
             home.finish_sign_up()?;
         }
+        self.renew_ticket().await;
         Ok(session)
     }
 
@@ -189,6 +161,7 @@ impl Cluster {
             Err(error) if error.code == ErrorCode::Denied => {} // the session had already ended
             Err(error) => return Err(error),
         }
+        self.shared.home.update_resync_state(|state| state.ticket.clear());
         self.shared.home.forget_session()
     }
 
@@ -225,13 +198,13 @@ impl Cluster {
     /// Revokes a device. Idempotent.
     pub async fn revoke_device(&self, device_id: &[u8]) -> Result<meta::Device, ApiError> {
         let message = meta::RevokeDeviceRequest { device_id: device_id.to_vec().into() };
-        self.call_idempotent(|channel, request| {
+        let revoked = self.call_idempotent(|channel, request| {
             let message = message.clone();
             async move {
                 DevicesClient::new(channel).revoke(request.wrap_request(message)).await.map(|reply| reply.into_inner())
             }
-        })
-        .await
+        });
+        self.then_renew_ticket(revoked).await
     }
 
     /// Changes the account's password. With `end_others`, also ends the other devices' sessions. Returns the number of
@@ -242,14 +215,14 @@ impl Cluster {
             new_password: new.into(),
             end_other_sessions: end_others,
         };
-        self.call_once(|channel, request| {
+        let changed = self.call_once(|channel, request| {
             let message = message.clone();
             async move {
                 let reply = AccountsClient::new(channel).change_password(request.wrap_request(message)).await?;
                 Ok(reply.into_inner().ended_sessions)
             }
-        })
-        .await
+        });
+        self.then_renew_ticket(changed).await
     }
 
     /// Returns the time and origin of the account's logins, newest first.
@@ -275,9 +248,10 @@ impl Cluster {
     /// Opens a signalling stream on the first node that responds. The first message in `outgoing` must be `Open`.
     pub(super) async fn open_signalling_stream(
         &self,
+        pool: PoolId,
         outgoing: tokio::sync::mpsc::Receiver<meta::ToCluster>,
     ) -> Result<Incoming, ApiError> {
-        let token = self.access_token(None).await?;
+        let token = self.token_for_stream(pool).await?;
         let channel = self.connect_to_any_node().await?;
         let mut request = Request::new(outgoing);
         add_bearer_token(&mut request, &token);
@@ -286,8 +260,7 @@ impl Cluster {
             Ok(Ok(incoming)) => Ok(incoming),
             Ok(Err(status)) if status.code() == Code::Unauthenticated => {
                 // Refresh the token for the caller's next attempt.
-                self.access_token(Some(&token)).await?;
-                Err(ApiError::new(ErrorCode::Unavailable, "the login session was renewed"))
+                Err(self.renew_token_for_stream(&token).await)
             }
             Ok(Err(status)) => {
                 self.switch_node_if_unreachable(&status);
@@ -371,8 +344,10 @@ impl Cluster {
     {
         let mut token = self.access_token(None).await?;
         for last in [false, true] {
-            let attempt =
-                self.call_with_failover(repeatable, |channel| call(channel, Authorized { token: token.clone() })).await;
+            let attempt = match self.resync_once(&token).await {
+                Ok(()) => self.call_with_failover(repeatable, |channel| call(channel, Authorized::new(&token))).await,
+                Err(status) => Err(status),
+            };
             match attempt {
                 Err(status) if status.code() == Code::Unauthenticated && !last => {
                     token = self.access_token(Some(&token)).await?;
@@ -403,7 +378,11 @@ impl Cluster {
         self.call_with_failover(true, call).await.map_err(login_error)
     }
 
-    async fn call_with_failover<T, F>(&self, repeatable: bool, call: impl Fn(Channel) -> F) -> Result<T, Status>
+    pub(super) async fn call_with_failover<T, F>(
+        &self,
+        repeatable: bool,
+        call: impl Fn(Channel) -> F,
+    ) -> Result<T, Status>
     where
         F: Future<Output = Result<T, Status>>,
     {
@@ -472,7 +451,7 @@ impl Cluster {
 
     /// Returns an access token that is not about to expire, refreshing it if needed. `refused` is a token that a node
     /// rejected.
-    async fn access_token(&self, refused: Option<&str>) -> Result<String, ApiError> {
+    pub(super) async fn access_token(&self, refused: Option<&str>) -> Result<String, ApiError> {
         let usable = |session: &LoginSession| {
             Some(session.access_token.as_str()) != refused
                 && session.access_expires_at_us - now_us() > REFRESH_BEFORE_US
@@ -484,17 +463,23 @@ impl Cluster {
             return Ok(session.access_token);
         }
         let held = self.shared.home.lock_session().await?;
-        let session = self.shared.home.must_session()?;
+        let mut session = self.shared.home.must_session()?;
         if usable(&session) {
             return Ok(session.access_token);
         }
         let refresh_token = hex::decode(&session.refresh_token).unwrap_or_default();
-        let renewed = self
-            .call_with_failover(false, |channel| {
+        let refresh = || {
+            self.call_with_failover(false, |channel| {
                 let request = meta::RefreshRequest { refresh_token: refresh_token.clone().into() };
                 async move { AuthClient::new(channel).refresh(request).await.map(|reply| reply.into_inner()) }
             })
-            .await;
+        };
+        let mut renewed = refresh().await;
+        if renewed.as_ref().is_err_and(|status| status.code() == Code::Unauthenticated)
+            && let Some(resumed) = Box::pin(self.resume_session(&session)).await?
+        {
+            (session, renewed) = (resumed, refresh().await);
+        }
         let tokens = match renewed {
             Ok(tokens) => tokens,
             Err(status) if status.code() == Code::Unauthenticated => {
@@ -522,6 +507,10 @@ pub(super) struct Authorized {
 }
 
 impl Authorized {
+    pub(super) fn new(token: &str) -> Authorized {
+        Authorized { token: token.to_owned() }
+    }
+
     pub(super) fn wrap_request<T>(self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         add_bearer_token(&mut request, &self.token);
@@ -536,7 +525,7 @@ fn add_bearer_token<T>(request: &mut Request<T>, token: &str) {
 }
 
 /// Converts a gRPC status to a user-facing error.
-fn status_to_error(status: Status) -> ApiError {
+pub(super) fn status_to_error(status: Status) -> ApiError {
     let code = match status.code() {
         Code::InvalidArgument | Code::FailedPrecondition | Code::AlreadyExists | Code::OutOfRange => ErrorCode::Invalid,
         Code::NotFound => ErrorCode::NotFound,

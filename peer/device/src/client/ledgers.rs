@@ -25,8 +25,18 @@ struct Replica {
 }
 
 impl Cluster {
-    /// Makes one ledger RPC. Idempotent.
+    /// Makes a ledger RPC. A restored cluster that turns out to be behind gets its commits back first. Idempotent.
     pub async fn exchange(&self, pool: PoolId, request: &LedgerRequest) -> Result<LedgerReply, ApiError> {
+        let reply = self.exchange_once(pool, request).await?;
+        if reply.epoch >= request.after || !self.home().has_seen_restore() {
+            return Ok(reply);
+        }
+        self.resync_pool(pool).await?;
+        self.must_not_have_diverged(pool)?;
+        self.exchange_once(pool, request).await
+    }
+
+    async fn exchange_once(&self, pool: PoolId, request: &LedgerRequest) -> Result<LedgerReply, ApiError> {
         let reply = self.call_idempotent(|channel, authorized| {
             let message = authorized.wrap_request(request.to_wire(pool));
             async move { LedgersClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX).exchange(message).await }
@@ -47,6 +57,10 @@ impl Cluster {
     /// Returns a pool's ledger as stored in the home, without calling the cluster.
     pub(crate) fn stored_ledger(&self, pool: PoolId) -> Result<Ledger, ApiError> {
         Ok(self.load_ledger_replica(pool)?.ledger)
+    }
+
+    pub(super) fn stored_ledger_and_commits(&self, pool: PoolId) -> Result<(Ledger, Vec<Commit>), ApiError> {
+        self.load_ledger_replica(pool).map(|replica| (replica.ledger, replica.commits))
     }
 
     /// Commits an action to a pool's ledger. Returns `false` if it would change nothing or the pool has no ledger.
@@ -101,6 +115,7 @@ impl Cluster {
             let request =
                 LedgerRequest { after: replica.ledger.epoch(), commit: commit.take(), ..LedgerRequest::default() };
             let reply = self.exchange(replica.pool, &request).await?;
+            self.must_not_have_diverged(replica.pool)?;
             for commit in &reply.commits {
                 replica.ledger.append(commit).map_err(untrusted_reply_error)?;
                 replica.commits.push(commit.clone());

@@ -98,7 +98,7 @@ impl Cluster {
             return Err(LinkBroken.into());
         }
         self.home().save_account_secret(AccountId(*account), secret)?;
-        self.store_login(login).await
+        self.then_renew_ticket(self.store_login(login)).await
     }
 
     /// Confirms a link from the existing device. `approve` gets the new device's name before any secret is sent.

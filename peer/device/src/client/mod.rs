@@ -7,6 +7,7 @@
 //!   ledgers     reading a pool's ledger and writing commits; `invite`: invite links
 //!   compat      pools and accounts that predate ledgers
 //!   linking, recovery, profiles   login without a password; display names and guests
+//!   resync      after a restore of the cluster: resuming the session, and returning commits
 //!   stored      RPCs for saved messages, notices and announcements
 //!   signalling  one stream per open pool, on any reachable node
 //! ```
@@ -18,6 +19,7 @@ mod broadcasts;
 mod cluster;
 mod compat;
 mod diagnostics;
+mod identity;
 mod invite;
 mod ledgers;
 mod linking;
@@ -25,14 +27,17 @@ mod pools;
 mod profiles;
 mod recovery;
 mod reports;
+mod resync;
 mod signalling;
 mod stored;
 mod transport;
 
 pub use address::ServerAddress;
-pub use cluster::{Cluster, DeviceIdentity};
+pub use cluster::Cluster;
 pub(crate) use compat::UpgradeEvidence;
 pub use compat::UpgradePlan;
+pub use identity::DeviceIdentity;
 pub use invite::Invite;
+pub(crate) use resync::{PoolResync, UNKNOWN_DEVICE_CAUSE};
 pub use signalling::{ClusterEvent, Signalling, SignallingHandle};
 pub use transport::{Channel, Incoming, REPLY_BYTES_MAX, Transport};

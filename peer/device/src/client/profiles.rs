@@ -47,7 +47,7 @@ impl Cluster {
             let message = UpgradeGuestRequest { login_name: login_name.into(), password: password.into() };
             ProfilesClient::new(channel).upgrade(request.wrap_request(message)).await
         });
-        self.store_account_names(upgraded.await?.into_inner()).await
+        self.then_renew_ticket(self.store_account_names(upgraded.await?.into_inner())).await
     }
 
     async fn store_account_names(&self, account: Account) -> Result<Account, ApiError> {

@@ -70,6 +70,6 @@ impl Cluster {
         let text = "the cluster returned a key that is not your account's, so it was rejected. Tell its operator";
         let (account, secret) = opened.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
         self.home().save_account_secret(account, &secret)?;
-        self.store_login(login).await
+        self.then_renew_ticket(self.store_login(login)).await
     }
 }

@@ -5,6 +5,7 @@
 mod commits;
 mod compat;
 pub mod contacts;
+pub(crate) mod resync;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,12 +1,10 @@
 //! Account operations: sign-up, guest upgrade and device management.
 
-use std::sync::Arc;
-
 use rockpool_proto::DeviceId;
-use rockpool_proto::meta::v1::{AccountKind, Device, DeviceType, KeyRecord, Pool};
+use rockpool_proto::meta::v1::{AccountKind, Device, DeviceType, Pool};
+use rockpool_seal::RecoveryKey;
 use rockpool_seal::link::LinkCode;
-use rockpool_seal::{ExchangeSecret, RecoveryKey};
-use rockpool_trust::{Action, DeviceKeys};
+use rockpool_trust::Action;
 
 use super::{Warn, WarnWithRemedy, parse_id};
 use crate::api::{ApiError, ErrorCode, Remedy, WarningView};
@@ -16,24 +14,9 @@ use crate::home::{DeviceSecret, Home, LoginSession};
 #[doc(hidden)]
 pub use crate::aliases::operations_account::*;
 
-/// The serial number of a home's exchange key, which never changes. A future key rotation must increment it.
-const EXCHANGE_KEY_NUMBER: u64 = 1;
-
 /// Builds the identity that a device with these keys presents to the cluster.
 pub fn identity(secret: &DeviceSecret, name: String, kind: DeviceType) -> DeviceIdentity {
-    let keys = DeviceKeys::from_secret(&secret.signing);
-    let exchange_key = ExchangeSecret::new(secret.exchange).public();
-    DeviceIdentity {
-        name,
-        kind,
-        signing_key: *keys.public().as_bytes(),
-        key_record: KeyRecord {
-            number: EXCHANGE_KEY_NUMBER,
-            exchange_key: exchange_key.to_vec().into(),
-            signature: keys.sign_exchange_key(EXCHANGE_KEY_NUMBER, &exchange_key).to_vec().into(),
-        },
-        prove: Arc::new(move |challenge| keys.registration_proof(challenge, &exchange_key).to_vec()),
-    }
+    DeviceIdentity::of(secret, name, kind)
 }
 
 /// Returns the cluster that must be added to use an invite, if any. An invite never replaces a configured cluster,

@@ -3,7 +3,7 @@
 //! ```text
 //!   account   sign-up, guest upgrade, devices           settings   pool settings
 //!   pools     pool list, members, roles, invites        reports    filing and verifying reports
-//!   saved     the account's saved messages
+//!   saved     the account's saved messages                resume     a pool after a restore of the cluster
 //! ```
 //!
 //! Nothing here prompts or prints. After changing a ledger, the caller sends the open pool a
@@ -12,6 +12,7 @@
 pub mod account;
 pub mod pools;
 pub mod reports;
+pub mod resume;
 pub mod saved;
 pub mod settings;
 

@@ -48,6 +48,8 @@ impl OpenPool {
     pub(super) fn handle_cluster_event(&mut self, event: ClusterEvent) {
         let was_connected = self.machine.peer.is_attached();
         match event {
+            // On an abandoned branch, new links would spread the proof of the fork.
+            ClusterEvent::Up(_) if self.close_if_branch_changed() => {}
             ClusterEvent::Up(welcome) => {
                 self.work.push_back(Work::IceServers(welcome.ice_servers));
                 let members = self.store_and_parse_members(&welcome.members);
@@ -62,6 +64,7 @@ impl OpenPool {
                 if self.uplink.take_recent_change() {
                     self.input(Input::NetworkChanged);
                 }
+                self.start_recovery_check();
                 self.publish_reachability(was_connected, "the cluster is reachable");
             }
             ClusterEvent::Message(from_cluster::Kind::Roster(event)) => match RosterChange::from_wire(&event) {
@@ -90,6 +93,7 @@ impl OpenPool {
             ClusterEvent::Message(_) => {}
             ClusterEvent::Lost { text } => {
                 self.input(Input::Detached);
+                self.handle_cluster_lost();
                 self.publish_reachability(was_connected, &text);
             }
             ClusterEvent::Ended { reason, text } => {

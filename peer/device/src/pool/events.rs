@@ -101,12 +101,12 @@ impl OpenPool {
                 self.upgrade.record_announced_upgrade(warning);
                 return self.upgrade.start_check(&*self.uplink.port);
             }
+            CoreEvent::Warning(Warning::LedgerForked(_)) => return self.handle_fork_warning(),
             CoreEvent::Warning(
                 warning @ (Warning::OwnChainForked(_)
                 | Warning::Equivocation(_)
                 | Warning::Unadmitted(_)
                 | Warning::Withheld(_)
-                | Warning::LedgerForked(_)
                 | Warning::LedgerStuck(_)),
             ) => return self.clients.warn_or_buffer(self.format_warning(&warning).into()),
             CoreEvent::Warning(warning) => Some(Event::Warning { text: self.format_warning(&warning) }),
@@ -212,6 +212,7 @@ impl OpenPool {
             unheard: self.device_views(self.machine.peer.maybe_missed_from()),
             live: self.machine.peer.broadcast().map(|it| Box::new(self.broadcast_view(it))),
             may_broadcast: self.machine.peer.may_broadcast(me),
+            problem: self.problem().map(Box::new),
             offers: view::open_offers(&self.machine.peer).len() as u64,
             downloads: downloads.map(|root| root.to_string()).collect(),
             pid: self.pid,

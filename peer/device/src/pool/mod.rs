@@ -14,6 +14,7 @@
 //! | `open`, `machine` | passing inputs to the state machine and handling its outputs |
 //! | `port`, `cluster` | the cluster connection and its events |
 //! | `upgrade` | follows a `pool upgrade` |
+//! | `recovery`, `recovery_watch` | the wait or the fork after a restore of the cluster |
 //! | `calls`, `conversation`, `stored`, `live`, `votes`, `naming` | request handlers |
 //! | `refusal` | the state machine's refusals as API errors |
 //! | `events`, `view`, `paths`, `map`, `contacts`, `own_devices`, `transfers` | events and views for the user |
@@ -42,6 +43,8 @@ mod open;
 mod own_devices;
 mod paths;
 mod port;
+mod recovery;
+mod recovery_watch;
 mod refusal;
 mod stored;
 mod svg;

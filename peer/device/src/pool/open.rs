@@ -19,6 +19,7 @@ use super::caller::{Caller, Subscriber};
 use super::machine::{Machine, Pending};
 use super::paths::Paths;
 use super::port::{ClusterConnection, Uplink};
+use super::recovery_watch::RecoveryWatch;
 use super::refusal::refusal_to_error;
 use super::transfers::DownloadUpdate;
 use super::upgrade::UpgradeWatch;
@@ -90,6 +91,7 @@ pub struct OpenPool {
     pub(super) paths: Paths,
     pub(super) work: VecDeque<Work>,
     pub(super) upgrade: UpgradeWatch,
+    pub(super) recovery: RecoveryWatch,
     catch_up: Interval,
     ending: Option<CloseReason>,
 }
@@ -103,7 +105,8 @@ impl OpenPool {
         let OpenOptions { home, pool, pool_name, restored, pid } = opening;
         let (keep, commits, secret) = (home.retention(pool)?, home.commits(pool)?, home.device_secret()?);
         let (keys, secrets) = (DeviceKeys::from_secret(&secret.signing), load_ledger_secrets(&home, pool)?);
-        let machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
+        let mut machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
+        let recovery = RecoveryWatch::open(&home, pool, &mut machine.peer, &commits);
         let uplink = Uplink::new(connect(machine.peer.device_id())?);
         let mut catch_up = interval(SKIPPED_REPORT_INTERVAL);
         catch_up.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -119,6 +122,7 @@ impl OpenPool {
             paths,
             work,
             upgrade,
+            recovery,
             catch_up,
             ending: None,
         };
@@ -131,6 +135,10 @@ impl OpenPool {
     /// retention period.
     pub(super) fn reload_from_home(&mut self) -> Result<Option<Duration>, ApiError> {
         let (keep, commits) = (self.home.retention(self.pool)?, self.home.commits(self.pool)?);
+        if self.close_if_branch_changed() {
+            return Ok(keep);
+        }
+        self.recheck_wait();
         if self.machine.peer.ledger().is_none()
             && !commits.is_empty()
             && let Some(secrets) = load_ledger_secrets(&self.home, self.pool)?
@@ -168,7 +176,9 @@ impl OpenPool {
             Some((id, answer)) = self.uplink.answers.recv() => self.handle_cluster_reply(id, answer),
             () = timer => self.input(Input::Timeout),
             Some(is_stored) = self.upgrade.results.recv() => self.handle_upgrade_check(is_stored),
+            Some(result) = self.recovery.results.recv() => self.handle_recovery_check(result),
             _ = self.catch_up.tick() => {
+                self.handle_recovery_tick();
                 self.clients.subscribers.retain_mut(Subscriber::report_dropped_events);
                 // Check again whether the pool was given a ledger, since the cluster may have been down last time.
                 self.upgrade.start_check(&*self.uplink.port);
@@ -180,6 +190,7 @@ impl OpenPool {
     pub fn input(&mut self, input: Input) {
         self.paths.count_traffic(&input);
         self.machine.handle_input(input);
+        self.copy_commits_of_short_ledger();
         while let Some(output) = self.machine.peer.poll_output() {
             self.handle_output(output);
         }
@@ -224,6 +235,7 @@ impl OpenPool {
     /// Notifies all callers and ends the device's presence in the pool. Returns the cause as an error, unless closing
     /// was requested.
     pub async fn close(mut self, ending: CloseReason) -> Result<(), ApiError> {
+        self.copy_commits();
         self.clients.close_all(ending.reason, &ending.text);
         self.machine.fail_pending_commands(&ending.refusal());
         self.uplink.close().await;

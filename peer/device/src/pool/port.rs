@@ -11,7 +11,7 @@ use rockpool_trust::LedgerReply;
 use tokio::sync::mpsc;
 
 use crate::api::{ApiError, ErrorCode};
-use crate::client::{Cluster, ClusterEvent, Signalling, SignallingHandle};
+use crate::client::{Cluster, ClusterEvent, PoolResync, Signalling, SignallingHandle};
 
 /// How long after an address change a reconnect to the cluster still triggers another check of the links. Signals sent
 /// in between may have been lost.
@@ -32,6 +32,11 @@ pub trait ClusterPort: Send {
     /// Fetches, verifies and stores the ledger of a pool that was upgraded. Returns whether the pool has one now.
     fn follow_upgrade(&self) -> BoxFuture<'static, bool> {
         Box::pin(async { false })
+    }
+
+    /// Returns the pool's commits to a cluster that was restored from a backup, and what the pool still waits for.
+    fn recovery_wait(&self) -> BoxFuture<'static, Result<Option<meta::RecoveryWait>, ApiError>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Ends this device's presence in the pool.
@@ -115,6 +120,16 @@ impl ClusterPort for GrpcClusterPort {
     fn follow_upgrade(&self) -> BoxFuture<'static, bool> {
         let (cluster, pool) = (self.cluster.clone(), self.pool);
         Box::pin(async move { cluster.has_ledger(pool).await.unwrap_or(false) })
+    }
+
+    fn recovery_wait(&self) -> BoxFuture<'static, Result<Option<meta::RecoveryWait>, ApiError>> {
+        let (cluster, pool) = (self.cluster.clone(), self.pool);
+        Box::pin(async move {
+            Ok(match cluster.resync_pool(pool).await? {
+                PoolResync::Waiting(wait) => Some(wait),
+                PoolResync::Ready | PoolResync::Forked => None,
+            })
+        })
     }
 
     async fn close(self: Box<Self>) {

@@ -18,8 +18,8 @@ pub(super) fn refusal_to_error(refusal: &Refusal) -> ApiError {
         | Refusal::NotYourStroke
         | Refusal::NotAbove
         | Refusal::Forked(_)
-        | Refusal::LedgerForked
         | Refusal::Cluster(CallError::Refused(_)) => error(ErrorCode::Denied),
+        Refusal::LedgerForked => error(ErrorCode::Denied).with_remedy(Remedy::ResumePool, " (see: rockpool status)"),
         Refusal::Breach(breach) => (*breach).into(),
         // The recipient may lack a key to encrypt to: the first release published no exchange keys, and a device
         // publishes its key only when it logs in.

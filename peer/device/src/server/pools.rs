@@ -14,7 +14,7 @@ use crate::home::contacts::{Contact, safety_number_qr_text};
 use crate::operations::pools::{self, RoleName};
 use crate::operations::reports::{self, PoolReports};
 use crate::operations::settings::{Settings, SettingsChange};
-use crate::operations::{micros_to_ms, parse_id, saved};
+use crate::operations::{micros_to_ms, parse_id, resume, saved};
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -33,6 +33,10 @@ pub(super) enum Request {
     },
     /// Opens a pool after closing any other. Does nothing if it is open.
     OpenPool {
+        pool: Hex<PoolId>,
+    },
+    /// Ends the pool's wait after a restore of the cluster, or leaves its fork and closes it. The user must confirm it.
+    ResumePool {
         pool: Hex<PoolId>,
     },
     Invite {
@@ -136,6 +140,11 @@ pub(super) async fn answer(context: &RequestContext, request: Request) -> Result
             }
         }
         Request::OpenPool { pool } => open_pool(context, pool.0).await?,
+        Request::ResumePool { pool } => {
+            let cluster = cluster()?;
+            resume::execute(&cluster, pool.0, resume::plan(&cluster, pool.0).await?, warn).await?;
+            context.reload_open_pool().await;
+        }
         Request::Invite { pool, uses, ttl_seconds } => {
             let invite = create_invite(context, pool.0, uses.max(1), Duration::from_secs(ttl_seconds)).await?;
             return Ok(ServerValue::Invite(invite).into());

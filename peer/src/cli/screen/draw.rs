@@ -84,6 +84,7 @@ fn truncate_rows(mut rows: Vec<Row>, most: usize) -> Vec<Row> {
 fn title_row(state: &State) -> Row {
     let Some(status) = &state.status else { return Line::from(" opening").reversed() };
     let parts = [
+        status.problem.as_ref().map(|problem| if problem.can_write { "waiting" } else { "read-only" }.to_owned()),
         (!status.cluster_connected).then(|| "cluster out of reach".to_owned()),
         (status.gaps || !status.unheard.is_empty()).then(|| "messages may be missing".to_owned()),
         Some(format!("{} here", status.present.len())),

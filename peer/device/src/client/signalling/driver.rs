@@ -11,6 +11,7 @@ use futures::TryStreamExt as _;
 use n0_future::boxed::BoxFuture;
 use n0_future::time::{Duration, Instant};
 use rockpool_base::Time;
+use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::{self as meta, to_cluster};
 use std::future::pending;
 use tokio::sync::{mpsc, watch};
@@ -22,6 +23,7 @@ pub(super) const QUEUE_MESSAGES_MAX: usize = 256;
 pub(super) struct Driver {
     machine: Machine,
     cluster: Cluster,
+    pool: PoolId,
     /// The origin of the machine's clock.
     started: Instant,
     signals: mpsc::Receiver<meta::Signal>,
@@ -35,12 +37,13 @@ impl Driver {
     pub(super) fn new(
         machine: Machine,
         cluster: Cluster,
+        pool: PoolId,
         signals: mpsc::Receiver<meta::Signal>,
         probes: watch::Receiver<()>,
         events: mpsc::Sender<ClusterEvent>,
     ) -> Driver {
         let (sending, receiving) = (None, ReceivingHalf::Closed);
-        Driver { machine, cluster, started: Instant::now(), signals, probes, events, sending, receiving }
+        Driver { machine, cluster, pool, started: Instant::now(), signals, probes, events, sending, receiving }
     }
 
     /// Runs until the machine stops.
@@ -84,9 +87,9 @@ impl Driver {
         let (sending, outgoing) = mpsc::channel(QUEUE_MESSAGES_MAX);
         self.sending = Some(sending);
         self.try_send(to_cluster::Kind::Open(open));
-        let cluster = self.cluster.clone();
+        let (cluster, pool) = (self.cluster.clone(), self.pool);
         self.receiving =
-            ReceivingHalf::Opening(Box::pin(async move { cluster.open_signalling_stream(outgoing).await }));
+            ReceivingHalf::Opening(Box::pin(async move { cluster.open_signalling_stream(pool, outgoing).await }));
     }
 
     /// Queues a message for the node, or drops it if the stream's queue is full or closed.

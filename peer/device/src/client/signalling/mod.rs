@@ -71,7 +71,7 @@ impl Signalling {
         let (events, receiver) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let (probes, probed) = watch::channel(());
         let machine = Machine::new(pool, me, weak, getrandom::u64().unwrap_or_default());
-        let task = n0_future::task::spawn(Driver::new(machine, cluster, queued_signals, probed, events).run());
+        let task = n0_future::task::spawn(Driver::new(machine, cluster, pool, queued_signals, probed, events).run());
         (SignallingHandle { signals, probes, task }, receiver)
     }
 }
