@@ -53,6 +53,8 @@ pub enum Mutant {
     ReplayedWhisperShown,
     /// Devices send saved messages to the cluster unencrypted.
     SavedInPlain,
+    /// A restored cluster takes back the commit that removed a member, but leaves the member in its tables.
+    RestoreReadmitsRemoved,
 }
 
 impl Mutant {
@@ -76,6 +78,7 @@ impl Mutant {
             | Mutant::FormerEpochAccepted
             | Mutant::VoteCountedTwice
             | Mutant::ReplayedWhisperShown
+            | Mutant::RestoreReadmitsRemoved
             | Mutant::SavedInPlain => Kind::Pool,
         }
     }

@@ -126,6 +126,8 @@ marks! {
     PACKET_ARRIVED: "an addressed packet arrived",
     PACKET_LOST: "a copy of a packet was lost with a link or a device",
     PASSED: "a proposal passed",
+    COMMITS_RETURNED: "a restored cluster asked a device for lost commits",
+    POOL_WAITED: "a restored pool waited for a device",
     REKEYED: "a pool got a new key",
     REPLAYED: "a whisper was played again",
     RETRIED: "a transaction was told to run again",

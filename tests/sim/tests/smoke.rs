@@ -183,3 +183,8 @@ fn detects_a_replayed_whisper_shown_twice() {
 fn detects_a_saved_message_that_the_cluster_can_read() {
     assert_detected_with(Mutant::SavedInPlain, "the cluster can read words in saved/");
 }
+
+#[test]
+fn detects_a_restore_that_readmits_a_removed_member() {
+    assert_detected_with(Mutant::RestoreReadmitsRemoved, "a restore has readmitted");
+}

@@ -115,6 +115,7 @@ impl World {
                 }
                 issued.in_reach &=
                     issued.stream == it.stream && self.calls.all_succeeded_promptly(device, now, KEY_TIMEOUT_US);
+                issued.in_reach &= !self.restores.is_recent(now);
                 let standing =
                     |device: usize| (device, (self.devices[device].incarnation, self.devices[device].links_lost));
                 issued.linked =

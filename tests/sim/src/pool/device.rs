@@ -273,6 +273,7 @@ impl World {
         if let Some(peer) = &mut self.devices[device].peer {
             peer.handle_input(now, input);
         }
+        self.copy_commits_to_home(device);
         self.drain_device_outputs(device)
     }
 
@@ -388,6 +389,8 @@ impl World {
                     }
                     Event::LinkDown(_) => self.devices[device].links_lost += 1,
                     Event::Warning(_) if self.misbehaviour.has_misbehaviour_begun() => {}
+                    // A simulated device returns commits that it has learnt from a neighbour only at its next attempt.
+                    Event::Warning(Warning::Withheld(_)) if self.restores.has_begun() => {}
                     // A device that is revoked while requesting a group key never gets one, so its `LedgerStuck`
                     // warning is correct.
                     Event::Warning(Warning::LedgerStuck(_))

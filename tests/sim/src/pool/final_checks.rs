@@ -58,7 +58,8 @@ impl World {
             return Some(format!("d{device} does not run"));
         }
         let unsettled = |pool| {
-            self.describe_unconverged_pool(pool)
+            self.describe_unrecovered(pool)
+                .or_else(|| self.describe_unconverged_pool(pool))
                 .or_else(|| self.describe_unconverged_ledger(pool))
                 .or_else(|| self.describe_unconverged_history(pool))
                 .or_else(|| self.unsettled_stored_messages(pool))

@@ -21,7 +21,7 @@ use rockpool_trust::{
 /// The number of commits per reply, kept small to exercise pagination.
 const PAGE_COMMITS_MAX: u64 = 16;
 
-fn sequencer() -> Sequencer {
+pub(super) fn sequencer() -> Sequencer {
     Sequencer::new(&[0xcc; 32])
 }
 
@@ -45,16 +45,24 @@ pub(super) struct PoolRows<'a> {
 }
 
 impl PoolRows<'_> {
-    fn epoch(&self) -> Result<u64, TransactionError> {
+    pub(super) fn epoch(&self) -> Result<u64, TransactionError> {
         Ok(self.rows.get(&format!("epoch/{}", self.pool))?.map_or(0, |[epoch]| epoch))
     }
 
-    fn commits(&self, after: u64, last: u64) -> Result<Vec<Commit>, TransactionError> {
+    pub(super) fn commits(&self, after: u64, last: u64) -> Result<Vec<Commit>, TransactionError> {
         let commit = |epoch| {
             let row = self.rows.get_bytes(&format!("commit/{}/{epoch}", self.pool))?.unwrap_or_default();
             Ok(Commit::decode(&row).expect("a commit is written with its epoch"))
         };
         (after + 1..=last).map(commit).collect()
+    }
+
+    pub(super) fn ledger_at(&self, epoch: u64) -> Result<Ledger, TransactionError> {
+        let mut ledger = Ledger::new(pool_id(self.pool));
+        for commit in self.commits(0, epoch)? {
+            ledger.restore(&commit).expect("the commit was accepted before");
+        }
+        Ok(ledger)
     }
 
     /// Creates the initial pool: founded by account 0, and joined by the accounts below `members`.
@@ -83,10 +91,10 @@ impl PoolRows<'_> {
     ) -> Result<TxnResult, TransactionError> {
         let before = self.epoch()?;
         if let Some(commit) = request.commit.as_ref().filter(|commit| commit.epoch().0 == before + 1) {
-            let mut ledger = Ledger::new(pool_id(self.pool));
-            for earlier in self.commits(0, before)? {
-                ledger.restore(&earlier).expect("the commit was accepted before");
+            if self.rows.is_waiting(self.pool)? {
+                return Ok(TxnResult::Called(Err(CallError::Refused("the pool waits for its devices".into()))));
             }
+            let mut ledger = self.ledger_at(before)?;
             if let Err(breach) = self.append_commit(&mut ledger, commit, &request.group_info)? {
                 return Ok(TxnResult::Called(Err(CallError::Refused(breach.to_string()))));
             }

@@ -60,6 +60,10 @@ impl World {
             .any(|it| !it.done && (it.device, it.pool) == (first, pool) && matches!(it.act, Action::Join { .. }))
     }
 
+    pub(super) fn has_unfinished_cli_command(&self, device: usize) -> bool {
+        self.cli_commands.iter().any(|it| !it.done && it.device == device)
+    }
+
     /// Revokes a device or removes its account, by a randomly chosen method.
     pub(super) fn remove_member(&mut self, device: usize) -> Result<(), Failure> {
         let (pool, person) = (self.devices[device].pool, self.people.person(device));

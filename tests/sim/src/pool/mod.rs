@@ -22,6 +22,7 @@
 //! | `process`, `streams`, `convert` | a node's process: coordinators, their leases, and device streams |
 //! | `tables`, `database` | the control plane's rows and transactions |
 //! | `calls`, `ledgers`, `members` | device RPCs, ordering of commits, membership actions |
+//! | `restores` | restores from a backup, after which devices return the lost commits |
 //! | `delivery`, `ledger_model`, `secrecy` | checks on messages, on members and votes, and on keys |
 //! | `checks`, `final_checks` | safety invariants, and final checks |
 //! | `misbehaviour` | a malicious device and the reports against it |
@@ -49,6 +50,7 @@ mod misbehaviour;
 mod mutant;
 mod people;
 mod process;
+mod restores;
 mod secrecy;
 mod stored;
 mod streams;

@@ -82,6 +82,12 @@ pub(super) enum ResultRecipient {
         pool: u64,
         lease_epoch: LeaseEpoch,
     },
+    /// A device that returns its commits after the restore with this number was attempted.
+    Returner {
+        device: usize,
+        pool: u64,
+        attempt: u64,
+    },
     /// A device's RPC, by number.
     Caller(u64),
 }
@@ -207,6 +213,9 @@ impl World {
             }
             ResultRecipient::Entering { stream, attempt, lease_epoch } => {
                 self.attach_to_coordinator(node, stream, attempt, lease_epoch, answer)
+            }
+            ResultRecipient::Returner { device, pool, attempt } => {
+                self.handle_return_result((device, pool, attempt), answer.ok())
             }
             ResultRecipient::Caller(number) => self.send_rpc_response(number, &statement, answer.ok()),
             ResultRecipient::HeartbeatWritten(number) => {

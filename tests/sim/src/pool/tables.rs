@@ -15,6 +15,7 @@
 
 use super::ledgers::PoolRows;
 use super::people::{People, account_id, membership_status, pool_id, pool_number};
+use super::restores::ReturnCall;
 use crate::mutant::Mutant;
 use bytes::Bytes;
 use rockpool_directory::coordinator::{Member, PoolSnapshot, PresenceRecord};
@@ -23,7 +24,7 @@ use rockpool_engine::kv::Direction;
 use rockpool_engine::{Transaction, TransactionError};
 use rockpool_peer_core::{Call, CallError, CallReply};
 use rockpool_proto::{ChangeNumber, LeaseEpoch, NodeId, PoolId, PresenceEpoch};
-use rockpool_trust::{FiledReport, Misbehaviour, Rules, Strikes};
+use rockpool_trust::{FiledReport, Handback, Misbehaviour, RuleViolation, Rules, Strikes};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -41,6 +42,10 @@ pub(super) enum Statement {
     Found { pool: u64, members: u64, rules: Rules },
     /// Revokes a device's access to a pool.
     Revoke { pool: u64, device: usize },
+    /// Sets a pool's ledger back to epoch `to`, unless it has commits after `held`.
+    Restore { pool: u64, number: u64, to: u64, held: u64 },
+    /// Takes back a device's commits after a restore.
+    Return { pool: u64, device: usize, call: ReturnCall },
     /// Executes a device's RPC.
     Call { pool: u64, device: usize, call: Call, mutant: Option<Mutant> },
     /// Starts a presence (a device's connection to a pool) for a new stream, and ends the device's previous presence.
@@ -78,6 +83,10 @@ pub(super) enum TxnResult {
         elsewhere: Option<(u64, PresenceEpoch)>,
     },
     LeaseOutcome(LeaseOutcome),
+    Returned {
+        handback: Result<Handback, RuleViolation>,
+        is_waiting: bool,
+    },
     Strikes(Strikes),
     Called(Result<CallReply, CallError>),
     HeldLease(BTreeMap<PoolId, HeldLease>),
@@ -126,7 +135,7 @@ impl Rows<'_> {
     }
 
     /// Updates a row if it equals `from`, and increments the pool's change number.
-    fn compare_and_set(
+    pub(super) fn compare_and_set(
         &mut self,
         pool: u64,
         key: &str,
@@ -149,7 +158,7 @@ impl Rows<'_> {
     }
 
     /// Increments a pool's change number, so that its coordinator reloads.
-    fn bump_change_number(&mut self, pool: u64) -> Result<(), TransactionError> {
+    pub(super) fn bump_change_number(&mut self, pool: u64) -> Result<(), TransactionError> {
         let [change] = self.get(&format!("pool/{pool}"))?.unwrap_or([0]);
         self.put(&format!("pool/{pool}"), [change + 1])
     }
@@ -179,6 +188,17 @@ impl Statement {
             }
             Statement::Revoke { pool, device } => {
                 rows.compare_and_set(pool, &format!("revoked/{pool}/{device}"), None, now_ms).map(|()| TxnResult::Done)
+            }
+            Statement::Restore { pool, number, to, held } => {
+                PoolRows { rows, people, pool, now_ms }.restore(number, to, held)
+            }
+            Statement::Return { pool, device, ref call } => {
+                PoolRows { rows, people, pool, now_ms }.take_back(device, call)
+            }
+            Statement::Call { pool, device, .. } | Statement::Open { pool, device }
+                if rows.must_return_commits(pool, device)? =>
+            {
+                Ok(TxnResult::Called(Err(CallError::Unavailable)))
             }
             Statement::Call { pool, device, ref call, mutant } => match call {
                 _ if !rows.is_admitted(pool, people.person(device).account, device)? => Ok(TxnResult::Forbidden),
@@ -385,6 +405,7 @@ impl TxnResult {
             TxnResult::Done => "done".into(),
             TxnResult::Forbidden => "forbidden".into(),
             TxnResult::Opened { epoch, elsewhere } => format!("epoch {epoch}, elsewhere {elsewhere:?}"),
+            TxnResult::Returned { handback, is_waiting } => format!("{handback:?}, waiting {is_waiting}"),
             TxnResult::Strikes(strikes) => format!("{strikes:?}"),
             TxnResult::Called(Ok(CallReply::Members(members))) => format!("{} members", members.len()),
             TxnResult::Called(result) => format!("{result:?}"),

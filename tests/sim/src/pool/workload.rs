@@ -30,6 +30,7 @@ impl World {
     pub(super) fn start_workload(&mut self) {
         if self.has_ledgers {
             self.create_pools(SIGN_UP_US);
+            self.plan_restores();
         }
         for device in 0..self.people.device_count() {
             let account = self.people.person(device).account;

@@ -10,6 +10,7 @@ use super::members::CliCommand;
 use super::misbehaviour::MisbehaviourTest;
 use super::people::People;
 use super::process::{NodeEvent, Process, ResultRecipient};
+use super::restores::Restores;
 use super::streams::{Stream, ToCluster, ToDevice};
 use super::tables::Statement;
 use crate::mutant::Mutant;
@@ -67,6 +68,10 @@ pub(super) enum PoolEvent {
     Response(u64, Result<CallReply, CallError>),
     /// A CLI command tries to write a ledger commit.
     CliCommand(usize),
+    /// The cluster is restored from a backup.
+    Restore,
+    /// A device returns its commits to the restored cluster.
+    ReturnCommits(usize),
     /// A user considers voting on an open proposal.
     Vote(usize),
     /// The next user action.
@@ -103,6 +108,7 @@ pub(super) struct World {
     pub(super) operator_requests: Vec<OperatorRequest>,
     pub(super) calls: Calls,
     pub(super) cli_commands: Vec<CliCommand>,
+    pub(super) restores: Restores,
     pub(super) has_ledgers: bool,
     pub(super) ledger_models: Vec<LedgerModel>,
     /// File offers whose entries are not durable yet.
@@ -150,6 +156,7 @@ impl World {
             operator_requests: Vec::new(),
             calls: Calls::default(),
             cli_commands: Vec::new(),
+            restores: Restores::new(seed),
             has_ledgers,
             ledger_models: (0..pools).map(|_| LedgerModel::default()).collect(),
             offering: BTreeMap::new(),
@@ -269,6 +276,14 @@ impl World {
             PoolEvent::Response(number, result) => self.handle_rpc_response(number, result),
             PoolEvent::CliCommand(cli_command) => {
                 self.run_cli_command(cli_command, None);
+                Ok(())
+            }
+            PoolEvent::Restore => {
+                self.attempt_restore();
+                Ok(())
+            }
+            PoolEvent::ReturnCommits(device) => {
+                self.return_commits(device);
                 Ok(())
             }
             PoolEvent::Vote(device) => self.cast_random_vote(device),

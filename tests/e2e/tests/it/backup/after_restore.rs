@@ -1,11 +1,12 @@
 //! Tests which clients, devices and nodes keep working when a restored cluster replaces the original.
 
-use super::{assert_exit, backup_command, query_text, restore_and_start, restore_command};
-use anyhow::{Context, Result};
-use rockpool_e2e::{Cluster, Device, Node, sql};
-use std::time::Duration;
+mod pools;
+mod scene;
+mod sessions;
 
-const DEADLINE: Duration = Duration::from_secs(20);
+use super::{assert_exit, backup_command, query_text, restore_and_start, restore_command};
+use anyhow::Result;
+use rockpool_e2e::{Cluster, Node, sql};
 
 /// Configures a node with an empty folder on the addresses of `old`.
 fn on_addresses_of(old: &Node) -> Result<Node> {
@@ -52,44 +53,5 @@ async fn restore_keeps_client_credentials_but_invalidates_old_nodes_tokens_and_l
     for name in ["ca.crt", "pgpass"] {
         assert!(std::fs::read(copy.join(name))? != std::fs::read(old.nodes[0].data.join(name))?, "{name}");
     }
-    Ok(())
-}
-
-#[test]
-fn devices_keep_working_after_restore_and_warn_of_ledger_rollback() -> Result<()> {
-    let folder = tempfile::tempdir()?;
-    let mut old = Cluster::start(folder.path(), 1)?;
-    let address = old.address()?;
-    let person = |name| {
-        let device = Device::new(folder.path(), name, &address)?;
-        device.sign_up(name, name, "correct horse battery")?;
-        anyhow::Ok(device)
-    };
-    let join = |host: &Device, guest: &Device| {
-        let invite = host.must(&["pool", "invite", "reef"])?;
-        guest.must_with(&["pool", "join", "-"], invite["invite"].as_str().context("an invite")?)
-    };
-    let (ann, bob) = (person("ann")?, person("bob")?);
-    ann.must(&["pool", "create", "reef"])?;
-    bob.must(&["pool", "create", "moved"])?;
-    let mut at_ann = ann.open("reef")?;
-    ann.must(&["say", "before"])?;
-    let to = folder.path().join("backup");
-    assert_exit(backup_command(&old.nodes[0], &to)?, 0, "is written")?;
-    bob.must(&["pool", "invite", "moved"])?;
-
-    old.nodes[0].kill9()?;
-    let _new = restore_and_start(&to, on_addresses_of(&old.nodes[0])?)?;
-    // Ann's pool stayed open throughout the restore.
-    let cid = person("cid")?;
-    join(&ann, &cid)?;
-    let mut at_cid = cid.open("reef")?;
-    at_cid.wait_message("before")?;
-    cid.must(&["say", "after"])?;
-    at_ann.wait_message("after")?;
-
-    let warns = |event: &serde_json::Value| event["text"].as_str().is_some_and(|text| text.contains("old copy"));
-    bob.open("moved")?.wait_for("a warning", DEADLINE, warns)?;
-    assert!(!at_ann.seen().any(warns));
     Ok(())
 }

@@ -1,0 +1,100 @@
+//! Tests which accounts, devices and login sessions get back in after a restore, and which stay out.
+
+use anyhow::{Context, Result};
+use rockpool_e2e::Device;
+
+use super::scene::{PASSWORD, Scene, join, must_fail, pools, wait_problem, wait_recovered};
+
+const NEW_PASSWORD: &str = "another horse battery";
+
+/// Makes a device look like one that an earlier release has left, which stored no session ticket.
+fn remove_ticket(device: &Device) -> Result<()> {
+    Ok(std::fs::remove_file(device.home.join("resync.json"))?)
+}
+
+#[test]
+fn account_from_after_the_backup_returns_with_its_password_although_its_name_is_taken() -> Result<()> {
+    let mut scene = Scene::new()?;
+    scene.back_up()?;
+    let [dan, eve] = [scene.person("dan")?, scene.person("eve")?];
+    let (dan_before, eve_before) = (dan.must(&["whoami"])?, eve.must(&["whoami"])?);
+    scene.restore()?;
+
+    assert_eq!(eve.must(&["whoami"])?, eve_before);
+    scene.device("eve's phone")?.log_in("eve", PASSWORD)?;
+
+    let newcomer = scene.device("newcomer")?;
+    newcomer.sign_up("dan", "Another Dan", NEW_PASSWORD)?;
+    let outcome = dan.run(&["whoami"])?;
+    let name = outcome.json["login_name"].as_str().context("a login name")?;
+    assert_eq!(outcome.json["account_id"], dan_before["account_id"]);
+    assert!(name.starts_with("dan-") && outcome.stderr.contains(name), "{outcome:?}");
+    scene.device("dan's phone")?.log_in(name, PASSWORD)?;
+    assert_eq!(newcomer.must(&["whoami"])?["login_name"], "dan");
+    Ok(())
+}
+
+#[test]
+fn revoked_devices_ended_sessions_and_old_passwords_stay_out() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let (ann, stolen, old) = (scene.person("ann")?, scene.device("stolen")?, scene.device("old")?);
+    stolen.log_in("ann", PASSWORD)?;
+    old.log_in("ann", PASSWORD)?;
+    scene.back_up()?;
+    let (newer, warned) = (scene.device("newer")?, scene.device("warned")?);
+    newer.log_in("ann", PASSWORD)?;
+    warned.log_in("ann", PASSWORD)?;
+    scene.renew_sessions(&[&ann, &stolen])?;
+    let id = stolen.must(&["whoami"])?["device_id"].as_str().context("an id")?.to_owned();
+    ann.must(&["device", "revoke", &id])?;
+    ann.must_with(&["password", "--end-others"], &format!("{PASSWORD}\n{NEW_PASSWORD}\n"))?;
+    must_fail(&warned, &["whoami"], "has ended")?;
+    scene.restore()?;
+
+    // A device that has heard of its session's end does not try again. Ann's device tells the cluster of the others.
+    must_fail(&warned, &["whoami"], "has ended")?;
+    ann.must(&["whoami"])?;
+    for (device, words) in [(&stolen, "revoked"), (&old, "has ended"), (&newer, "has ended")] {
+        must_fail(device, &["whoami"], words)?;
+    }
+    assert!(stolen.log_in("ann", NEW_PASSWORD).is_err() && old.log_in("ann", PASSWORD).is_err());
+    old.log_in("ann", NEW_PASSWORD)?;
+    Ok(())
+}
+
+#[test]
+fn revocation_returns_with_any_members_copy_of_the_ledger() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let [ann, bob] = scene.pool_of(["ann", "bob"])?;
+    let stolen = scene.device("stolen")?;
+    stolen.link(&ann)?;
+    scene.back_up()?;
+    let id = stolen.must(&["whoami"])?["device_id"].as_str().context("an id")?.to_owned();
+    ann.must(&["device", "revoke", &id])?;
+    bob.must(&["pool", "members", "reef"])?;
+    scene.restore()?;
+
+    pools(&bob)?;
+    must_fail(&stolen, &["whoami"], "revoked")
+}
+
+#[test]
+fn device_without_a_ticket_returns_by_its_key_or_a_commit_or_is_told_what_to_do() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let [ann] = scene.pool_of(["ann"])?;
+    scene.back_up()?;
+    let (bob, loner, phone) = (scene.person("bob")?, scene.person("loner")?, scene.device("phone")?);
+    join(&ann, &bob, "reef")?;
+    phone.link(&bob)?;
+    scene.renew_sessions(&[&ann])?;
+    let _open = phone.open("reef")?;
+    phone.must(&["say", "hello"])?;
+    [&ann, &bob, &loner, &phone].into_iter().try_for_each(remove_ticket)?;
+    scene.restore_with("sign_ups = \"closed\"")?;
+
+    // The phone's commits do not have the account's name, so its pool stays open and waits for another device.
+    wait_problem(&phone, "unknown_device")?;
+    must_fail(&loner, &["whoami"], "sign up again")?;
+    assert_eq!((pools(&bob)?, pools(&ann)?), (vec!["reef".to_owned()], vec!["reef".to_owned()]));
+    wait_recovered(&phone)
+}
