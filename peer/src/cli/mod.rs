@@ -56,6 +56,7 @@ mod open;
 mod output_redirect;
 mod passkeys;
 mod paths;
+mod pool_resume;
 mod pool_upgrade;
 mod pools;
 mod print;

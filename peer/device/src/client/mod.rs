@@ -8,6 +8,7 @@
 //!   compat      pools and accounts that predate ledgers
 //!   linking, recovery, profiles   login without a password; display names and guests
 //!   revocation, secrets, keyring  erasing a revoked device's keys; rotating the account's secret
+//!   resync      after a restore of the cluster: resuming the session, and returning commits
 //!   stored      RPCs for saved messages, notices and announcements
 //!   signalling  one stream per open pool, on any reachable node
 //! ```
@@ -19,6 +20,7 @@ mod broadcasts;
 mod cluster;
 mod compat;
 mod diagnostics;
+mod identity;
 mod invite;
 mod keyring;
 mod ledgers;
@@ -30,15 +32,18 @@ mod recovery;
 mod reports;
 mod revocation;
 mod secrets;
+mod resync;
 mod signalling;
 mod stored;
 mod transport;
 
 pub use address::ServerAddress;
-pub use cluster::{Cluster, DeviceIdentity};
+pub use cluster::Cluster;
 pub(crate) use compat::UpgradeEvidence;
 pub use compat::UpgradePlan;
+pub use identity::DeviceIdentity;
 pub use invite::Invite;
 pub(crate) use secrets::SecretUse;
+pub(crate) use resync::{PoolResync, UNKNOWN_DEVICE_CAUSE};
 pub use signalling::{ClusterEvent, Signalling, SignallingHandle};
 pub use transport::{Channel, Incoming, REPLY_BYTES_MAX, Transport};

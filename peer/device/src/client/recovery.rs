@@ -73,7 +73,7 @@ impl Cluster {
         let text = "the cluster returned a key that is not your account's, so it was rejected. Tell its operator";
         let (account, secret) = opened.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
         self.home().save_account_secret(account, &secret)?;
-        let session = self.store_login(login).await?;
+        let session = self.then_renew_ticket(self.store_login(login)).await?;
         // The recovery key is not stored, so its shares of rotated secrets can be decrypted only now.
         self.sync_secrets(SecretUse::Recover(recovery)).await?;
         Ok(session)

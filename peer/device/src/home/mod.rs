@@ -6,6 +6,7 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod revoked;
+pub(crate) mod resync;
 
 use std::collections::BTreeMap;
 use std::fmt;

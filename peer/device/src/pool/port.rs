@@ -11,7 +11,7 @@ use rockpool_trust::LedgerReply;
 use tokio::sync::mpsc;
 
 use crate::api::{ApiError, ErrorCode};
-use crate::client::{Cluster, ClusterEvent, Signalling, SignallingHandle};
+use crate::client::{Cluster, ClusterEvent, PoolResync, Signalling, SignallingHandle};
 
 /// How long after an address change a reconnect to the cluster still triggers another check of the links. Signals sent
 /// in between may have been lost.
@@ -37,6 +37,11 @@ pub trait ClusterPort: Send {
     /// Erases this device's keys if the cluster confirms that it was revoked, and then fails with that reason.
     fn erase_keys_if_revoked(&self) -> BoxFuture<'static, Result<(), ApiError>> {
         Box::pin(async { Ok(()) })
+    }
+
+    /// Returns the pool's commits to a cluster that was restored from a backup, and what the pool still waits for.
+    fn recovery_wait(&self) -> BoxFuture<'static, Result<Option<meta::RecoveryWait>, ApiError>> {
+        Box::pin(async { Ok(None) })
     }
 
     /// Ends this device's presence in the pool.
@@ -125,6 +130,16 @@ impl ClusterPort for GrpcClusterPort {
     fn erase_keys_if_revoked(&self) -> BoxFuture<'static, Result<(), ApiError>> {
         let cluster = self.cluster.clone();
         Box::pin(async move { cluster.erase_keys_if_revoked().await.map(drop) })
+    }
+
+    fn recovery_wait(&self) -> BoxFuture<'static, Result<Option<meta::RecoveryWait>, ApiError>> {
+        let (cluster, pool) = (self.cluster.clone(), self.pool);
+        Box::pin(async move {
+            Ok(match cluster.resync_pool(pool).await? {
+                PoolResync::Waiting(wait) => Some(wait),
+                PoolResync::Ready | PoolResync::Forked => None,
+            })
+        })
     }
 
     async fn close(self: Box<Self>) {

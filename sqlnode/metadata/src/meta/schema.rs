@@ -424,6 +424,7 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::unlinked_devices::TABLES,
     super::secret_generations::TABLES,
     super::passkeys::TABLES,
+    super::restore::TABLES,
 ];
 
 /// The metadata schema version that this program creates. It refuses a data folder with a higher one.

@@ -3,6 +3,7 @@
 //! ```text
 //!   accounts, auth, devices, pools, info    one file each: validate, one or two transactions, reply
 //!   links, recovery, passkeys, profiles     logins without a password; `passwordless` has their shared code
+//!   resync                                  takes back from devices what a restore has lost
 //!   login_throttle, sign_ups                rate limits on password guesses and on new accounts
 //! ```
 //!
@@ -26,6 +27,7 @@ mod profiles;
 mod recovery;
 mod reports;
 mod revocations;
+mod resync;
 mod sign_ups;
 mod stored_messages;
 
@@ -47,6 +49,7 @@ use rockpool_proto::meta::v1::profiles_server::ProfilesServer;
 use rockpool_proto::meta::v1::recovery_server::RecoveryServer;
 use rockpool_proto::meta::v1::reports_server::ReportsServer;
 use rockpool_proto::meta::v1::revocations_server::RevocationsServer;
+use rockpool_proto::meta::v1::resync_server::ResyncServer;
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_trust::Sequencer;
 use tonic::metadata::MetadataMap;
@@ -59,6 +62,7 @@ use crate::meta::model::{Caller, SignUpRule};
 use crate::meta::passwords::PasswordHasher;
 use crate::meta::schema;
 use crate::meta::secrets::Challenger;
+use crate::meta::session_tickets::TicketCipher;
 use crate::rate_limits::CallKind;
 pub use passwordless::PasswordlessSettings;
 use sign_ups::SignUps;
@@ -78,6 +82,7 @@ struct Shared {
     challenger: Challenger,
     hasher: PasswordHasher,
     sequencer: Sequencer,
+    tickets: TicketCipher,
     ledgers: LedgerCache,
     sign_ups: SignUps,
     coordinators: Coordinators,
@@ -94,7 +99,8 @@ impl Services {
     ) -> Result<Self, DbError> {
         schema::migrate(&database).await?;
         let challenger = auth::load_challenger(&database).await?;
-        let sequencer = Sequencer::new(&schema::cluster_secret(&database, "sequencer").await?);
+        let secret = schema::cluster_secret(&database, "sequencer").await?;
+        let (sequencer, tickets) = (Sequencer::new(&secret), TicketCipher::new(&secret));
         let ledgers = LedgerCache::default();
         let hasher = PasswordHasher::new(&**database.environment());
         let sign_ups = SignUps::new(sign_ups, sign_ups_per_hour);
@@ -105,6 +111,7 @@ impl Services {
                 challenger,
                 hasher,
                 sequencer,
+                tickets,
                 ledgers,
                 sign_ups,
                 coordinators,
@@ -134,6 +141,7 @@ impl Services {
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(KeptServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(ResyncServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PoolsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ClusterInfoServer::new(this).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(self.coordinators().signalling_server())
