@@ -107,6 +107,7 @@
 //! | `txn` | transactions and commit validation |
 //! | `locks` | row locks, per transaction, per node and on the leader |
 //! | `codec` | encoding of keys, values, log records and messages |
+//! | `salvage` | offline recovery from one replica's state and log |
 //! | `rare_branches` | coverage counters for rarely taken branches |
 //! | `version` | compatibility between builds |
 
@@ -129,6 +130,7 @@ mod preview;
 mod raft;
 mod rare_branches;
 mod request;
+mod salvage;
 mod state;
 mod status;
 mod txn;
@@ -150,7 +152,9 @@ pub use request::{
 };
 pub use rockpool_base::{Now, Time};
 pub use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
+pub use salvage::{DamagedRange, Salvage, SalvageError, SalvageReport, SalvagedLog};
 pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerprint};
+pub use state::{Change, ChangeIndex, Changes, StateBounds};
 pub use state::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
 pub use txn::{Savepoint, Transaction, TransactionScan};

@@ -16,6 +16,7 @@ mod edition;
 mod error;
 mod log;
 mod read_only;
+mod salvage;
 mod segments;
 mod state;
 mod version_cache;
@@ -23,6 +24,7 @@ mod view;
 
 pub use compat::RocksLog;
 pub use log::{open_log, read_log};
-pub use read_only::read_state;
+pub use read_only::{read_state, salvage_state};
+pub use salvage::salvage_log;
 pub use segments::SegmentLog;
 pub use state::{RocksState, StateOptions};

@@ -5,6 +5,7 @@ use crate::error::{io_error, open_error, to_store_error};
 use crate::state::common_options;
 use rockpool_engine::kv::{Direction, Scan, StoreError, View};
 use rocksdb::{DB, IteratorMode, Options, ReadOptions};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,6 +13,20 @@ use std::sync::Arc;
 pub fn read_state(folder: &Path) -> Result<Option<Arc<dyn View>>, StoreError> {
     let mut options = common_options();
     options.set_skip_stats_update_on_db_open(true);
+    Ok(open_read_only(&folder_in_use(folder)?, options)?.map(|db| Arc::new(ReadOnlyState(db)) as Arc<dyn View>))
+}
+
+/// Like [`read_state`], but a missing or corrupt table file fails only the reads that need it, and the store may have a
+/// writer. It raises the process's limit on open files.
+pub fn salvage_state(folder: &Path) -> Result<Option<Arc<dyn View>>, StoreError> {
+    let mut options = common_options();
+    options.set_skip_stats_update_on_db_open(true);
+    options.set_paranoid_checks(false);
+    // Every table file stays open, so that it remains readable after a running node has deleted it. If the limit
+    // cannot be raised, reads report the files that could not be opened.
+    options.set_max_open_files(-1);
+    let limit = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit });
     Ok(open_read_only(&folder_in_use(folder)?, options)?.map(|db| Arc::new(ReadOnlyState(db)) as Arc<dyn View>))
 }
 

@@ -1,9 +1,11 @@
 //! The engine's async API: transactions, membership, status and shutdown.
 
+mod changes;
 mod locks;
 
 pub use locks::LockOwner;
 
+use crate::change_capture::ChangeCapture;
 use crate::clock;
 use crate::commit_history::CommitHistory;
 use crate::compat::TransportService;
@@ -57,6 +59,7 @@ struct SharedState {
     status: watch::Receiver<Arc<EngineStatus>>,
     position: Arc<Mutex<ReadPosition>>,
     scrubber: Arc<Scrubber>,
+    capture: Arc<ChangeCapture>,
     next_request: AtomicU64,
     /// A counter for transaction ids, which starts at a random value.
     next_txn: AtomicU64,
@@ -116,6 +119,7 @@ impl Engine {
             transport,
             status: running.status,
             scrubber: running.scrubber,
+            capture: running.capture,
             position: running.position,
             next_request: AtomicU64::new(1),
             next_txn: AtomicU64::new(first_txn),
@@ -426,6 +430,7 @@ impl Engine {
         if status.leads(group)
             && let Some(safe_point) = history.safe_point(now, keep_us)
         {
+            let safe_point = self.shared.capture.limit_safe_point(safe_point);
             let collected = self.request(|request| Input::Collect { request, group, safe_point }).await;
             tracing::debug!(?collected, "advanced the safe point");
         }

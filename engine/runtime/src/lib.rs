@@ -29,6 +29,7 @@
 //! failure ([`EngineStatus::failure`]) also closes the inbox, and callers receive its message.
 
 mod aliases;
+mod change_capture;
 mod clock;
 mod commit_history;
 mod compat;
@@ -42,6 +43,7 @@ mod node_loop;
 mod open;
 mod options;
 mod outage;
+mod salvage;
 mod scrubber;
 mod send_queue;
 mod status;
@@ -52,13 +54,16 @@ mod transport;
 mod workers;
 
 pub use aliases::*;
+pub use change_capture::SafePointHold;
 pub use compat::{TransportService, preview};
 pub use engine::{Engine, LockOwner};
 pub use error::{EngineError, ErrorClass};
 pub use options::EngineOptions;
 pub use rockpool_engine::Preview;
+pub use rockpool_engine::VERSION_3;
 pub use rockpool_engine::kv::Direction;
 pub use rockpool_engine::scrub::{ScrubReport, ScrubSettings, ScrubStatus};
+pub use rockpool_engine::{Change, Changes, DamagedRange, Salvage, SalvageError, SalvageReport};
 pub use rockpool_engine::{
     ClusterVersion, FollowerStatus, GroupId, GroupStatus, LogIndex, NodeId, NodeLimits, Refusal, RetryReason, Role,
     Savepoint, Term, Timestamp, Timing, Transaction, TransactionError, TransactionScan, UnknownVersion, VersionRange,
@@ -68,6 +73,7 @@ pub use rockpool_engine::{
 };
 pub use rockpool_proto::engine::v1::transport_server::TransportServer;
 pub use rockpool_rocks::StateOptions;
+pub use salvage::salvage;
 pub use status::{EngineStatus, PeerStatus, WriteCounts};
 pub use tls::TlsOptions;
 pub use transport::{LINK_PROTOCOL, LinkAcceptor, TransportOptions};

@@ -1,5 +1,6 @@
 //! Engine startup: opens the stores, starts the node and spawns its threads.
 
+use crate::change_capture::ChangeCapture;
 use crate::clock;
 use crate::error::EngineError;
 use crate::failure::{EngineFailure, describe_store_error};
@@ -36,6 +37,7 @@ pub(crate) struct RunningEngine {
     pub(crate) status: watch::Receiver<Arc<EngineStatus>>,
     pub(crate) position: Arc<Mutex<ReadPosition>>,
     pub(crate) scrubber: Arc<Scrubber>,
+    pub(crate) capture: Arc<ChangeCapture>,
     pub(crate) threads: Vec<JoinHandle<()>>,
     pub(crate) disk_bytes: Arc<AtomicU64>,
     pub(crate) state: Arc<dyn StateStore>,
@@ -104,11 +106,12 @@ pub(crate) fn start_engine(
     inbox.set_waker(waker);
     let (log, position) = (SharedLog::new(log), Arc::<Mutex<ReadPosition>>::default());
     let (scrubber, scrub) = Scrubber::new(options, seed, store.clone(), inbox.clone(), failure.clone(), status.clone());
+    let capture = Arc::<ChangeCapture>::default();
     let machine = NodeLoop {
         node,
         inbox: inbox.clone(),
         log: LogWriter::new(log.clone(), disk, log_writes.clone()),
-        state: StateWriter::new(nonblocking, state),
+        state: StateWriter::new(nonblocking.map(|store| capture.observe(store)), state),
         links,
         transport: transport.clone(),
         scrub: ScrubSender(scrubber.clone()),
@@ -124,7 +127,7 @@ pub(crate) fn start_engine(
         move || workers::run_disk_thread(Box::new(log), persist_work, inbox, failure, log_writes)
     })?;
     threads.spawn("engine-apply", {
-        let (store, inbox, failure) = (store.clone(), inbox.clone(), failure.clone());
+        let (store, inbox, failure) = (capture.observe(store.clone()), inbox.clone(), failure.clone());
         move || workers::run_apply_thread(store, state_work, flushes, inbox, failure)
     })?;
     threads.spawn("engine-flush", {
@@ -133,7 +136,7 @@ pub(crate) fn start_engine(
     })?;
     threads.spawn("engine-scrub", scrub)?;
     let threads = threads.handles;
-    Ok(RunningEngine { failure, status, position, scrubber, threads, disk_bytes, state: store })
+    Ok(RunningEngine { failure, status, position, scrubber, capture, threads, disk_bytes, state: store })
 }
 
 struct Threads<'a> {

@@ -25,7 +25,7 @@ pub fn stored_version(store: &dyn StateStore, group: GroupId) -> Result<Option<C
 }
 
 /// Rejects a log other than the one that this state was last started with.
-pub(super) fn check(view: &dyn View, log: &LogImage) -> Result<(), Fatal> {
+pub(crate) fn check(view: &dyn View, log: &LogImage) -> Result<(), Fatal> {
     let Some(noted) = LogMarker::Identity.read(view, log.group)? else { return Ok(()) };
     let what = match log.identity.map(NonZeroU64::get) {
         None => "it is gone, or was emptied",

@@ -34,6 +34,7 @@ use rockpool_proto::{GroupId, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+pub(crate) use log_identity::check as check_log_identity;
 pub use log_identity::stored_version;
 
 /// The maximum number of missed ticks replayed after a process pause. A paused node received no heartbeats, and must

@@ -4,6 +4,7 @@
 //! identical ([`fingerprint`] compares them). This code runs on the driver's apply thread, inside an [`ApplyTask`].
 
 mod apply;
+mod changes;
 mod fingerprint;
 mod garbage;
 mod log_driven_gc;
@@ -17,6 +18,7 @@ mod task;
 mod written_since;
 
 pub(crate) use apply::{ApplyItem, CommandEffect, ItemKind};
+pub use changes::{Change, ChangeIndex, Changes, StateBounds};
 pub use fingerprint::{Fingerprint, fingerprint};
 pub use garbage::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub(crate) use lookup::{LookupResult, ValidationLookup};

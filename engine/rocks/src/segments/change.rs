@@ -139,7 +139,7 @@ impl LogReplay {
     }
 }
 
-fn decode_entry(index: LogIndex, write: &mut Bytes) -> Option<LogEntry> {
+pub(super) fn decode_entry(index: LogIndex, write: &mut Bytes) -> Option<LogEntry> {
     let term = Term(write.try_get_u64_le().ok()?);
     let kind = match write.try_get_u8().ok()? {
         0 => EntryKind::Normal,

@@ -18,6 +18,7 @@ mod file;
 mod head;
 mod load;
 mod preallocator;
+mod salvage;
 mod sector;
 
 use crate::error::{corrupt, io_error};
@@ -35,6 +36,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 pub(crate) use file::sync_folder;
+pub(crate) use salvage::salvage_segments;
 
 /// The size of the first segment. Sizes double from there, so that a small store stays small.
 const SEGMENT_BYTES_MIN: usize = 128 << 10;

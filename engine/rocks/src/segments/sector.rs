@@ -93,7 +93,7 @@ pub(super) fn scan_segment(stamp: u64, file: &[u8]) -> Result<SegmentScan, Strin
 }
 
 /// Decodes the write that starts at sector `start`. Returns `None` if it is incomplete.
-fn decode_write_at(stamp: u64, file: &[u8], start: usize) -> Result<Option<Bytes>, String> {
+pub(super) fn decode_write_at(stamp: u64, file: &[u8], start: usize) -> Result<Option<Bytes>, String> {
     let (mut write, mut place) = (Vec::new(), start);
     loop {
         match read_sector(stamp, file, place) {
