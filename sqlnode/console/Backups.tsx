@@ -1,6 +1,6 @@
-// The backups that members have sent, and how to take the next.
+// The backup schedule, the backups that members have made, and how to take the next.
 
-import { createMemo } from "solid-js";
+import { For, Show, createMemo } from "solid-js";
 import { bytes, moment } from "../../proto/pages/format";
 import type { Backup, Cluster, Overview } from "./api";
 import { duration, micros, shown } from "./figures";
@@ -27,19 +27,55 @@ export function Backups(props: { overview: Overview; cluster: Cluster }) {
       .sort((one, other) => other.taken_at_us - one.taken_at_us),
   );
   const last = () => props.cluster.figures.rockpool_backup_last_timestamp_seconds;
+  const since = (seconds?: number) => (seconds ? `${duration(props.overview.now_us / 1e6 - seconds)} ago` : "none");
   const folder = `/backups/${new Date().toISOString().slice(0, 10)}`;
   return (
     <>
       <dl class="tiles">
+        <Tile name="Last backup" value={since(last())} bad={!last()} />
         <Tile
-          name="Last backup"
-          value={last() ? `${duration(props.overview.now_us / 1e6 - last()!)} ago` : "none"}
-          bad={!last()}
+          name="Size of the last full one"
+          value={shown(props.cluster.figures.rockpool_backup_last_size_bytes, bytes)}
         />
-        <Tile name="Its size" value={shown(props.cluster.figures.rockpool_backup_last_size_bytes, bytes)} />
         <Tile name="It took" value={shown(props.cluster.figures.rockpool_backup_last_duration_seconds, duration)} />
       </dl>
-      <Panel title="Backups" hint="The latest of each member that answers">
+      <Panel title="Schedule" hint="The leader writes full and incremental backups, for restores to any moment.">
+        <Show
+          when={props.cluster.backup_schedule}
+          fallback={
+            <>
+              <p>No backups are scheduled.</p>
+              <Copyable
+                name="Command to schedule backups"
+                text="rockpool-node backup schedule --data /var/lib/rockpool --to s3://BUCKET/rockpool --encrypt-to backup.key.pub"
+              />
+            </>
+          }
+        >
+          {(schedule) => (
+            <>
+              <p>
+                To <code>{schedule().destination}</code>, {schedule().encrypted ? "encrypted" : "not encrypted"}, kept
+                for {duration(schedule().keep_seconds)}.
+              </p>
+              <p>
+                Incremental every {shown(props.cluster.figures.rockpool_backup_schedule_interval_seconds, duration)};
+                the latest: {since(props.cluster.figures.rockpool_backup_schedule_restorable_timestamp_seconds)}. Full
+                every {duration(schedule().full_every_seconds)}; the latest:{" "}
+                {since(props.cluster.figures.rockpool_backup_schedule_full_timestamp_seconds)}.
+              </p>
+              <For each={schedule().errors}>
+                {(error) => (
+                  <p>
+                    <span class="badge bad">failed</span> {error}
+                  </p>
+                )}
+              </For>
+            </>
+          )}
+        </Show>
+      </Panel>
+      <Panel title="Backups" hint="The latest full ones of each member that answers">
         <Table
           name="Backups"
           rows={rows()}

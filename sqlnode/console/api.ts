@@ -10,6 +10,13 @@ export type Backup = {
   took_us: number;
   fingerprint: string | null;
 };
+export type BackupSchedule = {
+  destination: string;
+  encrypted: boolean;
+  full_every_seconds: number;
+  keep_seconds: number;
+  errors: string[];
+};
 export type Member = {
   id: number;
   role: string;
@@ -21,7 +28,12 @@ export type Member = {
   backups: Backup[];
 };
 /** `figures` has the series of /metrics. */
-export type Cluster = { id: string; members: Member[]; figures: Record<string, number | undefined> };
+export type Cluster = {
+  id: string;
+  members: Member[];
+  figures: Record<string, number | undefined>;
+  backup_schedule: BackupSchedule | null;
+};
 /** Only superusers are told of the cluster. */
 export type Overview = {
   role: string;

@@ -1,133 +1,171 @@
-//! Writes, reads and verifies a backup folder. Each file is written once. The manifest is written last, and a folder
+//! Writes, reads and verifies a full backup. Each file is written once. The manifest is written last, and a folder
 //! without one is not a backup.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
-
+use tokio::task::block_in_place;
 use zeroize::Zeroizing;
 
+use super::encryption::{Identities, Recipients};
+use super::error::{BAD_CHECKSUM_MESSAGE, MALFORMED_FILE_MESSAGE, backup_error};
 use super::keys::BackupKeys;
-use super::manifest::{BAD_CHECKSUM_MESSAGE, FileEntry, Manifest, Summary};
+use super::manifest::{FileEntry, Manifest, Summary};
+use super::storage::Storage;
 use super::{DATA_FILE_BYTES, FILE_BYTES_MAX, Progress, records};
 use crate::error::StartError;
 
-const MANIFEST_FILE: &str = "manifest.toml";
+pub(super) const MANIFEST_FILE: &str = "manifest.toml";
+const KEYS_FILE: &str = "keys";
+const DATA_FILE_PREFIX: &str = "data-";
 
-fn backup_error(path: &Path, reason: &str) -> StartError {
-    StartError::Damaged { path: path.to_owned(), reason: reason.to_owned() }
+/// Returns true if a full backup may have a file of this name.
+pub(super) fn is_backup_file(name: &str) -> bool {
+    let is_number = |text: &str| text.len() == 6 && text.bytes().all(|byte| byte.is_ascii_digit());
+    [MANIFEST_FILE, KEYS_FILE].contains(&name) || name.strip_prefix(DATA_FILE_PREFIX).is_some_and(is_number)
 }
 
-/// Wraps an I/O error on a backup file. It omits the advice that errors in a node's data folder carry, which does not
-/// apply to a backup.
-fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StartError {
-    move |error| StartError::io(action, path)(io::Error::other(error))
+/// Where a full backup goes, and what it includes.
+pub(crate) struct BackupTarget {
+    pub(crate) storage: Storage,
+    pub(crate) recipients: Recipients,
+    pub(crate) keys: Option<BackupKeys>,
 }
 
-/// Writer of a backup folder. If it is dropped before `finish`, it deletes the files that it wrote.
-pub(super) struct BackupWriter {
-    folder: PathBuf,
-    unfinished: Vec<PathBuf>,
+/// Writer of a full backup. If it is dropped before it has finished, it deletes what it wrote to a folder.
+pub(super) struct BackupWriter<'a> {
+    target: &'a BackupTarget,
+    unfinished: Vec<String>,
     data: Vec<FileEntry>,
     /// Records not yet written to a file.
     pending: Vec<u8>,
     fingerprint: blake3::Hasher,
 }
 
-impl BackupWriter {
-    /// Starts a backup in a folder that is empty or does not exist.
-    pub(super) fn create(folder: &Path) -> Result<BackupWriter, StartError> {
-        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(io_error("make the folder", folder))?;
-        if fs::read_dir(folder).map_err(io_error("read", folder))?.next().is_some() {
+impl<'a> BackupWriter<'a> {
+    /// Starts a backup in a place that is empty or does not exist.
+    pub(super) async fn create(target: &'a BackupTarget) -> Result<BackupWriter<'a>, StartError> {
+        let listing = target.storage.list().await?;
+        if !listing.files.is_empty() || !listing.folders.is_empty() {
             return Err(backup_error(
-                folder,
+                &target.storage.path(),
                 "it is not empty, and a backup overwrites nothing; name a new folder with --to",
             ));
         }
         let (unfinished, data, pending, fingerprint) = Default::default();
-        Ok(BackupWriter { folder: folder.to_owned(), unfinished, data, pending, fingerprint })
+        Ok(BackupWriter { target, unfinished, data, pending, fingerprint })
     }
 
     /// Appends complete records, and returns the total bytes added so far.
-    pub(super) fn append_records(&mut self, records: &[u8]) -> Result<u64, StartError> {
+    pub(super) async fn append_records(&mut self, records: &[u8]) -> Result<u64, StartError> {
         if self.pending.len() >= DATA_FILE_BYTES {
-            self.flush_data_file()?;
+            self.flush_data_file().await?;
         }
         self.pending.extend_from_slice(records);
         Ok(self.fingerprint.update(records).count())
     }
 
-    /// Checks the received records against the hash that the node computed, then writes the manifest and syncs the
-    /// backup to disk.
-    pub(super) fn finish(mut self, summary: Summary, keys: Option<&BackupKeys>) -> Result<Manifest, StartError> {
-        if self.fingerprint.finalize() != summary.fingerprint {
+    /// Returns the hash of the records added so far.
+    pub(super) fn fingerprint(&self) -> blake3::Hash {
+        self.fingerprint.finalize()
+    }
+
+    /// Checks the records against the summary's hash, then writes the manifest. `losses` describes what is missing.
+    pub(super) async fn finish(&mut self, summary: Summary, losses: Vec<String>) -> Result<Manifest, StartError> {
+        if self.fingerprint() != summary.fingerprint {
             return Err(backup_error(
-                &self.folder,
+                &self.target.storage.path(),
                 "the received data does not match the node's fingerprint; check both hosts' memory",
             ));
         }
-        self.flush_data_file()?;
-        let keys = keys.map(|keys| self.write_file("keys", &keys.encode())).transpose()?;
-        let manifest = Manifest { summary, keys, data: std::mem::take(&mut self.data) };
-        sync_folder(&self.folder)?;
-        self.write_file(MANIFEST_FILE, manifest.encode().as_bytes())?;
-        sync_folder(&self.folder)?;
-        sync_folder(&self.folder.join(".."))?;
+        self.flush_data_file().await?;
+        let keys = match &self.target.keys {
+            Some(keys) => Some(self.encrypt_and_write(KEYS_FILE, std::mem::take(&mut keys.encode())).await?),
+            None => None,
+        };
+        let (data, is_encrypted) = (std::mem::take(&mut self.data), self.target.recipients.encrypts());
+        let manifest = Manifest { summary, is_encrypted, losses, keys, data };
+        self.write_file(MANIFEST_FILE, manifest.encode().into_bytes()).await?;
         self.unfinished.clear();
         Ok(manifest)
     }
 
-    fn flush_data_file(&mut self) -> Result<(), StartError> {
-        let records = std::mem::take(&mut self.pending);
-        let file = self.write_file(&format!("data-{:06}", self.data.len() + 1), &records)?;
+    /// Deletes the files of a backup that did not finish, as far as the storage still works.
+    pub(super) async fn discard_unfinished(mut self) {
+        while let Some(name) = self.unfinished.last()
+            && self.target.storage.delete(name).await.is_ok()
+        {
+            self.unfinished.pop();
+        }
+    }
+
+    async fn flush_data_file(&mut self) -> Result<(), StartError> {
+        let (name, records) =
+            (format!("{DATA_FILE_PREFIX}{:06}", self.data.len() + 1), std::mem::take(&mut self.pending));
+        let file = self.encrypt_and_write(&name, records).await?;
         self.data.push(file);
         Ok(())
     }
 
-    fn write_file(&mut self, name: &str, content: &[u8]) -> Result<FileEntry, StartError> {
-        let path = self.folder.join(name);
+    async fn encrypt_and_write(&mut self, name: &str, content: Vec<u8>) -> Result<FileEntry, StartError> {
+        let content = block_in_place(|| self.target.recipients.encrypt(content))?;
+        self.write_file(name, content).await
+    }
+
+    async fn write_file(&mut self, name: &str, content: Vec<u8>) -> Result<FileEntry, StartError> {
+        let storage = &self.target.storage;
         let bytes = u32::try_from(content.len()).ok().filter(|bytes| u64::from(*bytes) <= FILE_BYTES_MAX);
-        let bytes =
-            bytes.ok_or_else(|| backup_error(&path, "the file would be larger than a backup's format allows"))?;
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&path);
-        let mut file = file.map_err(io_error("write", &path))?;
-        self.unfinished.push(path.clone());
-        file.write_all(content).and_then(|()| file.sync_all()).map_err(io_error("write", &path))?;
-        Ok(FileEntry { name: name.to_owned(), bytes, checksum: blake3::hash(content) })
+        let bytes = bytes.ok_or_else(|| {
+            backup_error(&storage.path_of(name), "the file would be larger than a backup's format allows")
+        })?;
+        let checksum = blake3::hash(&content);
+        storage.create(name, content).await?;
+        self.unfinished.push(name.to_owned());
+        Ok(FileEntry { name: name.to_owned(), bytes, checksum })
     }
 }
 
-impl Drop for BackupWriter {
+impl Drop for BackupWriter<'_> {
     fn drop(&mut self) {
-        for path in self.unfinished.iter().rev() {
+        let Storage::Folder(folder) = &self.target.storage else { return };
+        for name in self.unfinished.iter().rev() {
             // Ignore errors: leftover files without a manifest are not a backup, and the original failure is the one to
             // report.
-            let _ = fs::remove_file(path);
+            let _ = std::fs::remove_file(folder.join(name));
         }
     }
 }
 
-fn sync_folder(folder: &Path) -> Result<(), StartError> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(io_error("write", folder))
+pub(crate) async fn read_manifest(storage: &Storage) -> Result<Manifest, StartError> {
+    let content = storage.read(MANIFEST_FILE).await?;
+    Manifest::decode(&content).map_err(|reason| backup_error(&storage.path_of(MANIFEST_FILE), reason))
 }
 
-/// A backup that passed verification. Each file's checksum is checked again whenever it is read.
-pub(crate) struct Archive {
-    folder: PathBuf,
+/// A full backup. Each file's checksum is checked whenever it is read.
+pub(crate) struct Archive<'a> {
+    storage: Storage,
+    identities: &'a Identities,
     pub(crate) manifest: Manifest,
 }
 
-impl Archive {
-    /// Opens a backup and verifies all of it: checksums, record format and order, the fingerprint, and the keys.
-    pub(crate) fn open_and_verify(folder: &Path, progress: Progress<'_>) -> Result<Archive, StartError> {
-        let path = folder.join(MANIFEST_FILE);
-        let manifest = Manifest::decode(&read_backup_file(&path)?).map_err(|reason| backup_error(&path, reason))?;
-        let archive = Archive { folder: folder.to_owned(), manifest };
-        archive.read_keys()?;
+impl<'a> Archive<'a> {
+    /// Opens a backup and verifies all of it: checksums, record format and order, the fingerprint, and the keys. Of an
+    /// encrypted backup it verifies only the checksums if there are no `identities`.
+    pub(crate) async fn open_and_verify(
+        storage: Storage,
+        identities: &'a Identities,
+        progress: Progress<'_>,
+    ) -> Result<Archive<'a>, StartError> {
+        let archive = Archive { manifest: read_manifest(&storage).await?, storage, identities };
+        if archive.manifest.is_encrypted && identities.is_empty() {
+            let mut bytes = 0;
+            for file in archive.manifest.files() {
+                bytes += archive.read_stored_file(file).await?.len() as u64;
+                progress("verified", bytes);
+            }
+            return Ok(archive);
+        }
+        archive.read_keys().await?;
         let (mut fingerprint, mut last_key) = (blake3::Hasher::new(), None::<Vec<u8>>);
         for file in &archive.manifest.data {
-            let content = archive.read_verified_file(file)?;
+            let content = archive.read_file(file).await?;
             let (mut rest, mut last) = (&content[..], last_key.as_deref());
             while !rest.is_empty() {
                 let record = records::take_record(&mut rest).filter(|(key, _)| last < Some(*key));
@@ -142,35 +180,31 @@ impl Archive {
         Ok(archive)
     }
 
-    pub(super) fn read_keys(&self) -> Result<Option<BackupKeys>, StartError> {
+    pub(super) async fn read_keys(&self) -> Result<Option<BackupKeys>, StartError> {
         let Some(file) = &self.manifest.keys else { return Ok(None) };
-        BackupKeys::decode(&Zeroizing::new(self.read_verified_file(file)?))
+        BackupKeys::decode(&Zeroizing::new(self.read_file(file).await?))
             .map(Some)
             .ok_or_else(|| self.malformed_error(&file.name))
     }
 
-    pub(super) fn read_verified_file(&self, file: &FileEntry) -> Result<Vec<u8>, StartError> {
-        let path = self.folder.join(&file.name);
-        let content = read_backup_file(&path)?;
+    /// Reads, checks and decrypts a file.
+    pub(super) async fn read_file(&self, file: &FileEntry) -> Result<Vec<u8>, StartError> {
+        let content = self.read_stored_file(file).await?;
+        if !self.manifest.is_encrypted {
+            return Ok(content);
+        }
+        self.identities.decrypt(&self.storage.path_of(&file.name), &content)
+    }
+
+    async fn read_stored_file(&self, file: &FileEntry) -> Result<Vec<u8>, StartError> {
+        let content = self.storage.read(&file.name).await?;
         if u32::try_from(content.len()) != Ok(file.bytes) || blake3::hash(&content) != file.checksum {
-            return Err(backup_error(&path, BAD_CHECKSUM_MESSAGE));
+            return Err(backup_error(&self.storage.path_of(&file.name), BAD_CHECKSUM_MESSAGE));
         }
         Ok(content)
     }
 
     fn malformed_error(&self, name: &str) -> StartError {
-        backup_error(&self.folder.join(name), "its checksum is right, but not its content; use another backup")
-    }
-}
-
-/// Reads a backup file. An oversized file is truncated just past the limit, so that its checksum fails.
-fn read_backup_file(path: &Path) -> Result<Vec<u8>, StartError> {
-    let mut content = Vec::new();
-    match File::open(path).and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut content)) {
-        Ok(_) => Ok(content),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err(backup_error(path, "the file is missing: this is not a backup, or it is incomplete"))
-        }
-        Err(error) => Err(io_error("read", path)(error)),
+        backup_error(&self.storage.path_of(name), MALFORMED_FILE_MESSAGE)
     }
 }

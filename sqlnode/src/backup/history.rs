@@ -32,14 +32,27 @@ impl BackupHistory {
 
     /// Adds a backup to the history. Blocks on disk I/O.
     pub(super) fn record(&self, backup: ServedBackup) {
+        self.update(|latest| {
+            latest.push(backup);
+            if latest.len() > HISTORY_MAX {
+                // Never evict the last complete backup, however many later ones were aborted.
+                let last_whole = latest.iter().rposition(|backup| backup.fingerprint.is_some());
+                latest.remove(usize::from(last_whole == Some(0)));
+            }
+        });
+    }
+
+    /// Marks a backup as aborted, because its receiver could not store it. Blocks on disk I/O.
+    pub(super) fn discard(&self, taken_at_us: i64) {
+        self.update(|latest| {
+            latest.iter_mut().filter(|it| it.taken_at_us == taken_at_us).for_each(|it| it.fingerprint = None);
+        });
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Vec<ServedBackup>)) {
         let path = self.path.lock();
         let mut latest = self.recent_backups();
-        latest.push(backup);
-        if latest.len() > HISTORY_MAX {
-            // Never evict the last complete backup, however many later ones were aborted.
-            let last_whole = latest.iter().rposition(|backup| backup.fingerprint.is_some());
-            latest.remove(usize::from(last_whole == Some(0)));
-        }
+        change(&mut latest);
         let text = serde_json::json!(latest).to_string();
         *self.latest.lock() = latest;
         if let Err(error) = write_atomically(&path, text.as_bytes(), 0o600) {

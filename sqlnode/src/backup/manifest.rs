@@ -6,12 +6,17 @@ use rockpool_proto::{ClusterVersion, NodeId};
 use rockpool_runtime::{Timestamp, VersionRange};
 use toml::{Table, Value};
 
+use super::error::{BAD_CHECKSUM_MESSAGE, TOO_NEW_MESSAGE};
 use crate::identity::ClusterId;
 
 /// Manifest format version. Raise it for any change that older readers must not ignore; they ignore unknown keys.
 const FORMAT_VERSION: u64 = 1;
-/// The only kind of backup: a full one, which depends on no other.
-const FULL_BACKUP_KIND: &str = "full";
+
+/// Returns the manifest's `kind`. A reader refuses a kind that it does not know, and so never mistakes an encrypted or
+/// partial backup for a plain and whole one.
+fn kind_name(is_encrypted: bool, losses: &[String]) -> String {
+    format!("{}{}", if losses.is_empty() { "full" } else { "partial" }, if is_encrypted { "+age" } else { "" })
+}
 
 /// Identifies the cluster and the snapshot that a backup holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +43,9 @@ pub(super) struct FileEntry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Manifest {
     pub(crate) summary: Summary,
+    pub(crate) is_encrypted: bool,
+    /// Descriptions of what the backup lacks because it could not be read.
+    pub(crate) losses: Vec<String>,
     pub(super) keys: Option<FileEntry>,
     /// The data files, in record order.
     pub(super) data: Vec<FileEntry>,
@@ -48,7 +56,7 @@ fn checksum_line(rest: &[u8]) -> String {
 }
 
 impl Manifest {
-    /// Returns the total size of the records in bytes.
+    /// Returns the total size of the data files in bytes.
     pub(crate) fn total_record_bytes(&self) -> u64 {
         self.data.iter().map(|file| u64::from(file.bytes)).sum()
     }
@@ -58,14 +66,23 @@ impl Manifest {
         self.keys.is_some()
     }
 
+    /// Returns every file but the manifest itself.
+    pub(super) fn files(&self) -> impl Iterator<Item = &FileEntry> {
+        self.keys.iter().chain(&self.data)
+    }
+
     pub(super) fn encode(&self) -> String {
         let Summary { cluster, cluster_version, highest_node, timestamp, taken_at_us, fingerprint } = self.summary;
+        let kind = kind_name(self.is_encrypted, &self.losses);
         // The timestamp is quoted because it may exceed the range of TOML integers.
         let mut text = format!(
-            "format = {FORMAT_VERSION}\nkind = \"{FULL_BACKUP_KIND}\"\ncluster = \"{cluster}\"\ncluster_version = {}\nhighest_node = {}\n\
+            "format = {FORMAT_VERSION}\nkind = \"{kind}\"\ncluster = \"{cluster}\"\ncluster_version = {}\nhighest_node = {}\n\
              timestamp = \"{}\"\ntaken_at_us = {taken_at_us}\nfingerprint = \"{fingerprint}\"\n",
             cluster_version.0, highest_node.0, timestamp.0
         );
+        if !self.losses.is_empty() {
+            text += &format!("losses = {}\n", Value::from(self.losses.clone()));
+        }
         for (heading, files) in [("[keys]", self.keys.as_slice()), ("[[data]]", &self.data)] {
             for FileEntry { name, bytes, checksum } in files {
                 text += &format!("\n{heading}\nname = \"{name}\"\nbytes = {bytes}\nchecksum = \"{checksum}\"\n");
@@ -77,20 +94,21 @@ impl Manifest {
     /// Parses a manifest. The error gives the reason and what to do about it.
     pub(super) fn decode(bytes: &[u8]) -> Result<Manifest, &'static str> {
         const MALFORMED_MESSAGE: &str = "this is no manifest that rockpool-node has written; use another backup";
-        const TOO_NEW_MESSAGE: &str =
-            "a later release of rockpool-node has written this backup; use that release, or a later one";
         let (_, rest) = bytes
             .split_at_checked(checksum_line(&[]).len())
             .filter(|(first, rest)| *first == checksum_line(rest).as_bytes())
             .ok_or(BAD_CHECKSUM_MESSAGE)?;
         let table = str::from_utf8(rest).ok().and_then(|text| text.parse::<Table>().ok()).ok_or(MALFORMED_MESSAGE)?;
         let table = Value::Table(table);
-        if integer_field(&table, "format") != Some(FORMAT_VERSION)
-            || string_field(&table, "kind") != Some(FULL_BACKUP_KIND)
-        {
+        let losses = table.get("losses").and_then(Value::as_array).into_iter().flatten();
+        let losses: Vec<_> = losses.filter_map(Value::as_str).map(|loss| loss.replace(char::is_control, " ")).collect();
+        let is_kind = |is_encrypted: &bool| string_field(&table, "kind") == Some(&kind_name(*is_encrypted, &losses));
+        let (Some(FORMAT_VERSION), Some(is_encrypted)) =
+            (integer_field(&table, "format"), [false, true].into_iter().find(is_kind))
+        else {
             return Err(TOO_NEW_MESSAGE);
-        }
-        let manifest = manifest_from_toml(&table).ok_or(MALFORMED_MESSAGE)?;
+        };
+        let manifest = manifest_from_toml(&table, is_encrypted, losses).ok_or(MALFORMED_MESSAGE)?;
         if manifest.summary.cluster_version > VersionRange::KNOWN.newest {
             return Err(TOO_NEW_MESSAGE);
         }
@@ -98,11 +116,7 @@ impl Manifest {
     }
 }
 
-/// Error message for a file whose checksum is wrong.
-pub(super) const BAD_CHECKSUM_MESSAGE: &str =
-    "the file is damaged: it doesn't match its checksum. Fetch it from another copy, or use another backup";
-
-fn manifest_from_toml(table: &Value) -> Option<Manifest> {
+fn manifest_from_toml(table: &Value, is_encrypted: bool, losses: Vec<String>) -> Option<Manifest> {
     let summary = Summary {
         cluster: ClusterId(hex::decode(string_field(table, "cluster")?).ok()?.try_into().ok()?),
         cluster_version: ClusterVersion(integer_field(table, "cluster_version")?),
@@ -116,7 +130,7 @@ fn manifest_from_toml(table: &Value) -> Option<Manifest> {
         None => None,
     };
     let data = table.get("data")?.as_array()?.iter().map(file_entry_from_toml).collect::<Option<_>>()?;
-    Some(Manifest { summary, keys, data })
+    Some(Manifest { summary, is_encrypted, losses, keys, data })
 }
 
 fn file_entry_from_toml(table: &Value) -> Option<FileEntry> {

@@ -1,32 +1,57 @@
-//! Backup and restore: writes a snapshot of the whole store to files, and creates a new cluster from them.
+//! Backup and restore: writes the store's keys and values to files, and creates a new cluster from them.
 //!
 //! ```text
-//!   records     encoding of keys and values        manifest   a backup's file list, with checksums
-//!   keys        the CA and root's password         archive    writes, reads and verifies the folder
-//!   service     the node's end of the stream       take       the command's end of the stream
-//!   restore     loads files into a new folder      reset      clears state that a new cluster must not inherit
-//!   history     the backups that a node has sent
+//!   storage       a folder or an S3 bucket                encryption      age keys and files
+//!   records       encoding of keys and values             manifest        a full backup's files, with checksums
+//!   keys          the CA and root's password              archive         writes, reads and verifies a full backup
+//!   incremental   files of committed changes              inventory       a destination's backups, and retention
+//!   service       the node's gRPC service                 take            the command's end of the stream
+//!   local         a backup from a data folder alone       losses          names the tables that could not be read
+//!   schedule      backups that the leader takes           history         the backups that a node has made
+//!   restore       creates a new data folder               restore_point   finds the files for a point in time
+//!   load          commits them to the new store           reset           clears what a new cluster must not inherit
 //! ```
 //!
-//! The format and its reasons: `docs/decisions/0020-backup.md`.
+//! The formats and their reasons: `docs/decisions/0020-backup.md` and `docs/decisions/0033-continuous-backup.md`.
 
 mod archive;
+mod batches;
+mod encryption;
+mod error;
 mod history;
+mod incremental;
+mod inventory;
 mod keys;
+mod load;
+mod local;
+mod losses;
 mod manifest;
 mod records;
 mod reset;
 mod restore;
+mod restore_point;
+mod schedule;
 mod service;
+mod storage;
 mod take;
+mod text_file;
+mod time;
 
-pub(crate) use archive::Archive;
+pub(crate) use archive::{Archive, BackupTarget, read_manifest};
+pub(crate) use encryption::{Identities, Recipients, generate_key_files};
+pub(crate) use error::usage_error;
 pub(crate) use history::BackupHistory;
+pub(crate) use inventory::{FullState, Inventory};
 pub(crate) use keys::BackupKeys;
+pub(crate) use local::{LocalBackup, take_local_backup};
 pub(crate) use manifest::Manifest;
 pub(crate) use restore::restore;
+pub(crate) use restore_point::{RestorePoint, Source, verify_scheduled};
+pub(crate) use schedule::{BackupNode, Schedule, ScheduleState, run_schedule};
 pub(crate) use service::BackupService;
-pub(crate) use take::take_backup;
+pub(crate) use storage::{Destination, Storage};
+pub(crate) use take::{backups_client, take_backup};
+pub(crate) use time::{RestoreTime, format_time, unix_us};
 
 use std::time::Duration;
 

@@ -5,24 +5,28 @@ use rockpool_runtime::{Direction, Transaction, TransactionError};
 
 use super::BATCH_BYTES;
 
-pub(super) fn append_record(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
-    for field in [key, value] {
-        let length = u32::try_from(field.len()).expect("the store bounds keys and values");
-        records.extend_from_slice(&length.to_be_bytes());
-        records.extend_from_slice(field);
-    }
+pub(super) fn append_field(records: &mut Vec<u8>, field: &[u8]) {
+    let length = u32::try_from(field.len()).expect("the store bounds keys and values");
+    records.extend_from_slice(&length.to_be_bytes());
+    records.extend_from_slice(field);
 }
 
-/// Removes and returns the first record, or `None` if the bytes hold no complete record.
-pub(super) fn take_record<'a>(records: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let field = |bytes: &'a [u8]| {
-        let (length, rest) = bytes.split_first_chunk()?;
-        rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
-    };
-    let (key, rest) = field(records)?;
-    let (value, rest) = field(rest)?;
+pub(super) fn append_record(records: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+    append_field(records, key);
+    append_field(records, value);
+}
+
+/// Removes and returns the first key or value, or `None` if it is incomplete.
+pub(super) fn take_field<'a>(records: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (length, rest) = records.split_first_chunk()?;
+    let (field, rest) = rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)?;
     *records = rest;
-    Some((key, value))
+    Some(field)
+}
+
+/// Removes and returns the first record, or `None` if it is incomplete.
+pub(super) fn take_record<'a>(records: &mut &'a [u8]) -> Option<(&'a [u8], &'a [u8])> {
+    Some((take_field(records)?, take_field(records)?))
 }
 
 /// Scans everything that a transaction can see, as batches of encoded records.

@@ -6,6 +6,7 @@ use rockpool_proto::NodeId;
 use rockpool_sql::Value;
 use zeroize::Zeroizing;
 
+use super::schedule;
 use crate::cluster::{Addresses, prepare_database};
 use crate::compat;
 use crate::database::{Database, DbError, Environment, count, time};
@@ -64,6 +65,8 @@ pub(super) async fn reset_tables(
             }
             // Keep the old nodes' rows, marked as removed, so that their certificates are rejected.
             tx.execute("UPDATE system.nodes SET removed_at = $1 WHERE removed_at IS NULL", &[time(now_us)])?;
+            // A rehearsal must not write to the live cluster's destination.
+            schedule::delete_rows(tx)?;
             tx.execute_script(
                 "DELETE FROM system.cluster WHERE name IN ('id', 'next_node');
                  DELETE FROM system.join_tokens;

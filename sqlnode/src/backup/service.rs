@@ -1,47 +1,39 @@
-//! The gRPC service that streams a node's store for a backup: one scan in one transaction, paced by the caller.
+//! The gRPC service for backups. It streams a node's store in one transaction, paced by the caller, and manages the
+//! schedule.
 
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use rockpool_proto::cluster::v1 as wire;
 use rockpool_proto::cluster::v1::backup_part::Part;
 use rockpool_proto::cluster::v1::backups_server::{Backups, BackupsServer};
-use rockpool_runtime::{Engine, Transaction};
+use rockpool_runtime::{Transaction, VERSION_3};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-use super::history::BackupHistory;
+use super::schedule::{BackupNode, Schedule, ScheduleState, read_state, set_schedule};
+use super::storage::Storage;
 use super::{CONCURRENT_BACKUPS_MAX, IDLE_TIMEOUT, records};
-use crate::cluster::{LocalNode, ServedBackup, require_member};
+use crate::cluster::{ServedBackup, require_member};
 use crate::database::{Environment, SystemEnvironment};
+
+/// The time for checking a destination. It is shorter than a command waits for the reply.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Implements the gRPC service `rockpool.cluster.v1.Backups`.
 pub(crate) struct BackupService {
-    node: Arc<dyn LocalNode>,
-    engine: Engine,
+    local: BackupNode,
     permits: Arc<Semaphore>,
-    served: Arc<BackupHistory>,
     stopping: CancellationToken,
 }
 
 impl BackupService {
     /// Creates the gRPC server. Its streams are aborted when `stopping` is cancelled.
-    pub(crate) fn server(
-        node: Arc<dyn LocalNode>,
-        engine: Engine,
-        served: Arc<BackupHistory>,
-        stopping: CancellationToken,
-    ) -> BackupsServer<Self> {
-        BackupsServer::new(BackupService {
-            node,
-            engine,
-            served,
-            permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX)),
-            stopping,
-        })
+    pub(crate) fn server(local: BackupNode, stopping: CancellationToken) -> BackupsServer<Self> {
+        BackupsServer::new(BackupService { local, permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX)), stopping })
     }
 }
 
@@ -50,25 +42,25 @@ impl Backups for BackupService {
     type ReadStream = ReceiverStream<Result<wire::BackupPart, Status>>;
 
     async fn read(&self, request: Request<wire::BackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let by = require_member(&*self.node, &request)?;
+        let by = require_member(&*self.local.node, &request)?;
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
                 "{CONCURRENT_BACKUPS_MAX} backups are being taken of this node; wait for their end"
             ))
         })?;
-        let transaction = self.engine.begin().await.map_err(|error| Status::unavailable(error.to_string()))?;
-        let version = self.node.cluster_version().ok_or_else(|| Status::unavailable("this node holds no data yet"))?;
+        let transaction = self.local.engine.begin().await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let facts = self.local.cluster_facts().ok_or_else(|| Status::unavailable("this node holds no data yet"))?;
         let summary = wire::BackupSummary {
-            cluster_id: self.node.identity().cluster_id.0.to_vec().into(),
-            cluster_version: version.0,
-            highest_node: self.node.known_members().iter().map(|member| member.node_id.0).max().unwrap_or(by.0),
+            cluster_id: self.local.node.identity().cluster_id.0.to_vec().into(),
+            cluster_version: facts.version.0,
+            highest_node: facts.highest_node.max(by).0,
             timestamp: transaction.read_timestamp().0,
             taken_at_us: SystemEnvironment.now_us(),
             ..Default::default()
         };
         tracing::info!(%by, timestamp = summary.timestamp, "a backup is being taken");
         let (parts, stream) = mpsc::channel(1);
-        let (stopping, served) = (self.stopping.clone(), Arc::clone(&self.served));
+        let (stopping, served) = (self.stopping.clone(), Arc::clone(&self.local.history));
         tokio::task::spawn_blocking(move || {
             let send = |part: Result<Part, Status>| {
                 let sending = parts.send_timeout(part.map(|part| wire::BackupPart { part: Some(part) }), IDLE_TIMEOUT);
@@ -85,6 +77,73 @@ impl Backups for BackupService {
             served.record(ServedBackup { taken_at_us, by_node: by.0, bytes: sent.count(), took_us, fingerprint });
         });
         Ok(Response::new(ReceiverStream::new(stream)))
+    }
+
+    async fn discard(
+        &self,
+        request: Request<wire::DiscardBackupRequest>,
+    ) -> Result<Response<wire::DiscardBackupReply>, Status> {
+        require_member(&*self.local.node, &request)?;
+        let history = Arc::clone(&self.local.history);
+        let discarding = tokio::task::spawn_blocking(move || history.discard(request.get_ref().taken_at_us));
+        discarding.await.map_err(|error| Status::internal(error.to_string()))?;
+        Ok(Response::new(wire::DiscardBackupReply {}))
+    }
+
+    async fn check_destination(
+        &self,
+        request: Request<wire::CheckDestinationRequest>,
+    ) -> Result<Response<wire::CheckDestinationReply>, Status> {
+        require_member(&*self.local.node, &request)?;
+        let check = async {
+            let destination = Schedule::parse_destination(&request.get_ref().destination)?;
+            destination.check_outside(&self.local.data_folder)?;
+            let environment: &dyn Environment = &SystemEnvironment;
+            let name = format!("rockpool-check-{}", hex::encode(environment.random::<8>()));
+            Storage::open(&destination)?.check_access(&name).await
+        };
+        match tokio::time::timeout(CHECK_TIMEOUT, check).await {
+            Ok(Ok(())) => Ok(Response::new(wire::CheckDestinationReply {})),
+            Ok(Err(error)) => Err(Status::failed_precondition(error.to_string())),
+            Err(_) => Err(Status::failed_precondition("the destination does not answer")),
+        }
+    }
+
+    async fn set_schedule(
+        &self,
+        request: Request<wire::SetScheduleRequest>,
+    ) -> Result<Response<wire::SetScheduleReply>, Status> {
+        let by = require_member(&*self.local.node, &request)?;
+        let schedule = request.into_inner().schedule.map(Schedule::from_wire).transpose();
+        let schedule = schedule.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        match self.local.node.cluster_version() {
+            None => return Err(Status::unavailable("this node holds no data yet")),
+            // A leader of an earlier release would take no backups.
+            Some(version) if version < VERSION_3 => {
+                return Err(Status::failed_precondition(
+                    "scheduled backups need every node on this release; then run `rockpool-node upgrade`",
+                ));
+            }
+            Some(_) => {}
+        }
+        self.local.database.transaction(|tx| set_schedule(tx, schedule.as_ref())).await?;
+        tracing::info!(%by, to = schedule.map(|schedule| schedule.destination), "the backup schedule was changed");
+        Ok(Response::new(wire::SetScheduleReply {}))
+    }
+
+    async fn get_schedule(
+        &self,
+        request: Request<wire::GetScheduleRequest>,
+    ) -> Result<Response<wire::GetScheduleReply>, Status> {
+        require_member(&*self.local.node, &request)?;
+        let to_wire = |ScheduleState { schedule, status }| wire::GetScheduleReply {
+            schedule: Some(schedule.to_wire()),
+            restorable_until: status.restorable_until,
+            last_full_at_us: status.last_full_at_us,
+            node: status.node,
+            errors: status.error_lines(),
+        };
+        Ok(Response::new(self.local.database.transaction(read_state).await?.map(to_wire).unwrap_or_default()))
     }
 }
 

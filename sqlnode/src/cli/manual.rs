@@ -39,6 +39,7 @@ const EXIT_STATUSES: &[(u8, &str)] = &[
     (2, "Invalid command or settings"),
     (3, "Refused: the data folder is locked, damaged or incompatible, or the cluster rejects the request"),
     (4, "Temporary failure: a port is in use, or no node answers. It may work later"),
+    (5, "A backup is written or intact, but lacks data that could not be read"),
 ];
 
 pub(super) fn commands() -> [Command; 3] {

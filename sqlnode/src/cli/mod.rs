@@ -7,6 +7,7 @@
 //! | 2 | invalid command or settings |
 //! | 3 | refused by the data folder or the cluster |
 //! | 4 | temporary failure: a port is in use, or no node answers |
+//! | 5 | a backup is written or intact, but lacks data that could not be read |
 
 mod address;
 mod backup;
@@ -81,7 +82,10 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
         Some(("token", matches)) => token::run(matches),
         Some(("remove", matches)) => remove::run(matches),
         Some(("upgrade", matches)) => upgrade::run(matches),
-        Some(("backup", matches)) => backup::run(matches),
+        Some(("backup", matches)) => match backup::run(matches) {
+            Ok(code) => return code,
+            Err(error) => Err(error),
+        },
         Some(("restore", matches)) => backup::restore(matches),
         Some(("status", matches)) => status::run(matches),
         Some(("ready", matches)) => ready::run(matches),

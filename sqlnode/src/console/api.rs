@@ -18,6 +18,7 @@ use tonic::{Code, Status};
 use super::access::{Access, check_access};
 use super::login::{AccessKind, Operator};
 use super::{Console, LIST_ROWS_MAX};
+use crate::backup::ScheduleState;
 use crate::cluster::NodeStatus;
 use crate::listen::HttpClient;
 
@@ -134,7 +135,9 @@ async fn get_overview(State(console): Shared, Extension(operator): Extension<Ope
     let (snapshot, metric_values) = console.refresh_gauges().await;
     let cluster = operator.superuser.then(|| {
         let members: Vec<_> = snapshot.status.nodes.iter().map(member_json).collect();
-        json!({ "id": snapshot.status.cluster_id.to_string(), "members": members, "figures": metric_values })
+        let backup_schedule = snapshot.backup_schedule.as_ref().map(ScheduleState::to_console_json);
+        let id = snapshot.status.cluster_id.to_string();
+        json!({ "id": id, "members": members, "figures": metric_values, "backup_schedule": backup_schedule })
     });
     Json(json!({
         "role": operator.role,

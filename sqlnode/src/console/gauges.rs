@@ -1,9 +1,12 @@
 //! Converts the console's cluster snapshot and usage counts into gauges. Labels are node ids or fixed words. A value
 //! that could not be determined is omitted rather than left stale.
 
+use rockpool_runtime::Timestamp;
+
 use super::DataSources;
 use super::snapshot::ClusterSnapshot;
 use super::usage::{USAGE_METRIC_QUERIES, UsageCounts};
+use crate::backup::unix_us;
 use crate::cluster::{NodeReport, NodeStatus};
 use crate::metrics::GaugeSample;
 use crate::pg::SESSION_STATES;
@@ -103,14 +106,36 @@ fn lock_gauges(snapshot: &ClusterSnapshot, now_us: i64) -> [GaugeSample; 3] {
     ]
 }
 
-fn backup_gauges(snapshot: &ClusterSnapshot) -> [GaugeSample; 3] {
+fn backup_gauges(snapshot: &ClusterSnapshot) -> [GaugeSample; 7] {
     let whole = snapshot.reports().flat_map(|report| &report.backups).filter(|backup| backup.fingerprint.is_some());
     let last = whole.max_by_key(|backup| backup.taken_at_us);
+    let scheduled = snapshot.backup_schedule.as_ref();
+    let restorable_us = scheduled.map_or(0, |it| unix_us(Timestamp(it.status.restorable_until)));
     [
         GaugeSample::unlabelled(
+            "backup_schedule_interval_seconds",
+            "The interval of scheduled incremental backups; 0 without a schedule",
+            Some(scheduled.map_or(0.0, |it| it.schedule.every_seconds as f64)),
+        ),
+        GaugeSample::unlabelled(
+            "backup_schedule_restorable_timestamp_seconds",
+            "The latest time that scheduled backups can restore, since 1970; 0 for none",
+            Some(micros_to_seconds(restorable_us)),
+        ),
+        GaugeSample::unlabelled(
+            "backup_schedule_full_timestamp_seconds",
+            "When the newest scheduled full backup was taken, since 1970; 0 for never",
+            Some(micros_to_seconds(scheduled.map_or(0, |it| it.status.last_full_at_us))),
+        ),
+        GaugeSample::unlabelled(
+            "backup_schedule_failing",
+            "1 if the last attempt of a scheduled backup job failed",
+            Some(scheduled.is_some_and(|it| !it.status.errors.is_empty()).into()),
+        ),
+        GaugeSample::unlabelled(
             "backup_last_timestamp_seconds",
-            "When the last whole backup was taken of a member that answers, since 1970; 0 for never",
-            Some(last.map_or(0.0, |last| micros_to_seconds(last.taken_at_us))),
+            "When the last good backup was taken, by schedule or of a member that answers, since 1970; 0 for never",
+            Some(micros_to_seconds(last.map_or(0, |last| last.taken_at_us).max(restorable_us))),
         ),
         GaugeSample::unlabelled(
             "backup_last_size_bytes",

@@ -9,6 +9,7 @@ use rockpool_proto::NodeId;
 
 use super::DataSources;
 use super::locks::{self, LockGroup};
+use crate::backup::ScheduleState;
 use crate::cluster::{NodeReport, StatusReport};
 use crate::listen::ReadyState;
 
@@ -25,6 +26,8 @@ pub(super) struct ClusterSnapshot {
     pub(super) not_ready: Option<String>,
     /// The cluster's locks, or `None` without a leader.
     pub(super) locks: Option<Vec<LockGroup>>,
+    /// The backup schedule in this node's replica, if there is one.
+    pub(super) backup_schedule: Option<ScheduleState>,
     /// Each member's mean duration of a Raft log sync, over the latest interval between snapshots in which it synced.
     pub(super) sync_seconds: BTreeMap<NodeId, f64>,
 }
@@ -52,8 +55,15 @@ impl SnapshotCache {
             ReadyState::NotReady(why) => Some(why),
         };
         let locks = locks.ok().and_then(Result::ok);
-        let mut snapshot =
-            ClusterSnapshot { at: Instant::now(), status, not_ready, locks, sync_seconds: BTreeMap::new() };
+        let backup_schedule = ScheduleState::read_stale(&node.database).ok().flatten();
+        let mut snapshot = ClusterSnapshot {
+            at: Instant::now(),
+            status,
+            not_ready,
+            locks,
+            backup_schedule,
+            sync_seconds: BTreeMap::new(),
+        };
         let mean = |report: &NodeReport| Some((report.addresses.node_id, mean_fsync_time(report, last.as_deref())?));
         snapshot.sync_seconds = snapshot.reports().filter_map(mean).collect();
         Arc::clone(last.insert(Arc::new(snapshot)))

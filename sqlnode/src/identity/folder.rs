@@ -184,6 +184,11 @@ fn contains_store_files(store: &Path) -> bool {
     folders.filter_map(|folder| fs::read_dir(folder).ok()).any(|mut entries| entries.next().is_some())
 }
 
+/// Returns true if a restore into the folder has not finished.
+pub(crate) fn is_being_restored(folder: &Path) -> bool {
+    folder.join(RESTORE_MARKER_FILE).exists()
+}
+
 /// Reads a folder's `identity.toml` without locking, so it works while a node runs there.
 pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, StartError> {
     if read_small_file(&folder.join(RESTORE_MARKER_FILE))?.is_some() {

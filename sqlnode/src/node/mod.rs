@@ -34,7 +34,7 @@ use tonic::service::Routes;
 
 use crate::address::is_loopback;
 use crate::admission::DescriptorBudget;
-use crate::backup::{BackupHistory, BackupService};
+use crate::backup::{BackupHistory, BackupNode, BackupService, run_schedule};
 use crate::cluster::{Addresses, AdminService, MemberTable, Members, MembershipService};
 use crate::compat;
 use crate::config::{Config, WebUrl};
@@ -216,7 +216,14 @@ impl Node {
             Arc::clone(&context.root_password),
             Arc::clone(&context.changed),
         );
-        let backups = BackupService::server(Arc::clone(&probe) as _, engine.clone(), served, context.stopping.clone());
+        let backup_node = BackupNode {
+            node: Arc::clone(&probe) as _,
+            engine: engine.clone(),
+            database: database.clone(),
+            history: served,
+            data_folder: folder.path().to_owned(),
+        };
+        let backups = BackupService::server(backup_node.clone(), context.stopping.clone());
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&context.changed));
         let sources = DataSources {
@@ -264,6 +271,7 @@ impl Node {
         tasks.spawn(Arc::clone(&console).run_usage_counter(context.stopping.clone()));
         tasks.spawn(serve_http(probe, console.router(), http_tls, shares.http, listeners.http, closing));
         tasks.spawn(async move { pg.serve(listeners.pg).await });
+        tasks.spawn(run_schedule(backup_node, context.stopping.clone()));
         tasks.spawn(maintenance::run(context));
         Ok(node)
     }

@@ -1,0 +1,96 @@
+//! `rockpool-node restore`.
+
+use std::str::FromStr;
+
+use clap::{Arg, ArgMatches, Command};
+
+use super::common::{
+    destination, destination_arg, identities, identities_arg, progress_printer, run_until_signal, switch,
+};
+use super::report::describe_manifest;
+use crate::backup::{self, RestorePoint, RestoreTime, Storage, format_time};
+use crate::cli::start::shell_quote;
+use crate::cli::{data_folder, print_stdout};
+use crate::error::StartError;
+
+const AFTER_HELP: &str = "\
+Examples:
+  rockpool-node restore --from /backups/monday --data /var/lib/rockpool
+  rockpool-node restore --from s3://bucket/rockpool --identity backup.key --at 2026-03-01T14:30:00Z --data /var/lib/rockpool
+  rockpool-node start --data /var/lib/rockpool
+
+The other nodes then join with a token and empty folders. Stop the old cluster permanently before the new one takes its \
+addresses. To rehearse, or to recover a dropped table while the cluster runs, restore --without-keys and start on other ports: \
+no device will mistake that copy for its cluster.";
+
+const RESTORE_WARNING: &str = "\
+What happened after the backup is undone, changed passwords too, until devices return it. Ask people to connect each of their
+devices once. What comes back and what does not: docs/operating/after-restore.md.";
+
+pub(super) fn command(data: Arg) -> Command {
+    let at = Arg::new("at").long("at").value_name("TIME").value_parser(RestoreTime::from_str);
+    Command::new("restore")
+        .about("Create the first node of a new cluster from a backup")
+        .after_help(AFTER_HELP)
+        .arg(
+            destination_arg()
+                .long("from")
+                .help("A backup, or the destination of scheduled ones: a folder or an s3:// URL"),
+        )
+        .arg(data.help("The new node's data folder; one that belongs to a node is refused"))
+        .arg(
+            at.help(
+                "Restore scheduled backups to this time, with its zone, or to this timestamp [default: the latest]",
+            ),
+        )
+        .arg(identities_arg())
+        .arg(switch("without-keys", "Create a new CA and root password instead of using the backup's"))
+        .arg(switch("allow-partial", "Accept a backup that lacks data because its source was damaged"))
+}
+
+pub(in crate::cli) fn run(matches: &ArgMatches) -> Result<(), StartError> {
+    let (data, progress) = (data_folder(matches), progress_printer());
+    let (storage, identities) = (Storage::open(&destination(matches)?)?, identities(matches)?);
+    let restoring = async {
+        let at = matches.get_one("at").copied();
+        let point = RestorePoint::find_and_verify(storage.clone(), at, &identities, &progress).await?;
+        let losses = &point.base.manifest.losses;
+        if !losses.is_empty() && !matches.get_flag("allow-partial") {
+            let reason = format!("this backup lacks {}. To restore it anyway, add --allow-partial", losses.join("; "));
+            return Err(StartError::Damaged { path: storage.path(), reason });
+        }
+        let restored = backup::restore(&point, &data, !matches.get_flag("without-keys"), &progress).await?;
+        Ok((point, restored))
+    };
+    let (point, restored) =
+        run_until_signal(restoring, "no node starts on the folder until a restore into it has finished")?;
+    let mut source = describe_manifest(&point.base.manifest);
+    if !point.increments.is_empty() {
+        source += &format!(
+            "and from {} incremental backups, up to\n  time         {}\n  timestamp    {}\n  fingerprint  {}\n",
+            point.increments.len(),
+            format_time(point.timestamp),
+            point.timestamp.0,
+            restored.fingerprint
+        );
+    }
+    for error in &point.skipped {
+        source += &format!("A newer full backup was not used: {error}\n");
+    }
+    if !point.base.manifest.losses.is_empty() {
+        source += "The indexes of a table that lost data may not match its rows: copy the rows into a new table.\n";
+    }
+    let authority = if restored.new_authority {
+        "The authority is new: devices don't trust this cluster, and SQL clients need its ca.crt."
+    } else {
+        "The authority is the old one: devices and SQL clients trust this cluster. Stop the old nodes for good."
+    };
+    let password = if restored.new_password { "Root has a new password, in pgpass.\n" } else { "" };
+    let folder = shell_quote(&data.display().to_string());
+    print_stdout(&format!(
+        "{folder} is node {} of the new cluster {}, restored from\n{source}\n{authority}\n{password}{RESTORE_WARNING}\n\
+         The new cluster has no backup schedule; set one with `rockpool-node backup schedule`.\n\n\
+         Next, with your settings: rockpool-node start --data {folder}\n",
+        restored.identity.node_id, restored.identity.cluster_id,
+    ))
+}
