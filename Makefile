@@ -130,6 +130,11 @@ acme: build ## A node gets, keeps and renews its certificate for browsers from D
 	@scripts/lab pebble curl openssl
 	@scripts/acme
 
+.PHONY: backup-s3
+backup-s3: build ## Back up to a real S3 server on loopback and restore from it; installs SeaweedFS with micromamba
+	@scripts/lab curl openssl
+	@scripts/backup-s3
+
 interop: build ## Chat with Chromium, node-datachannel and aiortc, each offering and answering; ONLY=aiortc
 	target/release/rockpool-clients --webrtc $(if $(ONLY),--only $(ONLY))
 

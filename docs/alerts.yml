@@ -120,7 +120,25 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "No backup was taken for over a day."
-          description: "Run rockpool-node backup."
+          description: "Set up rockpool-node backup schedule, or run rockpool-node backup."
+
+      - alert: RockpoolScheduledBackupsFail
+        expr: max by (job) (rockpool_backup_schedule_failing) == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Scheduled backups keep failing."
+          description: "rockpool-node backup status says why."
+
+      - alert: RockpoolScheduledBackupsBehind
+        expr: >-
+          time() - max by (job) (rockpool_backup_schedule_restorable_timestamp_seconds)
+          > 3 * (max by (job) (rockpool_backup_schedule_interval_seconds) > 0)
+        for: 30m
+        labels: { severity: critical }
+        annotations:
+          summary: "Recent commits are in no backup."
+          description: "See rockpool-node backup status. After six hours, the time since the last backup can no longer be covered."
 
       - alert: RockpoolWebCertificateEnds
         expr: rockpool_web_certificate_expiry_timestamp_seconds - time() < 7 * 86400

@@ -2,6 +2,11 @@
 
 mod after_restore;
 mod files;
+mod local;
+mod manual;
+mod point_in_time;
+mod scheduled;
+mod support;
 mod under_load;
 
 use anyhow::{Result, ensure};
