@@ -24,6 +24,7 @@
 //! just before the crash is recognized by its content.
 
 mod delete;
+mod durability;
 mod groups;
 mod write_behind;
 
@@ -46,6 +47,7 @@ use rockpool_peer_core::{
 };
 use rustix::fs::{FallocateFlags, Mode, RenameFlags};
 
+use self::durability::reopen_for_fsync;
 use self::groups::write_groups;
 use self::write_behind::WriteBehind;
 use super::destination::{Destination, create_target_folder};
@@ -59,8 +61,6 @@ use super::{PARTIAL_FILE_PREFIX, PARTIAL_FILE_SUFFIX, modes};
 
 /// Maximum number of large `.part` files kept open between writes.
 const OPEN_FILES_MAX: usize = 64;
-/// The maximum number of files to fsync one by one. For more files, a single `syncfs` is cheaper.
-const SINGLE_SYNCS_MAX: usize = 16;
 /// Maximum number of paths listed in a reply.
 const PATHS_SHOWN_MAX: usize = 1_000;
 /// Disk space that downloads must leave free.
@@ -73,6 +73,8 @@ type Result<T> = std::result::Result<T, DiskError>;
 pub struct Download {
     root: Dir,
     root_path: PathBuf,
+    /// The handle for `syncfs`, which reports the errors that occurred since its handle was opened.
+    file_system: io::Result<File>,
     manifest: Arc<Manifest>,
     destination: Destination,
     layout: Layout,
@@ -100,6 +102,8 @@ struct State {
     made: BTreeSet<u32>,
     /// Set once the download is discarded, so that writes in flight create no new `.part` files.
     discarded: bool,
+    /// The message of the sync that failed.
+    sync_failure: Option<String>,
 }
 
 impl Download {
@@ -115,7 +119,19 @@ impl Download {
         let layout = Layout::new(&manifest, &rules);
         let name_bytes_max = rules.bytes_max;
         let (write_behind, state) = Default::default();
-        Ok(Download { root, root_path, manifest, destination, layout, name_bytes_max, tag, write_behind, state })
+        let file_system = reopen_for_fsync(&root);
+        Ok(Download {
+            root,
+            root_path,
+            file_system,
+            manifest,
+            destination,
+            layout,
+            name_bytes_max,
+            tag,
+            write_behind,
+            state,
+        })
     }
 
     /// Registers the folders that this download created before it was resumed.
@@ -205,6 +221,7 @@ impl Download {
     }
 
     fn write_piece(&self, piece: &StorePiece) -> Result<()> {
+        self.check_no_sync_failed()?;
         let item = &self.manifest.items()[piece.file as usize];
         let part = self.open_partial_file(piece.file, item)?;
         let offset = piece.range.first * GROUP_BYTES as u64;
@@ -225,32 +242,6 @@ impl Download {
         Ok(())
     }
 
-    /// Makes all data written so far durable. Only then may the download's progress journal, which lists that data, be
-    /// stored.
-    pub fn sync(&self) -> Result<()> {
-        let unsynced = std::mem::take(&mut self.state.lock().unsynced);
-        let synced = self.sync_partial_files(&unsynced);
-        if synced.is_err() {
-            // The sync failed, so these files are still not durable and the next sync must include them.
-            self.state.lock().unsynced.extend(unsynced);
-        }
-        synced
-    }
-
-    fn sync_partial_files(&self, positions: &BTreeSet<u32>) -> Result<()> {
-        if positions.len() > SINGLE_SYNCS_MAX {
-            return sync_all_of(&self.root).map_err(|error| self.io_error(None, error));
-        }
-        for position in positions {
-            let item = &self.manifest.items()[*position as usize];
-            if self.is_finished(*position) {
-                continue;
-            }
-            self.open_partial_file(*position, item)?.sync_data().map_err(|error| self.io_error(Some(item), error))?;
-        }
-        Ok(())
-    }
-
     /// Syncs complete files and renames them into place; also creates folders and empty files. If the sync fails,
     /// returns only that error.
     pub fn finish(&self, positions: &[u32]) -> Vec<(u32, Result<()>)> {
@@ -261,7 +252,6 @@ impl Download {
         // Sync the files even if a progress checkpoint did so earlier: a rename must never become durable before the
         // file's data.
         if let Err(error) = self.sync_partial_files(&unsynced) {
-            self.state.lock().unsynced.extend(unsynced);
             let first = positions.first().copied().unwrap_or_default();
             return vec![(first, Err(error))];
         }
@@ -325,23 +315,6 @@ impl Download {
             if is & wanted == wanted { Ok(()) } else { modes::set_mode(&file, is | wanted) }
         };
         set().map_err(|error| self.io_error(Some(item), error))
-    }
-
-    /// Makes all renames durable.
-    pub fn sync_folders(&self) -> Result<()> {
-        let folders = std::mem::take(&mut self.state.lock().folders);
-        if folders.len() > SINGLE_SYNCS_MAX {
-            return sync_all_of(&self.root).map_err(|error| self.io_error(None, error));
-        }
-        for mut path in folders {
-            path.push(FileName::default()); // A dummy child, so that `parent` opens this folder.
-            let item = Item { path, kind: ItemKind::Folder { mode: 0 } };
-            let Some(folder) = self.open_parent_folder(&item, IfMissing::Skip)? else { continue };
-            reopen_for_fsync(&folder)
-                .and_then(|folder| folder.sync_all())
-                .map_err(|error| self.io_error(Some(&item), error))?;
-        }
-        Ok(())
     }
 
     /// Sets the modes of the folders that this download created, deepest first, since a parent's mode may block access
@@ -622,16 +595,6 @@ fn preallocate(part: &File, item: &Item) -> io::Result<()> {
         Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => part.set_len(size_bytes),
         Err(error) => Err(error.into()),
     }
-}
-
-/// Reopens a folder as a handle that supports fsync, which path-only handles do not.
-fn reopen_for_fsync(folder: &Dir) -> io::Result<File> {
-    folder.open(".").map(cap_std::fs::File::into_std)
-}
-
-/// Syncs the whole file system that a folder is on.
-fn sync_all_of(folder: &Dir) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(reopen_for_fsync(folder)?)?)
 }
 
 /// Renames a file within a folder, failing if the target exists.

@@ -28,7 +28,8 @@ pub enum DiskAction {
     Save {
         token: Token,
         record: Box<DownloadRecord>,
-        /// Whether to sync the download's open files first. If the sync fails, the record is not stored.
+        /// Whether to sync the download's open files first. If the sync fails, the record is not stored, and every later
+        /// write and sync of those open files must fail too: the system may report a lost write only once.
         sync_files: bool,
     },
     /// Delete a download's record durably.

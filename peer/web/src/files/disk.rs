@@ -39,7 +39,7 @@ impl Files {
             }
             DiskAction::Save { token, record, sync_files } => {
                 let pack = self.packs.get(&token.root).filter(|_| sync_files);
-                match pack.map_or(Ok(()), |pack| pack.handle.sync()) {
+                match pack.map_or(Ok(()), Pack::sync) {
                     Ok(()) => self.store_record(token, Some(&record)),
                     Err(thrown) => self.downloads.input(open, ManagerInput::Done(token, Err(storage_error(thrown)))),
                 }
@@ -89,7 +89,7 @@ impl Files {
                 Outcome::Allocated(Vec::new())
             }
             FileJob::Complete => {
-                self.packs.remove(&root).expect("the manager allocates before it completes").handle.sync()?;
+                self.packs.remove(&root).expect("the manager allocates before it completes").sync()?;
                 let pack = self.browser.file(&name).await?;
                 self.finished.insert(root, Rc::new(Source::from_pack(PackLayout::for_manifest(manifest), pack)));
                 Outcome::Completed(Default::default())

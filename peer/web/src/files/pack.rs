@@ -7,6 +7,7 @@
 //! No sender-chosen name reaches the disk, ten thousand small files cost one sync, and a lack of quota is detected up
 //! front.
 
+use std::cell::OnceCell;
 use std::sync::Arc;
 
 use rockpool_peer_core::transfer::{GROUP_BYTES, GroupHash, group_count};
@@ -55,12 +56,14 @@ impl PackLayout {
 /// A pack file that is open for writing.
 pub(super) struct Pack {
     pub(super) layout: PackLayout,
-    pub(super) handle: Handle,
+    handle: Handle,
+    /// The error of a sync that failed. The system may report lost writes only once, so nothing succeeds afterwards.
+    sync_failure: OnceCell<JsValue>,
 }
 
 impl Pack {
     pub(super) async fn open(browser: &Browser, name: &str, layout: PackLayout) -> Result<Pack, JsValue> {
-        let pack = Pack { layout, handle: browser.open(name).await? };
+        let pack = Pack { layout, handle: browser.open(name).await?, sync_failure: OnceCell::new() };
         if pack.handle.size()? != pack.layout.end as f64 {
             // Test for space by resizing, since browsers report fake quotas to prevent fingerprinting.
             pack.handle.resize(pack.layout.end.saturating_add(FREE_SPACE_RESERVE_BYTES) as f64)?;
@@ -69,10 +72,20 @@ impl Pack {
         Ok(pack)
     }
 
+    pub(super) fn sync(&self) -> Result<(), JsValue> {
+        self.check_no_sync_failed()?;
+        self.handle.sync().map_err(|thrown| self.sync_failure.get_or_init(|| thrown).clone())
+    }
+
+    fn check_no_sync_failed(&self) -> Result<(), JsValue> {
+        self.sync_failure.get().cloned().map_or(Ok(()), Err)
+    }
+
     /// Verifies chunk groups and writes them to the pack.
     pub(super) fn verify_and_store(&self, range: &StoreRange) -> Result<(), StoreFailure> {
         let write = |at: u64, bytes: &[u8]| {
-            self.handle.write(at as f64, bytes).map_err(|thrown| StoreFailure::Disk(storage_error(thrown).message))
+            let written = self.check_no_sync_failed().and_then(|()| self.handle.write(at as f64, bytes));
+            written.map_err(|thrown| StoreFailure::Disk(storage_error(thrown).message))
         };
         for piece in &range.pieces {
             let (size, _) = self.layout.manifest.file(piece.file).expect("requested files are in the manifest");
