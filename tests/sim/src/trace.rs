@@ -51,6 +51,7 @@ marks! {
     ANSWER_LOST: "a device's call failed but was still executed",
     INBOUND_DROPPED: "a node's inbound messages were dropped",
     DEVICE_KILLED: "a device's program was killed",
+    BRANCH_REPLACED: "a device that was rolled back wrote its entries again",
     DEVICE_LOST: "a device was lost for good",
     DOWNLOAD_DISK_ERROR: "a disk operation of a download failed",
     PARTIAL_FILES_DELETED: "a download's partial files were deleted by hand",

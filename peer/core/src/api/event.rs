@@ -168,7 +168,8 @@ pub enum Warning {
         /// The offer that holds the changed file.
         offer: EntryId,
     },
-    /// A device signed two different log entries with the same sequence counter. The first one seen is retained.
+    /// A device signed two different log entries with the same sequence counter. The first one seen is retained,
+    /// unless its author replaces it. The device's entries from this id on have then changed.
     #[error("{0} was written twice, with different contents")]
     Equivocation(EntryId),
     /// A device wrote a log entry that exceeds a limit of this software version. The entry is stored and forwarded but
@@ -184,11 +185,12 @@ pub enum Warning {
     /// device.
     #[error("{0} has written more than is kept of one device: what it writes from here on is not taken in")]
     Full(DeviceId),
-    /// Other devices hold a different log entry from this device with the same sequence counter, so its store was
-    /// copied or restored from a backup. They would refuse its later entries, so this device stops writing.
+    /// Other devices held different entries of this device from this id on, so its store was copied, restored or lost.
+    /// The device has adopted those entries, and has written its own again under new ids.
     #[error(
-        "others have a different entry {0} of this device: its folder was copied or set back, and what is written here \
-         from there on reaches nobody"
+        "this device's home was restored, copied or lost its history. What it wrote before is back, and what it wrote \
+         since was sent again under new ids, from entry {} on",
+        .0.counter
     )]
     OwnChainForked(EntryId),
     /// An entry, signal or frame was forged, altered or invalid, and was discarded.

@@ -135,7 +135,7 @@ pub enum Refusal {
     /// The message may not be stored in the cluster, or the quota is used up.
     #[error(transparent)]
     NotKept(#[from] StoredMessageError),
-    /// This device's hash chain has forked: other devices hold a different branch, and would refuse its new entries.
+    /// This device's hash chain has forked. Never returned, since a device resolves a fork of its own chain.
     #[error(
         "nothing can be written here any more: others have a different entry {0} of this device, so its folder was \
          copied or set back. Log in as a new device, with a folder of its own"

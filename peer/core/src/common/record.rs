@@ -60,6 +60,14 @@ pub struct Record {
     pub value: Option<Bytes>,
 }
 
+impl Record {
+    /// Returns the record that marks a pool's store as restored from a backup. Before such a device writes, it waits
+    /// briefly for the present devices to return its newer entries. The peer deletes the mark.
+    pub fn restored_mark() -> Record {
+        Record { table: Table::Kept, key: b"restored".to_vec(), value: Some(Bytes::from_static(&[1])) }
+    }
+}
+
 impl fmt::Debug for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes = self.value.as_ref().map(Bytes::len);

@@ -107,7 +107,7 @@ pub(crate) fn display_time_ms(time: HybridTime, wall_ms: u64, now_ms: u64) -> u6
     said.min(now_ms)
 }
 
-fn successor(time: HybridTime) -> HybridTime {
+pub(crate) fn successor(time: HybridTime) -> HybridTime {
     match time.counter.checked_add(1) {
         Some(counter) => HybridTime { ms: time.ms, counter },
         None => HybridTime { ms: time.ms.saturating_add(1), counter: 0 },

@@ -17,6 +17,7 @@ mod body;
 pub(crate) mod clock;
 mod error;
 mod id;
+mod replaced;
 mod stroke;
 mod whisper;
 
@@ -36,6 +37,7 @@ pub use self::clock::HybridTime;
 use self::clock::{SignedTimes, display_time_ms, sort_time};
 pub use self::error::EntryError;
 pub use self::id::{EntryHash, EntryId};
+pub(crate) use self::replaced::{Lineage, REPLACED_MAX, Replaced};
 pub use self::stroke::{EntryRange, Snapshot, Span, Stroke};
 use crate::compat::format_1;
 use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SIGNATURE_BYTES, SigningContext};
@@ -141,6 +143,8 @@ pub struct StoredEntry {
     /// The decoded content.
     pub body: Body,
     pub(crate) format: Format,
+    /// The entries of an abandoned branch that this entry stands in for.
+    pub(crate) replaces: Vec<Replaced>,
     hash: EntryHash,
     header_bytes: Bytes,
     signature: [u8; SIGNATURE_BYTES],
@@ -157,7 +161,7 @@ impl fmt::Debug for StoredEntry {
 impl StoredEntry {
     /// Creates and signs a new entry.
     pub fn write(keys: &DeviceKeys, pool: PoolId, counter: u64, header: Header, body: Body) -> StoredEntry {
-        StoredEntry::write_sealed(keys, pool, counter, header, body, None, false)
+        StoredEntry::write_sealed(keys, pool, counter, header, body, None, Lineage::default())
     }
 
     /// Creates and signs an entry whose body is encrypted with the key of the header's epoch. Control entries stay in
@@ -169,7 +173,7 @@ impl StoredEntry {
         mut header: Header,
         mut body: Body,
         key: Option<&Key>,
-        follows_format_1: bool,
+        Lineage { follows_format_1, replaces }: Lineage,
     ) -> StoredEntry {
         let format = if follows_format_1 { Format::FirstOfTwo } else { Format::Two };
         if follows_format_1 {
@@ -213,12 +217,14 @@ impl StoredEntry {
             heard_counter: header.heard.counter,
             spans: header.spans.iter().copied().map(Span::to_wire).collect(),
             follows_format_1,
+            replaces: replaces.iter().copied().map(Replaced::to_wire).collect(),
             sealed: key.is_some() && !has_ledger(pool),
         };
         let header_bytes = Bytes::from(header_bytes.encode_to_vec());
         let signature = keys.sign(SigningContext::LogEntry, &[&header_bytes]);
         let hash = hash_of(&header_bytes);
-        StoredEntry { id, header, kind, body, format, hash, header_bytes, signature, body_bytes: body_bytes.into() }
+        let body_bytes = body_bytes.into();
+        StoredEntry { id, header, kind, body, format, replaces, hash, header_bytes, signature, body_bytes }
     }
 
     /// Decodes an entry of `pool`, without checking its signature.
@@ -276,6 +282,8 @@ impl StoredEntry {
             _ if is_sealed => Body::Sealed,
             _ => Body::decode(kind, entry.body.slice(SALT_BYTES..)),
         };
+        let replaces = header.replaces.iter().take(REPLACED_MAX);
+        let replaces = replaces.filter_map(|replaced| Replaced::from_wire(replaced, header.counter)).collect();
         Ok(StoredEntry {
             id: EntryId { device, counter: header.counter },
             header: Header {
@@ -291,6 +299,7 @@ impl StoredEntry {
             kind,
             body,
             format,
+            replaces,
             hash: hash_of(&entry.header),
             header_bytes: entry.header,
             signature,

@@ -47,6 +47,8 @@ pub(super) struct Chain {
     /// The number of entries deleted by checkpoints since the indexes derived from them were last pruned.
     pub(super) forgotten: usize,
     early: BTreeMap<u64, StoredEntry>,
+    /// The counter and hash of each entry of an abandoned branch -> the counter of the entry that replaces it.
+    replaced: BTreeMap<(u64, EntryHash), u64>,
     /// Proof that the author signed two entries with one counter.
     pub(super) fork: Option<Box<Fork>>,
 }
@@ -96,6 +98,32 @@ impl Chain {
 
     pub(super) fn summary_at(&self, counter: u64) -> Option<&EntrySummary> {
         self.known.get(self.index_of_counter(counter)?)
+    }
+
+    pub(super) fn contains(&self, counter: u64, hash: EntryHash) -> bool {
+        self.summary_at(counter).is_some_and(|known| known.hash == hash)
+    }
+
+    /// Returns the counter of the entry that replaces an entry of an abandoned branch.
+    pub(super) fn replacement_of(&self, counter: u64, hash: EntryHash) -> Option<u64> {
+        self.replaced.get(&(counter, hash)).copied()
+    }
+
+    /// Returns the counters of the entries that replace an abandoned entry with this counter.
+    pub(super) fn replacements_at(&self, counter: u64) -> impl Iterator<Item = u64> {
+        self.replaced.range((counter, EntryHash([0; 32]))..=(counter, EntryHash([u8::MAX; 32]))).map(|(_, by)| *by)
+    }
+
+    /// Returns the first counter to discard, if `entry` replaces the last entry of this chain.
+    pub(super) fn abandoned_from(&self, entry: &StoredEntry) -> Option<u64> {
+        let last = self.last_counter();
+        let replaced = entry.replaces.iter().find(|it| it.counter == last && self.contains(last, it.hash))?;
+        Some(replaced.first.max(self.gone + 1))
+    }
+
+    /// Returns the counter of the first entry that is not older than `time`.
+    pub(super) fn first_counter_since(&self, time: HybridTime) -> u64 {
+        self.gone + 1 + self.known.partition_point(|known| known.time < time) as u64
     }
 
     /// Records that an entry's body was added or deleted, and updates its quota charge.
@@ -160,6 +188,12 @@ impl Chain {
         if entry.header.first_kept > self.first_retained_counter() && !keeps_format_1 {
             self.checkpoint = Some((entry.id.counter, entry.header.first_kept));
         }
+        for replaced in &entry.replaces {
+            // An entry that claims to replace its own ancestor would make devices discard and fetch it for ever.
+            if !self.contains(replaced.counter, replaced.hash) {
+                self.replaced.insert((replaced.counter, replaced.hash), entry.id.counter);
+            }
+        }
         let (hash, time, kind) = (entry.hash(), entry.header.time, entry.kind);
         self.known.push(EntrySummary { hash, time, place, kind, has_body, bytes });
         self.bytes += u64::from(bytes);
@@ -180,6 +214,7 @@ impl Chain {
         self.bytes -= going.iter().map(|(_, known)| u64::from(known.bytes)).sum::<u64>();
         self.gone = counter - 1;
         self.early.retain(|early, _| *early >= counter);
+        self.replaced.retain(|_, by| *by >= counter);
         going
     }
 
@@ -193,6 +228,8 @@ impl Chain {
         self.bytes -= going.iter().map(|(_, known)| u64::from(known.bytes)).sum::<u64>();
         self.legacy_format_end = self.legacy_format_end.min(self.last_counter());
         self.early.retain(|counter, early| early.header.time.ms <= ms && *counter <= last);
+        self.replaced.retain(|_, by| *by < first);
+        self.checkpoint.take_if(|(counter, _)| *counter >= first);
         going
     }
 

@@ -83,7 +83,7 @@ impl MessageLog {
     }
 
     /// Returns an entry's plaintext body, with the recipient if it is a whisper; `None` for a whisper to others.
-    fn plaintext(&self, directory: &Directory, entry: &StoredEntry) -> Option<(Body, Option<Recipient>)> {
+    pub(super) fn plaintext(&self, directory: &Directory, entry: &StoredEntry) -> Option<(Body, Option<Recipient>)> {
         let whisper = match &entry.body {
             Body::Envelope(sealed) => Whisper::open(self.pool, entry.id, self.conversation.secret.as_ref()?, sealed)?,
             Body::Whisper(whisper) => whisper.clone(),

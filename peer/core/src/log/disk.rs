@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `Entries` | device, counter | the body's location (1 byte; if separate, 4 more for its length), the encoded `Entry` |
 //! | `Bodies` | device, counter | a separately stored body: user content, and kinds from later versions |
+//! | `Bodies` | after all devices | one of our entries that waits to be written again: see `displaced` |
 //! | `Forks` | device | [`Fork`] |
 //!
 //! So opening a pool reads little data, however long the messages are. A new or changed entry stays in memory until it
@@ -139,6 +140,10 @@ impl LogStorage {
         self.batch.push(Record { table: Table::Forks, key, value: Some(fork.to_bytes()) });
     }
 
+    pub(super) fn remove_fork(&mut self, device: DeviceId) {
+        self.batch.push(Record { table: Table::Forks, key: device.as_bytes().to_vec(), value: None });
+    }
+
     /// Deletes a range of a chain's entries, all in the next batch.
     pub(super) fn remove_entries(&mut self, device: DeviceId, first: u64, last: u64) {
         for counter in first..=last {
@@ -221,7 +226,7 @@ impl LogStorage {
         Some(if place == BodyLocation::Dropped && !entry.is_dropped() { entry.without_body() } else { entry })
     }
 
-    fn get(&self, table: Table, key: &[u8]) -> Option<Bytes> {
+    pub(super) fn get(&self, table: Table, key: &[u8]) -> Option<Bytes> {
         let mut found = None;
         self.view.scan(table, key, &mut |at, value| {
             found = (at == key).then(|| Bytes::copy_from_slice(value));

@@ -9,8 +9,8 @@
 //! * An entry is accepted if its signature verifies, it follows the last entry of its chain (counter, hash, clock), and
 //!   its author was a member when writing it. Bodies are on disk; memory holds hashes, times and derived state.
 //! * Out-of-order entries are buffered, within bounds, and duplicates are dropped. Two entries with one counter are
-//!   evidence against their author: the first one seen stays, and both headers are stored as a [`Fork`]. If the author
-//!   is this device, its store was copied or restored from a backup.
+//!   evidence against their author: the first one seen stays, and both headers are stored as a [`Fork`]. An author
+//!   whose store was copied or restored from a backup resolves its own fork (`branches`).
 //! * Retractions and withdrawals are entries too. They take effect as soon as they are known, whether their target
 //!   arrives before or after them. A retracted body is deleted here, and is not sent to devices that request the entry.
 //! * An entry may arrive without its body. It is accepted, since only its author can have signed it. Unless it was
@@ -24,14 +24,19 @@
 
 pub(crate) mod absence;
 mod board;
+mod branches;
 mod chain;
 mod conversation;
 mod conversation_index;
 mod disk;
+mod displaced;
 mod epoch_keys;
 mod fork;
+mod late_entries;
+mod own_chain;
 mod queries;
 mod quota;
+mod renumbering;
 mod retention;
 mod rules;
 mod stroke_index;
@@ -50,6 +55,7 @@ pub use self::conversation::Message;
 use self::conversation_index::ConversationIndex;
 pub use self::conversation_index::WhisperInfo;
 use self::disk::{BodyLocation, LogStorage};
+use self::displaced::DisplacedQueue;
 pub use self::fork::Fork;
 use self::rules::RetentionSweep;
 pub(crate) use self::rules::{LogQuota, RetentionScope};
@@ -57,7 +63,8 @@ use self::stroke_index::StrokeIndex;
 use crate::common::record::{Record, View};
 use crate::entry::clock::HybridClock;
 use crate::entry::{
-    Body, EntryHash, EntryId, EntryRange, FileOffer, Format, Header, Kind, LastEntry, OrderKey, Removal, StoredEntry,
+    Body, EntryHash, EntryId, EntryRange, FileOffer, Format, Header, Kind, LastEntry, Lineage, OrderKey, Removal,
+    StoredEntry,
 };
 use crate::roster::{Directory, RemovalClaim};
 use rockpool_trust::identity::DeviceKeys;
@@ -75,6 +82,8 @@ pub(crate) enum InsertOutcome {
     UnknownAuthor,
     /// The author signed a different entry with this counter, or a different predecessor.
     Equivocation(EntryId),
+    /// The entry replaces the last entry of its chain, which was therefore discarded from this id on.
+    Replaced(EntryId),
     /// The entry came too late: after its device was revoked, after its author left, or after the last entry that the
     /// device's owner vouches for. The relaying device may not have known that.
     TooLate,
@@ -125,6 +134,10 @@ pub struct MessageLog {
     pub(crate) quota: LogQuota,
     /// The checkpoint to put in our next entry, which deletes entries before this counter; 0 if there is no new one.
     keep_from: u64,
+    displaced: DisplacedQueue,
+    /// The counter from which our own entries were displaced, until the peer has taken note.
+    rewound_to: Option<u64>,
+    rewind_count: u32,
 }
 
 impl MessageLog {
@@ -141,6 +154,7 @@ impl MessageLog {
             pool,
             me,
             keys: disk::stored_keys(&*view),
+            displaced: DisplacedQueue::load(pool, &*view),
             sealed: BTreeMap::new(),
             retracted_by_vote: BTreeSet::new(),
             disk: LogStorage::new(pool, view),
@@ -161,6 +175,8 @@ impl MessageLog {
             own_durable: 0,
             quota: LogQuota::default(),
             keep_from: 0,
+            rewound_to: None,
+            rewind_count: 0,
         };
         log.reads_from_ms = directory.reads_from_ms(me);
         log.set_retention(RetentionScope::Pool, directory.retention(me));
@@ -225,7 +241,8 @@ impl MessageLog {
         let (time, heard) = (self.clock.next_timestamp(wall_ms), self.clock.newest_observed());
         let (group_epoch, key) = self.keys.last_key_value().map_or((0, None), |(epoch, key)| (epoch.0, Some(key)));
         let header = Header { previous, time, wall_ms, heard, first_kept, group_epoch, ..Header::default() };
-        let entry = StoredEntry::write_sealed(keys, self.pool, counter, header, body, key, follows_format_1);
+        let lineage = Lineage { follows_format_1, replaces: Vec::new() };
+        let entry = StoredEntry::write_sealed(keys, self.pool, counter, header, body, key, lineage);
         self.push(directory, entry, wall_ms)
     }
 
@@ -268,6 +285,9 @@ impl MessageLog {
         if is_late || self.is_beyond_vouched(directory, &entry) {
             return InsertOutcome::TooLate;
         }
+        if !self.contains(&entry) && self.is_abandoned(&entry) {
+            return InsertOutcome::Known;
+        }
         let brings_body = !entry.is_dropped() && self.missing_bodies.contains(&id) && !self.is_expired(&entry, wall_ms);
         let chain = self.chains.entry(id.device).or_default();
         if id.counter <= chain.deleted_up_to() {
@@ -280,6 +300,10 @@ impl MessageLog {
         if entry.verify(&author.key).is_err() {
             return InsertOutcome::Forged;
         }
+        if let Some(first) = chain.abandoned_from(&entry).filter(|_| id.device != self.me) {
+            self.discard_branch(directory, id.device, first);
+            return InsertOutcome::Replaced(EntryId { counter: first, ..id });
+        }
         match known {
             Some(hash) if hash == entry.hash() => return self.fill_body(directory, self.unseal(entry)),
             Some(_) => return self.record_fork(id, &entry),
@@ -291,6 +315,11 @@ impl MessageLog {
         if is_checkpoint && entry.header.first_kept > chain.last_counter() + 1 {
             // The author's checkpoint says that the missing earlier entries are deleted.
             let first_kept = entry.header.first_kept;
+            if id.device == self.me {
+                // Our entries that are newer than the checkpoint cannot be among those that it deletes.
+                let first = chain.first_counter_since(entry.header.time);
+                self.displace_own_entries(directory, first);
+            }
             self.remove_before(id.device, first_kept);
             self.drop_obsolete_bodies();
         }
@@ -348,7 +377,7 @@ impl MessageLog {
     fn record_fork(&mut self, at: EntryId, second: &StoredEntry) -> InsertOutcome {
         let first = self.disk.read_entry(at);
         let chain = self.chains.entry(at.device).or_default();
-        if let Some(first) = first.filter(|_| chain.fork.is_none()) {
+        if let Some(first) = first.filter(|_| chain.fork.is_none() && at.device != self.me) {
             let fork = Fork::new(&first, second);
             self.disk.put_fork(&fork);
             chain.fork = Some(Box::new(fork));
@@ -366,6 +395,7 @@ impl MessageLog {
         if is_unwanted {
             self.missing_bodies.remove(&entry.id);
         }
+        self.forget_resolved_fork(&entry);
         let entry = Arc::new(entry);
         self.disk.put_entry(entry.clone());
         self.drop_obsolete_bodies();
@@ -483,75 +513,6 @@ impl MessageLog {
         self.strokes.remove_entry_range(EntryRange { device, first: 0, last: counter.saturating_sub(1) });
         self.prune_dangling_references(device, going.len());
         Some((going.first()?.0, going.last()?.0))
-    }
-
-    /// Removes entries that were accepted before this device learned that they are invalid: those written after their
-    /// device was revoked or their author left, or not vouched for by the owner. Other devices refused them, and all
-    /// must show the same log. Returns the removed ids.
-    pub(crate) fn drop_late_entries(&mut self, directory: &Directory) -> Vec<EntryId> {
-        let mut removed = Vec::new();
-        let others = self.chains.keys().copied().filter(|device| *device != self.me);
-        let silent = others.filter_map(|device| Some((device, directory.invalid_since_ms(device)?)));
-        for (device, since_ms) in silent.collect::<Vec<_>>() {
-            let last = self.last_entry_before_revocation(directory, device);
-            let going =
-                self.chains.get_mut(&device).map(|chain| chain.truncate_after(since_ms, last)).unwrap_or_default();
-            for (counter, known) in &going {
-                let id = EntryId { device, counter: *counter };
-                if known.kind.is_control_entry() {
-                    self.undo(id);
-                }
-                self.order.remove(&OrderKey { time: known.place, id });
-                self.offers.remove(&id);
-                self.missing_bodies.remove(&id);
-                self.conversation.forget(id);
-                removed.extend((!known.kind.is_board()).then_some(id));
-            }
-            if let (Some((first, _)), Some((last, _))) = (going.first(), going.last()) {
-                self.disk.remove_entries(device, *first, *last);
-                self.reindex_strokes(directory, device);
-            }
-        }
-        removed
-    }
-
-    /// Reverts the effect of a control entry, unless an earlier entry of its device has the same effect. Bodies that it
-    /// deleted are requested from other devices.
-    fn undo(&mut self, id: EntryId) {
-        self.removal_claims.remove(&id);
-        let Some(act) = self.disk.read_entry(id).map(|entry| entry.body.clone()) else { return };
-        let chain = self.chains.get(&id.device);
-        let mut earlier = chain.into_iter().flat_map(|chain| {
-            let counters = chain.deleted_up_to() + 1..=chain.last_counter();
-            counters.filter(|counter| chain.summary_at(*counter).is_some_and(|known| known.kind.is_control_entry()))
-        });
-        let is_it = |counter| self.disk.read_entry(EntryId { counter, ..id }).is_some_and(|entry| entry.body == act);
-        if earlier.any(is_it) {
-            return;
-        }
-        match act {
-            Body::Retract(target) => {
-                self.strokes.mark_entry_changed(target);
-                if let Some(devices) = self.retractions.get_mut(&target) {
-                    devices.remove(&id.device);
-                }
-                let known = self.chains.get(&target.device).and_then(|chain| chain.summary_at(target.counter));
-                if known.is_some_and(|known| !known.has_body) {
-                    self.missing_bodies.insert(target);
-                }
-            }
-            Body::FileWithdraw { counter } => {
-                self.withdrawn.remove(&EntryId { counter, ..id });
-            }
-            Body::Vouch(devices) => {
-                for last in devices {
-                    if let Some(by) = self.vouched.get_mut(&last.device) {
-                        by.remove(&id.device);
-                    }
-                }
-            }
-            _ => {}
-        }
     }
 
     /// Sets the time from which this device may read bodies. Newly readable bodies are requested; call

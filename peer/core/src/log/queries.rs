@@ -63,7 +63,7 @@ impl MessageLog {
     }
 
     /// Returns about one frame of a chain's entries to send. If a checkpoint deleted the start of the range, the
-    /// checkpoint's header comes first.
+    /// checkpoint's header comes first, as do the headers that replace an abandoned entry just before the range.
     pub(crate) fn read_entry_page(
         &self,
         device: DeviceId,
@@ -71,11 +71,12 @@ impl MessageLog {
         last_counter: u64,
     ) -> Vec<Arc<StoredEntry>> {
         let Some(chain) = self.chains.get(&device) else { return Vec::new() };
+        let Some(replacements) = self.replacements_before(device, first_counter) else { return Vec::new() };
         let (first, last) = (first_counter.max(chain.deleted_up_to() + 1), last_counter.min(self.have_of(device)));
         let checkpoint = chain.checkpoint_counter().filter(|counter| first_counter < first && *counter > first);
         let checkpoint = checkpoint.and_then(|counter| self.disk.read_entry(EntryId { device, counter }));
         let checkpoint = checkpoint.map(|entry| Arc::new(entry.without_body()));
-        checkpoint.into_iter().chain(self.disk.read_entry_page(device, first, last)).collect()
+        replacements.into_iter().chain(checkpoint).chain(self.disk.read_entry_page(device, first, last)).collect()
     }
 
     /// Returns the first and last counter after `behind` among a chain's entries whose bodies are missing.

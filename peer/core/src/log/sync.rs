@@ -14,6 +14,8 @@
 //! A claimed head that yields no entries is forgotten until it is claimed again, so a liar costs one request per claim.
 //! A device that lies about our own chain is not believed again. Entries claimed by a device that left before sending
 //! them count as known to be missing.
+//!
+//! A neighbour is sent our own entries only after its copy of our chain has been compared with ours (`own_chain`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use rockpool_proto::DeviceId;
 use crate::common::time::Time;
 use crate::entry::{EntryId, Format, StoredEntry};
 use crate::log::MessageLog;
+use crate::log::own_chain::{OwnChainCheck, Step};
 use crate::network::frame::{Frame, HEADS_PER_FRAME_MAX};
 use crate::roster::Directory;
 
@@ -45,6 +48,11 @@ struct NeighbourState {
     send_heads_at: Time,
     /// Whether the neighbour has sent its chain heads.
     compared: bool,
+    own_chain: OwnChainCheck,
+    /// The neighbour's request for our own entries, which waits for the comparison of our chain.
+    held_request: Option<(u64, u64)>,
+    /// Whether an entry of ours was not pushed because of that comparison.
+    missed_push: bool,
 }
 
 #[derive(Debug)]
@@ -83,6 +91,7 @@ impl LogSync {
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let asked = self.asked.values().map(|asked| asked.until).chain(self.rate_limited.values().copied());
+        let asked = asked.chain(self.neighbours.values().filter_map(|neighbour| neighbour.own_chain.poll_timeout()));
         self.neighbours.values().map(|neighbour| neighbour.send_heads_at).chain(asked).chain(self.announce_at).min()
     }
 
@@ -106,10 +115,13 @@ impl LogSync {
         self.highest_claimed_counter(author) <= log.chain_length(author)
     }
 
-    /// Returns whether a credible neighbour has more of our own chain than we do.
+    /// Returns whether a credible neighbour has entries of our own chain that we lack.
     pub(crate) fn has_unrecovered_own_entries(&self, me: DeviceId, log: &MessageLog) -> bool {
-        let believed = self.neighbours.iter().filter(|(device, _)| !self.distrusted.contains(device));
-        believed.filter_map(|(_, neighbour)| neighbour.has.get(&me)).any(|has| *has > log.chain_length(me))
+        let length = log.chain_length(me);
+        self.neighbours.iter().any(|(device, NeighbourState { has, own_chain, .. })| {
+            let claims_more = has.get(&me).is_some_and(|has| *has > length) || own_chain.may_find_entries(length);
+            claims_more && !self.distrusted.contains(device)
+        })
     }
 
     /// Counts the entries of `author` that are known to exist but have not arrived.
@@ -147,6 +159,9 @@ impl LogSync {
             asked_bodies: BTreeMap::new(),
             send_heads_at: now.after(SEND_HEADS_EVERY),
             compared: false,
+            own_chain: OwnChainCheck::new(now),
+            held_request: None,
+            missed_push: false,
         };
         self.neighbours.insert(device, neighbour);
         self.send_chain_heads(device, log);
@@ -194,7 +209,11 @@ impl LogSync {
             *missed = (*missed).min(*own);
         }
         // Ignore the chain heads of unknown authors, which also bounds the size of the neighbour's table of heads.
-        neighbour.has.extend(heads.into_iter().filter(|(author, _)| directory.device(*author).is_some()));
+        let me = log.local_device_id();
+        let claimed = heads.iter().find(|(author, _)| *author == me).map_or(0, |(_, counter)| *counter);
+        let counts = |author| directory.device(author).is_some() && (author != me || neighbour.own_chain.is_done());
+        neighbour.has.extend(heads.into_iter().filter(|(author, _)| counts(*author)));
+        self.check_own_chain(from, log, |check| check.handle_head(now, claimed, log));
         self.request_missing(now, log);
     }
 
@@ -208,6 +227,13 @@ impl LogSync {
         log: &MessageLog,
         directory: &Directory,
     ) {
+        if let Some(neighbour) = self.neighbours.get_mut(&from).filter(|_| author == log.local_device_id())
+            && neighbour.compared
+            && !neighbour.own_chain.is_done()
+        {
+            neighbour.held_request = Some((first, last));
+            return;
+        }
         let start = self.first_counter_for(from, author, log);
         // If format-1 entries are withheld from the requester, send the first entry after them, even if it was not
         // requested. That entry tells the requester where its copy of the chain starts.
@@ -282,6 +308,15 @@ impl LogSync {
         }
     }
 
+    /// Requests a chain again after a branch of it was discarded, from the neighbour that has the other branch.
+    pub(crate) fn handle_discarded_branch(&mut self, from: DeviceId, replacement: EntryId) {
+        self.asked.remove(&replacement.device);
+        for (_, neighbour) in self.neighbours.iter_mut().filter(|(device, _)| **device != from) {
+            neighbour.has.remove(&replacement.device);
+        }
+        self.handle_out_of_order_entry(from, replacement);
+    }
+
     /// Suspends requests for `author`'s entries until the given time.
     pub(crate) fn pause_author(&mut self, author: DeviceId, until: Time) {
         self.rate_limited.insert(author, until);
@@ -297,9 +332,13 @@ impl LogSync {
     }
 
     /// Pushes entries to these devices unrequested: our newly durable ones, or new ones being relayed.
-    pub(crate) fn push_entries(&mut self, to: &[DeviceId], entries: &[Arc<StoredEntry>]) {
+    pub(crate) fn push_entries(&mut self, to: &[DeviceId], entries: &[Arc<StoredEntry>], me: DeviceId) {
         for device in to {
             if let Some(neighbour) = self.neighbours.get_mut(device) {
+                if !neighbour.own_chain.is_done() && entries.iter().any(|entry| entry.id.device == me) {
+                    neighbour.missed_push = true;
+                    continue;
+                }
                 for id in entries.iter().map(|entry| entry.id) {
                     // The device now has this entry, so it needs no announcement of it.
                     let has = neighbour.has.entry(id.device).or_default();
@@ -420,63 +459,90 @@ impl LogSync {
         }
         for device in self.neighbours.keys().copied().collect::<Vec<_>>() {
             let neighbour = self.neighbours.get_mut(&device).expect("the key comes from this map");
+            let is_late = neighbour.own_chain.poll_timeout().is_some_and(|until| until <= now);
+            if is_late && neighbour.own_chain.may_find_entries(log.chain_length(log.local_device_id())) {
+                self.distrusted.insert(device);
+            }
             if neighbour.send_heads_at <= now {
                 neighbour.send_heads_at = now.after(SEND_HEADS_EVERY);
                 self.send_chain_heads(device, log);
             }
+            if is_late {
+                self.check_own_chain(device, log, OwnChainCheck::give_up);
+            }
         }
         self.request_missing(now, log);
+    }
+
+    // ---- Comparing our own chain -------------------------------------------------------------------------------------
+
+    /// Returns the counter of our own entry that `from` was asked for, to compare it with ours.
+    pub(crate) fn requested_own_entry(&self, from: DeviceId) -> Option<u64> {
+        self.neighbours.get(&from)?.own_chain.requested()
+    }
+
+    pub(crate) fn handle_own_entry(&mut self, now: Time, from: DeviceId, entry: Option<StoredEntry>, log: &MessageLog) {
+        self.check_own_chain(from, log, |check| check.handle_reply(now, entry, log));
+    }
+
+    pub(crate) fn handle_own_conflict(&mut self, now: Time, from: DeviceId, entry: StoredEntry, log: &MessageLog) {
+        self.check_own_chain(from, log, |check| check.handle_conflict(now, entry, log));
+    }
+
+    pub(crate) fn has_found_own_fork(&self) -> bool {
+        self.neighbours.values().any(|neighbour| neighbour.own_chain.is_forked())
+    }
+
+    /// Takes the first entry of another branch of our chain, if a comparison has found one.
+    pub(crate) fn take_own_fork(&mut self, log: &MessageLog) -> Option<StoredEntry> {
+        let mut neighbours = self.neighbours.iter_mut();
+        let (from, (first, step)) = neighbours.find_map(|(from, it)| Some((*from, it.own_chain.take_fork()?)))?;
+        if !log.begins_own_branch(&first) {
+            self.distrusted.insert(from);
+            self.check_own_chain(from, log, OwnChainCheck::give_up);
+            return None;
+        }
+        self.distrusted.remove(&from);
+        self.asked.remove(&log.local_device_id());
+        self.check_own_chain(from, log, |_| step);
+        Some(first)
+    }
+
+    /// Handles the removal of our entries from counter `first` on.
+    pub(crate) fn handle_rewind(&mut self, now: Time, first: u64, log: &MessageLog) {
+        for device in Vec::from_iter(self.neighbours.keys().copied()) {
+            self.check_own_chain(device, log, |check| check.handle_rewind(now, first, log));
+        }
+        self.request_missing(now, log);
+    }
+
+    /// Answers the requests for our own entries that no longer wait for a comparison.
+    pub(crate) fn serve_held_requests(&mut self, log: &MessageLog, directory: &Directory) {
+        let compared = self.neighbours.iter_mut().filter(|(_, neighbour)| neighbour.own_chain.is_done());
+        let held: Vec<_> = compared.filter_map(|(from, it)| Some((*from, it.held_request.take()?))).collect();
+        for (from, counters) in held {
+            self.handle_request(from, log.local_device_id(), counters, log, directory);
+        }
+    }
+
+    fn check_own_chain(&mut self, with: DeviceId, log: &MessageLog, step: impl FnOnce(&mut OwnChainCheck) -> Step) {
+        let (me, Some(neighbour)) = (log.local_device_id(), self.neighbours.get_mut(&with)) else { return };
+        match step(&mut neighbour.own_chain) {
+            Step::Wait => {}
+            Step::Request(counter) => {
+                neighbour.has.remove(&me);
+                let request = Frame::EntriesRequest { device: me, first_counter: counter, last_counter: counter };
+                self.frames.push_back((with, request));
+            }
+            Step::Done(has) => {
+                neighbour.has.insert(me, has);
+                if std::mem::take(&mut neighbour.missed_push) {
+                    self.send_chain_heads(with, log);
+                }
+            }
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use rockpool_proto::{AccountId, PoolId};
-
-    use super::*;
-    use crate::common::record::EmptyView;
-    use crate::entry::Body;
-    use crate::roster::{Member, MemberDevice, MembershipStatus, Role};
-    use rockpool_trust::identity::DeviceKeys;
-
-    /// Entries that arrive faster than they are written would pile up in memory.
-    #[test]
-    fn requests_no_entries_while_disk_is_behind() {
-        let (keys, other) = (DeviceKeys::from_secret(&[1; 32]), DeviceKeys::from_secret(&[2; 32]));
-        let device = MemberDevice {
-            key: other.public().clone(),
-            name: String::new(),
-            device_type: Default::default(),
-            exchange_key: None,
-            revoked_at_ms: None,
-            suspended: false,
-        };
-        let mut directory = Directory::default();
-        directory.put(Member {
-            account: AccountId([2; 16]),
-            login_name: String::new(),
-            display_name: String::new(),
-            standing: MembershipStatus::Member(Role::Member),
-            since_change: 0,
-            reads_from_ms: 0,
-            retention: None,
-            devices: vec![device],
-        });
-        let mut log = MessageLog::open(PoolId([1; 16]), keys.device_id(), Arc::new(EmptyView), &directory, 0);
-        while !log.is_disk_behind() {
-            log.append(&keys, &directory, 0, Body::Text("on its way to the disk".into()));
-            log.take_batch();
-        }
-        let (now, other, mut log_sync) = (Time::default(), other.device_id(), LogSync::default());
-        let asks = |log_sync: &mut LogSync| {
-            let frames: Vec<_> = std::iter::from_fn(|| log_sync.poll_frame()).collect();
-            frames.iter().any(|(_, frame)| matches!(frame, Frame::EntriesRequest { .. }))
-        };
-        log_sync.link_up(now, other, &log);
-        log_sync.handle_chain_heads(now, other, vec![(other, 9)], &log, &directory);
-        assert!(!asks(&mut log_sync));
-        log.handle_written(1);
-        log_sync.request_missing(now, &log);
-        assert!(asks(&mut log_sync));
-    }
-}
+mod tests;

@@ -126,7 +126,8 @@ impl Conversation<'_> {
         readers.sort_unstable();
         readers.dedup();
         let id = EntryId { device: local.id, counter: self.log.chain_length(local.id) + 1 };
-        let mut rng = local.seed.derive_rng(&format!("whisper {id}"));
+        // An id is used again after our chain was cut back, but a content key must not be.
+        let mut rng = local.seed.derive_rng(&format!("whisper {id} {}", self.log.rewind_count()));
         Ok(Body::Envelope(whisper.encrypt_for_readers(local.pool, id, &readers, &mut rng)))
     }
 

@@ -124,10 +124,10 @@ impl Peer {
     /// Creates a peer from its configuration and stored state.
     pub fn new(now: Now, config: Config, restored: RestoredState) -> Peer {
         let RestoredState { view, members, offers, seeds } = restored;
-        let (local, mut outbox) = (LocalDevice::new(config.pool, config.keys, config.seed), Outbox::default());
+        let (local, outbox) = (LocalDevice::new(config.pool, config.keys, config.seed), Outbox::default());
         let mut membership = Membership::open(&local, config.secrets, view.clone(), members);
         let mut log = MessageLog::open(local.pool, local.id, view.clone(), membership.directory(), now.wall_ms);
-        let write_queue = WriteQueue::new(now.time, &log, &mut outbox);
+        let write_queue = WriteQueue::new(now.time, &log);
         log.restore_conversation(membership.directory(), membership.authority().exchange_secret());
         membership.apply_removals(&mut log);
         let mut peer = Peer {
@@ -345,7 +345,9 @@ impl Peer {
 
     /// Appends the queued entries that may be written now. Returns whether there were any.
     fn append_queued_entries(&mut self) -> bool {
-        if self.with_write_queue(|queue, ctx| queue.check_own_chain(ctx)) {
+        self.adopt_own_branch();
+        if self.with_write_queue(WriteQueue::check_own_chain) {
+            self.replace_displaced_entries();
             self.with_transfers(Transfers::resume_recovered_offers);
             if self.replication.missed.has_all_recent_heads() {
                 self.with_write_queue(|queue, ctx| queue.vouch_for_revoked_devices(ctx));
@@ -365,6 +367,30 @@ impl Peer {
             }
         }
         has_drafts
+    }
+
+    /// Adopts another branch of our chain if a neighbour has one. The parts then let go of the ids that we abandoned.
+    fn adopt_own_branch(&mut self) {
+        let may_adopt = !self.stored_messages.is_about_to_pin();
+        let adopted = if may_adopt { self.with_replication(Replication::adopt_own_branch) } else { None };
+        if let Some(first) = self.log.take_rewind() {
+            self.replication.handle_rewind(self.now.time, &self.log, first);
+            self.write_queue.handle_rewind(first);
+            self.stored_messages.handle_rewind(first);
+            self.with_transfers(|transfers, ctx| transfers.handle_rewind(ctx, first));
+        }
+        if let Some(entry) = adopted {
+            self.handle_readable_entry(&entry);
+            self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &[entry]));
+        }
+    }
+
+    fn replace_displaced_entries(&mut self) {
+        for entry in self.with_write_queue(WriteQueue::replace_displaced) {
+            self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, std::slice::from_ref(&entry)));
+            self.with_stored_messages(|stored, ctx| stored.handle_own_entry(ctx, None, &entry));
+            self.write_queue.hold_until_durable(AppendedEntry { entry, command: None });
+        }
     }
 
     /// Sends neighbours the commits and keys that they lack.
@@ -933,7 +959,6 @@ impl Peer {
             directory: self.membership.directory(),
             log: &mut self.log,
             overlay: self.connections.topology.overlay(),
-            write_queue: &mut self.write_queue,
             sender: sender!(self),
         };
         step(&mut self.replication, &mut ctx)

@@ -104,8 +104,8 @@ impl Fixture {
         links.receive(ReceiveContext { now: *now, local, reports, outbox }, connection, message)
     }
 
-    pub(super) fn write_queue(&mut self) -> WriteQueue {
-        WriteQueue::new(self.now.time, &self.log, &mut self.outbox)
+    pub(super) fn write_queue(&self) -> WriteQueue {
+        WriteQueue::new(self.now.time, &self.log)
     }
 
     pub(super) fn sender(&mut self) -> Sender<'_> {

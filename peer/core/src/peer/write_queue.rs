@@ -6,9 +6,9 @@
 //!
 //! No one sees our entry before it is durable, so a crash never produces two entries with one counter. A device with an
 //! empty store may have lost it. It writes only after its neighbours have reported what they hold of its chain, or
-//! after a timeout. Automatic entries (withdrawals) always wait for that, because the store may be an old backup. If
-//! our chain forks anyway, other devices refuse everything on the second branch, so this device stops writing and warns
-//! the user.
+//! after a timeout; so does a device that was restored from a backup. Automatic entries (withdrawals) always wait for
+//! that, because any store may be an old copy. If our chain forks anyway, the log adopts the other branch, and the
+//! entries that it displaces are written again before any new one.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -21,10 +21,11 @@ use crate::api::input::CommandId;
 use crate::api::outbox::Outbox;
 use crate::api::output::{Output, Refusal};
 use crate::common::local_device::LocalDevice;
+use crate::common::record::Record;
 use crate::common::time::{Now, Time};
 use crate::entry::{Body, EntryId, Kind, StoredEntry};
+use crate::log::MessageLog;
 use crate::log::sync::LogSync;
-use crate::log::{Fork, MessageLog};
 use crate::network::overlay::Overlay;
 use crate::transfer::manifest::Manifest;
 
@@ -79,31 +80,30 @@ pub(super) struct WriteQueue {
     had_own_entries: bool,
     /// The end of the wait for the neighbours' chain heads; `None` once they have arrived or it has timed out.
     heads_deadline: Option<Time>,
-    /// Whether we have written since startup. After that, waiting to recover our chain is pointless.
+    /// Whether we have written since startup or since we adopted a branch. Waiting can then no longer prevent a fork.
     has_written: bool,
+    /// Whether the store still has the mark of a restored backup.
+    is_marked_restored: bool,
     /// Whether our account may have a revoked device whose last genuine entry has not been vouched for.
     owes_vouch: bool,
-    /// The position at which our own chain has forked.
-    forked: Option<EntryId>,
+    /// The number of drafts at the front of the queue whose ids refer to a branch that we have abandoned since.
+    drafts_to_renumber: usize,
     /// Appended entries for the next write batch.
     appended: Vec<AppendedEntry>,
     batches: VecDeque<Batch>,
 }
 
 impl WriteQueue {
-    /// Creates the queue, and warns if the stored chain of this device has forked.
-    pub(super) fn new(now: Time, log: &MessageLog, outbox: &mut Outbox) -> WriteQueue {
-        let forked = log.fork(log.local_device_id()).map(Fork::at);
-        if let Some(at) = forked {
-            outbox.warn(Warning::OwnChainForked(at));
-        }
+    pub(super) fn new(now: Time, log: &MessageLog) -> WriteQueue {
+        let is_marked_restored = log.is_marked_restored();
         WriteQueue {
             drafts: VecDeque::new(),
-            had_own_entries: log.have_of(log.local_device_id()) > 0,
+            had_own_entries: log.have_of(log.local_device_id()) > 0 && !is_marked_restored,
             heads_deadline: Some(now.after(CHAIN_HEADS_WAIT_TIMEOUT)),
             has_written: false,
+            is_marked_restored,
             owes_vouch: true,
-            forked,
+            drafts_to_renumber: 0,
             appended: Vec::new(),
             batches: VecDeque::new(),
         }
@@ -129,9 +129,6 @@ impl WriteQueue {
     }
 
     pub(super) fn push_draft(&mut self, draft: Draft) -> Result<(), Refusal> {
-        if let Some(id) = self.forked {
-            return Err(Refusal::Forked(id));
-        }
         if self.drafts.len() >= QUEUED_DRAFTS_MAX {
             return Err(Refusal::TooMany { what: "messages waiting", max: QUEUED_DRAFTS_MAX });
         }
@@ -171,15 +168,6 @@ impl WriteQueue {
         self.owes_vouch = !(covers_all && is_queued);
     }
 
-    /// Stops all writing, because our own chain has forked.
-    pub(super) fn stop_writing(&mut self, outbox: &mut Outbox, at: EntryId) {
-        if self.forked.is_none() {
-            self.forked = Some(at);
-            outbox.warn(Warning::OwnChainForked(at));
-            self.refuse_drafts(outbox, &Refusal::Forked(at));
-        }
-    }
-
     fn refuse_drafts(&mut self, outbox: &mut Outbox, refusal: &Refusal) {
         self.drafts.drain(..).for_each(|draft| outbox.reply(draft.command, Err(refusal.clone())));
     }
@@ -188,7 +176,7 @@ impl WriteQueue {
 
     /// Ends the wait for the neighbours' chain heads if it is over. Returns whether the log holds our whole chain, as
     /// far as they know it.
-    pub(super) fn check_own_chain(&mut self, ctx: &WriteContext<'_>) -> bool {
+    pub(super) fn check_own_chain(&mut self, ctx: &mut WriteContext<'_>) -> bool {
         let membership = &*ctx.membership;
         self.heads_deadline.take_if(|deadline| {
             // Wait for the chain heads of all neighbours, since any single one may lack the end of our chain.
@@ -197,18 +185,50 @@ impl WriteQueue {
             let knows_members = membership.is_attached() && membership.authority().is_current();
             *deadline <= ctx.now.time || (knows_members && neighbours.iter().all(|link| has_answered(link.device)))
         });
-        self.heads_deadline.is_none() && !self.is_recovering(ctx)
+        let is_complete = self.heads_deadline.is_none() && !self.is_recovering(ctx);
+        if is_complete && ctx.sync.has_received_any_heads() && std::mem::take(&mut self.is_marked_restored) {
+            ctx.log.put_record(Record { value: None, ..Record::restored_mark() });
+        }
+        is_complete
     }
 
-    /// Returns whether others have more of our chain than we do, because our store was lost or rolled back.
+    /// Returns whether others have entries of ours that we lack, because our store was lost or rolled back.
     fn is_recovering(&self, ctx: &WriteContext<'_>) -> bool {
-        !self.has_written && ctx.sync.has_unrecovered_own_entries(ctx.local.id, ctx.log)
+        ctx.sync.has_found_own_fork()
+            || (!self.has_written && ctx.sync.has_unrecovered_own_entries(ctx.local.id, ctx.log))
+    }
+
+    /// Handles the removal of our entries from `first` on.
+    pub(super) fn handle_rewind(&mut self, first: EntryId) {
+        (self.drafts_to_renumber, self.has_written) = (self.drafts.len(), false);
+        for batch in &mut self.batches {
+            batch.chain_length = batch.chain_length.min(first.counter - 1);
+        }
+    }
+
+    /// Writes the displaced entries again, and tells the user. Call it once our whole chain is recovered.
+    pub(super) fn replace_displaced(&mut self, ctx: &mut WriteContext<'_>) -> Vec<Arc<StoredEntry>> {
+        if !ctx.log.has_displaced() {
+            return Vec::new();
+        }
+        let (membership, local) = (&*ctx.membership, ctx.local);
+        let encrypt = |log: &MessageLog, body| Conversation { membership, log }.encrypt_whisper(local, body).ok();
+        let (entries, renumbering) =
+            ctx.log.replace_displaced(&local.keys, membership.directory(), ctx.now.wall_ms, encrypt);
+        let stale = self.drafts.iter_mut().take(std::mem::take(&mut self.drafts_to_renumber));
+        stale.for_each(|draft| renumbering.apply(&mut draft.body));
+        ctx.outbox.warn(Warning::OwnChainForked(renumbering.first_id()));
+        entries
     }
 
     /// Takes the queued entries that may be appended now. If writing has become impossible for good, all are refused.
     pub(super) fn take_ready(&mut self, ctx: &mut WriteContext<'_>) -> VecDeque<Draft> {
         let has_heads = self.heads_deadline.is_none();
-        if self.drafts.is_empty() || !(has_heads || self.had_own_entries) || self.is_recovering(ctx) {
+        if self.drafts.is_empty()
+            || !(has_heads || self.had_own_entries)
+            || self.is_recovering(ctx)
+            || ctx.log.has_displaced()
+        {
             return VecDeque::new();
         }
         let mut ready = VecDeque::new();
@@ -232,6 +252,15 @@ impl WriteQueue {
         body: Body,
     ) -> Option<Arc<StoredEntry>> {
         let directory = ctx.membership.directory();
+        // The ledger may pin an id that we used before a rollback. The cluster stores announcements by id, so that id
+        // is skipped with an empty entry.
+        while is_pinned(
+            ctx.membership,
+            EntryId { device: ctx.local.id, counter: ctx.log.chain_length(ctx.local.id) + 1 },
+        ) {
+            let entry = ctx.log.append(&ctx.local.keys, directory, ctx.now.wall_ms, Body::Later);
+            self.appended.push(AppendedEntry { entry, command: None });
+        }
         let checkpoint = ctx.log.checkpoint_if_near_quota(directory);
         self.drafts.extend(checkpoint.into_iter().map(|body| Draft { command: None, body, manifest: None }));
         let encrypted = Conversation { membership: ctx.membership, log: ctx.log }.encrypt_whisper(ctx.local, body);
@@ -268,6 +297,11 @@ impl WriteQueue {
     }
 }
 
+/// Returns whether the ledger has an announcement with this id.
+fn is_pinned(membership: &Membership, id: EntryId) -> bool {
+    membership.authority().announcements().any(|announcement| EntryId::from(announcement.entry) == id)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -302,15 +336,5 @@ mod tests {
         assert_eq!(f.log.have_of(f.local.id), 0);
         assert_eq!(queue.pop_durable(&mut f.log, sequence).unwrap()[0].command, Some(CommandId(1)));
         assert_eq!(f.log.have_of(f.local.id), 1);
-    }
-
-    #[test]
-    fn fork_of_own_chain_refuses_queued_and_later_entries() {
-        let mut f = Fixture::new();
-        let (mut queue, at) = (f.write_queue(), EntryId { device: f.local.id, counter: 1 });
-        queue.push(Some(CommandId(1)), text("queued")).unwrap();
-        queue.stop_writing(&mut f.outbox, at);
-        assert!(matches!(f.outputs()[..], [Output::Event(_), Output::Reply(CommandId(1), Err(Refusal::Forked(_)))]));
-        assert_eq!(queue.push(None, text("later")), Err(Refusal::Forked(at)));
     }
 }

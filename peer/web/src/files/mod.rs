@@ -124,7 +124,10 @@ impl Files {
     }
 
     pub(crate) fn on_offer_withdrawn(&mut self, open: &OpenPool, id: EntryId) {
-        self.offers.0.borrow_mut().remove(&id);
+        // After a rollback, the id of one of this tab's offers may belong to an older offer of other content.
+        let withdrawn = open.peer().log().offer(id).map(|offer| offer.manifest_root);
+        let is_kept = |source: &Source| withdrawn.is_some_and(|root| root != source.manifest.root());
+        self.offers.0.borrow_mut().retain(|own, source| *own != id || is_kept(source));
         self.downloads.offers_changed(open);
     }
 

@@ -37,6 +37,8 @@ pub(super) struct Checks {
     pub(super) noticed: BTreeMap<(u64, EntryId), BTreeMap<usize, Time>>,
     /// Every epoch key that any device has held.
     pub(super) keys: BTreeSet<[u8; 32]>,
+    /// Whether the rollback test has begun, which checks the devices' events by itself.
+    pub(super) is_rolling_back: bool,
 }
 
 impl Checks {

@@ -369,6 +369,7 @@ impl World {
                 }
                 _ => drop(it.getting.remove(&command)),
             },
+            Output::Event(event) if self.checks.is_rolling_back => self.check_event_after_rollback(device, &event)?,
             Output::Event(event) => {
                 match event {
                     Event::Entry(entry) => self.check_shown_entry(device, &entry, now)?,

@@ -24,6 +24,11 @@ impl Disk {
         found
     }
 
+    /// Returns a copy that shares nothing with this disk.
+    pub(super) fn copy(&self) -> Disk {
+        Disk { records: Arc::new(Mutex::new(self.records.lock().unwrap_or_else(PoisonError::into_inner).clone())) }
+    }
+
     pub(super) fn write(&self, batch: Vec<Record>) {
         // Ignore poisoning: a panic ends the run and discards its disks.
         let mut records = self.records.lock().unwrap_or_else(PoisonError::into_inner);

@@ -25,6 +25,7 @@
 //! | `delivery`, `ledger_model`, `secrecy` | checks on messages, on members and votes, and on keys |
 //! | `checks`, `final_checks` | safety invariants, and final checks |
 //! | `misbehaviour` | a malicious device and the reports against it |
+//! | `rollback` | a device whose store is restored from an old copy |
 //! | `conversation`, `stored` | whispers, edits, reactions; saved messages, announcements |
 //! | `mutant` | wrappers that inject bugs |
 //!
@@ -49,6 +50,7 @@ mod misbehaviour;
 mod mutant;
 mod people;
 mod process;
+mod rollback;
 mod secrecy;
 mod stored;
 mod streams;
@@ -91,6 +93,8 @@ pub(crate) fn run(seed: u64, settings: Settings) -> Outcome {
 }
 
 fn run_phases(world: &mut World) -> Result<(), Failure> {
+    world.run_until(Time(FAULT_PHASE_DURATIONS.safety_phase_us / 2), |_| false)?;
+    let backups = world.back_up_devices();
     world.run_until(Time(FAULT_PHASE_DURATIONS.safety_phase_us), |_| false)?;
     world.end_fault_phase()?;
     let deadline = world.now().plus_us(CONVERGENCE_TIMEOUT_US);
@@ -100,5 +104,7 @@ fn run_phases(world: &mut World) -> Result<(), Failure> {
     }
     world.run_final_checks()?;
     crate::sql::run_final_checks(&mut world.sessions.with_cluster(&mut world.cluster))?;
-    world.run_misbehaviour_test()
+    world.run_misbehaviour_test()?;
+    let tests_rollback = !world.misbehaviour.has_misbehaviour_begun() && world.cluster.plan.seed.is_multiple_of(3);
+    if tests_rollback { world.run_rollback_test(backups) } else { Ok(()) }
 }

@@ -6,9 +6,10 @@
 mod missed;
 mod unknown_authors;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rockpool_base::{Rate, RateLimiter};
 use rockpool_proto::limits::{LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SECOND_MAX, PEER_FRAME_BYTES_MAX};
@@ -19,7 +20,6 @@ use rockpool_trust::Misbehaviour;
 use self::missed::{MissedContext, MissedMessages};
 use self::unknown_authors::UnknownAuthors;
 use super::sender::Sender;
-use super::write_queue::WriteQueue;
 use crate::api::event::Warning;
 use crate::common::local_device::LocalDevice;
 use crate::common::record::View;
@@ -39,6 +39,9 @@ const ENTRY_RATE: Rate = Rate::per_second(LOG_BYTES_BURST_MAX, LOG_BYTES_PER_SEC
 /// The maximum number of entries scanned to find the visible message before a given entry. The scan is bounded because
 /// a client could write only invisible entries.
 const GAP_SEARCH_MAX: usize = 1_000;
+/// How long the author of a fork has to resolve it before it is reported. A device that was restored from a backup
+/// learns of its fork only when it meets a device that has the other branch.
+const FORK_GRACE: Duration = Duration::from_secs(60 * 60);
 
 /// The state that replication borrows.
 pub(super) struct ReplicationContext<'a> {
@@ -46,8 +49,6 @@ pub(super) struct ReplicationContext<'a> {
     pub(super) directory: &'a Directory,
     pub(super) log: &'a mut MessageLog,
     pub(super) overlay: &'a Overlay,
-    /// The queue of our own entries, which is stopped if a received entry proves that our chain has forked.
-    pub(super) write_queue: &'a mut WriteQueue,
     pub(super) sender: Sender<'a>,
 }
 
@@ -59,6 +60,12 @@ pub(super) struct AcceptedEntries {
     /// The author whose chain we had requested; `None` for pushed entries.
     answers: Option<DeviceId>,
     highest_counter: u64,
+}
+
+impl AcceptedEntries {
+    fn new(from: DeviceId, answers: Option<DeviceId>) -> AcceptedEntries {
+        AcceptedEntries { entries: Vec::new(), from, answers, highest_counter: 0 }
+    }
 }
 
 /// A problem with a device's chain, of which the user is warned only once.
@@ -79,6 +86,8 @@ pub(super) struct Replication {
     entry_rate: Rate,
     limiter: RateLimiter<AccountId>,
     warned: BTreeSet<(DeviceId, ChainProblem)>,
+    /// When each unresolved fork was first seen.
+    forks_since: BTreeMap<DeviceId, Time>,
 }
 
 impl Replication {
@@ -91,6 +100,7 @@ impl Replication {
             entry_rate: ENTRY_RATE,
             limiter: RateLimiter::default(),
             warned: BTreeSet::new(),
+            forks_since: BTreeMap::new(),
         }
     }
 
@@ -247,8 +257,16 @@ impl Replication {
         answers: Option<DeviceId>,
         received: Vec<wire::Entry>,
     ) -> AcceptedEntries {
-        let mut accepted = AcceptedEntries { entries: Vec::new(), from, answers, highest_counter: 0 };
+        if answers == Some(ctx.log.local_device_id())
+            && let Some(counter) = self.sync.requested_own_entry(from)
+        {
+            let theirs = self.find_own_entry(ctx, counter, received);
+            self.sync.handle_own_entry(ctx.now, from, theirs, ctx.log);
+            return AcceptedEntries::new(from, None);
+        }
+        let mut accepted = AcceptedEntries::new(from, answers);
         let _ = received.into_iter().try_for_each(|entry| self.accept_entry(ctx, &mut accepted, entry));
+        self.forks_since.retain(|device, _| ctx.log.fork(*device).is_some());
         for entry in &accepted.entries {
             if let Some(author) = ctx.directory.member_of(entry.id.device) {
                 self.limiter.take(ctx.now, author.account, self.entry_rate, entry.wire_bytes() as u64);
@@ -268,7 +286,7 @@ impl Replication {
             let entries: Vec<_> = entries.iter().filter_map(|entry| ctx.log.entry(entry.id)).collect();
             let mut targets = ctx.sender.links.push_targets();
             targets.retain(|device| onward.contains(device));
-            self.sync.push_entries(&targets, &entries);
+            self.sync.push_entries(&targets, &entries, ctx.log.local_device_id());
         }
     }
 
@@ -302,6 +320,8 @@ impl Replication {
             self.sync.handle_out_of_order_entry(from, id);
             return ControlFlow::Continue(());
         }
+        let own = (id.device == ctx.log.local_device_id()).then(|| entry.clone());
+        let is_replacement = !entry.replaces.is_empty();
         match ctx.log.insert(ctx.directory, entry, ctx.sender.now.wall_ms) {
             InsertOutcome::Entries(entries) => {
                 ctx.sender.reports.reset_violations(from, Misbehaviour::BadSignature);
@@ -312,7 +332,15 @@ impl Replication {
                 self.unknown_authors.record(ctx.directory, ctx.sender.links, from, &[(id.device, id.counter)]);
             }
             InsertOutcome::Known | InsertOutcome::TooLate => {}
-            InsertOutcome::Equivocation(id) => self.handle_fork(ctx, from, id),
+            InsertOutcome::Equivocation(at) => match own {
+                Some(theirs) => self.sync.handle_own_conflict(ctx.now, from, theirs, ctx.log),
+                None => self.handle_fork(ctx, from, at, is_replacement),
+            },
+            InsertOutcome::Replaced(first) => {
+                accepted.entries.retain(|entry| ctx.log.contains(entry));
+                self.sync.handle_discarded_branch(from, id);
+                ctx.sender.outbox.warn(Warning::Equivocation(first));
+            }
             InsertOutcome::Full => {
                 if self.warned.insert((id.device, ChainProblem::OverQuota)) {
                     ctx.sender.outbox.warn(Warning::Full(id.device));
@@ -338,11 +366,12 @@ impl Replication {
 
     /// Handles a device that signed two entries with one counter. If that device itself sent us the second entry, we
     /// send it the first so that it learns of the fork.
-    fn handle_fork(&mut self, ctx: &mut ReplicationContext<'_>, from: DeviceId, id: EntryId) {
-        if id.device == ctx.log.local_device_id() {
-            return ctx.write_queue.stop_writing(ctx.sender.outbox, id);
+    fn handle_fork(&mut self, ctx: &mut ReplicationContext<'_>, from: DeviceId, id: EntryId, is_replacement: bool) {
+        // An honest author compares chains first, so it sends us no conflicting entry other than a replacement.
+        let since = *self.forks_since.entry(id.device).or_insert(ctx.now);
+        if (id.device == from && !is_replacement) || ctx.now.since(since) >= FORK_GRACE {
+            ctx.sender.reports.record_violation(ctx.now, id.device, Misbehaviour::Fork);
         }
-        ctx.sender.reports.record_violation(ctx.now, id.device, Misbehaviour::Fork);
         if self.warned.insert((id.device, ChainProblem::Forked)) {
             ctx.sender.outbox.warn(Warning::Equivocation(id));
         }
@@ -351,12 +380,42 @@ impl Replication {
         }
     }
 
+    // ---- Our own chain -----------------------------------------------------------------------------------------------
+
+    /// Returns the entry with this counter that this device has signed, if it is among `received`.
+    fn find_own_entry(
+        &self,
+        ctx: &ReplicationContext<'_>,
+        counter: u64,
+        received: Vec<wire::Entry>,
+    ) -> Option<StoredEntry> {
+        let me = ctx.directory.device(ctx.log.local_device_id())?;
+        let mut entries = received.into_iter().filter_map(|entry| StoredEntry::from_wire(self.pool, entry).ok());
+        entries.find(|entry| entry.id.counter == counter).filter(|theirs| theirs.verify(&me.key).is_ok())
+    }
+
+    /// Adopts another branch of our chain if a neighbour has one, and returns its first entry. Waits until our entries
+    /// are durable, so that no command is answered with the id of a displaced entry.
+    pub(super) fn adopt_own_branch(&mut self, ctx: &mut ReplicationContext<'_>) -> Option<Arc<StoredEntry>> {
+        let me = ctx.log.local_device_id();
+        if ctx.log.have_of(me) < ctx.log.chain_length(me) {
+            return None;
+        }
+        let theirs = self.sync.take_own_fork(ctx.log)?;
+        Some(ctx.log.adopt_own_branch(ctx.directory, theirs, ctx.sender.now.wall_ms))
+    }
+
+    /// Handles the removal of our entries from `first` on, and requests the rest of the adopted branch.
+    pub(super) fn handle_rewind(&mut self, now: Time, log: &MessageLog, first: EntryId) {
+        self.sync.handle_rewind(now, first.counter, log);
+    }
+
     // ---- Sending -----------------------------------------------------------------------------------------------------
 
     /// Pushes our entries, which have just become durable, to all linked devices.
     pub(super) fn push_own(&mut self, ctx: &mut ReplicationContext<'_>, entries: &[Arc<StoredEntry>]) {
         if !entries.is_empty() {
-            self.sync.push_entries(&ctx.sender.links.push_targets(), entries);
+            self.sync.push_entries(&ctx.sender.links.push_targets(), entries, ctx.log.local_device_id());
         }
     }
 
@@ -368,6 +427,7 @@ impl Replication {
         if authority.is_holding_back() && !authority.is_forked() {
             return false;
         }
+        self.sync.serve_held_requests(ctx.log, ctx.directory);
         let mut has_sent = false;
         while let Some((device, frame)) = self.sync.poll_frame() {
             ctx.sender.send(device, frame);
@@ -389,8 +449,6 @@ fn refuse_forgery(sender: &mut Sender<'_>, from: DeviceId, error: &EntryError) -
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
     use crate::api::event::Event;
     use crate::common::record::EmptyView;
@@ -398,10 +456,10 @@ mod tests {
 
     /// Receives entries from Bob, and returns how many were accepted.
     fn accept(f: &mut Fixture, replication: &mut Replication, entries: &[Arc<StoredEntry>]) -> usize {
-        let (write_queue, overlay) = (&mut f.write_queue(), &Overlay::default());
+        let overlay = &Overlay::default();
         let (log, sender) = f.log_and_sender();
         let (now, directory) = (sender.now.time, sender.membership.directory());
-        let ctx = &mut ReplicationContext { now, directory, log, overlay, write_queue, sender };
+        let ctx = &mut ReplicationContext { now, directory, log, overlay, sender };
         let entries = entries.iter().map(|entry| entry.to_wire()).collect();
         replication.accept_entries(ctx, device(BOB), None, entries).entries.len()
     }

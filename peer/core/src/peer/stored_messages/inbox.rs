@@ -88,7 +88,7 @@ impl Inbox {
         state: NoticeState,
     ) -> Option<Notice> {
         let text = match reason {
-            _ if conversation.is_retracted(id) => return None,
+            NoticeReason::Tagged if conversation.is_retracted(id) => return None,
             NoticeReason::Tagged => {
                 self.unretracted_entry(conversation, id).and_then(|entry| current_text(conversation, &entry))
             }
@@ -117,7 +117,7 @@ impl Inbox {
     /// Returns an announcement's text as it was pinned, ignoring later edits, because that is what a role or a vote
     /// approved.
     fn pinned_text(&self, conversation: Conversation<'_>, pin: EntryPin) -> Option<String> {
-        let id = Some(EntryId::from(pin)).filter(|id| !conversation.is_retracted(*id))?;
+        let id = Some(EntryId::from(pin)).filter(|_| !conversation.is_retracted(conversation.log.current_id(pin)))?;
         conversation.log.entry(id).into_iter().chain(self.decrypted_copy(conversation, id)).find_map(|entry| {
             match &entry.body {
                 Body::Text(text) if entry.kind == Kind::Text && entry.pin() == pin => Some(text.text.clone()),
@@ -140,6 +140,10 @@ impl Inbox {
         }
         if pinned(conversation).any(|it| EntryId::from(it.entry) == entry.id) {
             self.invalidate();
+        }
+        // The text of a replaced announcement has left the log, and only the cluster's copy matches the pin.
+        if pinned(conversation).any(|it| entry.replaces.iter().any(|replaced| replaced.hash.0 == it.entry.hash)) {
+            self.collected = None;
         }
     }
 

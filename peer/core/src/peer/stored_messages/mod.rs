@@ -284,6 +284,13 @@ impl StoredMessages {
         }
         if let Body::Retract(target) = entry.body {
             self.records.add_request(PendingRequest::Retract(target), entry.id.counter, Vec::new());
+            // The cluster stores an announcement that was written again under the id that the ledger pins.
+            let Conversation { membership, log } = ctx.conversation;
+            for pin in membership.authority().announcements().map(|it| it.entry) {
+                if EntryId::from(pin) != target && log.current_id(pin) == target {
+                    self.records.add_request(PendingRequest::Retract(pin.into()), entry.id.counter, Vec::new());
+                }
+            }
         }
         let absent = ctx.absent_among(mentions_of(entry));
         if !absent.is_empty() && self.records.request_count() < DEPOSITS_PER_ACCOUNT_MAX {
@@ -292,6 +299,17 @@ impl StoredMessages {
         let Some(announcing) = self.announcing.get_mut(&command?) else { return command };
         announcing.entry = Some(entry.id);
         None
+    }
+
+    /// Returns whether an announcement's entry is still to be read from the log by its id.
+    pub(super) fn is_about_to_pin(&self) -> bool {
+        self.announcing.values().any(|announcement| announcement.entry.is_some())
+    }
+
+    /// Handles the removal of our entries from `first` on. Their replacements queue the requests again.
+    pub(super) fn handle_rewind(&mut self, first: EntryId) {
+        self.records.drop_requests_from(first);
+        self.inbox.set_collected(None);
     }
 
     // ---- Calls -------------------------------------------------------------------------------------------------------

@@ -147,6 +147,16 @@ impl NoticeRecords {
         self.queue_record_write(request_key(request), None);
     }
 
+    /// Drops the requests about a chain's entries from `first` on.
+    pub(super) fn drop_requests_from(&mut self, first: EntryId) {
+        let is_affected = |(PendingRequest::Retract(id) | PendingRequest::Notify(id)): &PendingRequest| {
+            id.device == first.device && id.counter >= first.counter
+        };
+        for request in Vec::from_iter(self.requests.keys().copied().filter(is_affected)) {
+            self.finish_request(request);
+        }
+    }
+
     pub(super) fn defer_until_restart(&mut self, request: PendingRequest) {
         self.requests.remove(&request);
     }

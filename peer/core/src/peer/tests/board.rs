@@ -17,7 +17,7 @@ fn two_of_three_started() -> World {
     world
 }
 
-fn draw_strokes(world: &mut World, node: usize, colours: Range<u32>) {
+pub(super) fn draw_strokes(world: &mut World, node: usize, colours: Range<u32>) {
     for colour in colours {
         world.submit_command(node, Command::Board(BoardCommand::Draw(Stroke::new(colour, 8, vec![1, 2, 3]).unwrap())));
     }
@@ -31,7 +31,7 @@ fn run_command(world: &mut World, node: usize, command: BoardCommand) -> Result<
 }
 
 /// Returns the colours of the visible strokes, from bottom to top.
-fn visible_colours(world: &World, node: usize) -> Vec<u32> {
+pub(super) fn visible_colours(world: &World, node: usize) -> Vec<u32> {
     let board = world.peer(node).board();
     let mut ids: Vec<_> = board.devices().flat_map(|device| board.shown(EntryRange::whole(device))).collect();
     ids.sort_by_key(|id| world.peer(node).log().place(*id));

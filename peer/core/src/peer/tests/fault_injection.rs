@@ -120,11 +120,7 @@ impl FaultRun {
                 let command = self.world.submit_command(node, Command::Say(text.clone().into()));
                 self.said.push((node, command, text));
             }
-            8 | 9
-                if running
-                    && self.hostile != Some(node)
-                    && self.world.peer(node).log().forked_at(self.device_id(node)).is_none() =>
-            {
+            8 | 9 if running && self.hostile != Some(node) => {
                 let files: Vec<_> = (0..1 + self.world.random_below(3))
                     .map(|n| (format!("f{n}"), random_content(&mut self.world, 3 << 20)))
                     .collect();
@@ -281,14 +277,9 @@ impl FaultRun {
         self.world.run_for(60 * SECOND_US);
     }
 
-    /// Returns a device's entries, excluding the chains that may have forked.
     fn history(&self, node: usize) -> Vec<(EntryId, Bytes, Bytes)> {
         let log = self.world.peer(node).log();
-        let branched: BTreeSet<_> = self.rolled_back.iter().map(|node| self.device_id(*node)).collect();
-        let entries = log
-            .in_order()
-            .filter(|id| !branched.contains(&id.device))
-            .map(|id| log.entry(id).expect("the entry is in the log"));
+        let entries = log.in_order().map(|id| log.entry(id).expect("the entry is in the log"));
         entries.map(|entry| (entry.id, entry.to_wire().header, entry.to_wire().body)).collect()
     }
 

@@ -283,46 +283,6 @@ fn over_limit_entries_are_hidden_and_reported_once() {
     world.run_until(60_000_000, |world| world.peer(2).log().have_of(world.nodes[1].id) == 3);
 }
 
-#[test]
-fn two_entries_with_one_counter_are_reported_and_the_first_is_kept() {
-    let mut world = linked_world(9, &[1, 2, 3]);
-    world.send_text(0, "first");
-    world.run_until(10_000_000, |world| all_show_same_texts(world, 1));
-    // A copy of the device's keys writes another first entry.
-    let keys = DeviceKeys::from_secret(&world.nodes[0].keys);
-    let time = entry::HybridTime { ms: 1_800_000_000_001, counter: 0 };
-    let header = entry::Header { time, ..Default::default() };
-    let other = StoredEntry::write(&keys, POOL, 1, header, Body::Text("other".into()));
-    world.kill(0);
-    world.replace_store_with_entry(0, other);
-    world.start(0);
-    // The neighbours have counter 1 too, so the fork shows only when the device writes its next entry.
-    world.run_until(60_000_000, World::all_linked);
-    world.send_text(0, "second on top of the other");
-    world.run_until(60_000_000, |world| {
-        world.warnings(1).iter().any(|warning| matches!(warning, Warning::Equivocation(_)))
-    });
-    assert_eq!(world.visible_texts(1), ["first"]);
-    // The device on the other branch is warned, instead of being ignored for ever.
-    let at = EntryId { device: world.nodes[0].id, counter: 1 };
-    world.run_until(10_000_000, |world| world.warnings(0).contains(&&Warning::OwnChainForked(at)));
-    let refused = world.submit_command(0, Command::Say("third".into()));
-    assert_eq!(world.nodes[0].replies[&refused], Err(Refusal::Forked(at)));
-    // The device with the forked chain still refuses to write after a restart, once the proof of the fork is on its
-    // disk.
-    world.run_for(1_000_000);
-    world.kill(0);
-    world.start(0);
-    let refused = world.submit_command(0, Command::Say("fourth".into()));
-    assert_eq!(world.nodes[0].replies[&refused], Err(Refusal::Forked(at)));
-    world.run_until(60_000_000, World::all_linked);
-    // Other devices warn of the fork once, not at each sync.
-    world.run_for(200_000_000);
-    let told = world.warnings(1).into_iter().filter(|warning| matches!(warning, Warning::Equivocation(_)));
-    assert_eq!(told.count(), 1);
-    assert_eq!((world.peer(1).missing_entries(), world.peer(0).missing_entries()), (0, 0));
-}
-
 /// A device whose store was rolled back recovers its missing entries before it writes any, even the automatic
 /// withdrawal of a file offer.
 #[test]

@@ -16,5 +16,6 @@ mod missed_messages;
 mod priority;
 mod recorded;
 mod retention;
+mod rollback;
 mod stored_messages;
 mod world;

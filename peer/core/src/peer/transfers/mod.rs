@@ -40,9 +40,9 @@ pub(super) struct Transfers {
     pub(super) seeding: Seeding,
     pub(super) downloads: Downloads,
     searches: SeederSearches,
-    /// Our file offers whose files the driver can serve, but whose entries the log lacks. Other devices may still
-    /// return those entries.
-    unclaimed: BTreeMap<EntryId, Arc<Manifest>>,
+    /// Content that the driver can serve, but whose offer the log lacks. Other devices may still return that entry, or
+    /// it may be written again under another id.
+    unclaimed: BTreeMap<Root, Arc<Manifest>>,
     /// Our own offers whose entries were recovered from other devices.
     recovered: BTreeSet<EntryId>,
 }
@@ -62,15 +62,29 @@ impl Transfers {
         for (id, manifest) in offers {
             if open.iter().any(|(open, offer)| *open == id && offer.manifest_root == manifest.root()) {
                 self.seeding.seed_offer(ctx, id, manifest);
-            } else if id.device == me && ctx.log.kind(id).is_none() {
-                self.unclaimed.insert(id, manifest);
+            } else if id.device == me {
+                self.unclaimed.insert(manifest.root(), manifest);
             }
         }
         seeds.into_iter().for_each(|manifest| self.seeding.seed_download(ctx, manifest));
-        for (id, _) in open {
-            if !self.seeding.has_offer(id) {
-                self.withdraw_changed_offer(ctx, id);
-            }
+        for (id, offer) in open {
+            self.serve_or_withdraw(ctx, id, offer.manifest_root);
+        }
+    }
+
+    /// Stops serving our offers from `first` on, until they have been written again.
+    pub(super) fn handle_rewind(&mut self, ctx: &mut TransferContext<'_>, first: EntryId) {
+        for id in Vec::from_iter(self.seeding.offers().filter(|id| *id >= first)) {
+            self.unclaimed.extend(self.seeding.manifest_of(id).map(|manifest| (manifest.root(), manifest)));
+            self.seeding.stop_offer(ctx, id);
+        }
+    }
+
+    fn serve_or_withdraw(&mut self, ctx: &mut TransferContext<'_>, id: EntryId, root: Root) {
+        match self.unclaimed.get(&root) {
+            _ if self.seeding.has_offer(id) => {}
+            Some(manifest) => self.seeding.seed_offer(ctx, id, manifest.clone()),
+            None => self.withdraw_changed_offer(ctx, id),
         }
     }
 
@@ -90,10 +104,7 @@ impl Transfers {
     pub(super) fn resume_recovered_offers(&mut self, ctx: &mut TransferContext<'_>) {
         for id in std::mem::take(&mut self.recovered) {
             let Some(offer) = ctx.log.offer(id).filter(|_| !ctx.is_withdrawn(id)) else { continue };
-            match self.unclaimed.remove(&id).filter(|manifest| manifest.root() == offer.manifest_root) {
-                Some(manifest) => self.seeding.seed_offer(ctx, id, manifest),
-                None => self.withdraw_changed_offer(ctx, id),
-            }
+            self.serve_or_withdraw(ctx, id, offer.manifest_root);
         }
     }
 

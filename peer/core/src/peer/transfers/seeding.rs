@@ -38,6 +38,10 @@ impl Seeding {
         self.own_offers.contains_key(&id)
     }
 
+    pub(super) fn manifest_of(&self, offer: EntryId) -> Option<Arc<Manifest>> {
+        self.seeder.manifest(*self.own_offers.get(&offer)?).cloned()
+    }
+
     pub(super) fn serves(&self, root: Root) -> bool {
         self.seeder.manifest(root).is_some()
     }
