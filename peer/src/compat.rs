@@ -90,10 +90,18 @@ pub(crate) fn record_ledgerless_pools(home: &HomeFolder, _lock: &DaemonLock) -> 
 }
 
 /// Returns whether the home has been migrated to the current format. Fails on a later format.
-fn is_current_format(home: &HomeFolder) -> Result<bool, ApiError> {
+pub(crate) fn is_current_format(home: &HomeFolder) -> Result<bool, ApiError> {
     let path = home.root().join(FORMAT_FILE);
     match private_file::read(&path) {
         Ok(format) if format.trim_ascii() == HOME_FORMAT_VERSION.as_bytes() => Ok(true),
+        Ok(format)
+            if !std::str::from_utf8(&format).is_ok_and(|text| text.trim().parse::<u32>().is_ok_and(|it| it > 2)) =>
+        {
+            Err(ApiError::new(
+                ErrorCode::Disk,
+                format!("{} is damaged. Move it away: it is written again", path.display()),
+            ))
+        }
         Ok(_) => {
             let text = format!("{} was written by a later version of rockpool: use that one", home.root().display());
             Err(ApiError::new(ErrorCode::Disk, text))

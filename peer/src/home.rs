@@ -19,12 +19,16 @@
 //!     daemon.lock            held by the process that has a pool open
 //!     daemon.sock            that process's local API (see `api`)
 //!     daemon.log             the log of `open --detach`
+//!     daemon.ended           why the last open pool ended
+//!     warnings.json, .lock   warnings that nobody has read
+//!     own-devices.json       the account's devices that need no warning
 //!     web.lock, .url, .html  the web server's lock, and the login URL for the next browser, 0600
 //! ```
 //!
 //! Files are replaced atomically by writing a temporary file and renaming it. A home that other users could modify is
 //! rejected (`guard`).
 
+mod ending;
 mod file_store;
 mod guard;
 
@@ -40,6 +44,7 @@ use rockpool_device::home::FileStore as _;
 
 use crate::api::{ApiError, ErrorCode};
 use crate::private_file;
+pub(crate) use ending::Ending;
 use file_store::FolderFileStore;
 use guard::{check_folder_permissions, io_error};
 
@@ -95,6 +100,11 @@ impl HomeFolder {
     /// Returns the path of the redb database.
     pub fn store_path(&self) -> PathBuf {
         self.root.join("store.redb")
+    }
+
+    /// Returns the path of the file into which the open pool's process copies the store for another process.
+    pub(crate) fn snapshot_path(&self, number: u32) -> PathBuf {
+        self.root.join(format!("store.{number}.snapshot"))
     }
 
     /// Returns the folder that caches the hash trees of offered files.

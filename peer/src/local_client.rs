@@ -5,6 +5,7 @@ use crate::api::{
     StatusView,
 };
 use crate::home::HomeFolder;
+use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
@@ -14,6 +15,16 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 /// How long to wait for a background daemon to open its pool, or for another to release the home folder.
 pub(crate) const DAEMON_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const DAEMON_POLL_INTERVAL: Duration = Duration::from_millis(25);
+
+/// A request about the store, which the daemon has locked. Only this program's own commands send it.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(crate) enum StoreRequest {
+    /// Copies one pool, or all, into the empty file at [`HomeFolder::snapshot_path`], and unlinks that file.
+    SnapshotStore { number: u32, pool: Option<[u8; 16]> },
+    /// Deletes the rows of a pool that is not open.
+    ErasePool { pool: [u8; 16] },
+}
 
 /// A connection to the daemon, for sequential requests.
 pub(crate) struct LocalClient {
@@ -55,9 +66,29 @@ impl LocalClient {
     pub(crate) async fn request_and_wait(
         &mut self,
         request: Request,
-        mut on_event: impl FnMut(Event),
+        on_event: impl FnMut(Event),
     ) -> Result<Reply, ApiError> {
         self.requests.send(request).await?;
+        self.wait_for_reply(on_event).await
+    }
+
+    pub(crate) async fn request_store(&mut self, request: StoreRequest) -> Result<(), ApiError> {
+        #[derive(Serialize)]
+        struct Line {
+            id: u64,
+            #[serde(flatten)]
+            request: StoreRequest,
+        }
+        self.requests.send_line(|id| Line { id, request }).await?;
+        self.wait_for_reply(drop).await.map(drop).map_err(|error| match error.remedy {
+            Some(Remedy::RestartDaemon) => {
+                ApiError::new(ErrorCode::Unavailable, "an earlier version has a pool open. Run: rockpool close")
+            }
+            _ => error,
+        })
+    }
+
+    async fn wait_for_reply(&mut self, mut on_event: impl FnMut(Event)) -> Result<Reply, ApiError> {
         loop {
             match self.events.next().await?.map(|line| line.body) {
                 Some(ReplyBody::Event(event)) => on_event(event),
@@ -127,10 +158,14 @@ impl RequestWriter {
 
     /// Sends a request and returns the id that its replies will carry.
     pub(crate) async fn send(&mut self, request: Request) -> Result<u64, ApiError> {
+        self.send_line(|id| RequestLine { id, request }).await
+    }
+
+    async fn send_line<T: Serialize>(&mut self, line: impl FnOnce(u64) -> T) -> Result<u64, ApiError> {
         let id = self.next_id;
         self.next_id += 1;
         // Serialization fails for paths that are not UTF-8.
-        let mut text = serde_json::to_string(&RequestLine { id, request })
+        let mut text = serde_json::to_string(&line(id))
             .map_err(|error| ApiError::new(ErrorCode::Invalid, format!("cannot encode the request: {error}")))?;
         text.push('\n');
         if text.len() > LINE_BYTES_MAX {

@@ -2,9 +2,11 @@
 
 use super::local_client::LocalClient;
 use super::progress::Progress;
-use super::{Context, paths, print};
-use crate::api::{ApiError, ErrorCode, KeptRequest, KeptView, LINE_BYTES_MAX, MessageView, Reply, Request};
+use super::stored_pools::MessageSource;
+use super::{Context, paths, print, warnings};
+use crate::api::{ApiError, ErrorCode, KeptRequest, KeptView, LINE_BYTES_MAX, MessageView, Reply, Request, StatusView};
 use clap::Args;
+use rockpool_device::home::StoredWarning;
 use rockpool_proto::limits::MESSAGE_TEXT_CHARS_MAX;
 use std::io::{IsTerminal, Read};
 use std::path::{Path, PathBuf};
@@ -38,6 +40,9 @@ pub(super) struct HistoryArgs {
     /// Include your saved messages that this device lacks; needs the cluster
     #[arg(long)]
     saved: bool,
+    /// Read this pool from the disk, by its name or id; needs no cluster, login or membership [default: the open pool]
+    #[arg(long, value_name = "NAME", conflicts_with = "saved")]
+    pool: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -69,8 +74,20 @@ pub(super) struct OfferArgs {
 }
 
 pub(super) async fn print_status(context: &Context) -> Result<(), ApiError> {
+    #[derive(serde::Serialize)]
+    struct StatusWithWarnings {
+        #[serde(flatten)]
+        status: StatusView,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<StoredWarning>,
+    }
     match LocalClient::connect(&context.home).await?.request_and_wait(Request::Status, drop).await? {
-        Reply::Status(status) => context.print(&status, print::print_pool_status),
+        Reply::Status(status) => {
+            context.print(&StatusWithWarnings { status, warnings: warnings::take(&context.home) }, |it| {
+                print::print_pool_status(&it.status);
+                it.warnings.iter().for_each(|warning| say!("{}", warnings::format(warning)));
+            })
+        }
         other => return Err(unexpected_reply_error(&other)),
     }
     Ok(())
@@ -137,24 +154,27 @@ pub(super) async fn retract_message(context: &Context, args: RetractArgs) -> Res
 }
 
 pub(super) async fn print_history(context: &Context, args: HistoryArgs) -> Result<(), ApiError> {
-    let mut local = LocalClient::connect(&context.home).await?;
+    let mut source = MessageSource::open(&context.home, args.pool.as_deref()).await?;
     let mut messages: Vec<MessageView> = Vec::new();
     // Page backwards until there are enough messages or a page is empty.
     while messages.len() < args.limit {
         let limit = args.limit - messages.len();
         let before = messages.first().map(|message| message.id.clone());
-        match local.request_and_wait(Request::History { limit, before }, drop).await? {
+        match source.history(limit, before).await? {
             Reply::History(older) if older.is_empty() => break,
             Reply::History(older) => drop(messages.splice(0..0, older)),
             other => return Err(unexpected_reply_error(&other)),
         }
     }
-    if args.saved
+    if let MessageSource::Open(local) = &mut source
+        && args.saved
         && let Reply::Status(open) = local.request_and_wait(Request::Status, drop).await?
     {
         super::saved::merge_into_history(context, &open, &mut messages).await?;
         messages.drain(..messages.len().saturating_sub(args.limit));
     }
+    // Release the home before printing, which may wait for a pager.
+    drop(source);
     context.print(&messages, |messages| {
         messages.iter().for_each(|message| say!("{}", print::message_in_history(message)));
     });

@@ -36,7 +36,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
         "The default home folder. Anyone who can read it can act as this device. Its files have mode 0600, and a home that \
          another user owns or can write to is refused. The names below are relative to it",
     ),
-    ("device.key", "The device's secret keys. Deleting the file makes this a new device"),
+    ("device.key", "The device's secret keys. Without the file, `login` makes this a new device"),
     ("account.key", "The account's secret key"),
     ("session.json", "Login tokens"),
     ("server.json", "The cluster's addresses and CA certificate"),
@@ -50,6 +50,8 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("outboards/", "Hash trees of offered files"),
     ("spool/", "Copies of files dropped on the web page, until the offer ends or you leave the pool"),
     ("daemon.sock, daemon.log", "The open pool's local API, and the log of `open --detach`"),
+    ("daemon.ended, warnings.json", "Why the last open pool ended, and the warnings that nobody has read"),
+    ("own-devices.json", "Your account's devices that this device has seen"),
     ("web.url, web.html", "The next one-time address of `rockpool web`"),
 ];
 

@@ -17,6 +17,8 @@
 //!   stored    save saved announce announcements notices                                  both
 //!   live      live, live listen|stop                                                     local socket
 //!   get       offers get                                                                 local socket
+//!   stored_pools      history|search|export --pool, pool ls --local, pool erase          store
+//!   backup    backup restore                                                             store
 //!   service   service install|uninstall|status                                           systemd
 //!   manual    completions man
 //! ```
@@ -35,6 +37,7 @@ macro_rules! note {
 }
 
 mod account;
+mod backup;
 mod board;
 mod chat_input;
 mod confirm;
@@ -70,7 +73,9 @@ mod settings;
 mod signals;
 mod slash;
 mod stored;
+mod stored_pools;
 mod votes;
+mod warnings;
 mod web;
 
 use crate::api::{ApiError, ErrorCode, MotionText, Request};
@@ -183,7 +188,8 @@ enum Command {
     /// Show the open pool's devices, connections and transfers
     ///
     /// Each connection is direct, reflexive (through NAT) or relayed. It also names devices that were online while this one
-    /// was not and have not been seen since: some of their messages may be missing.
+    /// was not and have not been seen since: some of their messages may be missing. Warnings that nobody has read are shown
+    /// once. If no pool is open, it says why the last one ended.
     Status,
     /// Start a vote in the open pool
     ///
@@ -203,15 +209,15 @@ enum Command {
     Say(daemon_commands::SayArgs),
     #[command(flatten)]
     Conversation(conversation::ConversationCommand),
-    /// Search the open pool's messages on this device
+    /// Search a pool's messages on this device
     Search(search::SearchArgs),
-    /// Export the open pool's messages as text or JSON lines
+    /// Export a pool's messages as text or JSON lines
     Export(search::ExportArgs),
     /// Show, export, draw on or clear the open pool's whiteboard
     Board(board::BoardArgs),
     /// Delete one of your messages for everyone
     Retract(daemon_commands::RetractArgs),
-    /// Print the open pool's latest messages
+    /// Print a pool's latest messages
     ///
     /// A line marks each place where messages are known to exist but have not arrived yet. Times come from the author's
     /// clock, but are never in the future; the order does not depend on them.
@@ -260,6 +266,15 @@ enum Command {
     ///
     /// You stay a member. The command returns when the home folder is free for the next `open`.
     Close,
+    /// Save this device's keys, login and history in a file, encrypted with a passphrase
+    ///
+    /// It works while a pool is open. Offered and downloaded files are not included. Whoever has the file and its
+    /// passphrase can act as this device.
+    Backup(backup::BackupArgs),
+    /// Restore a device from a backup, into an empty home folder
+    ///
+    /// Messages that are newer than the backup return from the pools' other devices.
+    Restore(backup::RestoreArgs),
     /// Keep a pool open from login on, with a systemd user unit
     #[command(subcommand)]
     Service(service::ServiceCommand),
@@ -312,7 +327,7 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
     let home = HomeFolder::open(cli.common.home.as_deref())?;
     crate::compat::check_and_migrate_home(&home)?;
     let context = Context { home, json: cli.common.json };
-    match cli.command {
+    let outcome = match cli.command {
         Command::Signup(args) => account::signup(&context, args).await,
         Command::Login(args) => account::login(&context, args).await,
         Command::Join(args) => account::guests::join(&context, args).await,
@@ -352,9 +367,12 @@ async fn run(cli: Cli) -> Result<(), ApiError> {
         Command::Reports(args) => reports::list_or_dismiss_reports(&context, args).await,
         Command::Cancel(args) => daemon_commands::cancel_download(&context, args).await,
         Command::Close => daemon_commands::close_pool(&context).await,
+        Command::Backup(args) => backup::back_up(&context, args).await,
+        Command::Restore(args) => backup::restore(&context, &args),
         Command::Service(command) => service::run(&context, command).await,
         Command::Manual(command) => manual::run(&command),
-    }
+    };
+    outcome.map_err(|error| warnings::explain_closed_pool(&context.home, error))
 }
 
 /// State shared by all commands.

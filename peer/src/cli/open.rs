@@ -58,6 +58,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         tracing::debug!(%error, "cannot detach from the terminal");
     }
     context.home.must_session()?;
+    context.home.check_device_key()?;
     let ice_servers = super::doctor::ice_servers_from_env()?;
     let cluster = cluster_of(&context.home)?;
     let pool = known_pools::find_pool(&cluster, &args.pool).await?;

@@ -2,7 +2,7 @@
 
 use super::durations::{RetentionPeriod, parse_duration};
 use super::known_pools::{find_pool, id_bytes};
-use super::{Context, local_client, members, print, secret, settings};
+use super::{Context, confirm, local_client, members, print, secret, settings, stored_pools};
 use crate::api::ApiError;
 use crate::client::cluster_of;
 use crate::compat::AnyInvite;
@@ -27,7 +27,11 @@ pub(super) enum PoolCommand {
     /// List your pools
     ///
     /// While the cluster is unreachable it shows the last known list, and says so.
-    Ls,
+    Ls {
+        /// List the pools on this device's disk instead, including those that you have left; needs no cluster or login
+        #[arg(long)]
+        local: bool,
+    },
     /// Create an invite link; anyone who has it can join
     #[command(after_help = "Examples:\n  rockpool pool invite reef\n  rockpool pool invite reef --uses 20 --ttl 7d")]
     Invite {
@@ -50,9 +54,24 @@ pub(super) enum PoolCommand {
         invite: Option<PathBuf>,
     },
     /// Leave a pool permanently
+    ///
+    /// On a terminal it asks first. The history stays on this device: see `history --pool` and `pool erase`.
     Leave {
         /// The pool's name, id or unique id prefix
         pool: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Erase a pool's history from this device
+    ///
+    /// It needs no cluster or login, and does not change who is a member. Downloaded files stay.
+    Erase {
+        /// The pool's name, id or unique id prefix, from `pool ls --local`
+        pool: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
     },
     /// Give a pool of the first release signed membership (owners only)
     #[command(
@@ -134,13 +153,23 @@ pub(super) enum PoolCommand {
 }
 
 pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), ApiError> {
-    let cluster = cluster_of(&context.home)?;
     match command {
+        PoolCommand::Ls { local: true } => stored_pools::list(context).await,
+        PoolCommand::Erase { pool, yes } => stored_pools::erase(context, &pool, yes).await,
+        command => run_with_cluster(context, command).await,
+    }
+}
+
+async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(), ApiError> {
+    let cluster = cluster_of(&context.home)?;
+    context.home.check_device_key()?;
+    match command {
+        PoolCommand::Erase { .. } => unreachable!("it needs no cluster"),
         PoolCommand::Create { name } => {
             let pool = pools::remember(&context.home, &cluster.create_pool(&name).await?, &print::warn);
             context.print(&pool, |pool| say!("Made {} ({})", print::sanitize_line(&pool.name), pool.pool_id));
         }
-        PoolCommand::Ls => {
+        PoolCommand::Ls { .. } => {
             let (pools, fresh) = pools::list(&cluster, &print::warn).await?;
             context.print(&pools, |pools| {
                 for pool in pools {
@@ -177,10 +206,19 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
             let pool = record_joined_pool(context, &pool);
             context.print(&pool, print_joined);
         }
-        PoolCommand::Leave { pool } => {
+        PoolCommand::Leave { pool, yes } => {
             let pool = find_pool(&cluster, &pool).await?;
+            let name = print::sanitize_line(&pool.name);
+            let question = match pool.members {
+                1 => format!("Leave {name}? You are its only member, so nobody can invite you back."),
+                _ => format!("Leave {name} on all your devices? You need a new invite to come back."),
+            };
+            // Scripts are not asked.
+            confirm::confirm(context, &question, yes || context.json || !std::io::stdin().is_terminal())?;
             pools::leave(&cluster, PoolId(id_bytes(&pool)?), &print::warn).await?;
-            context.print(&pool, |pool| say!("You left {}", print::sanitize_line(&pool.name)));
+            context.print(&pool, |pool| {
+                say!("You left {name}. Its history stays on this device: rockpool history --pool {:.12}", pool.pool_id);
+            });
         }
         PoolCommand::Upgrade { pool, yes } => super::pool_upgrade::run(context, &cluster, &pool, yes).await?,
         PoolCommand::Show { pool } => members::show_pool(context, &cluster, &pool).await?,

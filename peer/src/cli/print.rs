@@ -383,6 +383,7 @@ pub(super) fn format_event(event: &Event) -> Option<String> {
         Event::Warning { text } | Event::WarningWithRemedy(WarningView { text, .. }) => {
             format!("! {}", sanitize_multiline(text))
         }
+        Event::Skipped { count: 0 } => return None,
         Event::Skipped { count } => {
             format!("! {count} events came faster than they could be shown; history has every message")
         }

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::daemon_commands::unexpected_reply_error;
-use super::local_client::LocalClient;
+use super::stored_pools::MessageSource;
 use super::{Context, paths, print};
-use crate::api::{ApiError, ErrorCode, MessageView, Reply, Request, Search};
+use crate::api::{ApiError, ErrorCode, MessageView, Reply, Search};
 
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  rockpool search ferry \"low tide\"\n  rockpool search --from bob --mentions")]
@@ -25,6 +25,9 @@ pub(super) struct SearchArgs {
     /// Show at most this many of the newest matches
     #[arg(short = 'n', long, default_value_t = 50)]
     limit: usize,
+    /// Read this pool from the disk, by its name or id; needs no cluster, login or membership [default: the open pool]
+    #[arg(long, value_name = "NAME")]
+    pool: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -38,14 +41,22 @@ pub(super) struct ExportArgs {
     /// Include whispers
     #[arg(long)]
     whispers: bool,
+    /// Read this pool from the disk, by its name or id; needs no cluster, login or membership [default: the open pool]
+    #[arg(long, value_name = "NAME")]
+    pool: Option<String>,
 }
 
 /// Returns the newest `limit` matching messages, oldest first.
-async fn find_messages(context: &Context, mut search: Search, limit: usize) -> Result<Vec<MessageView>, ApiError> {
-    let mut local = LocalClient::connect(&context.home).await?;
+async fn find_messages(
+    context: &Context,
+    pool: Option<&str>,
+    mut search: Search,
+    limit: usize,
+) -> Result<Vec<MessageView>, ApiError> {
+    let mut source = MessageSource::open(&context.home, pool).await?;
     let mut found = Vec::new();
     while found.len() < limit {
-        match local.request_and_wait(Request::Search(search.clone()), drop).await? {
+        match source.search(&search).await? {
             Reply::Found { before: None, .. } => break,
             Reply::Found { messages, before } => {
                 found.extend(messages);
@@ -60,8 +71,8 @@ async fn find_messages(context: &Context, mut search: Search, limit: usize) -> R
 }
 
 pub(super) async fn search(context: &Context, args: SearchArgs) -> Result<(), ApiError> {
-    let SearchArgs { words, from, mentions, limit } = args;
-    let found = find_messages(context, Search { words, from, mentions, before: None }, limit).await?;
+    let SearchArgs { words, from, mentions, limit, pool } = args;
+    let found = find_messages(context, pool.as_deref(), Search { words, from, mentions, before: None }, limit).await?;
     context.print(&found, |found| match found.as_slice() {
         [] => note!("No message on this device matches"),
         found => found.iter().for_each(|message| say!("{}", print::format_message(message))),
@@ -70,7 +81,7 @@ pub(super) async fn search(context: &Context, args: SearchArgs) -> Result<(), Ap
 }
 
 pub(super) async fn export_history(context: &Context, args: ExportArgs) -> Result<(), ApiError> {
-    let mut messages = find_messages(context, Search::default(), usize::MAX).await?;
+    let mut messages = find_messages(context, args.pool.as_deref(), Search::default(), usize::MAX).await?;
     messages.retain(|message| args.whispers || message.marks.whispered_to.is_none());
     let lines = messages
         .iter()

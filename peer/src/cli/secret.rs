@@ -56,7 +56,7 @@ fn prompt(text: &str) -> Result<Zeroizing<String>, ApiError> {
         .map_err(|error| ApiError::new(ErrorCode::Cancelled, format!("no password was given: {error}")))
 }
 
-fn prompt_with_confirmation(question: &str, confirm: bool) -> Result<Zeroizing<String>, ApiError> {
+pub(super) fn prompt_with_confirmation(question: &str, confirm: bool) -> Result<Zeroizing<String>, ApiError> {
     let password = prompt(question)?;
     if confirm && *prompt("Again: ")? != *password {
         return Err(ApiError::new(ErrorCode::Invalid, "the two passwords differ; nothing was changed"));

@@ -18,6 +18,7 @@
 //! | `links`, `storage`, `socket` | I/O: WebRTC connections, the disk, the local socket |
 //! | `start` | restoring entries, members, offers and downloads |
 //! | `calls` | requests about files |
+//! | `store_requests` | copying and erasing pools for other processes |
 //! | `offers` | hashing and offering files, and withdrawing changed ones |
 //! | `local_files` | the local paths of offered and downloaded files |
 //! | `disk`, `file_jobs` | reading ranges, and the disk actions of the core's download manager |
@@ -34,6 +35,7 @@ mod pool_daemon;
 mod socket;
 mod start;
 mod storage;
+mod store_requests;
 
 use rockpool_device::pool::{Call, Caller, caller, connect_to_cluster};
 use rockpool_peer_core::downloads::Token;
@@ -94,6 +96,7 @@ impl Daemon {
     /// Opens a pool. Succeeds even while the cluster is unreachable.
     pub async fn start(options: DaemonOptions) -> Result<Daemon, ApiError> {
         let DaemonOptions { home, cluster, pool, pool_name, weak, ice_servers } = options;
+        home.check_device_key()?;
         // Refresh the node list in the background, for failover to nodes added since the last run.
         let described = cluster.clone();
         tokio::spawn(async move {
@@ -156,6 +159,8 @@ enum LoopEvent {
     Written(Root, Ticket, Result<(), StoreFailure>),
     /// One of the download manager's other disk actions has finished or failed.
     JobDone(Token, Result<file_jobs::JobOutput, ApiError>),
+    /// A command's request about the store.
+    StoreRequest(crate::local_client::StoreRequest, Caller),
     /// This device's network addresses changed.
     NetworkChanged,
 }

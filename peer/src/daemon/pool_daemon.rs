@@ -14,7 +14,7 @@ use super::links::Links;
 use super::socket::SocketServer;
 use super::storage::{OwnOffer, Storage, store_error};
 use crate::api::{ApiError, ErrorCode, Reply};
-use crate::home::HomeFolder;
+use crate::home::{Ending, HomeFolder};
 use crate::link::{IceServer, Path};
 use crate::store::{OfferRecord, WriteOutcome};
 
@@ -25,6 +25,7 @@ const SOURCE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct PoolDaemon {
     pub(super) home: HomeFolder,
     pub(super) pool: PoolId,
+    pub(super) pool_name: String,
     pub(super) open: OpenPool,
     pub(super) links: Links,
     pub(super) storage: Storage,
@@ -62,12 +63,16 @@ impl PoolDaemon {
                 Some(call) = calls.recv() => self.on_call(call),
                 () = self.open.wait() => {}
                 _ = sources_due.tick() => {
+                    self.storage.follow_replaced_offers(self.open.peer());
                     self.storage.check_for_changed_sources(self.loop_events.clone());
                     self.storage.remove_unused_spools();
                     self.downloads.drop_gone_callers(&self.open);
                 }
             }
         };
+        let (now_ms, is_read) = (self.open.now_ms(), self.open.has_subscribers());
+        let failure = ending.failure().map(|error| Ending::new(&self.pool_name, now_ms, Some(&error.message), is_read));
+        self.home.set_ending(failure.as_ref());
         // Drop the receiver, so that no sender blocks on a full queue during shutdown.
         drop(loop_events);
         watching.abort();
@@ -79,6 +84,20 @@ impl PoolDaemon {
         self.socket.close().await;
         self.storage.close().await;
         outcome
+    }
+
+    /// Records that a pool is open. The reason why the last one ended becomes a warning, if nobody has read it.
+    pub(super) fn record_opening(&self) {
+        if let Some(Ending { pool, at_ms, reason: Some(reason), read: false, .. }) = self.home.ending() {
+            self.store_warning(at_ms, &pool, format!("the pool was closed: {reason}"));
+        }
+        self.home.set_ending(Some(&Ending::new(&self.pool_name, self.open.now_ms(), None, false)));
+    }
+
+    pub(super) fn store_warning(&self, at_ms: u64, pool: &str, text: String) {
+        if let Err(error) = self.home.store_warning(at_ms, pool, text.clone().into()) {
+            tracing::warn!(%error, "{text}");
+        }
     }
 
     /// Dispatches the outputs of the download manager and the pool, until neither has any left.
@@ -100,7 +119,7 @@ impl PoolDaemon {
                 Work::Download(id, update) => self.downloads.handle_update(&mut self.open, id, update),
                 Work::Withdrawn(id) => {
                     if id.device == self.open.peer().device_id() {
-                        self.storage.on_offer_withdrawn(id);
+                        self.storage.on_offer_withdrawn(self.open.peer(), id);
                     }
                     self.downloads.offers_changed(&self.open);
                 }
@@ -131,6 +150,7 @@ impl PoolDaemon {
                 self.downloads.input(&self.open, ManagerInput::Written(root, ticket, result));
             }
             LoopEvent::JobDone(token, result) => self.on_job_done(token, result),
+            LoopEvent::StoreRequest(request, caller) => self.on_store_request(request, caller),
             LoopEvent::NetworkChanged => {
                 tracing::info!("the addresses of this device changed");
                 self.open.network_changed();
@@ -152,6 +172,7 @@ impl PoolDaemon {
     }
 
     fn on_offered(&mut self, id: EntryId, PendingOffer { caller, record, own }: PendingOffer) {
+        self.storage.follow_replaced_offers(self.open.peer());
         self.storage.own_offers.insert(id, own);
         let (store, pool) = (self.storage.store.clone(), self.pool);
         let view = transfers::offer_at(self.open.peer(), id, self.open.now_ms()).map(Reply::Offered);

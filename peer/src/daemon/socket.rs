@@ -14,12 +14,20 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
+use super::LoopEvent;
 use crate::api::LINE_BYTES_MAX;
 use rockpool_device::pool::Call;
 use rockpool_device::pool::lines::{self, ParsedLine};
 
 /// Maximum number of concurrent local API connections.
 const CONNECTIONS_MAX: usize = 64;
+
+/// The event loop's queues for requests.
+#[derive(Clone)]
+pub(super) struct Queues {
+    pub(super) calls: mpsc::Sender<Call>,
+    pub(super) loop_events: mpsc::Sender<LoopEvent>,
+}
 
 /// The listening socket. Its file is removed on drop.
 pub(super) struct LocalSocket {
@@ -40,7 +48,7 @@ impl LocalSocket {
     }
 
     /// Serves connections until `stop` is set, then lets each flush its pending replies.
-    pub(super) async fn serve(self, calls: mpsc::Sender<Call>, mut stop: watch::Receiver<bool>) {
+    pub(super) async fn serve(self, queues: Queues, mut stop: watch::Receiver<bool>) {
         let mut connections = JoinSet::new();
         loop {
             let accepted = tokio::select! {
@@ -50,7 +58,7 @@ impl LocalSocket {
             };
             match accepted {
                 Ok((stream, _)) if connections.len() < CONNECTIONS_MAX && is_same_user_or_root(&stream) => {
-                    connections.spawn(serve_connection(stream, calls.clone(), stop.clone()));
+                    connections.spawn(serve_connection(stream, queues.clone(), stop.clone()));
                 }
                 Ok(_) => {}
                 Err(error) => {
@@ -77,7 +85,7 @@ fn is_same_user_or_root(stream: &UnixStream) -> bool {
     stream.peer_cred().is_ok_and(|peer| peer.uid() == own || peer.uid() == 0)
 }
 
-async fn serve_connection(stream: UnixStream, calls: mpsc::Sender<Call>, mut stop: watch::Receiver<bool>) {
+async fn serve_connection(stream: UnixStream, queues: Queues, mut stop: watch::Receiver<bool>) {
     let (read, mut write) = stream.into_split();
     let (mut asking, mut answers) = lines::connection();
     let writer = async move {
@@ -103,12 +111,19 @@ async fn serve_connection(stream: UnixStream, calls: mpsc::Sender<Call>, mut sto
             }
             match asking.parse_line(&line).await {
                 ParsedLine::Call(call) => {
-                    if calls.send(call).await.is_err() {
+                    if queues.calls.send(call).await.is_err() {
                         return;
                     }
                 }
                 ParsedLine::Abort => {}
-                ParsedLine::Other { caller, refusal, .. } => caller.answer(Err(refusal)),
+                ParsedLine::Other { caller, refusal, .. } => match serde_json::from_slice(&line) {
+                    Ok(request) => {
+                        if queues.loop_events.send(LoopEvent::StoreRequest(request, caller)).await.is_err() {
+                            return;
+                        }
+                    }
+                    Err(_) => caller.answer(Err(refusal)),
+                },
             }
         }
     };
@@ -133,10 +148,10 @@ pub(super) struct SocketServer {
 }
 
 impl SocketServer {
-    /// Spawns the server task, which forwards requests to `calls`.
-    pub(super) fn start(socket: LocalSocket, calls: mpsc::Sender<Call>) -> SocketServer {
+    /// Spawns the server task, which forwards requests to the event loop.
+    pub(super) fn start(socket: LocalSocket, queues: Queues) -> SocketServer {
         let (stop, stopped) = watch::channel(false);
-        SocketServer { task: tokio::spawn(socket.serve(calls, stopped)), stop }
+        SocketServer { task: tokio::spawn(socket.serve(queues, stopped)), stop }
     }
 
     /// Stops the server. Each connection still writes its queued replies after its last caller is dropped.

@@ -11,13 +11,13 @@ use tokio::sync::mpsc;
 
 use super::links::Links;
 use super::pool_daemon::PoolDaemon;
-use super::socket::{LocalSocket, SocketServer};
+use super::socket::{LocalSocket, Queues, SocketServer};
 use super::storage::{OwnOffer, Storage, store_error};
 use super::{DaemonParts, LOOP_EVENTS_QUEUED_MAX, LoopEvent, offers};
 use crate::api::{ApiError, ErrorCode};
 use crate::files::{OutboardFolder, Sources, Workers};
 use crate::home::{DaemonLock, Home, HomeFolder};
-use crate::store::{PoolView, Store, WriteOutcome, Writer, decode_locations};
+use crate::store::{PoolView, Store, StoreError, WriteOutcome, Writer, decode_locations};
 
 /// Number of attempts to take the home's lock, `LOCK_RETRY_DELAY` apart.
 const LOCK_ATTEMPTS: usize = 5;
@@ -31,6 +31,8 @@ struct LoadedState {
     restored: RestoredState,
     own_offers: HashMap<EntryId, OwnOffer>,
     downloads: Downloads,
+    /// Whether the home once had a store, which is gone.
+    is_store_lost: bool,
 }
 
 pub(super) async fn start(
@@ -41,12 +43,12 @@ pub(super) async fn start(
     let DaemonParts { home, pool, pool_name, links, connect } = parts;
     let (loop_events, mut loop_events_rx) = mpsc::channel(LOOP_EVENTS_QUEUED_MAX);
     let loaded = {
-        let (home, loop_events) = (home.clone(), loop_events.clone());
-        tokio::task::spawn_blocking(move || load_home_state(&home, pool, loop_events))
+        let (home, pool_name, loop_events) = (home.clone(), pool_name.clone(), loop_events.clone());
+        tokio::task::spawn_blocking(move || load_home_state(&home, pool, &pool_name, loop_events))
             .await
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))??
     };
-    let LoadedState { lock, store, sources, restored, own_offers, downloads } = loaded;
+    let LoadedState { lock, store, sources, restored, own_offers, downloads, is_store_lost } = loaded;
     let written = {
         let loop_events = loop_events.clone();
         move |written: WriteOutcome| {
@@ -59,7 +61,8 @@ pub(super) async fn start(
         let path = home.socket_path();
         ApiError::new(ErrorCode::Disk, format!("cannot listen at {}: {error}", path.display()))
     })?;
-    let opening = OpenOptions { home: Home::clone(&home), pool, pool_name, restored, pid: std::process::id() };
+    let opening =
+        OpenOptions { home: Home::clone(&home), pool, pool_name: pool_name.clone(), restored, pid: std::process::id() };
     // The only loop event that can be queued so far is a store read error. It is fatal: a truncated history would make
     // this device reuse the counters of its log entries.
     let open = OpenPool::new(opening, |me| match loop_events_rx.try_recv() {
@@ -70,15 +73,22 @@ pub(super) async fn start(
     let mut daemon = PoolDaemon {
         home,
         pool,
+        pool_name,
         open,
         links: Links::new(links, loop_events.clone()),
         storage: Storage { pool, workers, writer, sources, own_offers, downloads: HashMap::new(), spools, store, lock },
-        socket: SocketServer::start(socket, calls),
+        socket: SocketServer::start(socket, Queues { calls, loop_events: loop_events.clone() }),
         downloads,
         pending_offers: BTreeMap::new(),
         loop_events,
     };
+    daemon.record_opening();
     daemon.downloads.resume(&daemon.open);
+    if is_store_lost {
+        let path = daemon.home.store_path();
+        let text = format!("{} was missing or empty. The history returns as other devices come online", path.display());
+        daemon.store_warning(daemon.open.now_ms(), &daemon.pool_name, text);
+    }
     daemon.dispatch_outputs();
     Ok((daemon, loop_events_rx))
 }
@@ -98,12 +108,17 @@ fn acquire_home_lock(home: &HomeFolder) -> Result<DaemonLock, ApiError> {
 fn load_home_state(
     home: &HomeFolder,
     pool: PoolId,
+    pool_name: &str,
     loop_events: mpsc::Sender<LoopEvent>,
 ) -> Result<LoadedState, ApiError> {
     let lock = acquire_home_lock(home)?;
+    let (path, had_store) = (home.store_path(), crate::compat::is_current_format(home)?);
+    let store_error = |error: StoreError| error.with_advice(&path);
+    let is_store_lost = had_store && !path.metadata().is_ok_and(|file| file.len() > 0);
     crate::compat::record_ledgerless_pools(home, &lock)?;
     let keys = DeviceKeys::from_secret(&home.device_secret()?.signing);
-    let store = Store::open(&home.store_path()).map_err(store_error)?;
+    let store = Store::open(&path).map_err(store_error)?;
+    store.put_pool_name(pool, pool_name).map_err(store_error)?;
     let folder = OutboardFolder::open(home.outboards_path()).map_err(|error| {
         ApiError::new(ErrorCode::Disk, format!("cannot make {}: {error}", home.outboards_path().display()))
     })?;
@@ -139,7 +154,7 @@ fn load_home_state(
             restored.seeds.push(manifest.clone());
         }
     }
-    Ok(LoadedState { lock, store, sources, restored, own_offers, downloads: Downloads::new(downloads) })
+    Ok(LoadedState { lock, store, sources, restored, own_offers, downloads: Downloads::new(downloads), is_store_lost })
 }
 
 #[cfg(test)]

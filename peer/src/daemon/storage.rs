@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use rockpool_peer_core::{EntryId, Root};
+use rockpool_device::pool::view;
+use rockpool_peer_core::{EntryId, Peer, Root};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{AccountId, PoolId};
 use tokio::sync::mpsc;
@@ -52,7 +53,38 @@ impl Storage {
         });
     }
 
-    pub(super) fn on_offer_withdrawn(&mut self, id: EntryId) {
+    /// Gives their new ids to the offers that were written again after a rollback of the store.
+    pub(super) fn follow_replaced_offers(&mut self, peer: &Peer) {
+        let has_id = |id: &EntryId, root| peer.log().offer(*id).is_some_and(|offer| offer.manifest_root == root);
+        let mut moves: Vec<(EntryId, EntryId)> = Vec::new();
+        for (old, own) in self.own_offers.iter().filter(|(id, own)| !has_id(id, own.root)) {
+            let is_free = |new: &EntryId| {
+                self.own_offers.get(new).is_none_or(|other| other.root != own.root)
+                    && moves.iter().all(|it| it.1 != *new)
+            };
+            let new = view::own_offers_of(peer, own.root).into_iter().find(is_free);
+            moves.extend(new.map(|new| (*old, new)));
+        }
+        if moves.is_empty() {
+            return;
+        }
+        let moved: Vec<_> = moves.iter().filter_map(|(old, new)| Some((*new, self.own_offers.remove(old)?))).collect();
+        self.own_offers.extend(moved);
+        let (store, pool) = (self.store.clone(), self.pool);
+        let counters: Vec<_> = moves.iter().map(|(old, new)| (old.counter, new.counter)).collect();
+        self.workers.in_order(move || {
+            if let Err(error) = store.move_offers(pool, &counters) {
+                tracing::warn!(%error, "cannot store the new ids of offers");
+            }
+        });
+    }
+
+    pub(super) fn on_offer_withdrawn(&mut self, peer: &Peer, id: EntryId) {
+        self.follow_replaced_offers(peer);
+        // After a rollback, an offer that waits for its new id may share the old one with an offer of other content.
+        if self.own_offers.get(&id).zip(peer.log().offer(id)).is_some_and(|(own, it)| own.root != it.manifest_root) {
+            return;
+        }
         if let Some(own) = self.own_offers.remove(&id) {
             self.forget_source(own.root);
         }

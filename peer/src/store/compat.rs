@@ -16,18 +16,15 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use prost::Message as _;
-use redb::backends::FileBackend;
-use redb::{Database, DatabaseError, ReadTransaction, ReadableDatabase, ReadableTable, TableError, WriteTransaction};
+use redb::{ReadTransaction, ReadableDatabase, ReadableTable, TableError, WriteTransaction};
 use rockpool_peer_core::{Manifest, Root, Table as CoreTable};
 use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1 as meta;
 
 use super::{
-    DOWNLOADS_TABLE, DownloadRecord, FORMAT_KEY, FORMAT_VERSION, MEMBERS_TABLE, METADATA_TABLE, PAGE_CACHE_BYTES,
-    Result, StoreError,
+    DOWNLOADS_TABLE, DownloadRecord, FORMAT_KEY, FORMAT_VERSION, MEMBERS_TABLE, METADATA_TABLE, Result, StoreError,
 };
-use super::{core_table, decode};
-use crate::private_file;
+use super::{check, core_table, decode};
 
 pub(super) const FORMAT_1: &[u8] = b"1";
 pub(super) const MIGRATED_FORMAT: &[u8] = b"3";
@@ -78,7 +75,7 @@ pub(super) fn encode_pool_ids(transaction: &WriteTransaction) -> Result<Vec<u8>>
 }
 
 /// Returns the pools that have members or entries, using one seek per pool.
-fn stored_pool_ids<T: ReadableTable<&'static [u8], &'static [u8]>>(
+pub(super) fn stored_pool_ids<T: ReadableTable<&'static [u8], &'static [u8]>>(
     members: &T,
     entries: &T,
 ) -> Result<BTreeSet<PoolId>> {
@@ -96,7 +93,7 @@ fn stored_pool_ids<T: ReadableTable<&'static [u8], &'static [u8]>>(
     Ok(pools)
 }
 
-/// Refuses a store of a later format before it is opened for writing.
+/// Refuses a damaged store, or one of a later format, before it is opened for writing.
 pub(super) fn check_format(path: &Path) -> Result<()> {
     with_read_only_store(path, is_format_1).map(drop)
 }
@@ -111,18 +108,7 @@ fn is_format_1(transaction: &ReadTransaction) -> Result<bool> {
 
 /// Reads a store without changing its contents; `None` if nothing was ever written to it.
 fn with_read_only_store<T>(path: &Path, look: impl FnOnce(&ReadTransaction) -> Result<T>) -> Result<Option<T>> {
-    if !path.symlink_metadata().is_ok_and(|found| found.is_file() && found.len() > 0) {
-        return Ok(None);
-    }
-    let mut builder = Database::builder();
-    builder.set_cache_size(PAGE_CACHE_BYTES);
-    let database: Box<dyn ReadableDatabase> = match builder.open_read_only(path) {
-        // After an unclean shutdown, redb must rebuild its free-page list before it can read.
-        Err(DatabaseError::RepairAborted) => {
-            Box::new(builder.create_with_backend(FileBackend::new(private_file::open(path)?)?)?)
-        }
-        opened => Box::new(opened?),
-    };
+    let Some(database) = check::open_unchanged(path)? else { return Ok(None) };
     let transaction = database.begin_read()?;
     if matches!(transaction.open_table(METADATA_TABLE), Err(TableError::TableDoesNotExist(_))) {
         return Ok(None);
@@ -158,6 +144,7 @@ pub(super) fn migrate_downloads(transaction: &WriteTransaction) -> Result<()> {
 pub(crate) mod tests {
     use super::*;
     use crate::store::Store;
+    use redb::Database;
     use rockpool_peer_core::{Item, ItemKind};
 
     pub(crate) const OLD_POOL: PoolId = PoolId([0x88; 16]);

@@ -7,31 +7,36 @@
 //! | `offers` | pool, counter of our own entry | [`OfferRecord`]: the file locations of this device's offer |
 //! | `downloads` | pool, manifest root | [`DownloadRecord`]: destination and progress |
 //! | `roots` | path | [`RootRecord`]: a file's cached hash and metadata |
-//! | `facts` | name | single values, such as the format version |
+//! | `facts` | name | single values, such as the format version and each pool's name |
 //!
-//! redb commits with one fsync and needs no recovery after `kill -9`. The core's records go through [`Writer`], a
-//! thread that group-commits everything queued, so that a burst of messages costs one fsync. The core reads them
-//! through a [`PoolView`].
+//! redb commits with one fsync, and the file's checksums are verified whenever it is opened. The core's records go
+//! through [`Writer`], a thread that group-commits everything queued, so that a burst of messages costs one fsync. The
+//! core reads them through a [`PoolView`].
 
+mod check;
 mod compat;
 mod download_codec;
+mod error;
+mod overlay;
+mod pools;
 mod record;
 mod scrub;
 mod view;
 mod writer;
 
-use std::fs::Permissions;
+use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
 use prost::Message as _;
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition, WriteTransaction};
 use rockpool_peer_core::downloads::DownloadRecord as ManagedRecord;
 use rockpool_peer_core::{Record, Root, Table as CoreTable};
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{AccountId, PoolId};
 
+use self::error::Result;
 use crate::files::{FileStamp, RootCache};
 use crate::private_file;
 
@@ -41,6 +46,8 @@ pub(crate) use compat::read_store_summary;
 #[cfg(test)]
 pub(crate) use compat::tests::{OLD_POOL, write_store};
 pub(crate) use download_codec::{decode_locations, encode_locations};
+pub use error::StoreError;
+pub(crate) use pools::Row;
 pub use record::{DownloadRecord, DownloadState, OfferRecord, RootRecord, SourceRecord};
 pub use view::PoolView;
 pub use writer::{WriteOutcome, Writer};
@@ -55,43 +62,6 @@ const METADATA_TABLE: Table = TableDefinition::new("facts");
 const FORMAT_KEY: &[u8] = b"format";
 const FORMAT_VERSION: &[u8] = b"2";
 
-/// The size of redb's page cache.
-const PAGE_CACHE_BYTES: usize = 16 * 1024 * 1024;
-
-/// An error of the local store.
-#[derive(Debug, thiserror::Error)]
-pub enum StoreError {
-    /// The file cannot be opened, read or written.
-    #[error("the local store: {0}")]
-    Database(#[from] redb::Error),
-    /// The store was written by a later version of this program.
-    #[error("the local store was written by a later version of rockpool: use that one")]
-    OtherFormat,
-    /// A record does not decode.
-    #[error("the local store holds a damaged {0}")]
-    Damaged(&'static str),
-}
-
-macro_rules! database_errors {
-    ($($error:ty),*) => {$(
-        impl From<$error> for StoreError {
-            fn from(error: $error) -> Self {
-                StoreError::Database(error.into())
-            }
-        }
-    )*};
-}
-database_errors!(
-    std::io::Error,
-    redb::DatabaseError,
-    redb::TransactionError,
-    redb::TableError,
-    redb::StorageError,
-    redb::CommitError
-);
-
-type Result<T> = std::result::Result<T, StoreError>;
-
 /// The local store. Cheap to clone; all calls block.
 #[derive(Clone)]
 pub struct Store {
@@ -100,14 +70,22 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens or creates the store with mode 0600. Migrates an earlier format, and rejects a later one.
+    /// Opens or creates the store with mode 0600. Migrates an earlier format, and rejects a later one. A damaged
+    /// file is refused and left unchanged.
     pub fn open(path: &Path) -> Result<Store> {
         compat::check_format(path)?;
         let file = private_file::open(path)?;
         file.set_permissions(Permissions::from_mode(0o600))?;
-        let file = redb::backends::FileBackend::new(file)?;
-        let database = Arc::new(Database::builder().set_cache_size(PAGE_CACHE_BYTES).create_with_backend(file)?);
-        let transaction = database.begin_write()?;
+        if file.metadata()?.len() == 0 {
+            File::open(path.with_file_name("."))?.sync_all()?;
+        }
+        Store::initialize(check::checking_builder().create_with_backend(redb::backends::FileBackend::new(file)?)?, path)
+    }
+
+    /// Creates the tables, and migrates an earlier format.
+    fn initialize(database: Database, path: &Path) -> Result<Store> {
+        let store = Store { database: Arc::new(database), path: path.into() };
+        let transaction = store.database.begin_write()?;
         {
             for table in CoreTable::ALL.map(core_table).into_iter().chain([
                 MEMBERS_TABLE,
@@ -130,8 +108,18 @@ impl Store {
                 None => drop(facts.insert(FORMAT_KEY, FORMAT_VERSION)?),
             }
         }
-        transaction.commit()?;
-        Ok(Store { database, path: path.into() })
+        store.commit(transaction)?;
+        Ok(store)
+    }
+
+    /// Commits a transaction. After a failure redb refuses all further use, and the file's cached pages are dropped:
+    /// the kernel keeps those that it could not write, and the next start would take them for stored.
+    fn commit(&self, transaction: WriteTransaction) -> Result<()> {
+        Ok(transaction.commit().inspect_err(|_| {
+            if let Ok(file) = File::open(&self.path) {
+                let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+            }
+        })?)
     }
 
     /// Writes the core's records atomically and durably.
@@ -157,8 +145,7 @@ impl Store {
         if has_erased {
             transaction.open_table(METADATA_TABLE)?.insert(scrub::NEEDS_SCRUB_KEY, [].as_slice())?;
         }
-        transaction.commit()?;
-        Ok(())
+        self.commit(transaction)
     }
 
     /// Returns a pool's members as last seen.
@@ -194,6 +181,14 @@ impl Store {
     /// Stores the record of one of this device's offers; `None` deletes it.
     pub fn put_offer(&self, pool: PoolId, counter: u64, offer: Option<&OfferRecord>) -> Result<()> {
         self.write_rows(OFFERS_TABLE, [(pool_key(pool, &counter.to_be_bytes()), offer.map(OfferRecord::encode_to_vec))])
+    }
+
+    /// Moves the records of offers from their old counters to their new ones.
+    pub(crate) fn move_offers(&self, pool: PoolId, moves: &[(u64, u64)]) -> Result<()> {
+        let (offers, key) = (self.offers(pool)?, |counter: &u64| pool_key(pool, &counter.to_be_bytes()));
+        let record = |old: &u64| offers.iter().find(|(counter, _)| counter == old).map(|(_, it)| it.encode_to_vec());
+        let removed = moves.iter().map(|(old, _)| (key(old), None));
+        self.write_rows(OFFERS_TABLE, removed.chain(moves.iter().map(|(old, new)| (key(new), record(old)))))
     }
 
     /// Returns all of a pool's downloads, including finished ones.
@@ -286,8 +281,7 @@ impl Store {
                 }
             }
         }
-        transaction.commit()?;
-        Ok(())
+        self.commit(transaction)
     }
 }
 

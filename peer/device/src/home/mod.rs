@@ -5,6 +5,8 @@
 mod commits;
 mod compat;
 pub mod contacts;
+mod damage;
+mod warnings;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,6 +19,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub use self::compat::UnsignedPool;
+pub use self::warnings::StoredWarning;
 use crate::api::{ApiError, ErrorCode, Remedy};
 
 #[doc(hidden)]
@@ -173,6 +176,14 @@ impl Home {
         self.write_json("pools.json", &pools)
     }
 
+    /// Removes the files of a pool whose history is erased. The ledger of a pool that the account is still in stays,
+    /// so that the cluster cannot roll it back.
+    pub fn erase_files_of(&self, pool: PoolId) -> Result<(), ApiError> {
+        self.files.remove_files_of(pool);
+        let is_member = self.known_pools()?.iter().any(|known| known.pool_id == pool.to_string());
+        if is_member { Ok(()) } else { self.files.remove(&format!("{pool}.commits")) }
+    }
+
     /// Returns this device's own retention period for a pool, if set.
     pub fn retention(&self, pool: PoolId) -> Result<Option<Duration>, ApiError> {
         Ok(self.read_retention_periods()?.remove(&hex::encode(pool.as_bytes())).map(Duration::from_secs))
@@ -220,18 +231,12 @@ impl Home {
 
     /// Returns this device's secret keys, generating them on first use.
     pub fn device_secret(&self) -> Result<DeviceSecret, ApiError> {
-        let bytes = Zeroizing::new(match self.files.read("device.key")? {
-            Some(bytes) => bytes,
-            None => {
-                let fresh: [u8; 64] = random()?;
-                self.files.replace("device.key", &fresh)?;
-                fresh.to_vec()
-            }
-        });
-        match bytes.as_chunks() {
-            (&[signing, exchange], []) => Ok(DeviceSecret { signing, exchange }),
-            _ => Err(self.damaged_file_error("device.key")),
+        if let Some(secret) = self.existing_device_secret()? {
+            return Ok(secret);
         }
+        let secret = DeviceSecret { signing: random()?, exchange: random()? };
+        self.files.replace("device.key", &Zeroizing::new([secret.signing, secret.exchange].concat()))?;
+        Ok(secret)
     }
 
     /// Returns an account's secret, if this device has it.
@@ -271,14 +276,6 @@ impl Home {
 
     fn write_json<T: Serialize>(&self, name: &str, value: &T) -> Result<(), ApiError> {
         self.files.replace(name, &serde_json::to_vec_pretty(value).expect("these types have string keys only"))
-    }
-
-    fn damaged_file_error(&self, name: &str) -> ApiError {
-        let place = self.files.place(name);
-        ApiError::new(
-            ErrorCode::Disk,
-            format!("{place} is damaged. Restore it from a backup, or move it away to start again"),
-        )
     }
 }
 

@@ -23,8 +23,10 @@ pub(super) struct ApiClients {
     /// warnings already issued.
     pub(super) keys_seen: Epoch,
     pub(super) key_warnings: BTreeSet<String>,
-    /// Warnings buffered for the next subscriber, oldest first.
-    buffered_warnings: Vec<WarningView>,
+    /// Warnings for the next subscriber that are not stored in the home, oldest first.
+    pub(super) buffered_warnings: Vec<WarningView>,
+    /// Whether a warning was buffered since the last attempt to store them.
+    pub(super) has_new_warning: bool,
 }
 
 impl ApiClients {
@@ -39,6 +41,7 @@ impl ApiClients {
         let unheard = &mut self.buffered_warnings;
         if self.subscribers.is_empty() && unheard.len() < BUFFERED_WARNINGS_MAX && !unheard.contains(&warning) {
             unheard.push(warning);
+            self.has_new_warning = true;
         }
     }
 

@@ -150,6 +150,7 @@ impl OpenPool {
                     && self.key_warnings().all(|it| subscriber.send_event(&it))
                 {
                     self.clients.add_subscriber(subscriber);
+                    self.deliver_stored_warnings();
                     self.deliver_unread_notices();
                 }
             }

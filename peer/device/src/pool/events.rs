@@ -70,7 +70,11 @@ impl OpenPool {
             CoreEvent::Reported { device, cheat } => {
                 let DeviceView { device, author, .. } = view::device_view(&self.machine.peer, device);
                 let cause = format!("{device} ({author}) {} and was reported", cheat.description());
-                Some(WarningView::new(cause, Remedy::CheckReports, " (see: rockpool reports)").into())
+                return self.clients.warn_or_buffer(WarningView::new(
+                    cause,
+                    Remedy::CheckReports,
+                    " (see: rockpool reports)",
+                ));
             }
             CoreEvent::Live(event) => self.dispatch_live_event(event),
             CoreEvent::ClusterReachable(_) => None,
@@ -101,15 +105,19 @@ impl OpenPool {
                 self.upgrade.record_announced_upgrade(warning);
                 return self.upgrade.start_check(&*self.uplink.port);
             }
+            // The ids of messages may have changed, so front ends read the history again.
+            CoreEvent::Warning(warning @ (Warning::OwnChainForked(_) | Warning::Equivocation(_))) => {
+                self.clients.warn_or_buffer(self.format_warning(&warning).into());
+                Some(Event::Skipped { count: 0 })
+            }
+            // These concern one link or download while it lasts, and would mislead later.
             CoreEvent::Warning(
-                warning @ (Warning::OwnChainForked(_)
-                | Warning::Equivocation(_)
-                | Warning::Unadmitted(_)
-                | Warning::Withheld(_)
-                | Warning::LedgerForked(_)
-                | Warning::LedgerStuck(_)),
-            ) => return self.clients.warn_or_buffer(self.format_warning(&warning).into()),
-            CoreEvent::Warning(warning) => Some(Event::Warning { text: self.format_warning(&warning) }),
+                warning @ (Warning::Refused { .. }
+                | Warning::ClockSkew { .. }
+                | Warning::WrongBytes { .. }
+                | Warning::SourceChanged { .. }),
+            ) => Some(Event::Warning { text: self.format_warning(&warning) }),
+            CoreEvent::Warning(warning) => return self.clients.warn_or_buffer(self.format_warning(&warning).into()),
         };
         if let Some(event) = event {
             self.clients.publish(event);
@@ -163,7 +171,10 @@ impl OpenPool {
                 format!("the files of your offer {name} changed or are gone, so it is withdrawn")
             }
             Warning::Equivocation(id) => {
-                format!("{} wrote entry {} twice, with different contents", named(id.device), id.counter)
+                let (device, counter) = (named(id.device), id.counter);
+                format!(
+                    "{device} wrote entry {counter} twice, with different contents. It may have been restored from a backup"
+                )
             }
             Warning::Unfit { device, reason } => {
                 format!("{} wrote something that this version of rockpool does not show: {reason}", named(*device))

@@ -15,6 +15,8 @@
 //! | `port`, `cluster` | the cluster connection and its events |
 //! | `upgrade` | follows a `pool upgrade` |
 //! | `calls`, `conversation`, `stored`, `live`, `votes`, `naming` | request handlers |
+//! | `warnings` | stores the warnings that no subscriber has received |
+//! | `stored_pool` | reads a pool that is not open |
 //! | `refusal` | the state machine's refusals as API errors |
 //! | `events`, `view`, `paths`, `map`, `contacts`, `own_devices`, `transfers` | events and views for the user |
 //! | `caller`, `lines`, `api_clients`, `broadcast_clients` | API clients and their queues |
@@ -44,11 +46,13 @@ mod paths;
 mod port;
 mod refusal;
 mod stored;
+mod stored_pool;
 mod svg;
 pub mod transfers;
 mod upgrade;
 pub mod view;
 mod votes;
+mod warnings;
 
 pub use caller::{Call, Caller, SendStatus};
 pub use calls::FileRequest;
@@ -56,6 +60,7 @@ pub use downloads::Downloads;
 pub use open::{CloseReason, OpenOptions, OpenPool, Work};
 pub use paths::LinkPath;
 pub use port::{ClusterConnection, ClusterPort, ClusterReply, connect_to_cluster};
+pub use stored_pool::StoredPool;
 
 #[doc(hidden)]
 pub use crate::aliases::pool::*;

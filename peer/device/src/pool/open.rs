@@ -72,6 +72,11 @@ pub struct CloseReason {
 }
 
 impl CloseReason {
+    /// Returns the failure that closes the pool; `None` if closing was requested.
+    pub fn failure(&self) -> Option<&ApiError> {
+        self.outcome.as_ref().err()
+    }
+
     /// Returns the error for requests that are still pending: the failure that closed the pool, if any.
     pub fn refusal(&self) -> ApiError {
         let closed = || ApiError::new(ErrorCode::Unavailable, format!("the pool was closed: {}", self.text));
@@ -216,6 +221,7 @@ impl OpenPool {
     /// If the pool must close, queues a goodbye on all links and returns the reason. The driver sends the goodbyes,
     /// then calls [`OpenPool::close`].
     pub fn poll_ending(&mut self) -> Option<CloseReason> {
+        self.store_unread_warnings();
         let ending = self.ending.take()?;
         self.submit(Command::Leave, Caller::nobody());
         Some(ending)

@@ -14,11 +14,26 @@ impl OpenPool {
     /// Checks updated members for new devices of this account. Must run before the state machine sees the update.
     pub(super) fn warn_of_new_own_devices(&mut self, members: &[Member]) {
         let own = self.machine.peer.device_id();
-        let new = members.iter().flat_map(|member| new_devices(self.machine.peer.directory(), own, member));
-        let warnings: Vec<_> = new.map(new_device_warning).collect();
-        for warning in warnings {
+        let is_own = |member: &&Member| member.devices.iter().any(|device| device.key.device_id() == own);
+        let Some(member) = members.iter().find(is_own) else { return };
+        let stored = self.home.own_devices();
+        let seen = stored.as_ref().ok().and_then(Option::as_deref);
+        for device in new_devices(self.machine.peer.directory(), own, member, seen) {
+            let warning = new_device_warning(device);
             tracing::warn!("{}", warning.text);
             self.clients.warn_or_buffer(warning);
+        }
+        // The warnings are stored before their devices count as seen.
+        self.store_unread_warnings();
+        let saved = stored.and_then(|seen| {
+            let mut seen = seen.unwrap_or_default();
+            let ids = member.devices.iter().map(|device| device.key.device_id().to_string());
+            let unseen: Vec<String> = ids.filter(|id| !seen.contains(id)).collect();
+            seen.extend_from_slice(&unseen);
+            if unseen.is_empty() { Ok(()) } else { self.home.save_own_devices(seen) }
+        });
+        if let Err(error) = saved {
+            self.clients.warn_or_buffer(error.into());
         }
     }
 }
@@ -32,15 +47,19 @@ fn new_device_warning(device: &MemberDevice) -> WarningView {
     WarningView::new(cause, Remedy::RevokeDevice, &advice)
 }
 
-/// Returns the previously unknown devices of `own`'s account. Returns none if the account is not known yet, since all
-/// would be new.
-fn new_devices<'a>(directory: &Directory, own: DeviceId, member: &'a Member) -> Vec<&'a MemberDevice> {
-    if directory.member_of(own).is_none_or(|known| known.account != member.account) {
-        return Vec::new();
-    }
-    let is_new =
-        |device: &&MemberDevice| device.revoked_at_ms.is_none() && directory.device(device.key.device_id()).is_none();
-    member.devices.iter().filter(is_new).collect()
+/// Returns the devices of `own`'s account that are not among those `seen` in any pool. Without such a list, this
+/// pool's directory decides; if that lacks the account too, it is the first look, and no device counts as new.
+fn new_devices<'a>(
+    directory: &Directory,
+    own: DeviceId,
+    member: &'a Member,
+    seen: Option<&[String]>,
+) -> Vec<&'a MemberDevice> {
+    let is_new = |id: DeviceId| match seen.filter(|seen| seen.contains(&own.to_string())) {
+        Some(seen) => !seen.contains(&id.to_string()),
+        None => directory.member_of(own).is_some() && directory.device(id).is_none(),
+    };
+    member.devices.iter().filter(|device| device.revoked_at_ms.is_none() && is_new(device.key.device_id())).collect()
 }
 
 #[cfg(test)]
@@ -75,15 +94,15 @@ mod tests {
     fn new_devices_of_own_account_are_reported_once() {
         let own = DeviceKeys::from_secret(&[1; 32]).public().device_id();
         let mut directory = Directory::default();
-        let new = |directory: &Directory, member: &Member| {
-            new_devices(directory, own, member).iter().map(|device| device.name.clone()).collect::<Vec<_>>()
+        let new = |directory: &Directory, member: &Member, seen: Option<&[String]>| {
+            new_devices(directory, own, member, seen).iter().map(|device| device.name.clone()).collect::<Vec<_>>()
         };
-        assert!(new(&directory, &member(1, &[1, 2])).is_empty(), "the first look at a pool");
+        assert!(new(&directory, &member(1, &[1, 2]), None).is_empty(), "the first look at a pool");
         directory.put(member(1, &[1, 2]));
-        directory.put(member(2, &[3]));
-        assert_eq!(new(&directory, &member(1, &[1, 2, 4, 101])), ["device 4"]);
-        assert!(new(&directory, &member(2, &[3, 5])).is_empty(), "somebody else's");
-        directory.put(member(1, &[1, 2, 4]));
-        assert!(new(&directory, &member(1, &[1, 2, 4])).is_empty());
+        assert_eq!(new(&directory, &member(1, &[1, 2, 4, 101]), None), ["device 4"]);
+        // A device that has only logged in never reaches the directory, which follows the ledger.
+        let seen = Vec::from_iter(member(1, &[1, 2, 4]).devices.iter().map(|it| it.key.device_id().to_string()));
+        assert!(new(&directory, &member(1, &[1, 2, 4]), Some(&seen)).is_empty());
+        assert_eq!(new(&Directory::default(), &member(1, &[1, 4, 5]), Some(&seen)), ["device 5"], "in another pool");
     }
 }

@@ -102,6 +102,15 @@ impl Hub {
         }
     }
 
+    /// Adds a home's device to a member's account, and notifies all present devices.
+    pub(crate) fn add_device(&self, name: &str, home: &HomeFolder) {
+        let (mut state, added) = (self.state.lock(), member(home, name));
+        let known = state.members.values_mut().find(|known| known.account == added.account).unwrap();
+        known.devices.extend(added.devices);
+        let changed = from_cluster_message(from_cluster::Kind::Member(known.clone()));
+        state.present.values().for_each(|(_, to)| drop(to.send(changed.clone())));
+    }
+
     /// Ends the simulated outage.
     pub(crate) fn end_outage(&self) {
         self.up.send_replace(true);
@@ -291,6 +300,16 @@ pub(crate) fn member(home: &HomeFolder, name: &str) -> meta::Member {
     };
     let role = meta::Role::Member.into();
     meta::Member { account: Some(account), role, devices: vec![device], ..Default::default() }
+}
+
+/// Returns a connection to a cluster that never answers.
+pub(crate) fn unreachable_cluster() -> rockpool_peer::daemon::ClusterConnection {
+    let ((out, mut sent), (events, received)) = (mpsc::unbounded_channel(), mpsc::channel(1));
+    tokio::spawn(async move {
+        while sent.recv().await.is_some() {}
+        drop(events);
+    });
+    (Box::new(HubPort { out }), received)
 }
 
 /// Starts a daemon that uses the hub as its cluster.

@@ -13,12 +13,17 @@ const PAGE_DOWN: &str = "\x1b[6~";
 const CTRL_C: &str = "\x03";
 
 impl TestDevice {
-    fn folder(&self) -> &Path {
+    pub(super) fn folder(&self) -> &Path {
         self.home.root().parent().unwrap()
     }
 
     /// Runs a script as a logged-in user whose cluster is unreachable.
-    fn run_in_terminal(&self, script: &str) -> Pty {
+    pub(super) fn run_in_terminal(&self, script: &str) -> Pty {
+        self.log_in();
+        Pty::start(self.folder(), &format!("{script}; echo ended with $?; read _"))
+    }
+
+    pub(super) fn log_in(&self) {
         let (id, name, none) = (|| hub::POOL.to_string(), || self.name.to_owned(), String::new);
         let addresses = vec!["127.0.0.1:1".into()];
         let server = Server { addresses, fingerprint: none(), authority_pem: none(), cluster_id: none() };
@@ -26,7 +31,7 @@ impl TestDevice {
             account_id: id(),
             login_name: name(),
             display_name: name(),
-            device_id: id(),
+            device_id: hex::encode(&hub::member(&self.home, self.name).devices[0].device_id),
             device_name: name(),
             access_token: id(),
             refresh_token: id(),
@@ -36,7 +41,6 @@ impl TestDevice {
         self.home.save_server(&server).unwrap();
         self.home.save_session(&session).unwrap();
         self.home.save_known_pools(&[pool]).unwrap();
-        Pty::start(self.folder(), &format!("{script}; echo ended with $?; read _"))
     }
 }
 

@@ -1,12 +1,16 @@
 //! Tests with several daemons in one process, using real links on loopback and a fake cluster.
 
+mod backup;
 mod chat;
+mod damaged_home;
 mod downloaded_files;
 mod local;
 mod messaging;
 mod offers;
 mod removal;
 mod resuming;
+mod stored_pools;
+mod warnings;
 
 use std::ffi::OsStr;
 use std::fs;
@@ -110,6 +114,28 @@ impl TestDevice {
             Ok(Reply::Contents(contents)) => contents,
             other => panic!("{other:?}"),
         }
+    }
+
+    /// Runs the program in this device's home. Returns its exit status, and its standard output and error.
+    async fn run(&self, arguments: &[&str]) -> (i32, String) {
+        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_rockpool"));
+        command.env("ROCKPOOL_HOME", self.home.root()).current_dir(self.folder()).args(arguments).kill_on_drop(true);
+        let output = command.stdin(std::process::Stdio::null()).output();
+        let output = tokio::time::timeout(2 * DEADLINE, output).await.expect("the command ends in time").unwrap();
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(!text.contains("panicked"), "{arguments:?}: {text}");
+        (output.status.code().expect("no signal ended it"), text)
+    }
+
+    /// Runs the program, which must end with this status and print each of `parts`. Returns all that it printed.
+    async fn expect(&self, arguments: &[&str], status: i32, parts: &[&str]) -> String {
+        let (found, text) = self.run(arguments).await;
+        assert!(found == status && parts.iter().all(|part| text.contains(part)), "{arguments:?}: {found}: {text}");
+        text
+    }
+
+    async fn texts(&self) -> Vec<String> {
+        self.history().await.into_iter().map(|message| message.text).collect()
     }
 
     async fn wait_for_links(&self, count: usize) {

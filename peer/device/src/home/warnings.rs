@@ -1,0 +1,79 @@
+//! Warnings that nobody has read yet, and the account's devices that need no warning.
+
+use serde::{Deserialize, Serialize};
+
+use super::Home;
+use crate::api::{ApiError, WarningView};
+
+const WARNINGS_FILE: &str = "warnings.json";
+const OWN_DEVICES_FILE: &str = "own-devices.json";
+const LOCK_FILE: &str = "warnings.lock";
+const FORMAT_VERSION: u32 = 1;
+
+const WARNINGS_MAX: usize = 32;
+/// The most device ids that are remembered; the oldest are dropped.
+const OWN_DEVICES_MAX: usize = 256;
+
+/// A warning that arose while no front end was watching.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StoredWarning {
+    /// When the warning arose, in milliseconds since 1970 UTC.
+    pub at_ms: u64,
+    /// The name of the pool that was open.
+    pub pool: String,
+    #[serde(flatten)]
+    pub warning: WarningView,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    version: u32,
+    items: Vec<T>,
+}
+
+impl Home {
+    /// Stores a warning until [`Home::take_warnings`], unless it is stored already. In a full list, only a warning with
+    /// a remedy is stored, in place of the oldest without one.
+    pub fn store_warning(&self, at_ms: u64, pool: &str, warning: WarningView) -> Result<(), ApiError> {
+        let _held = self.files.lock(LOCK_FILE)?;
+        let mut items = self.read_warnings()?;
+        if items.iter().any(|stored| stored.pool == pool && stored.warning == warning) {
+            return Ok(());
+        }
+        if items.len() >= WARNINGS_MAX {
+            let minor = items.iter().position(|stored| stored.warning.remedy.is_none());
+            let Some(minor) = minor.filter(|_| warning.remedy.is_some()) else { return Ok(()) };
+            items.remove(minor);
+        }
+        items.push(StoredWarning { at_ms, pool: pool.to_owned(), warning });
+        self.write_json(WARNINGS_FILE, &Versioned { version: FORMAT_VERSION, items })
+    }
+
+    /// Returns the stored warnings, oldest first, and deletes them. The caller must show them.
+    pub fn take_warnings(&self) -> Result<Vec<StoredWarning>, ApiError> {
+        if self.read_warnings()?.is_empty() {
+            return Ok(Vec::new());
+        }
+        let _held = self.files.lock(LOCK_FILE)?;
+        let items = self.read_warnings()?;
+        if let Err(error) = self.files.remove(WARNINGS_FILE) {
+            tracing::debug!(%error, "the warnings will be shown again");
+        }
+        Ok(items)
+    }
+
+    /// Returns the ids of the account's devices that this device has seen; `None` before the first look.
+    pub(crate) fn own_devices(&self) -> Result<Option<Vec<String>>, ApiError> {
+        Ok(self.read_json::<Versioned<String>>(OWN_DEVICES_FILE)?.map(|stored| stored.items))
+    }
+
+    pub(crate) fn save_own_devices(&self, mut items: Vec<String>) -> Result<(), ApiError> {
+        items.drain(..items.len().saturating_sub(OWN_DEVICES_MAX));
+        self.write_json(OWN_DEVICES_FILE, &Versioned { version: FORMAT_VERSION, items })
+    }
+
+    fn read_warnings(&self) -> Result<Vec<StoredWarning>, ApiError> {
+        Ok(self.read_json::<Versioned<StoredWarning>>(WARNINGS_FILE)?.map(|stored| stored.items).unwrap_or_default())
+    }
+}

@@ -1,0 +1,82 @@
+//! Reads a pool's history from the store without opening the pool: no cluster, login or membership is needed.
+
+use std::collections::VecDeque;
+
+use rockpool_peer_core::{
+    Command, Config, DeviceKeys, Input, Kind, Output, Peer, Record, RestoredState, Secrets, Seed,
+};
+use rockpool_proto::{AccountId, PoolId};
+use rockpool_seal::ExchangeSecret;
+use rockpool_trust::AccountKeys;
+
+use super::machine::{Machine, Pending};
+use super::naming::find_message;
+use super::{conversation, view};
+use crate::api::{ApiError, MessageView, Reply, Search};
+use crate::home::{DeviceSecret, Home, random};
+
+/// A pool's stored history.
+pub struct StoredPool {
+    machine: Machine,
+}
+
+impl StoredPool {
+    /// Loads a pool, and applies the retention rules and ledger commits that have come due since it was last open.
+    /// `persist` must make the resulting records visible in `restored.view`, and need not store them.
+    pub fn load(
+        home: &Home,
+        pool: PoolId,
+        restored: RestoredState,
+        mut persist: impl FnMut(&[Record]) -> Result<(), ApiError>,
+    ) -> Result<StoredPool, ApiError> {
+        // Without the device's keys, everything but whispers is still readable. Nothing is signed for the account.
+        let unknown = DeviceSecret { signing: random()?, exchange: random()? };
+        let secret = home.existing_device_secret()?.unwrap_or(unknown);
+        let (account, exchange) =
+            (AccountKeys::new(AccountId([0; 16]), &random()?), ExchangeSecret::new(secret.exchange));
+        let secrets = home.has_ledger(pool)?.then_some(Secrets { account, exchange });
+        let config =
+            Config { pool, keys: DeviceKeys::from_secret(&secret.signing), seed: Seed::new(random()?), secrets };
+        let mut machine = Machine::new(config, restored);
+        let keep = Input::Command(machine.register_command(Pending::Driver), Command::Keep(home.retention(pool)?));
+        let mut inputs = VecDeque::from([Input::Commits(home.commits(pool)?), keep]);
+        while let Some(input) = inputs.pop_front().or_else(|| machine.is_due().then_some(Input::Timeout)) {
+            machine.handle_input(input);
+            while let Some(output) = machine.peer.poll_output() {
+                if let Output::Persist { sequence, records } = output {
+                    persist(&records)?;
+                    inputs.push_back(Input::Persisted(sequence));
+                }
+            }
+        }
+        Ok(StoredPool { machine })
+    }
+
+    /// Returns the name in the pool's ledger, if it has one.
+    pub fn name(&self) -> Option<&str> {
+        self.peer().ledger().map(|ledger| ledger.name()).filter(|name| !name.is_empty())
+    }
+
+    /// Counts the messages to the whole pool, including retracted ones.
+    pub fn message_count(&self) -> usize {
+        self.peer().log().count(Kind::Text)
+    }
+
+    /// Returns the last `limit` messages before the message `before`, or overall, oldest first.
+    pub fn history(&self, limit: usize, before: Option<&str>) -> Result<Vec<MessageView>, ApiError> {
+        let before = before.map(|id| find_message(self.peer(), id)).transpose()?;
+        let mut messages: Vec<_> =
+            view::messages_before(self.peer(), before, self.machine.now_ms()).take(limit).collect();
+        messages.reverse();
+        Ok(messages)
+    }
+
+    /// Searches the next batch of the history, as [`Request::Search`](crate::api::Request::Search) does.
+    pub fn search(&self, search: &Search) -> Result<Reply, ApiError> {
+        conversation::search_history(self.peer(), search, self.machine.now_ms())
+    }
+
+    fn peer(&self) -> &Peer {
+        &self.machine.peer
+    }
+}
