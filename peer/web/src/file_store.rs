@@ -38,11 +38,19 @@ pub(crate) struct TabFileStore {
 impl TabFileStore {
     pub(crate) async fn open(browser: &Browser) -> Result<TabFileStore, JsValue> {
         let slots = [browser.open("home-0").await?, browser.open("home-1").await?];
-        let whole = [slots[0].read()?, slots[1].read()?].into_iter().filter_map(|bytes| {
+        let stored = [slots[0].read()?, slots[1].read()?];
+        let whole = stored.iter().filter_map(|bytes| {
             let (_, encoded) = bytes.split_first_chunk().filter(|(sum, encoded)| Root::of(encoded).0 == **sum)?;
             Snapshot::decode(encoded).ok()
         });
-        let newest = RefCell::new(whole.max_by_key(|snapshot| snapshot.number).unwrap_or_default());
+        let newest = whole.max_by_key(|snapshot| snapshot.number);
+        // A torn write affects one slot only. Starting empty would put new keys over the damaged ones.
+        if newest.is_none() && stored.iter().all(|bytes| !bytes.is_empty()) {
+            let text =
+                "this tab's keys are damaged. Clear this site's data in the browser, then link it as a new device";
+            return Err(js_sys::Error::new(text).into());
+        }
+        let newest = RefCell::new(newest.unwrap_or_default());
         let (browser, slots) = (SendWrapper::new(browser.clone()), SendWrapper::new(slots));
         Ok(TabFileStore { browser, slots, newest: SendWrapper::new(newest), session: Arc::default() })
     }

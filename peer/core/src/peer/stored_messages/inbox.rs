@@ -87,14 +87,17 @@ impl Inbox {
         id: EntryId,
         state: NoticeState,
     ) -> Option<Notice> {
-        let text = match reason {
+        let (id, text) = match reason {
             NoticeReason::Tagged if conversation.is_retracted(id) => return None,
             NoticeReason::Tagged => {
-                self.unretracted_entry(conversation, id).and_then(|entry| current_text(conversation, &entry))
+                (id, self.unretracted_entry(conversation, id).and_then(|entry| current_text(conversation, &entry)))
             }
             NoticeReason::Announced => {
                 let mut pins = pinned(conversation).map(|it| it.entry).filter(|pin| EntryId::from(*pin) == id);
-                Some(pins.find_map(|pin| self.pinned_text(conversation, pin))?)
+                // If the announcement was written again, its pinned id now belongs to another message.
+                pins.find_map(|pin| {
+                    Some((conversation.log.current_id(pin), Some(self.pinned_text(conversation, pin)?)))
+                })?
             }
         };
         Some(Notice { id, at_ms: state.at_ms, text, read: state.read })
@@ -251,6 +254,12 @@ pub(super) fn mentions_of(entry: &StoredEntry) -> &[AccountId] {
 /// Returns a message's current text, with edits applied.
 pub(super) fn current_text(conversation: Conversation<'_>, entry: &StoredEntry) -> Option<String> {
     conversation.log.message(conversation.membership.directory(), entry).map(|message| message.text.text)
+}
+
+/// Returns the id under which a notice is recorded, given the id that it was shown with.
+pub(super) fn recorded_id(conversation: Conversation<'_>, reason: NoticeReason, shown: EntryId) -> EntryId {
+    let mut pins = pinned(conversation).map(|it| it.entry).filter(|_| reason == NoticeReason::Announced);
+    pins.find(|pin| conversation.log.current_id(*pin) == shown).map_or(shown, EntryId::from)
 }
 
 /// Returns the pinned announcements, newest first.

@@ -19,7 +19,7 @@ use rockpool_proto::limits::DEPOSITS_PER_ACCOUNT_MAX;
 use rockpool_proto::{AccountId, Epoch};
 use rockpool_trust::{Action, Motion, RuleViolation};
 
-use self::inbox::{Inbox, current_text, mentions_of};
+use self::inbox::{Inbox, current_text, mentions_of, recorded_id};
 use self::records::{NoticeRecords, PendingRequest};
 use super::conversation::Conversation;
 use super::links::Links;
@@ -188,7 +188,9 @@ impl StoredMessages {
     ) -> Result<Option<Reply>, Refusal> {
         match command {
             StoredMessageCommand::Read(shown) => {
-                shown.into_iter().for_each(|(reason, id)| self.records.mark_notice_read(reason, id));
+                for (reason, id) in shown {
+                    self.records.mark_notice_read(reason, recorded_id(ctx.conversation, reason, id));
+                }
                 return Ok(Some(Reply::Done));
             }
             _ if let Err(refusal) = ctx.conversation.membership.authority().require() => return Err(refusal),

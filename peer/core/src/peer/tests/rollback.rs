@@ -274,6 +274,11 @@ fn announcement_after_a_rollback_gets_an_id_of_its_own() {
     assert_all_show(&world, &["shared", "Friday", "Saturday"]);
     assert!([ANN, BOB].iter().all(|node| pinned(&world, *node) == ["Friday", "Saturday"]));
     let replacement = id_of(&world, ANN, "Saturday");
+    let shown = world.peer(ANN).notices(NoticeReason::Announced).into_iter().map(|it| (NoticeReason::Announced, it.id));
+    let shown = Vec::from_iter(shown);
+    assert_eq!(shown[1].1, replacement);
+    run(&mut world, Command::Kept(StoredMessageCommand::Read(shown)));
+    assert!(world.peer(ANN).unread(NoticeReason::Announced).is_empty());
     append(&mut world, Command::Retract(replacement));
     assert_eq!(pinned(&world, BOB), ["Friday"]);
 }
