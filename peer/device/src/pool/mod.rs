@@ -16,6 +16,8 @@
 //! | `upgrade` | follows a `pool upgrade` |
 //! | `recovery`, `recovery_watch` | the wait or the fork after a restore of the cluster |
 //! | `calls`, `conversation`, `stored`, `live`, `votes`, `naming` | request handlers |
+//! | `warnings` | stores the warnings that no subscriber has received |
+//! | `stored_pool` | reads a pool that is not open |
 //! | `refusal` | the state machine's refusals as API errors |
 //! | `events`, `view`, `paths`, `map`, `contacts`, `own_devices`, `transfers` | events and views for the user |
 //! | `caller`, `lines`, `api_clients`, `broadcast_clients` | API clients and their queues |
@@ -47,11 +49,13 @@ mod recovery;
 mod recovery_watch;
 mod refusal;
 mod stored;
+mod stored_pool;
 mod svg;
 pub mod transfers;
 mod upgrade;
 pub mod view;
 mod votes;
+mod warnings;
 
 pub use caller::{Call, Caller, SendStatus};
 pub use calls::FileRequest;
@@ -59,6 +63,7 @@ pub use downloads::Downloads;
 pub use open::{CloseReason, OpenOptions, OpenPool, Work};
 pub use paths::LinkPath;
 pub use port::{ClusterConnection, ClusterPort, ClusterReply, connect_to_cluster};
+pub use stored_pool::StoredPool;
 
 #[doc(hidden)]
 pub use crate::aliases::pool::*;

@@ -87,14 +87,17 @@ impl Inbox {
         id: EntryId,
         state: NoticeState,
     ) -> Option<Notice> {
-        let text = match reason {
-            _ if conversation.is_retracted(id) => return None,
+        let (id, text) = match reason {
+            NoticeReason::Tagged if conversation.is_retracted(id) => return None,
             NoticeReason::Tagged => {
-                self.unretracted_entry(conversation, id).and_then(|entry| current_text(conversation, &entry))
+                (id, self.unretracted_entry(conversation, id).and_then(|entry| current_text(conversation, &entry)))
             }
             NoticeReason::Announced => {
                 let mut pins = pinned(conversation).map(|it| it.entry).filter(|pin| EntryId::from(*pin) == id);
-                Some(pins.find_map(|pin| self.pinned_text(conversation, pin))?)
+                // If the announcement was written again, its pinned id now belongs to another message.
+                pins.find_map(|pin| {
+                    Some((conversation.log.current_id(pin), Some(self.pinned_text(conversation, pin)?)))
+                })?
             }
         };
         Some(Notice { id, at_ms: state.at_ms, text, read: state.read })
@@ -117,7 +120,7 @@ impl Inbox {
     /// Returns an announcement's text as it was pinned, ignoring later edits, because that is what a role or a vote
     /// approved.
     fn pinned_text(&self, conversation: Conversation<'_>, pin: EntryPin) -> Option<String> {
-        let id = Some(EntryId::from(pin)).filter(|id| !conversation.is_retracted(*id))?;
+        let id = Some(EntryId::from(pin)).filter(|_| !conversation.is_retracted(conversation.log.current_id(pin)))?;
         conversation.log.entry(id).into_iter().chain(self.decrypted_copy(conversation, id)).find_map(|entry| {
             match &entry.body {
                 Body::Text(text) if entry.kind == Kind::Text && entry.pin() == pin => Some(text.text.clone()),
@@ -140,6 +143,10 @@ impl Inbox {
         }
         if pinned(conversation).any(|it| EntryId::from(it.entry) == entry.id) {
             self.invalidate();
+        }
+        // The text of a replaced announcement has left the log, and only the cluster's copy matches the pin.
+        if pinned(conversation).any(|it| entry.replaces.iter().any(|replaced| replaced.hash.0 == it.entry.hash)) {
+            self.collected = None;
         }
     }
 
@@ -247,6 +254,12 @@ pub(super) fn mentions_of(entry: &StoredEntry) -> &[AccountId] {
 /// Returns a message's current text, with edits applied.
 pub(super) fn current_text(conversation: Conversation<'_>, entry: &StoredEntry) -> Option<String> {
     conversation.log.message(conversation.membership.directory(), entry).map(|message| message.text.text)
+}
+
+/// Returns the id under which a notice is recorded, given the id that it was shown with.
+pub(super) fn recorded_id(conversation: Conversation<'_>, reason: NoticeReason, shown: EntryId) -> EntryId {
+    let mut pins = pinned(conversation).map(|it| it.entry).filter(|_| reason == NoticeReason::Announced);
+    pins.find(|pin| conversation.log.current_id(*pin) == shown).map_or(shown, EntryId::from)
 }
 
 /// Returns the pinned announcements, newest first.

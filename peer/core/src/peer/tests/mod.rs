@@ -17,5 +17,6 @@ mod priority;
 mod recorded;
 mod retention;
 mod revocation;
+mod rollback;
 mod stored_messages;
 mod world;
