@@ -23,7 +23,8 @@ pub struct NodeLimits {
     pub log_keep_bytes: usize,
     /// How many Raft log entries are retained although the flushed state already covers them.
     pub log_keep_entries: u64,
-    /// How many bytes a responsive follower may lag and still have the log retained for it. Capped at half of
+    /// How many bytes a responsive follower may lag and still have the log retained for it. Capped by
+    /// [`Node::set_log_space`](crate::Node::set_log_space), and without a [`LogReader`](crate::kv::LogReader) at half of
     /// `log_bytes_max`.
     pub log_lag_bytes_max: usize,
     /// The number of bytes of applied but unflushed log entries that triggers a flush of the state store.
@@ -64,7 +65,7 @@ impl Default for NodeLimits {
         NodeLimits {
             log_keep_bytes: 16 << 20,
             log_keep_entries: 10_000,
-            log_lag_bytes_max: 256 << 20,
+            log_lag_bytes_max: usize::MAX,
             log_flush_bytes: 64 << 20,
             log_flush_entries: 50_000,
             log_bytes_max: 512 << 20,
@@ -113,7 +114,7 @@ pub struct Timing {
     pub commit_deadline_us: u64,
     /// The initial retry interval for an unanswered forwarded request. It backs off to four times this value.
     pub forward_retry_us: u64,
-    /// How long the leader retains the log for an unresponsive follower.
+    /// How long the leader retains the log for a follower that does not respond, or does not advance.
     pub follower_silence_us: u64,
     /// Ticks of disk stall after which a node gives up leadership and stops campaigning.
     pub disk_stall_ticks: usize,
@@ -142,7 +143,7 @@ impl Default for Timing {
             read_index_retry_us: 100_000,
             commit_deadline_us: 10_000_000,
             forward_retry_us: 500_000,
-            follower_silence_us: 10_000_000,
+            follower_silence_us: 600_000_000,
             disk_stall_ticks: 40,
             promotion_lag_ticks: 20,
             snapshot_keep_us: 600_000_000,

@@ -10,7 +10,7 @@
 //! ```text
 //!              ┌───────────────────────────── Node ─────────────────────────────┐
 //!   requests   │ gateway: forwards, retries, answers                            │   Reply
-//!   messages ──► Raft replica ── log in memory                                  ├──► Send        (may be lost)
+//!   messages ──► Raft replica ── end of log in memory                           ├──► Send        (may be lost)
 //!   timeouts   │ leader: validates, orders, proposes                            │   Persist ───► LogStore ──► Persisted
 //!              │ snapshots, membership                                          │   Apply ─────► StateStore ─► Applied
 //!              └────────────────────────────────────────────────────────────────┘   Flush ─────► StateStore ─► Flushed
@@ -139,7 +139,7 @@ pub use config::{Config, NodeLimits, StartMode, Timing};
 pub use error::{Fatal, TransactionError};
 pub use input::{Input, RequestId};
 pub use locks::{LockMark, LockNeed, LockStatus, LockingResult, RowLocks};
-pub use node::{Node, stored_version};
+pub use node::{DiskUsage, Node, SpacePlan, SpacePolicy, applied_position, stored_version};
 pub use output::{Notice, Output, Reply, RetryReason, TrafficClass};
 pub use preview::Preview;
 pub use rare_branches::take_rare_branches;

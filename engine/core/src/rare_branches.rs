@@ -27,6 +27,8 @@ branches! {
     LeaderForgotten: "a follower that may not campaign forgot its leader",
     LeaderRemoved: "a leader applied its own removal",
     LogFull: "a full log rejected a proposal",
+    LogReadBack: "a leader read evicted entries for a follower",
+    LogUnreadable: "a leader truncated entries that it could not read back",
     OpeningTwice: "a snapshot resumed from data lost in a crash",
     ReadsGathered: "a large read set was coalesced into spans",
     RoundsMerged: "too many rounds for the read index were open",

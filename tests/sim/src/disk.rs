@@ -3,8 +3,12 @@
 //! The engine may stop on such a fault, and is then restarted. It must never continue with corrupt data or after a lost
 //! write.
 
-use rockpool_engine::kv::{Direction, LogBatch, LogImage, LogStore, Scan, StateStore, StoreError, View, WriteBatch};
+use rockpool_engine::kv::{
+    Direction, LogBatch, LogEntry, LogImage, LogReader, LogStore, Scan, StateStore, StoreError, View, WriteBatch,
+};
+use rockpool_engine::{GroupId, LogIndex};
 use rockpool_stores::{MemoryLog, MemoryState};
+use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A one-time storage fault.
@@ -124,6 +128,8 @@ impl View for Disk<Arc<dyn View>> {
 pub(crate) struct BitFlipLog {
     pub(crate) log: MemoryLog,
     pub(crate) bit: Option<u64>,
+    /// Whether entries can be read back, which the log store of cluster version 1 does not support.
+    pub(crate) has_reader: bool,
 }
 
 impl LogStore for BitFlipLog {
@@ -137,5 +143,31 @@ impl LogStore for BitFlipLog {
 
     fn write(&mut self, batches: &[LogBatch]) -> Result<(), StoreError> {
         self.log.write(batches)
+    }
+
+    fn reader(&self) -> Option<Arc<dyn LogReader>> {
+        self.has_reader.then(|| Arc::new(BitFlipReader(self.log.clone())) as _)
+    }
+}
+
+/// A read of the log that starts at a multiple of this index returns a corrupt entry.
+const CORRUPT_READ_PERIOD: u64 = 29;
+
+/// A log reader that sometimes flips a bit, after the store's own checksum check.
+#[derive(Debug)]
+struct BitFlipReader(MemoryLog);
+
+impl LogReader for BitFlipReader {
+    fn read(
+        &self,
+        group: GroupId,
+        indexes: RangeInclusive<LogIndex>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, StoreError> {
+        let (first, mut entries) = (indexes.start().0, self.0.read(group, indexes, bytes_max)?);
+        if let Some(entry) = entries.last_mut().filter(|_| first.is_multiple_of(CORRUPT_READ_PERIOD)) {
+            entry.data = with_bit_flipped(&entry.data, first).into();
+        }
+        Ok(entries)
     }
 }

@@ -19,6 +19,10 @@ pub(crate) const WALL_START_MS: u64 = 1_780_000_000_000;
 /// Clock rates, in thousandths of true time. The extremes stress leases.
 const CLOCK_RATES_PERMILLE: [u64; 6] = [920, 920, 999, 1_000, 1_080, 1_080];
 
+/// One start in this many is on a nearly full disk, which leaves the Raft log `SHORT_LOG_SPACE_BYTES`.
+const SHORT_OF_SPACE_PERIOD: u64 = 7;
+const SHORT_LOG_SPACE_BYTES: u64 = 8_000;
+
 /// The unsynced batches that survived a crash, as (survived, total) for each store.
 pub(crate) struct CrashSurvivors {
     log: (u64, u64),
@@ -192,8 +196,12 @@ impl Host {
         self.apply_free = time;
         self.wake_at = None;
         let now = self.drifted_now(time);
-        let mut log = BitFlipLog { log: self.log.clone(), bit: flip_log_bit.then(|| self.rng.next_u64()) };
-        let node = Node::start(self.config(plan), Arc::new(self.disk.clone()), &mut log, now)?;
+        let bit = flip_log_bit.then(|| self.rng.next_u64());
+        let mut log = BitFlipLog { log: self.log.clone(), bit, has_reader: !plan.runs_oldest_version };
+        let mut node = Node::start(self.config(plan), Arc::new(self.disk.clone()), &mut log, now)?;
+        if (plan.seed % SHORT_OF_SPACE_PERIOD + self.incarnation).is_multiple_of(SHORT_OF_SPACE_PERIOD) {
+            node.set_log_space(SHORT_LOG_SPACE_BYTES);
+        }
         self.machine = Some(Machine::new(node, plan.mutant));
         self.reconciler = Some(Reconciler::new(self.id));
         Ok(())

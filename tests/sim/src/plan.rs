@@ -162,7 +162,8 @@ impl Plan {
             // Truncate the log often, so that followers need snapshots.
             limits.log_keep_entries = rng.between(1, 40);
             limits.log_keep_bytes = rng.between(1_000, 20_000) as usize;
-            limits.log_lag_bytes_max = limits.log_keep_bytes / 2;
+            // With the higher limit, they first catch up from the entries that only the log store holds.
+            limits.log_lag_bytes_max = limits.log_keep_bytes * if seed.is_multiple_of(2) { 1 } else { 8 } / 2;
             limits.log_flush_entries = rng.between(5, 60);
             limits.snapshot_chunk_bytes = rng.between(64, 2_000) as usize;
         }

@@ -2,7 +2,7 @@
 //!
 //! Looping over n injects a failure at each write of the code under test.
 
-use rockpool_engine::kv::{LogBatch, LogImage, LogStore, StateStore, StoreError, View, WriteBatch};
+use rockpool_engine::kv::{LogBatch, LogImage, LogReader, LogStore, StateStore, StoreError, View, WriteBatch};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -58,5 +58,9 @@ impl<S: LogStore> LogStore for FaultyStore<S> {
     fn write(&mut self, batches: &[LogBatch]) -> Result<(), StoreError> {
         self.count_call_or_fail()?;
         self.inner.write(batches)
+    }
+
+    fn reader(&self) -> Option<Arc<dyn LogReader>> {
+        self.inner.reader()
     }
 }

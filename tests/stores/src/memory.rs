@@ -22,12 +22,13 @@
 //! another crashes and restarts.
 
 use rockpool_engine::kv::{
-    Direction, LogBatch, LogImage, LogStore, Pair, Scan, StateStore, StoreError, View, WriteBatch, WriteOp,
+    Direction, LogBatch, LogEntry, LogImage, LogReader, LogStore, Pair, Scan, StateStore, StoreError, View, WriteBatch,
+    WriteOp,
 };
 use rockpool_engine::{GarbageRule, GarbageStatus, Sweep};
-use rockpool_proto::GroupId;
+use rockpool_proto::{GroupId, LogIndex};
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
+use std::ops::{Bound, RangeInclusive};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Number of pairs that a scan fetches per acquisition of the mutex.
@@ -407,6 +408,31 @@ impl LogStore for MemoryLog {
     fn write(&mut self, batches: &[LogBatch]) -> Result<(), StoreError> {
         let sync = self.submit(batches);
         self.sync(sync)
+    }
+
+    fn reader(&self) -> Option<Arc<dyn LogReader>> {
+        Some(Arc::new(self.clone()))
+    }
+}
+
+impl LogReader for MemoryLog {
+    fn read(
+        &self,
+        group: GroupId,
+        indexes: RangeInclusive<LogIndex>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, StoreError> {
+        self.durable(group, |log| {
+            let start = log.entries.binary_search_by_key(indexes.start(), |entry| entry.index);
+            let start = start.map_err(|_| StoreError::Corrupt { what: format!("no entry {}", indexes.start()) })?;
+            let mut bytes = 0;
+            let wanted = log.entries[start..].iter().take_while(|entry| {
+                let has_room = bytes <= bytes_max;
+                bytes += entry.data.len();
+                has_room && indexes.contains(&entry.index)
+            });
+            Ok(wanted.cloned().collect())
+        })
     }
 }
 

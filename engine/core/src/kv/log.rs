@@ -1,12 +1,16 @@
 //! The storage interface for the Raft log.
 //!
-//! The engine holds the untruncated log in memory and reads it from there, so the store is read only once, at startup.
+//! The engine loads the log at startup and holds its end in memory. Older entries that a follower needs are read back
+//! through a [`LogReader`].
 //! One disk thread collects the pending [`LogBatch`]es, writes them and syncs once (group commit).
 
 use super::StoreError;
 use bytes::Bytes;
 use rockpool_proto::{GroupId, LogIndex, Term};
+use std::fmt::Debug;
 use std::num::NonZeroU64;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 /// The type of a Raft log entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,4 +163,22 @@ pub trait LogStore: Send {
     fn recovers_from(&self, error: &StoreError) -> bool {
         matches!(error, StoreError::Io { .. })
     }
+
+    /// Returns a handle that reads entries back while the store is in use. Without one, the log that a leader retains for
+    /// lagging followers must fit in memory.
+    fn reader(&self) -> Option<Arc<dyn LogReader>> {
+        None
+    }
+}
+
+/// Reads durable entries from a [`LogStore`], on any thread and concurrently with its writes.
+pub trait LogReader: Debug + Send + Sync {
+    /// Returns consecutive entries from the start of `indexes`: at least one, and not much more than `bytes_max`. The
+    /// entries must be committed, so that no write replaces them. May fail if they are truncated meanwhile.
+    fn read(
+        &self,
+        group: GroupId,
+        indexes: RangeInclusive<LogIndex>,
+        bytes_max: usize,
+    ) -> Result<Vec<LogEntry>, StoreError>;
 }

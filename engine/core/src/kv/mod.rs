@@ -24,7 +24,7 @@ mod memory;
 
 pub use batch::{WriteBatch, WriteOp};
 pub use key_prefix::{KIND_BYTES, after_stem, stem};
-pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogImage, LogStore, check_entries};
+pub use log::{EntryKind, HardState, LogBatch, LogEntry, LogImage, LogReader, LogStore, check_entries};
 #[cfg(test)]
 pub use memory::{MemoryLog, MemoryState, PendingFlush, PendingSync};
 

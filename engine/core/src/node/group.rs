@@ -6,6 +6,7 @@ use super::gateway::{Gateway, SendAttempt};
 use super::leader::LeadershipTransfer;
 use super::leader_state::{LeaderState, RequestOrigin};
 use super::read_index::ReadIndexQueue;
+use super::retention::LogRetention;
 use super::snapshot::{SnapshotReceiver, SnapshotSenders};
 use super::upgrade::MemberVersions;
 use super::wall_clock::WallClocks;
@@ -17,6 +18,7 @@ use crate::kv::LogBatch;
 use crate::locks::LockClient;
 use crate::output::{Notice, Output, Reply, RetryReason, TrafficClass};
 use crate::raft::{OutgoingMessage, Replica, ReplicaReady};
+use crate::rare_branches::RareBranch;
 use crate::request::{CommitRequest, Refusal, Timestamp};
 use crate::state::{ApplyItem, ApplyTask, ApplyWorkResult, CommandEffect};
 use crate::status::{GroupStatus, ReadLease, Role};
@@ -60,6 +62,7 @@ pub(super) struct Group {
     /// Bytes of entries applied since the last flush request.
     unflushed_bytes: usize,
     pending: VecDeque<PendingWrite>,
+    pub(super) retention: LogRetention,
     pub(super) window: ValidationWindow,
     reads: ReadIndexQueue,
     gateway: Gateway,
@@ -102,6 +105,7 @@ impl Group {
             applying: VecDeque::new(),
             unflushed_bytes: 0,
             pending: pending.into_iter().collect(),
+            retention: LogRetention::default(),
             window: ValidationWindow::new(
                 last_commit,
                 config.limits.window_commits_max,
@@ -150,6 +154,9 @@ impl Group {
         self.expire_leadership_transfer(context);
         self.propose_gc_step();
         self.request_flush(context);
+        if self.retention.tick(&self.replica) {
+            self.trim_log(context);
+        }
         Ok(())
     }
 
@@ -294,6 +301,8 @@ impl Group {
                 self.process_ready(context, ready)?;
             }
             self.request_snapshot_views(context);
+            let reads = self.retention.read_tasks(&mut self.replica, &context.config.limits, self.id);
+            context.outputs.extend(reads.into_iter().map(Output::Apply));
             self.discard_rejected_snapshot(context);
             self.emit_log_writes(context);
             let front_done = self.pending.front().is_some_and(|front| front.stage == WriteStage::Empty);
@@ -425,6 +434,13 @@ impl Group {
                 self.answer_begin_requests(context);
             }
             ApplyWorkResult::Discarded => {}
+            ApplyWorkResult::LogRead { to, from, entries } => {
+                if !self.replica.finish_log_read(to, from, &entries.unwrap_or_default()) {
+                    // The state holds everything that was evicted, so the follower can get a snapshot instead.
+                    RareBranch::LogUnreadable.reached();
+                    self.truncate_log(context, self.replica.evicted_index());
+                }
+            }
         }
         Ok(())
     }
@@ -436,28 +452,26 @@ impl Group {
         }
     }
 
-    /// Truncates the log after a state flush, retaining the entries that slow followers may still need.
+    /// Handles the end of a state flush.
     pub(super) fn flushed(&mut self, context: &mut Context<'_>) {
         let Some(flushed) = self.flushing.take() else { return };
         self.flushed = self.flushed.max(flushed);
-        let limits = &context.config.limits;
-        let mut to = self.replica.truncation_point(self.flushed, limits.log_keep_bytes, limits.log_keep_entries);
-        // A follower that is receiving a snapshot needs the log entries that follow it. Retain them, unless that risks
-        // blocking writes.
-        if let Some(sending) = self.senders.lowest_snapshot_index()
-            && self.replica.log_bytes() < limits.log_bytes_max / 2
-        {
-            to = to.min(sending);
+        self.trim_log(context);
+    }
+
+    /// Truncates the flushed entries that no follower needs, and evicts the others from memory.
+    fn trim_log(&mut self, context: &mut Context<'_>) {
+        let (config, now) = (context.config, context.now.time);
+        let evictable = self.retention.eviction_point(&self.replica, &config.limits, self.flushed);
+        let heard = |node, within_us| self.member_versions.is_active_within(now, within_us, node);
+        let to = self.retention.truncation_point(&self.replica, config, now, &self.senders, heard, evictable);
+        if self.retention.reader.is_some() {
+            self.replica.evict_log_through(evictable);
         }
-        // Also retain the log for a follower that is lagging or has just installed a snapshot.
-        let (now, timeout_us) = (context.now.time, context.config.timing.follower_silence_us);
-        let lag_bytes_max = limits.log_lag_bytes_max.min(limits.log_bytes_max / 2);
-        let floor = || self.replica.truncation_point(self.replica.last_index(), lag_bytes_max, u64::MAX);
-        for (node, index) in self.replica.follower_log_positions() {
-            if index < to && self.member_versions.is_active_within(now, timeout_us, node) && index >= floor() {
-                to = index;
-            }
-        }
+        self.truncate_log(context, to);
+    }
+
+    fn truncate_log(&mut self, context: &mut Context<'_>, to: LogIndex) {
         // There may be nothing left to truncate, because a snapshot that is being installed has already reset the log.
         if to < self.replica.first_index() {
             return;
@@ -477,9 +491,7 @@ impl Group {
         let full = unflushed > limits.log_flush_entries || self.unflushed_bytes > limits.log_flush_bytes;
         // Also flush when the log is full. It then accepts no entries, so the normal flush threshold would never be
         // reached and the log never truncated.
-        let stuck = self.replica.log_bytes() >= limits.log_bytes_max
-            && self.replica.truncation_point(applied, limits.log_keep_bytes, limits.log_keep_entries)
-                >= self.replica.first_index();
+        let stuck = self.retention.needs_flush(&self.replica, limits, applied);
         if (stuck || (full && unflushed > 0)) && self.flushing.is_none() {
             self.flushing = Some(applied);
             self.unflushed_bytes = 0;

@@ -12,7 +12,7 @@ use crate::error::Fatal;
 use crate::kv::{LogBatch, LogImage, LogStore, StateStore, StoreError, View, WriteBatch};
 use crate::version::VERSION_2;
 use rockpool_base::mix;
-use rockpool_proto::{ClusterVersion, GroupId};
+use rockpool_proto::{ClusterVersion, GroupId, LogIndex, Term};
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
@@ -22,6 +22,12 @@ const IDENTITY_DISTANCE_MAX: u64 = 1 << 24;
 /// Returns the cluster version of a group's stored state, if any. The driver uses it to choose the log format.
 pub fn stored_version(store: &dyn StateStore, group: GroupId) -> Result<Option<ClusterVersion>, StoreError> {
     Ok(StateMeta::read(&*store.view()?, group)?.map(|meta| meta.version))
+}
+
+/// Returns the index and term of the last entry that a group's stored state has applied, if it has a state. A driver
+/// need not load the log before that entry.
+pub fn applied_position(view: &dyn View, group: GroupId) -> Result<Option<(LogIndex, Term)>, StoreError> {
+    Ok(StateMeta::read(view, group)?.map(|meta| (meta.applied_index, meta.applied_term)))
 }
 
 /// Rejects a log other than the one that this state was last started with.

@@ -5,6 +5,7 @@
 
 mod batching;
 mod dedup;
+mod disk_space;
 mod disk_stall;
 mod gateway;
 mod group;
@@ -15,6 +16,7 @@ mod log_identity;
 mod membership;
 mod open;
 mod read_index;
+mod retention;
 mod snapshot;
 mod upgrade;
 mod wall_clock;
@@ -34,7 +36,8 @@ use rockpool_proto::{GroupId, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-pub use log_identity::stored_version;
+pub use disk_space::{DiskUsage, SpacePlan, SpacePolicy};
+pub use log_identity::{applied_position, stored_version};
 
 /// The maximum number of missed ticks replayed after a process pause. A paused node received no heartbeats, and must
 /// not start an election because of that.
@@ -89,7 +92,8 @@ impl Node {
         let logs = log.load()?;
         let identity = |group| logs.iter().find(|log| log.group == group).and_then(|log| log.identity);
         let found = config.groups.iter().map(|&group| (group, identity(group))).collect();
-        let node = Node::open(config, Arc::clone(&store), logs, now)?;
+        let mut node = Node::open(config, Arc::clone(&store), logs, now)?;
+        node.groups.values_mut().for_each(|group| group.retention.reader = log.reader());
         log_identity::renew_log_identity(found, mix(node.boot, node.config.node.0), &*store, log)?;
         Ok(node)
     }
@@ -170,6 +174,13 @@ impl Node {
     /// commit would, and with a definite outcome.
     pub fn last_commit(&self, group: GroupId) -> Option<Timestamp> {
         Some(self.groups.get(&group).filter(|group| group.replica.leader().is_some())?.meta.as_ref()?.last_commit)
+    }
+
+    /// Sets the disk space that each group's log may take, which is 1 GiB at first. Beyond it the node flushes and
+    /// truncates early, and sends snapshots to lagging followers. [`SpacePolicy`] derives it from the free space.
+    pub fn set_log_space(&mut self, bytes: u64) {
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        self.groups.values_mut().for_each(|group| group.retention.space_bytes = bytes);
     }
 
     pub fn status(&self) -> Status {

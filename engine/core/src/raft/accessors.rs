@@ -61,7 +61,7 @@ impl Replica {
         self.raw.raft.store().bytes()
     }
 
-    /// Returns the index to truncate to so that at most `keep_bytes` and `keep_entries` remain up to `flushed`.
+    /// Returns the last index to drop from memory so that at most `keep_bytes` and `keep_entries` remain up to `flushed`.
     pub(crate) fn truncation_point(&self, flushed: LogIndex, keep_bytes: usize, keep_entries: u64) -> LogIndex {
         self.raw.raft.store().truncation_point(flushed, keep_bytes, keep_entries)
     }

@@ -11,17 +11,21 @@
 //!
 //! * A leader sends appends while its own disk is still syncing. Messages that others rely on after a crash (votes and
 //!   acks) wait for the disk.
-//! * The untruncated log is in memory ([`storage`]), so entries can be read while they are being written.
+//! * The end of the log is in memory ([`storage`]), so entries can be read while they are being written. Older entries
+//!   are read back for followers that need them ([`catch_up`]).
 //! * raft-rs draws election timeouts from a thread-local RNG. Before each tick they are replaced by a pure function of
 //!   the voters and term ([`election`]), so that runs are reproducible.
 //! * Where a faulty disk or wiped node would make raft-rs panic, the wrapper checks first and returns an error.
 
 mod accessors;
+mod catch_up;
 mod commit_notice;
 mod convert;
 mod election;
+mod evicted;
 mod lease;
 mod message;
+mod read_ahead;
 mod snapshot_requests;
 mod storage;
 

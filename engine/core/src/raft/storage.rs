@@ -1,9 +1,12 @@
-//! The in-memory Raft log, which implements raft-rs's `Storage` trait.
+//! The Raft log as raft-rs sees it, through its `Storage` trait.
 //!
-//! Entries are readable here whether or not they are durable yet. An append replaces everything from its first index
-//! onwards.
+//! The end of the log is in memory, where entries are readable whether or not they are durable yet. An append replaces
+//! everything from its first index onwards. Entries that the state has flushed may be evicted, and are then readable
+//! only through a read-ahead buffer.
 
 use super::convert;
+use super::evicted::EvictedEntries;
+use super::read_ahead::{ReadAhead, entry_size_bytes};
 use super::snapshot_requests::SnapshotRequests;
 use crate::codec::Membership;
 use crate::kv::{HardState, LogEntry};
@@ -11,9 +14,7 @@ use ::raft::prelude::{ConfState, Entry, Snapshot};
 use ::raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use rockpool_proto::{LogIndex, Term};
 use std::collections::VecDeque;
-
-/// The memory accounted per entry in addition to its data.
-const ENTRY_OVERHEAD_BYTES: usize = 64;
+use std::ops::RangeInclusive;
 
 /// The log loaded at startup, after reconciling it with the state.
 #[derive(Clone, Debug)]
@@ -26,18 +27,29 @@ pub(crate) struct LogStart {
     pub(crate) membership: Membership,
 }
 
-/// The in-memory Raft log. Indexes and terms are plain `u64`s, as in raft-rs.
+/// The Raft log. Indexes and terms are plain `u64`s, as in raft-rs.
 pub(super) struct LogStorage {
     hard_state: HardState,
     conf_state: ConfState,
-    truncated_to: (u64, u64),
+    evicted: EvictedEntries,
+    pub(super) read_ahead: ReadAhead,
+    /// The entries in memory, which follow the evicted ones.
     entries: VecDeque<Entry>,
     bytes: usize,
     snapshot_requests: SnapshotRequests,
 }
 
-fn entry_size_bytes(entry: &Entry) -> usize {
-    entry.data.len() + entry.context.len() + ENTRY_OVERHEAD_BYTES
+/// Clones entries up to a total of `bytes_max`, but at least one.
+fn take_up_to<'a>(entries: impl Iterator<Item = &'a Entry>, bytes_max: u64) -> Vec<Entry> {
+    let (mut size, mut taken) = (0u64, Vec::new());
+    for entry in entries {
+        size += entry_size_bytes(entry) as u64;
+        if size > bytes_max && !taken.is_empty() {
+            break;
+        }
+        taken.push(entry.clone());
+    }
+    taken
 }
 
 impl LogStorage {
@@ -45,7 +57,8 @@ impl LogStorage {
         let mut storage = LogStorage {
             hard_state: start.hard_state,
             conf_state: convert::to_conf_state(&start.membership),
-            truncated_to: (start.truncated_to.0.0, start.truncated_to.1.0),
+            evicted: EvictedEntries::new((start.truncated_to.0.0, start.truncated_to.1.0)),
+            read_ahead: ReadAhead::default(),
             entries: VecDeque::new(),
             bytes: 0,
             snapshot_requests,
@@ -66,16 +79,37 @@ impl LogStorage {
         self.hard_state = hard_state;
     }
 
+    /// Returns the size of the entries in memory.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
 
+    pub(super) fn stored_bytes(&self) -> usize {
+        self.evicted.bytes() + self.bytes
+    }
+
+    /// Estimates the size of the entries after `index`. Returns `None` if some of them are truncated.
+    pub(super) fn bytes_after(&self, index: u64) -> Option<usize> {
+        let before = self.entries.iter().take_while(|entry| entry.index <= index).map(entry_size_bytes).sum::<usize>();
+        (index >= self.evicted.truncated_index()).then(|| self.evicted.bytes_after(index) + self.bytes - before)
+    }
+
+    /// Returns the indexes of the evicted entries. Even if there are none, it ends just before the entries in memory.
+    pub(super) fn evicted_range(&self) -> RangeInclusive<u64> {
+        self.evicted.truncated_index() + 1..=self.evicted.last()
+    }
+
+    pub(super) fn evicted_term(&self, index: u64) -> Option<u64> {
+        self.evicted.term(index)
+    }
+
+    /// Returns the first index in memory.
     fn first(&self) -> u64 {
-        self.truncated_to.0 + 1
+        self.evicted.last() + 1
     }
 
     fn last(&self) -> u64 {
-        self.truncated_to.0 + self.entries.len() as u64
+        self.evicted.last() + self.entries.len() as u64
     }
 
     fn position(&self, index: u64) -> Option<usize> {
@@ -106,19 +140,26 @@ impl LogStorage {
     pub(super) fn reset(&mut self, to: (u64, u64)) {
         self.entries.clear();
         self.bytes = 0;
-        self.truncated_to = to;
+        self.evicted = EvictedEntries::new(to);
+    }
+
+    /// Drops the entries up to and including `index` from memory.
+    pub(super) fn evict_through(&mut self, index: u64) {
+        while let Some(entry) = self.entries.pop_front_if(|entry| entry.index <= index) {
+            let bytes = entry_size_bytes(&entry);
+            self.bytes -= bytes;
+            self.evicted.push(entry.term, bytes);
+        }
     }
 
     /// Drops entries up to and including `index`, and returns that index and its term. Returns `None` if it is not in
     /// the log.
     pub(super) fn compact_through(&mut self, index: LogIndex) -> Option<(LogIndex, Term)> {
-        let count = self.position(index.0)? + 1;
-        let term = self.entries[count - 1].term;
-        for dropped in self.entries.drain(..count) {
-            self.bytes -= entry_size_bytes(&dropped);
+        if index.0 > self.last() {
+            return None;
         }
-        self.truncated_to = (index.0, term);
-        Some((index, Term(term)))
+        self.evict_through(index.0);
+        Some((index, Term(self.evicted.truncate_through(index.0)?)))
     }
 
     pub(super) fn truncation_point(&self, flushed: LogIndex, keep_bytes: usize, keep_entries: u64) -> LogIndex {
@@ -132,7 +173,7 @@ impl LogStorage {
             }
             index -= 1;
         }
-        LogIndex(self.truncated_to.0)
+        LogIndex(self.evicted.last())
     }
 }
 
@@ -150,39 +191,32 @@ impl Storage for LogStorage {
         max_size: impl Into<Option<u64>>,
         _context: GetEntriesContext,
     ) -> ::raft::Result<Vec<Entry>> {
-        if low < self.first() {
+        if low <= self.evicted.truncated_index() {
             return Err(StorageError::Compacted.into());
         }
         if high > self.last() + 1 {
             return Err(StorageError::Unavailable.into());
         }
         let max_size = max_size.into().unwrap_or(u64::MAX);
+        if low < self.first() {
+            // Only appends to followers ask for evicted entries, since all of those are applied.
+            return Ok(take_up_to(self.read_ahead.entries_from(low).take_while(|entry| entry.index < high), max_size));
+        }
         let start = usize::try_from(low - self.first()).unwrap_or(usize::MAX);
         let end = usize::try_from(high - self.first()).unwrap_or(usize::MAX);
-        let (mut size, mut entries) = (0u64, Vec::new());
-        for entry in self.entries.range(start.min(end)..end) {
-            size += entry_size_bytes(entry) as u64;
-            if size > max_size && !entries.is_empty() {
-                break;
-            }
-            entries.push(entry.clone());
-        }
-        Ok(entries)
+        Ok(take_up_to(self.entries.range(start.min(end)..end), max_size))
     }
 
     fn term(&self, index: u64) -> ::raft::Result<u64> {
-        if index == self.truncated_to.0 {
-            return Ok(self.truncated_to.1);
-        }
-        if index < self.truncated_to.0 {
-            return Err(StorageError::Compacted.into());
+        if index < self.first() {
+            return Ok(self.evicted.term(index).ok_or(StorageError::Compacted)?);
         }
         let position = self.position(index).ok_or(StorageError::Unavailable)?;
         Ok(self.entries[position].term)
     }
 
     fn first_index(&self) -> ::raft::Result<u64> {
-        Ok(self.first())
+        Ok(self.evicted.truncated_index() + 1)
     }
 
     fn last_index(&self) -> ::raft::Result<u64> {

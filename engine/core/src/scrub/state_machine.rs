@@ -194,6 +194,11 @@ impl Scrub {
         self.advance();
     }
 
+    /// Makes the store's next garbage collection due at once.
+    pub fn collect_soon(&mut self) {
+        self.next_collect = self.now;
+    }
+
     pub fn poll_output(&mut self) -> Option<ScrubOutput> {
         self.outputs.pop_front()
     }

@@ -24,5 +24,5 @@ pub use mvcc::{MvccScan, MvccView};
 pub(crate) use outcome::Outcome;
 pub(crate) use snapshot_io::{ChunkPairs, ChunkRead, SnapshotSource, clear_stale_generations};
 pub use task::{ApplyDone, ApplyTask};
-pub(crate) use task::{ApplyWorkResult, put_meta};
+pub(crate) use task::{ApplyWorkResult, LogRead, put_meta};
 pub(crate) use written_since::{WriteSearchResult, WrittenSince};

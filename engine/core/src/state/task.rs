@@ -8,12 +8,15 @@ use super::lookup::{LookupResult, ValidationLookup};
 use super::snapshot_io::{ChunkPairs, ChunkRead, SnapshotSource, clear_stale_generations, write_chunk};
 use crate::codec::{LogMarker, ResumePoint, SnapshotChunk, StateKeys, StateMeta, StreamId, add_checksum, meta_key};
 use crate::error::Fatal;
-use crate::kv::{StateStore, WriteBatch};
+use crate::kv::{LogEntry, LogReader, StateStore, StoreError, WriteBatch};
 use crate::version::VersionRange;
 use rockpool_proto::{GroupId, LogIndex, NodeId, Term};
 use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
 
-/// A unit of work on the state store. Tasks must run in the order they were emitted.
+/// A unit of work on the stores. Tasks must run in the order they were emitted, unless they only
+/// [read the log](ApplyTask::reads_log).
 #[derive(Clone, Debug)]
 pub struct ApplyTask {
     group: GroupId,
@@ -23,19 +26,43 @@ pub struct ApplyTask {
 #[derive(Clone, Debug)]
 enum ApplyWork {
     /// Applies committed entries. `versions` is the range that this node supports.
-    Entries { versions: VersionRange, items: Vec<ApplyItem> },
+    Entries {
+        versions: VersionRange,
+        items: Vec<ApplyItem>,
+    },
     /// Validates a transaction against the store, for the leader of `term`.
-    ValidationLookup { term: Term, lookup: ValidationLookup },
+    ValidationLookup {
+        term: Term,
+        lookup: ValidationLookup,
+    },
     /// Takes a view of the state for a follower that needs a snapshot.
-    Source { to: NodeId },
+    Source {
+        to: NodeId,
+    },
     /// Reads a chunk of an outgoing snapshot.
-    Read { to: NodeId, stream: StreamId, read: Box<ChunkRead> },
+    Read {
+        to: NodeId,
+        stream: StreamId,
+        read: Box<ChunkRead>,
+    },
     /// Writes an incoming snapshot chunk into the next generation, a new copy of the group's state.
     Chunk(Box<SnapshotChunk>),
     /// Installs a received snapshot by switching to its generation of the state, and flushes.
-    Install { meta: StateMeta },
+    Install {
+        meta: StateMeta,
+    },
     /// Deletes a fully or partly received snapshot, which is stored as the state's next generation.
     Discard,
+    ReadLog(LogRead),
+}
+
+/// A read of log entries that a follower needs and that are no longer in memory.
+#[derive(Clone, Debug)]
+pub(crate) struct LogRead {
+    pub(crate) reader: Arc<dyn LogReader>,
+    pub(crate) to: NodeId,
+    pub(crate) indexes: RangeInclusive<LogIndex>,
+    pub(crate) bytes_max: usize,
 }
 
 /// The result of an [`ApplyTask`].
@@ -54,6 +81,16 @@ pub(crate) enum ApplyWorkResult {
     Chunk { stream: StreamId, seq: u64, held: ResumePoint },
     Installed { meta: StateMeta },
     Discarded,
+    LogRead { to: NodeId, from: LogIndex, entries: Result<Vec<LogEntry>, StoreError> },
+}
+
+impl ApplyDone {
+    /// Returns the outcome of a task that [read the log](ApplyTask::reads_log), and `None` for any other task. A failed
+    /// read is not fatal: the follower gets a snapshot instead.
+    pub fn log_read(&self) -> Option<Result<(), &StoreError>> {
+        let ApplyWorkResult::LogRead { entries, .. } = &self.done else { return None };
+        Some(entries.as_ref().map(drop))
+    }
 }
 
 impl ApplyTask {
@@ -83,6 +120,16 @@ impl ApplyTask {
 
     pub(crate) fn discard_partial_snapshot(group: GroupId) -> Self {
         ApplyTask { group, work: ApplyWork::Discard }
+    }
+
+    pub(crate) fn read_log(group: GroupId, read: LogRead) -> Self {
+        ApplyTask { group, work: ApplyWork::ReadLog(read) }
+    }
+
+    /// Returns true if the task only reads the Raft log. It may then run on any thread and in any order. It should not
+    /// queue behind other tasks, or a follower might catch up more slowly than the leader writes.
+    pub fn reads_log(&self) -> bool {
+        matches!(self.work, ApplyWork::ReadLog(_))
     }
 
     /// Returns the task's group. Tasks of different groups may run concurrently.
@@ -145,6 +192,9 @@ impl ApplyTask {
                 batch.delete_range(start, end);
                 store.write(&batch)?;
                 ApplyWorkResult::Discarded
+            }
+            ApplyWork::ReadLog(LogRead { reader, to, indexes, bytes_max }) => {
+                ApplyWorkResult::LogRead { to, from: *indexes.start(), entries: reader.read(group, indexes, bytes_max) }
             }
         };
         Ok(ApplyDone { group, done })
@@ -218,6 +268,7 @@ impl fmt::Display for ApplyTask {
             ApplyWork::ValidationLookup { lookup, .. } => write!(f, "{} look up {}", self.group, lookup.txn),
             ApplyWork::Install { meta } => write!(f, "{} install snapshot@{}", self.group, meta.applied_index),
             ApplyWork::Discard => write!(f, "{} discard snapshot", self.group),
+            ApplyWork::ReadLog(read) => write!(f, "{} read log@{} for {}", self.group, read.indexes.start(), read.to),
         }
     }
 }
@@ -238,6 +289,7 @@ impl fmt::Display for ApplyDone {
                 write!(f, "{} installed snapshot@{}", self.group, meta.applied_index)
             }
             ApplyWorkResult::Discarded => write!(f, "{} discarded snapshot", self.group),
+            ApplyWorkResult::LogRead { to, from, .. } => write!(f, "{} read log@{from} for {to}", self.group),
         }
     }
 }

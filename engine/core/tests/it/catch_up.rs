@@ -19,7 +19,7 @@ fn cluster() -> World {
         let limits = &mut config.limits;
         (limits.log_keep_entries, limits.log_flush_entries, limits.log_lag_bytes_max) = (2, 4, LAG_BYTES_MAX);
         (limits.snapshot_chunk_bytes, limits.snapshot_bytes_per_s) = (2_000, STATE_BYTES as u64);
-        config.timing.snapshot_keep_us = 5_000_000;
+        (config.timing.snapshot_keep_us, config.timing.follower_silence_us) = (5_000_000, 10_000_000);
     });
     world.cluster(3);
     world.notices.clear();

@@ -7,5 +7,6 @@ mod leadership;
 mod leases;
 mod limits;
 mod locks;
+mod log_retention;
 mod regressions;
 mod scripts;
