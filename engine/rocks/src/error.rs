@@ -16,12 +16,14 @@ pub(crate) fn to_store_error(error: Error) -> StoreError {
     }
 }
 
-/// Classifies an error from opening a database. Adds `folder`, since RocksDB does not always name the file.
+/// Classifies an error from opening a database. A missing file, or one that RocksDB does not understand, is corruption
+/// too. Adds `folder`, since RocksDB does not always name the file.
 pub(crate) fn open_error(folder: &Path, error: Error) -> StoreError {
-    match to_store_error(error) {
-        StoreError::Corrupt { what } => corrupt(format!("{}: {what}", folder.display())),
-        other => other,
-    }
+    let is_damage = match error.kind() {
+        ErrorKind::Corruption | ErrorKind::NotFound | ErrorKind::NotSupported | ErrorKind::InvalidArgument => true,
+        _ => error.as_ref().contains("No such file or directory"),
+    };
+    if is_damage { corrupt(format!("{}: {error}", folder.display())) } else { to_store_error(error) }
 }
 
 /// Converts an I/O error on a file that this crate manages itself.

@@ -12,6 +12,8 @@
 
 mod compaction_filter;
 mod compat;
+mod current_file;
+mod disk;
 mod edition;
 mod error;
 mod log;
@@ -22,7 +24,8 @@ mod version_cache;
 mod view;
 
 pub use compat::RocksLog;
-pub use log::{open_log, read_log};
+pub use disk::file_system_bytes;
+pub use log::{open_log, open_log_after, read_log, read_log_after, repair_current_files};
 pub use read_only::read_state;
-pub use segments::SegmentLog;
+pub use segments::{FlushedState, SegmentLog};
 pub use state::{RocksState, StateOptions};

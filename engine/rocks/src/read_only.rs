@@ -1,10 +1,11 @@
 //! Opens RocksDB without creating, changing or deleting any file. A normal open does all three.
 
+use crate::current_file::database_exists;
 use crate::edition::folder_in_use;
-use crate::error::{io_error, open_error, to_store_error};
-use crate::state::common_options;
+use crate::error::{corrupt, open_error, to_store_error};
+use crate::state::{common_options, set_stem_filter};
 use rockpool_engine::kv::{Direction, Scan, StoreError, View};
-use rocksdb::{DB, IteratorMode, Options, ReadOptions};
+use rocksdb::{BlockBasedOptions, DB, IteratorMode, Options, ReadOptions};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,12 +13,24 @@ use std::sync::Arc;
 pub fn read_state(folder: &Path) -> Result<Option<Arc<dyn View>>, StoreError> {
     let mut options = common_options();
     options.set_skip_stats_update_on_db_open(true);
-    Ok(open_read_only(&folder_in_use(folder)?, options)?.map(|db| Arc::new(ReadOnlyState(db)) as Arc<dyn View>))
+    // With the same filters as a running node, a lookup reads no block that the node would not read.
+    set_stem_filter(&mut options, BlockBasedOptions::default());
+    let folder = folder_in_use(folder)?;
+    let Some(db) = open_read_only(&folder, options)? else { return Ok(None) };
+    // RocksDB opens only a few table files at first. A manifest that has lost its end lists deleted files, and a normal
+    // open would delete the files that replaced them.
+    for file in db.live_files().map_err(to_store_error)? {
+        let path = folder.join(file.name.trim_start_matches('/'));
+        if matches!(path.try_exists(), Ok(false)) {
+            return Err(corrupt(format!("{}: the file is missing", path.display())));
+        }
+    }
+    Ok(Some(Arc::new(ReadOnlyState(db))))
 }
 
 /// Opens the database in `folder`, or returns `None` if there is none.
 pub(crate) fn open_read_only(folder: &Path, mut options: Options) -> Result<Option<DB>, StoreError> {
-    if !folder.join("CURRENT").try_exists().map_err(|error| io_error(folder, &error))? {
+    if !database_exists(folder)? {
         return Ok(None);
     }
     options.create_if_missing(false);
@@ -36,6 +49,7 @@ impl View for ReadOnlyState {
             return Box::new(std::iter::empty());
         }
         let mut options = ReadOptions::default();
+        options.set_total_order_seek(true);
         options.set_iterate_lower_bound(start);
         options.set_iterate_upper_bound(end);
         let mode = match direction {

@@ -9,8 +9,10 @@
 //! was built, and an incompatible filter is ignored.
 
 use crate::compaction_filter::GarbageHorizon;
+use crate::disk::file_bytes_max;
 use crate::edition::Edition;
 use crate::error::{is_recoverable, to_store_error};
+use crate::segments::sync_folder;
 use crate::version_cache::{CachedView, VersionCache};
 use crate::view::RocksView;
 use rockpool_engine::kv::{KIND_BYTES, Rebuild, StateStore, StoreError, View, WriteBatch, WriteOp, stem};
@@ -46,7 +48,9 @@ const MEMTABLE_BLOOM_RATIO: f64 = 0.02;
 /// The maximum number of memtables: one active and two being flushed.
 const MEMTABLES_MAX: i32 = 3;
 /// The target size of a table file. It is small because each file's filter and index are read and cached whole.
-const SST_FILE_TARGET_BYTES: u64 = 32 << 20;
+const SST_FILE_TARGET_BYTES: usize = 32 << 20;
+/// The size of the first level below the memtable flushes, in table files.
+const BASE_LEVEL_FILES: usize = 8;
 /// The base-2 logarithm of the number of block cache shards. There are few shards, so that one Bloom filter block
 /// cannot evict a whole shard.
 const CACHE_SHARD_BITS: i32 = 3;
@@ -55,6 +59,8 @@ const CACHE_SHARD_BITS: i32 = 3;
 const REWRITE_DELAY_SECONDS: u32 = 3_600;
 /// The number of bytes that one call of `collect` scans for garbage.
 const GC_SWEEP_BYTES_PER_CALL: usize = 32 << 20;
+/// The same limit in table files. It applies on a small file system, which has little room for a compaction.
+const GC_SWEEP_FILES_PER_CALL: usize = 4;
 /// A key range that the garbage sweep has scanned is compacted immediately if more than one in this many bytes is
 /// garbage.
 const COMPACT_GARBAGE_ONE_IN: usize = 4;
@@ -72,6 +78,7 @@ struct SharedState {
     /// The database copy being rebuilt, if any. The lock is held throughout each write.
     next: Mutex<Option<Arc<Edition>>>,
     options: Options,
+    sweep_bytes: usize,
     horizon: GarbageHorizon,
     newest: Arc<VersionCache>,
     /// A cached view, shared by all readers until the next write.
@@ -88,28 +95,28 @@ impl RocksState {
         cache.set_num_shard_bits(CACHE_SHARD_BITS);
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&Cache::new_lru_cache_opts(&cache));
-        table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
-        table.set_whole_key_filtering(false);
         table.set_optimize_filters_for_memory(true);
         table.set_cache_index_and_filter_blocks(true);
         table.set_pin_l0_filter_and_index_blocks_in_cache(true);
         table.set_format_version(5);
 
-        // With memtable insert hints, an insert searches from the previous insert with the same key prefix. The two
-        // options set here as a string have no setter method.
+        // With memtable insert hints, an insert searches from the previous insert with the same key prefix. Space that
+        // RocksDB reserves ahead of its writes could be the last on the disk. These options have no setter method.
         let hints = format!("memtable_insert_with_hint_prefix_extractor=rocksdb.CappedPrefix.{KIND_BYTES}");
-        let by_name = format!("{hints};bottommost_file_compaction_delay={REWRITE_DELAY_SECONDS}");
+        let by_name = format!("{hints};allow_fallocate=false;bottommost_file_compaction_delay={REWRITE_DELAY_SECONDS}");
         let mut db = common_options().get_options_from_string(by_name).map_err(to_store_error)?;
         db.set_allow_concurrent_memtable_write(false);
-        db.set_prefix_extractor(SliceTransform::create("rockpool.stem.1", stem, None));
         db.set_memtable_prefix_bloom_ratio(MEMTABLE_BLOOM_RATIO);
-        db.set_target_file_size_base(SST_FILE_TARGET_BYTES);
+        let share_bytes = file_bytes_max(folder);
+        let file_bytes = share_bytes.min(SST_FILE_TARGET_BYTES);
+        db.set_target_file_size_base(file_bytes as u64);
+        db.set_max_bytes_for_level_base((BASE_LEVEL_FILES * file_bytes) as u64);
         db.set_skip_stats_update_on_db_open(true);
         // Delete obsolete table files in the background, not on the last reader's thread.
         db.set_avoid_unnecessary_blocking_io(true);
-        db.set_block_based_table_factory(&table);
+        set_stem_filter(&mut db, table);
         db.set_compression_type(DBCompressionType::Lz4);
-        db.set_write_buffer_size(options.write_buffer_bytes);
+        db.set_write_buffer_size(options.write_buffer_bytes.min(share_bytes));
         db.set_max_write_buffer_number(MEMTABLES_MAX);
         db.set_level_compaction_dynamic_level_bytes(true);
         let horizon = GarbageHorizon::default();
@@ -119,6 +126,7 @@ impl RocksState {
             edition,
             next: Mutex::default(),
             options: db,
+            sweep_bytes: GC_SWEEP_BYTES_PER_CALL.min(GC_SWEEP_FILES_PER_CALL * file_bytes),
             horizon,
             newest: VersionCache::new(),
             latest: Mutex::default(),
@@ -173,6 +181,14 @@ fn tables_open_max() -> i32 {
     (descriptors / 5).min(TABLES_OPEN_MAX) as i32
 }
 
+/// Sets the table options, with Bloom filters over key stems.
+pub(crate) fn set_stem_filter(options: &mut Options, mut table: BlockBasedOptions) {
+    table.set_bloom_filter(BLOOM_BITS_PER_KEY, false);
+    table.set_whole_key_filtering(false);
+    options.set_block_based_table_factory(&table);
+    options.set_prefix_extractor(SliceTransform::create("rockpool.stem.1", stem, None));
+}
+
 /// Returns the RocksDB options shared by the state and log databases.
 pub(crate) fn common_options() -> Options {
     let mut options = Options::default();
@@ -197,6 +213,7 @@ fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 fn flush_memtables(edition: &Edition) -> Result<(), StoreError> {
+    edition.check_is_durable()?;
     edition.db.flush().map_err(|error| edition.convert_error_and_flag_damage(error))
 }
 
@@ -252,7 +269,7 @@ impl StateStore for RocksState {
         }
         let mut sweeps = lock_ignoring_poison(&self.shared.sweeps);
         let (sweep, compacted_by) = sweeps.entry(group).or_default();
-        let swept = sweep.step(self, group, GC_SWEEP_BYTES_PER_CALL)?;
+        let swept = sweep.step(self, group, self.shared.sweep_bytes)?;
         let garbage_range = swept.filter(|swept| swept.garbage_bytes > swept.bytes / COMPACT_GARBAGE_ONE_IN);
         if garbage_range.is_some() {
             // Flush, since nothing else makes the safe point durable on an idle node.
@@ -319,7 +336,7 @@ impl Rebuild for NextEdition {
         next.take()
             .ok_or_else(|| StoreError::Io { text: "a write to the new files failed".to_owned(), full: false })?;
         flush_memtables(&self.edition)?;
-        let replaced = self.edition.make_active(&old);
+        let replaced = self.edition.make_active(&old, sync_folder);
         if self.edition.is_active() {
             let shared = &self.store.shared;
             shared.newest.invalidate_all_during(|| *lock_ignoring_poison(&shared.edition) = self.edition.clone());

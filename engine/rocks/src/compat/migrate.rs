@@ -5,6 +5,7 @@
 //! then are RocksDB's files deleted. A crash at any point leaves one complete log.
 
 use super::rocks_log::RocksLog;
+use crate::current_file::DatabaseFiles;
 use crate::error::io_error;
 use crate::segments::{SegmentLog, sync_folder};
 use rockpool_engine::VERSION_2;
@@ -26,7 +27,7 @@ pub(crate) fn retain_or_migrate(
     folder: &Path,
     version: Option<ClusterVersion>,
 ) -> Result<Option<RocksLog>, StoreError> {
-    if SegmentLog::exists_in(folder)? || !contains_rocksdb_files(folder).map_err(|error| io_error(folder, &error))? {
+    if SegmentLog::exists_in(folder)? || !contains_rocksdb_files(folder)? {
         return Ok(None);
     }
     let mut old = RocksLog::open(folder)?;
@@ -47,7 +48,7 @@ pub(crate) fn finish_migration(folder: &Path, version: Option<ClusterVersion>) -
 
 /// Reads the RocksDB log in `folder`, if there is one, without changing any file.
 pub(crate) fn read_rocks_log(folder: &Path) -> Result<Vec<LogImage>, StoreError> {
-    if !contains_rocksdb_files(folder).map_err(|error| io_error(folder, &error))? {
+    if !contains_rocksdb_files(folder)? {
         return Ok(Vec::new());
     }
     RocksLog::read(folder)
@@ -68,12 +69,8 @@ fn set_downgrade_guard(folder: &Path, wanted: bool) -> io::Result<()> {
     }
 }
 
-fn contains_rocksdb_files(folder: &Path) -> io::Result<bool> {
-    match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        files => files?
-            .try_fold(false, |found, file| Ok(found || file?.file_name().to_string_lossy().starts_with("MANIFEST-"))),
-    }
+fn contains_rocksdb_files(folder: &Path) -> Result<bool, StoreError> {
+    DatabaseFiles::list(folder).map(|files| files.has_manifest() || files.has_data())
 }
 
 fn remove_rocksdb_files(folder: &Path) -> io::Result<()> {

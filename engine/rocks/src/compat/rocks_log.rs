@@ -8,6 +8,7 @@
 //! final record, which was never acknowledged, and to reject any other corruption.
 
 use super::record::{self, RecordKind};
+use crate::current_file::database_exists;
 use crate::error::{corrupt, open_error, to_store_error};
 use crate::read_only::open_read_only;
 use crate::state::common_options;
@@ -54,7 +55,9 @@ impl LogBounds {
 impl RocksLog {
     /// Opens or creates the store in `folder`, and verifies all of it.
     pub fn open(folder: &Path) -> Result<Self, StoreError> {
-        let db = DB::open(&Self::options(), folder).map_err(|error| open_error(folder, error))?;
+        let mut options = Self::options();
+        options.create_if_missing(!database_exists(folder)?);
+        let db = DB::open(&options, folder).map_err(|error| open_error(folder, error))?;
         let mut log = Self { db, groups: BTreeMap::new(), opened: None, failed: None };
         let images = Self::images(&log.db)?;
         log.groups = images.iter().map(|image| (image.group, LogBounds::of(image))).collect();

@@ -10,7 +10,7 @@
 use bytes::{Buf, BufMut, Bytes};
 use rockpool_engine::kv::{EntryKind, HardState, LogBatch, LogEntry, LogImage, StoreError, check_entries};
 use rockpool_proto::{GroupId, LogIndex, Term};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
@@ -100,46 +100,81 @@ impl LogMetadata {
     }
 }
 
-/// The Raft logs rebuilt from the change records replayed so far, each with its expected last index.
-#[derive(Default)]
-pub(super) struct LogReplay(BTreeMap<GroupId, (LogImage, LogIndex)>);
+/// A decoded change record.
+pub(super) struct Change {
+    /// The group's metadata after the change, and only the new entries.
+    pub(super) image: LogImage,
+    /// The log's last index after the change.
+    pub(super) last: LogIndex,
+}
+
+/// Decodes the change records of one write. Returns `None` if it is malformed.
+pub(super) fn decode_changes(mut write: Bytes) -> Option<Vec<Change>> {
+    let mut changes = Vec::new();
+    while !write.is_empty() {
+        let mut next = || write.try_get_u64_le().ok();
+        let (group, identity) = (GroupId(next()?), NonZeroU64::new(next()?));
+        let hard_state = HardState { term: Term(next()?), vote: next()?, commit: LogIndex(next()?) };
+        let (truncated_to, last) = ((LogIndex(next()?), Term(next()?)), LogIndex(next()?));
+        let retained = last.0.checked_sub(next()?)?;
+        let entries = (retained..last.0).map(|before| decode_entry(LogIndex(before + 1), &mut write));
+        let image = LogImage { group, identity, hard_state, truncated_to, entries: entries.collect::<Option<_>>()? };
+        changes.push(Change { image, last });
+    }
+    Some(changes)
+}
+
+/// The Raft logs rebuilt from the change records replayed so far.
+pub(super) struct LogReplay {
+    logs: BTreeMap<GroupId, Change>,
+    /// The groups whose records may have been among lost writes.
+    known: BTreeSet<GroupId>,
+    has_gap: bool,
+}
 
 impl LogReplay {
-    /// Replays the change records in one write to a segment. Returns `None` if the write is malformed.
-    pub(super) fn replay_write(&mut self, mut write: Bytes, reach: &mut SegmentIndexes) -> Option<()> {
-        while !write.is_empty() {
-            let mut next = || write.try_get_u64_le().ok();
-            let group = GroupId(next()?);
-            let (image, last) = self.0.entry(group).or_insert_with(|| (LogImage::new(group), LogIndex(0)));
-            image.identity = NonZeroU64::new(next()?);
-            image.hard_state = HardState { term: Term(next()?), vote: next()?, commit: LogIndex(next()?) };
-            image.truncated_to = (LogIndex(next()?), Term(next()?));
-            *last = LogIndex(next()?);
-            let retained = last.0.checked_sub(next()?)?;
-            while image.entries.pop_if(|entry| entry.index.0 > retained).is_some() {}
-            let cut = image.entries.iter().take_while(|entry| entry.index <= image.truncated_to.0).count();
-            image.entries.drain(..cut);
-            for before in retained..last.0 {
-                image.entries.push(decode_entry(LogIndex(before + 1), &mut write)?);
-            }
-            if retained < last.0 {
-                record_last_index(reach, group, *last);
-            }
-        }
-        Some(())
+    pub(super) fn expecting(groups: impl Iterator<Item = GroupId>) -> Self {
+        LogReplay { logs: BTreeMap::new(), known: groups.collect(), has_gap: false }
     }
 
-    /// Returns the rebuilt Raft logs. If a group's entries are incomplete, returns that group as the error.
-    pub(super) fn finish(self) -> Result<Vec<LogImage>, GroupId> {
-        let whole = |(image, last): (LogImage, LogIndex)| {
+    pub(super) fn apply(&mut self, mut change: Change) {
+        let (group, retained) = (change.image.group, change.last.0 - change.image.entries.len() as u64);
+        let mut entries = self.logs.remove(&group).map_or_else(Vec::new, |before| before.image.entries);
+        while entries.pop_if(|entry| entry.index.0 > retained).is_some() {}
+        entries.drain(..entries.partition_point(|entry| entry.index <= change.image.truncated_to.0));
+        entries.append(&mut change.image.entries);
+        change.image.entries = entries;
+        self.logs.insert(group, change);
+    }
+
+    /// Discards everything replayed so far, because a lost write may have changed it.
+    pub(super) fn forget(&mut self) {
+        self.known.extend(std::mem::take(&mut self.logs).into_keys());
+        self.has_gap = true;
+    }
+
+    /// Returns the rebuilt Raft logs. One that lacks its first entries counts as truncated, if it still includes the
+    /// group's entry in `flushed`. Otherwise that group is returned as the error.
+    pub(super) fn finish(self, flushed: &BTreeMap<GroupId, (LogIndex, Term)>) -> Result<Vec<LogImage>, GroupId> {
+        if let Some(group) = self.known.iter().find(|group| self.has_gap && !self.logs.contains_key(group)) {
+            return Err(*group);
+        }
+        let whole = |Change { mut image, last }| {
+            if let (Some(first), Some(&(index, term))) = (image.entries.first(), flushed.get(&image.group))
+                && first.index > image.truncated_to.0.next()
+                && (first.index < index || (first.index, first.term) == (index, term))
+            {
+                let first = image.entries.remove(0);
+                image.truncated_to = (first.index, first.term);
+            }
             let due = (image.truncated_to.0.0..last.0).map(|before| before + 1);
             if image.entries.iter().map(|entry| entry.index.0).eq(due) { Ok(image) } else { Err(image.group) }
         };
-        self.0.into_values().map(whole).collect()
+        self.logs.into_values().map(whole).collect()
     }
 }
 
-fn decode_entry(index: LogIndex, write: &mut Bytes) -> Option<LogEntry> {
+pub(super) fn decode_entry(index: LogIndex, write: &mut Bytes) -> Option<LogEntry> {
     let term = Term(write.try_get_u64_le().ok()?);
     let kind = match write.try_get_u8().ok()? {
         0 => EntryKind::Normal,

@@ -6,12 +6,13 @@
 use super::sector::{SECTOR_BYTES, SegmentScan, encode_sectors, sectors_for};
 use rustix::fs::{Advice, OFlags, fadvise};
 use std::fs::File;
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// The alignment of a direct write's offset, length and memory address.
-const BLOCK_BYTES: usize = 4096;
+pub(super) const BLOCK_BYTES: usize = 4096;
 /// The size of each write when zero-filling a segment, small enough not to delay a commit.
 const ZERO_FILL_CHUNK_BYTES: usize = 256 << 10;
 
@@ -45,10 +46,22 @@ pub(super) fn read_durable(path: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
+/// Reads some sectors of a file, or fewer if it ends before. It drops the file's cached pages first, because read-ahead
+/// may have cached sectors before a direct write changed them.
+pub(super) fn read_sectors(path: &Path, sectors: Range<usize>) -> io::Result<Vec<u8>> {
+    let (mut file, length) = (File::open(path)?, sectors.len() * SECTOR_BYTES);
+    let _ = fadvise(&file, 0, None, Advice::DontNeed);
+    let _ = fadvise(&file, 0, None, Advice::Random);
+    file.seek(SeekFrom::Start((sectors.start * SECTOR_BYTES) as u64))?;
+    let mut bytes = Vec::with_capacity(length);
+    file.take(length as u64).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
 /// A segment file that is open for appending.
 pub(super) struct SegmentFile {
     path: PathBuf,
-    file: File,
+    pub(super) file: File,
     stamp: u64,
     /// The preallocated size of the file.
     pub(super) size_bytes: usize,

@@ -1,5 +1,5 @@
 //! The `head` file: one sector, overwritten in place, that lists the log's segments. Without it, the loss of the newest
-//! segment would go undetected.
+//! segment, or of its last writes, would go undetected.
 
 use super::file::read_durable;
 use super::sector::{SECTOR_BYTES, encode_sectors, scan_segment};
@@ -26,7 +26,7 @@ pub(super) struct Head {
     pub(super) first: u64,
     /// The number of the newest segment.
     pub(super) last: u64,
-    /// A lower bound on the sectors used in the newest segment. It is exact after a clean shutdown.
+    /// A lower bound on the sectors used in the newest segment. It is exact unless the machine crashed.
     pub(super) end: u64,
 }
 
@@ -49,6 +49,11 @@ impl Head {
     }
 
     pub(super) fn write(&self, file: &File) -> io::Result<()> {
+        self.write_without_sync(file)?;
+        file.sync_data()
+    }
+
+    pub(super) fn write_without_sync(&self, file: &File) -> io::Result<()> {
         let mut sector = [0; SECTOR_BYTES];
         encode_sectors(
             FORMAT_MAGIC,
@@ -56,7 +61,6 @@ impl Head {
             [self.salt, self.first, self.last, self.end].map(u64::to_le_bytes).as_flattened(),
             &mut sector,
         );
-        file.write_all_at(&sector, 0)?;
-        file.sync_data()
+        file.write_all_at(&sector, 0)
     }
 }

@@ -46,21 +46,6 @@ enum Sector<'a> {
     Damaged,
 }
 
-fn read_sector(stamp: u64, file: &[u8], place: usize) -> Sector<'_> {
-    let Some(sector) = file.get(place * SECTOR_BYTES..(place + 1) * SECTOR_BYTES) else { return Sector::Unwritten };
-    if sector == [0; SECTOR_BYTES] {
-        return Sector::Unwritten;
-    }
-    let mut rest = sector;
-    if rest.get_u32_le() != checksum(place, sector) {
-        return Sector::Damaged;
-    }
-    if rest.get_u64_le() != stamp {
-        return Sector::Unwritten;
-    }
-    Sector::Written { first: rest.get_u32_le() as usize, write_bytes: rest.get_u32_le() as usize, payload: rest }
-}
-
 /// The result of scanning a segment file.
 pub(super) struct SegmentScan {
     /// The complete writes, in order.
@@ -71,43 +56,96 @@ pub(super) struct SegmentScan {
     pub(super) dirty_end: usize,
 }
 
+/// A write that is corrupt or missing.
+pub(super) struct Damage {
+    /// The write's first sector.
+    pub(super) sector: usize,
+    pub(super) what: String,
+}
+
 /// Decodes all writes in a file. The error describes where it is corrupt.
 pub(super) fn scan_segment(stamp: u64, file: &[u8]) -> Result<SegmentScan, String> {
-    let (mut writes, mut end) = (Vec::new(), 0);
-    while let Some(write) = decode_write_at(stamp, file, end)? {
-        end += sectors_for(write.len());
-        writes.push(write);
-    }
-    let mut dirty_end = end;
-    for place in end..file.len() / SECTOR_BYTES {
-        match read_sector(stamp, file, place) {
-            Sector::Unwritten => {}
-            // A write starts only once the previous one is durable, so a later write after a gap means data loss.
-            Sector::Written { first, .. } if first != end => {
-                return Err(format!("the write at byte {} is missing, and later ones are there", end * SECTOR_BYTES));
-            }
-            Sector::Written { .. } | Sector::Damaged => dirty_end = place + 1,
-        }
-    }
-    Ok(SegmentScan { writes, end, dirty_end })
+    Sectors { stamp, first: 0, bytes: file }.scan(0).map_err(|damage| damage.what)
 }
 
 /// Decodes the write that starts at sector `start`. Returns `None` if it is incomplete.
-fn decode_write_at(stamp: u64, file: &[u8], start: usize) -> Result<Option<Bytes>, String> {
-    let (mut write, mut place) = (Vec::new(), start);
-    loop {
-        match read_sector(stamp, file, place) {
-            Sector::Unwritten => return Ok(None),
-            Sector::Written { first, write_bytes, payload } if first == start && write_bytes > write.len() => {
-                let lacking = write_bytes - write.len();
-                write.reserve_exact(lacking.min(file.len()));
-                write.extend_from_slice(&payload[..lacking.min(PAYLOAD_BYTES)]);
-                if write.len() == write_bytes {
-                    return Ok(Some(write.into()));
-                }
-            }
-            _ => return Err(format!("the sector at byte {} fails its check", place * SECTOR_BYTES)),
+pub(super) fn decode_write_at(stamp: u64, file: &[u8], start: usize) -> Result<Option<Bytes>, String> {
+    Sectors { stamp, first: 0, bytes: file }.decode_write(start)
+}
+
+/// Consecutive sectors of a segment file.
+pub(super) struct Sectors<'a> {
+    pub(super) stamp: u64,
+    /// The position in the file of the sector at which `bytes` begins.
+    pub(super) first: usize,
+    pub(super) bytes: &'a [u8],
+}
+
+impl Sectors<'_> {
+    fn end(&self) -> usize {
+        self.first + self.bytes.len() / SECTOR_BYTES
+    }
+
+    fn read(&self, place: usize) -> Sector<'_> {
+        let offset = (place - self.first) * SECTOR_BYTES;
+        let Some(sector) = self.bytes.get(offset..offset + SECTOR_BYTES) else { return Sector::Unwritten };
+        if sector == [0; SECTOR_BYTES] {
+            return Sector::Unwritten;
         }
-        place += 1;
+        let mut rest = sector;
+        if rest.get_u32_le() != checksum(place, sector) {
+            return Sector::Damaged;
+        }
+        if rest.get_u64_le() != self.stamp {
+            return Sector::Unwritten;
+        }
+        Sector::Written { first: rest.get_u32_le() as usize, write_bytes: rest.get_u32_le() as usize, payload: rest }
+    }
+
+    /// Decodes all writes from the one at sector `start` on.
+    pub(super) fn scan(&self, start: usize) -> Result<SegmentScan, Damage> {
+        let (mut writes, mut end) = (Vec::new(), start);
+        while let Some(write) = self.decode_write(end).map_err(|what| Damage { sector: end, what })? {
+            end += sectors_for(write.len());
+            writes.push(write);
+        }
+        let mut dirty_end = end;
+        for place in end..self.end() {
+            match self.read(place) {
+                Sector::Unwritten => {}
+                // A write starts only once the previous one is durable, so a later write after a gap means data loss.
+                Sector::Written { first, .. } if first != end => {
+                    let what = format!("the write at byte {} is missing, and later ones are there", end * SECTOR_BYTES);
+                    return Err(Damage { sector: end, what });
+                }
+                Sector::Written { .. } | Sector::Damaged => dirty_end = place + 1,
+            }
+        }
+        Ok(SegmentScan { writes, end, dirty_end })
+    }
+
+    /// Returns the first sector after `place` that begins a write.
+    pub(super) fn next_write_after(&self, place: usize) -> Option<usize> {
+        (place + 1..self.end())
+            .find(|place| matches!(self.read(*place), Sector::Written { first, .. } if first == *place))
+    }
+
+    fn decode_write(&self, start: usize) -> Result<Option<Bytes>, String> {
+        let (mut write, mut place) = (Vec::new(), start);
+        loop {
+            match self.read(place) {
+                Sector::Unwritten => return Ok(None),
+                Sector::Written { first, write_bytes, payload } if first == start && write_bytes > write.len() => {
+                    let lacking = write_bytes - write.len();
+                    write.reserve_exact(lacking.min(self.bytes.len()));
+                    write.extend_from_slice(&payload[..lacking.min(PAYLOAD_BYTES)]);
+                    if write.len() == write_bytes {
+                        return Ok(Some(write.into()));
+                    }
+                }
+                _ => return Err(format!("the sector at byte {} fails its check", place * SECTOR_BYTES)),
+            }
+            place += 1;
+        }
     }
 }

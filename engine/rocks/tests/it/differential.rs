@@ -122,6 +122,11 @@ proptest! {
             }
             let empty = model == rockpool_engine::kv::LogImage::new(GroupId(1));
             prop_assert_eq!(log.load().unwrap(), if empty { vec![] } else { vec![model.clone()] });
+            let reader = log.first.reader().unwrap();
+            for (at, entry) in model.entries.iter().enumerate() {
+                let read = reader.read(GroupId(1), entry.index..=model.last_index(), usize::MAX).unwrap();
+                prop_assert_eq!(&read[..], &model.entries[at..]);
+            }
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use rockpool_engine::kv::{EntryKind, HardState, LogBatch, LogEntry, LogImage, LogStore, StoreError};
 use rockpool_proto::{ClusterVersion, GroupId, LogIndex, Term};
-use rockpool_rocks::{RocksLog, SegmentLog, open_log};
+use rockpool_rocks::{FlushedState, RocksLog, SegmentLog, open_log, read_log, read_log_after, repair_current_files};
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
@@ -53,8 +53,27 @@ fn crashed_log_files() -> Files {
     let folder = tempdir().unwrap();
     let mut log = SegmentLog::open(folder.path()).unwrap();
     log.write(&[batch(1, 10)]).unwrap();
-    log.write(&[batch(2, 1200)]).unwrap();
-    read_all_files(folder.path())
+    write_and_crash(&mut log, folder.path(), batch(2, 1200))
+}
+
+/// Returns the files after a crash in the sync of a write, before `head` records it.
+fn write_and_crash(log: &mut SegmentLog, folder: &Path, batch: LogBatch) -> Files {
+    let head = read_all_files(folder).remove_entry("head");
+    log.write(&[batch]).unwrap();
+    read_all_files(folder).into_iter().chain(head).collect()
+}
+
+#[test]
+fn zeroed_end_of_an_acknowledged_write_is_detected_after_a_kill() {
+    let folder = temp_dir_with_files(&crashed_log_files());
+    let mut log = SegmentLog::open(folder.path()).unwrap();
+    log.write(&[batch(3, 10)]).unwrap();
+    let killed = read_all_files(folder.path());
+    for sectors_left in 1..=5 {
+        let mut bytes = killed[FIRST_SEGMENT_FILE].clone();
+        bytes[sectors_left * SECTOR_BYTES..].fill(0);
+        assert_rejected(&killed, FIRST_SEGMENT_FILE, Some(&bytes), "it has lost its last writes");
+    }
 }
 
 #[test]
@@ -78,8 +97,7 @@ fn torn_last_write_is_dropped_whichever_sectors_are_lost() {
 fn long_torn_write_is_zeroed_before_a_shorter_write() {
     let live = temp_dir_with_files(&crashed_log_files());
     let mut log = SegmentLog::open(live.path()).unwrap();
-    log.write(&[batch(3, 20_000)]).unwrap();
-    let mut torn = read_all_files(live.path());
+    let mut torn = write_and_crash(&mut log, live.path(), batch(3, 20_000));
     torn.get_mut(FIRST_SEGMENT_FILE).unwrap()[5 * SECTOR_BYTES..][..SECTOR_BYTES].fill(0);
     let folder = temp_dir_with_files(&torn);
     SegmentLog::open(folder.path()).unwrap().write(&[batch(3, 5)]).unwrap();
@@ -209,4 +227,107 @@ fn an_earlier_build_does_not_take_segments_for_an_empty_log() {
     open_log(folder.path(), None).unwrap().write(&[batch(1, 10)]).unwrap();
     assert!(RocksLog::open(folder.path()).is_err());
     assert_eq!(open_log(folder.path(), Some(ClusterVersion(1))).unwrap().load().unwrap()[0].entries.len(), 1);
+}
+
+#[test]
+fn rocksdb_log_without_its_manifest_or_current_file_is_not_taken_for_an_empty_log() {
+    let folder = tempdir().unwrap();
+    RocksLog::open(folder.path()).unwrap().write(&[batch(1, 10)]).unwrap();
+    let whole = read_all_files(folder.path());
+    for (lost, is_repaired) in [("MANIFEST-", false), ("CURRENT", true)] {
+        let left: Files = whole.clone().into_iter().filter(|(name, _)| !name.starts_with(lost)).collect();
+        let folder = temp_dir_with_files(&left);
+        let open = || open_log(folder.path(), Some(ClusterVersion(2)));
+        assert!(matches!(open(), Err(StoreError::Corrupt { .. })) && read_all_files(folder.path()) == left, "{lost}");
+        repair_current_files(&folder.path().join("no state"), folder.path()).unwrap();
+        assert_eq!(
+            open().and_then(|mut log| log.load()).map(|logs| logs[0].entries.len()).ok(),
+            is_repaired.then_some(1)
+        );
+    }
+}
+
+const LONG_LOG_ENTRIES: u64 = 30;
+
+/// Returns a log of at least three segments, which was closed in order.
+fn long_log_files() -> Files {
+    let folder = tempdir().unwrap();
+    let mut log = SegmentLog::open(folder.path()).unwrap();
+    (1..=LONG_LOG_ENTRIES).for_each(|index| log.write(&[batch(index, 40_000)]).unwrap());
+    drop(log);
+    read_all_files(folder.path())
+}
+
+fn flushed_to(index: u64, term: u64, keep_bytes: u64) -> FlushedState {
+    FlushedState::new([(GROUP, (LogIndex(index), Term(term)))], keep_bytes)
+}
+
+/// Asserts that a log holds the long log's entries from some index up to `flushed` on, and returns that index.
+#[track_caller]
+fn assert_continues_state(logs: &[LogImage], flushed: u64) -> u64 {
+    let cut = logs[0].truncated_to.0.0;
+    let entries: Vec<_> = (cut + 1..=LONG_LOG_ENTRIES).flat_map(|index| batch(index, 40_000).entries).collect();
+    assert!(cut <= flushed && logs[0].entries == entries, "cut at {cut}");
+    assert_eq!(Some(logs[0].hard_state), batch(LONG_LOG_ENTRIES, 0).hard_state);
+    cut
+}
+
+#[test]
+fn damage_is_repaired_exactly_if_the_state_has_flushed_past_it() {
+    let whole = long_log_files();
+    for (damaged, zeroed) in [(1, false), (2, true), (9, false), (29, true), (30, false)] {
+        let mut files = whole.clone();
+        let mut found = files.values_mut().filter_map(|bytes| {
+            bytes.chunks_mut(SECTOR_BYTES).find(|sector| sector[20..].iter().all(|byte| *byte == damaged as u8))
+        });
+        found.next().unwrap().fill(if zeroed { 0 } else { 0xff });
+        let folder = temp_dir_with_files(&files);
+        let refused = SegmentLog::open_after(folder.path(), &flushed_to(damaged, 1, u64::MAX)).err();
+        assert!(matches!(refused, Some(StoreError::Corrupt { .. })) && read_all_files(folder.path()) == files);
+        if damaged < LONG_LOG_ENTRIES {
+            let mut log = SegmentLog::open_after(folder.path(), &flushed_to(damaged + 1, 1, u64::MAX)).unwrap();
+            assert!(log.repaired_damage().is_some());
+            assert_continues_state(&log.load().unwrap(), damaged + 1);
+            drop(log);
+            assert_continues_state(&read_log(folder.path()).unwrap(), damaged + 1);
+            assert!(!folder.path().join(FIRST_SEGMENT_FILE).exists(), "a damaged file is not recycled");
+        }
+    }
+    let without_oldest =
+        temp_dir_with_files(&whole.into_iter().filter(|(name, _)| name != FIRST_SEGMENT_FILE).collect());
+    assert_continues_state(&read_log_after(without_oldest.path(), &flushed_to(30, 1, u64::MAX)).unwrap(), 30);
+}
+
+#[test]
+fn only_the_end_of_a_long_log_is_loaded() {
+    let folder = temp_dir_with_files(&long_log_files());
+    let cut = |flushed, keep_bytes| {
+        assert_continues_state(&read_log_after(folder.path(), &flushed_to(flushed, 1, keep_bytes)).unwrap(), flushed)
+    };
+    assert!((1..=LONG_LOG_ENTRIES).map(|flushed| cut(flushed, 0)).is_sorted());
+    let latest = cut(30, 0);
+    assert!(latest > cut(30, 1) && cut(30, u64::MAX) == 0);
+    // An entry of another term is about to be replaced by a snapshot, so the log can't begin with it.
+    assert_continues_state(&read_log_after(folder.path(), &flushed_to(latest, 2, 0)).unwrap(), latest - 1);
+
+    drop(SegmentLog::open_after(folder.path(), &flushed_to(30, 1, 0)).unwrap());
+    assert_eq!(assert_continues_state(&read_log(folder.path()).unwrap(), 30), latest);
+    assert!(!folder.path().join(FIRST_SEGMENT_FILE).exists());
+}
+
+#[test]
+fn entries_are_read_back_in_bounded_pieces_and_damage_is_reported() {
+    let folder = temp_dir_with_files(&long_log_files());
+    let mut log = SegmentLog::open(folder.path()).unwrap();
+    (31..=60).for_each(|index| log.write(&[batch(index, 40_000)]).unwrap());
+    let (reader, mut entries, mut reads) = (log.reader().unwrap(), Vec::new(), 0);
+    while entries.len() < 58 {
+        entries.extend(reader.read(GROUP, LogIndex(entries.len() as u64 + 2)..=LogIndex(59), 1).unwrap());
+        reads += 1;
+    }
+    assert!(reads >= 4 && entries == (2..=59).flat_map(|index| batch(index, 40_000).entries).collect::<Vec<_>>());
+    let mut bytes = fs::read(folder.path().join(FIRST_SEGMENT_FILE)).unwrap();
+    bytes[10 * SECTOR_BYTES] ^= 1;
+    fs::write(folder.path().join(FIRST_SEGMENT_FILE), bytes).unwrap();
+    assert!(matches!(reader.read(GROUP, LogIndex(1)..=LogIndex(1), 1), Err(StoreError::Corrupt { .. })));
 }
