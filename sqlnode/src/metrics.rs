@@ -147,6 +147,8 @@ pub struct Metrics {
     scrub_repairs: Counter<u64, AtomicU64>,
     state_damaged: Gauge<i64, AtomicI64>,
     disk_bytes: Gauge<i64, AtomicI64>,
+    disk_full: Gauge<i64, AtomicI64>,
+    disk_reserve_bytes: Gauge<i64, AtomicI64>,
     log_syncs: Counter<u64, AtomicU64>,
     log_sync_seconds: Counter<f64, AtomicU64>,
     calls: Family<CodeLabel, Counter<u64, AtomicU64>>,
@@ -208,6 +210,8 @@ impl Metrics {
             scrub_repairs: Counter::default(),
             state_damaged: Gauge::default(),
             disk_bytes: Gauge::default(),
+            disk_full: Gauge::default(),
+            disk_reserve_bytes: Gauge::default(),
             log_syncs: Counter::default(),
             log_sync_seconds: Counter::default(),
             calls: Family::default(),
@@ -251,6 +255,9 @@ impl Metrics {
         registry.register("scrub_repairs", "Values and stretches fetched from others", self.scrub_repairs.clone());
         registry.register("state_damaged", "1 while damage is known and not repaired", self.state_damaged.clone());
         registry.register_with_unit("disk", "Bytes of the data folder", Unit::Bytes, self.disk_bytes.clone());
+        registry.register("disk_full", "1 while only commits that free space are accepted", self.disk_full.clone());
+        let help = "Disk space held back for getting out of a full disk";
+        registry.register_with_unit("disk_reserve", help, Unit::Bytes, self.disk_reserve_bytes.clone());
         let log_sync_seconds = self.log_sync_seconds.clone();
         registry.register_collector(Box::new(LogSyncNames {
             count: self.log_syncs.clone(),
@@ -336,6 +343,11 @@ impl Metrics {
         self.log_syncs.inner().store(syncs, Ordering::Relaxed);
         let seconds = Duration::from_micros(sync_us).as_secs_f64();
         self.log_sync_seconds.inner().store(seconds.to_bits(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_disk_space(&self, space: rockpool_runtime::DiskSpace) {
+        self.disk_full.set(space.full.into());
+        self.disk_reserve_bytes.set(to_gauge_value(space.reserve_bytes));
     }
 
     /// Encodes all metrics in the Prometheus text format.

@@ -1,5 +1,6 @@
 //! The engine's async API: transactions, membership, status and shutdown.
 
+mod disk;
 mod locks;
 
 pub use locks::LockOwner;
@@ -14,6 +15,7 @@ use crate::inbox::{Inbox, InboxError};
 use crate::node_loop::ReadPosition;
 use crate::open::{self, Stores};
 use crate::options::EngineOptions;
+use crate::reserve::SharedSpace;
 use crate::scrubber::Scrubber;
 use crate::status::EngineStatus;
 use crate::transport::{LinkAcceptor, Transport};
@@ -26,6 +28,7 @@ use rockpool_engine::{
 };
 use rockpool_proto::engine::v1::transport_server::TransportServer;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
@@ -68,6 +71,11 @@ struct SharedState {
     /// The engine's threads, which the first shutdown joins.
     threads: Mutex<Vec<JoinHandle<()>>>,
     folder: Mutex<Option<Arc<Folder>>>,
+    space: Arc<SharedSpace>,
+    /// The keys that a commit may write on a full disk.
+    schema_keys: Mutex<Range<Vec<u8>>>,
+    /// True if the state store had a damaged file when it was opened.
+    was_damaged: bool,
 }
 
 impl Engine {
@@ -110,6 +118,7 @@ impl Engine {
         let stop = CancellationToken::new();
         let shared = Arc::new(SharedState {
             group: Config::FIRST_GROUP,
+            was_damaged: running.state.is_damaged(),
             store: Mutex::new(Some(running.state)),
             inbox,
             failure: running.failure,
@@ -125,10 +134,13 @@ impl Engine {
             stop: stop.clone(),
             threads: Mutex::new(running.threads),
             folder: Mutex::new(Some(folder.clone())),
+            space: running.space,
+            schema_keys: Mutex::default(),
         });
         let watching = watch_for_stalls(shared.position.clone(), shared.inbox.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
         let weak = Arc::downgrade(&shared);
+        tokio::spawn(stop.clone().run_until_cancelled_owned(disk::reclaim_space(weak.clone())));
         let (disk_bytes, stores) = (running.disk_bytes, folder.store_paths());
         tokio::spawn(async move {
             let mut period = tokio::time::interval(HOUSEKEEPING_PERIOD);
@@ -197,11 +209,9 @@ impl Engine {
         if transaction.is_read_only() {
             return Ok(None);
         }
-        if let Some(cause) = self.outage() {
-            return Err(cause);
-        }
         let txn = self.new_txn_id();
         let commit = transaction.into_commit(txn);
+        self.admit_writes(&commit.writes)?;
         let (group, read_timestamp) = (commit.group, commit.read_timestamp);
         match self.try_request(|request| Input::Commit { request, commit }).await? {
             Some(Reply::Committed { timestamp }) => Ok(Some(timestamp)),

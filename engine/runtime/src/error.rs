@@ -62,8 +62,12 @@ pub enum EngineError {
     /// The data folder can't be opened.
     #[error("can't open {}: {why}", folder.display())]
     Open { folder: PathBuf, why: String },
+    /// A file in the data folder is lost or corrupt. Restarting does not help. The remedy depends on whether there are
+    /// other replicas, so the message names none.
+    #[error("{why}")]
+    Damaged { folder: PathBuf, why: String },
     /// The Raft log does not belong with the state. Restarting does not help.
-    #[error("{why}. To put a log back, first move {} away", folder.display())]
+    #[error("{why}. If you have the right log, put it back as {}", folder.display())]
     LogLost {
         /// The folder of the Raft log.
         folder: PathBuf,
@@ -113,6 +117,7 @@ impl EngineError {
             | EngineError::Stopped(_)
             | EngineError::InUse(_)
             | EngineError::Open { .. }
+            | EngineError::Damaged { .. }
             | EngineError::LogLost { .. }
             | EngineError::Version(_) => ErrorClass::Fatal,
         }

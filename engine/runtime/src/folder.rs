@@ -1,8 +1,9 @@
 //! The data folder: its exclusive lock and disk usage.
 
 use crate::error::EngineError;
-use std::fs::{File, TryLockError};
+use std::fs::{DirBuilder, File, TryLockError};
 use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 /// The subfolder of the data folder that holds the state store.
@@ -20,7 +21,7 @@ impl Folder {
     /// Creates the folder if needed, and locks it.
     pub(crate) fn open(path: &Path) -> Result<Folder, EngineError> {
         let fail = |error: io::Error| EngineError::Open { folder: path.to_owned(), why: error.to_string() };
-        std::fs::create_dir_all(path).map_err(fail)?;
+        create_folder_durably(path, 0o777).map_err(fail)?;
         let lock =
             File::options().create(true).truncate(false).write(true).open(path.join("engine.lock")).map_err(fail)?;
         match lock.try_lock() {
@@ -46,6 +47,22 @@ impl Folder {
     pub(crate) fn store_paths(&self) -> Vec<PathBuf> {
         vec![self.state_path(), self.log_path()]
     }
+}
+
+/// Creates a folder and its missing parents, and syncs each into its parent. Otherwise a power loss could take the
+/// folder with all its synced files. A folder whose sync failed is removed, since a second sync would prove nothing.
+pub fn create_folder_durably(path: &Path, mode: u32) -> io::Result<()> {
+    let path = std::path::absolute(path)?;
+    let missing: Vec<&Path> = path.ancestors().take_while(|folder| !folder.is_dir()).collect();
+    for folder in missing.into_iter().rev() {
+        DirBuilder::new().recursive(true).mode(mode).create(folder)?;
+        match File::open(folder.join("..")).and_then(|parent| parent.sync_all()) {
+            // A parent that this user may write to but not list can't be synced.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+            synced => synced.inspect_err(|_| drop(std::fs::remove_dir(folder)))?,
+        }
+    }
+    Ok(())
 }
 
 /// Returns the total size of the files in the given folders, ignoring files deleted meanwhile.

@@ -7,8 +7,8 @@
 //!                           └──── disk, apply and flush threads: large, slow or failed work
 //! ```
 //!
-//! The *node thread* owns the state machine ([`rockpool_engine::Node`]) and the sockets to the other nodes. Three
-//! worker threads do slow disk I/O, and callers run on Tokio. None of them makes decisions: the state machine says what
+//! The *node thread* owns the state machine ([`rockpool_engine::Node`]) and the sockets to the other nodes.
+//! Worker threads do slow disk I/O, and callers run on Tokio. None of them makes decisions: the state machine says what
 //! to send, write, apply and answer, and the results go back into it.
 //!
 //! ```no_run
@@ -32,6 +32,7 @@ mod aliases;
 mod clock;
 mod commit_history;
 mod compat;
+mod dry_run;
 mod engine;
 mod error;
 mod failure;
@@ -42,6 +43,7 @@ mod node_loop;
 mod open;
 mod options;
 mod outage;
+mod reserve;
 mod scrubber;
 mod send_queue;
 mod status;
@@ -53,9 +55,12 @@ mod workers;
 
 pub use aliases::*;
 pub use compat::{TransportService, preview};
+pub use dry_run::repair_stores;
 pub use engine::{Engine, LockOwner};
 pub use error::{EngineError, ErrorClass};
+pub use folder::create_folder_durably;
 pub use options::EngineOptions;
+pub use reserve::{DiskSpace, release_reserve_if_full};
 pub use rockpool_engine::Preview;
 pub use rockpool_engine::kv::Direction;
 pub use rockpool_engine::scrub::{ScrubReport, ScrubSettings, ScrubStatus};

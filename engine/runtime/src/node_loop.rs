@@ -13,15 +13,18 @@ use crate::clock;
 use crate::failure::EngineFailure;
 use crate::inbox::Inbox;
 use crate::inline::{LogWriter, StateWriter};
+use crate::reserve::SharedSpace;
 use crate::scrubber::ScrubSender;
 use crate::status::{EngineStatus, WriteStats};
 use crate::transport::{Links, Transport};
 use parking_lot::Mutex;
 use rockpool_engine::{
-    Config, Fatal, Input, Node, NodeId, Notice, Now, Output, ReadLease, Reply, RequestId, Time, Timestamp, TrafficClass,
+    ApplyTask, Config, Fatal, Input, Node, NodeId, Notice, Now, Output, ReadLease, Reply, RequestId, Time, Timestamp,
+    TrafficClass,
 };
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -34,6 +37,8 @@ pub(crate) struct NodeLoop {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) log: LogWriter,
     pub(crate) state: StateWriter,
+    pub(crate) log_reads: Sender<ApplyTask>,
+    pub(crate) space: Arc<SharedSpace>,
     pub(crate) links: Links,
     pub(crate) transport: Arc<Transport>,
     pub(crate) scrub: ScrubSender,
@@ -87,10 +92,11 @@ impl NodeLoop {
             for input in &inputs {
                 match input {
                     Input::Persisted { seq } => self.log.on_persisted(*seq),
-                    Input::Applied(_) => self.state.on_task_finished(),
+                    Input::Applied(done) if done.log_read().is_none() => self.state.on_task_finished(),
                     _ => {}
                 }
             }
+            self.node.set_log_space(self.space.log_bytes.load(Ordering::Relaxed));
             self.process_inputs(now, &mut inputs, &mut replies)?;
             let group = Config::FIRST_GROUP;
             let (lease, last_commit) = (self.node.read_lease(group), self.node.last_commit(group));
@@ -132,6 +138,7 @@ impl NodeLoop {
                 match output {
                     Output::Send { to, class, bytes } => self.sends.push((to, class, bytes)),
                     Output::Persist { seq, batches } => self.log.collect_batches(seq, batches),
+                    Output::Apply(task) if task.reads_log() => drop(self.log_reads.send(task)),
                     Output::Apply(task) => inputs.extend(self.state.apply(task)),
                     Output::Flush { group } => self.state.request_flush(group),
                     Output::Reply { request, reply } => replies.push((request, reply)),

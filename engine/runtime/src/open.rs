@@ -1,21 +1,23 @@
 //! Engine startup: opens the stores, starts the node and spawns its threads.
 
 use crate::clock;
+use crate::dry_run::{check_stores, repair_stores, start_error};
 use crate::error::EngineError;
-use crate::failure::{EngineFailure, describe_store_error};
+use crate::failure::{EngineFailure, open_error};
 use crate::folder::{Folder, size_bytes};
 use crate::inbox::Inbox;
 use crate::inline::{LogWriter, SharedLog, StateWriter};
 use crate::node_loop::{NodeLoop, ReadPosition, StatusPublisher};
 use crate::options::EngineOptions;
+use crate::reserve::{SharedSpace, SpaceMonitor, release_reserve_if_full};
 use crate::scrubber::{ScrubSender, Scrubber};
 use crate::status::{EngineStatus, WriteStats};
 use crate::transport::{Links, Transport};
 use crate::workers;
 use parking_lot::Mutex;
 use rockpool_engine::kv::{LogStore, StateStore};
-use rockpool_engine::{Config, Fatal, Node, stored_version};
-use rockpool_rocks::{RocksState, open_log};
+use rockpool_engine::{Config, Node, stored_version};
+use rockpool_rocks::{RocksState, open_log_after};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
@@ -38,18 +40,23 @@ pub(crate) struct RunningEngine {
     pub(crate) scrubber: Arc<Scrubber>,
     pub(crate) threads: Vec<JoinHandle<()>>,
     pub(crate) disk_bytes: Arc<AtomicU64>,
+    pub(crate) space: Arc<SharedSpace>,
     pub(crate) state: Arc<dyn StateStore>,
 }
 
-/// Opens the stores in a folder.
+/// Opens the stores in a folder, once a dry run has shown that the node can start on them.
 pub(crate) fn open_stores(folder: &Folder, options: &EngineOptions) -> Result<Stores, EngineError> {
-    let fail = |what: &str, error| EngineError::Open {
-        folder: folder.path().to_owned(),
-        why: describe_store_error(folder.path(), what, &error),
-    };
+    let fail = |what: &str, error| open_error(folder.path(), what, &error);
+    release_reserve_if_full(folder.path());
+    repair_stores(folder.path())?;
+    let flushed = check_stores(folder.path(), options.to_node_config(0))?.flushed;
     let state = RocksState::open(&folder.state_path(), options.state).map_err(|error| fail("the state", error))?;
     let version = stored_version(&state, Config::FIRST_GROUP).map_err(|error| fail("the state", error))?;
-    let log = open_log(&folder.log_path(), version).map_err(|error| fail("the Raft log", error))?;
+    let opened = open_log_after(&folder.log_path(), version, &flushed);
+    let (log, repaired) = opened.map_err(|error| fail("the Raft log", error))?;
+    if let Some(damage) = repaired {
+        tracing::warn!(%damage, "a part of the Raft log that the state already holds was dropped; check the disk");
+    }
     Ok(Stores { nonblocking: Some(state.without_waiting()), state: Arc::new(state), log })
 }
 
@@ -65,17 +72,10 @@ pub(crate) fn start_engine(
     let Stores { state: store, nonblocking, mut log } = stores;
     let failure = Arc::new(EngineFailure::new(folder.path().to_owned(), inbox.clone()));
     let seed = u64::from_le_bytes(crate::random_bytes()?);
-    let node =
-        Node::start(options.to_node_config(seed), store.clone(), &mut *log, clock::now()).map_err(
-            |error| match error {
-                Fatal::Version(unknown) => EngineError::Version(unknown),
-                lost @ Fatal::LogLost { .. } => {
-                    EngineError::LogLost { folder: folder.log_path(), why: lost.to_string() }
-                }
-                Fatal::Store(error) => fail(describe_store_error(folder.path(), "the store", &error)),
-                other => fail(other.to_string()),
-            },
-        )?;
+    let node = Node::start(options.to_node_config(seed), store.clone(), &mut *log, clock::now());
+    let node = node.map_err(|error| start_error(folder.path(), error))?;
+    let monitor = SpaceMonitor::start(folder.path());
+    let space = monitor.shared.clone();
 
     let disk_bytes = Arc::new(AtomicU64::new(size_bytes(&folder.store_paths())));
     let log_writes = Arc::new(WriteStats::default());
@@ -99,6 +99,7 @@ pub(crate) fn start_engine(
     let (disk, persist_work) = mpsc::channel();
     let (state, state_work) = mpsc::channel();
     let (flushes, flush_work) = mpsc::channel();
+    let (log_reads, read_work) = mpsc::channel();
     let (links, waker) =
         Links::new(transport.clone()).map_err(|error| fail(format!("can't create the event poller: {error}")))?;
     inbox.set_waker(waker);
@@ -109,6 +110,8 @@ pub(crate) fn start_engine(
         inbox: inbox.clone(),
         log: LogWriter::new(log.clone(), disk, log_writes.clone()),
         state: StateWriter::new(nonblocking, state),
+        log_reads,
+        space: space.clone(),
         links,
         transport: transport.clone(),
         scrub: ScrubSender(scrubber.clone()),
@@ -131,9 +134,17 @@ pub(crate) fn start_engine(
         let (store, inbox, failure) = (store.clone(), inbox.clone(), failure.clone());
         move || workers::run_flush_thread(store, flush_work, inbox, failure)
     })?;
+    threads.spawn("engine-log-read", {
+        let (store, inbox, failure) = (store.clone(), inbox.clone(), failure.clone());
+        move || workers::run_log_read_thread(store, read_work, inbox, failure)
+    })?;
     threads.spawn("engine-scrub", scrub)?;
+    threads.spawn("engine-space", {
+        let failure = failure.clone();
+        move || monitor.run(&failure.outage)
+    })?;
     let threads = threads.handles;
-    Ok(RunningEngine { failure, status, position, scrubber, threads, disk_bytes, state: store })
+    Ok(RunningEngine { failure, status, position, scrubber, threads, disk_bytes, space, state: store })
 }
 
 struct Threads<'a> {

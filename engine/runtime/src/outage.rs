@@ -75,7 +75,7 @@ impl DiskOutage {
     }
 
     /// Sleeps for `pause`. Returns false if the engine is stopping.
-    fn sleep_unless_stopping(&self, pause: Duration) -> bool {
+    pub(crate) fn sleep_unless_stopping(&self, pause: Duration) -> bool {
         let mut given_up = self.given_up.lock();
         self.wake.wait_while_for(&mut given_up, |given_up| !*given_up, pause);
         !*given_up

@@ -31,6 +31,7 @@ pub(crate) struct Scrubber {
 struct PendingInputs {
     messages: VecDeque<(NodeId, Bytes)>,
     begin: bool,
+    collect: bool,
     damage: Option<StoreError>,
     closed: bool,
 }
@@ -79,6 +80,11 @@ impl Scrubber {
         pass
     }
 
+    /// Requests a step of garbage collection now, instead of at its usual time.
+    pub(crate) fn request_collection(&self) {
+        self.update_inputs_and_wake(|waiting| waiting.collect = true);
+    }
+
     /// Handles a transaction's failed read: triggers a repair if possible, and otherwise stops the engine.
     pub(crate) fn on_read_error(&self, error: &StoreError) {
         if self.engine.borrow().group(GROUP).is_some_and(|replica| Scrub::can_repair(replica, error)) {
@@ -109,7 +115,9 @@ impl Scrubber {
                     tracing::error!(%error, "a read found damaged data; the scrub will repair it from the other nodes");
                 }
                 return Some(ScrubInput::Damage);
-            } else if self.arrived.wait_for(&mut waiting, clock::duration_until(deadline)).timed_out() {
+            } else if waiting.collect
+                || self.arrived.wait_for(&mut waiting, clock::duration_until(deadline)).timed_out()
+            {
                 return Some(ScrubInput::Timeout);
             }
         }
@@ -117,6 +125,9 @@ impl Scrubber {
 
     fn run(&self, mut scrub: Scrub, mut worker: ScrubWorker, inbox: &Inbox, publisher: &watch::Sender<ScrubStatus>) {
         while let Some(input) = self.wait_for_input(scrub.poll_timeout().unwrap_or_default()) {
+            if std::mem::take(&mut self.waiting.lock().collect) {
+                scrub.collect_soon();
+            }
             scrub.handle_input(clock::now().time, input);
             while let Some(output) = scrub.poll_output() {
                 match output {

@@ -4,6 +4,7 @@
 //!   node --Persist--> disk thread    group commit: writes all pending batches with one sync
 //!        --Apply----> apply thread   runs tasks on the state store, in order
 //!        --Flush----> apply thread --> flush thread, so that applying continues while memtables are written
+//!        --Apply----> read thread    reads log entries back for lagging followers
 //! ```
 //!
 //! The queues are unbounded, because the node's own limits bound its outstanding work. Failed writes are retried: see
@@ -108,5 +109,24 @@ pub(crate) fn run_flush_thread(
             return failure.stop_on_store_error("the state", &error);
         }
         inbox.push_internal(Input::Flushed { group });
+    }
+}
+
+pub(crate) fn run_log_read_thread(
+    store: Arc<dyn StateStore>,
+    work: Receiver<ApplyTask>,
+    inbox: Arc<Inbox>,
+    failure: Arc<EngineFailure>,
+) {
+    while let Ok(task) = work.recv() {
+        match task.run(&*store) {
+            Ok(done) => {
+                if let Some(Err(error)) = done.log_read() {
+                    tracing::warn!(%error, "the log can't be read back, so a lagging node gets a snapshot instead");
+                }
+                inbox.push_internal(Input::Applied(done));
+            }
+            Err(error) => return failure.stop_on_fatal_error(&error),
+        }
     }
 }

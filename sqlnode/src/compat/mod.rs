@@ -13,4 +13,4 @@ mod preflight;
 mod tests;
 
 pub(crate) use catalog::{Rollout, is_catalog_outdated, migrate, query_rollout_progress};
-pub(crate) use preflight::check_readable;
+pub(crate) use preflight::check_formats;

@@ -3,44 +3,31 @@
 use std::path::Path;
 
 use rockpool_metadata::meta::schema;
-use rockpool_runtime::{EngineError, Preview};
+use rockpool_runtime::Preview;
 use rockpool_sql::{
     Caches, CatalogFormat, Direction, Savepoint, Scan, SessionInfo, SqlError, Store, StoreError, Value, catalog_format,
 };
 
 use crate::error::StartError;
-use crate::identity::{Authority, DataFolder, read_identity};
 use crate::roles::{DATABASE, ROOT};
 
 const NEWER_RELEASE_ADVICE: &str =
     "A later release wrote it: start the node with that release. Nothing in the folder was changed";
 
-/// Refuses a folder whose identity, cluster version, catalog or metadata tables are of a later release.
-pub(crate) fn check_readable(folder: &Path) -> Result<(), StartError> {
-    DataFolder::inspect_while_locked(folder, || {
-        if read_identity(folder)?.is_none() {
-            return Ok(());
+/// Refuses a folder whose catalog or metadata tables, given in `data`, are of a later release.
+pub(crate) fn check_formats(folder: &Path, data: Preview) -> Result<(), StartError> {
+    match find_too_new_format(PreviewStore(data)) {
+        Ok(None) => Ok(()),
+        Ok(Some(what)) => {
+            Err(StartError::Damaged { path: folder.to_owned(), reason: format!("{what}. {NEWER_RELEASE_ADVICE}") })
         }
-        Authority::read(folder)?;
-        let data = match rockpool_runtime::preview(&folder.join("store")) {
-            Ok(Some(preview)) => PreviewStore(preview),
-            Ok(None) => return Ok(()),
-            Err(EngineError::Version(unknown)) => return Err(StartError::Version(unknown)),
-            Err(other) => return Err(StartError::Store(other.to_string())),
-        };
-        match find_too_new_format(data) {
-            Ok(None) => Ok(()),
-            Ok(Some(what)) => {
-                Err(StartError::Damaged { path: folder.to_owned(), reason: format!("{what}. {NEWER_RELEASE_ADVICE}") })
-            }
-            // Start even if the formats can't be read: a new cluster has no tables yet, and a damaged replica must
-            // start before the others can repair it.
-            Err(error) => {
-                tracing::debug!(%error, "the formats of the tables are not known before the start");
-                Ok(())
-            }
+        // Start even if the formats can't be read: a new cluster has no tables yet, and a damaged replica must start
+        // before the others can repair it.
+        Err(error) => {
+            tracing::debug!(%error, "the formats of the tables are not known before the start");
+            Ok(())
         }
-    })
+    }
 }
 
 /// Describes the stored format that is too new for this release, if there is one.

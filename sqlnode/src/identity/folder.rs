@@ -1,8 +1,8 @@
 //! The data folder: its layout, its lock file, and atomic file writes.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Seek, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rockpool_proto::NodeId;
@@ -66,14 +66,12 @@ impl DataFolder {
                 fs::TryLockError::Error(source) => StartError::Io { action: "lock", path: lock_path, source },
             });
         }
-        lock.set_len(0)
-            .and_then(|()| lock.rewind())
-            .and_then(|()| writeln!(lock, "{}", std::process::id()))
-            .map_err(StartError::io("write", &lock_path))?;
+        // The process id only improves an error message, so a full disk must not stop the start here.
+        let _ = lock.set_len(0).and_then(|()| lock.rewind()).and_then(|()| writeln!(lock, "{}", std::process::id()));
         Ok(DataFolder { path: path.to_owned(), _lock: lock })
     }
 
-    /// Runs a read-only check of an existing folder while no node can start on it. Creates and changes nothing. A folder
+    /// Runs a check of an existing folder while no node can start on it, without creating the lock file. A folder
     /// that is missing or in use is not checked: [`DataFolder::open`] deals with both.
     pub(crate) fn inspect_while_locked(
         path: &Path,
@@ -158,24 +156,60 @@ impl DataFolder {
     /// Refuses a folder whose store is empty although its identity has used it, since the node would have lost
     /// acknowledged data.
     pub fn check_store(&self, record: &IdentityRecord) -> Result<(), StartError> {
-        let empty = !contains_store_files(&self.store_path());
-        if record.store == StoreState::Opened && empty {
-            return Err(StartError::Damaged {
-                path: self.path.clone(),
-                reason: format!(
-                    "this was node {} of cluster {}, but its store is gone. A node that forgot its votes must not come \
-                     back under its old number: move this folder away and join again with a new token (`rockpool-node \
-                     token` on another member)",
-                    record.identity.node_id, record.identity.cluster_id
-                ),
-            });
-        }
-        if record.store == StoreState::Absent && !empty {
+        check_store_exists(&self.path, record)?;
+        if record.store == StoreState::Absent && contains_store_files(&self.store_path()) {
             // The process died after creating the store but before recording that in `identity.toml`. Trust the store.
             return self.write_identity(&IdentityRecord { store: StoreState::Opened, ..record.clone() });
         }
         Ok(())
     }
+}
+
+/// Refuses a folder whose store is empty although its identity has used it.
+pub(crate) fn check_store_exists(folder: &Path, record: &IdentityRecord) -> Result<(), StartError> {
+    if record.store == StoreState::Absent || contains_store_files(&folder.join("store")) {
+        return Ok(());
+    }
+    let Identity { node_id, cluster_id } = record.identity;
+    let advice = match count_members(folder) {
+        Some(1) => "Otherwise restore a backup into an empty folder with `rockpool-node restore`",
+        _ => {
+            "Otherwise move this folder away and join again with a new token (`rockpool-node token` on another member), \
+             since a node that forgot its votes must not come back under its old number"
+        }
+    };
+    let reason = format!(
+        "this was node {node_id} of cluster {cluster_id}, but its store is gone. If that is on another disk, mount it. \
+         {advice}"
+    );
+    Err(StartError::Damaged { path: folder.to_owned(), reason })
+}
+
+/// Returns the error for a damaged file at `path`: what is wrong, and how to get the data of the node in `folder` back.
+pub(crate) fn damage_error(folder: &Path, path: &Path, what: &str) -> StartError {
+    let replace = "Remove this node from the cluster, and let it join again with an empty folder and a new token";
+    let data = folder.display().to_string();
+    let data = if data.chars().all(|letter| letter.is_alphanumeric() || "_-./".contains(letter)) {
+        data
+    } else {
+        format!("'{}'", data.replace('\'', r"'\''"))
+    };
+    let rescue = format!(
+        "save what it holds with `rockpool-node backup --local --data {data} --to BACKUP`, then run `rockpool-node restore \
+         --from BACKUP --data NEW` with an empty folder. If too little can be read, restore your latest backup instead"
+    );
+    let advice = match count_members(folder) {
+        Some(1) => format!("This is the cluster's only node. If the folder can't be repaired, keep it and {rescue}"),
+        Some(_) => format!("If the folder can't be repaired, the other nodes have its data. {replace}"),
+        None => format!("{replace}. If the cluster has no other node, keep the folder and {rescue}"),
+    };
+    StartError::Damaged { path: path.to_owned(), reason: format!("{what}. {advice}") }
+}
+
+/// Returns the number of members that the folder's node last knew, if its list can be read.
+fn count_members(folder: &Path) -> Option<usize> {
+    let members: toml::Table = read_small_file(&folder.join("nodes.toml")).ok()??.parse().ok()?;
+    Some(members.get("node")?.as_array()?.len())
 }
 
 /// Returns whether any subfolder of the store contains a file. Top-level files, such as locks, are not data.
@@ -192,20 +226,14 @@ pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, Sta
     }
     let path = folder.join("identity.toml");
     let Some(text) = read_small_file(&path)? else {
-        if contains_store_files(&folder.join("store")) {
-            return Err(StartError::Damaged {
-                path: folder.to_owned(),
-                reason: "it holds a store but no identity.toml, so its node is unknown; restore that \
-                         file, or choose an empty folder and join again"
-                    .to_owned(),
-            });
+        // The member list is first written after the identity, so even without a store it shows that a node has run here.
+        if contains_store_files(&folder.join("store")) || folder.join("nodes.toml").exists() {
+            let what = "a node has run here, but there is no identity.toml; put that file back if you have a copy";
+            return Err(damage_error(folder, folder, what));
         }
         return Ok(None);
     };
-    let damaged = |reason: &str| StartError::Damaged {
-        path: path.clone(),
-        reason: format!("{reason}; restore the file from a copy, or choose an empty folder and join again"),
-    };
+    let damaged = |what: &str| damage_error(folder, &path, &format!("{what}; put the file back if you have a copy"));
     let table: toml::Table = text.parse().map_err(|_| damaged("it can't be read"))?;
     let format = table.get("format").and_then(toml::Value::as_integer);
     if let Some(format) = format.filter(|format| *format > i64::from(FOLDER_FORMAT_VERSION)) {
@@ -216,7 +244,7 @@ pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, Sta
         return Err(StartError::Damaged { path, reason });
     }
     if format != Some(i64::from(FOLDER_FORMAT_VERSION)) {
-        return Err(damaged("it was written by another version of rockpool-node"));
+        return Err(damaged("it names no known format"));
     }
     let cluster = table.get("cluster").and_then(toml::Value::as_str).and_then(|text| hex::decode(text).ok());
     let cluster_id = cluster.and_then(|bytes| ClusterId::try_from(&bytes[..]).ok());
@@ -235,16 +263,17 @@ pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, Sta
     }
 }
 
-/// Reads a small text file, or returns `None` if it does not exist.
+/// Reads a small text file, or returns `None` if it does not exist. Bytes that are not UTF-8 are replaced, so that the
+/// caller reports them like any other damage.
 pub(crate) fn read_small_file(path: &Path) -> Result<Option<String>, StartError> {
     let file = match permissions::no_follow_open_options().read(true).open(path) {
         Ok(file) => file,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(StartError::Io { action: "read", path: path.to_owned(), source }),
     };
-    let mut text = String::new();
-    file.take(SMALL_FILE_BYTES_MAX).read_to_string(&mut text).map_err(StartError::io("read", path))?;
-    Ok(Some(text))
+    let mut bytes = Vec::new();
+    file.take(SMALL_FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(StartError::io("read", path))?;
+    Ok(Some(String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())))
 }
 
 /// Replaces a file atomically: a crash leaves either the old contents or the new.
@@ -261,8 +290,7 @@ pub(crate) fn write_atomically(path: &Path, bytes: &[u8], mode: u32) -> Result<(
 }
 
 fn make_folder(path: &Path) -> Result<(), StartError> {
-    let mut builder = DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(path).map_err(StartError::io("make the folder", path))
+    rockpool_runtime::create_folder_durably(path, 0o700).map_err(StartError::io("make the folder", path))
 }
 
 #[cfg(test)]

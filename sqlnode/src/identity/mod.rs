@@ -28,7 +28,7 @@ use rockpool_proto::NodeId;
 
 pub use authority::{Authority, Fingerprint, INTERNAL_NAME, NodeKey, NodeTls};
 pub use folder::{DataFolder, IdentityRecord, StoreState};
-pub(crate) use folder::{read_identity, read_small_file, write_atomically};
+pub(crate) use folder::{check_store_exists, damage_error, read_identity, read_small_file, write_atomically};
 pub use password::{RootPassword, generate_password, read_pgpass, write_pgpass};
 pub(crate) use permissions::check_not_writable_by_others;
 pub use token::{JoinToken, TokenError};

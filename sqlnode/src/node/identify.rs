@@ -4,6 +4,7 @@
 use rockpool_proto::NodeId;
 use zeroize::Zeroizing;
 
+use super::folder_check::read_root_password;
 use crate::address::host_of;
 use crate::cluster::{Addresses, join};
 use crate::config::Config;
@@ -11,7 +12,7 @@ use crate::database::{Environment, SystemEnvironment};
 use crate::error::StartError;
 use crate::identity::{
     Authority, ClusterId, DataFolder, Identity, IdentityRecord, NodeKey, NodeTls, RootPassword, StoreState,
-    generate_password, read_pgpass, write_pgpass,
+    generate_password, write_pgpass,
 };
 
 /// The id of a cluster's first node.
@@ -97,10 +98,7 @@ fn resume_identity(
     let certificate = authority.issue(&key.request, record.identity.node_id, &host_of(&own.grpc))?;
     let tls = key.with_certificate(&authority, certificate);
     tls.write(folder.path())?;
-    let root_password = read_pgpass(folder.path())?.ok_or_else(|| StartError::Damaged {
-        path: folder.path().join("pgpass"),
-        reason: "the file is missing or holds no line for root; copy it from another node of the cluster".to_owned(),
-    })?;
+    let root_password = read_root_password(folder.path())?;
     let addresses = Addresses { node_id: record.identity.node_id, ..own };
     let root_password = RootPassword::new(folder.path(), root_password.into());
     Ok(NodeIdentity { record, authority, tls, root_password, addresses, joined: Vec::new() })

@@ -17,6 +17,7 @@ use rockpool_metadata::services::Services;
 use rockpool_runtime::{Engine, GroupStatus, NodeId, Role};
 use tokio::time::{Instant, sleep_until};
 
+use super::folder_check::{engine_failure, root_cause};
 use super::root_password::RootPasswordSync;
 use super::{NodeContext, NodeState, identify};
 use crate::cluster::{MemberList, MemberTable, REMOVED_BUT_VOTING, not_a_member_message, prepare_database};
@@ -40,11 +41,12 @@ pub(super) async fn run(context: Arc<NodeContext>) {
     let brought_up = tokio::select! {
         () = context.stopping.cancelled() => return,
         brought_up = finish_startup(&context) => brought_up,
+        failure = engine_failure(&context.engine) => Err(failure),
     };
     let has_services = match brought_up {
         Ok(has_services) => has_services,
         Err(error) => {
-            context.stage.send_replace(NodeState::Failed(Arc::new(error)));
+            context.stage.send_replace(NodeState::Failed(Arc::new(root_cause(&context.engine, error))));
             return;
         }
     };
@@ -60,7 +62,7 @@ pub(super) async fn run(context: Arc<NodeContext>) {
         Err(failed) => failed,
     };
     context.ready.store(false, Ordering::SeqCst);
-    context.stage.send_replace(NodeState::Failed(Arc::new(failed)));
+    context.stage.send_replace(NodeState::Failed(Arc::new(root_cause(&context.engine, failed))));
 }
 
 /// Runs the periodic work of the services for devices. During an upgrade from the first release, it first waits until
@@ -259,6 +261,7 @@ async fn retry_until_majority<T, F: Future<Output = Result<T, DbError>>>(
                 tracing::info!("{why}");
                 context.stage.send_replace(NodeState::Waiting(why));
             }
+            Err(DbError::Disk { why, .. }) => drop(context.stage.send_replace(NodeState::Waiting(why))),
             Err(error) => return Err(error.into()),
         }
         if let Some(failure) = &context.engine.status().failure {

@@ -10,6 +10,7 @@
 //! Ports are bound first, so a node whose port is in use does not consume its join token. Steps that need a majority
 //! run after the listeners start, because Raft traffic uses them.
 
+mod folder_check;
 mod identify;
 mod maintenance;
 mod probe;
@@ -24,7 +25,7 @@ use rockpool_metadata::coordinators::Coordinators;
 use rockpool_metadata::ice::{CREDENTIAL_TTL, IceServers};
 use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_metadata::services::PasswordlessSettings;
-use rockpool_runtime::{Engine, EngineError, EngineOptions, TlsOptions};
+use rockpool_runtime::{Engine, EngineOptions, TlsOptions};
 use rockpool_sql::Caches;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{Notify, watch};
@@ -36,7 +37,6 @@ use crate::address::is_loopback;
 use crate::admission::DescriptorBudget;
 use crate::backup::{BackupHistory, BackupService};
 use crate::cluster::{Addresses, AdminService, MemberTable, Members, MembershipService};
-use crate::compat;
 use crate::config::{Config, WebUrl};
 use crate::console::{Console, DataSources};
 use crate::database::{Database, SystemEnvironment};
@@ -53,6 +53,7 @@ use crate::metrics::Metrics;
 use crate::pg::{PgOptions, PgSecrets, PgServer};
 use crate::traces::Tracer;
 
+use folder_check::engine_error;
 use identify::NodeIdentity;
 use probe::NodeProbe;
 
@@ -130,7 +131,7 @@ impl Node {
     /// Starts a node, and returns once it is listening. [`Node::ready`] waits until it is serving.
     pub async fn start(config: Config) -> Result<Node, StartError> {
         let data = config.data.clone();
-        let checked = tokio::task::spawn_blocking(move || compat::check_readable(&data)).await;
+        let checked = tokio::task::spawn_blocking(move || folder_check::check_folder(&data)).await;
         checked.map_err(|error| StartError::Store(error.to_string()))??;
         let folder = Arc::new(DataFolder::open(&config.data)?);
         let (listeners, own) = bind_listeners(&config).await?;
@@ -430,13 +431,8 @@ async fn open_engine(
         server_name: INTERNAL_NAME.to_owned(),
         node_of: NodeTls::node_of,
     });
-    Engine::open(options).await.map_err(engine_error)
-}
-
-fn engine_error(error: EngineError) -> StartError {
-    match error {
-        EngineError::Version(unknown) => StartError::Version(unknown),
-        lost @ EngineError::LogLost { .. } => StartError::Foreign(lost.to_string()),
-        other => StartError::Store(other.to_string()),
-    }
+    let engine = Engine::open(options).await.map_err(engine_error)?;
+    // The catalog and the sequences come before the rows, whose keys start with 3.
+    engine.set_schema_keys(vec![1]..vec![3]);
+    Ok(engine)
 }

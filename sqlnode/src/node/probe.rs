@@ -95,7 +95,7 @@ impl Probe for NodeProbe {
         if self.stopping.is_cancelled() {
             return ReadyState::NotReady("the node is stopping".to_owned());
         }
-        if let Some(cause) = self.engine.outage() {
+        if let Some(cause) = self.engine.write_refusal() {
             return ReadyState::NotReady(cause.to_string());
         }
         if !self.ready.load(Ordering::SeqCst) {
@@ -127,6 +127,7 @@ impl Probe for NodeProbe {
         let scrub = self.engine.scrub_status();
         self.metrics.set_scrub(scrub.passes, scrub.repairs, scrub.damaged);
         self.metrics.set_disk(status.disk_bytes, status.log_writes.writes, status.log_writes.total_us);
+        self.metrics.set_disk_space(self.engine.disk_space());
         for group in &status.groups {
             self.metrics.set_replica(&ReplicaGauges {
                 group: group.group.0,

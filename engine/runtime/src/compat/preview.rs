@@ -1,28 +1,19 @@
 //! Checks a stopped engine's folder without writing to it.
 
+use crate::dry_run::{CheckedStores, check_stores};
 use crate::error::EngineError;
-use crate::failure::describe_store_error;
-use crate::folder::{LOG_SUBFOLDER, STATE_SUBFOLDER};
-use rockpool_engine::{Config, Preview, VersionRange};
-use rockpool_rocks::{read_log, read_state};
+use crate::failure::open_error;
+use rockpool_engine::{Config, NodeId, Preview, StartMode, VersionRange};
 use std::path::Path;
 
 /// Returns a stopped engine's data for inspection without changing any file, or `None` if there is none. Fails if the
-/// stores cannot be opened or this build does not support the cluster version.
+/// stores are damaged or this build does not support the cluster version.
 pub fn preview(folder: &Path) -> Result<Option<Preview>, EngineError> {
-    let fail = |what: &str, error| EngineError::Open {
-        folder: folder.to_owned(),
-        why: describe_store_error(folder, what, &error),
-    };
-    let Some(state) = read_state(&folder.join(STATE_SUBFOLDER)).map_err(|error| fail("the state", error))? else {
-        return Ok(None);
-    };
-    // If the state's metadata is corrupt, return no preview. Opening the engine normally records the corruption, so
-    // that it can be repaired.
-    let Ok(Some(mut preview)) = Preview::of_state(state, Config::FIRST_GROUP) else { return Ok(None) };
-    // Check the version before reading the log, since a later log format would look like corruption.
-    VersionRange::KNOWN.check(preview.version()).map_err(EngineError::Version)?;
-    preview.add_log(read_log(&folder.join(LOG_SUBFOLDER)).map_err(|error| fail("the Raft log", error))?);
+    // The checks do not depend on the node's id.
+    let CheckedStores { state, logs, .. } = check_stores(folder, Config::new(NodeId(1), StartMode::Join, 0))?;
+    let preview = Preview::of_state(state, Config::FIRST_GROUP);
+    let Some(mut preview) = preview.map_err(|error| open_error(folder, "the state", &error))? else { return Ok(None) };
+    preview.add_log(logs);
     VersionRange::KNOWN.check(preview.version()).map_err(EngineError::Version)?;
     Ok(Some(preview))
 }
@@ -30,8 +21,9 @@ pub fn preview(folder: &Path) -> Result<Option<Preview>, EngineError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::folder::{LOG_SUBFOLDER, STATE_SUBFOLDER};
     use rockpool_engine::kv::LogStore;
-    use rockpool_engine::{ClusterVersion, Node, NodeId, StartMode};
+    use rockpool_engine::{ClusterVersion, Node};
     use rockpool_rocks::{RocksLog, RocksState, SegmentLog, StateOptions};
     use std::collections::BTreeMap;
     use std::path::PathBuf;

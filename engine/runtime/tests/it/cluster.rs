@@ -201,3 +201,27 @@ async fn leadership_transfers_to_requested_node() {
     }
     cluster.wait_for(next, "it leads", |status| status.leads(GROUP)).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lagging_node_catches_up_from_the_segments_on_disk() {
+    const MEMORY_BYTES_MAX: usize = 1 << 20;
+    let mut cluster = Cluster::start_tuned(3, |options| {
+        let limits = &mut options.limits;
+        (limits.log_keep_bytes, limits.log_flush_bytes, limits.log_bytes_max) = (1 << 10, 256 << 10, MEMORY_BYTES_MAX);
+        // At this rate only the first chunk of a snapshot arrives in time, which is enough for joining.
+        (limits.append_bytes_max, limits.snapshot_bytes_per_s) = (64 << 10, 1);
+    })
+    .await;
+    let leader = cluster.wait_for_leader().await;
+    let lagging = NodeId(leader.0 % 3 + 1);
+    cluster.node_mut(lagging).stop().await;
+    let value = "v".repeat(50_000);
+    for number in 0..100 {
+        put(cluster.node(leader).engine(), &format!("key {number:03}"), &value).await;
+    }
+    let is_evicted =
+        |group: &rockpool_runtime::GroupStatus| group.last_index.0 > 100 && group.log_bytes < MEMORY_BYTES_MAX;
+    cluster.wait_for(leader, "the log has left memory", |status| status.group(GROUP).is_some_and(is_evicted)).await;
+    cluster.restart(lagging).await;
+    assert_eq!(count_keys_in_range(cluster.node(lagging).engine(), "key", "kez").await, 100);
+}

@@ -39,14 +39,7 @@ async fn corrupt_log_fails_startup_with_clear_error() {
     }
     cluster.node_mut(NodeId(1)).kill().await;
     let options = EngineOptions { bootstrap: true, ..EngineOptions::new(cluster.folder(NodeId(1)), NodeId(1)) };
-    // Retry until the killed engine's threads have exited and unlocked the folder.
-    let started = std::time::Instant::now();
-    loop {
-        match Engine::open(options.clone()).await {
-            Ok(engine) => break engine.shutdown().await,
-            Err(error) => assert!(started.elapsed() < DEADLINE, "{error}"),
-        }
-    }
+    // Damage the last entry. The node would drop an earlier one, since closing the state has flushed it.
     let mut damaged = false;
     for file in std::fs::read_dir(cluster.folder(NodeId(1)).join("log")).unwrap() {
         let path = file.unwrap().path();
@@ -54,7 +47,7 @@ async fn corrupt_log_fails_startup_with_clear_error() {
         if path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("LOG")) {
             continue;
         }
-        if let Some(at) = bytes.windows(6).position(|window| window == b"key 10") {
+        if let Some(at) = bytes.windows(6).position(|window| window == b"key 19") {
             bytes[at] ^= 1;
             std::fs::write(&path, bytes).unwrap();
             damaged = true;
@@ -62,7 +55,7 @@ async fn corrupt_log_fails_startup_with_clear_error() {
     }
     assert!(damaged);
     let error = Engine::open(options).await.err().expect("damaged data must not be served");
-    assert!(error.to_string().contains("damaged"), "{error}");
+    assert!(matches!(error, EngineError::Damaged { .. }) && error.to_string().contains("damaged"), "{error}");
     assert_eq!(error.class(), ErrorClass::Fatal);
 }
 

@@ -197,7 +197,7 @@ fn full_disk_under_raft_log_pauses_writes_until_space_is_freed() -> Result<()> {
     fill_the_disk(12 << 20, "the Raft log in")
 }
 
-/// The disk is large enough for the Raft log, but not for the first flushed memtable.
+/// The disk is large enough for the state store to flush and compact many times before it is full.
 #[test]
 fn full_disk_under_state_store_pauses_writes_until_space_is_freed() -> Result<()> {
     fill_the_disk(56 << 20, "the state in")
@@ -239,10 +239,12 @@ fn fill_the_disk(disk_bytes: u64, words: &str) -> Result<()> {
         let (status, text) = http_get(&node.http, "/ready").ok()?;
         (status == 503 && (text.contains(words) || !is_mounted && text.contains(disk.full_text()))).then_some(text)
     })?;
-    enough.store(true, Ordering::SeqCst);
     assert!(said.contains(disk.full_text()) && said.contains("goes on by itself"), "{said}");
-    let note = || runtime.block_on(other.batch_execute("INSERT INTO notes VALUES (1)"));
-    let refusal = note().err().context("nothing is written meanwhile")?;
+    let mut ids = 0i64..;
+    let mut note = || runtime.block_on(other.execute("INSERT INTO notes VALUES ($1)", &[&ids.next()]));
+    // A compaction can make the disk full for just a moment, so the filling goes on until a small write is refused.
+    let refusal = wait_until("a refused write", Duration::from_secs(30), || note().err())?;
+    enough.store(true, Ordering::SeqCst);
     assert_eq!(
         refusal.code().map(|state| state.code()),
         Some(if is_mounted { "53100" } else { "58000" }),
