@@ -256,6 +256,12 @@ impl Prepared {
         self.has_locking_clause
     }
 
+    /// Returns true for a query without side effects that gives the same rows whenever it runs on the same snapshot
+    /// with the same [`SessionInfo`].
+    pub fn is_repeatable(&self) -> bool {
+        matches!(&self.action, Action::Query(plan) if plan.is_repeatable())
+    }
+
     /// Returns true if the statement writes nothing, except that it may advance sequences.
     pub fn is_read_only(&self) -> bool {
         matches!(self.action, Action::Query(_) | Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..))

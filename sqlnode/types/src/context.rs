@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::backends::Backends;
 use crate::error::{Result, SqlError, SqlState};
 use crate::locks::AdvisoryLocks;
 use crate::store::Store;
@@ -215,7 +216,7 @@ pub struct EvalContext<'a> {
     pub transaction_time: i64,
     /// The time at which the statement was received.
     pub statement_time: i64,
-    /// The value of `clock_timestamp()`, fixed at the start of the current batch.
+    /// The value of `clock_timestamp()` outside a server, which has a clock.
     pub clock_time: i64,
     /// The value of SQL's `current_user`.
     pub user: &'a str,
@@ -253,6 +254,16 @@ impl<'a> EvalContext<'a> {
         Ok(())
     }
 
+    /// Returns the server's sessions, or `None` outside a server.
+    pub fn backends(&self) -> Option<&'a dyn Backends> {
+        self.locks?.backends()
+    }
+
+    /// Returns whether the session's role is a superuser, as its transaction sees it.
+    pub fn is_superuser(&self) -> bool {
+        self.catalog.roles(self.store).iter().any(|role| role.superuser && role.name == self.user)
+    }
+
     /// Returns the part of the context needed to parse and format values as text.
     #[inline]
     pub fn text(&self) -> TextContext<'a> {
@@ -263,4 +274,17 @@ impl<'a> EvalContext<'a> {
             catalog: self.catalog,
         }
     }
+}
+
+/// Like [`Iterator::any`], for a test that can fail, as one that checks for cancellation does.
+pub(crate) fn try_any<T, E>(
+    items: impl IntoIterator<Item = T>,
+    mut test: impl FnMut(T) -> std::result::Result<bool, E>,
+) -> std::result::Result<bool, E> {
+    for item in items {
+        if test(item)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

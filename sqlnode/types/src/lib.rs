@@ -10,6 +10,7 @@
 //!   context   a function's environment: time, settings, catalog, randomness
 //!   store     the trait for the ordered key-value store that holds rows
 //!   locks     the interface for advisory locks
+//!   backends  the interface for listing, signalling and pausing sessions
 //!   error     SqlError: an SQLSTATE, a message, a position
 //! ```
 //!
@@ -18,6 +19,7 @@
 //! from [`CatalogLookup`].
 
 mod aliases;
+mod backends;
 pub mod codec;
 mod context;
 mod datum;
@@ -27,6 +29,7 @@ mod locks;
 mod store;
 
 pub use aliases::*;
+pub use backends::{BackendInfo, BackendSignal, Backends};
 pub use context::{
     CatalogLookup, DATABASE_OID, EvalContext, INFORMATION_SCHEMA, IntervalStyle, NoCatalog, PG_CATALOG, Random,
     RelationKind, Role, Settings, TextContext,

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::backends::Backends;
 use crate::error::Result;
 use crate::store::RowLockStrength;
 
@@ -57,7 +58,7 @@ pub enum LockScope {
 pub struct AdvisoryLockInfo {
     pub key: LockKey,
     pub mode: LockMode,
-    /// The session's backend process id on its node.
+    /// The session's backend process id.
     pub pid: i32,
     /// True if the lock is held, false if it is awaited.
     pub granted: bool,
@@ -71,7 +72,7 @@ pub struct RowLockInfo {
     /// The prefix of the row's key that identifies its table.
     pub key_prefix: Vec<u8>,
     pub strength: RowLockStrength,
-    /// The session's backend process id on its node.
+    /// The session's backend process id.
     pub pid: i32,
     /// When the wait began, in microseconds since the Unix epoch. `None` if the lock is held.
     pub waits_since_us: Option<i64>,
@@ -90,4 +91,8 @@ pub trait AdvisoryLocks: fmt::Debug + Send + Sync {
     fn list(&self) -> Result<Vec<AdvisoryLockInfo>>;
     /// Lists the row locks, which `pg_locks` shows alongside advisory locks.
     fn list_rows(&self) -> Result<Vec<RowLockInfo>>;
+    /// Returns the sessions that hold and await these locks, if they can be listed and signalled.
+    fn backends(&self) -> Option<&dyn Backends> {
+        None
+    }
 }

@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use rand_chacha::ChaCha12Rng;
 use rand_chacha::rand_core::{Rng, SeedableRng};
@@ -15,8 +16,6 @@ use crate::catalog::Catalog;
 use crate::sequences::{SequenceRequest, SequenceValues};
 use crate::session::{MemoryReservation, Row, SessionInfo, lock_session_state};
 
-/// Number of rows between checks of the cancel flag.
-const ROWS_PER_CHECK: u32 = 256;
 /// Maximum number of settings that one statement may change.
 const CHANGED_SETTINGS_MAX: usize = 256;
 const SETTING_BYTES_MAX: usize = 8 << 10;
@@ -39,7 +38,6 @@ pub(crate) struct Runtime<'a> {
     temporary_bytes: Cell<usize>,
     /// The part of `used_bytes` that stays allocated until the statement ends.
     retained_bytes: Cell<usize>,
-    rows: Cell<u32>,
     /// The reserved sequence values that `nextval` may return.
     pub(crate) numbers: RefCell<SequenceValues>,
     /// The request for more sequence values, set when the statement has run out.
@@ -112,7 +110,6 @@ impl<'a> Runtime<'a> {
             reserved: RefCell::default(),
             temporary_bytes: Cell::new(0),
             retained_bytes: Cell::new(0),
-            rows: Cell::new(0),
             numbers: RefCell::default(),
             sequence_request: RefCell::default(),
             sequences_set: RefCell::default(),
@@ -260,11 +257,10 @@ impl<'a> Runtime<'a> {
         self.charge_memory_bytes(bytes)
     }
 
-    /// Counts a processed row, and periodically checks whether the statement was cancelled.
+    /// Fails if the statement was cancelled. Call this for every row, since one row can take long.
     pub(crate) fn count_row_and_check_cancel(&self) -> Result<()> {
-        let rows = self.rows.get().wrapping_add(1);
-        self.rows.set(rows);
-        if rows.is_multiple_of(ROWS_PER_CHECK) { self.eval_context().check_cancel() } else { Ok(()) }
+        let cancelled = self.session.limits.cancel.as_ref().is_some_and(|flag| flag.load(Ordering::Relaxed));
+        if cancelled { self.eval_context().check_cancel() } else { Ok(()) }
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rockpool_types::Result;
 use rockpool_types::func::Accumulator;
 
+use super::cancellable_sort::sort_cancellably;
 use super::eval::{Env, all_true, eval, eval_all};
 use super::operators::compare_sort_keys;
 use super::{Context, Frame, Rows, for_each_row};
@@ -76,13 +77,16 @@ fn finish_groups<'a>(
         for ((_, call), mut state) in aggregates.iter().zip(states) {
             if call.order.is_empty() {
                 for args in &state.seen {
+                    ctx.eval.check_cancel()?;
                     state.accumulator.update(args, &ctx.eval)?;
                 }
             }
-            state.ordered.sort_by(|a, b| compare_sort_keys(&call.order, &a.0, &b.0));
+            sort_cancellably(&mut state.ordered, |a, b| compare_sort_keys(&call.order, &a.0, &b.0), &ctx.eval)?;
             for (_, args) in &state.ordered {
+                ctx.eval.check_cancel()?;
                 state.accumulator.update(args, &ctx.eval)?;
             }
+            ctx.eval.check_cancel()?;
             row.push(state.accumulator.finish(&ctx.eval)?.bounded()?);
         }
         Ok(row)

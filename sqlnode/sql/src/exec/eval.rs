@@ -67,6 +67,7 @@ pub(super) fn eval_each<'e>(
     env: Env<'_>,
     ctx: &Context<'_>,
 ) -> Result<Row> {
+    ctx.eval.check_cancel()?;
     ctx.runtime.with_temporaries(|| {
         let mut values = Vec::with_capacity(exprs.len());
         for expr in exprs {
@@ -81,6 +82,7 @@ pub(super) fn eval_each<'e>(
 /// True if all conditions hold.
 pub(super) fn all_true(conditions: &[Expr], env: Env<'_>, ctx: &Context<'_>) -> Result<bool> {
     for condition in conditions {
+        ctx.eval.check_cancel()?;
         if !matches!(eval(condition, env, ctx)?, Value::Bool(true)) {
             return Ok(false);
         }
@@ -263,6 +265,7 @@ pub(super) fn eval_any_all(
     let mut unknown = false;
     let mut elements = [left, Value::Null];
     for item in items {
+        ctx.eval.check_cancel()?;
         elements[1] = item?;
         match eval(comparison, Env { elements: Some(&elements), ..env }, ctx)?.as_bool() {
             Some(truth) if truth != all => return Ok(Value::Bool(!all)),

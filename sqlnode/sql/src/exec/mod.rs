@@ -4,6 +4,7 @@
 //! needs. Buffered data (sorts, hash tables, rows to modify) is charged to a bounded memory budget.
 
 mod aggregate;
+mod cancellable_sort;
 mod cast_ranges;
 mod deferred;
 mod dml;

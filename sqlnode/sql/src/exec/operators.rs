@@ -6,6 +6,7 @@ use std::rc::Rc;
 
 use rockpool_types::{Result, SqlError, SqlState, Value};
 
+use super::cancellable_sort::sort_cancellably;
 use super::eval::{Env, eval, eval_all};
 use super::{Context, Frame, Rows, collect_rows, concat_row_streams, open_plan};
 use crate::env::row_bytes;
@@ -93,14 +94,14 @@ pub(super) fn open_sort<'a>(
         rows.push((key, row));
         // Top-N sort: truncate whenever the buffer reaches twice the limit, which keeps the cost linear in the input.
         if rows.len() >= wanted.saturating_mul(2).saturating_add(64) {
-            rows.sort_by(order);
+            sort_cancellably(&mut rows, order, &ctx.eval)?;
             for (key, row) in rows.drain(wanted..) {
                 ctx.runtime.release_memory(row_bytes(&row) + row_bytes(&key));
             }
         }
     }
-    rows.sort_by(order);
-    Ok(Box::new(rows.into_iter().map(|(_, row)| Ok(row))))
+    sort_cancellably(&mut rows, order, &ctx.eval)?;
+    Ok(Box::new(rows.into_iter().map(|(_, row)| ctx.eval.check_cancel().map(|()| row))))
 }
 
 pub(super) fn open_distinct<'a>(
@@ -248,5 +249,5 @@ pub(super) fn open_cte<'a>(number: usize, plan: &'a Plan, ctx: &'a Context<'a>) 
             rows
         }
     };
-    Ok(Box::new((0..rows.len()).map(move |at| Ok(rows[at].clone()))))
+    Ok(Box::new((0..rows.len()).map(move |at| ctx.eval.check_cancel().map(|()| rows[at].clone()))))
 }

@@ -37,7 +37,7 @@ pub(super) fn open_recursive<'a>(
 pub(super) fn open_work_table<'a>(number: usize, ctx: &'a Context<'a>) -> Result<Rows<'a>> {
     let rows = ctx.runtime.work.borrow().get(&number).cloned();
     let rows = rows.ok_or_else(|| SqlError::internal("working table read outside its recursive CTE"))?;
-    Ok(Box::new((0..rows.len()).map(move |at| Ok(rows[at].clone()))))
+    Ok(Box::new((0..rows.len()).map(move |at| ctx.eval.check_cancel().map(|()| rows[at].clone()))))
 }
 
 impl Iterator for RecursiveCteIter<'_> {
@@ -80,6 +80,7 @@ impl RecursiveCteIter<'_> {
         if !self.recursion.all {
             let mut kept = Vec::new();
             for row in rows {
+                self.ctx.eval.check_cancel()?;
                 if !self.seen.contains(&row) {
                     runtime.charge_row_memory(&row)?;
                     self.seen.insert(row.clone());

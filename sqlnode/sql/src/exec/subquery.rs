@@ -6,6 +6,7 @@ use std::rc::Rc;
 use rockpool_types::func::stack_arrays;
 use rockpool_types::{Result, SqlError, SqlState, Value};
 
+use super::cancellable_sort::sort_cancellably;
 use super::eval::{Env, eval, eval_all, eval_any_all};
 use super::{Context, Frame, collect_rows, open_plan};
 use crate::env::{SubqueryResult, row_bytes, value_memory_bytes};
@@ -81,7 +82,9 @@ pub(super) fn eval_subquery(subquery: &Subquery, env: Env<'_>, ctx: &Context<'_>
                     ctx.runtime.charge_until_end(rows.iter().map(row_bytes).sum())?;
                     let values: Vec<Value> = rows.into_iter().filter_map(|row| row.into_iter().next()).collect();
                     let has_null = values.iter().any(Value::is_null);
-                    let set = values.iter().filter(|value| !value.is_null()).cloned().collect();
+                    let mut sorted: Vec<Value> = values.iter().filter(|value| !value.is_null()).cloned().collect();
+                    sort_cancellably(&mut sorted, Value::cmp, &ctx.eval)?;
+                    let set = sorted.into_iter().collect();
                     SubqueryResult::List { values, set, has_null }
                 }
                 _ => SubqueryResult::Value(ctx.runtime.with_memory_scope(|| run_subquery(subquery, env, &frame, ctx))?),

@@ -15,6 +15,7 @@ mod explain;
 mod expr;
 mod keys;
 mod output;
+mod repeatable;
 mod resolve;
 mod stored;
 

@@ -6,7 +6,8 @@
 //!   server              rows of pg_namespace, pg_type, pg_database, pg_roles, pg_settings, ...
 //!   operators           rows of pg_proc, pg_operator, pg_cast, pg_opclass, ...
 //!   signature           text forms of regproc and regprocedure
-//!   statistics          rows of the pg_stat views
+//!   activity            rows of pg_stat_activity
+//!   statistics          rows of the other pg_stat views
 //!   information_schema  rows of the SQL standard's views
 //! ```
 //!
@@ -14,6 +15,7 @@
 //! one has a function that builds its rows in column order. Columns that don't apply are zero, false or NULL.
 //! Expressions (`pg_attrdef.adbin`) are serialized trees, which `pg_get_expr` prints as PostgreSQL does.
 
+mod activity;
 mod data;
 mod information_schema;
 mod locks;
@@ -79,7 +81,7 @@ fn parse_column_list(list: &'static str) -> Vec<(&'static str, Type)> {
 pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     let ours =
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
-    let ours: BTreeMap<&str, Rows> = ours.copied().collect();
+    let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).copied().collect();
     let standard: BTreeMap<&str, Rows> = information_schema::TABLE_DEFINITIONS.iter().copied().collect();
     let table = |line: &'static str| {
         let mut words = line.splitn(5, ' ');

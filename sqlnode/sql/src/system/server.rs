@@ -29,7 +29,6 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_collation", pg_collation),
     ("pg_tablespace", pg_tablespace),
     ("pg_language", pg_language),
-    ("pg_stat_activity", pg_stat_activity),
 ];
 
 fn pg_namespace(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -317,25 +316,5 @@ fn pg_tablespace(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 fn pg_language(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let mut row = vec![oid(12), text("internal"), oid(ROOT_ROLE_OID), boolean(false), boolean(false)];
     row.extend([oid(0), oid(0), oid(0), Value::Null]);
-    Ok(vec![row])
-}
-
-/// Builds the rows of `pg_stat_activity`, with only the current session. Other sessions appear in the metrics and the
-/// console.
-fn pg_stat_activity(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let mut row = vec![
-        oid(DATABASE_OID),
-        text(context.database),
-        int4(context.backend_pid),
-        Value::Null,
-        oid(super::role_oid(context.session_user)),
-        text(context.session_user),
-        text(context.settings.get("application_name").unwrap_or_default()),
-    ];
-    row.extend(std::iter::repeat_n(Value::Null, 3));
-    row.extend([Value::Null, Value::Timestamptz(context.transaction_time), Value::Timestamptz(context.statement_time)]);
-    row.extend([Value::Timestamptz(context.statement_time), Value::Null, Value::Null, text("active")]);
-    row.extend(std::iter::repeat_n(Value::Null, 4));
-    row.push(text("client backend"));
     Ok(vec![row])
 }

@@ -1,5 +1,6 @@
 //! Integration tests of the SQL engine on an in-memory store. They share one binary to save link time.
 
+mod cancellation;
 mod index_lookups;
 mod limits;
 mod memory;

@@ -6,6 +6,7 @@ use std::fmt;
 use super::Numeric;
 use super::expansion::ExpansionLimit;
 use super::size_limits::SizeCounter;
+use crate::context::try_any;
 use crate::error::{Result, SqlError, SqlState};
 
 /// Maximum nesting depth of JSON arrays and objects.
@@ -93,24 +94,39 @@ impl Json {
 
     /// Implements `@>`: returns whether everything in `other` occurs at the same path in `self`.
     pub fn contains(&self, other: &Json) -> bool {
-        match (self, other) {
-            (Json::Object(_), Json::Object(wanted)) => {
-                wanted.iter().all(|(key, value)| self.member(key).is_some_and(|have| have.contains_nested(value)))
-            }
-            (Json::Array(have), Json::Array(wanted)) => {
-                wanted.iter().all(|value| have.iter().any(|candidate| candidate.contains_nested(value)))
-            }
-            // Only at the top level does an array contain a bare scalar that is one of its elements.
-            (Json::Array(have), scalar) if !matches!(scalar, Json::Object(_)) => have.contains(scalar),
-            (a, b) => a.cmp(b) == Ordering::Equal,
-        }
+        let Ok(contains) = self.contains_checking(other, &|| Ok::<(), std::convert::Infallible>(()));
+        contains
     }
 
-    fn contains_nested(&self, other: &Json) -> bool {
-        match (self, other) {
-            (Json::Array(_), Json::Array(_)) | (Json::Object(_), Json::Object(_)) => self.contains(other),
+    /// Like [`Json::contains`], which takes quadratic time, but calls `check` before each comparison and stops if that
+    /// fails.
+    pub(crate) fn contains_checking<E>(
+        &self,
+        other: &Json,
+        check: &impl Fn() -> std::result::Result<(), E>,
+    ) -> std::result::Result<bool, E> {
+        let nested = |have: &Json, wanted: &Json| {
+            check()?;
+            match (have, wanted) {
+                (Json::Array(_), Json::Array(_)) | (Json::Object(_), Json::Object(_)) => {
+                    have.contains_checking(wanted, check)
+                }
+                _ => Ok(have.cmp(wanted) == Ordering::Equal),
+            }
+        };
+        Ok(match (self, other) {
+            (Json::Object(_), Json::Object(wanted)) => !try_any(wanted, |(key, value)| {
+                self.member(key).map_or(Ok(true), |have| nested(have, value).map(|found| !found))
+            })?,
+            (Json::Array(have), Json::Array(wanted)) => {
+                !try_any(wanted, |value| try_any(have, |candidate| nested(candidate, value)).map(|found| !found))?
+            }
+            // Only at the top level does an array contain a bare scalar that is one of its elements.
+            (Json::Array(have), scalar) if !matches!(scalar, Json::Object(_)) => {
+                try_any(have, |candidate| nested(candidate, scalar))?
+            }
             (a, b) => a.cmp(b) == Ordering::Equal,
-        }
+        })
     }
 
     /// Formats the value with indentation, as `jsonb_pretty` does.

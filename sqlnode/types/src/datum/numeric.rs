@@ -399,9 +399,12 @@ impl Numeric {
         if digits.sign() == Sign::NoSign {
             return Finite { digits, scale: least };
         }
-        while scale > least && (&digits % 10u8).sign() == Sign::NoSign {
-            digits /= 10u8;
-            scale -= 1;
+        // Each division takes time proportional to the number's length, so remove many zeros at once first.
+        for zeros in [18, 1] {
+            while scale >= least.saturating_add(zeros) && (&digits % 10u64.pow(zeros)).sign() == Sign::NoSign {
+                digits /= 10u64.pow(zeros);
+                scale -= zeros;
+            }
         }
         Finite { digits, scale }
     }

@@ -3,9 +3,21 @@
 
 use std::sync::Arc;
 
+use crate::context::EvalContext;
 use crate::datum::size_limits::SizeCounter;
 use crate::datum::{Array, Interval, Json, Numeric, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
+
+/// Maximum length of a template for `to_char` and its inverses, whose work cannot be cancelled.
+const TEMPLATE_BYTES_MAX: usize = 64 << 10;
+
+pub(super) fn check_template_size(template: &str) -> Result<()> {
+    if template.len() > TEMPLATE_BYTES_MAX {
+        let message = format!("a format template may have at most {TEMPLATE_BYTES_MAX} bytes");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}
 
 pub(super) fn text_arg(value: &Value) -> &str {
     value.as_str().unwrap_or("")
@@ -97,9 +109,14 @@ pub(super) fn check_result_size(bytes: usize) -> Result<()> {
 }
 
 /// Joins strings with a separator, enforcing the size limit on values.
-pub(super) fn join_within_size_limit(parts: impl Iterator<Item = String>, separator: &str) -> Result<Value> {
+pub(super) fn join_within_size_limit(
+    parts: impl Iterator<Item = String>,
+    separator: &str,
+    context: &EvalContext<'_>,
+) -> Result<Value> {
     let mut all = String::new();
     for (at, part) in parts.enumerate() {
+        context.check_cancel()?;
         let separator = if at == 0 { "" } else { separator };
         check_result_size(all.len() + separator.len() + part.len())?;
         all.extend([separator, &part]);

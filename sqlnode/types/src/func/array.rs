@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::arguments::{array_arg, check_result_size, int_arg, int4_value, join_within_size_limit, text_arg};
 use super::entry::{Call, Entry};
+use crate::context::try_any;
 use crate::datum::{Array, Type, Value, encode_text};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -104,7 +105,7 @@ fn cardinality(a: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 /// Implements `array_position`. NULL matches NULL here, unlike in `= ANY`.
-fn position(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn position(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if a[0].is_null() {
         return Ok(Value::Null);
     }
@@ -115,19 +116,33 @@ fn position(a: &[Value], _: &Call<'_>) -> Result<Value> {
         Some(start) => int_arg(start),
         None => i64::from(i32::MIN),
     };
-    Ok(matching_subscripts(&array_arg(&a[0]), &a[1])?
-        .find(|place| i64::from(*place) >= start)
-        .map_or(Value::Null, Value::Int4))
+    for subscript in matching_subscripts(&array_arg(&a[0]), &a[1], call)? {
+        let subscript = subscript?;
+        if i64::from(subscript) >= start {
+            return Ok(Value::Int4(subscript));
+        }
+    }
+    Ok(Value::Null)
+}
+
+/// Compares an element with a value, unless the statement is cancelled. One comparison of decimals can be slow.
+fn equals(element: &Value, wanted: &Value, call: &Call<'_>) -> Result<bool> {
+    call.context.check_cancel().map(|()| element == wanted)
 }
 
 /// Returns the subscripts at which a value occurs in a one-dimensional array.
-fn matching_subscripts<'a>(array: &'a Array, wanted: &'a Value) -> Result<impl Iterator<Item = i32> + 'a> {
+fn matching_subscripts<'a>(
+    array: &'a Array,
+    wanted: &'a Value,
+    call: &'a Call<'a>,
+) -> Result<impl Iterator<Item = Result<i32>> + 'a> {
     if array.dimensions.len() > 1 {
         return Err(SqlError::unsupported("searching for elements in multidimensional arrays"));
     }
     let lower = array.dimensions.first().map_or(1, |(_, lower)| *lower);
-    let found = array.values.iter().enumerate().filter(move |(_, value)| *value == wanted);
-    Ok(found.map(move |(at, _)| lower.saturating_add(at as i32)))
+    Ok(array.values.iter().enumerate().filter_map(move |(at, value)| {
+        equals(value, wanted, call).map(|equal| equal.then(|| lower.saturating_add(at as i32))).transpose()
+    }))
 }
 
 /// Implements `width_bucket` for an array: counts the sorted thresholds that are at most the value.
@@ -142,11 +157,13 @@ fn width_bucket(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Int4(bounds.values.partition_point(|bound| *bound <= a[0]) as i32))
 }
 
-fn positions(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn positions(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if a[0].is_null() {
         return Ok(Value::Null);
     }
-    Ok(Value::array(Type::Int4, matching_subscripts(&array_arg(&a[0]), &a[1])?.map(Value::Int4).collect()))
+    let array = array_arg(&a[0]);
+    let subscripts = matching_subscripts(&array, &a[1], call)?.map(|subscript| subscript.map(Value::Int4));
+    Ok(Value::array(Type::Int4, subscripts.collect::<Result<_>>()?))
 }
 
 /// Implements `array[lower:upper]...` for the binder. Bounds are clamped to the array's, and omitted dimensions are
@@ -229,7 +246,7 @@ fn fill(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(Value::Array(Arc::new(Array { element, dimensions, values: vec![a[0].clone(); count] })))
 }
 
-fn remove(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn remove(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if a[0].is_null() {
         return Ok(Value::Null);
     }
@@ -237,7 +254,12 @@ fn remove(a: &[Value], _: &Call<'_>) -> Result<Value> {
     if array.dimensions.len() > 1 {
         return Err(SqlError::unsupported("removing elements from multidimensional arrays"));
     }
-    let kept: Vec<Value> = array.values.iter().filter(|value| **value != a[1]).cloned().collect();
+    let mut kept = Vec::new();
+    for value in &array.values {
+        if !equals(value, &a[1], call)? {
+            kept.push(value.clone());
+        }
+    }
     let mut left = Array::flat(array.element.clone(), kept);
     if let (Some(dimension), Some(before)) = (left.dimensions.first_mut(), array.dimensions.first()) {
         dimension.1 = before.1;
@@ -245,13 +267,15 @@ fn remove(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Array(Arc::new(left)))
 }
 
-fn replace(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if a[0].is_null() {
         return Ok(Value::Null);
     }
     let mut changed = (*array_arg(&a[0])).clone();
-    for value in changed.values.iter_mut().filter(|value| **value == a[1]) {
-        *value = a[2].clone();
+    for value in &mut changed.values {
+        if equals(value, &a[1], call)? {
+            *value = a[2].clone();
+        }
     }
     Ok(Value::Array(Arc::new(changed)))
 }
@@ -260,8 +284,8 @@ fn replace(a: &[Value], _: &Call<'_>) -> Result<Value> {
 fn any_element_in(whole: &Value, part: &Value, wanted: bool, call: &Call<'_>) -> Result<bool> {
     let whole = array_arg(whole);
     for value in &array_arg(part).values {
-        call.context.check_cancel()?;
-        if (!value.is_null() && whole.values.contains(value)) == wanted {
+        let candidates = if value.is_null() { &[] } else { &whole.values[..] };
+        if try_any(candidates, |candidate| equals(candidate, value, call))? == wanted {
             return Ok(true);
         }
     }
@@ -290,7 +314,7 @@ fn to_text(a: &[Value], call: &Call<'_>) -> Result<Value> {
         Value::Null => instead.map(str::to_owned),
         value => Some(encode_text(value, &array.element, &call.context.text())),
     });
-    join_within_size_limit(parts, text_arg(&a[1]))
+    join_within_size_limit(parts, text_arg(&a[1]), call.context)
 }
 
 pub(super) const FUNCTIONS: &[Entry] = &[

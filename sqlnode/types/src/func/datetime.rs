@@ -245,7 +245,8 @@ fn statement_time(_: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn clock_time(_: &[Value], call: &Call<'_>) -> Result<Value> {
-    Ok(Value::Timestamptz(call.context.clock_time))
+    let now = call.context.backends().map(|backends| backends.now_us() - crate::datum::UNIX_OFFSET_MICROS);
+    Ok(Value::Timestamptz(now.unwrap_or(call.context.clock_time)))
 }
 
 /// Rounds the current time to a given precision, for `current_timestamp(digits)` and similar functions.

@@ -6,6 +6,7 @@
 use num_bigint::{BigInt, Sign};
 
 use super::arguments::division_by_zero;
+use crate::context::EvalContext;
 use crate::datum::Numeric;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -199,7 +200,7 @@ fn power_error(message: &str) -> SqlError {
 }
 
 /// Raises `base` to `exponent`, by repeated multiplication if the exponent is an integer.
-pub(super) fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
+pub(super) fn power(base: &Numeric, exponent: &Numeric, context: &EvalContext<'_>) -> Result<Numeric> {
     if exponent.signum() == 0 && !exponent.is_nan() || base == &Numeric::from(1) {
         let finite = matches!((base, exponent), (Numeric::Finite { .. }, Numeric::Finite { .. }));
         return if finite { Numeric::from(1).round(16.max(base.scale()) as i32) } else { Ok(Numeric::from(1)) };
@@ -217,10 +218,10 @@ pub(super) fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
         return Numeric::zero().round(16.max(base.scale()) as i32);
     }
     if let (true, Some(count)) = (exponent.truncate(0)? == *exponent, exponent.to_i64()) {
-        return integer_power(base, count, 16.max(base.scale()));
+        return integer_power(base, count, 16.max(base.scale()), context);
     }
     if base.signum() < 0 {
-        let magnitude = power(&base.abs(), exponent)?;
+        let magnitude = power(&base.abs(), exponent, context)?;
         let is_odd = exponent.remainder(&Numeric::from(2))?.signum() != 0;
         return Ok(if is_odd { magnitude.negate() } else { magnitude });
     }
@@ -244,7 +245,7 @@ pub(super) fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
 }
 
 /// Raises a number to an integer power by repeated squaring, at only the precision needed.
-fn integer_power(base: &Numeric, count: i64, scale: u32) -> Result<Numeric> {
+fn integer_power(base: &Numeric, count: i64, scale: u32, context: &EvalContext<'_>) -> Result<Numeric> {
     let magnitude = estimate_logarithm(base) * count as f64 * std::f64::consts::LOG10_E;
     if magnitude > 131_072.0 {
         return Err(overflow_error());
@@ -261,6 +262,7 @@ fn integer_power(base: &Numeric, count: i64, scale: u32) -> Result<Numeric> {
     }
     let (mut product, mut rest) = (one.clone(), count.unsigned_abs());
     while rest > 0 {
+        context.check_cancel()?;
         if rest & 1 == 1 {
             product = (&product * &square) / &one;
         }
@@ -275,6 +277,10 @@ fn integer_power(base: &Numeric, count: i64, scale: u32) -> Result<Numeric> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn power(base: &Numeric, exponent: &Numeric) -> Result<Numeric> {
+        crate::func::testing::with_context(|context| super::power(base, exponent, context))
+    }
 
     fn parse_numeric(text: &str) -> Numeric {
         Numeric::parse(text).unwrap().unwrap()
@@ -296,7 +302,7 @@ mod tests {
         assert_eq!(power("2.0", "10"), "1024.0000000000000000");
         assert_eq!(power("2", "-2"), "0.2500000000000000");
         assert_eq!(power("-2", "3"), "-8.0000000000000000");
-        assert!(super::power(&parse_numeric("10"), &parse_numeric("200000")).is_err());
+        assert!(self::power(&parse_numeric("10"), &parse_numeric("200000")).is_err());
     }
 
     #[test]

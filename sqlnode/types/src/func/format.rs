@@ -53,6 +53,7 @@ fn format(a: &[Value], call: &Call<'_>) -> Result<Value> {
             out.extend(chars.next());
             continue;
         }
+        call.context.check_cancel()?;
         let mut place = None;
         let first = parse_digits(&mut chars);
         let mut width = match chars.next_if_eq(&'$') {

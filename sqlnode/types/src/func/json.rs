@@ -3,6 +3,7 @@
 use super::arguments::{array_arg, bool_arg, int_arg, int4_value, invalid_parameter_error, json_arg, text_arg};
 use super::convert::{json_to_sql_text, to_json, to_json_key};
 use super::entry::{Call, Entry};
+use crate::context::try_any;
 use crate::datum::size_limits::SizeCounter;
 use crate::datum::{Json, Value};
 use crate::error::{Result, SqlError, SqlState};
@@ -59,12 +60,12 @@ fn extract_path_text(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(json_text_or_null(follow_path(json_arg(&a[0]), &a[1..])))
 }
 
-fn contains(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Bool(json_arg(&a[0]).contains(json_arg(&a[1]))))
+fn contains(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    json_arg(&a[0]).contains_checking(json_arg(&a[1]), &|| call.context.check_cancel()).map(Value::Bool)
 }
 
-fn is_contained_by(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Bool(json_arg(&a[1]).contains(json_arg(&a[0]))))
+fn is_contained_by(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    json_arg(&a[1]).contains_checking(json_arg(&a[0]), &|| call.context.check_cancel()).map(Value::Bool)
 }
 
 /// Returns whether `key` is an object's key, a string element of an array, or the string itself.
@@ -81,12 +82,20 @@ fn key_exists(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Bool(has_key(json_arg(&a[0]), text_arg(&a[1]))))
 }
 
-fn any_key_exists(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Bool(array_arg(&a[1]).values.iter().filter_map(Value::as_str).any(|key| has_key(json_arg(&a[0]), key))))
+/// Returns whether any key in an array is `present` in a JSON value or, if that is false, is missing from it.
+fn any_key_is(a: &[Value], present: bool, call: &Call<'_>) -> Result<bool> {
+    let keys = array_arg(&a[1]);
+    try_any(keys.values.iter().filter_map(Value::as_str), |key| {
+        call.context.check_cancel().map(|()| has_key(json_arg(&a[0]), key) == present)
+    })
 }
 
-fn all_keys_exist(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Bool(array_arg(&a[1]).values.iter().filter_map(Value::as_str).all(|key| has_key(json_arg(&a[0]), key))))
+fn any_key_exists(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    any_key_is(a, true, call).map(Value::Bool)
+}
+
+fn all_keys_exist(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    any_key_is(a, false, call).map(|missing| Value::Bool(!missing))
 }
 
 /// Implements `jsonb || jsonb`. Two objects are merged, and any other operands are concatenated into an array.
@@ -118,11 +127,10 @@ fn delete_key(a: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 fn delete_keys(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    array_arg(&a[1])
-        .values
-        .iter()
-        .filter(|key| !key.is_null())
-        .try_fold(a[0].clone(), |json, key| delete_key(&[json, key.clone()], call))
+    array_arg(&a[1]).values.iter().filter(|key| !key.is_null()).try_fold(a[0].clone(), |json, key| {
+        call.context.check_cancel()?;
+        delete_key(&[json, key.clone()], call)
+    })
 }
 
 fn delete_element(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -145,14 +153,16 @@ enum Change<'a> {
     Delete,
 }
 
-fn apply_path_edit(json: &Json, path: &[&str], what: &Change<'_>) -> Result<Json> {
-    let Some((key, rest)) = path.split_first() else { return Ok(json.clone()) };
+fn apply_path_edit(json: Json, path: &[&str], what: &Change<'_>) -> Result<Json> {
+    let edit_child = |child: &mut Json, rest: &[&str]| {
+        apply_path_edit(std::mem::replace(child, Json::Null), rest, what).map(|edited| *child = edited)
+    };
+    let Some((key, rest)) = path.split_first() else { return Ok(json) };
     match json {
-        Json::Object(pairs) => {
-            let mut pairs = pairs.clone();
+        Json::Object(mut pairs) => {
             let at = pairs.iter().position(|pair| pair.0 == *key);
             match (at, rest.is_empty(), what) {
-                (Some(at), false, _) => pairs[at].1 = apply_path_edit(&pairs[at].1, rest, what)?,
+                (Some(at), false, _) => edit_child(&mut pairs[at].1, rest)?,
                 (Some(at), true, Change::Set { value, .. }) => pairs[at].1 = (*value).clone(),
                 (Some(at), true, Change::Delete) => {
                     pairs.remove(at);
@@ -167,8 +177,7 @@ fn apply_path_edit(json: &Json, path: &[&str], what: &Change<'_>) -> Result<Json
             }
             Ok(Json::object(pairs))
         }
-        Json::Array(values) => {
-            let mut values = values.clone();
+        Json::Array(mut values) => {
             let index: i64 = key.trim().parse().map_err(|_| {
                 let message = format!("path element at position 1 is not an integer: \"{key}\"");
                 SqlError::new(SqlState::INVALID_TEXT_REPRESENTATION, message)
@@ -178,7 +187,7 @@ fn apply_path_edit(json: &Json, path: &[&str], what: &Change<'_>) -> Result<Json
             let inside = (0..length).contains(&position);
             let at = position.clamp(0, length) as usize;
             match (inside, rest.is_empty(), what) {
-                (true, false, _) => values[at] = apply_path_edit(&values[at], rest, what)?,
+                (true, false, _) => edit_child(&mut values[at], rest)?,
                 (true, true, Change::Set { value, .. }) => values[at] = (*value).clone(),
                 (true, true, Change::Delete) => {
                     values.remove(at);
@@ -193,7 +202,7 @@ fn apply_path_edit(json: &Json, path: &[&str], what: &Change<'_>) -> Result<Json
             }
             Ok(Json::Array(values))
         }
-        other => Ok(other.clone()),
+        other => Ok(other),
     }
 }
 
@@ -216,7 +225,7 @@ fn edit_at_path_arg(a: &[Value], what: &Change<'_>) -> Result<Value> {
     if !matches!(json_arg(&a[0]), Json::Object(_) | Json::Array(_)) {
         return Err(invalid_parameter_error("cannot set path in scalar"));
     }
-    Ok(Value::json(apply_path_edit(json_arg(&a[0]), &keys, what)?))
+    Ok(Value::json(apply_path_edit(json_arg(&a[0]).clone(), &keys, what)?))
 }
 
 fn set(a: &[Value], _: &Call<'_>) -> Result<Value> {

@@ -59,8 +59,8 @@ fn power(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Float8(checked_float(base.powf(exponent), &[base, exponent], zero_is_fine)?))
 }
 
-fn numeric_power(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Numeric(decimal::power(&numeric_arg(&a[0]), &numeric_arg(&a[1]))?))
+fn numeric_power(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(Value::Numeric(decimal::power(&numeric_arg(&a[0]), &numeric_arg(&a[1]), call.context)?))
 }
 
 fn square_root(a: &[Value], _: &Call<'_>) -> Result<Value> {

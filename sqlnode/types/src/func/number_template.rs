@@ -10,7 +10,7 @@
 //!   output                  -1  .   5   0        the sign precedes the first non-blank position
 //! ```
 
-use super::arguments::{float_arg, numeric_arg, text_arg};
+use super::arguments::{check_template_size, float_arg, numeric_arg, text_arg};
 use super::entry::{Call, Entry};
 use crate::datum::{Numeric, Value};
 use crate::error::{Result, SqlError, SqlState};
@@ -79,6 +79,7 @@ const KEYWORDS: [&str; 17] =
 
 /// Parses a number format template.
 pub(super) fn parse_template(template: &str) -> Result<Template> {
+    check_template_size(template)?;
     let mut parsed = Template {
         items: Vec::new(),
         fill: true,

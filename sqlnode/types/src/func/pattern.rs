@@ -1,29 +1,14 @@
-//! LIKE, SIMILAR TO and regular expression matching.
-//!
-//! PostgreSQL's regular expressions are translated for the `regex` crate, which matches in linear time. Features that
-//! it lacks (back references, look-around) are rejected as unsupported.
+//! The functions and operators for LIKE, SIMILAR TO and regular expressions.
 
-use std::cell::RefCell;
-
-use regex::{Regex, RegexBuilder};
+use std::ops::Range;
 
 use super::arguments::{bytes_arg, check_result_size, int_arg, int4_value, invalid_parameter_error, text_arg};
 use super::entry::{Call, Entry};
+use super::regex::{Groups, Matches, Pattern};
 use crate::context::EvalContext;
 use crate::datum::size_limits::SizeCounter;
 use crate::datum::{Type, Value};
 use crate::error::{Result, SqlError, SqlState};
-
-/// Maximum size of a compiled regular expression.
-const REGEX_BYTES_MAX: usize = 1 << 20;
-
-/// Number of compiled regular expressions cached per thread.
-const REGEX_CACHE_MAX: usize = 8;
-
-thread_local! {
-    /// LRU cache of pattern, flags and compiled regex, most recent first. It affects only speed, never results.
-    static REGEX_CACHE: RefCell<Vec<(String, String, Regex)>> = const { RefCell::new(Vec::new()) };
-}
 
 /// One token of a LIKE pattern.
 enum LikeToken {
@@ -172,189 +157,6 @@ fn like_bytes(a: &[Value], call: &Call<'_>, wanted: bool) -> Result<Value> {
     Ok(Value::Bool(like(&latin(&a[0]), &latin(&a[1]), false, call.context)? == wanted))
 }
 
-fn invalid_regex_error(reason: &str) -> SqlError {
-    SqlError::new(SqlState::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {reason}"))
-}
-
-/// Compiles a regular expression. Recent ones are cached, because a statement usually applies the same pattern to every
-/// row.
-pub(crate) fn compile_regex_cached(pattern: &str, flags: &str) -> Result<Regex> {
-    REGEX_CACHE.with_borrow_mut(|recent| {
-        if let Some(at) = recent.iter().position(|kept| kept.0 == pattern && kept.1 == flags) {
-            recent[..=at].rotate_right(1);
-            return Ok(recent[0].2.clone());
-        }
-        let regex = compile_uncached(pattern, flags)?;
-        recent.truncate(REGEX_CACHE_MAX - 1);
-        recent.insert(0, (pattern.to_string(), flags.to_string(), regex.clone()));
-        Ok(regex)
-    })
-}
-
-/// Compiles a pattern with PostgreSQL's syntax and flags (`i`, `c`, `n`, `s`, `x` and so on). The caller handles `g`.
-fn compile_uncached(pattern: &str, flags: &str) -> Result<Regex> {
-    let mut pattern = pattern;
-    let mut flags = flags.to_string();
-    if let Some(rest) = pattern.strip_prefix("***:") {
-        pattern = rest;
-    } else if let Some(rest) = pattern.strip_prefix("***=") {
-        pattern = rest;
-        flags.push('q');
-    }
-    // A pattern may start with embedded flags, as in `(?i)abc`.
-    if !flags.contains('q')
-        && let Some((embedded, rest)) = pattern.strip_prefix("(?").and_then(|rest| rest.split_once(')'))
-        && !embedded.is_empty()
-        && embedded.bytes().all(|b| b.is_ascii_lowercase())
-    {
-        flags.push_str(embedded);
-        pattern = rest;
-    }
-    let source = if flags.contains('q') { regex::escape(pattern) } else { translate_regex_syntax(pattern)? };
-    let mut builder = RegexBuilder::new(&source);
-    // By default a dot and a negated class match a line break, and anchors match at the ends of the text only.
-    builder.dot_matches_new_line(true).size_limit(REGEX_BYTES_MAX);
-    for flag in flags.chars() {
-        match flag {
-            'i' => builder.case_insensitive(true),
-            'c' => builder.case_insensitive(false),
-            'n' | 'm' => builder.dot_matches_new_line(false).multi_line(true),
-            's' => builder.dot_matches_new_line(true).multi_line(false),
-            'p' => builder.dot_matches_new_line(false).multi_line(false),
-            'w' => builder.dot_matches_new_line(true).multi_line(true),
-            'x' => builder.ignore_whitespace(true),
-            'g' | 't' | 'q' => &mut builder,
-            'b' | 'e' => return Err(SqlError::unsupported(format!("the regular expression option \"{flag}\""))),
-            other => {
-                let message = format!("invalid regular expression option: \"{other}\"");
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-            }
-        };
-    }
-    builder.build().map_err(|error| match error {
-        regex::Error::CompiledTooBig(_) => invalid_regex_error("regular expression is too complex"),
-        other => {
-            let text = other.to_string();
-            if text.contains("look-around") {
-                return SqlError::unsupported("lookahead or lookbehind in a regular expression");
-            }
-            invalid_regex_error(text.lines().last().unwrap_or("syntax error").trim().trim_start_matches("error: "))
-        }
-    })
-}
-
-/// Rewrites the escapes and bracket syntax that differ between PostgreSQL and the `regex` crate.
-fn translate_regex_syntax(pattern: &str) -> Result<String> {
-    let mut out = String::with_capacity(pattern.len());
-    let mut chars = pattern.chars().peekable();
-    let mut in_class = false;
-    // True after a quantifier, which cannot itself be quantified. A following `?` makes it non-greedy.
-    let mut quantified = false;
-    while let Some(c) = chars.next() {
-        if !in_class && matches!(c, '*' | '+' | '?' | '{') {
-            if quantified {
-                return Err(invalid_regex_error("quantifier operand invalid"));
-            }
-            out.push(c);
-            if c == '{' {
-                for inner in chars.by_ref() {
-                    out.push(inner);
-                    if inner == '}' {
-                        break;
-                    }
-                }
-            }
-            if chars.peek() == Some(&'?') {
-                out.extend(chars.next());
-            }
-            // A `?` after an opening parenthesis, as in `(?:`, is not a quantifier.
-            quantified = !(c == '?' && out.ends_with("(?"));
-            continue;
-        }
-        quantified = false;
-        match c {
-            '\\' => match chars.next() {
-                Some('m') => out.push_str(r"\b{start}"),
-                Some('M') => out.push_str(r"\b{end}"),
-                Some('y') => out.push_str(r"\b"),
-                Some('Y') => out.push_str(r"\B"),
-                Some('Z') => out.push_str(r"\z"),
-                Some('e') => out.push_str(r"\x1b"),
-                Some('1'..='9') if !in_class => {
-                    return Err(SqlError::unsupported("a back reference in a regular expression"));
-                }
-                Some(other) if other.is_ascii_alphanumeric() => out.extend(['\\', other]),
-                Some(other) => out.push_str(&regex::escape(&other.to_string())),
-                None => return Err(invalid_regex_error("invalid escape \\ sequence")),
-            },
-            '[' if !in_class => {
-                // `[[:<:]]` and `[[:>:]]` match the start and end of a word.
-                let rest: String = chars.clone().take(6).collect();
-                if rest == "[:<:]]" || rest == "[:>:]]" {
-                    out.push_str(if rest == "[:<:]]" { r"\b{start}" } else { r"\b{end}" });
-                    chars.nth(5);
-                    continue;
-                }
-                in_class = true;
-                out.push('[');
-                if chars.peek() == Some(&'^') {
-                    out.extend(chars.next());
-                }
-                // A `]` at the start of a character class is a literal.
-                if chars.peek() == Some(&']') {
-                    chars.next();
-                    out.push_str(r"\]");
-                }
-            }
-            // POSIX classes such as `[:alpha:]` need no translation. Any other `[` inside a class is a literal.
-            '[' if chars.peek() == Some(&':') => {
-                out.push('[');
-                while let Some(c) = chars.next() {
-                    out.push(c);
-                    if c == ':' && chars.peek() == Some(&']') {
-                        out.extend(chars.next());
-                        break;
-                    }
-                }
-            }
-            '[' | '&' | '~' if in_class => out.extend(['\\', c]),
-            ']' if in_class => {
-                in_class = false;
-                out.push(']');
-            }
-            c => out.push(c),
-        }
-    }
-    Ok(out)
-}
-
-/// An iterator over non-overlapping matches from a byte offset. As in PostgreSQL, and unlike in the `regex` crate, an
-/// empty match may directly follow another match.
-struct Matches<'a> {
-    regex: &'a Regex,
-    subject: &'a str,
-    from: Option<usize>,
-}
-
-impl<'a> Iterator for Matches<'a> {
-    type Item = regex::Captures<'a>;
-
-    fn next(&mut self) -> Option<regex::Captures<'a>> {
-        let captures = self.regex.captures_at(self.subject, self.from?)?;
-        let whole = captures.get(0)?;
-        self.from = match self.subject[whole.end()..].chars().next() {
-            _ if !whole.is_empty() => Some(whole.end()),
-            Some(next) => Some(whole.end() + next.len_utf8()),
-            None => None,
-        };
-        Some(captures)
-    }
-}
-
-fn matches<'a>(regex: &'a Regex, subject: &'a str) -> Matches<'a> {
-    Matches { regex, subject, from: Some(0) }
-}
-
 /// Reads an optional integer argument of a `regexp_` function, with minimum `least` and default `otherwise`.
 fn optional_int_argument(a: &[Value], at: usize, name: &str, least: i64, otherwise: i64) -> Result<usize> {
     let value = a.get(at).map_or(otherwise, int_arg);
@@ -374,57 +176,64 @@ pub(super) fn flags_without_g<'a>(a: &'a [Value], at: usize, function: &str) -> 
 }
 
 /// Returns the matches from the 1-based character position in argument `start_at`.
-fn matches_from<'a>(regex: &'a Regex, a: &'a [Value], start_at: usize) -> Result<Matches<'a>> {
+fn matches_from<'a>(regex: &'a Pattern, a: &'a [Value], start_at: usize, call: &Call<'a>) -> Result<Matches<'a>> {
     let subject = text_arg(&a[0]);
     let start = optional_int_argument(a, start_at, "start", 1, 1)?;
     // The end of the string is also a valid start, since an empty match can occur there.
     let mut places = subject.char_indices().map(|(at, _)| at).chain([subject.len()]);
-    Ok(Matches { regex, subject, from: places.nth(start - 1) })
+    regex.matches(subject, places.nth(start - 1), call.context)
 }
 
-fn nth_match_range(
-    a: &[Value],
-    numbers: [usize; 2],
-    flags: usize,
-    group: usize,
-    name: &str,
-) -> Result<Option<(usize, usize)>> {
-    let regex = compile_regex_cached(text_arg(&a[1]), flags_without_g(a, flags, name)?)?;
-    let nth = optional_int_argument(a, numbers[1], "n", 1, 1)?;
-    let group = optional_int_argument(a, group, "subexpr", 0, 0)?;
-    let Some(captures) = matches_from(&regex, a, numbers[0])?.nth(nth - 1) else { return Ok(None) };
-    Ok(captures.get(group).map(|found| (found.start(), found.end())))
+/// Returns the groups of the 1-based `nth` match.
+fn nth_match(matches: Matches<'_>, nth: usize) -> Result<Option<Groups>> {
+    for (before, found) in matches.enumerate() {
+        let (_, groups) = found?;
+        if before + 1 == nth {
+            return Ok(Some(groups));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the range of the group that `regexp_substr` or `regexp_instr` selects. Its number follows the argument
+/// `flags_at`.
+fn selected_range(a: &[Value], flags_at: usize, name: &str, call: &Call<'_>) -> Result<Option<Range<usize>>> {
+    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, flags_at, name)?)?;
+    let nth = optional_int_argument(a, 3, "n", 1, 1)?;
+    let group = optional_int_argument(a, flags_at + 1, "subexpr", 0, 0)?;
+    Ok(nth_match(matches_from(&regex, a, 2, call)?, nth)?.and_then(|groups| groups.get(group)?.clone()))
+}
+
+fn text_of_group(subject: &str, group: Option<Range<usize>>) -> Value {
+    group.map_or(Value::Null, |range| Value::text(&subject[range]))
 }
 
 /// Implements `regexp_substr(text, pattern, start, n, flags, group)`.
-fn regexp_substr(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let found = nth_match_range(a, [2, 3], 4, 5, "regexp_substr")?;
-    Ok(found.map_or(Value::Null, |(from, to)| Value::text(&text_arg(&a[0])[from..to])))
+fn regexp_substr(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(text_of_group(text_arg(&a[0]), selected_range(a, 4, "regexp_substr", call)?))
 }
 
 /// Implements `regexp_instr(text, pattern, start, n, end, flags, group)`.
-fn regexp_instr(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn regexp_instr(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let end = a.get(4).map_or(0, int_arg);
     if !(0..=1).contains(&end) {
         return Err(invalid_parameter_error(format!("invalid value for parameter \"endoption\": {end}")));
     }
-    let found = nth_match_range(a, [2, 3], 5, 6, "regexp_instr")?;
-    let at = found.map(|(from, to)| if end == 1 { to } else { from });
+    let at = selected_range(a, 5, "regexp_instr", call)?.map(|found| if end == 1 { found.end } else { found.start });
     Ok(int4_value(at.map_or(0, |at| text_arg(&a[0])[..at].chars().count() + 1)))
 }
 
-fn regexp_like(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::Bool(
-        compile_regex_cached(text_arg(&a[1]), flags_without_g(a, 2, "regexp_like")?)?.is_match(text_arg(&a[0])),
-    ))
+fn regexp_like(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    matches_regex(a, call, flags_without_g(a, 2, "regexp_like")?, true)
 }
 
-fn matches_regex(a: &[Value], flags: &str, wanted: bool) -> Result<Value> {
-    Ok(Value::Bool(compile_regex_cached(text_arg(&a[1]), flags)?.is_match(text_arg(&a[0])) == wanted))
+fn matches_regex(a: &[Value], call: &Call<'_>, flags: &str, wanted: bool) -> Result<Value> {
+    Ok(Value::Bool(Pattern::compile(text_arg(&a[1]), flags)?.is_match(text_arg(&a[0]), call.context)? == wanted))
 }
 
 /// Expands a replacement string, in which `\1` is a group, `\&` the whole match and `\\` a backslash.
-fn expand_replacement(template: &str, captures: &regex::Captures<'_>, out: &mut String) -> Result<()> {
+fn expand_replacement(template: &str, subject: &str, groups: &Groups, out: &mut String) -> Result<()> {
+    let group = |number: usize| groups.get(number).cloned().flatten().map_or("", |range| &subject[range]);
     let mut chars = template.chars();
     while let Some(c) = chars.next() {
         if c != '\\' {
@@ -432,11 +241,8 @@ fn expand_replacement(template: &str, captures: &regex::Captures<'_>, out: &mut 
             continue;
         }
         match chars.next() {
-            Some('&') => out.push_str(&captures[0]),
-            Some(digit @ '0'..='9') => {
-                let group = captures.get(digit as usize - '0' as usize);
-                out.push_str(group.map_or("", |group| group.as_str()));
-            }
+            Some('&') => out.push_str(group(0)),
+            Some(digit @ '0'..='9') => out.push_str(group(digit as usize - '0' as usize)),
             Some('\\') => out.push('\\'),
             Some(other) => out.extend(['\\', other]),
             None => out.push('\\'),
@@ -446,18 +252,18 @@ fn expand_replacement(template: &str, captures: &regex::Captures<'_>, out: &mut 
     check_result_size(out.len())
 }
 
-fn replace(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let flags = a.get(3).map_or("", text_arg);
-    let regex = compile_regex_cached(text_arg(&a[1]), flags)?;
+    let regex = Pattern::compile(text_arg(&a[1]), flags)?;
     let which = if flags.contains('g') { None } else { Some(1) };
-    replace_matches(a, matches(&regex, text_arg(&a[0])), which)
+    replace_matches(a, regex.matches(text_arg(&a[0]), Some(0), call.context)?, which)
 }
 
 /// Implements `regexp_replace(text, pattern, replacement, start, n, flags)`. An `n` of zero replaces all matches.
-fn regexp_replace_from(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let regex = compile_regex_cached(text_arg(&a[1]), flags_without_g(a, 5, "regexp_replace")?)?;
+fn regexp_replace_from(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 5, "regexp_replace")?)?;
     let which = Some(optional_int_argument(a, 4, "n", 0, 1)?).filter(|n| *n > 0);
-    replace_matches(a, matches_from(&regex, a, 3)?, which)
+    replace_matches(a, matches_from(&regex, a, 3, call)?, which)
 }
 
 /// Replaces the match with the 1-based number `which`, or all matches if it is `None`.
@@ -465,14 +271,14 @@ fn replace_matches(a: &[Value], matches: Matches<'_>, which: Option<usize>) -> R
     let subject = text_arg(&a[0]);
     let mut out = String::with_capacity(subject.len());
     let mut last = 0;
-    for (at, captures) in matches.enumerate() {
-        let Some(whole) = captures.get(0) else { continue };
+    for (at, found) in matches.enumerate() {
+        let (whole, groups) = found?;
         if which.is_some_and(|which| at + 1 < which) {
             continue;
         }
-        out.push_str(&subject[last..whole.start()]);
-        expand_replacement(text_arg(&a[2]), &captures, &mut out)?;
-        last = whole.end();
+        out.push_str(&subject[last..whole.start]);
+        expand_replacement(text_arg(&a[2]), subject, &groups, &mut out)?;
+        last = whole.end;
         if which.is_some() {
             break;
         }
@@ -482,63 +288,68 @@ fn replace_matches(a: &[Value], matches: Matches<'_>, which: Option<usize>) -> R
 }
 
 /// Implements `regexp_match`: returns the first match's capture groups, or the whole match if there are no groups.
-fn first_match(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let regex = compile_regex_cached(text_arg(&a[1]), flags_without_g(a, 2, "regexp_match")?)?;
-    regex.captures(text_arg(&a[0])).map_or(Ok(Value::Null), |captures| captures_to_array(&captures))
+fn first_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 2, "regexp_match")?)?;
+    let subject = text_arg(&a[0]);
+    let found = nth_match(regex.matches(subject, Some(0), call.context)?, 1)?;
+    found.map_or(Ok(Value::Null), |groups| groups_to_array(subject, groups))
 }
 
-fn captures_to_array(captures: &regex::Captures<'_>) -> Result<Value> {
-    let skip = usize::from(captures.len() > 1);
-    let group = |group: Option<regex::Match<'_>>| group.map_or(Value::Null, |group| Value::text(group.as_str()));
-    Ok(Value::array(Type::Text, SizeCounter::collect_within_limit(captures.iter().skip(skip).map(group))?))
+fn groups_to_array(subject: &str, groups: Groups) -> Result<Value> {
+    let skip = usize::from(groups.len() > 1);
+    let texts = groups.into_iter().skip(skip).map(|group| text_of_group(subject, group));
+    Ok(Value::array(Type::Text, SizeCounter::collect_within_limit(texts)?))
 }
 
-fn all_matches(a: &[Value], _: &Call<'_>) -> Result<super::entry::Rows> {
-    let flags = a.get(2).map_or("", text_arg);
-    let regex = compile_regex_cached(text_arg(&a[1]), flags)?;
+fn all_matches(a: &[Value], call: &Call<'_>) -> Result<super::entry::Rows> {
+    let (subject, flags) = (text_arg(&a[0]), a.get(2).map_or("", text_arg));
+    let regex = Pattern::compile(text_arg(&a[1]), flags)?;
     let limit = if flags.contains('g') { usize::MAX } else { 1 };
     let mut size = SizeCounter::default();
-    let found =
-        matches(&regex, text_arg(&a[0])).take(limit).map(|captures| size.count_element(captures_to_array(&captures)?));
-    let found: Vec<Value> = found.collect::<Result<_>>()?;
+    let found = regex.matches(subject, Some(0), call.context)?.take(limit);
+    let found: Vec<Value> =
+        found.map(|found| size.count_element(groups_to_array(subject, found?.1)?)).collect::<Result<_>>()?;
     Ok(Box::new(found.into_iter().map(Ok)))
 }
 
-fn count(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let regex = compile_regex_cached(text_arg(&a[1]), flags_without_g(a, 3, "regexp_count")?)?;
-    Ok(int4_value(matches_from(&regex, a, 2)?.count()))
+fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 3, "regexp_count")?)?;
+    matches_from(&regex, a, 2, call)?.try_fold(0, |count, found| found.map(|_| count + 1)).map(int4_value)
 }
 
 /// Splits a string at the matches of a regular expression.
-pub(super) fn split_by_regex(subject: &str, pattern: &str, flags: &str) -> Result<Vec<Value>> {
-    let regex = compile_regex_cached(pattern, flags)?;
+pub(super) fn split_by_regex(
+    subject: &str,
+    pattern: &str,
+    flags: &str,
+    context: &EvalContext<'_>,
+) -> Result<Vec<Value>> {
+    let regex = Pattern::compile(pattern, flags)?;
     let (mut parts, mut size) = (Vec::new(), SizeCounter::default());
     let mut last = 0;
-    for captures in matches(&regex, subject) {
-        let Some(found) = captures.get(0) else { continue };
+    for found in regex.matches(subject, Some(0), context)? {
+        let (found, _) = found?;
         // An empty match at either end of the string, or directly after another match, does not split.
-        if found.start() == subject.len() && found.is_empty() || found.end() == last {
+        if found.start == subject.len() && found.is_empty() || found.end == last {
             continue;
         }
-        parts.push(size.count_element(Value::text(&subject[last..found.start()]))?);
-        last = found.end();
+        parts.push(size.count_element(Value::text(&subject[last..found.start]))?);
+        last = found.end;
     }
     parts.push(Value::text(&subject[last..]));
     Ok(parts)
 }
 
-fn split_array(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn split_array(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let flags = flags_without_g(a, 2, "regexp_split_to_array")?;
-    Ok(Value::array(Type::Text, split_by_regex(text_arg(&a[0]), text_arg(&a[1]), flags)?))
+    Ok(Value::array(Type::Text, split_by_regex(text_arg(&a[0]), text_arg(&a[1]), flags, call.context)?))
 }
 
 /// Implements `substring(text FROM pattern)`: returns the first capture group, or the whole match.
-fn substring_regex(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let regex = compile_regex_cached(text_arg(&a[1]), "")?;
-    let captures = regex.captures(text_arg(&a[0]));
-    let group = captures
-        .and_then(|captures| captures.get(usize::from(captures.len() > 1)).map(|group| Value::text(group.as_str())));
-    Ok(group.unwrap_or(Value::Null))
+fn substring_regex(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (subject, regex) = (text_arg(&a[0]), Pattern::compile(text_arg(&a[1]), "")?);
+    let found = nth_match(regex.matches(subject, Some(0), call.context)?, 1)?;
+    Ok(text_of_group(subject, found.and_then(|groups| groups[usize::from(groups.len() > 1)].clone())))
 }
 
 /// Implements `substring(text SIMILAR pattern ESCAPE character)`: returns the part between the escaped quotes, or the
@@ -594,10 +405,10 @@ pub(super) const OPERATORS: &[Entry] = &[
     Entry::scalar("!~~", "bytea bytea", "bool", |a, call| like_bytes(a, call, false)),
     Entry::scalar("~~*", "text text", "bool", |a, call| matches_like(a, call, true, true)),
     Entry::scalar("!~~*", "text text", "bool", |a, call| matches_like(a, call, true, false)),
-    Entry::scalar("~", "text text", "bool", |a, _| matches_regex(a, "", true)),
-    Entry::scalar("!~", "text text", "bool", |a, _| matches_regex(a, "", false)),
-    Entry::scalar("~*", "text text", "bool", |a, _| matches_regex(a, "i", true)),
-    Entry::scalar("!~*", "text text", "bool", |a, _| matches_regex(a, "i", false)),
+    Entry::scalar("~", "text text", "bool", |a, call| matches_regex(a, call, "", true)),
+    Entry::scalar("!~", "text text", "bool", |a, call| matches_regex(a, call, "", false)),
+    Entry::scalar("~*", "text text", "bool", |a, call| matches_regex(a, call, "i", true)),
+    Entry::scalar("!~*", "text text", "bool", |a, call| matches_regex(a, call, "i", false)),
 ];
 
 #[cfg(test)]
@@ -621,31 +432,14 @@ mod tests {
     }
 
     #[test]
-    fn regular_expressions_are_translated() {
-        let is_match = |pattern: &str, subject: &str| compile_regex_cached(pattern, "").unwrap().is_match(subject);
-        assert!(is_match("^(pool)$", "pool"));
-        assert!(is_match(r"\mfoo\M", "a foo b"));
-        assert!(is_match("[]a]", "]"));
-        assert!(is_match("[[:digit:]]+", "12"));
-        assert!(is_match("^pg_toast", "pg_toast_1"));
-        assert_eq!(compile_regex_cached("(", "").unwrap_err().state.as_str(), "2201B");
-        assert_eq!(compile_regex_cached(r"(a)\1", "").unwrap_err().state.as_str(), "0A000");
-        assert_eq!(compile_regex_cached("a(?=b)", "").unwrap_err().state.as_str(), "0A000");
-        assert_eq!(compile_regex_cached("a**", "").unwrap_err().state.as_str(), "2201B");
-        assert!(is_match("^a+?b??(?:c)?$", "aac"));
-        assert!(is_match("(?in)^B", "a\nb"));
-        assert!(is_match("[[:<:]]foo[[:>:]]", "a foo b"));
-        assert!(
-            compile_regex_cached("a.b", "q").unwrap().is_match("a.b")
-                && !compile_regex_cached("a.b", "q").unwrap().is_match("axb")
-        );
-        assert!(compile_regex_cached("a{2,é}", "").is_err());
-        assert_eq!(compile_regex_cached("a", "z").unwrap_err().state.as_str(), "22023");
-        let parts = |subject: &str, pattern: &str| split_by_regex(subject, pattern, "").unwrap().len();
+    fn empty_matches_do_not_split() {
+        let parts =
+            |subject, pattern| with_context(|context| split_by_regex(subject, pattern, "", context)).unwrap().len();
         assert_eq!(parts("a,b,c", ","), 3);
         assert_eq!(parts("abc", ""), 3);
         assert_eq!(parts("abcé", "b*"), 3);
-        assert_eq!(matches(&compile_regex_cached("b*", "").unwrap(), "foobar").count(), 7);
+        let regex = Pattern::compile("b*", "").unwrap();
+        assert_eq!(with_context(|context| regex.matches("foobar", Some(0), context).unwrap().count()), 7);
     }
 
     #[test]

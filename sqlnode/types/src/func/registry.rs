@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 
 use super::entry::{Accumulator, Call, Entry, Function, FunctionKind, Implementation, Parameter, Rows, Volatility};
 use super::{
-    aggregate, arithmetic, array, array_assign, compare, convert, datetime, datetime_fields, format, json, locks, math,
-    number_template, pattern, privilege, series, string, system, time_template, to_number,
+    aggregate, arithmetic, array, array_assign, backends, compare, convert, datetime, datetime_fields, format, json,
+    locks, math, number_template, pattern, privilege, series, string, system, time_template, to_number,
 };
 use crate::context::EvalContext;
 use crate::datum::{Type, Value};
@@ -28,6 +28,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
         aggregate::FUNCTIONS,
         array::FUNCTIONS,
         array_assign::FUNCTIONS,
+        backends::FUNCTIONS,
         convert::FUNCTIONS,
         datetime::FUNCTIONS,
         datetime_fields::FUNCTIONS,

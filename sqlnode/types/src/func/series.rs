@@ -131,8 +131,9 @@ fn json_each(a: &[Value], ty: Type, value: fn(&Json) -> Value) -> Result<Rows> {
     rows_from_values(require_json_object(json_arg(&a[0]))?.iter().map(row).collect())
 }
 
-fn split_rows(a: &[Value], _: &Call<'_>) -> Result<Rows> {
-    rows_from_values(split_by_regex(text_arg(&a[0]), text_arg(&a[1]), flags_without_g(a, 2, "regexp_split_to_table")?)?)
+fn split_rows(a: &[Value], call: &Call<'_>) -> Result<Rows> {
+    let flags = flags_without_g(a, 2, "regexp_split_to_table")?;
+    rows_from_values(split_by_regex(text_arg(&a[0]), text_arg(&a[1]), flags, call.context)?)
 }
 
 fn string_rows(a: &[Value], _: &Call<'_>) -> Result<Rows> {

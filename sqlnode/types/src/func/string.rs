@@ -1,5 +1,7 @@
 //! String functions. Lengths and positions count characters, not bytes.
 
+use std::collections::BTreeMap;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use md5::{Digest, Md5};
@@ -56,21 +58,41 @@ fn initcap(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::text(out))
 }
 
-/// Returns the characters to trim, which default to a space.
-fn chars_to_trim(a: &[Value]) -> Vec<char> {
-    a.get(1).map_or(vec![' '], |set| text_arg(set).chars().collect())
+/// Maps each character of `keys` to the next of `values`. The first occurrence of a character counts.
+fn char_map<T>(keys: &str, values: impl Iterator<Item = T>, call: &Call<'_>) -> Result<BTreeMap<char, T>> {
+    let mut map = BTreeMap::new();
+    for (key, value) in keys.chars().zip(values) {
+        call.context.check_cancel()?;
+        map.entry(key).or_insert(value);
+    }
+    Ok(map)
 }
 
-fn trim_both(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::text(text_arg(&a[0]).trim_matches(&chars_to_trim(a)[..])))
+/// Removes the given characters, by default spaces, from the `start` and the `end` of a string.
+fn trim(a: &[Value], call: &Call<'_>, start: bool, end: bool) -> Result<Value> {
+    let set = char_map(a.get(1).map_or(" ", text_arg), std::iter::repeat(()), call)?;
+    let mut chars = text_arg(&a[0]).chars();
+    while start && chars.clone().next().is_some_and(|c| set.contains_key(&c)) {
+        call.context.check_cancel()?;
+        chars.next();
+    }
+    while end && chars.clone().next_back().is_some_and(|c| set.contains_key(&c)) {
+        call.context.check_cancel()?;
+        chars.next_back();
+    }
+    Ok(Value::text(chars.as_str()))
 }
 
-fn trim_left(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::text(text_arg(&a[0]).trim_start_matches(&chars_to_trim(a)[..])))
+fn trim_both(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    trim(a, call, true, true)
 }
 
-fn trim_right(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Value::text(text_arg(&a[0]).trim_end_matches(&chars_to_trim(a)[..])))
+fn trim_left(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    trim(a, call, true, false)
+}
+
+fn trim_right(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    trim(a, call, false, true)
 }
 
 /// Converts a substring's start and length into counts to skip and take. Positions before 1 use up length but yield
@@ -179,6 +201,7 @@ fn pad_right(a: &[Value], _: &Call<'_>) -> Result<Value> {
 fn concat(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let mut out = String::new();
     for (value, ty) in a.iter().zip(call.types) {
+        call.context.check_cancel()?;
         out.push_str(&encode_text(value, ty, &call.context.text()));
         check_result_size(out.len())?;
     }
@@ -190,7 +213,11 @@ fn concat_ws(a: &[Value], call: &Call<'_>) -> Result<Value> {
         return Ok(Value::Null);
     }
     let given = a.iter().zip(call.types).skip(1).filter(|(value, _)| !value.is_null());
-    join_within_size_limit(given.map(|(value, ty)| encode_text(value, ty, &call.context.text())), text_arg(&a[0]))
+    join_within_size_limit(
+        given.map(|(value, ty)| encode_text(value, ty, &call.context.text())),
+        text_arg(&a[0]),
+        call.context,
+    )
 }
 
 fn repeat(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -296,14 +323,15 @@ fn chr(a: &[Value], _: &Call<'_>) -> Result<Value> {
 
 /// Implements `translate`: maps each character in `from` to the one at the same position in `to`, or deletes it if
 /// there is none.
-fn translate(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let from: Vec<char> = text_arg(&a[1]).chars().collect();
-    let to: Vec<char> = text_arg(&a[2]).chars().collect();
-    let change = |c: char| match from.iter().position(|f| *f == c) {
-        None => Some(c),
-        Some(at) => to.get(at).copied(),
-    };
-    Ok(Value::text(text_arg(&a[0]).chars().filter_map(change).collect::<String>()))
+fn translate(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let replacements = text_arg(&a[2]).chars().map(Some).chain(std::iter::repeat(None));
+    let map = char_map(text_arg(&a[1]), replacements, call)?;
+    let mut out = String::new();
+    for c in text_arg(&a[0]).chars() {
+        call.context.check_cancel()?;
+        out.extend(map.get(&c).copied().unwrap_or(Some(c)));
+    }
+    Ok(Value::text(out))
 }
 
 /// Splits a string at a delimiter, or into characters if the delimiter is NULL. Fields equal to the third argument

@@ -196,6 +196,10 @@ fn encoding_name(a: &[Value], _: &Call<'_>) -> Result<Value> {
     name_value(if int_arg(&a[0]) == 6 { "UTF8" } else { "" })
 }
 
+fn client_encoding(_: &[Value], call: &Call<'_>) -> Result<Value> {
+    name_value(call.context.settings.get("client_encoding").as_deref().unwrap_or("UTF8"))
+}
+
 fn random_uuid(_: &[Value], call: &Call<'_>) -> Result<Value> {
     let mut bytes = [0; 16];
     call.context.random.fill(&mut bytes);
@@ -290,7 +294,7 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("pg_ts_config_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_ts_dict_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_conversion_is_visible", "oid", "bool", always_true).stable(),
-    Entry::scalar("pg_client_encoding", "", "name", |_, _| name_value("UTF8")).stable(),
+    Entry::scalar("pg_client_encoding", "", "name", client_encoding).stable(),
     Entry::scalar("getdatabaseencoding", "", "name", |_, _| name_value("UTF8")).stable(),
     Entry::scalar("gen_random_uuid", "", "uuid", random_uuid).volatile(),
     Entry::scalar("uuid_generate_v4", "", "uuid", random_uuid).volatile(),

@@ -3,7 +3,7 @@
 //! A template is parsed into literal characters and fields, each field with an optional `FM` prefix and `TH` suffix.
 //! Formatting and parsing use the same parsed template.
 
-use super::arguments::{interval_arg, raw_time_arg, text_arg};
+use super::arguments::{check_template_size, interval_arg, raw_time_arg, text_arg};
 use super::datetime_fields::{days_since_monday, iso_week, session_zone};
 use super::entry::{Call, Entry};
 use crate::datum::calendar::{
@@ -87,7 +87,8 @@ fn match_template_field(rest: &str) -> Option<(&'static str, Case)> {
     })
 }
 
-fn parse_template(template: &str) -> Vec<TemplateItem> {
+fn parse_template(template: &str) -> Result<Vec<TemplateItem>> {
+    check_template_size(template)?;
     let mut pieces = Vec::new();
     let mut rest = template;
     while let Some(first) = rest.chars().next() {
@@ -131,7 +132,7 @@ fn parse_template(template: &str) -> Vec<TemplateItem> {
             rest = &rest[if hidden { 2 } else { first.len_utf8() }..];
         }
     }
-    pieces
+    Ok(pieces)
 }
 
 /// The fields of the timestamp or interval that `to_char` formats.
@@ -311,7 +312,7 @@ impl FormatFields {
 
     fn format(&self, template: &str) -> Result<Value> {
         let mut out = String::new();
-        for piece in parse_template(template) {
+        for piece in parse_template(template)? {
             match piece {
                 TemplateItem::Literal(c) => out.push(c),
                 TemplateItem::Field { name, case, bare, ordinal } => {
@@ -524,7 +525,7 @@ fn out_of_range(input: &str) -> SqlError {
 }
 
 fn parse_with_template(input: &str, template: &str) -> Result<ParsedFields> {
-    let pieces = parse_template(template);
+    let pieces = parse_template(template)?;
     let mut reader = TemplateReader { rest: input.trim_start(), parsed: ParsedFields::default() };
     // Counts the input's surplus separators, which may match literal text in the template.
     let mut spare = 0i64;

@@ -98,7 +98,7 @@ impl NumberParser<'_> {
     }
 }
 
-fn to_number(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn to_number(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if text_arg(&a[1]).is_empty() {
         return Ok(Value::Null);
     }
@@ -130,7 +130,9 @@ fn to_number(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let number = number.fit(precision, reader.places as i16)?;
     Ok(Value::Numeric(match template.shift {
         0 => number,
-        shift => number.multiply(&decimal::power(&Numeric::from(10), &Numeric::from(-i64::from(shift)))?)?,
+        shift => {
+            number.multiply(&decimal::power(&Numeric::from(10), &Numeric::from(-i64::from(shift)), call.context)?)?
+        }
     }))
 }
 

@@ -1,0 +1,50 @@
+//! The interface between SQL and the server's sessions, for `pg_stat_activity`, `pg_cancel_backend`,
+//! `pg_terminate_backend` and `pg_sleep`.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::error::Result;
+
+/// A session, as listed in `pg_stat_activity`. Times are microseconds since the Unix epoch.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BackendInfo {
+    pub pid: i32,
+    pub role: String,
+    pub application: String,
+    pub client: Option<SocketAddr>,
+    pub connected_us: i64,
+    pub transaction_since_us: Option<i64>,
+    pub statement_since_us: Option<i64>,
+    pub state_since_us: i64,
+    /// The session's state, named as in PostgreSQL: `active`, `idle` and so on.
+    pub state: String,
+    /// The type and name of the event that the session waits for.
+    pub wait_event: Option<(String, String)>,
+    /// The running statement, or else the last one.
+    pub statement: String,
+}
+
+/// A request to interrupt a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum BackendSignal {
+    /// Cancels the running statement, if there is one.
+    Cancel,
+    /// Ends the session.
+    Terminate,
+}
+
+/// The sessions of a cluster, as seen by one of them. The methods are called during statement execution and may block.
+/// They fail with SQLSTATE `57014` once that statement is cancelled.
+pub trait Backends {
+    /// Lists the sessions of all nodes that answer.
+    fn list(&self) -> Result<Vec<BackendInfo>>;
+    /// Signals the session `pid`, and waits up to `wait` for its end. Only a `superuser` may signal another role's
+    /// session. Returns false and warns the client if the session is not found or does not end in time.
+    fn signal(&self, pid: i32, signal: BackendSignal, superuser: bool, wait: Duration) -> Result<bool>;
+    fn sleep(&self, duration: Duration) -> Result<()>;
+    /// Returns the current time, in microseconds since the Unix epoch.
+    fn now_us(&self) -> i64;
+}
