@@ -6,14 +6,18 @@
 //!        |   row row row   |        three rows; 0 is before the first, 4 after the last
 //! ```
 //!
-//! The query runs when the cursor is declared and its rows are materialized, so the results never change and the cursor
-//! can scroll backward. Cursors and suspended portals share one memory limit per session.
+//! The query runs when the cursor is declared and its rows are materialized, unless the driver streams it (see
+//! `streamed`). Cursors and suspended portals share one limit per session on materialized rows.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use rockpool_proto::limits::PG_PREPARED_MAX;
-use rockpool_sql::{DeclareCursor, FetchDirection, MemoryReservation, Prepared, Row, SqlError, SqlState, row_bytes};
+use rockpool_sql::{
+    DeclareCursor, FetchCursor, FetchDirection, MemoryReservation, Prepared, Row, SqlError, SqlState, row_bytes,
+};
+
+use crate::streamed::{StreamFetch, StreamHandle, forward_only_error};
 
 /// How a transaction ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +32,8 @@ pub(crate) struct Cursor {
     /// The cursor's query, which defines the result columns.
     pub(crate) query: Arc<Prepared>,
     rows: Arc<Vec<Row>>,
+    /// Set if the driver streams the query, in which case there are no rows here.
+    stream: Option<StreamHandle>,
     bytes: usize,
     _memory: MemoryReservation,
     at: usize,
@@ -45,9 +51,20 @@ pub struct FetchedRows {
     passed: Range<usize>,
     back: bool,
     binary: bool,
+    stream: Option<StreamFetch>,
 }
 
 impl FetchedRows {
+    pub(crate) fn streamed(query: Arc<Prepared>, binary: bool, fetch: StreamFetch) -> FetchedRows {
+        FetchedRows { query, all: Arc::default(), passed: 0..0, back: false, binary, stream: Some(fetch) }
+    }
+
+    /// Returns the request for the rows, if they come from a query that the driver streams. The driver then answers
+    /// with the number of rows that it has fetched.
+    pub fn stream(&self) -> Option<&StreamFetch> {
+        self.stream.as_ref()
+    }
+
     /// The number of rows fetched.
     pub fn count(&self) -> usize {
         self.passed.len()
@@ -73,40 +90,53 @@ impl FetchedRows {
 
 impl Cursor {
     /// Moves the cursor as FETCH or MOVE specifies, and returns the rows that the command counts.
-    fn seek(&mut self, leap: FetchDirection) -> Result<FetchedRows, SqlError> {
-        let behind = self.rows.len() + 1;
-        let add = |distance: i64| {
-            let to = (self.at as i64).saturating_add(distance).clamp(0, behind as i64);
-            usize::try_from(to).unwrap_or_default()
-        };
-        let to = match leap {
-            FetchDirection::All { back: true } => 0,
-            FetchDirection::All { back: false } => behind,
-            FetchDirection::Rows(distance) | FetchDirection::Relative(distance) => add(distance),
-            FetchDirection::Absolute(place) if place < 0 => {
-                behind.saturating_sub(usize::try_from(-place).unwrap_or(behind))
-            }
-            FetchDirection::Absolute(place) => behind.min(usize::try_from(place).unwrap_or(behind)),
-        };
-        let on_row = |at: usize| (1..behind).contains(&at);
-        let asks_back = matches!(leap, FetchDirection::Rows(..0) | FetchDirection::All { back: true });
-        if !self.declared.scroll && (asks_back || to < self.at || (to == self.at && on_row(to))) {
-            let message = "cursor can only scan forward";
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
-                .with_hint("Declare it with SCROLL option to enable backward scan."));
+    fn seek(&mut self, fetch: &FetchCursor) -> Result<FetchedRows, SqlError> {
+        let (query, DeclareCursor { binary, scroll, .. }) = (Arc::clone(&self.query), &self.declared);
+        if let Some(handle) = self.stream.clone() {
+            let fetch = StreamFetch { handle, direction: fetch.leap, scroll: *scroll, only_move: fetch.only_move };
+            return Ok(FetchedRows::streamed(query, *binary, fetch));
         }
-        let from = std::mem::replace(&mut self.at, to);
-        // Row numbers start at 1, vector indexes at 0.
-        let place = |number: usize| number.clamp(1, behind) - 1;
-        let one = if on_row(to) { to - 1..to } else { 0..0 };
-        let (passed, back) = match leap {
-            FetchDirection::Rows(0) | FetchDirection::Absolute(_) | FetchDirection::Relative(_) => (one, false),
-            _ if to >= from => (place(from + 1)..place(to + 1), false),
-            _ => (place(to)..place(from), true),
-        };
-        let (query, all) = (Arc::clone(&self.query), Arc::clone(&self.rows));
-        Ok(FetchedRows { query, all, passed, back, binary: self.declared.binary })
+        let (passed, back) = seek_buffered(&mut self.at, self.rows.len(), fetch.leap, *scroll)?;
+        Ok(FetchedRows { query, all: Arc::clone(&self.rows), passed, back, binary: *binary, stream: None })
     }
+}
+
+/// Moves the position `at` among `count` rows. Returns the indexes of the rows that the command counts, and whether it
+/// passed them backwards.
+pub(crate) fn seek_buffered(
+    at: &mut usize,
+    count: usize,
+    leap: FetchDirection,
+    scroll: bool,
+) -> Result<(Range<usize>, bool), SqlError> {
+    let behind = count + 1;
+    let add = |distance: i64| {
+        let to = (*at as i64).saturating_add(distance).clamp(0, behind as i64);
+        usize::try_from(to).unwrap_or_default()
+    };
+    let to = match leap {
+        FetchDirection::All { back: true } => 0,
+        FetchDirection::All { back: false } => behind,
+        FetchDirection::Rows(distance) | FetchDirection::Relative(distance) => add(distance),
+        FetchDirection::Absolute(place) if place < 0 => {
+            behind.saturating_sub(usize::try_from(-place).unwrap_or(behind))
+        }
+        FetchDirection::Absolute(place) => behind.min(usize::try_from(place).unwrap_or(behind)),
+    };
+    let on_row = |at: usize| (1..behind).contains(&at);
+    let asks_back = matches!(leap, FetchDirection::Rows(..0) | FetchDirection::All { back: true });
+    if !scroll && (asks_back || to < *at || (to == *at && on_row(to))) {
+        return Err(forward_only_error());
+    }
+    let from = std::mem::replace(at, to);
+    // Row numbers start at 1, vector indexes at 0.
+    let place = |number: usize| number.clamp(1, behind) - 1;
+    let one = if on_row(to) { to - 1..to } else { 0..0 };
+    Ok(match leap {
+        FetchDirection::Rows(0) | FetchDirection::Absolute(_) | FetchDirection::Relative(_) => (one, false),
+        _ if to >= from => (place(from + 1)..place(to + 1), false),
+        _ => (place(to)..place(from), true),
+    })
 }
 
 /// All cursors of a session.
@@ -136,13 +166,14 @@ impl Cursors {
         declared: DeclareCursor,
         query: Arc<Prepared>,
         rows: Vec<Row>,
+        stream: Option<StreamHandle>,
         committed: bool,
         memory: MemoryReservation,
     ) {
         self.declared += 1;
         let bytes = rows.iter().map(row_bytes).sum();
         let (rows, number) = (Arc::new(rows), self.declared);
-        self.open.push(Cursor { declared, query, rows, bytes, _memory: memory, at: 0, number, committed });
+        self.open.push(Cursor { declared, query, rows, stream, bytes, _memory: memory, at: 0, number, committed });
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<&Cursor, SqlError> {
@@ -150,9 +181,9 @@ impl Cursors {
     }
 
     /// Moves the named cursor as FETCH or MOVE specifies.
-    pub(crate) fn seek(&mut self, name: &str, leap: FetchDirection) -> Result<FetchedRows, SqlError> {
-        let cursor = self.open.iter_mut().find(|cursor| cursor.declared.name == name);
-        cursor.ok_or_else(|| unknown_cursor_error(name))?.seek(leap)
+    pub(crate) fn seek(&mut self, fetch: &FetchCursor) -> Result<FetchedRows, SqlError> {
+        let cursor = self.open.iter_mut().find(|cursor| cursor.declared.name == fetch.name);
+        cursor.ok_or_else(|| unknown_cursor_error(&fetch.name))?.seek(fetch)
     }
 
     /// Returns the memory used by the rows of all cursors.

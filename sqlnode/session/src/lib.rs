@@ -38,7 +38,7 @@
 //! * **Errors.** The rest of a query is dropped. In the extended protocol, all messages up to the next Sync are
 //!   skipped.
 //! * **Portals** end with their transaction. Unfetched rows are buffered in their portal or cursor, under one shared
-//!   memory limit.
+//!   memory limit, unless the driver streams them (`streamed`).
 
 mod aliases;
 mod bind;
@@ -53,6 +53,7 @@ mod portal;
 mod retry;
 mod session;
 mod settings;
+mod streamed;
 
 pub use aliases::*;
 pub use block::{Notice, NoticeLevel, TransactionStatus};
@@ -67,3 +68,4 @@ pub use output::{BufferedRows, CurrentStatement, Input, Now, Output, Reply, RowD
 pub use portal::{Columns, PreparedStatement};
 pub use session::SqlSession;
 pub use settings::{DEFAULT_SEARCH_PATH, ReportedSetting, Settings};
+pub use streamed::{RowBatches, StreamCursor, StreamFetch, StreamHandle, StreamKey};

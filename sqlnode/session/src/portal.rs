@@ -1,7 +1,7 @@
 //! Prepared statements and portals. A portal is a prepared statement with parameter values and any unfetched rows.
 //!
-//! When a client fetches a few rows at a time, the whole result is computed first and buffered here in encoded form.
-//! The statement therefore sees one snapshot however slow the client is. The buffer is limited by
+//! When a client fetches a few rows at a time, the driver either streams the query (see `streamed`), or computes the
+//! whole result first, which is buffered here in encoded form. The buffer is limited by
 //! [`PG_PORTAL_BYTES_MAX`](rockpool_proto::limits::PG_PORTAL_BYTES_MAX).
 
 use std::borrow::Cow;
@@ -11,6 +11,7 @@ use bytes::{Buf, BytesMut};
 use rockpool_sql::{Column, CommandTag, MemoryReservation, Prepared, Statement, StatementKind, Type, Value};
 
 use crate::format::Format;
+use crate::streamed::StreamHandle;
 
 /// The columns of a result.
 #[derive(Clone, Debug)]
@@ -94,6 +95,8 @@ pub(crate) enum PortalState {
     Ready,
     /// Executed, with rows still to be fetched.
     Suspended(UnfetchedRows),
+    /// The driver computes the rows of this query as they are fetched.
+    Streamed(Arc<Prepared>, StreamHandle),
     /// The portal has run and all its rows were sent.
     Done,
 }
@@ -103,7 +106,7 @@ impl Portal {
     pub(crate) fn buffered_bytes(&self) -> usize {
         match &self.state {
             PortalState::Suspended(rows) => rows.bytes_held,
-            PortalState::Ready | PortalState::Done => 0,
+            PortalState::Ready | PortalState::Streamed(..) | PortalState::Done => 0,
         }
     }
 }

@@ -39,8 +39,8 @@ enum SettingType {
     Number(i64, i64),
     /// A duration, shown in the largest unit that divides it.
     Duration,
-    /// UTF-8, the only supported encoding, under any of its names. Some client libraries send `'utf-8'` with the
-    /// quotes.
+    /// UTF-8 under any of its names, or `SQL_ASCII`, which asks for no conversion and so means UTF-8 too. Some client
+    /// libraries send `'utf-8'` with the quotes.
     Encoding,
     /// A time zone name or offset.
     TimeZone,
@@ -161,7 +161,8 @@ impl SettingType {
                 let letters = text.chars().filter(char::is_ascii_alphanumeric);
                 match letters.collect::<String>().to_ascii_lowercase().as_str() {
                     "utf8" | "unicode" => Ok("UTF8".to_owned()),
-                    _ => Err("UTF8 is the only encoding".to_owned()),
+                    "sqlascii" => Ok("SQL_ASCII".to_owned()),
+                    _ => Err("UTF8 or SQL_ASCII is expected; with psql, set PGCLIENTENCODING=UTF8".to_owned()),
                 }
             }
             SettingType::TimeZone => time_zone_setting(text).ok_or_else(|| {

@@ -6,7 +6,9 @@
 //! engine, and passes the answers back.
 
 mod convert;
+mod snapshot;
 mod store;
 
 pub use convert::{sql_lock_strength, store_error};
+pub use snapshot::{SnapshotReads, StoreSnapshot};
 pub use store::{CommitStep, EngineStore, UNLOCK_TIMEOUT};

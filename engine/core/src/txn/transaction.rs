@@ -113,6 +113,36 @@ impl Transaction {
         }
     }
 
+    /// Adds `start <= key < end` to the read set without reading it.
+    pub fn note_span(&self, start: &[u8], end: &[u8]) {
+        self.reads.borrow_mut().span(start.to_vec(), end.to_vec());
+    }
+
+    /// Returns a transaction that reads what this one reads now, including its writes, and has an empty read set. It
+    /// must not be committed.
+    pub fn fork(&self) -> Transaction {
+        Transaction {
+            snapshot: self.snapshot.clone(),
+            reads: RefCell::default(),
+            settled: ReadSetBuilder::default(),
+            ticket: None,
+            writes: self.writes.clone(),
+            undo: Vec::new(),
+            on_error: self.on_error.clone(),
+            ..*self
+        }
+    }
+
+    /// Removes and returns the reads since the last call, for the transaction from which this one was forked.
+    pub fn take_reads(&self) -> crate::ReadSet {
+        self.reads.take().into_set()
+    }
+
+    /// Returns the size of the writes that are held in memory.
+    pub fn buffered_writes_bytes(&self) -> usize {
+        self.writes_bytes
+    }
+
     /// Returns the size of the read and write sets. While it is zero, the transaction can safely move to a later
     /// timestamp.
     pub fn touched(&self) -> usize {

@@ -123,7 +123,7 @@ impl SqlSession {
         let mut portal = self.portals.remove(&name).ok_or_else(|| unknown_portal_error(&name))?;
         let reply = match (&portal.statement.statement, &mut portal.state) {
             (None, _) => Reply::Empty,
-            (Some(statement), PortalState::Ready) => {
+            (Some(statement), PortalState::Ready | PortalState::Streamed(..)) => {
                 let statement = Arc::clone(statement);
                 return self.start_statement(statement, Some(PortalExecution { name, portal, rows_max }));
             }

@@ -22,6 +22,7 @@ use crate::isolation::Isolator;
 use crate::output::{CurrentStatement, Input, Now, Output, Reply, RowDestination, StatementResult};
 use crate::portal::{Portal, PreparedStatement};
 use crate::settings::{ReportedSetting, Settings};
+use crate::streamed::StreamHandle;
 use statement::{PortalExecution, StatementState};
 use transaction::{CommitTrigger, PendingAction};
 
@@ -363,6 +364,30 @@ impl SqlSession {
                 ..run
             },
         })
+    }
+
+    /// Hands over the rows of the current statement as a stream, for a cursor without `WITH HOLD` or a portal with a
+    /// row limit. The driver then reports the statement with [`BufferedRows::Rows`](crate::BufferedRows::Rows) and no
+    /// rows, and gets each fetch as an [`Output::Fetch`].
+    pub fn stream_current_statement(&mut self, handle: StreamHandle) {
+        if let Some(work) = &mut self.work {
+            work.stream = Some(handle);
+        }
+    }
+
+    /// Fails a complete client message whose content the driver could not decode, such as text that is not UTF-8.
+    /// `is_query` distinguishes a simple query from a message of the extended protocol. All outputs must have been
+    /// drained first.
+    pub fn reject_message(&mut self, now: Now, is_query: bool, error: SqlError) {
+        self.now = now;
+        match self.wait_state {
+            WaitState::Client if self.skipping => {}
+            WaitState::Client => {
+                self.message = if is_query { MessageKind::Query } else { MessageKind::Extended };
+                self.handle_failure(error);
+            }
+            _ => self.close(Some(error)),
+        }
     }
 
     /// Adds a warning for the client.

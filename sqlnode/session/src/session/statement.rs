@@ -3,17 +3,20 @@
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use rockpool_sql::{CommandTag, FetchCursor, MemoryReservation, SqlError, SqlState, Statement, StatementKind};
+use rockpool_sql::{
+    CommandTag, FetchCursor, FetchDirection, MemoryReservation, SqlError, SqlState, Statement, StatementKind,
+};
 
 use super::transaction::{CommitTrigger, CompletedStatement, PendingAction};
 use super::{MessageKind, SqlSession, WaitState, unknown_statement_error};
 use crate::block::{Step, TransactionStatus};
-use crate::cursors::TransactionOutcome;
+use crate::cursors::{FetchedRows, TransactionOutcome};
 use crate::format::Format;
 use crate::frontend::Frontend;
 use crate::output::{BufferedRows, Output, Reply, RowDestination, StatementResult};
 use crate::portal::{Columns, Portal, PortalState, UnfetchedRows};
 use crate::retry::RetryState;
+use crate::streamed::{StreamFetch, StreamHandle};
 
 /// The execution state of the current statement.
 #[derive(Debug)]
@@ -31,6 +34,8 @@ pub(super) struct StatementState {
     /// True once the statement was attempted on a possibly stale snapshot. Only the first attempt may use one.
     pub(super) tried: bool,
     pub(super) attempts: RetryState,
+    /// Set if the driver streams the rows, until a cursor or portal takes the handle.
+    pub(super) stream: Option<StreamHandle>,
 }
 
 /// A portal that is being executed.
@@ -59,7 +64,9 @@ impl SqlSession {
         let step = self.block.plan_statement(statement.kind())?;
         let suspends = executed.as_ref().is_some_and(|executed| executed.has_row_limit());
         let bytes_max = self.row_buffer_bytes_left();
+        let resumes = executed.as_ref().is_some_and(PortalExecution::is_streamed);
         let (rows, alone) = match step {
+            _ if resumes => (RowDestination::Client, false),
             Step::Declare => (RowDestination::Cursor { bytes_max }, fresh),
             Step::Query if suspends => (RowDestination::Portal { bytes_max }, false),
             Step::Query => (RowDestination::Client, fresh),
@@ -75,8 +82,10 @@ impl SqlSession {
             tentative: false,
             tried: false,
             attempts,
+            stream: None,
         });
         match step {
+            _ if resumes => self.fetch_from_streamed_portal(),
             // If a Sync follows, this statement is the pipeline's whole transaction.
             Step::Query | Step::Declare if alone && extended => {
                 self.wait_state = WaitState::LookAhead;
@@ -167,8 +176,8 @@ impl SqlSession {
 
     /// Executes FETCH or MOVE.
     fn execute_fetch(&mut self, fetch: &FetchCursor) -> Result<(), SqlError> {
-        let rows = self.block.cursors_mut().seek(&fetch.name, fetch.leap)?;
-        if fetch.only_move {
+        let rows = self.block.cursors_mut().seek(fetch)?;
+        if fetch.only_move && rows.stream().is_none() {
             self.complete_with_tag(CommandTag::Move(rows.count() as u64));
             return Ok(());
         }
@@ -176,10 +185,24 @@ impl SqlSession {
         let asked = executed.map(|executed| executed.portal.formats.clone()).unwrap_or_default();
         let columns = rows.query().columns().map_or(0, <[_]>::len);
         let formats = if asked.is_empty() && rows.is_binary() { vec![Format::Binary; columns] } else { asked };
-        let describe = executed.is_none();
+        let describe = executed.is_none() && !fetch.only_move;
         self.wait_state = WaitState::Run;
         self.outputs.push_back(Output::Fetch { rows, formats, describe });
         Ok(())
+    }
+
+    /// Requests as many rows of the current statement's streamed portal as the client has asked for.
+    fn fetch_from_streamed_portal(&mut self) {
+        let Some(executed) = self.work.as_ref().and_then(|work| work.executed.as_ref()) else { return };
+        let PortalState::Streamed(query, handle) = &executed.portal.state else { return };
+        let direction = match i64::try_from(executed.rows_max) {
+            Ok(count @ 1..) => FetchDirection::Rows(count),
+            _ => FetchDirection::All { back: false },
+        };
+        let fetch = StreamFetch { handle: handle.clone(), direction, scroll: false, only_move: false };
+        let rows = FetchedRows::streamed(Arc::clone(query), false, fetch);
+        self.wait_state = WaitState::Run;
+        self.outputs.push_back(Output::Fetch { rows, formats: executed.portal.formats.clone(), describe: false });
     }
 
     pub(super) fn handle_result(&mut self, ran: StatementResult) -> Result<(), SqlError> {
@@ -203,6 +226,17 @@ impl SqlSession {
             Err(error) => self.handle_failed_attempt(error),
             Ok(tag) => {
                 self.executed |= extended;
+                if let (RowDestination::Portal { .. }, BufferedRows::Rows(query, _)) = (work.rows, &ran.kept)
+                    && let (Some(handle), Some(executed)) = (work.stream.take(), &mut work.executed)
+                {
+                    executed.portal.state = PortalState::Streamed(Arc::clone(query), handle);
+                    self.fetch_from_streamed_portal();
+                    return Ok(());
+                }
+                let tag = match work.statement.kind() {
+                    StatementKind::Fetch(fetch) if fetch.only_move => CommandTag::Move(tag.rows()),
+                    _ => tag,
+                };
                 let mut done = CompletedStatement { tag, kept: ran.kept, memory: ran.memory };
                 if let BufferedRows::Rows(query, _) = &done.kept {
                     // A cursor also retains its query, so account for that memory.
@@ -237,14 +271,14 @@ impl SqlSession {
 
     /// Sends the final replies of the current statement.
     pub(super) fn send_statement_completion(&mut self, done: CompletedStatement) {
-        let Some(StatementState { statement, executed, attempts, .. }) = self.work.take() else { return };
+        let Some(StatementState { statement, executed, attempts, stream, .. }) = self.work.take() else { return };
         let CompletedStatement { mut tag, kept, memory } = done;
         let mut waiting = UnfetchedRows::new(BytesMut::new(), tag.clone(), MemoryReservation::default());
         match (kept, statement.kind()) {
             (BufferedRows::Encoded(rows), _) => waiting = UnfetchedRows::new(rows, tag.clone(), memory),
             (BufferedRows::Rows(query, rows), StatementKind::Declare(cursor)) => {
                 let committed = self.block.transaction_status() == TransactionStatus::Idle;
-                self.block.cursors_mut().add(cursor.clone(), query, rows, committed, memory);
+                self.block.cursors_mut().add(cursor.clone(), query, rows, stream, committed, memory);
                 tag = CommandTag::Command("DECLARE CURSOR");
             }
             (BufferedRows::Nothing | BufferedRows::Rows(..), _) => {}
@@ -254,8 +288,17 @@ impl SqlSession {
                 let (rows, _) = waiting.take_rows(rows_max);
                 self.reply(Reply::Rows(rows));
             }
-            let suspended = !waiting.is_empty();
-            portal.state = if suspended { PortalState::Suspended(waiting) } else { PortalState::Done };
+            portal.state = match portal.state {
+                // As in PostgreSQL, a portal that has filled the row limit is suspended without looking for more rows.
+                state @ PortalState::Streamed(..) if rows_max > 0 && tag.rows() == rows_max as u64 => state,
+                PortalState::Streamed(..) => {
+                    tag = CommandTag::Select(tag.rows());
+                    PortalState::Done
+                }
+                _ if waiting.is_empty() => PortalState::Done,
+                _ => PortalState::Suspended(waiting),
+            };
+            let suspended = !matches!(portal.state, PortalState::Done);
             self.portals.insert(name, portal);
             if suspended {
                 self.outputs.push_back(Output::Stop);
@@ -293,6 +336,10 @@ impl SqlSession {
 }
 
 impl PortalExecution {
+    fn is_streamed(&self) -> bool {
+        matches!(self.portal.state, PortalState::Streamed(..))
+    }
+
     /// Returns whether the client set a row limit, so that the portal may suspend.
     fn has_row_limit(&self) -> bool {
         self.rows_max > 0 && self.portal.statement.columns().is_some()
