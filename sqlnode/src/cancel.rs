@@ -1,59 +1,104 @@
-//! Cancellation of running SQL statements: by a cancel request on another connection, a timeout, or node shutdown.
+//! Cancellation of running SQL statements: by a cancel request, a timeout, node shutdown or the end of their session.
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 
 use parking_lot::Mutex;
 use rockpool_proto::NodeId;
 use rockpool_sql::{SqlError, SqlState};
 use subtle::ConstantTimeEq;
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
 /// The reason for cancelling a statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
 pub(crate) enum CancelCause {
-    Request = 1,
-    Timeout = 2,
-    Shutdown = 3,
-    LocksLost = 4,
-    RoleLost = 5,
-    Terminated = 6,
+    Request,
+    Timeout,
+    Shutdown,
+    LocksLost,
+    RoleLost,
+    Terminated,
+    Disconnected,
 }
 
-/// Cancellation state of one connection's running statement.
+/// Cancellation state of one connection's session and its running statement.
 #[derive(Debug, Default)]
 pub(crate) struct CancelSlot {
-    /// Whether a statement is running. A cancel request that arrives after it has ended has no effect.
-    running: AtomicBool,
-    cause: AtomicU8,
-    /// The cancellation flag that the SQL executor polls.
+    state: Mutex<SlotState>,
+    /// The cancellation flag that the SQL executor polls. It is set while there is a cause.
     flag: Arc<AtomicBool>,
     notify: Notify,
+    /// Cancelled when the session must end.
+    pub(crate) ended: CancellationToken,
+}
+
+#[derive(Debug, Default)]
+struct SlotState {
+    /// Whether a statement is running. A cancel request that arrives after it has ended has no effect.
+    running: bool,
+    cause: Option<CancelCause>,
+    /// True once the session must end. Its cause then cancels every later statement too.
+    ended: bool,
 }
 
 impl CancelSlot {
     /// Marks the start of a statement, and returns its cancellation flag.
     pub(crate) fn begin_statement(&self) -> Arc<AtomicBool> {
-        self.flag.store(false, Ordering::SeqCst);
-        self.cause.store(0, Ordering::SeqCst);
-        self.running.store(true, Ordering::SeqCst);
+        self.set_running(true);
         Arc::clone(&self.flag)
     }
 
     /// Marks the end of the statement.
     pub(crate) fn end_statement(&self) {
-        self.running.store(false, Ordering::SeqCst);
+        self.set_running(false);
+    }
+
+    fn set_running(&self, running: bool) {
+        let mut state = self.state.lock();
+        state.running = running;
+        if !state.ended && state.cause.take().is_some() {
+            self.flag.store(false, Ordering::SeqCst);
+        }
+    }
+
+    pub(crate) fn is_running(&self) -> bool {
+        self.state.lock().running
     }
 
     /// Cancels the running statement, if there is one.
     pub(crate) fn cancel(&self, cause: CancelCause) {
-        if self.running.load(Ordering::SeqCst) {
-            let _ = self.cause.compare_exchange(0, cause as u8, Ordering::SeqCst, Ordering::SeqCst);
-            self.flag.store(true, Ordering::SeqCst);
-            self.notify.notify_waiters();
+        let mut state = self.state.lock();
+        if state.running {
+            state.cause.get_or_insert(cause);
+            self.raise_flag();
         }
+    }
+
+    /// Ends the session, whether or not a statement is running.
+    pub(crate) fn end_session(&self, cause: CancelCause) {
+        let mut state = self.state.lock();
+        if !std::mem::replace(&mut state.ended, true) {
+            state.cause = Some(cause);
+            self.raise_flag();
+            self.ended.cancel();
+        }
+    }
+
+    fn raise_flag(&self) {
+        self.flag.store(true, Ordering::SeqCst);
+        self.notify.notify_waiters();
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.flag.load(Ordering::SeqCst)
+    }
+
+    /// Fails with the error for the client if the session must end.
+    pub(crate) fn check_not_ended(&self) -> Result<(), SqlError> {
+        let ended = self.state.lock().ended;
+        if ended { Err(self.cancellation_error()) } else { Ok(()) }
     }
 
     /// Resolves when the running statement is cancelled.
@@ -69,17 +114,17 @@ impl CancelSlot {
 
     /// Returns the error that reports the cancellation to the client.
     pub(crate) fn cancellation_error(&self) -> SqlError {
-        match self.cause.load(Ordering::SeqCst) {
-            cause if cause == CancelCause::Timeout as u8 => {
-                SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to statement timeout")
-            }
-            cause if cause == CancelCause::Shutdown as u8 => {
-                SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection because the node is stopping")
-            }
-            cause if cause == CancelCause::LocksLost as u8 => locks_lost_error(),
-            cause if cause == CancelCause::RoleLost as u8 => role_cannot_log_in_error(),
-            cause if cause == CancelCause::Terminated as u8 => terminated_error(),
-            _ => SqlError::new(SqlState::QUERY_CANCELED, "canceling statement due to user request"),
+        let cancelled =
+            |why: &str| SqlError::new(SqlState::QUERY_CANCELED, format!("canceling statement due to {why}"));
+        let terminated = |why: &str| SqlError::new(SqlState::ADMIN_SHUTDOWN, format!("terminating connection {why}"));
+        match self.state.lock().cause {
+            Some(CancelCause::Request) | None => cancelled("user request"),
+            Some(CancelCause::Timeout) => cancelled("statement timeout"),
+            Some(CancelCause::Shutdown) => terminated("because the node is stopping"),
+            Some(CancelCause::LocksLost) => locks_lost_error(),
+            Some(CancelCause::RoleLost) => role_cannot_log_in_error(),
+            Some(CancelCause::Terminated) => terminated("due to administrator command"),
+            Some(CancelCause::Disconnected) => terminated("because the client has closed it"),
         }
     }
 }
@@ -98,18 +143,22 @@ pub(crate) fn role_cannot_log_in_error() -> SqlError {
         .with_hint("The role was dropped, or altered with NOLOGIN.")
 }
 
-/// Returns the error for a session that an operator terminated.
-pub(crate) fn terminated_error() -> SqlError {
-    SqlError::new(SqlState::ADMIN_SHUTDOWN, "terminating connection due to administrator command")
-}
-
 /// Size of each node's range of backend process ids: those of n2 start at 2,000,001. A pid in `pg_locks` thus
 /// identifies the holder's node.
 const PIDS_PER_NODE: i32 = 1_000_000;
 
-/// Returns the node that hosts a session, if its process id encodes one.
-pub(crate) fn node_of_pid(process: i32) -> Option<u64> {
-    u64::try_from(process / PIDS_PER_NODE).ok().filter(|node| *node > 0)
+/// The number of ranges of process ids that fit an `i32`, besides the range that starts at zero.
+const PID_RANGES: u64 = (i32::MAX / PIDS_PER_NODE - 1) as u64;
+
+/// Returns the start of a node's range of process ids. A restored cluster's node ids are large, so the ranges wrap
+/// around. They stay distinct, since a cluster numbers its nodes consecutively.
+fn pid_base(node: NodeId) -> i32 {
+    (node.0.saturating_sub(1) % PID_RANGES + 1) as i32 * PIDS_PER_NODE
+}
+
+/// Returns whether a process id lies in a node's range.
+pub(crate) fn is_pid_of(process: i32, node: NodeId) -> bool {
+    process - process % PIDS_PER_NODE == pid_base(node)
 }
 
 /// Registry of every connection's cancel slot and secret key, by process id.
@@ -131,11 +180,8 @@ pub(crate) struct CancelRegistration {
 }
 
 impl CancelRegistry {
-    /// Creates the registry for a node. If the node's id is too large to encode in a process id, the range starts at
-    /// zero.
     pub(crate) fn for_node(node: NodeId) -> CancelRegistry {
-        let node = i32::try_from(node.0).ok().filter(|node| *node < i32::MAX / PIDS_PER_NODE);
-        CancelRegistry { base: node.unwrap_or(0) * PIDS_PER_NODE, ..CancelRegistry::default() }
+        CancelRegistry { base: pid_base(node), ..CancelRegistry::default() }
     }
 
     /// Registers a connection with a secret cancel key that only its client receives.
@@ -180,6 +226,26 @@ impl Drop for CancelRegistration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn process_ids_identify_their_node_also_in_a_restored_cluster() {
+        assert_eq!(Arc::new(CancelRegistry::for_node(NodeId(2))).register(0).process, 2_000_001);
+        for first in [1, 2_145, 731_001, u64::MAX - 3] {
+            let nodes = [first, first + 1, first + 2].map(NodeId);
+            for node in nodes {
+                let pid = Arc::new(CancelRegistry::for_node(node)).register(0).process;
+                assert_eq!(nodes.into_iter().filter(|other| is_pid_of(pid, *other)).collect::<Vec<_>>(), [node]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_session_that_ends_between_statements_cancels_the_next() {
+        let slot = CancelSlot::default();
+        slot.end_session(CancelCause::Terminated);
+        assert!(slot.begin_statement().load(Ordering::SeqCst));
+        assert_eq!(slot.check_not_ended().unwrap_err().state, SqlState::ADMIN_SHUTDOWN);
+    }
 
     #[test]
     fn cancel_request_needs_right_secret_and_running_statement() {

@@ -10,6 +10,7 @@
 //!   locks         cluster-wide advisory locks            address      parsing of hosts and ports
 //!   error         startup and command errors             backup       backup and restore
 //!   console       the operator's web page                traces       OpenTelemetry spans
+//!   audit         the audit log
 //! ```
 //!
 //! The gRPC services that devices call are in `rockpool-metadata`, and run on `database`.
@@ -18,6 +19,7 @@
 mod address;
 pub mod admission;
 mod aliases;
+mod audit;
 mod backup;
 mod cancel;
 pub mod cli;

@@ -176,6 +176,18 @@ impl ConnectionSlot {
         self.admission.policy.lock().admit(Instant::now(), self.id)
     }
 
+    /// Admits the connection only if fewer than `limit` are admitted, so that it evicts none.
+    pub(crate) fn admit_within(&self, limit: usize) -> Result<(), ListenerFull> {
+        let mut policy = self.admission.policy.lock();
+        if policy.admitted_count() < limit { policy.admit(Instant::now(), self.id) } else { Err(ListenerFull) }
+    }
+
+    /// Records how far a pending connection has come with its login. Connections that stall at one step evict only each
+    /// other.
+    pub(crate) fn reach_login_step(&self, step: u8) {
+        self.admission.policy.lock().reach_login_step(self.id, step);
+    }
+
     /// Marks a response as in progress. The connection is not evicted while any response is.
     pub(crate) fn begin_response(self: &Arc<Self>) -> ResponseGuard {
         self.admission.policy.lock().begin_response(self.id);

@@ -80,6 +80,8 @@ enum State {
 struct ConnectionEntry {
     network: Network,
     state: State,
+    /// The step of its login that a pending connection has reached, and the logical time at which it did.
+    login_step: (u8, u64),
     signals: CloseSignals,
 }
 
@@ -135,7 +137,10 @@ impl AdmissionPolicy {
             None
         };
         self.pending.insert(id, network);
-        self.connections.insert(id, ConnectionEntry { network, state: State::Pending, signals: signals.clone() });
+        self.connections.insert(
+            id,
+            ConnectionEntry { network, state: State::Pending, login_step: (0, id.0), signals: signals.clone() },
+        );
         (id, signals, victim)
     }
 
@@ -157,6 +162,13 @@ impl AdmissionPolicy {
         }
         self.mark_idle(network, since, id);
         Ok(())
+    }
+
+    pub(super) fn reach_login_step(&mut self, id: ConnectionId, step: u8) {
+        let now = self.next_sequence_number();
+        if let Some(entry) = self.connections.get_mut(&id) {
+            entry.login_step = (step, now);
+        }
     }
 
     /// Records that a response has started on a connection.
@@ -286,8 +298,8 @@ impl AdmissionPolicy {
         Ok(())
     }
 
-    /// Returns the oldest pending connection from the address with the most pending connections. The address `newcomer`
-    /// counts as having one more.
+    /// Returns the oldest pending connection from the address with the most pending connections, among those at
+    /// the login step with the most. The address `newcomer` counts as having one more.
     fn oldest_of_busiest_network(&self, newcomer: Option<Network>) -> Option<ConnectionId> {
         let mut counts: HashMap<Network, usize> = HashMap::new();
         for network in self.pending.values().copied().chain(newcomer) {
@@ -296,8 +308,12 @@ impl AdmissionPolicy {
         for (_, count) in counts.iter_mut().filter(|(network, _)| self.is_trusted(**network)) {
             *count /= TRUSTED_WEIGHT_DIVISOR;
         }
-        let largest = self.pending.iter().max_by_key(|(id, network)| (counts[*network], Reverse(**id)));
-        largest.map(|(id, _)| *id)
+        let (_, busiest) = self.pending.iter().max_by_key(|(id, network)| (counts[*network], Reverse(**id)))?;
+        let candidates = self.pending.iter().filter(|(_, network)| *network == busiest);
+        let candidates = candidates.map(|(id, _)| (*id, self.connections[id].login_step));
+        let mut at_step: HashMap<u8, usize> = HashMap::new();
+        candidates.clone().for_each(|(_, (step, _))| *at_step.entry(step).or_default() += 1);
+        candidates.max_by_key(|(_, (step, since))| (at_step[step], Reverse(*since))).map(|(id, _)| id)
     }
 
     fn evict(&mut self, id: ConnectionId) -> Option<CloseSignals> {

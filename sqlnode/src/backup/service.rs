@@ -15,7 +15,8 @@ use tonic::{Request, Response, Status};
 
 use super::history::BackupHistory;
 use super::{CONCURRENT_BACKUPS_MAX, IDLE_TIMEOUT, records};
-use crate::cluster::{LocalNode, ServedBackup, require_member};
+use crate::audit::AuditLog;
+use crate::cluster::{AuditedCall, LocalNode, ServedBackup, require_member};
 use crate::database::{Environment, SystemEnvironment};
 
 /// Implements the gRPC service `rockpool.cluster.v1.Backups`.
@@ -25,6 +26,7 @@ pub(crate) struct BackupService {
     permits: Arc<Semaphore>,
     served: Arc<BackupHistory>,
     stopping: CancellationToken,
+    audit: AuditLog,
 }
 
 impl BackupService {
@@ -34,6 +36,7 @@ impl BackupService {
         engine: Engine,
         served: Arc<BackupHistory>,
         stopping: CancellationToken,
+        audit: AuditLog,
     ) -> BackupsServer<Self> {
         BackupsServer::new(BackupService {
             node,
@@ -41,6 +44,7 @@ impl BackupService {
             served,
             permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX)),
             stopping,
+            audit,
         })
     }
 }
@@ -50,7 +54,18 @@ impl Backups for BackupService {
     type ReadStream = ReceiverStream<Result<wire::BackupPart, Status>>;
 
     async fn read(&self, request: Request<wire::BackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let by = require_member(&*self.node, &request)?;
+        let caller = require_member(&*self.node, &request);
+        let call = AuditedCall::begin(Some(&self.audit), caller, &request, "backup.read", "all data")?;
+        let started = self.start_stream(call.by).await;
+        call.finish(started).await
+    }
+}
+
+impl BackupService {
+    async fn start_stream(
+        &self,
+        by: rockpool_proto::NodeId,
+    ) -> Result<Response<<Self as Backups>::ReadStream>, Status> {
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
                 "{CONCURRENT_BACKUPS_MAX} backups are being taken of this node; wait for their end"

@@ -9,6 +9,7 @@
 //! | 4 | temporary failure: a port is in use, or no node answers |
 
 mod address;
+mod audit;
 mod backup;
 mod example_config;
 mod folder;
@@ -86,6 +87,7 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
         Some(("status", matches)) => status::run(matches),
         Some(("ready", matches)) => ready::run(matches),
         Some(("address", matches)) => address::run(matches),
+        Some(("audit", matches)) => audit::run(matches),
         Some(("example-config", _)) => print_stdout(&example_config::example_config_text()),
         Some(("completions", matches)) => manual::print_completions(&command(), matches),
         Some(("man", matches)) => manual::man(command(), matches),
@@ -170,6 +172,7 @@ fn command() -> Command {
         )
         .subcommands([ready::command(data()), address::command(data())])
         .subcommands(backup::commands(data()))
+        .subcommand(audit::command(data()))
         .subcommands(manual::commands())
 }
 
@@ -190,7 +193,9 @@ fn data_folder(matches: &ArgMatches) -> PathBuf {
 
 /// Runs a future to completion on a new tokio runtime.
 fn block_on<T>(work: impl Future<Output = Result<T, StartError>>) -> Result<T, StartError> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    // Every SQL statement that sleeps, waits or computes occupies a thread, and the connection limit bounds those. With
+    // too few threads, such statements would stall the whole node.
+    let runtime = tokio::runtime::Builder::new_multi_thread().max_blocking_threads(1 << 20).enable_all().build();
     let runtime = runtime.map_err(|error| StartError::Store(format!("the async runtime can't be started: {error}")))?;
     let result = runtime.block_on(work);
     // Do not wait for leftover tasks: they have had their grace period.

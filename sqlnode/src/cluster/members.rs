@@ -63,6 +63,7 @@ pub async fn prepare_database(
         .transaction(|tx| {
             tx.execute_script(SCHEMA_SQL)?;
             tx.execute_script(locks::SCHEMA)?;
+            rockpool_metadata::meta::audit::AUDIT_TABLES.iter().try_for_each(|sql| tx.execute_script(sql))?;
             tx.execute_script(roles::SCHEMA)
         })
         .await?;

@@ -8,8 +8,11 @@
 //!   upgrade    checks that all members support a later cluster version
 //!   summary    aggregates the members' status reports
 //!   service    the gRPC services Membership and Admin
+//!   audit      the gRPC service that reads the audit log, in which `audited_call` records operators' calls
 //! ```
 
+mod audit;
+mod audited_call;
 mod client;
 mod convert;
 mod members;
@@ -19,6 +22,8 @@ mod table;
 mod trust;
 mod upgrade;
 
+pub(crate) use audit::{AUDIT_RECORDS_MAX, AuditService};
+pub(crate) use audited_call::AuditedCall;
 pub(crate) use client::REMOVED_BUT_VOTING;
 pub use client::{NodeClient, join};
 pub use convert::{

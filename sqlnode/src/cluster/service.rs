@@ -14,11 +14,13 @@ use rockpool_runtime::ScrubReport;
 use tokio::sync::Notify;
 use tonic::{Request, Response, Status};
 
+use super::audited_call::AuditedCall;
 use super::client::NodeClient;
 use super::convert::{Addresses, JoinResult, MemberList, NodeReport, NodeStatus, StatusReport, versions_from_wire};
 use super::members::{Members, not_a_member_message};
 use super::upgrade::Upgrade;
 use crate::address::{host_and_port, host_of, is_loopback};
+use crate::audit::AuditLog;
 use crate::database::{DbError, RefusalKind};
 use crate::identity::{Authority, ClusterId, Identity, NodeTls, RootPassword};
 
@@ -77,6 +79,7 @@ pub struct AdminService {
     authority: Arc<Authority>,
     tls: NodeTls,
     changed: Arc<Notify>,
+    audit: Option<AuditLog>,
 }
 
 /// Returns the id of the calling node, from the client certificate that TLS verified.
@@ -234,7 +237,16 @@ impl AdminService {
         tls: NodeTls,
         changed: Arc<Notify>,
     ) -> Self {
-        AdminService { node, members, authority, tls, changed }
+        AdminService { node, members, authority, tls, changed, audit: None }
+    }
+
+    pub(crate) fn with_audit_log(self, log: AuditLog) -> Self {
+        AdminService { audit: Some(log), ..self }
+    }
+
+    /// Checks that the caller is a member, and begins the call's audit record.
+    fn begin_call<T>(&self, request: &Request<T>, action: &str, subject: &str) -> Result<AuditedCall, Status> {
+        AuditedCall::begin(self.audit.as_ref(), require_member(&*self.node, request), request, action, subject)
     }
 
     /// Wraps the service in a gRPC server with the message size limit.
@@ -306,10 +318,11 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::CreateTokenRequest>,
     ) -> Result<Response<wire::CreateTokenReply>, Status> {
-        let by = require_member(&*self.node, &request)?;
+        let call = self.begin_call(&request, "token.create", "a join token")?;
         let seconds = request.into_inner().ttl_seconds;
         let ttl = (seconds > 0).then(|| Duration::from_secs(seconds));
-        let (token, expires_at_us) = self.members.create_token(self.authority.fingerprint(), ttl, by).await?;
+        let created = self.members.create_token(self.authority.fingerprint(), ttl, call.by).await;
+        let (token, expires_at_us) = call.finish(created.map_err(Status::from)).await?;
         Ok(Response::new(wire::CreateTokenReply { token: token.to_string(), expires_at_us }))
     }
 
@@ -317,29 +330,44 @@ impl Admin for AdminService {
         &self,
         request: Request<wire::RemoveNodeRequest>,
     ) -> Result<Response<wire::RemoveNodeReply>, Status> {
-        let by = require_member(&*self.node, &request)?;
-        let node = NodeId(request.into_inner().node_id);
-        self.remove_member(node).await?;
+        let node = NodeId(request.get_ref().node_id);
+        let call = self.begin_call(&request, "node.remove", &node.to_string())?;
+        let by = call.by;
+        call.finish(self.remove_member(node).await).await?;
         tracing::info!(%node, %by, "a node was removed");
         Ok(Response::new(wire::RemoveNodeReply {}))
     }
 
     async fn scrub(&self, request: Request<wire::ScrubRequest>) -> Result<Response<wire::ScrubReply>, Status> {
-        require_member(&*self.node, &request)?;
-        let pass = Some(request.into_inner().pass).filter(|pass| *pass > 0);
-        let (report, ended) = self.node.scrub(pass).await.map_err(Status::unavailable)?;
+        let (report, ended) = match request.get_ref().pass {
+            0 => {
+                let call = self.begin_call(&request, "scrub.start", &self.node.identity().node_id.to_string())?;
+                call.finish(self.node.scrub(None).await.map_err(Status::unavailable)).await?
+            }
+            pass => {
+                require_member(&*self.node, &request)?;
+                self.node.scrub(Some(pass)).await.map_err(Status::unavailable)?
+            }
+        };
         let ScrubReport { pass, pairs, bytes, repairs, findings, failure } = report;
         Ok(Response::new(wire::ScrubReply { pass, ended, pairs, bytes, repairs, findings, failure }))
     }
 
     async fn upgrade(&self, request: Request<wire::UpgradeRequest>) -> Result<Response<wire::UpgradeReply>, Status> {
-        let by = require_member(&*self.node, &request)?;
-        let Upgrade { from, to } =
-            Upgrade::plan(&self.fetch_all_statuses().await).map_err(Status::failed_precondition)?;
-        if !request.into_inner().check {
-            self.node.raise_version(to).await.map_err(Status::unavailable)?;
-            tracing::info!(%from, %to, %by, "the cluster version is up to date");
+        let plan = async { Upgrade::plan(&self.fetch_all_statuses().await).map_err(Status::failed_precondition) };
+        if request.get_ref().check {
+            require_member(&*self.node, &request)?;
+            let Upgrade { from, to } = plan.await?;
+            return Ok(Response::new(wire::UpgradeReply { from: from.0, to: to.0 }));
         }
+        let call = self.begin_call(&request, "cluster.upgrade", "the cluster version")?;
+        let by = call.by;
+        let raised = async {
+            let upgrade = plan.await?;
+            self.node.raise_version(upgrade.to).await.map(|()| upgrade).map_err(Status::unavailable)
+        };
+        let Upgrade { from, to } = call.finish(raised.await).await?;
+        tracing::info!(%from, %to, %by, "the cluster version is up to date");
         Ok(Response::new(wire::UpgradeReply { from: from.0, to: to.0 }))
     }
 

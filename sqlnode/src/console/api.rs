@@ -18,6 +18,7 @@ use tonic::{Code, Status};
 use super::access::{Access, check_access};
 use super::login::{AccessKind, Operator};
 use super::{Console, LIST_ROWS_MAX};
+use crate::audit::{Category, Outcome, Record};
 use crate::cluster::NodeStatus;
 use crate::listen::HttpClient;
 
@@ -90,7 +91,8 @@ fn bearer_ticket(headers: &HeaderMap) -> &str {
     presented.and_then(|value| value.strip_prefix("Bearer ")).unwrap_or_default()
 }
 
-/// Middleware that checks the login ticket. Any method other than GET is a change, and requires a superuser.
+/// Middleware that checks the login ticket. Any method other than GET is a change, which requires a superuser and
+/// is recorded in the audit log.
 async fn authenticate(
     State(console): Shared,
     Extension(client): Extension<HttpClient>,
@@ -101,8 +103,25 @@ async fn authenticate(
     let ticket = bearer_ticket(request.headers());
     let operator = console.logins.operator_for_ticket(&console.node, ticket, purpose).await?;
     client.slot.mark_authenticated();
-    request.extensions_mut().insert(operator);
-    Ok(next.run(request).await)
+    request.extensions_mut().insert(operator.clone());
+    if purpose == AccessKind::Read {
+        return Ok(next.run(request).await);
+    }
+    let category = if operator.superuser { Category::Admin } else { Category::User };
+    let subject = format!("{} {}", request.method(), request.uri().path());
+    let record =
+        console.node.pg.audit_log().begin(Record::new(category, &operator.role, client.from, "console", subject));
+    if let Err(refusal) = operator.must_be_superuser() {
+        record.finish(Outcome::Denied, refusal.message());
+        return Err(refusal.into());
+    }
+    let response = next.run(request).await;
+    match response.status() {
+        status if status.is_success() => record.finish_and_flush(Outcome::Ok, "").await,
+        status @ StatusCode::SERVICE_UNAVAILABLE => record.finish(Outcome::Unknown, status.to_string()),
+        status => record.finish(Outcome::Failed, status.to_string()),
+    }
+    Ok(response)
 }
 
 async fn serve_static_file(uri: Uri, headers: HeaderMap) -> Response {

@@ -8,7 +8,6 @@ use rockpool_types::RowLockStrength;
 use serde::Serialize;
 
 use super::DataSources;
-use crate::cancel::node_of_pid;
 use crate::database::DbError;
 
 /// A group of locks with the same session, target, mode and wait state.
@@ -30,7 +29,7 @@ pub(super) async fn list_lock_groups(node: &DataSources) -> Result<Vec<LockGroup
     let (advisory, rows) = tokio::try_join!(node.pg.advisory_locks(), node.database.list_row_locks())?;
     let group = |pid, kind, target, mode, count, waits_since_us| LockGroup {
         pid,
-        node: node_of_pid(pid),
+        node: node.pg.node_of_pid(pid).map(|node| node.0),
         kind,
         target,
         mode,

@@ -36,7 +36,7 @@ use tonic::service::Routes;
 use crate::address::is_loopback;
 use crate::admission::DescriptorBudget;
 use crate::backup::{BackupHistory, BackupService};
-use crate::cluster::{Addresses, AdminService, MemberTable, Members, MembershipService};
+use crate::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
 use crate::config::{Config, WebUrl};
 use crate::console::{Console, DataSources};
 use crate::database::{Database, SystemEnvironment};
@@ -217,9 +217,16 @@ impl Node {
             Arc::clone(&context.root_password),
             Arc::clone(&context.changed),
         );
-        let backups = BackupService::server(Arc::clone(&probe) as _, engine.clone(), served, context.stopping.clone());
+        let backups = BackupService::server(
+            Arc::clone(&probe) as _,
+            engine.clone(),
+            served,
+            context.stopping.clone(),
+            pg.audit_log().clone(),
+        );
         let admin =
-            AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&context.changed));
+            AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&context.changed))
+                .with_audit_log(pg.audit_log().clone());
         let sources = DataSources {
             probe: probe.clone(),
             admin: admin.clone(),
@@ -231,6 +238,8 @@ impl Node {
         let routes = Routes::new(engine.grpc_service())
             .add_service(membership.server())
             .add_service(admin.server())
+            .add_service(AuditService::server(probe.clone(), pg.audit_log().clone()))
+            .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
             .add_service(backups);
         let grpc =
             GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?.with_links(engine.link_acceptor());

@@ -1,17 +1,17 @@
 //! Session activity tracking for monitoring: each session's state, statement statistics and trace spans.
 //!
 //! This is on every statement's hot path. For a statement shape that the session has run before, it reads no clock,
-//! allocates nothing, and takes only the session's own lock, which only the console contends for.
+//! allocates nothing, and takes only the session's own lock, which only listings contend for.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 use rockpool_base::Time;
 use rockpool_session::{Now, Output, Reply, SqlSession, TransactionStatus};
-use rockpool_sql::Statement;
+use rockpool_sql::{Statement, StatementKind};
+use rockpool_types::BackendInfo;
 use serde::Serialize;
 
 use super::statement_stats::{StatementStats, StatsTable};
@@ -21,6 +21,9 @@ use crate::traces::{Span, Tracer};
 const CACHED_STATS_MAX: usize = 256;
 /// Maximum length of `application_name`, in characters.
 const APPLICATION_CHARS_MAX: usize = 63;
+
+/// Maximum length of a statement in `pg_stat_activity`, as in PostgreSQL.
+const STATEMENT_BYTES_MAX: usize = 1_023;
 
 const STATE_ACTIVE: &str = "active";
 const STATE_IDLE: &str = "idle";
@@ -33,11 +36,9 @@ pub(crate) const SESSION_STATES: [&str; 4] =
 /// A session's shared state, as visible to monitoring.
 pub(super) struct Activity {
     pub(super) pid: i32,
-    role: Arc<str>,
-    from: SocketAddr,
-    application: String,
-    /// Whether an operator has terminated the session.
-    pub(super) terminated: AtomicBool,
+    pub(super) role: Arc<str>,
+    pub(super) from: SocketAddr,
+    connected_us: i64,
     current: Mutex<ActivityState>,
 }
 
@@ -48,6 +49,28 @@ struct ActivityState {
     transaction_since_us: Option<i64>,
     /// The running statement, or else the last one.
     statement: Option<Arc<StatementStats>>,
+    /// The beginning of that statement's text.
+    statement_text: String,
+    statement_since_us: Option<i64>,
+    wait_event: Option<WaitEvent>,
+    application: String,
+}
+
+/// What a running statement waits for.
+#[derive(Clone, Copy)]
+pub(super) enum WaitEvent {
+    RowLock,
+    AdvisoryLock,
+    Sleep,
+}
+
+/// Shows a session as waiting until it is dropped.
+pub(super) struct Waiting<'a>(&'a Activity);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.current.lock().wait_event = None;
+    }
 }
 
 /// A snapshot of one session, for the console's session list.
@@ -65,32 +88,56 @@ pub(crate) struct SessionRow {
 }
 
 impl Activity {
-    /// Creates the activity record of a new session. `asked` holds the client's startup parameters.
-    pub(super) fn new(
-        pid: i32,
-        role: &str,
-        from: SocketAddr,
-        asked: &[(String, String)],
-        now_us: i64,
-    ) -> Arc<Activity> {
-        let named = asked.iter().rfind(|(name, _)| name == "application_name");
-        let application = named.iter().flat_map(|(_, name)| name.chars()).take(APPLICATION_CHARS_MAX).collect();
+    pub(super) fn new(pid: i32, role: &str, from: SocketAddr, now_us: i64) -> Arc<Activity> {
         let current = Mutex::new(ActivityState {
             state: STATE_IDLE,
             since_us: now_us,
             transaction_since_us: None,
             statement: None,
+            statement_text: String::new(),
+            statement_since_us: None,
+            wait_event: None,
+            application: String::new(),
         });
-        Arc::new(Activity { pid, role: role.into(), from, application, terminated: false.into(), current })
+        Arc::new(Activity { pid, role: role.into(), from, connected_us: now_us, current })
+    }
+
+    pub(super) fn begin_wait(&self, event: WaitEvent) -> Waiting<'_> {
+        self.current.lock().wait_event = Some(event);
+        Waiting(self)
+    }
+
+    pub(super) fn to_backend_info(&self) -> BackendInfo {
+        let current = self.current.lock().clone();
+        let wait_event = match current.wait_event {
+            Some(WaitEvent::RowLock) => Some(("Lock", "tuple")),
+            Some(WaitEvent::AdvisoryLock) => Some(("Lock", "advisory")),
+            Some(WaitEvent::Sleep) => Some(("Timeout", "PgSleep")),
+            None => (current.state != STATE_ACTIVE).then_some(("Client", "ClientRead")),
+        };
+        let mut backend = BackendInfo::default();
+        backend.pid = self.pid;
+        backend.role = self.role.to_string();
+        backend.application = current.application;
+        backend.client = Some(self.from);
+        backend.connected_us = self.connected_us;
+        backend.transaction_since_us = current.transaction_since_us;
+        backend.statement_since_us = current.statement_since_us;
+        backend.state_since_us = current.since_us;
+        backend.state = current.state.to_owned();
+        backend.wait_event = wait_event.map(|(kind, name)| (kind.to_owned(), name.to_owned()));
+        backend.statement = current.statement_text;
+        backend
     }
 
     pub(super) fn to_session_row(&self) -> SessionRow {
-        let ActivityState { state, since_us, transaction_since_us, statement } = self.current.lock().clone();
+        let ActivityState { state, since_us, transaction_since_us, statement, application, .. } =
+            self.current.lock().clone();
         SessionRow {
             pid: self.pid,
             role: self.role.to_string(),
             from: self.from,
-            application: self.application.clone(),
+            application,
             state,
             since_us,
             transaction_since_us,
@@ -143,6 +190,9 @@ impl ActivityRecorder {
             }
             Output::Stop => self.end_statement(None),
             Output::Reply(Reply::Error(error)) => self.end_statement(Some(error.state.as_str())),
+            Output::Reply(Reply::Setting(setting)) if setting.name == "application_name" => {
+                self.activity.current.lock().application = setting.value.chars().take(APPLICATION_CHARS_MAX).collect();
+            }
             Output::Reply(Reply::Ready(phase)) => self.set_idle(*phase),
             Output::Begin | Output::BeginLocal => return self.start_step_span("begin"),
             Output::Run | Output::CopyOut(_) | Output::CopyEnd | Output::Role(_) => {
@@ -182,6 +232,13 @@ impl ActivityRecorder {
         }
         let mut current = self.activity.current.lock();
         (current.state, current.since_us) = (STATE_ACTIVE, self.now.wall_us);
+        // Statements that may hold a password or another secret are shown without their values.
+        let text = match statement.kind() {
+            StatementKind::Role(_) | StatementKind::Set { .. } | StatementKind::Unsupported(_) => &stats.text,
+            _ => statement.text(),
+        };
+        text[..text.floor_char_boundary(STATEMENT_BYTES_MAX)].clone_into(&mut current.statement_text);
+        current.statement_since_us = Some(self.now.wall_us);
         current.transaction_since_us.get_or_insert(self.now.wall_us);
         if !current.statement.as_ref().is_some_and(|last| Arc::ptr_eq(last, stats)) {
             current.statement = Some(Arc::clone(stats));

@@ -19,13 +19,18 @@ use rockpool_sql::{CommandTag, MemoryReservation, RoleStatement, SqlError, SqlSt
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::activity::{Activity, ActivityRecorder};
+use super::audit_trail::AuditTrail;
+use super::backends::SessionBackends;
+use super::client_stream::ClientWatch;
 use super::copy::CopyIn;
-use super::frontend;
+use super::frontend::{self, FrameError};
 use super::respond::{Outbox, Severity};
-use super::run::{Execution, RunError, begun};
+use super::run::{Execution, RunError, begun, send_buffer};
 use super::sessions::OpenSession;
 use super::startup::AuthenticatedClient;
+use super::streamed::Streams;
 use super::{ConnectionEnd, PgShared, Stream};
+use crate::admission::WriteTimeout;
 use crate::cancel::{CancelCause, CancelRegistration, locks_lost_error, role_cannot_log_in_error};
 use crate::database::Transaction;
 use crate::locks::SessionLocks;
@@ -56,6 +61,9 @@ pub(super) struct Connection {
     pub(super) recorder: ActivityRecorder,
     pub(super) shared: Arc<PgShared>,
     pub(super) locks: Arc<SessionLocks>,
+    backends: Arc<SessionBackends>,
+    audit: AuditTrail,
+    pub(super) streams: Streams,
     /// Timestamp of the session's latest commit.
     pub(super) last_commit: rockpool_runtime::Timestamp,
     /// The `COPY FROM STDIN` in progress, if any.
@@ -70,10 +78,14 @@ pub(super) struct Connection {
 
 /// Serves a client until it disconnects, is terminated, or violates the protocol.
 pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shared: &Arc<PgShared>) -> ConnectionEnd {
-    let AuthenticatedClient { mut stream, input, user, superuser, database, settings, mut output } = logged_in;
+    let AuthenticatedClient { stream, socket, input, user, superuser, database, settings, mut output } = logged_in;
     let secret = i32::from_be_bytes(shared.database.environment().random());
     let registered = shared.cancels.register(secret);
-    let (open, settings) = match open_session(&user, from, settings, &registered, shared).await {
+    let (stream, client) = ClientWatch::wrap(stream, socket, registered.slot.ended.clone());
+    // Use the idle-in-transaction timeout for writes: a client that does not read its results holds a transaction open
+    // just like an idle one.
+    let mut stream: Box<dyn Stream> = Box::new(WriteTimeout::new(stream, shared.options.idle_in_transaction_timeout));
+    let (open, settings) = match open_session(&user, from, settings, &registered, client, shared).await {
         Ok(opened) => opened,
         Err(error) => {
             output.put_error(Severity::Fatal, &error);
@@ -91,7 +103,13 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
     info.backend_pid = registered.process;
     info.limits.memory = open.role_limits.memory.of_session(shared.options.sql_memory / SESSION_MEMORY_DIVISOR);
     let input_memory = info.limits.memory.hold(0).unwrap_or_default();
-    info.locks = Some(locks.clone());
+    let backends = SessionBackends::new(
+        Arc::clone(shared),
+        Arc::clone(&locks),
+        Arc::clone(&registered.slot),
+        Arc::clone(&open.activity),
+    );
+    info.locks = Some(backends.clone());
     let mut connection = Connection {
         stream,
         input,
@@ -109,29 +127,24 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
         open,
         shared: Arc::clone(shared),
         locks,
+        backends,
+        audit: AuditTrail::new(shared.audit.clone(), user, superuser, from),
+        streams: Streams::default(),
         last_commit: Default::default(),
         copying: None,
         execution: None,
         timer: None,
         output_len_at_start: 0,
     };
-    loop {
-        match connection.next_event().await {
-            Ok(event) => {
-                let now = connection.now();
-                connection.recorder.now = now;
-                connection.session.handle_event(now, event);
-            }
-            Err(ended) => {
-                if let ConnectionEnd::Refused(error) = &ended {
-                    connection.output.put_error(Severity::Fatal, error);
-                    let _ = connection.flush().await;
-                    let _ = connection.stream.shutdown().await;
-                }
-                return ended;
-            }
-        }
+    let ended = connection.run().await;
+    // End the session and release its locks before waiting for a client that may not be reading.
+    let (mut stream, mut output) = connection.into_transport();
+    if let ConnectionEnd::Refused(error) = &ended {
+        output.put_error(Severity::Fatal, error);
+        let _ = send_buffer(&mut *stream, &mut output.buffer).await;
+        let _ = stream.shutdown().await;
     }
+    ended
 }
 
 /// Opens a session for a role, and computes its initial settings.
@@ -140,12 +153,13 @@ async fn open_session(
     from: SocketAddr,
     asked: Vec<(String, String)>,
     registered: &CancelRegistration,
+    client: ClientWatch,
     shared: &PgShared,
 ) -> Result<(OpenSession, Settings), SqlError> {
     let session_role = SessionRole::load(&shared.database, user).await?.ok_or_else(role_cannot_log_in_error)?;
-    let activity = Activity::new(registered.process, user, from, &asked, shared.database.environment().now_us());
+    let activity = Activity::new(registered.process, user, from, shared.database.environment().now_us());
     let settings = initial_settings(&session_role, asked, shared)?;
-    Ok((shared.sessions.open(session_role, Arc::clone(&registered.slot), activity, &shared.memory)?, settings))
+    Ok((shared.sessions.open(session_role, Arc::clone(&registered.slot), activity, client, &shared.memory)?, settings))
 }
 
 /// Computes a session's initial settings: the node's defaults, overridden by the role's, overridden by the client's.
@@ -168,32 +182,72 @@ impl Connection {
         Now { time: Time(elapsed_us), wall_us: self.shared.database.environment().now_us() }
     }
 
-    /// Executes the session's pending actions, and returns its next event.
-    async fn next_event(&mut self) -> Result<Event, ConnectionEnd> {
+    /// Runs the session until the connection ends.
+    async fn run(&mut self) -> ConnectionEnd {
+        loop {
+            match self.next_event().await {
+                Ok(Some(event)) => {
+                    let now = self.now();
+                    self.recorder.now = now;
+                    self.session.handle_event(now, event);
+                }
+                Ok(None) => {}
+                Err(ended) => return ended,
+            }
+        }
+    }
+
+    /// Drops everything except what is needed for a last message to the client.
+    fn into_transport(self) -> (Box<dyn Stream>, Outbox) {
+        (self.stream, self.output)
+    }
+
+    fn check_not_ended(&self) -> Result<(), ConnectionEnd> {
+        self.registered.slot.check_not_ended().map_err(ConnectionEnd::Refused)
+    }
+
+    /// Executes the session's pending actions, and returns its next event, or `None` if it has new actions instead.
+    async fn next_event(&mut self) -> Result<Option<Event>, ConnectionEnd> {
         while let Some(action) = self.session.poll_action() {
             let answer = match action {
                 Action::Session(output) => {
                     let _step = self.recorder.record_output(&output, &self.session);
-                    self.execute_output(output).await?
+                    // An ended session neither starts nor commits anything, and reports its end as the only error.
+                    if matches!(output, Output::Start { .. } | Output::Commit | Output::Reply(Reply::Error(_))) {
+                        self.check_not_ended()?;
+                    }
+                    self.audit.observe(&output, &self.session);
+                    let answer = self.execute_output(output).await?;
+                    self.audit.wait_until_stored().await;
+                    answer
                 }
                 Action::Isolation(output) => self.isolate(output).await.map(Event::Isolation),
             };
-            if let Some(answer) = answer {
-                self.locks.take_warnings().into_iter().for_each(|warning| self.session.warn(warning));
+            if answer.is_some() {
+                self.backends.end_execution().into_iter().for_each(|warning| self.session.warn(warning));
                 return Ok(answer);
             }
         }
-        self.next_message().await.map(Event::Session)
+        self.streams.drop_closed();
+        Ok(self.next_message().await?.map(Event::Session))
     }
 
-    /// Reads the next client message, flushing buffered replies before it waits.
-    async fn next_message(&mut self) -> Result<Input, ConnectionEnd> {
+    /// Reads the next client message, flushing buffered replies before it waits. Returns `None` if the message has been
+    /// rejected.
+    async fn next_message(&mut self) -> Result<Option<Input>, ConnectionEnd> {
         loop {
-            if self.open.over.is_cancelled() {
-                return Err(ConnectionEnd::Refused(self.open.termination_error()));
-            }
-            if let Some(message) = frontend::next_message(&mut self.input, PG_MESSAGE_BYTES_MAX)? {
-                return Ok(Input::Client(message));
+            self.check_not_ended()?;
+            let is_query = self.input.first() == Some(&b'Q');
+            match frontend::next_message(&mut self.input, PG_MESSAGE_BYTES_MAX) {
+                Ok(Some(message)) => return Ok(Some(Input::Client(message))),
+                Ok(None) => {}
+                Err(invalid @ FrameError::Text(_)) => {
+                    let error = SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, invalid.to_string());
+                    self.recorder.now = self.now();
+                    self.session.reject_message(self.recorder.now, is_query, error);
+                    return Ok(None);
+                }
+                Err(error) => return Err(error.into()),
             }
             self.flush().await?;
             if self.input.is_empty() && self.input.capacity() > INPUT_BUFFER_RETAINED_BYTES {
@@ -219,7 +273,7 @@ impl Connection {
             let locks = Arc::clone(&self.locks);
             tokio::select! {
                 biased;
-                () = self.open.over.cancelled() => {}
+                () = self.registered.slot.ended.cancelled() => {}
                 () = locks.wait_until_locks_lost() => return Err(ConnectionEnd::Refused(locks_lost_error())),
                 read = self.stream.read_buf(&mut self.input) => {
                     if read? == 0 {
@@ -230,7 +284,7 @@ impl Connection {
                     let message = "terminating connection because the node is stopping";
                     return Err(ConnectionEnd::Refused(SqlError::new(SqlState::ADMIN_SHUTDOWN, message)));
                 }
-                () = idle => return Ok(Input::TimedOut),
+                () = idle => return Ok(Some(Input::TimedOut)),
             }
         }
     }
@@ -255,6 +309,10 @@ impl Connection {
             Output::Prepare { statement, hints } => return answer(Input::Prepared(self.prepare(&statement, &hints))),
             Output::Run => return self.run_current_statement().await.map(Some),
             Output::Fetch { rows, formats, describe } => {
+                if let Some(fetch) = rows.stream() {
+                    let fetched = Box::pin(self.send_streamed_rows(rows.query(), fetch, &formats, describe)).await?;
+                    return answer(Input::Ran(fetched));
+                }
                 let fetched = self.queue_fetched_rows(&rows, &formats, describe);
                 return answer(Input::Ran(StatementResult::done(fetched)));
             }
@@ -280,10 +338,12 @@ impl Connection {
             }
             Output::Role(role) => {
                 let changed = self.execute_role_statement(&role).await;
+                self.audit.record_role_statement(&role, &changed);
                 return answer(Input::Ran(StatementResult::done(changed.map(CommandTag::Command))));
             }
             Output::Commit => {
                 let committed = self.commit().await;
+                self.audit.observe_commit(&committed);
                 if committed.is_ok() {
                     self.locks.release_transaction_locks().await;
                 }

@@ -6,7 +6,8 @@
 use bytes::{Buf, Bytes, BytesMut};
 use rockpool_session::{Bind, Frontend, Target};
 
-/// A framing or decoding error. It ends the connection, since the two sides no longer agree on message boundaries.
+/// A framing or decoding error. Except for invalid text, it ends the connection, since the two sides no longer agree on
+/// message boundaries.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FrameError {
     /// The length field is below the minimum or above the limit.
@@ -18,9 +19,9 @@ pub(crate) enum FrameError {
     /// The message body is truncated or has trailing bytes.
     #[error("invalid message format")]
     Body,
-    /// A string is not valid UTF-8.
-    #[error("invalid byte sequence for encoding \"UTF8\"")]
-    Text,
+    /// A string is not valid UTF-8, from this byte on.
+    #[error("invalid byte sequence for encoding \"UTF8\": {0:#04x}")]
+    Text(u8),
 }
 
 /// The first message of a connection, which has no type byte.
@@ -152,10 +153,11 @@ fn decode(kind: u8, mut body: MessageBody) -> Result<Frontend, FrameError> {
         b'p' => Ok(Frontend::Password(body.0)),
         b'd' => Ok(Frontend::CopyData(body.0)),
         b'c' => body.expect_end(Frontend::CopyDone),
-        b'f' => {
-            let why = body.read_cstring()?;
-            body.expect_end(Frontend::CopyFail(why))
-        }
+        // The client's reason is only quoted, so it need not be valid UTF-8.
+        b'f' => match &body.0[..] {
+            [why @ .., 0] if !why.contains(&0) => Ok(Frontend::CopyFail(String::from_utf8_lossy(why).into_owned())),
+            _ => Err(FrameError::Body),
+        },
         b'F' => Ok(Frontend::FunctionCall),
         other => Err(FrameError::Type(other)),
     }
@@ -168,7 +170,9 @@ impl MessageBody {
     /// Reads a NUL-terminated string.
     pub(crate) fn read_cstring(&mut self) -> Result<String, FrameError> {
         let end = self.0.iter().position(|byte| *byte == 0).ok_or(FrameError::Body)?;
-        let text = std::str::from_utf8(&self.0[..end]).map_err(|_| FrameError::Text)?.to_owned();
+        let text = std::str::from_utf8(&self.0[..end])
+            .map_err(|error| FrameError::Text(self.0[error.valid_up_to()]))?
+            .to_owned();
         self.0.advance(end + 1);
         Ok(text)
     }
@@ -259,7 +263,7 @@ mod tests {
         assert_eq!(decode_all(b"Q\xff\xff\xff\xff"), Err(FrameError::Length(-1, 1 << 20)));
         assert_eq!(decode_all(b"G"), Err(FrameError::Type(b'G')));
         assert_eq!(decode_all(b"Q\0\0\0\x06ab"), Err(FrameError::Body));
-        assert_eq!(decode_all(b"Q\0\0\0\x06\xff\0"), Err(FrameError::Text));
+        assert_eq!(decode_all(b"Q\0\0\0\x06\xff\0"), Err(FrameError::Text(0xff)));
         assert_eq!(decode_all(b"S\0\0\0\x05\0"), Err(FrameError::Body));
         // Bind messages that claim 65,535 parameters, or one of 2 GiB, but contain none.
         assert_eq!(decode_all(b"B\0\0\0\x0a\0\0\0\0\xff\xff"), Err(FrameError::Body));

@@ -1,7 +1,7 @@
 //! Brute-force protection for SQL logins.
 //!
 //! Failed logins are counted per role name, whether or not the role exists, and per client address. The counters are in
-//! this node's memory, which is bounded, and cause no writes. Once a role has logged in from an address, that pair is
+//! this node's memory, which is bounded. Once a role has logged in from an address, that pair is
 //! counted on its own, so guesses from elsewhere cannot lock it out.
 //!
 //! An attempt counts from its start, so a hundred in parallel get no further than a hundred in sequence. But while

@@ -7,11 +7,18 @@
 //!                |-- run, copy                      executes it in the store's transaction
 //!                |-- respond, encoding              encodes replies and rows
 //!                |-- activity, statement_stats      session state and statistics, for monitoring
+//!                |-- backends, session_service      lists and signals the sessions of all nodes
+//!                |-- streamed                       runs the queries of large cursors and portals
+//!                |-- client_stream                  notices a disconnect during a statement
+//!                |-- audit_trail                    records role and schema changes
 //! ```
 //!
 //! pgwire's types stay inside this folder.
 
 mod activity;
+mod audit_trail;
+mod backends;
+mod client_stream;
 mod connection;
 mod copy;
 mod encoding;
@@ -21,15 +28,18 @@ mod privileges;
 mod respond;
 mod run;
 mod scram;
+mod session_service;
 mod sessions;
 mod startup;
 mod statement_stats;
+mod streamed;
 
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use rockpool_proto::NodeId;
+use rockpool_proto::cluster::v1::sql_sessions_server::SqlSessionsServer;
 use rockpool_sql::{AdvisoryLockInfo, MemoryBudget, SqlError, SqlState};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -37,8 +47,10 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admission::{AdmissionControl, ConnectionLimits, ConnectionSlot, WriteTimeout};
-use crate::cancel::CancelRegistry;
+use crate::admission::{AdmissionControl, ConnectionLimits, ConnectionSlot};
+use crate::audit::AuditLog;
+use crate::cancel::{CancelRegistry, is_pid_of};
+use crate::cluster::{LocalNode, MemberTable};
 use crate::config::PlaintextPolicy;
 use crate::database::{Database, DbError, sql_error};
 use crate::identity::RootPassword;
@@ -56,6 +68,8 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// Number of unanswered TCP keepalive probes after which the connection is closed.
 const KEEPALIVE_PROBES: u32 = 4;
+/// Connections beyond the configured limit that only superusers get, so that they can end the sessions that fill it.
+const SUPERUSER_CONNECTIONS: usize = 3;
 /// How long a stopping node tries to release its advisory locks.
 const LOCKS_RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -82,7 +96,7 @@ pub struct PgSecrets {
 pub struct PgOptions {
     /// The policy for connections without TLS.
     pub plaintext: PlaintextPolicy,
-    /// Maximum number of concurrent connections.
+    /// Maximum number of concurrent connections. Superusers may open three more.
     pub connections_max: usize,
     /// Memory limit for all sessions together, in bytes.
     pub sql_memory: usize,
@@ -115,6 +129,20 @@ pub(crate) struct PgShared {
     /// Accounts for the memory used by all sessions.
     memory: MemoryBudget,
     pub(crate) stopping: CancellationToken,
+    audit: AuditLog,
+    /// The cluster's members, unless the listener runs without a node.
+    members: OnceLock<Arc<MemberTable>>,
+}
+
+impl PgShared {
+    fn member_ids(&self) -> Vec<NodeId> {
+        let listed = |members: &Arc<MemberTable>| members.all().iter().map(|member| member.node_id).collect();
+        self.members.get().map_or_else(|| vec![self.options.node], listed)
+    }
+
+    fn node_of_pid(&self, pid: i32) -> Option<NodeId> {
+        self.member_ids().into_iter().find(|node| is_pid_of(pid, *node))
+    }
 }
 
 /// The PostgreSQL listener of a node.
@@ -162,10 +190,14 @@ impl PgServer {
         let throttle = login_throttle::LoginThrottle::new(Arc::clone(database.environment()), secrets.nobody_secret);
         // Clients count against the connection limit only once authenticated, so there is no separate limit per
         // address.
+        let limits = ConnectionLimits::of(options.connections_max, options.connections_max);
+        let admitted = limits.admitted.saturating_add(SUPERUSER_CONNECTIONS);
         let admission =
-            AdmissionControl::new("SQL", ConnectionLimits::of(options.connections_max, options.connections_max));
+            AdmissionControl::new("SQL", ConnectionLimits { admitted, admitted_per_address: admitted, ..limits });
         let shared = PgShared {
             memory: MemoryBudget::of_node(options.sql_memory),
+            audit: AuditLog::new(database.clone(), options.node),
+            members: OnceLock::new(),
             database,
             tls: TlsAcceptor::from(secrets.tls),
             plaintext: options.plaintext,
@@ -188,6 +220,7 @@ impl PgServer {
     /// Accepts connections until [`PgServer::stop`].
     pub async fn serve(&self, listener: TcpListener) {
         self.tasks.spawn(sessions::recheck_roles_periodically(Arc::clone(&self.shared)));
+        self.tasks.spawn(sessions::watch_clients(Arc::clone(&self.shared)));
         let accept = |slot, socket, from| self.spawn_connection(slot, socket, from);
         self.shared.admission.accept_loop(listener, &self.shared.stopping, accept).await;
     }
@@ -198,7 +231,7 @@ impl PgServer {
             if let Err(error) = set_socket_options(&socket) {
                 tracing::debug!(%from, %error, "the options of a connection could not be set");
             }
-            let logging_in = slot.cpu.run_throttled(startup::log_in(socket, from, &shared));
+            let logging_in = slot.cpu.run_throttled(startup::log_in(socket, from, &slot, &shared));
             let logged_in = tokio::select! {
                 logged_in = tokio::time::timeout(STARTUP_TIMEOUT, logging_in) => logged_in,
                 () = shared.stopping.cancelled() => return,
@@ -207,7 +240,7 @@ impl PgServer {
                     return;
                 }
             };
-            let mut logged_in = match logged_in {
+            let logged_in = match logged_in {
                 Ok(Ok(logged_in)) => logged_in,
                 Ok(Err(ended)) => {
                     tracing::debug!(%from, %ended, "a PostgreSQL connection ended before its login");
@@ -220,7 +253,8 @@ impl PgServer {
             };
             slot.mark_authenticated();
             let slot = Arc::new(slot);
-            if slot.admit().is_err() {
+            let reserved = if logged_in.superuser { SUPERUSER_CONNECTIONS } else { 0 };
+            if slot.admit_within(shared.options.connections_max.saturating_add(reserved)).is_err() {
                 let rejection = reject_too_many_clients(logged_in.stream, shared.options.connections_max);
                 // Do not wait indefinitely for a client that does not read the error.
                 let _ = tokio::time::timeout(STARTUP_TIMEOUT, rejection).await;
@@ -228,10 +262,6 @@ impl PgServer {
             }
             // A logged-in connection is never evicted.
             let _response = slot.begin_response();
-            // Use the idle-in-transaction timeout for writes: a client that does not read its results holds a
-            // transaction open just like an idle one.
-            let with_timeout = WriteTimeout::new(logged_in.stream, shared.options.idle_in_transaction_timeout);
-            logged_in.stream = Box::new(with_timeout);
             let ended = connection::serve(logged_in, from, &shared).await;
             tracing::debug!(%from, %ended, "a PostgreSQL connection ended");
         });
@@ -251,7 +281,8 @@ impl PgServer {
         }
         // Release the advisory locks so that waiters need not wait for this node's lease to expire. If releasing fails,
         // the lease expires anyway.
-        let _ = tokio::time::timeout(LOCKS_RELEASE_TIMEOUT, self.shared.locks.release_all_and_stop()).await;
+        let released = tokio::time::timeout(LOCKS_RELEASE_TIMEOUT, self.shared.locks.release_all_and_stop());
+        let _ = tokio::join!(released, self.shared.audit.close());
     }
 
     /// Returns the number of logged-in connections.
@@ -261,6 +292,26 @@ impl PgServer {
 
     pub(crate) fn connections_max(&self) -> usize {
         self.shared.options.connections_max
+    }
+
+    /// Lets SQL list and signal the sessions of the other `members`, and returns the service through which they reach
+    /// those of this node.
+    pub(crate) fn share_sessions(
+        &self,
+        node: Arc<dyn LocalNode>,
+        members: Arc<MemberTable>,
+    ) -> SqlSessionsServer<session_service::SessionService> {
+        self.shared.members.get_or_init(|| members);
+        session_service::SessionService::server(node, Arc::clone(&self.shared.sessions))
+    }
+
+    /// Returns the member that hosts the session with this process id.
+    pub(crate) fn node_of_pid(&self, pid: i32) -> Option<NodeId> {
+        self.shared.node_of_pid(pid)
+    }
+
+    pub(crate) fn audit_log(&self) -> &AuditLog {
+        &self.shared.audit
     }
 
     /// Lists this node's sessions with their current activity.
@@ -300,8 +351,10 @@ impl PgServer {
 }
 
 async fn reject_too_many_clients(mut stream: Box<dyn Stream>, most: usize) {
-    let error = SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already")
-        .with_hint(format!("This node takes {most}; see pg_connections_max, or connect to another node."));
+    let error = SqlError::new(SqlState::TOO_MANY_CONNECTIONS, "sorry, too many clients already").with_hint(format!(
+        "This node takes {most}, and {SUPERUSER_CONNECTIONS} more of superusers; see pg_connections_max, or connect to \
+             another node."
+    ));
     let mut output = respond::Outbox::default();
     output.put_error(respond::Severity::Fatal, &error);
     // Ignore write errors: the client may already be gone.

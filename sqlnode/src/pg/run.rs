@@ -12,10 +12,10 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use rockpool_proto::limits::PG_PORTAL_BYTES_MAX;
-use rockpool_session::{BufferedRows, Event, Format, IsolationInput, RowDestination, StatementResult};
+use rockpool_session::{BufferedRows, Event, Format, IsolationInput, RowDestination, StatementResult, StreamFetch};
 use rockpool_sql::{
     Column, CommandTag, MemoryReservation, Outcome, Prepared, Row, RowSink, SequenceRequest, SequenceValues,
-    SessionInfo, SqlError, SqlState, Statement, Store, Type, Value, row_bytes,
+    SessionInfo, SqlError, SqlState, Statement, StatementKind, Store, Type, Value, row_bytes,
 };
 use rockpool_sqlstore::EngineStore;
 use rockpool_types::TextContext;
@@ -25,6 +25,7 @@ use tokio::runtime::Handle;
 use super::connection::Connection;
 use super::privileges;
 use super::respond::Outbox;
+use super::streamed::BUFFERED_BYTES_MAX;
 use super::{ConnectionEnd, Stream};
 use crate::cancel::locks_lost_error;
 use crate::database::{Database, Transaction, sql_error};
@@ -182,12 +183,12 @@ impl Connection {
         numbers: &mut Option<SequenceValues>,
         left: &mut bool,
     ) -> Result<RunOutcome<(CommandTag, BufferedRows, MemoryReservation)>, RunError> {
-        let Connection { transaction, session, shared, output, stream, .. } = self;
+        let Connection { transaction, session, shared, output, stream, streams, .. } = self;
         let (store, mode) = (begun(transaction)?.store_mut(), session.locking_mode());
         let run = session.current_statement().ok_or_else(|| SqlError::internal("there is no current statement"))?;
         let (info, caches) = (session.info(), shared.database.caches());
         let handle = Handle::current();
-        let mut broken = None;
+        let (mut broken, mut streamed) = (None, None);
         let is_short = run.prepared.is_some_and(|it| it.is_short() && it.is_stale(store).is_ok_and(|stale| !stale));
         let mut work = |store: &mut EngineStore| {
             let prepared = match run.prepared {
@@ -200,6 +201,11 @@ impl Connection {
                 output.put_row_description(columns, run.formats);
             }
             let (mut waiting, mut rows) = (Outbox::default(), Vec::new());
+            let ends_with_transaction = match run.statement.kind() {
+                StatementKind::Declare(cursor) => !cursor.hold,
+                _ => run.rows != RowDestination::Client,
+            };
+            let may_stream = ends_with_transaction && !is_short && streams.has_room() && prepared.is_repeatable();
             let names = prepared.names(info);
             let mut sink = WireSink {
                 columns,
@@ -216,14 +222,21 @@ impl Connection {
                     }
                 },
                 kept: info.limits.memory.hold(0)?,
+                kept_bytes_max: if may_stream { BUFFERED_BYTES_MAX } else { usize::MAX },
                 handle: &handle,
                 left,
                 broken: &mut broken,
             };
             let ran =
                 execute_with_sequence_values(&prepared, run.params, store, info, &shared.database, numbers, &mut sink)?;
-            let memory = sink.kept;
+            let (too_large, mut memory) = (sink.is_too_large_to_keep(), sink.kept);
             drop(names);
+            if too_large {
+                // The result is too large to buffer, so its query starts again as a stream.
+                memory.resize(0)?;
+                streamed = Some(streams.open(&prepared, run.params, store, mode, info)?);
+                return Ok(ran.map(|tag| (tag, BufferedRows::Rows(prepared, Vec::new()), memory)));
+            }
             Ok(ran.map(|tag| {
                 let kept = match run.rows {
                     RowDestination::Client => BufferedRows::Nothing,
@@ -238,10 +251,54 @@ impl Connection {
             true => work(store),
             false => tokio::task::block_in_place(|| work(store)),
         });
+        if let Some(handle) = streamed {
+            self.session.stream_current_statement(handle);
+        }
         match broken {
             Some(error) => Err(RunError::Connection(ConnectionEnd::Io(error))),
             None => ran.map_err(|error: SqlError| RunError::Statement(self.with_cancel_cause(error))),
         }
+    }
+
+    /// Computes rows of a streamed cursor or portal, and sends them as they come.
+    pub(super) async fn send_streamed_rows(
+        &mut self,
+        query: &Prepared,
+        fetch: &StreamFetch,
+        formats: &[Format],
+        describe: bool,
+    ) -> Result<StatementResult, ConnectionEnd> {
+        let _slot = match self.open.role_limits.acquire_slot(&self.registered.slot).await {
+            Ok(slot) => slot,
+            Err(error) => return Ok(StatementResult::done(Err(error))),
+        };
+        let Connection { transaction, session, output, stream, streams, .. } = self;
+        let (columns, names) = (query.columns().unwrap_or_default(), query.names(session.info()));
+        if describe {
+            output.put_row_description(columns, formats);
+        }
+        let (mut left, mut broken) = (false, None);
+        let mut sink = WireSink {
+            columns,
+            formats,
+            context: session.text_context(&*names),
+            output,
+            to: RowOutput::Stream(stream),
+            kept: MemoryReservation::default(),
+            kept_bytes_max: usize::MAX,
+            handle: &Handle::current(),
+            left: &mut left,
+            broken: &mut broken,
+        };
+        let mut send = |row: &Row| match sink.put_row(row)? {
+            ControlFlow::Continue(()) => Ok(()),
+            ControlFlow::Break(()) => Err(SqlError::internal("the connection has ended")),
+        };
+        let store = transaction.as_mut().map(Transaction::store_mut);
+        let fetched = tokio::task::block_in_place(|| streams.fetch(fetch, store, &mut send));
+        drop(names);
+        let done = fetched.map(CommandTag::Fetch).map_err(|error| self.with_cancel_cause(error));
+        broken.map_or(Ok(StatementResult { left, ..StatementResult::done(done) }), |error| Err(error.into()))
     }
 
     /// Prepares a statement in the store's transaction.
@@ -351,6 +408,8 @@ struct WireSink<'a> {
     to: RowOutput<'a>,
     /// Memory charged for rows that are not sent to the client immediately.
     kept: MemoryReservation,
+    /// The size of those rows above which the statement stops early, to be streamed instead.
+    kept_bytes_max: usize,
     handle: &'a Handle,
     /// Set once any row has been sent to the client.
     left: &'a mut bool,
@@ -361,14 +420,16 @@ impl RowSink for WireSink<'_> {
     fn rows(&mut self, batch: Vec<Row>) -> Result<ControlFlow<()>, SqlError> {
         if let RowOutput::Cursor { rows, bytes_left } = &mut self.to {
             let bytes = batch.iter().map(row_bytes).sum();
-            *bytes_left = bytes_left.checked_sub(bytes).ok_or_else(portal_limit_error)?;
             self.kept.resize(self.kept.bytes() + bytes)?;
+            if self.kept.bytes() > self.kept_bytes_max {
+                return Ok(ControlFlow::Break(()));
+            }
+            *bytes_left = bytes_left.checked_sub(bytes).ok_or_else(portal_limit_error)?;
             rows.extend(batch);
             return Ok(ControlFlow::Continue(()));
         }
         for row in &batch {
-            self.output.put_data_row(row, self.columns, self.formats, &self.context)?;
-            if self.flush_if_full()?.is_break() {
+            if self.put_row(row)?.is_break() || self.is_too_large_to_keep() {
                 return Ok(ControlFlow::Break(()));
             }
         }
@@ -377,6 +438,15 @@ impl RowSink for WireSink<'_> {
 }
 
 impl WireSink<'_> {
+    fn put_row(&mut self, row: &Row) -> Result<ControlFlow<()>, SqlError> {
+        self.output.put_data_row(row, self.columns, self.formats, &self.context)?;
+        self.flush_if_full()
+    }
+
+    fn is_too_large_to_keep(&self) -> bool {
+        self.kept.bytes() > self.kept_bytes_max
+    }
+
     /// Flushes the buffer or checks its limit. Called after each row, whose text may be far larger than its value.
     fn flush_if_full(&mut self) -> Result<ControlFlow<()>, SqlError> {
         match &mut self.to {

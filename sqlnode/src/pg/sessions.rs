@@ -1,5 +1,5 @@
 //! Registry of this node's open SQL sessions. It enforces each role's connection limit and shared quota, and ends the
-//! sessions of roles that may no longer log in.
+//! sessions of roles that may no longer log in and of clients that have gone.
 //!
 //! Every new transaction checks that its role is still valid (`roles::SessionRole`). That misses sessions that are idle
 //! or in an older transaction, so the node also rechecks the roles every second, and immediately after a role change at
@@ -11,17 +11,23 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rockpool_proto::cluster::v1::signal_sql_session_reply::Outcome;
+use rockpool_proto::cluster::v1::signal_sql_session_request::Signal;
+use rockpool_proto::cluster::v1::{SignalSqlSessionReply, SignalSqlSessionRequest};
 use rockpool_sql::{Caches, MemoryBudget, SqlError, SqlState, Store};
+use rockpool_types::BackendInfo;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
-use tokio_util::sync::CancellationToken;
 
 use super::PgShared;
 use super::activity::{Activity, SessionRow};
-use crate::cancel::{CancelCause, CancelSlot, role_cannot_log_in_error, terminated_error};
+use super::client_stream::ClientWatch;
+use crate::cancel::{CancelCause, CancelSlot};
 use crate::roles::SessionRole;
 
 /// Interval between checks of the open sessions' roles.
 const ROLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between checks for clients that have gone. It takes two checks, or four if a probe is needed.
+const CLIENT_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// How long a statement waits for a slot in its role's concurrency quota. The wait is bounded because the running
 /// statements may be blocked on a lock that the waiting statement would release.
 const STATEMENT_SLOT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -60,7 +66,7 @@ pub(super) struct Sessions {
 struct SessionEntry {
     session_role: Arc<SessionRole>,
     role_limits: RoleLimits,
-    over: CancellationToken,
+    client: ClientWatch,
     slot: Arc<CancelSlot>,
     activity: Arc<Activity>,
 }
@@ -70,8 +76,6 @@ pub(super) struct OpenSession {
     number: u64,
     pub(super) session_role: Arc<SessionRole>,
     pub(super) role_limits: RoleLimits,
-    /// Cancelled when the session's role may no longer log in, or an operator terminates the session.
-    pub(super) over: CancellationToken,
     pub(super) activity: Arc<Activity>,
     sessions: Arc<Sessions>,
 }
@@ -83,9 +87,10 @@ impl Sessions {
         session_role: SessionRole,
         slot: Arc<CancelSlot>,
         activity: Arc<Activity>,
+        client: ClientWatch,
         memory: &MemoryBudget,
     ) -> Result<OpenSession, SqlError> {
-        let (session_role, over) = (Arc::new(session_role), CancellationToken::new());
+        let session_role = Arc::new(session_role);
         let mut open = self.open.lock();
         let of_role = open.values().filter(|open| open.session_role.name == session_role.name).count();
         if !session_role.superuser && session_role.connection_limit.is_some_and(|limit| of_role >= limit) {
@@ -107,26 +112,55 @@ impl Sessions {
             SessionEntry {
                 session_role: Arc::clone(&session_role),
                 role_limits: role_limits.clone(),
-                over: over.clone(),
+                client,
                 slot,
                 activity: Arc::clone(&activity),
             },
         );
-        Ok(OpenSession { number, session_role, role_limits, over, activity, sessions: Arc::clone(self) })
+        Ok(OpenSession { number, session_role, role_limits, activity, sessions: Arc::clone(self) })
+    }
+
+    fn activities(&self) -> Vec<Arc<Activity>> {
+        self.open.lock().values().map(|open| Arc::clone(&open.activity)).collect()
     }
 
     pub(super) fn list_sessions(&self) -> Vec<SessionRow> {
-        let all: Vec<_> = self.open.lock().values().map(|open| Arc::clone(&open.activity)).collect();
-        all.iter().map(|activity| activity.to_session_row()).collect()
+        self.activities().iter().map(|activity| activity.to_session_row()).collect()
     }
 
-    pub(super) fn terminate(&self, pid: i32) -> bool {
+    pub(super) fn list_backends(&self) -> Vec<BackendInfo> {
+        self.activities().iter().map(|activity| activity.to_backend_info()).collect()
+    }
+
+    /// Cancels a session's statement or ends the session, unless the request is limited to another role's sessions.
+    pub(super) fn signal(&self, request: &SignalSqlSessionRequest) -> SignalSqlSessionReply {
         let open = self.open.lock();
-        let Some(session) = open.values().find(|open| open.activity.pid == pid) else { return false };
-        session.activity.terminated.store(true, Ordering::SeqCst);
-        session.over.cancel();
-        session.slot.cancel(CancelCause::Terminated);
-        true
+        let Some(session) = open.values().find(|open| open.activity.pid == request.pid) else {
+            return SignalSqlSessionReply { outcome: Outcome::NotFound.into(), ..Default::default() };
+        };
+        let SessionRole { name, superuser, .. } = &*session.session_role;
+        let allowed = request.only_role.as_ref().is_none_or(|role| role == name);
+        match request.signal() {
+            Signal::Cancel if allowed => session.slot.cancel(CancelCause::Request),
+            Signal::Terminate if allowed => session.slot.end_session(CancelCause::Terminated),
+            _ => {}
+        }
+        let outcome = if allowed { Outcome::Signalled } else { Outcome::Denied };
+        SignalSqlSessionReply { outcome: outcome.into(), role: name.clone(), superuser: *superuser }
+    }
+
+    /// Ends a session, and returns whether it existed.
+    pub(super) fn terminate(&self, pid: i32) -> bool {
+        let request = SignalSqlSessionRequest { pid, signal: Signal::Terminate.into(), only_role: None };
+        self.signal(&request).outcome() == Outcome::Signalled
+    }
+
+    fn end_abandoned_sessions(&self) {
+        for session in self.open.lock().values_mut() {
+            if session.client.has_gone(session.slot.is_running()) {
+                session.slot.end_session(CancelCause::Disconnected);
+            }
+        }
     }
 
     /// Triggers an immediate recheck of the roles, after one was changed at this node.
@@ -144,23 +178,22 @@ impl Sessions {
                 .check_still_valid(view, caches)
                 .is_err_and(|error| error.state == SqlState::ADMIN_SHUTDOWN);
             if lost {
-                session.over.cancel();
-                session.slot.cancel(CancelCause::RoleLost);
+                session.slot.end_session(CancelCause::RoleLost);
             }
         }
-    }
-}
-
-impl OpenSession {
-    /// Returns the error sent to the client when the server ends this session.
-    pub(super) fn termination_error(&self) -> SqlError {
-        if self.activity.terminated.load(Ordering::SeqCst) { terminated_error() } else { role_cannot_log_in_error() }
     }
 }
 
 impl Drop for OpenSession {
     fn drop(&mut self) {
         self.sessions.open.lock().remove(&self.number);
+    }
+}
+
+/// Periodically ends the sessions whose client has gone, until the node stops.
+pub(super) async fn watch_clients(shared: Arc<PgShared>) {
+    while shared.stopping.run_until_cancelled(tokio::time::sleep(CLIENT_CHECK_INTERVAL)).await.is_some() {
+        shared.sessions.end_abandoned_sessions();
     }
 }
 

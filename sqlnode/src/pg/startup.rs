@@ -13,10 +13,11 @@
 //! The whole phase has one deadline, and every message before authentication has a small size limit.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::Mutex;
 use pgwire::messages::startup::Authentication;
 use rockpool_proto::limits::PG_STARTUP_BYTES_MAX;
 use rockpool_session::Frontend;
@@ -24,10 +25,13 @@ use rockpool_sql::{SqlError, SqlState};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::client_stream::Shared;
 use super::frontend::{self, MessageBody, OpeningMessage, StartupPacket};
 use super::respond::{Outbox, Severity};
 use super::scram::{ChannelBinding, ScramError, ScramExchange};
 use super::{ConnectionEnd, PgShared, Stream};
+use crate::admission::ConnectionSlot;
+use crate::audit::{Category, Outcome, Record};
 use crate::config::PlaintextPolicy;
 use crate::roles;
 
@@ -40,9 +44,39 @@ pub(crate) const WRONG_PASSWORD_PAUSE: Duration = Duration::from_secs(1);
 /// may send before its startup packet.
 const OPENING_MESSAGES_MAX: usize = 4;
 
+/// The points at which a login waits for its client, after the first.
+#[derive(Clone, Copy)]
+enum LoginStep {
+    TlsHandshake = 1,
+    StartupPacket,
+    FirstScramMessage,
+    LastScramMessage,
+}
+
+/// A client that is logging in.
+#[derive(Clone, Copy)]
+struct Client<'a> {
+    from: SocketAddr,
+    secure: bool,
+    socket: &'a Weak<Mutex<TcpStream>>,
+    slot: &'a ConnectionSlot,
+}
+
+impl Client<'_> {
+    fn reach(self, step: LoginStep) {
+        self.slot.reach_login_step(step as u8);
+    }
+
+    fn record_failure(self, user: &str, why: &str, shared: &PgShared) {
+        shared.audit.begin(Record::new(Category::Login, user, self.from, "login", "SQL")).finish(Outcome::Denied, why);
+    }
+}
+
 /// A PostgreSQL connection that has completed authentication.
 pub(super) struct AuthenticatedClient {
     pub(super) stream: Box<dyn Stream>,
+    /// The socket under the stream.
+    pub(super) socket: Weak<Mutex<TcpStream>>,
     /// Unprocessed bytes received after the last startup message.
     pub(super) input: BytesMut,
     pub(super) user: String,
@@ -59,11 +93,13 @@ pub(super) struct AuthenticatedClient {
 pub(super) async fn log_in(
     socket: TcpStream,
     from: SocketAddr,
+    slot: &ConnectionSlot,
     shared: &Arc<PgShared>,
 ) -> Result<AuthenticatedClient, ConnectionEnd> {
-    let mut stream: Box<dyn Stream> = Box::new(socket);
+    let (stream, socket) = Shared::new(socket);
+    let mut client = Client { from, secure: false, socket: &socket, slot };
+    let mut stream: Box<dyn Stream> = Box::new(stream);
     let mut input = BytesMut::with_capacity(1024);
-    let mut secure = false;
     for _ in 0..OPENING_MESSAGES_MAX {
         let opening = match read_opening_message(&mut stream, &mut input).await {
             Ok(opening) => opening,
@@ -75,15 +111,17 @@ pub(super) async fn log_in(
                 shared.cancels.handle_cancel_request(process, &secret);
                 return Err(ConnectionEnd::Closed);
             }
-            OpeningMessage::Tls if !secure => {
+            OpeningMessage::Tls if !client.secure => {
                 // Bytes after the SSLRequest arrived unencrypted, and may have been injected by a man in the middle.
                 if !input.is_empty() {
                     return Err(ConnectionEnd::protocol_violation("received unencrypted data after SSL request"));
                 }
+                client.reach(LoginStep::TlsHandshake);
                 stream.write_all(b"S").await?;
                 stream.flush().await?;
                 stream = Box::new(shared.tls.accept(stream).await?);
-                secure = true;
+                client.secure = true;
+                client.reach(LoginStep::StartupPacket);
             }
             OpeningMessage::Tls | OpeningMessage::Gss => {
                 stream.write_all(b"N").await?;
@@ -91,7 +129,7 @@ pub(super) async fn log_in(
             }
             OpeningMessage::Startup(packet) => {
                 let plain_allowed = shared.plaintext == PlaintextPolicy::Loopback && from.ip().is_loopback();
-                if !secure && !plain_allowed {
+                if !client.secure && !plain_allowed {
                     let error = SqlError::new(
                         SqlState::INVALID_AUTHORIZATION_SPECIFICATION,
                         "this node takes encrypted connections only",
@@ -100,7 +138,7 @@ pub(super) async fn log_in(
                         error.with_hint("Use sslmode=require, or sslmode=verify-full with the cluster's ca.crt.");
                     return send_fatal_error(&mut stream, error).await;
                 }
-                return authenticate(stream, input, packet, secure, from, shared).await;
+                return authenticate(stream, input, packet, client, shared).await;
             }
         }
     }
@@ -133,8 +171,7 @@ async fn authenticate(
     mut stream: Box<dyn Stream>,
     mut input: BytesMut,
     packet: StartupPacket,
-    secure: bool,
-    from: SocketAddr,
+    client: Client<'_>,
     shared: &Arc<PgShared>,
 ) -> Result<AuthenticatedClient, ConnectionEnd> {
     let mut output = Outbox::default();
@@ -147,7 +184,7 @@ async fn authenticate(
             "user" => user = value,
             "database" => database = Some(value),
             "options" => settings.extend(parse_pg_options(&value)),
-            "replication" if value != "false" => {
+            "replication" if !is_false(&value) => {
                 let error = SqlError::unsupported("the replication protocol");
                 return send_fatal_error(&mut stream, error).await;
             }
@@ -164,19 +201,33 @@ async fn authenticate(
     }
     let database = database.filter(|name| !name.is_empty()).unwrap_or_else(|| user.clone());
 
-    let superuser =
-        match authenticate_with_scram(&mut stream, &mut input, &mut output, &user, secure, from, shared).await {
-            Ok(superuser) => superuser,
-            Err(ConnectionEnd::Refused(error)) => return send_fatal_error(&mut stream, error).await,
-            Err(ended) => return Err(ended),
-        };
+    let superuser = match authenticate_with_scram(&mut stream, &mut input, &mut output, &user, client, shared).await {
+        Ok(superuser) => superuser,
+        Err(ConnectionEnd::Refused(error)) => return send_fatal_error(&mut stream, error).await,
+        Err(ended) => return Err(ended),
+    };
     if database != roles::DATABASE {
         let error = SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{database}\" does not exist"));
         let error = error.with_hint(format!("A cluster holds one database: {}.", roles::DATABASE));
         return send_fatal_error(&mut stream, error).await;
     }
     output.put_authentication(Authentication::Ok);
-    Ok(AuthenticatedClient { stream, input, user, superuser, database, settings, output })
+    Ok(AuthenticatedClient {
+        stream,
+        socket: client.socket.clone(),
+        input,
+        user,
+        superuser,
+        database,
+        settings,
+        output,
+    })
+}
+
+/// Returns whether PostgreSQL reads a parameter's value as false, which it also does for abbreviations.
+fn is_false(value: &str) -> bool {
+    let value = value.to_ascii_lowercase();
+    !matches!(value.as_str(), "" | "o") && ["false", "no", "off", "0"].iter().any(|word| word.starts_with(&value))
 }
 
 /// Sends NegotiateProtocolVersion if the client asks for more than protocol 3.0.
@@ -238,10 +289,11 @@ async fn authenticate_with_scram(
     input: &mut BytesMut,
     output: &mut Outbox,
     user: &str,
-    secure: bool,
-    from: SocketAddr,
+    client: Client<'_>,
     shared: &Arc<PgShared>,
 ) -> Result<bool, ConnectionEnd> {
+    let Client { secure, from, .. } = client;
+    client.reach(LoginStep::FirstScramMessage);
     let malformed = |_| ConnectionEnd::protocol_violation("malformed SCRAM message");
     let offered: &[&str] = if secure { &[SCRAM_PLUS_MECHANISM, SCRAM_MECHANISM] } else { &[SCRAM_MECHANISM] };
     output.put_authentication(Authentication::SASL(offered.iter().map(|name| (*name).to_owned()).collect()));
@@ -259,11 +311,11 @@ async fn authenticate_with_scram(
     };
     let first = body.read_nullable_bytes()?.unwrap_or_default();
     // Read the role only after the client has started SCRAM: many clients disconnect when asked for a password.
-    let attempt = shared
-        .throttle
-        .begin_attempt(user, from.ip())
-        .await
-        .map_err(|wait| ConnectionEnd::Refused(too_many_failed_logins(wait)))?;
+    let attempt = shared.throttle.begin_attempt(user, from.ip()).await.map_err(|wait| {
+        client.record_failure(user, "too many failed logins", shared);
+        ConnectionEnd::Refused(too_many_failed_logins(wait))
+    })?;
+    client.reach(LoginStep::LastScramMessage);
     let (verifier, superuser) = roles::fetch_login_verifier(&shared.database, user, &shared.nobody_secret).await?;
     let nonce = shared.database.environment().random();
     let (scram, answer) = ScramExchange::begin(&first, verifier, nonce, binding).map_err(malformed)?;
@@ -276,6 +328,7 @@ async fn authenticate_with_scram(
         }
         Err(ScramError::Malformed) => return Err(malformed(ScramError::Malformed)),
         Err(ScramError::Refused) => {
+            client.record_failure(user, "wrong role or password", shared);
             tokio::time::sleep(WRONG_PASSWORD_PAUSE).await;
             let message = format!("password authentication failed for user \"{user}\"");
             return Err(ConnectionEnd::Refused(SqlError::new(SqlState::INVALID_PASSWORD, message)));

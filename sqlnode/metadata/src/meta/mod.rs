@@ -20,6 +20,7 @@
 //! coordinators use them. They use the cluster's own SQL, so every row can be inspected with `psql`.
 
 pub mod accounts;
+pub mod audit;
 pub mod broadcasts;
 pub(crate) mod compat;
 pub mod convert;

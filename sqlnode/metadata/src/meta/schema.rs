@@ -419,7 +419,7 @@ const MIGRATIONS: &[Migration] = &[
 ///
 /// They are no migrations, because a release refuses a folder with a migration that it does not know, which would
 /// prevent a rollback.
-const ADDITIONAL_TABLES: &[&[&str]] = &[];
+const ADDITIONAL_TABLES: &[&[&str]] = &[super::audit::AUDIT_TABLES];
 
 /// The metadata schema version that this program creates. It refuses a data folder with a higher one.
 pub const VERSION: usize = MIGRATIONS.len();

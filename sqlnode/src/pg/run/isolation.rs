@@ -9,6 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::{Connection, RunError, RunOutcome, begun};
 use crate::database::{DbError, sql_error};
+use crate::pg::activity::WaitEvent;
 use crate::pg::connection::SHUTDOWN_GRACE_PERIOD;
 
 /// The concurrency slot and sequence values of an executing statement, which it keeps while it waits for more sequence
@@ -126,6 +127,7 @@ impl Connection {
 
     async fn wait_for_locks(&mut self, timeout: Option<Duration>) -> Result<LockResult, SqlError> {
         let _step = self.recorder.start_step_span("lock");
+        let _waiting = self.open.activity.begin_wait(WaitEvent::RowLock);
         let (transaction, slot) = (begun(&mut self.transaction)?, &self.registered.slot);
         let stopped = async {
             self.shared.stopping.cancelled().await;

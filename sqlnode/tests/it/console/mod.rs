@@ -1,7 +1,10 @@
-//! Tests of the console's API, metrics and traces on complete nodes. `tests/web/console.spec.ts` tests the page.
+//! Tests of the console's API, metrics, traces, session lists and the audit log on complete nodes.
+//! `tests/web/console.spec.ts` tests the page.
 
+mod audit;
 mod login;
 mod metric_names;
+mod sessions;
 mod traces;
 
 use std::path::Path;
@@ -13,6 +16,7 @@ use rockpool_sqlnode::node::Node;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_postgres::{Client, NoTls};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig};
 
 use crate::cluster;
 
@@ -39,6 +43,18 @@ async fn connect_sql(node: &Node, role: &str, password: &str) -> Result<Client, 
 async fn call_unauthenticated(node: &Node) {
     let channel = cluster::client(node.folder().path(), &node.addresses().grpc).into_channel();
     AuthClient::new(channel).who_am_i(WhoAmIRequest {}).await.unwrap_err();
+}
+
+/// Returns a gRPC channel that presents no certificate.
+fn anonymous_channel(node: &Node) -> Channel {
+    let authority = Certificate::from_pem(std::fs::read(node.folder().path().join("ca.crt")).unwrap());
+    let endpoint = Channel::from_shared(format!("https://{}", node.addresses().grpc)).unwrap();
+    endpoint.tls_config(ClientTlsConfig::new().ca_certificate(authority)).unwrap().connect_lazy()
+}
+
+/// Returns the code blocks of one language in a page of the manual.
+fn code_blocks<'a>(page: &'a str, language: &'a str) -> impl Iterator<Item = &'a str> {
+    page.split("```").skip(1).step_by(2).filter_map(move |block| block.strip_prefix(language)?.strip_prefix('\n'))
 }
 
 /// Sends `METHOD /path` and returns the response's status and body.

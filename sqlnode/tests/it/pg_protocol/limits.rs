@@ -65,6 +65,7 @@ async fn idle_in_transaction_timeout_closes_connection() {
 async fn rejects_connections_over_the_limit() {
     let server = Server::start_with(PgOptions { connections_max: 2, ..options() }).await;
     let (_one, two) = (server.connect().await, server.connect().await);
+    let _reserved = [server.connect().await, server.connect().await, server.connect().await];
     assert_eq!(sqlstate_of(server.connect_with(&server.config()).await.map(drop)), "53300");
     drop(two);
     eventually("a free connection slot", async || server.connect_with(&server.config()).await.is_ok()).await;
@@ -114,7 +115,8 @@ async fn portal_memory_per_session_is_limited() {
     let server = Server::start().await;
     let mut client = server.connect().await;
     let transaction = client.transaction().await.unwrap();
-    let large = "SELECT repeat('x', 1000000) FROM generate_series(1, 40)";
+    // The volatile function keeps the query from being streamed.
+    let large = "SELECT repeat('x', 1000000), clock_timestamp() FROM generate_series(1, 40)";
     let one = transaction.bind(large, &[]).await.unwrap();
     assert_eq!(transaction.query_portal(&one, 1).await.unwrap().len(), 1);
     let two = transaction.bind(large, &[]).await.unwrap();

@@ -2,10 +2,13 @@
 
 mod copy;
 mod cursors;
+mod encodings;
 mod extended;
+mod interruption;
 mod limits;
 mod locks;
 mod login;
 mod raw_messages;
+mod streaming;
 mod support;
 mod transactions;

@@ -174,8 +174,14 @@ impl RawConnection {
 }
 
 impl Server {
-    /// Logs in with a hand-written SCRAM exchange (RFC 5802).
     pub(super) async fn raw_login(&self) -> RawConnection {
+        RawConnection::log_in(self.connect_raw_tls().await).await
+    }
+}
+
+impl RawConnection {
+    /// Logs in with a hand-written SCRAM exchange (RFC 5802).
+    pub(super) async fn log_in(stream: TlsStream<TcpStream>) -> RawConnection {
         use base64::Engine as _;
         use base64::engine::general_purpose::STANDARD as BASE64;
         use hmac::{KeyInit, Mac};
@@ -185,7 +191,7 @@ impl Server {
             mac.update(data);
             mac.finalize().into_bytes().to_vec()
         };
-        let mut raw = RawConnection(self.connect_raw_tls().await);
+        let mut raw = RawConnection(stream);
         let startup = b"\0\x03\0\0user\0root\0database\0rockpool\0\0";
         raw.send(&[((startup.len() as u32 + 4).to_be_bytes()).to_vec(), startup.to_vec()]).await;
         assert_eq!(raw.receive().await.0, b'R');

@@ -1,0 +1,163 @@
+//! Writes a session's role and schema changes to the audit log. A schema change is recorded when its outcome is known,
+//! which is at the end of its transaction.
+
+use std::net::SocketAddr;
+
+use rockpool_session::{Output, Reply, SqlSession, TransactionStatus};
+use rockpool_sql::{RoleAction, RoleSetting, RoleStatement, SqlError, SqlState, StatementKind};
+
+use crate::audit::{AuditLog, Category, Outcome, Record};
+
+/// Maximum schema changes that wait for their transaction's end. Further ones are recorded with an unknown outcome.
+const UNCOMMITTED_MAX: usize = 1_000;
+
+pub(super) struct AuditTrail {
+    log: AuditLog,
+    role: String,
+    superuser: bool,
+    from: SocketAddr,
+    /// The text of the running schema change, without its literals.
+    running: Option<String>,
+    uncommitted: Vec<String>,
+    /// The savepoints, each with the number of uncommitted changes before it.
+    savepoints: Vec<(String, usize)>,
+    /// True if the last commit may or may not have happened.
+    commit_unknown: bool,
+    /// True if a change was recorded as done since the last call of [`AuditTrail::wait_until_stored`].
+    unstored: bool,
+}
+
+fn outcome_of(error: &SqlError) -> Outcome {
+    match error.state {
+        SqlState::INSUFFICIENT_PRIVILEGE => Outcome::Denied,
+        SqlState::STATEMENT_COMPLETION_UNKNOWN => Outcome::Unknown,
+        _ => Outcome::Failed,
+    }
+}
+
+impl AuditTrail {
+    pub(super) fn new(log: AuditLog, role: String, superuser: bool, from: SocketAddr) -> AuditTrail {
+        let (uncommitted, savepoints) = (Vec::new(), Vec::new());
+        AuditTrail {
+            log,
+            role,
+            superuser,
+            from,
+            running: None,
+            uncommitted,
+            savepoints,
+            commit_unknown: false,
+            unstored: false,
+        }
+    }
+
+    /// Follows an output of the session's state machine, before it is executed.
+    pub(super) fn observe(&mut self, output: &Output, session: &SqlSession) {
+        match output {
+            Output::Start { .. } => {
+                let statement = session.current_statement().map(|current| current.statement);
+                let change = statement.filter(|statement| matches!(statement.kind(), StatementKind::Ddl));
+                self.running = change.map(|statement| statement.normalized_text());
+            }
+            Output::Finished { .. } => match self.running.take() {
+                Some(change) if session.phase() == TransactionStatus::Idle => self.record(&change, Outcome::Ok, ""),
+                Some(change) if self.uncommitted.len() < UNCOMMITTED_MAX => self.uncommitted.push(change),
+                Some(change) => self.record(&change, Outcome::Unknown, "its transaction was still open"),
+                None => {}
+            },
+            // An error's message may quote values, so only its code is recorded.
+            Output::Reply(Reply::Error(error)) => {
+                if let Some(change) = self.running.take() {
+                    self.record(&change, outcome_of(error), &format!("SQLSTATE {}", error.state));
+                }
+            }
+            Output::Rollback if self.commit_unknown => self.end_transaction(Outcome::Unknown),
+            Output::Rollback => self.end_transaction(Outcome::RolledBack),
+            Output::Mark(name) => self.savepoints.push((name.clone(), self.uncommitted.len())),
+            Output::Release(name) => self.savepoints.truncate(self.find_savepoint(name).unwrap_or(0)),
+            Output::RollbackTo(name, _) => {
+                if let Some(at) = self.find_savepoint(name) {
+                    self.savepoints.truncate(at + 1);
+                    self.record_uncommitted(self.savepoints[at].1, Outcome::RolledBack);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn observe_commit(&mut self, committed: &Result<(), SqlError>) {
+        match committed {
+            Ok(()) => self.end_transaction(Outcome::Ok),
+            Err(error) => self.commit_unknown = outcome_of(error) == Outcome::Unknown,
+        }
+    }
+
+    pub(super) fn record_role_statement<T>(&mut self, statement: &RoleStatement, result: &Result<T, SqlError>) {
+        let action = match statement.action {
+            RoleAction::Create => "role.create",
+            RoleAction::Alter => "role.alter",
+            RoleAction::Drop => "role.drop",
+        };
+        let mut details = role_options(statement);
+        details.extend(result.as_ref().err().map(|error| format!("SQLSTATE {}", error.state)));
+        let outcome = result.as_ref().map_or_else(outcome_of, |_| Outcome::Ok);
+        let category = if self.superuser { Category::Admin } else { Category::User };
+        let record = Record::new(category, &self.role, self.from, action, statement.names.join(", "));
+        self.log.begin(record).finish(outcome, details.join(", "));
+        self.unstored |= outcome == Outcome::Ok;
+    }
+
+    /// Waits until the records of successful changes are stored, so that a client is told of a change only afterwards.
+    pub(super) async fn wait_until_stored(&mut self) {
+        if std::mem::take(&mut self.unstored) {
+            Box::pin(self.log.flush()).await;
+        }
+    }
+
+    fn find_savepoint(&self, name: &str) -> Option<usize> {
+        self.savepoints.iter().rposition(|(other, _)| other == name)
+    }
+
+    fn end_transaction(&mut self, outcome: Outcome) {
+        self.savepoints.clear();
+        self.commit_unknown = false;
+        self.record_uncommitted(0, outcome);
+    }
+
+    fn record_uncommitted(&mut self, from: usize, outcome: Outcome) {
+        for change in self.uncommitted.split_off(from) {
+            self.record(&change, outcome, "");
+        }
+    }
+
+    fn record(&mut self, change: &str, outcome: Outcome, detail: &str) {
+        let category = if self.superuser { Category::Schema } else { Category::User };
+        self.log.begin(Record::new(category, &self.role, self.from, "schema.change", change)).finish(outcome, detail);
+        self.unstored |= outcome == Outcome::Ok;
+    }
+}
+
+impl Drop for AuditTrail {
+    fn drop(&mut self) {
+        self.end_transaction(Outcome::RolledBack);
+        if let Some(change) = self.running.take() {
+            self.record(&change, Outcome::Failed, "the session ended");
+        }
+    }
+}
+
+/// Names the options of a role statement, without its password or the value of its setting.
+fn role_options(statement: &RoleStatement) -> Vec<String> {
+    let flag = |on: Option<bool>, name: &str| on.map(|on| format!("{}{name}", if on { "" } else { "NO" }));
+    let options = [
+        flag(statement.login, "LOGIN"),
+        flag(statement.superuser, "SUPERUSER"),
+        statement.password.as_ref().map(|given| if given.is_some() { "PASSWORD" } else { "PASSWORD NULL" }.to_owned()),
+        statement.connection_limit.map(|limit| format!("CONNECTION LIMIT {limit}")),
+        statement.setting.as_ref().map(|setting| match setting {
+            RoleSetting::Set(name, _) => format!("SET {name}"),
+            RoleSetting::Reset(name) => format!("RESET {}", name.as_deref().unwrap_or("ALL")),
+        }),
+    ];
+    options.into_iter().flatten().collect()
+}
