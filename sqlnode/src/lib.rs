@@ -12,6 +12,7 @@
 //!   administration  accounts and pools, for the operator
 //!   console       the operator's web page                traces       OpenTelemetry spans
 //!   doctor        checks of the host and its network
+//!   audit         the audit log
 //! ```
 //!
 //! The gRPC services that devices call are in `rockpool-metadata`, and run on `database`.
@@ -21,6 +22,7 @@ mod address;
 mod administration;
 pub mod admission;
 mod aliases;
+mod audit;
 mod backup;
 mod cancel;
 pub mod cli;

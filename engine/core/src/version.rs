@@ -29,7 +29,7 @@ use std::fmt;
 /// Cluster version 2, which added leases, row locks, the scrub, and garbage collection by the store.
 pub const VERSION_2: ClusterVersion = ClusterVersion(2);
 
-/// Cluster version 3, which added transactions of any size and schema changes that run in the background.
+/// Cluster version 3, which added scheduled backups. An older leader would neither take them nor keep their changes.
 pub const VERSION_3: ClusterVersion = ClusterVersion(3);
 
 /// The cluster versions that a build can run.

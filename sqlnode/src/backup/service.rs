@@ -17,7 +17,8 @@ use tonic::{Request, Response, Status};
 use super::schedule::{BackupNode, Schedule, ScheduleState, read_state, set_schedule};
 use super::storage::Storage;
 use super::{CONCURRENT_BACKUPS_MAX, IDLE_TIMEOUT, records};
-use crate::cluster::{ServedBackup, require_member};
+use crate::audit::AuditLog;
+use crate::cluster::{AuditedCall, ServedBackup, require_member};
 use crate::database::{Environment, SystemEnvironment};
 
 /// The time for checking a destination. It is shorter than a command waits for the reply.
@@ -28,21 +29,40 @@ pub(crate) struct BackupService {
     local: BackupNode,
     permits: Arc<Semaphore>,
     stopping: CancellationToken,
+    audit: AuditLog,
 }
 
 impl BackupService {
     /// Creates the gRPC server. Its streams are aborted when `stopping` is cancelled.
-    pub(crate) fn server(local: BackupNode, stopping: CancellationToken) -> BackupsServer<Self> {
-        BackupsServer::new(BackupService { local, permits: Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX)), stopping })
+    pub(crate) fn server(local: BackupNode, stopping: CancellationToken, audit: AuditLog) -> BackupsServer<Self> {
+        let permits = Arc::new(Semaphore::new(CONCURRENT_BACKUPS_MAX));
+        BackupsServer::new(BackupService { local, permits, stopping, audit })
     }
-}
 
-#[tonic::async_trait]
-impl Backups for BackupService {
-    type ReadStream = ReceiverStream<Result<wire::BackupPart, Status>>;
+    async fn store_schedule(
+        &self,
+        request: wire::SetScheduleRequest,
+    ) -> Result<Response<wire::SetScheduleReply>, Status> {
+        let schedule = request.schedule.map(Schedule::from_wire).transpose();
+        let schedule = schedule.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        match self.local.node.cluster_version() {
+            None => return Err(Status::unavailable("this node holds no data yet")),
+            // A leader of an earlier release would take no backups.
+            Some(version) if version < VERSION_3 => {
+                return Err(Status::failed_precondition(
+                    "scheduled backups need every node on this release; then run `rockpool-node upgrade`",
+                ));
+            }
+            Some(_) => {}
+        }
+        self.local.database.transaction(|tx| set_schedule(tx, schedule.as_ref())).await?;
+        Ok(Response::new(wire::SetScheduleReply {}))
+    }
 
-    async fn read(&self, request: Request<wire::BackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let by = require_member(&*self.local.node, &request)?;
+    async fn start_stream(
+        &self,
+        by: rockpool_proto::NodeId,
+    ) -> Result<Response<<Self as Backups>::ReadStream>, Status> {
         let permit = Arc::clone(&self.permits).try_acquire_owned().map_err(|_| {
             Status::resource_exhausted(format!(
                 "{CONCURRENT_BACKUPS_MAX} backups are being taken of this node; wait for their end"
@@ -77,6 +97,18 @@ impl Backups for BackupService {
             served.record(ServedBackup { taken_at_us, by_node: by.0, bytes: sent.count(), took_us, fingerprint });
         });
         Ok(Response::new(ReceiverStream::new(stream)))
+    }
+}
+
+#[tonic::async_trait]
+impl Backups for BackupService {
+    type ReadStream = ReceiverStream<Result<wire::BackupPart, Status>>;
+
+    async fn read(&self, request: Request<wire::BackupRequest>) -> Result<Response<Self::ReadStream>, Status> {
+        let caller = require_member(&*self.local.node, &request);
+        let call = AuditedCall::begin(Some(&self.audit), caller, &request, "backup.read", "all data")?;
+        let started = self.start_stream(call.by).await;
+        call.finish(started).await
     }
 
     async fn discard(
@@ -113,22 +145,11 @@ impl Backups for BackupService {
         &self,
         request: Request<wire::SetScheduleRequest>,
     ) -> Result<Response<wire::SetScheduleReply>, Status> {
-        let by = require_member(&*self.local.node, &request)?;
-        let schedule = request.into_inner().schedule.map(Schedule::from_wire).transpose();
-        let schedule = schedule.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        match self.local.node.cluster_version() {
-            None => return Err(Status::unavailable("this node holds no data yet")),
-            // A leader of an earlier release would take no backups.
-            Some(version) if version < VERSION_3 => {
-                return Err(Status::failed_precondition(
-                    "scheduled backups need every node on this release; then run `rockpool-node upgrade`",
-                ));
-            }
-            Some(_) => {}
-        }
-        self.local.database.transaction(|tx| set_schedule(tx, schedule.as_ref())).await?;
-        tracing::info!(%by, to = schedule.map(|schedule| schedule.destination), "the backup schedule was changed");
-        Ok(Response::new(wire::SetScheduleReply {}))
+        let caller = require_member(&*self.local.node, &request);
+        let destination = request.get_ref().schedule.as_ref().map_or("off", |schedule| &schedule.destination);
+        let call = AuditedCall::begin(Some(&self.audit), caller, &request, "backup.schedule", destination)?;
+        let stored = self.store_schedule(request.into_inner()).await;
+        call.finish(stored).await
     }
 
     async fn get_schedule(

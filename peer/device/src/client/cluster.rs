@@ -7,8 +7,8 @@
 //! a home and a refresh token works only once, so the refresh runs under the home's session lock. A process that gets
 //! the lock second uses the tokens that the first one saved.
 
-use super::revocation::Standing;
 pub(super) use super::identity::DeviceIdentity;
+use super::revocation::Standing;
 use super::transport::{Channel, Incoming, Transport};
 use crate::api::{ApiError, ErrorCode, Remedy};
 use crate::home::{Home, LoginSession, Server};

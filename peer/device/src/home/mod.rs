@@ -5,9 +5,9 @@
 mod commits;
 mod compat;
 pub mod contacts;
-mod revoked;
-pub(crate) mod resync;
 mod damage;
+pub(crate) mod resync;
+mod revoked;
 mod warnings;
 
 use std::collections::BTreeMap;

@@ -24,6 +24,7 @@
 //! coordinators use them. They use the cluster's own SQL, so every row can be inspected with `psql`.
 
 pub mod accounts;
+pub mod audit;
 pub mod broadcasts;
 pub(crate) mod compat;
 pub mod convert;
@@ -41,8 +42,8 @@ pub mod pools;
 pub mod presence;
 pub(crate) mod recovery_wait;
 pub mod reports;
-pub(crate) mod restrictions;
 pub mod restore;
+pub(crate) mod restrictions;
 pub(crate) mod resumed_sessions;
 pub(crate) mod returned_accounts;
 pub(crate) mod returned_commits;

@@ -425,6 +425,7 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::secret_generations::TABLES,
     super::passkeys::TABLES,
     super::restore::TABLES,
+    super::audit::AUDIT_TABLES,
 ];
 
 /// The metadata schema version that this program creates. It refuses a data folder with a higher one.

@@ -17,7 +17,9 @@ use crate::meta::compat::ledgerless_pools;
 use crate::meta::model::{AccountKind, Caller};
 use crate::meta::pools::{former_members, members, must_belong, role_of};
 use crate::meta::presence::EndedPresence;
-use crate::meta::{accounts, ledgers, membership, recovery_wait, restrictions, stored_messages, unlinked_devices, validate};
+use crate::meta::{
+    accounts, ledgers, membership, recovery_wait, restrictions, stored_messages, unlinked_devices, validate,
+};
 use crate::rate_limits::CallKind;
 
 #[tonic::async_trait]
