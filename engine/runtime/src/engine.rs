@@ -140,7 +140,7 @@ impl Engine {
         let watching = watch_for_stalls(shared.position.clone(), shared.inbox.clone());
         tokio::spawn(stop.clone().run_until_cancelled_owned(watching));
         let weak = Arc::downgrade(&shared);
-        tokio::spawn(stop.clone().run_until_cancelled_owned(disk::reclaim_space(weak.clone())));
+        tokio::spawn(stop.clone().run_until_cancelled_owned(Engine::reclaim_space(weak.clone())));
         let (disk_bytes, stores) = (running.disk_bytes, folder.store_paths());
         tokio::spawn(async move {
             let mut period = tokio::time::interval(HOUSEKEEPING_PERIOD);

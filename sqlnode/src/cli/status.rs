@@ -142,6 +142,8 @@ mod tests {
             version: "1".to_owned(),
             disk_bytes: 3 << 20,
             disk_free_bytes: 5,
+            disk_full: false,
+            disk_reserve_bytes: 0,
             started_at_us: 0,
             replicas: vec![ReplicaReport {
                 group_id: 1,

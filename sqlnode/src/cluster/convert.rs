@@ -89,6 +89,10 @@ pub struct NodeReport {
     pub disk_bytes: u64,
     /// Free space on the data folder's file system.
     pub disk_free_bytes: u64,
+    /// True while the node has released its reserve, and accepts only commits that free space.
+    pub disk_full: bool,
+    /// The disk space that the node holds back for getting out of a full disk.
+    pub disk_reserve_bytes: u64,
     /// The node's start time, in microseconds since 1970.
     pub started_at_us: i64,
     /// One entry for each replica on the node.
@@ -239,6 +243,8 @@ impl From<NodeReport> for wire::NodeReport {
             version: report.version,
             disk_bytes: report.disk_bytes,
             disk_free_bytes: report.disk_free_bytes,
+            disk_full: report.disk_full,
+            disk_reserve_bytes: report.disk_reserve_bytes,
             started_at_us: report.started_at_us,
             replicas: report.replicas.into_iter().map(Into::into).collect(),
             sql_connections: report.sql_connections,
@@ -260,6 +266,8 @@ impl TryFrom<wire::NodeReport> for NodeReport {
             version: wire.version,
             disk_bytes: wire.disk_bytes,
             disk_free_bytes: wire.disk_free_bytes,
+            disk_full: wire.disk_full,
+            disk_reserve_bytes: wire.disk_reserve_bytes,
             started_at_us: wire.started_at_us,
             replicas: wire.replicas.into_iter().map(Into::into).collect(),
             sql_connections: wire.sql_connections,

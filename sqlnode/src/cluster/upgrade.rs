@@ -62,6 +62,8 @@ mod tests {
                 version: format!("0.{newest}"),
                 disk_bytes: 0,
                 disk_free_bytes: 0,
+                disk_full: false,
+                disk_reserve_bytes: 0,
                 started_at_us: 0,
                 replicas: Vec::new(),
                 log_syncs: 0,

@@ -152,12 +152,15 @@ impl LocalNode for NodeProbe {
     async fn report(&self) -> NodeReport {
         let status = self.engine.status();
         let free = rustix::fs::statvfs(self.folder.path());
+        let space = self.engine.disk_space();
         NodeReport {
             addresses: self.table.own().clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             disk_bytes: status.disk_bytes,
             // If the free space is unknown, report the disk as full.
             disk_free_bytes: free.map_or(0, |free| free.f_bavail.saturating_mul(free.f_frsize)),
+            disk_full: space.full,
+            disk_reserve_bytes: space.reserve_bytes,
             started_at_us: self.started_at_us,
             replicas: status.groups.iter().map(|group| replica_report(group, self.identity)).collect(),
             sql_connections: self.pg.connections() as u64,

@@ -265,17 +265,16 @@ impl Scrub {
             ScrubWorkResult::Read(Ok(None)) => self.end(Some("this node holds no state yet".to_owned())),
             ScrubWorkResult::Written(Ok(())) => self.written(),
             ScrubWorkResult::Read(Err(error)) | ScrubWorkResult::Written(Err(error)) => match error {
-                StoreError::Corrupt { what } => self.stop(format!(
-                    "{what}. That can't be repaired in place: remove this node from the cluster, then let it join again \
-                     with an empty folder"
-                )),
+                StoreError::Corrupt { what } => self.stop(format!("{what}. That can't be repaired in place")),
                 other => self.end(Some(other.to_string())),
             },
             ScrubWorkResult::Answer { to, id, answer: Ok(answer) } => {
                 self.status.damaged |= matches!(&answer, ScrubAnswer::Holds(RangeSummary { digest: None, .. }, _));
                 self.outputs.push_back(ScrubOutput::Send(to, ScrubMessage::Answer(answer).encode(id)));
             }
-            ScrubWorkResult::Answer { answer: Err(error), .. } | ScrubWorkResult::Background(Err(error)) => self.report_finding(error.to_string()),
+            ScrubWorkResult::Answer { answer: Err(error), .. } | ScrubWorkResult::Background(Err(error)) => {
+                self.report_finding(error.to_string())
+            }
             ScrubWorkResult::Background(Ok(())) => {}
         }
     }

@@ -60,24 +60,24 @@ impl Engine {
             false => Err(space.too_large_error(bytes)),
         }
     }
-}
 
-/// Frees the space of deleted data within seconds whenever the disk is full. Runs until the engine is dropped.
-pub(super) async fn reclaim_space(shared: Weak<SharedState>) {
-    let (mut history, mut requested) = (CommitHistory::default(), Timestamp::ZERO);
-    loop {
-        tokio::time::sleep(RECLAIM_PERIOD).await;
-        let Some(engine) = shared.upgrade().map(|shared| Engine { shared }) else { return };
-        let (group, status, now) = (engine.shared.group, engine.status(), clock::now().time);
-        history.record(now, status.group(group).map_or(Timestamp::ZERO, |replica| replica.last_commit));
-        let is_early = engine.shared.space.policy.lock().reclaims_early(now, status.leads(group));
-        if let Some(safe_point) = history.safe_point(now, RECLAIM_KEEP_US).filter(|at| is_early && *at > requested)
-            && engine.request(|request| Input::Collect { request, group, safe_point }).await == Ok(Reply::Done)
-        {
-            requested = safe_point;
-        }
-        if is_early || engine.disk_space().full {
-            engine.shared.scrubber.request_collection();
+    /// Frees the space of deleted data within seconds whenever the disk is full. Runs until the engine is dropped.
+    pub(super) async fn reclaim_space(shared: Weak<SharedState>) {
+        let (mut history, mut requested) = (CommitHistory::default(), Timestamp::ZERO);
+        loop {
+            tokio::time::sleep(RECLAIM_PERIOD).await;
+            let Some(engine) = shared.upgrade().map(|shared| Engine { shared }) else { return };
+            let (group, status, now) = (engine.shared.group, engine.status(), clock::now().time);
+            history.record(now, status.group(group).map_or(Timestamp::ZERO, |replica| replica.last_commit));
+            let is_early = engine.shared.space.policy.lock().reclaims_early(now, status.leads(group));
+            if let Some(safe_point) = history.safe_point(now, RECLAIM_KEEP_US).filter(|at| is_early && *at > requested)
+                && engine.request(|request| Input::Collect { request, group, safe_point }).await == Ok(Reply::Done)
+            {
+                requested = safe_point;
+            }
+            if is_early || engine.disk_space().full {
+                engine.shared.scrubber.request_collection();
+            }
         }
     }
 }
