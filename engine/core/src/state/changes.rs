@@ -1,8 +1,8 @@
 //! Change data capture: reads the MVCC versions that were committed between two timestamps.
 //!
 //! Every version newer than the safe point is in the store, including tombstones, so a scan of the state finds all
-//! changes. [`ChangeIndex`] avoids that scan: it remembers which versions were written lately. It looks at write
-//! batches and not at log commands, so it does not depend on how a transaction reached the store.
+//! changes. [`ChangeIndex`] avoids that scan: it remembers which versions were written lately. Both rely on every
+//! commit up to the state's `last_commit` being stored as versions.
 
 use super::mvcc::decode_version_key;
 use crate::codec::{StateKeys, StateMeta, Version, meta_key, split_version, verify_checksum};

@@ -1,16 +1,16 @@
 //! Reads every intact write of a damaged log. Each sector says where its write begins, so reading resumes after a bad
 //! one, and each change record holds the log's whole metadata, so it is useful without the records before it.
 
-use super::change::decode_entry;
+use super::change::{Change, decode_changes};
 use super::file::{segment_numbers, segment_path};
 use super::head::Head;
 use super::sector::{SECTOR_BYTES, decode_write_at, sectors_for};
 use bytes::{Buf, Bytes};
 use rockpool_engine::SalvagedLog;
-use rockpool_proto::{GroupId, LogIndex, Term};
+use rockpool_engine::kv::LogImage;
+use rockpool_proto::GroupId;
 use std::fs::File;
 use std::io;
-use std::num::NonZeroU64;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
@@ -112,33 +112,27 @@ impl LogReader {
     }
 
     /// Replays the change records of one write. Returns `None` if it is malformed.
-    fn replay_write(&mut self, mut write: Bytes) -> Option<()> {
-        while !write.is_empty() {
-            let mut numbers = [0; 9];
-            for number in &mut numbers {
-                *number = write.try_get_u64_le().ok()?;
-            }
-            let [group, identity, term, _vote, commit, cut, cut_term, last, count] = numbers;
-            let retained = last.checked_sub(count)?;
-            let entries = (retained..last).map(|before| decode_entry(LogIndex(before + 1), &mut write));
-            let entries: Vec<_> = entries.collect::<Option<_>>()?;
-            if GroupId(group) != self.group {
+    fn replay_write(&mut self, write: Bytes) -> Option<()> {
+        for Change { image, last } in decode_changes(write)? {
+            let LogImage { group, identity, hard_state, truncated_to, entries } = image;
+            if group != self.group {
                 continue;
             }
+            let retained = last.0 - entries.len() as u64;
             let log = &mut self.log;
             // A lost write may have replaced uncommitted entries, but not those of the term that is still current.
             if std::mem::take(&mut log.is_end_lost) {
-                log.entries.retain(|entry| entry.index <= log.commit || entry.term == Term(term));
+                log.entries.retain(|entry| entry.index <= log.commit || entry.term == hard_state.term);
             }
             while log.entries.pop_if(|entry| entry.index.0 > retained).is_some() {}
             // Truncated entries are kept, unless a snapshot replaced them: then they may never have been committed.
-            let before_cut = log.entries.partition_point(|entry| entry.index.0 <= cut);
+            let before_cut = log.entries.partition_point(|entry| entry.index <= truncated_to.0);
             let last_cut = log.entries[..before_cut].last();
-            if last_cut.is_some_and(|entry| (entry.index.0, entry.term.0) != (cut, cut_term)) {
+            if last_cut.is_some_and(|entry| (entry.index, entry.term) != truncated_to) {
                 log.entries.drain(..before_cut);
             }
             log.entries.extend(entries);
-            (log.identity, log.commit, log.last_index) = (NonZeroU64::new(identity), LogIndex(commit), LogIndex(last));
+            (log.identity, log.commit, log.last_index) = (identity, hard_state.commit, last);
         }
         Some(())
     }
@@ -149,6 +143,7 @@ mod tests {
     use super::*;
     use crate::SegmentLog;
     use rockpool_engine::kv::{EntryKind, HardState, LogBatch, LogEntry, LogStore};
+    use rockpool_proto::{LogIndex, Term};
 
     const GROUP: GroupId = GroupId(1);
     const ENTRY_BYTES: usize = 30_000;
