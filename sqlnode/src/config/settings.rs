@@ -268,7 +268,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         key: "pg_connections_max",
         value_name: "COUNT",
-        help: "Maximum number of PostgreSQL connections; more are refused with SQLSTATE 53300 [default: 512]",
+        help: "Maximum number of PostgreSQL connections; superusers may open three more [default: 512]",
         secret: false,
         set: |config, value| {
             config.pg_connections_max = parse_count_in_range(value, 1, 100_000)?;
