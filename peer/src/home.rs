@@ -12,6 +12,7 @@
 //!     contacts.json, .lock   the keys of other pool members, and which are verified
 //!     retention.json         this device's message retention in seconds, by pool
 //!     POOL.commits           the cached copy of a pool's ledger
+//!     resync.json, POOL.fork the session ticket, and a pool's fork, for a restore of the cluster
 //!     unsigned-pools.json    pools from before ledgers, with their owners' devices
 //!     format                 the home's format version; absent until this release has seen its store
 //!     store.redb             message log, offers, downloads

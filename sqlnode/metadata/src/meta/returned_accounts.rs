@@ -12,7 +12,7 @@ use super::passwords::PasswordHash;
 use super::presence::EndedPresence;
 use super::secrets::device_id;
 use super::validate::{self, LoginName};
-use super::{accounts, session_tickets, sessions};
+use super::{accounts, session_tickets, sessions, unlinked_devices};
 use crate::database::{DbError, Tx, time, uuid};
 
 /// The number of characters of a taken login name that its replacement starts with.
@@ -40,11 +40,6 @@ pub(super) fn account_exists(tx: &mut Tx<'_>, id: AccountId) -> Result<bool, DbE
     Ok(find_account(tx, id)?.is_some())
 }
 
-/// Returns whether `accounts::close_account` has closed an account.
-fn is_closed(account: &Account) -> bool {
-    account.expires_us.is_some() && account.login_name == "(deleted)"
-}
-
 /// Creates a placeholder for an account that a ledger names, or makes a guest a full account if the ledger has its
 /// login name. `login_name` is `None` for a guest, who stays until `guest_until_us`.
 pub(super) fn ensure_account(
@@ -54,8 +49,10 @@ pub(super) fn ensure_account(
     guest_until_us: i64,
 ) -> Result<(), DbError> {
     let known = find_account(tx, id)?;
-    let is_upgraded = |known: &Account| known.kind == AccountKind::Guest && login_name.is_some() && !is_closed(known);
-    if known.as_ref().is_some_and(|known| !is_upgraded(known)) {
+    let is_upgraded = |known: &Account| known.kind == AccountKind::Guest && login_name.is_some();
+    if let Some(known) = &known
+        && (!is_upgraded(known) || accounts::is_closed(tx, id)?)
+    {
         return Ok(());
     }
     let name = login_name.map_or_else(|| format!("guest-{}", hex::encode(&id.0[..4])), str::to_owned);
@@ -160,7 +157,7 @@ pub(crate) fn apply_ticket(
     let account = ticket.account.clone().unwrap_or_default();
     let id = AccountId(validate::bytes("ticket's account", &account.account_id)?);
     let known = find_account(tx, id)?;
-    if known.as_ref().is_some_and(is_closed) {
+    if known.is_some() && accounts::is_closed(tx, id)? {
         return Ok(id);
     }
     let changed_at_us = session_tickets::password_changed_at_us(tx, id)?;
@@ -176,6 +173,11 @@ pub(crate) fn apply_ticket(
         accounts::set_password(tx, id, &hash)?;
         let sql = "UPDATE meta.credentials SET changed_at = $2 WHERE account_id = $1";
         tx.execute(sql, &[uuid(&id.0), time(password.changed_at_us)])?;
+    }
+    // This precedes the placeholders, which would otherwise count as linked.
+    for device in ticket.device.iter().chain(&ticket.ended) {
+        let mark = if device.is_unlinked { unlinked_devices::mark_if_new } else { unlinked_devices::mark_linked };
+        mark(tx, device_id(&validate::bytes("ticket's device", &device.signing_key)?))?;
     }
     for ended in &ticket.ended {
         let key = validate::bytes("ticket's device", &ended.signing_key)?;

@@ -15,7 +15,7 @@ use rockpool_proto::{AccountId, DeviceId};
 use zeroize::Zeroizing;
 
 use super::model::{Caller, Device};
-use super::{accounts, restore};
+use super::{accounts, restore, unlinked_devices};
 use crate::database::{DbError, Tx, uuid};
 
 const FORMAT: u8 = 1;
@@ -111,6 +111,7 @@ fn describe_device(tx: &mut Tx<'_>, device: &Device) -> Result<TicketDevice, DbE
         r#type: wire::DeviceType::from(device.kind).into(),
         created_at_us: device.created_at_us,
         revoked_at_us: device.revoked_at_us.unwrap_or_default(),
+        is_unlinked: unlinked_devices::is_unlinked(tx, device.id)?,
         ..TicketDevice::default()
     };
     if device.revoked_at_us.is_none()
