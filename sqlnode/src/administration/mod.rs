@@ -9,10 +9,11 @@ use rockpool_metadata::administration;
 use rockpool_proto::ClusterVersion;
 use rockpool_proto::cluster::v1::administration_server::{Administration, AdministrationServer};
 use rockpool_proto::cluster::v1::{self as wire, subject_change_request::Change};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
-use crate::cluster::{LocalNode, require_member};
-use crate::database::Database;
+use crate::audit::{AuditLog, Category, Outcome, PendingRecord, Record};
+use crate::cluster::{AuditedCall, LocalNode, require_member};
+use crate::database::{Database, DbError};
 
 /// The cluster version from which every node enforces suspensions and quotas.
 const ENFORCED_SINCE: ClusterVersion = ClusterVersion(3);
@@ -24,11 +25,19 @@ type Reply<T> = Result<Response<T>, Status>;
 pub(crate) struct AdministrationService {
     node: Arc<dyn LocalNode>,
     database: Database,
+    audit: AuditLog,
+}
+
+/// The operator who makes a change, for the audit log.
+pub(crate) struct Actor {
+    pub(crate) name: String,
+    /// The network address.
+    pub(crate) source: String,
 }
 
 impl AdministrationService {
-    pub(crate) fn new(node: Arc<dyn LocalNode>, database: Database) -> Self {
-        Self { node, database }
+    pub(crate) fn new(node: Arc<dyn LocalNode>, database: Database, audit: AuditLog) -> Self {
+        Self { node, database, audit }
     }
 
     pub(crate) fn server(self) -> AdministrationServer<Self> {
@@ -38,17 +47,16 @@ impl AdministrationService {
     /// Changes an account on behalf of `actor`, and logs that.
     pub(crate) async fn change_account_as(
         &self,
-        actor: String,
+        actor: Actor,
         request: wire::SubjectChangeRequest,
     ) -> Result<wire::AccountDetails, Status> {
-        let (change, database) = (self.check_enforceable(request.change)?, self.database.clone());
+        let (change, Self { database, audit, .. }) = (self.check_enforceable(request.change)?, self.clone());
         run_to_completion(async move {
             // Read the name first, because deleting the account erases it.
             let account = administration::show_account(&database, &request.subject).await?.account.unwrap_or_default();
             let id = hex::encode(&account.account_id);
-            let details = administration::change_account(&database, &id, &change).await?;
-            audit(&actor, "account", &change, &format!("{id} ({})", account.login_name));
-            Ok(details)
+            let (record, detail) = begin_record(&audit, &actor, "account", &change, (&id, &account.login_name));
+            finish_record(record, detail, administration::change_account(&database, &id, &change).await).await
         })
         .await
     }
@@ -56,16 +64,15 @@ impl AdministrationService {
     /// Changes a pool on behalf of `actor`, and logs that.
     pub(crate) async fn change_pool_as(
         &self,
-        actor: String,
+        actor: Actor,
         request: wire::SubjectChangeRequest,
     ) -> Result<wire::PoolDetails, Status> {
-        let (change, database) = (self.check_enforceable(request.change)?, self.database.clone());
+        let (change, Self { database, audit, .. }) = (self.check_enforceable(request.change)?, self.clone());
         run_to_completion(async move {
             let pool = administration::show_pool(&database, &request.subject).await?.pool.unwrap_or_default();
             let id = hex::encode(&pool.pool_id);
-            let details = administration::change_pool(&database, &id, &change).await?;
-            audit(&actor, "pool", &change, &format!("{id} ({})", pool.name));
-            Ok(details)
+            let (record, detail) = begin_record(&audit, &actor, "pool", &change, (&id, &pool.name));
+            finish_record(record, detail, administration::change_pool(&database, &id, &change).await).await
         })
         .await
     }
@@ -76,8 +83,13 @@ impl AdministrationService {
         check_version(self.node.cluster_version(), &change).map(|()| change)
     }
 
-    fn actor<T>(&self, request: &Request<T>) -> Result<String, Status> {
-        require_member(&*self.node, request).map(|node| node.to_string())
+    /// Authenticates a call. A refusal is recorded as a failed login.
+    fn actor<T>(&self, request: &Request<T>) -> Result<Actor, Status> {
+        let node = require_member(&*self.node, request).or_else(|refusal| {
+            AuditedCall::begin(Some(&self.audit), Err(refusal), request, "administration", "").map(|call| call.by)
+        })?;
+        let source = request.remote_addr().map(|from| from.to_string()).unwrap_or_default();
+        Ok(Actor { name: format!("node {node}"), source })
     }
 }
 
@@ -97,22 +109,40 @@ async fn run_to_completion<T: Send + 'static>(
     tokio::spawn(change).await.map_err(|_| Status::unavailable("this node is stopping"))?
 }
 
-fn audit(actor: &str, kind: &str, change: &Change, subject: &str) {
+/// Begins the audit record of a change. Also returns its detail for the case of success.
+fn begin_record(
+    log: &AuditLog,
+    actor: &Actor,
+    kind: &str,
+    change: &Change,
+    (id, name): (&str, &str),
+) -> (PendingRecord, String) {
     let (verb, detail) = match change {
         Change::Suspend(reason) => ("suspend", reason.clone()),
         Change::Resume(_) => ("resume", String::new()),
         Change::Delete(_) => ("delete", String::new()),
-        Change::EndSessions(_) => ("end sessions of", String::new()),
+        Change::EndSessions(_) => ("end_sessions", String::new()),
         Change::SetQuotas(quotas) => {
             let describe = |it: &wire::QuotaChange| match it.limit {
                 Some(limit) => format!("{}={limit}", it.name),
                 None => format!("{}=default", it.name),
             };
-            ("set quotas of", quotas.changes.iter().map(describe).collect::<Vec<_>>().join(" "))
+            ("set_quota", quotas.changes.iter().map(describe).collect::<Vec<_>>().join(" "))
         }
     };
-    let action = format!("{verb} {kind}");
-    tracing::info!(target: "audit", actor, action, subject, detail);
+    let (action, subject) = (format!("{kind}.{verb}"), format!("{id} ({name})"));
+    (log.begin(Record::new(Category::Admin, &actor.name, &actor.source, &action, subject)), detail)
+}
+
+async fn finish_record<T>(record: PendingRecord, detail: String, result: Result<T, DbError>) -> Result<T, Status> {
+    let result = result.map_err(Status::from);
+    let (outcome, detail) = match &result {
+        Ok(_) => (Outcome::Ok, detail),
+        Err(status) if status.code() == Code::Unavailable => (Outcome::Unknown, status.message().to_owned()),
+        Err(status) => (Outcome::Failed, status.message().to_owned()),
+    };
+    record.finish_and_flush(outcome, detail).await;
+    result
 }
 
 #[tonic::async_trait]

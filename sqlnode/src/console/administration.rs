@@ -6,7 +6,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use tonic::Status;
 
-use crate::administration::{AdministrationService, json};
+use crate::administration::{Actor, AdministrationService, json};
 use crate::database::Database;
 
 /// The rows of one page of the console's lists.
@@ -61,7 +61,7 @@ pub(super) async fn show(database: &Database, kind: Kind, subject: &str) -> Resu
 
 pub(super) async fn change(
     service: &AdministrationService,
-    role: String,
+    actor: Actor,
     (kind, subject): (Kind, String),
     action: Action,
 ) -> Result<Value, Status> {
@@ -77,7 +77,7 @@ pub(super) async fn change(
     };
     let request = wire::SubjectChangeRequest { subject, change: Some(change) };
     Ok(match kind {
-        Kind::Accounts => json::account_details(&service.change_account_as(role, request).await?),
-        Kind::Pools => json::pool_details(&service.change_pool_as(role, request).await?),
+        Kind::Accounts => json::account_details(&service.change_account_as(actor, request).await?),
+        Kind::Pools => json::pool_details(&service.change_pool_as(actor, request).await?),
     })
 }

@@ -19,6 +19,7 @@ use super::access::{Access, check_access};
 use super::administration::{self, Action, Kind, ListQuery};
 use super::login::{AccessKind, Operator};
 use super::{Console, LIST_ROWS_MAX};
+use crate::administration::Actor;
 use crate::audit::{Category, Outcome, Record};
 use crate::backup::ScheduleState;
 use crate::cluster::NodeStatus;
@@ -252,10 +253,12 @@ async fn show_account_or_pool(
 async fn change_account_or_pool(
     State(console): Shared,
     Extension(operator): Extension<Operator>,
+    Extension(client): Extension<HttpClient>,
     Path(subject): Path<(Kind, String)>,
     Json(action): Json<Action>,
 ) -> ApiResult {
-    Ok(Json(administration::change(&console.node.administration, operator.role, subject, action).await?))
+    let actor = Actor { name: operator.role, source: client.from.to_string() };
+    Ok(Json(administration::change(&console.node.administration, actor, subject, action).await?))
 }
 
 async fn create_join_token(State(console): Shared, Extension(operator): Extension<Operator>) -> ApiResult {

@@ -229,7 +229,8 @@ impl Node {
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&context.changed))
                 .with_audit_log(pg.audit_log().clone());
-        let administration = AdministrationService::new(Arc::clone(&probe) as _, database.clone());
+        let administration =
+            AdministrationService::new(Arc::clone(&probe) as _, database.clone(), pg.audit_log().clone());
         let sources = DataSources {
             probe: probe.clone(),
             admin: admin.clone(),

@@ -127,8 +127,15 @@ macro_rules! sender {
 impl Peer {
     /// Creates a peer from its configuration and stored state.
     pub fn new(now: Now, config: Config, restored: RestoredState) -> Peer {
+        Peer::reading_as(config.keys.device_id(), now, config, restored)
+    }
+
+    /// Like [`Peer::new`], but for reading the history of a device that has erased its signing key. If `config` has
+    /// another device's keys, nothing that the peer outputs may be stored or sent.
+    pub fn reading_as(id: DeviceId, now: Now, config: Config, restored: RestoredState) -> Peer {
         let RestoredState { view, members, offers, seeds } = restored;
-        let (local, outbox) = (LocalDevice::new(config.pool, config.keys, config.seed), Outbox::default());
+        let local = LocalDevice { id, ..LocalDevice::new(config.pool, config.keys, config.seed) };
+        let outbox = Outbox::default();
         let mut membership = Membership::open(&local, config.secrets, view.clone(), members);
         let mut log = MessageLog::open(local.pool, local.id, view.clone(), membership.directory(), now.wall_ms);
         let write_queue = WriteQueue::new(now.time, &log);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use n0_future::time::{Duration, Instant, SystemTime};
 use rockpool_peer_core::{CommandId, Config, Input, Now, Peer, RestoredState, Time};
-use rockpool_proto::Epoch;
+use rockpool_proto::{DeviceId, Epoch};
 
 use super::caller::Caller;
 use crate::api::ApiError;
@@ -18,8 +18,14 @@ pub(super) struct Machine {
 
 impl Machine {
     pub(super) fn new(config: Config, restored: RestoredState) -> Machine {
+        Machine::reading_as(config.keys.device_id(), config, restored)
+    }
+
+    /// Creates a machine for [`Peer::reading_as`].
+    pub(super) fn reading_as(id: DeviceId, config: Config, restored: RestoredState) -> Machine {
         let clock = Clock::start();
-        Machine { peer: Peer::new(clock.now(), config, restored), clock, pending: BTreeMap::new(), last_command: 0 }
+        let peer = Peer::reading_as(id, clock.now(), config, restored);
+        Machine { peer, clock, pending: BTreeMap::new(), last_command: 0 }
     }
 
     pub(super) fn handle_input(&mut self, input: Input) {

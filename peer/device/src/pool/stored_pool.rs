@@ -30,14 +30,18 @@ impl StoredPool {
         mut persist: impl FnMut(&[Record]) -> Result<(), ApiError>,
     ) -> Result<StoredPool, ApiError> {
         // Without the device's keys, everything but whispers is still readable. Nothing is signed for the account.
-        let unknown = DeviceSecret { signing: random()?, exchange: random()? };
+        // A revoked device has erased its signing key, but still has the key that decrypts its whispers.
+        let revoked = home.revoked_device()?;
+        let exchange = revoked.as_ref().map_or_else(random, |revoked| Ok(*revoked.exchange))?;
+        let unknown = DeviceSecret { signing: random()?, exchange };
         let secret = home.existing_device_secret()?.unwrap_or(unknown);
         let (account, exchange) =
             (AccountKeys::new(AccountId([0; 16]), &random()?), ExchangeSecret::new(secret.exchange));
         let secrets = home.has_ledger(pool)?.then_some(Secrets { account, exchange });
         let config =
             Config { pool, keys: DeviceKeys::from_secret(&secret.signing), seed: Seed::new(random()?), secrets };
-        let mut machine = Machine::new(config, restored);
+        let reader = revoked.map_or(config.keys.device_id(), |revoked| revoked.device);
+        let mut machine = Machine::reading_as(reader, config, restored);
         let keep = Input::Command(machine.register_command(Pending::Driver), Command::Keep(home.retention(pool)?));
         let mut inputs = VecDeque::from([Input::Commits(home.commits(pool)?), keep]);
         while let Some(input) = inputs.pop_front().or_else(|| machine.is_due().then_some(Input::Timeout)) {

@@ -79,7 +79,7 @@ fn manual_for_accounts_and_pools_works_as_written() -> Result<()> {
     next("is deleted")?;
     at_ann.wait_for("the end", DEADLINE, closes_with("deleted this pool"))?;
     assert_eq!(lines.next(), None);
-    let log = std::fs::read_to_string(&node.log)?;
-    assert!(["suspend account", "delete pool"].iter().all(|action| log.contains(action)), "{log}");
+    let log = String::from_utf8(run_in_shell(&node, "rockpool-node audit")?.stdout)?;
+    assert!(["account.suspend", "(bob)", "pool.delete"].iter().all(|action| log.contains(action)), "{log}");
     Ok(())
 }

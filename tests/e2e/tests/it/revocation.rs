@@ -77,7 +77,9 @@ fn copy_of_a_revoked_device_gains_nothing_while_the_account_keeps_everything() -
     offline.link(laptop)?;
     let (_at_laptop, mut at_phone) = (laptop.open(POOL)?, phone.open(POOL)?);
     say_and_save(laptop, "before")?;
+    laptop.must(&["whisper", "ann/phone", "to my devices"])?;
     at_phone.wait_message("before")?;
+    at_phone.wait_for("the whisper", DEADLINE, |event| event["text"] == "to my devices")?;
     let (copy, device_key) = (fixture.copy_of_phone()?, std::fs::read(phone.home.join("device.key"))?);
 
     assert_eq!(laptop.must(&["device", "revoke", "phone"])?["password_changed"], false);
@@ -87,6 +89,14 @@ fn copy_of_a_revoked_device_gains_nothing_while_the_account_keeps_everything() -
     assert!(!store.windows(32).any(|bytes| bytes == &device_key[..32]), "the MLS state holds the signing key");
     assert_refused(phone, &["login", "ann"], "erased its keys")?;
     assert_eq!(key_files(phone), [false; 2]);
+    let (archive, restored) =
+        (fixture.folder.path().join("phone.age"), Device::unconfigured(fixture.folder.path(), "old"));
+    for (device, command) in [(phone, "backup"), (&restored, "restore")] {
+        device.must_with(&[command, &archive.to_string_lossy(), "--passphrase-file", "-"], PASSWORD)?;
+    }
+    assert_refused(&restored, &["open", POOL], "erased its keys")?;
+    let history = restored.run(&["history", "--pool", POOL])?.stdout;
+    assert!(history.contains("before") && history.contains("to my devices"), "{history}");
     say_and_save(laptop, "after")?;
 
     copy.log_in("ann", PASSWORD)?;
