@@ -197,7 +197,8 @@ function Subject(props: { kind: Kind; id: string; close: () => void }) {
 function ConfirmAction(props: { kind: Kind; of: Details; action: Action; close: () => void }) {
   let reason = "";
   const quotas: Record<string, number | null> = {};
-  const send = () => ask("POST", `administration/${props.kind}/${props.of.id}`, { action: props.action, reason, quotas });
+  const send = () =>
+    ask("POST", `administration/${props.kind}/${props.of.id}`, { action: props.action, reason, quotas });
   const dialog = (verb: string, body: JSX.Element, word?: string) => (
     <Confirm title={`${verb}: ${props.of.name}`} verb={verb} word={word} work={send} close={props.close}>
       {body}
