@@ -31,7 +31,11 @@ impl World {
         let others = self.peers(0).filter(|(device, _)| *device != restored);
         let mut expected: Vec<_> = others.map(|(device, peer)| (device, texts(peer))).collect();
         self.checks.is_rolling_back = true;
-        present.iter().for_each(|device| self.kill_device(*device, true));
+        for device in &present {
+            self.kill_device(*device, true);
+            // The workload restarts every stopped device that is not lost.
+            self.devices[*device].lost = *device != restored;
+        }
         let disk = if self.rng.permille(300) { Disk::default() } else { backups.swap_remove(restored) };
         self.devices[restored].pool_states.entry(0).or_default().disk = disk;
         self.trace_line(format_args!("d{restored}"), format_args!("is rolled back"));
@@ -45,7 +49,10 @@ impl World {
             self.device_input(restored, Input::Command(CommandId(self.last_command), Command::Say(text.into())))?;
         }
         self.run_until(self.now().plus_us(ALONE_US), |_| false)?;
-        present.iter().try_for_each(|device| self.start_device(*device))?;
+        for device in &present {
+            self.devices[*device].lost = false;
+            self.start_device(*device)?;
+        }
         expected.iter_mut().for_each(|(_, texts)| texts.sort());
         let describe_difference = |world: &World| {
             let shown = |device: usize| world.devices[device].real_peer().map(texts).unwrap_or_default();
