@@ -42,6 +42,7 @@ fn as_json(report: &StatusReport) -> Value {
                 member["cluster_versions"] = json!([own.versions.oldest.0, own.versions.newest.0]);
                 member["disk_bytes"] = json!(own.disk_bytes);
                 member["disk_free_bytes"] = json!(own.disk_free_bytes);
+                member["disk_full"] = json!(own.disk_full);
                 member["started_at_us"] = json!(own.started_at_us);
                 member["sql_connections"] = json!(own.sql_connections);
             }
@@ -102,9 +103,13 @@ fn as_table(report: &StatusReport) -> String {
         text.push('\n');
     }
     for node in &report.nodes {
-        if let Err(why) = &node.report {
-            // Writing to a `String` cannot fail.
-            let _ = writeln!(text, "{} can't be reached: {why}", node.addresses.node_id);
+        let id = node.addresses.node_id;
+        match &node.report {
+            Err(why) => text += &format!("{id} can't be reached: {why}\n"),
+            Ok(own) if own.disk_full => {
+                text += &format!("{id} has a full disk, and accepts only writes that free space\n")
+            }
+            Ok(_) => {}
         }
     }
     if let (Some(version), Some(newest)) = (summary.version, summary.newest_known)
@@ -146,7 +151,7 @@ mod tests {
             version: "1".to_owned(),
             disk_bytes: 3 << 20,
             disk_free_bytes: 5,
-            disk_full: false,
+            disk_full: id == 1,
             disk_reserve_bytes: 0,
             started_at_us: 0,
             replicas: vec![ReplicaReport {
@@ -181,6 +186,7 @@ mod tests {
         assert_eq!(json["members"][2]["role"], "unreachable");
         let table = as_table(&report);
         assert!(table.contains("n3 can't be reached: connection refused"), "{table}");
+        assert!(table.contains("n1 has a full disk") && !table.contains("n2 has a full disk"), "{table}");
         assert!(table.contains("3.0 MiB"), "{table}");
         assert!(table.contains("an upgrade to version 2 is not finished"), "{table}");
         assert_eq!((&json["cluster_version"], &json["members"][0]["cluster_versions"]), (&json!(1), &json!([1, 2])));
