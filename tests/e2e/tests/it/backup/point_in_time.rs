@@ -43,7 +43,7 @@ async fn ten_random_moments_under_load_restore_to_their_fingerprints() -> Result
     expect(root, "backup keygen key", 0, "key.pub")?;
     let (data, to) = (cluster.nodes[0].data.display().to_string(), root.join("scheduled"));
     let schedule = format!("backup schedule --data {data} --to {} --encrypt-to key.pub --every 1s", to.display());
-    expect(root, &format!("{schedule} --full-every 8s"), 0, "are scheduled")?;
+    expect(root, &format!("{schedule} --full-every 8s --keep 1h"), 0, "are scheduled")?;
     wait_until_backed_up(&cluster.nodes[0])?;
 
     let (random, mut moments) = (RandomState::new(), Vec::new());
