@@ -58,7 +58,7 @@ async fn the_migration_resumes_after_interruptions_and_loses_nothing() {
 
     let mut interruptions = 0;
     // Every restart of the migration first commits its `CREATE ... IF NOT EXISTS`, so it takes two commits to advance
-    // by one migration step. Each list of additional tables takes another, so later attempts get more.
+    // by one migration step. The additional tables take another, so later attempts get more.
     while !migrate_for_commits(&database_with_cold_caches(&engine), 1 + interruptions % 2 + interruptions / 20).await {
         interruptions += 1;
         assert!(interruptions < 100, "the migration makes no progress");

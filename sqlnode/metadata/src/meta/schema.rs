@@ -451,9 +451,8 @@ pub async fn migrate(database: &dyn Backend) -> Result<(), DbError> {
             );
         }
     }
-    for statements in ADDITIONAL_TABLES {
-        database.transaction(|tx| statements.iter().try_for_each(|sql| tx.execute_script(sql).map(drop))).await?;
-    }
+    let additional = || ADDITIONAL_TABLES.iter().copied().flatten();
+    database.transaction(|tx| additional().try_for_each(|sql| tx.execute_script(sql).map(drop))).await?;
     backfill::finish(database).await
 }
 

@@ -176,7 +176,8 @@ fn try_every_damage(killed: bool) -> Result<Vec<(String, Damage, Option<String>)
     let root = tempfile::tempdir()?;
     let (mut subject, whole) = Subject::create(root.path(), killed)?;
     let rescue = format!("`rockpool-node backup --local --data {} --to BACKUP`", subject.node.data.display());
-    let remedies = [&rescue, "restore a backup", "write the line", "delete tls/node.pem", "rockpool.toml"];
+    let remedies =
+        [&rescue, "restore a backup", "write the line", "delete tls/node.pem", "rockpool.toml", "--forget all"];
     let (mut outcomes, mut failures) = (Vec::new(), Vec::new());
     for (path, damage) in
         whole.keys().flat_map(|path| [Damage::Remove, Damage::Truncate, Damage::Corrupt].map(|it| (path, it)))
