@@ -693,7 +693,8 @@ fn accepts_revoked_device_entries_only_up_to_vouched_one() {
     {
         let mut disk = Memory::default();
         let mut log = open_log(9, &disk);
-        order.into_iter().for_each(|entry| drop(log.insert(&directory, entry.clone(), 0)));
+        // Another member's lower mark holds only until the owner's arrives. Neighbours then offer the entries again.
+        order.into_iter().chain(&honest).for_each(|entry| drop(log.insert(&directory, entry.clone(), 0)));
         log.drop_late_entries(&directory);
         assert_eq!(ids(&log).len(), 4);
         assert!(log.entry(dated_back.id).is_none());

@@ -34,7 +34,11 @@ fn leaves(world: &World, node: usize) -> BTreeSet<usize> {
 fn restart_after_days(world: &mut World, days: u64, nodes: &[usize]) {
     world.running_nodes().into_iter().for_each(|node| world.kill(node));
     world.run_for(days * DAY_US);
-    nodes.iter().for_each(|node| world.start(*node));
+    for node in nodes {
+        // A real device never repeats its seed. MLS rejects a new leaf whose key it has seen before.
+        world.nodes[*node].seed += 8;
+        world.start(*node);
+    }
     world.run_for(60 * SECOND_US);
 }
 

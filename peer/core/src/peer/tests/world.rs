@@ -56,6 +56,8 @@ pub(super) struct Node {
     pub(super) woken: Option<u64>,
     writing_until: u64,
     pub(super) certificate: u8,
+    /// The byte from which the next run draws its randomness.
+    pub(super) seed: u8,
     /// The certificate of a man in the middle who terminates DTLS in place of this device.
     pub(super) intercepted: Option<u8>,
     pub(super) sent_bytes: u64,
@@ -169,6 +171,7 @@ impl World {
                 woken: None,
                 writing_until: 0,
                 certificate: index as u8,
+                seed: index as u8,
                 intercepted: None,
                 sent_bytes: 0,
                 link_commands: 0,
@@ -253,7 +256,7 @@ impl World {
         let config = Config {
             pool: self.sequencing.as_ref().map_or(POOL, |it| it.pool),
             keys: DeviceKeys::from_secret(&this.keys),
-            seed: Seed::new([node as u8; 32]),
+            seed: Seed::new([this.seed; 32]),
             secrets: self.sequencing.as_ref().map(|_| this.secrets()),
         };
         this.run += 1;
