@@ -254,7 +254,9 @@ fn fill_the_disk(disk_bytes: u64, words: &str) -> Result<()> {
     disk.enlarge()?;
     // A file size limit cannot be lifted for a running process, so writes resume only on a mounted disk.
     if is_mounted {
-        wait_until("writes go on", Duration::from_secs(10), || note().ok())?;
+        let mut last = None;
+        let resumed = wait_until("writes go on", Duration::from_secs(10), || note().map_err(|it| last = Some(it)).ok());
+        resumed.with_context(|| format!("{last:?}\n{}", std::fs::read_to_string(&node.log).unwrap_or_default()))?;
     }
     node.kill9()?;
     let acknowledged = runtime.block_on(filling)?;
