@@ -55,7 +55,7 @@ async fn procedures_of_the_manual_work() -> Result<()> {
         expect(root, &format!("restore --from {from} --data refused --identity other.key"), 3, "another key")?;
     }
     run_section(root, "Rehearse a restore, or recover a table", &time)?;
-    assert_eq!(notes_in(&root.join("srv/rehearsal")).await?, "confidential,later");
+    assert_eq!(notes_in(&root.join("srv/copy")).await?, "confidential,later");
 
     run_section(root, "Recover from one node's folder", "")?;
     std::fs::rename(&node.data, root.join("old"))?;
