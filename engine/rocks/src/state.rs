@@ -214,6 +214,16 @@ fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn flush_memtables(edition: &Edition) -> Result<(), StoreError> {
     edition.check_is_durable()?;
+    // After running out of space, RocksDB resumes only once its background threads are idle, and each flush that it
+    // refuses occupies one for a second. Retries would keep it from ever resuming, so an empty write asks first.
+    let mut probe = WriteOptions::default();
+    probe.disable_wal(true);
+    probe.set_no_slowdown(true);
+    if let Err(error @ StoreError::Io { full: true, .. }) =
+        edition.db.write_opt(rocksdb::WriteBatch::default(), &probe).map_err(to_store_error)
+    {
+        return Err(error);
+    }
     edition.db.flush().map_err(|error| edition.convert_error_and_flag_damage(error))
 }
 

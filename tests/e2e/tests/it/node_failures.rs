@@ -222,12 +222,14 @@ fn fill_the_disk(disk_bytes: u64, words: &str) -> Result<()> {
         let enough = enough.clone();
         async move {
             let (mut content, mut id) = (vec![0; 256 << 10], 0i64);
-            while id < 1024 && !enough.load(Ordering::SeqCst) {
+            while id < 4096 && !enough.load(Ordering::SeqCst) {
                 blake3::Hasher::new().update(&id.to_le_bytes()).finalize_xof().fill(&mut content);
                 match filler.execute("INSERT INTO heap VALUES ($1, $2)", &[&id, &content]).await {
                     Ok(_) => id += 1,
-                    // The Raft log may briefly run out of space while the state store tries to flush.
-                    Err(error) if error.code().is_some_and(|state| state.code() == "53100") => {}
+                    // A large row is refused before the disk is full, so smaller ones fill the rest.
+                    Err(error) if error.code().is_some_and(|state| state.code() == "53100") => {
+                        content.truncate((content.len() / 2).max(16 << 10));
+                    }
                     Err(_) => break,
                 }
             }
