@@ -194,12 +194,15 @@ export type PersonView = { login_name: string, name: string };
 
 export type PlaceView = { panel: Array<number>, seat: number };
 
+export type PoolProblem = { kind: ProblemKind, can_write: boolean, reason: WarningView };
+
 export type PoolsRequest =
   | { "kind": "pools" }
   | { "kind": "create_pool", name: string }
   | { "kind": "join_pool", invite: string }
   | { "kind": "leave_pool", pool: string }
   | { "kind": "open_pool", pool: string }
+  | { "kind": "resume_pool", pool: string }
   | { "kind": "invite", pool: string, uses: number, ttl_seconds: number }
   | { "kind": "invites", pool: string }
   | { "kind": "end_invite", pool: string, invite: string }
@@ -214,6 +217,14 @@ export type PoolsRequest =
   | { "kind": "report", pool: string, device: string, cheat: "flood" | "wrong-bytes" | "bad-signature" | "swallowed" }
   | { "kind": "reports", pool: string }
   | { "kind": "dismiss_reports", pool: string, device: string };
+
+export type ProblemKind =
+  | "forked"
+  | "recovering"
+  | "unknown_device"
+  | "withheld"
+  | "no_key"
+  | "unknown";
 
 export type ProgressView = { offer: string, done_bytes: number, total_bytes: number, done_files: number, total_files: number, bytes_per_second: number, seeders: number, waiting: string | null };
 
@@ -237,6 +248,7 @@ export type Remedy =
   | { "kind": "leave_pool" }
   | { "kind": "upgrade_pool" }
   | { "kind": "confirm_upgrade" }
+  | { "kind": "resume_pool" }
   | { "kind": "wait_for_cluster" }
   | { "kind": "restart_daemon" }
   | { "kind": "delete_saved" }
@@ -378,7 +390,7 @@ export type SignUpRequest = { login_name: string, display_name: string, password
 
 export type SignUpView = { recovery_key: string | null, pool: KnownPool | null };
 
-export type StatusView = { pool_id: string, pool: string, me: DeviceView, cluster_connected: boolean, present: Array<DeviceView>, linked: Array<string>, paths: Array<PathView>, connecting: Array<string>, messages: number, gaps: boolean, unheard: Array<DeviceView>, live: LiveView | null, may_broadcast: boolean, offers: number, downloads: Array<string>, pid: number };
+export type StatusView = { pool_id: string, pool: string, me: DeviceView, cluster_connected: boolean, present: Array<DeviceView>, linked: Array<string>, paths: Array<PathView>, connecting: Array<string>, messages: number, gaps: boolean, unheard: Array<DeviceView>, live: LiveView | null, may_broadcast: boolean, problem: PoolProblem | null, offers: number, downloads: Array<string>, pid: number };
 
 export type StoredMessageRequest =
   | { "what": "save", message: string }
