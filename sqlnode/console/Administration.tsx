@@ -66,9 +66,9 @@ const DEVICE_COLUMNS: Column<Device>[] = [
   { name: "State", cell: (it) => (it.revoked ? "revoked" : it.logged_in ? "logged in" : "logged out") },
 ];
 
-export const Accounts = () => <Administration kind="accounts" />;
+export const Accounts = (): JSX.Element => <Administration kind="accounts" />;
 
-export function Administration(props: { kind: Kind }) {
+export function Administration(props: { kind: Kind }): JSX.Element {
   const [search, setSearch] = createSignal("");
   const [filter, setFilter] = createSignal<keyof typeof FILTERS>("All");
   /** The cursors of the pages up to the current one. */

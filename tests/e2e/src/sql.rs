@@ -18,6 +18,22 @@ pub async fn connect(node: &Node) -> Result<Client> {
     connect_at(&node.data, node.pg_port).await
 }
 
+/// Runs statements as one transaction of `root`, again after each serialization failure, as any client must whose rows
+/// the node's services write too.
+pub fn run_transaction(node: &Node, statements: &str) -> Result<()> {
+    const ATTEMPTS_MAX: usize = 50;
+    tokio::runtime::Runtime::new()?.block_on(async {
+        let client = connect(node).await?;
+        for _ in 1..ATTEMPTS_MAX {
+            match client.batch_execute(statements).await {
+                Err(error) if error.code().is_some_and(|state| state.code() == "40001") => {}
+                outcome => return Ok(outcome?),
+            }
+        }
+        Ok(client.batch_execute(statements).await?)
+    })
+}
+
 /// Connects to any PostgreSQL server by URL, with libpq's defaults: TLS if the server supports it, unless the URL says
 /// otherwise, and no certificate verification. The password may come from `$PGPASSWORD`.
 pub async fn connect_url(url: &str) -> Result<Client> {

@@ -13,6 +13,8 @@ use crate::api::{ApiError, ErrorCode, Remedy};
 const RECORD_FILE: &str = "revoked.json";
 const RECORD_FORMAT: u32 = 1;
 
+type ExchangeKey = Zeroizing<[u8; 32]>;
+
 #[derive(Serialize, Deserialize)]
 struct Record {
     format: u32,
@@ -76,7 +78,7 @@ impl Home {
     }
 
     /// Returns the id and the exchange key in `device.key`, without creating the file.
-    fn stored_device_keys(&self) -> Result<Option<(DeviceId, Zeroizing<[u8; 32]>)>, ApiError> {
+    fn stored_device_keys(&self) -> Result<Option<(DeviceId, ExchangeKey)>, ApiError> {
         let Some(bytes) = self.files.read("device.key")?.map(Zeroizing::new) else { return Ok(None) };
         match bytes.as_chunks() {
             ([signing, exchange], []) => {

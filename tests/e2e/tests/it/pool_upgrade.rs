@@ -46,8 +46,7 @@ impl Fixture {
     /// Changes the cluster's tables, as its operator can.
     fn run_operator_sql(&self, statements: &str) -> Result<()> {
         let statements = format!("{statements}; UPDATE meta.pools SET change_number = change_number + 1");
-        tokio::runtime::Runtime::new()?
-            .block_on(async { Ok(sql::connect(&self.node).await?.batch_execute(&statements).await?) })
+        sql::run_transaction(&self.node, &statements)
     }
 }
 

@@ -75,10 +75,11 @@ fn copy_of_a_revoked_device_gains_nothing_while_the_account_keeps_everything() -
     let fixture = Fixture::new()?;
     let (laptop, phone, offline) = (&fixture.laptop, &fixture.phone, fixture.device("offline")?);
     offline.link(laptop)?;
-    let (_at_laptop, mut at_phone) = (laptop.open(POOL)?, phone.open(POOL)?);
+    let (mut at_laptop, mut at_phone) = (laptop.open(POOL)?, phone.open(POOL)?);
+    at_laptop.wait_linked("phone")?;
     say_and_save(laptop, "before")?;
-    laptop.must(&["whisper", "ann/phone", "to my devices"])?;
     at_phone.wait_message("before")?;
+    laptop.must(&["whisper", "ann/phone", "to my devices"])?;
     at_phone.wait_for("the whisper", DEADLINE, |event| event["text"] == "to my devices")?;
     let (copy, device_key) = (fixture.copy_of_phone()?, std::fs::read(phone.home.join("device.key"))?);
 
@@ -118,8 +119,7 @@ fn copy_of_a_revoked_device_gains_nothing_while_the_account_keeps_everything() -
 
     // Even with the ciphertext, the copied key decrypts only what was saved before the revocation.
     let statements = "DELETE FROM meta.unlinked_devices; DELETE FROM meta.secret_shares";
-    let runtime = tokio::runtime::Runtime::new()?;
-    runtime.block_on(async { anyhow::Ok(sql::connect(&fixture.node).await?.batch_execute(statements).await?) })?;
+    sql::run_transaction(&fixture.node, statements)?;
     copy.log_in("ann", PASSWORD)?;
     assert_eq!(saved_texts(&copy)?, ["before"]);
     Ok(())
@@ -158,8 +158,7 @@ fn device_that_the_cluster_does_not_know_keeps_its_keys() -> Result<()> {
     let tables = ["presence_intervals", "presence", "sessions", "exchange_keys", "devices"];
     let forget = tables.map(|table| format!("DELETE FROM meta.{table} WHERE {phone};")).concat();
     let statements = format!("{forget} UPDATE meta.pools SET change_number = change_number + 1");
-    let runtime = tokio::runtime::Runtime::new()?;
-    runtime.block_on(async { anyhow::Ok(sql::connect(&fixture.node).await?.batch_execute(&statements).await?) })?;
+    sql::run_transaction(&fixture.node, &statements)?;
     at_phone.wait_for("the hint", DEADLINE, |event| event["event"] == "closed" && event["reason"] == "revoked")?;
     at_phone.process.wait(DEADLINE)?;
     fixture.phone.run(&["whoami"])?;
