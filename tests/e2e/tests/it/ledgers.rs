@@ -145,10 +145,10 @@ fn undelivered_warning_is_shown_to_the_next_client() -> Result<()> {
     fixture.remove_bob_and_undo_in_cluster(&ann)?;
 
     ann.must(&["open", POOL, "--detach"])?;
-    let is_attached = || (ann.must(&["status"]).ok()?["cluster_connected"] == true).then_some(());
-    rockpool_e2e::process::wait_until("the cluster", DEADLINE, is_attached)?;
-    // Ann's device holds back the message until it knows that no new group key is coming.
-    ann.must(&["say", SECRET])?;
+    // Asking `status` would show the warning, so the test watches the home, where it is stored until then.
+    let is_stored =
+        || std::fs::read_to_string(ann.home.join("warnings.json")).ok().filter(|it| it.contains("holds back"));
+    rockpool_e2e::process::wait_until("the stored warning", DEADLINE, is_stored)?;
     let heard = wait_warning(&mut ann.open(POOL)?, "holds back");
     ann.must(&["close"])?;
     heard
