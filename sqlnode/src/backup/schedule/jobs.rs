@@ -108,7 +108,7 @@ impl Jobs {
         Ok(update_status(&self.node.database, &self.schedule, change).await?)
     }
 
-    /// Opens this cluster's folder at the destination. Each job does so anew, and thus sees renewed credentials.
+    /// Opens this cluster's folder at the destination. Each job reopens it, so it sees renewed credentials.
     fn open_destination(&self) -> Result<(Storage, Recipients), StartError> {
         block_in_place(|| {
             let (destination, recipients) = self.schedule.validate()?;
