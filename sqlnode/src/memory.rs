@@ -10,10 +10,14 @@ const SQL_MEMORY_BYTES_MIN: usize = 64 << 20;
 /// Parses a size with a unit, such as `512MB`.
 pub(crate) fn parse_size(value: &str) -> Result<usize, String> {
     let expected = || "a size such as 512MB or 2GB, of 64MB at least, is expected".to_owned();
+    parse_bytes(value).filter(|size| *size >= SQL_MEMORY_BYTES_MIN).ok_or_else(expected)
+}
+
+/// Parses a number with a unit, such as `64kB`, into bytes.
+pub(crate) fn parse_bytes(value: &str) -> Option<usize> {
     let digits = value.bytes().take_while(u8::is_ascii_digit).count();
-    let number: usize = value[..digits].parse().map_err(|_| expected())?;
-    let (_, unit) = SIZE_UNITS.iter().find(|(name, _)| *name == value[digits..].trim()).ok_or_else(expected)?;
-    number.checked_mul(*unit).filter(|size| *size >= SQL_MEMORY_BYTES_MIN).ok_or_else(expected)
+    let (_, unit) = SIZE_UNITS.iter().find(|(name, _)| *name == value[digits..].trim())?;
+    value[..digits].parse::<usize>().ok()?.checked_mul(*unit)
 }
 
 /// Returns the default memory limit for SQL sessions: a quarter of the memory available to this process.

@@ -84,6 +84,38 @@ impl Default for NodeLimits {
     }
 }
 
+/// The limits on the memory and disk space of large transactions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StagingLimits {
+    /// The memory for one transaction's writes. Beyond it they spill to temporary files, and the commit is staged.
+    pub buffer_bytes: usize,
+    /// The limit on a node's temporary files, and separately on the staged writes of the whole group.
+    pub disk_bytes_max: u64,
+}
+
+impl Default for StagingLimits {
+    fn default() -> Self {
+        StagingLimits { buffer_bytes: 16 << 20, disk_bytes_max: 32 << 30 }
+    }
+}
+
+impl StagingLimits {
+    pub fn new(buffer_bytes: usize, disk_bytes_max: u64) -> Self {
+        StagingLimits { buffer_bytes, disk_bytes_max }
+    }
+
+    /// Returns the size at which a block of writes ends. Looking up one write reads its whole block.
+    pub(crate) fn block_bytes(&self) -> usize {
+        (self.buffer_bytes / 32).clamp(1, 8 << 10)
+    }
+
+    /// Returns the size at which a log entry of staged blocks ends. Other commits wait while one is applied or merged.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        (self.buffer_bytes / 8).clamp(1, 512 << 10)
+    }
+}
+
 /// Intervals and timeouts, in microseconds or ticks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {

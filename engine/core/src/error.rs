@@ -62,7 +62,8 @@ pub enum TransactionError {
         max: usize,
     },
     /// All writes together exceed
-    /// [`limits::TRANSACTION_WRITES_BYTES_MAX`](rockpool_proto::limits::TRANSACTION_WRITES_BYTES_MAX).
+    /// [`limits::TRANSACTION_WRITES_BYTES_MAX`](rockpool_proto::limits::TRANSACTION_WRITES_BYTES_MAX), and the
+    /// transaction [cannot spill](crate::Transaction::with_spill_space).
     #[error("a transaction that writes more than {max} bytes")]
     TooLarge {
         /// The largest transaction allowed, in bytes.
@@ -76,4 +77,7 @@ pub enum TransactionError {
     /// This replica has no state for the group yet.
     #[error("{0} has no state on this node")]
     NoState(GroupId),
+    /// A temporary file of a large transaction failed. The node's stores are unaffected.
+    #[error("can't use the temporary files of a large transaction: {0}")]
+    Spill(StoreError),
 }

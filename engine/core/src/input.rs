@@ -1,5 +1,6 @@
 //! Inputs from the driver to the engine's state machine.
 
+use crate::codec::{ForwardedRequest, StageRequest};
 use crate::request::{CommitRequest, LockCall, MembershipChange, Timestamp, TxnId};
 use crate::state::ApplyDone;
 use bytes::Bytes;
@@ -13,6 +14,50 @@ pub struct RequestId(pub u64);
 impl fmt::Display for RequestId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "r{}", self.0)
+    }
+}
+
+/// One request of a large transaction, for an [`Input::Staged`].
+#[derive(Clone, Debug)]
+pub struct StagedRequest {
+    /// The request for the leader, or `None` to ask for a read timestamp.
+    pub(crate) forwarded: Option<ForwardedRequest>,
+}
+
+impl StagedRequest {
+    /// Keeps the safe point from passing `read_timestamp`, and the blocks staged under `txn` from being deleted. It
+    /// lasts for six commit deadlines, so repeat it more often than that. Answered by `Done`, or by `Aborted` once
+    /// it has lapsed.
+    pub fn hold(txn: TxnId, read_timestamp: Timestamp) -> StagedRequest {
+        let stage =
+            StageRequest { txn, read_timestamp, first_block: 0, blocks: Vec::new(), staged_bytes_max: u64::MAX };
+        StagedRequest::forward(ForwardedRequest::Stage(stage))
+    }
+
+    /// Ends a [hold](Self::hold), and aborts `txn` unless it has committed. Answered like [`Input::QueryOutcome`].
+    pub fn release(txn: TxnId, read_timestamp: Timestamp) -> StagedRequest {
+        StagedRequest::forward(ForwardedRequest::Resolve { txn, read_timestamp })
+    }
+
+    pub(crate) fn forward(request: ForwardedRequest) -> StagedRequest {
+        StagedRequest { forwarded: Some(request) }
+    }
+
+    pub(crate) fn begin() -> StagedRequest {
+        StagedRequest { forwarded: None }
+    }
+}
+
+impl fmt::Display for StagedRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.forwarded {
+            Some(ForwardedRequest::Stage(stage)) => {
+                write!(f, "stage {} blocks {}+{}", stage.txn, stage.first_block, stage.blocks.len())
+            }
+            Some(ForwardedRequest::Publish(publish)) => write!(f, "publish {}", publish.commit),
+            Some(_) => write!(f, "release"),
+            None => write!(f, "begin"),
+        }
     }
 }
 
@@ -56,6 +101,8 @@ pub enum Input {
         /// The transaction's id, reads and writes.
         commit: CommitRequest,
     },
+    /// A request of a large transaction. See [`StagedCommit`](crate::StagedCommit).
+    Staged { request: RequestId, group: GroupId, step: StagedRequest },
     /// Acquires, releases or lists row locks. Answered by `Lock`, with no timeout while others hold the locks.
     Lock {
         /// The request's id, chosen by the driver and returned in the reply.
@@ -149,6 +196,7 @@ impl fmt::Display for Input {
             Input::Begin { request, group } => write!(f, "{request} begin {group}"),
             Input::Commit { request, commit } => write!(f, "{request} {commit}"),
             Input::Lock { request, group, call } => write!(f, "{request} lock {group} {:?}", call.owner_and_step()),
+            Input::Staged { request, group, step } => write!(f, "{request} {group} {step}"),
             Input::Unlock { group, owner } => write!(f, "unlock {group} {owner}"),
             Input::Written { request, group, since, .. } => write!(f, "{request} written {group} since {since}"),
             Input::QueryOutcome { request, group, txn, .. } => write!(f, "{request} outcome {group} {txn}"),

@@ -86,6 +86,9 @@
 //! assert!(matches!(replies[..], [Reply::Committed { .. }]), "{replies:?}");
 //! ```
 //!
+//! A transaction [with spill space](Transaction::with_spill_space) may be of any size. Once it has spilled, a
+//! [`StagedCommit`] commits it in many log entries.
+//!
 //! # Guarantees
 //!
 //! * An acknowledged commit is durable on a majority and visible to every later begin on any node. It takes effect
@@ -135,11 +138,11 @@ mod txn;
 mod version;
 
 pub use aliases::*;
-pub use config::{Config, NodeLimits, StartMode, Timing};
+pub use config::{Config, NodeLimits, StagingLimits, StartMode, Timing};
 pub use error::{Fatal, TransactionError};
-pub use input::{Input, RequestId};
+pub use input::{Input, RequestId, StagedRequest};
 pub use locks::{LockMark, LockNeed, LockStatus, LockingResult, RowLocks};
-pub use node::{Node, stored_version};
+pub use node::{Node, StagedCommit, StagedStep, stored_version};
 pub use output::{Notice, Output, Reply, RetryReason, TrafficClass};
 pub use preview::Preview;
 pub use rare_branches::take_rare_branches;
@@ -153,5 +156,5 @@ pub use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
 pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerprint};
 pub use state::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
-pub use txn::{Savepoint, Transaction, TransactionScan};
+pub use txn::{Savepoint, ScratchMap, SpillFile, SpillSpace, Transaction, TransactionScan};
 pub use version::{UnknownVersion, VERSION_2, VERSION_3, VersionRange};

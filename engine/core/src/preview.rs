@@ -5,7 +5,7 @@
 
 use crate::codec::{Command, LogRecord, StateKeys, StateMeta};
 use crate::kv::{Direction, EntryKind, LogImage, Pair, StoreError, View};
-use crate::state::MvccView;
+use crate::state::{MvccView, with_published_writes};
 use rockpool_proto::{ClusterVersion, GroupId, LogIndex};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,11 +26,13 @@ impl Preview {
     /// Creates a preview of the state without the log. Returns `None` if the group has no state yet.
     pub fn of_state(view: Arc<dyn View>, group: GroupId) -> Result<Option<Preview>, StoreError> {
         let Some(meta) = StateMeta::read(&*view, group)? else { return Ok(None) };
-        let state = MvccView::new(view, StateKeys { group, generation: meta.generation }, meta.last_commit);
+        let keys = StateKeys { group, generation: meta.generation };
+        let state = MvccView::new(with_published_writes(view, keys, &meta), keys, meta.last_commit);
         Ok(Some(Preview { group, version: meta.version, applied: meta.applied_index, state, unapplied: Vec::new() }))
     }
 
-    /// Adds to the preview the Raft log entries that the state has not applied, up to the first that can't be decoded.
+    /// Adds to the preview the Raft log entries that the state has not applied, up to the first that can't be decoded
+    /// or that publishes a staged transaction, whose writes would not fit in memory.
     pub fn add_log(&mut self, logs: Vec<LogImage>) {
         let entries = logs.into_iter().filter(|log| log.group == self.group).flat_map(|log| log.entries);
         for entry in entries.filter(|entry| entry.index > self.applied && entry.kind == EntryKind::Normal) {
@@ -40,6 +42,8 @@ impl Preview {
                     Command::Commit(commit) => self.unapplied.push(commit.writes),
                     Command::Upgrade { version } => self.version = self.version.max(version),
                     Command::Resolve { .. } | Command::Collect { .. } | Command::CollectStep { .. } => {}
+                    Command::Stage(_) | Command::Merge => {}
+                    Command::Publish(_) => return,
                 }
             }
         }

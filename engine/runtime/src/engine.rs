@@ -1,6 +1,7 @@
 //! The engine's async API: transactions, membership, status and shutdown.
 
 mod locks;
+mod staging;
 
 pub use locks::LockOwner;
 
@@ -57,6 +58,7 @@ struct SharedState {
     status: watch::Receiver<Arc<EngineStatus>>,
     position: Arc<Mutex<ReadPosition>>,
     scrubber: Arc<Scrubber>,
+    staging: staging::Staging,
     next_request: AtomicU64,
     /// A counter for transaction ids, which starts at a random value.
     next_txn: AtomicU64,
@@ -89,6 +91,7 @@ impl Engine {
                 why: format!("can't start the thread that connects to other nodes: {error}"),
             }
         })?;
+        let staging = staging::Staging::new(&options);
         let first_txn = u64::from_le_bytes(crate::random_bytes()?);
         let opening = tokio::task::spawn_blocking({
             let (inbox, transport) = (inbox.clone(), transport.clone());
@@ -116,6 +119,7 @@ impl Engine {
             transport,
             status: running.status,
             scrubber: running.scrubber,
+            staging,
             position: running.position,
             next_request: AtomicU64::new(1),
             next_txn: AtomicU64::new(first_txn),
@@ -189,16 +193,19 @@ impl Engine {
         let transaction =
             Transaction::new(view, shared.group, read_timestamp).map_err(|error| self.handle_begin_error(error))?;
         let scrubber = shared.scrubber.clone();
-        Ok(transaction.with_error_callback(move |error| scrubber.on_read_error(error)))
+        Ok(self.with_spill_space(transaction).with_error_callback(move |error| scrubber.on_read_error(error)))
     }
 
-    /// Commits a transaction. Returns the commit timestamp, or `None` if it was read-only.
+    /// Commits a transaction of any size. Returns the commit timestamp, or `None` if it was read-only.
     pub async fn commit(&self, transaction: Transaction) -> Result<Option<Timestamp>, EngineError> {
         if transaction.is_read_only() {
             return Ok(None);
         }
         if let Some(cause) = self.outage() {
             return Err(cause);
+        }
+        if transaction.is_spilled() {
+            return Box::pin(self.commit_staged(transaction)).await.map(Some);
         }
         let txn = self.new_txn_id();
         let commit = transaction.into_commit(txn);

@@ -30,7 +30,9 @@ pub enum EngineError {
     #[error("{}", retry_reason_text(*.0))]
     Retry(RetryReason),
     /// The transaction did not commit and never will.
-    #[error("the commit was aborted: another transaction has locked a row, or the request or its locks were lost")]
+    #[error(
+        "the commit was aborted: another transaction has locked or changed a row, or the request or its locks were lost"
+    )]
     Aborted,
     /// The commit's outcome is unknown, for the given reason.
     #[error("the commit may have taken effect or not: {0}")]

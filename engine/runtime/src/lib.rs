@@ -44,6 +44,7 @@ mod options;
 mod outage;
 mod scrubber;
 mod send_queue;
+mod spill_files;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -56,7 +57,6 @@ pub use compat::{TransportService, preview};
 pub use engine::{Engine, LockOwner};
 pub use error::{EngineError, ErrorClass};
 pub use options::EngineOptions;
-pub use rockpool_engine::Preview;
 pub use rockpool_engine::kv::Direction;
 pub use rockpool_engine::scrub::{ScrubReport, ScrubSettings, ScrubStatus};
 pub use rockpool_engine::{
@@ -66,6 +66,7 @@ pub use rockpool_engine::{
 pub use rockpool_engine::{
     ListedLock, LockDenial, LockMark, LockNeed, LockStatus, LockStrength, LockWaitPolicy, LockingResult, RowLocks,
 };
+pub use rockpool_engine::{Preview, StagingLimits};
 pub use rockpool_proto::engine::v1::transport_server::TransportServer;
 pub use rockpool_rocks::StateOptions;
 pub use status::{EngineStatus, PeerStatus, WriteCounts};

@@ -2,7 +2,7 @@
 
 use crate::transport::TransportOptions;
 use rockpool_engine::scrub::ScrubSettings;
-use rockpool_engine::{Config, NodeId, NodeLimits, StartMode, Timing};
+use rockpool_engine::{Config, NodeId, NodeLimits, StagingLimits, StartMode, Timing};
 use rockpool_rocks::StateOptions;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,6 +24,8 @@ pub struct EngineOptions {
     pub scrub: ScrubSettings,
     pub limits: NodeLimits,
     pub timing: Timing,
+    /// The memory and disk space for large transactions.
+    pub staging: StagingLimits,
     /// The limit on requests queued for the node thread, beyond which new ones are rejected.
     pub requests_max: usize,
     /// How long overwritten versions remain readable.
@@ -42,6 +44,7 @@ impl EngineOptions {
             scrub: ScrubSettings::default(),
             limits: NodeLimits::default(),
             timing: Timing::default(),
+            staging: StagingLimits::default(),
             requests_max: 10_000,
             keep_versions: Duration::from_secs(600),
         }

@@ -82,6 +82,7 @@ mod tests {
         assert_eq!(plan(&[Some(1), Some(1)]), Ok((1, 1)), "there is no later one");
         assert_eq!(plan(&[Some(1), None]), Ok((1, 1)), "no member has to be reachable");
         assert_eq!(plan(&[Some(2), Some(2)]), Ok((1, 2)));
+        assert_eq!(plan(&[Some(3), Some(3)]), Ok((1, 3)), "versions in between are skipped");
         let refused = plan(&[Some(2), Some(1), None]).unwrap_err();
         assert!(refused.contains("n2 runs release 0.1 and knows only version 1; n3 can't be reached"), "{refused}");
         assert!(!refused.contains("n1"), "{refused}");

@@ -68,6 +68,8 @@ pub struct Config {
     pub sql_memory: Option<usize>,
     /// Default timeout for a SQL statement, which a session may override. Zero means no limit.
     pub statement_timeout: Duration,
+    /// The memory and disk space for large transactions.
+    pub staging: rockpool_runtime::StagingLimits,
     /// Whether reads may rely on leader leases.
     pub leases: bool,
     /// How long an open transaction may be idle. Zero means no limit.
@@ -116,6 +118,7 @@ impl Default for Config {
             pg_connections_max: 512,
             sql_memory: None,
             statement_timeout: Duration::ZERO,
+            staging: Default::default(),
             leases: true,
             idle_in_transaction_timeout: Duration::from_secs(600),
             guest_stay: Duration::from_secs(rockpool_proto::limits::GUEST_STAY_SECONDS),

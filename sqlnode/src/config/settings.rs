@@ -12,7 +12,7 @@ use super::web::{WebAddress, acme_directory_url};
 use super::{Config, PlaintextPolicy, TokenSource};
 use crate::address::{host_and_port, parse_host};
 use crate::identity::TokenError;
-use crate::memory::parse_size;
+use crate::memory::{parse_bytes, parse_size};
 
 /// The definition of one setting: name, help text and parser.
 #[derive(Debug)]
@@ -282,6 +282,28 @@ pub const SETTINGS: &[Setting] = &[
         secret: false,
         set: |config, value| {
             config.sql_memory = Some(parse_size(value)?);
+            Ok(())
+        },
+    },
+    Setting {
+        key: "large_transaction_memory",
+        value_name: "SIZE",
+        help: "Memory for one transaction's writes, up to 32MB; the rest goes to temporary files [default: 16MB]",
+        secret: false,
+        set: |config, value| {
+            let bytes = parse_bytes(value).filter(|bytes| (1 << 10..=32 << 20).contains(bytes));
+            config.staging.buffer_bytes = bytes.ok_or("a size from 1kB to 32MB is expected")?;
+            Ok(())
+        },
+    },
+    Setting {
+        key: "large_transaction_disk",
+        value_name: "SIZE",
+        help: "Disk space for the temporary files of large transactions, and as much again for their staged writes; beyond \
+               it, they fail with SQLSTATE 54000 [default: 32GB]",
+        secret: false,
+        set: |config, value| {
+            config.staging.disk_bytes_max = parse_bytes(value).ok_or("a size such as 100GB is expected")? as u64;
             Ok(())
         },
     },

@@ -5,8 +5,8 @@ mod locks;
 
 use rockpool_runtime::{Engine, EngineError, ErrorClass, LockOwner, Refusal, RetryReason, Timestamp, TransactionError};
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
-use rockpool_sqlstore::{CommitStep, EngineStore};
-use rockpool_types::{LockReason, RowLockStatus, RowLockStrength};
+use rockpool_sqlstore::{CommitStep, EngineStore, store_error};
+use rockpool_types::{LockReason, RowLockStatus, RowLockStrength, Scratch};
 
 use super::DbError;
 
@@ -75,6 +75,10 @@ fn database_error(error: EngineError) -> DbError {
         (_, EngineError::Retry(RetryReason::Overloaded) | EngineError::Refused(Refusal::Overloaded)) => {
             DbError::Overloaded(text)
         }
+        (_, EngineError::Refused(refusal @ Refusal::StagingFull)) => DbError::Limit(format!(
+            "{refusal}; write less in one transaction, wait for the others or raise --large-transaction-disk"
+        )),
+        (_, EngineError::Transaction(spill @ TransactionError::Spill(_))) => store_error(spill.clone()).into(),
         // A refusal means that the node cannot serve now: it has no leader, or no Raft state yet.
         (_, EngineError::Retry(_) | EngineError::Refused(_)) => DbError::Unavailable(text),
         (ErrorClass::Retry, _) => DbError::Conflict(text),
@@ -117,6 +121,10 @@ impl Store for Transaction {
         self.store.lock(key, strength, reason)
     }
 
+    fn scratch(&self, held_bytes: usize) -> Option<Box<dyn Scratch>> {
+        self.store.scratch(held_bytes)
+    }
+
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
         self.store.put(key, value)
     }
@@ -139,7 +147,6 @@ mod tests {
     use super::*;
     use crate::database::sql_error;
     use rockpool_sql::ErrorClass as SqlClass;
-    use rockpool_sqlstore::store_error;
 
     /// "Too old" and "overloaded" need retryable SQLSTATEs of their own: clients do not retry 57P03.
     #[test]

@@ -147,7 +147,7 @@ impl Node {
 
         let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
         let (tracer, exporter) = start_tracer(&config, identity, &closing)?.unzip();
-        let engine = open_engine(&folder, &record, &tls, config.leases).await?;
+        let engine = open_engine(&folder, &record, &tls, &config).await?;
         folder.write_identity(&IdentityRecord { identity, store: StoreState::Opened })?;
         let table = MemberTable::open(folder.path(), identity, addresses.clone(), tls.clone(), joined)?;
         let table = Arc::new(table);
@@ -417,12 +417,13 @@ async fn open_engine(
     folder: &DataFolder,
     record: &IdentityRecord,
     tls: &NodeTls,
-    leases: bool,
+    config: &Config,
 ) -> Result<Engine, StartError> {
     let mut options = EngineOptions::new(folder.store_path(), record.identity.node_id);
     // Only a cluster's first node may bootstrap a Raft group, and only if it has no store yet.
     options.bootstrap = record.identity.node_id == identify::FIRST_NODE && record.store == StoreState::Absent;
-    options.timing.leases = leases;
+    options.timing.leases = config.leases;
+    options.staging = config.staging;
     options.transport.tls = Some(TlsOptions {
         authority_pem: tls.authority_pem(),
         certificate_pem: tls.chain_pem(),

@@ -3,10 +3,10 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use rockpool_engine::{LockCall, LockMark, LockOutcome, LockStatus, RowLocks, Timestamp, Transaction};
+use rockpool_engine::{LockCall, LockMark, LockOutcome, LockStatus, RowLocks, ScratchMap, Timestamp, Transaction};
 use rockpool_session::{LockResult, LockingMode, TransactionState};
 use rockpool_types::{
-    Direction, LockReason, RowLockStatus, RowLockStrength, Savepoint, Scan, SqlError, Store, StoreError,
+    Direction, LockReason, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError, Store, StoreError,
 };
 
 use crate::convert::{denial_error, engine_direction, engine_lock_strength, lock_need, lock_result, store_error};
@@ -278,6 +278,10 @@ impl Store for EngineStore {
         }
     }
 
+    fn scratch(&self, held_bytes: usize) -> Option<Box<dyn Scratch>> {
+        Some(Box::new(EngineScratch(self.inner.scratch_map(held_bytes)?)))
+    }
+
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
         self.peeked.take();
         self.inner.put(key, value).map_err(store_error)
@@ -295,5 +299,17 @@ impl Store for EngineStore {
     fn rollback_to(&mut self, savepoint: Savepoint) {
         self.peeked.take();
         self.inner.rollback_to(rockpool_engine::Savepoint(savepoint.0));
+    }
+}
+
+struct EngineScratch(ScratchMap);
+
+impl Scratch for EngineScratch {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
+        self.0.get(key).map_err(store_error)
+    }
+
+    fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
+        self.0.put(key, value).map_err(store_error)
     }
 }

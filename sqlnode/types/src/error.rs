@@ -324,8 +324,8 @@ impl From<StoreError> for SqlError {
         let described = Self::new(state, error.to_string());
         match error {
             StoreError::TransactionFull(_) => described.with_hint(
-                "Split it: COPY a file in parts, INSERT ... SELECT, UPDATE and DELETE by ranges of a key, each in a \
-                 transaction of its own.",
+                "Split it into smaller transactions, or raise the cluster version to 3 with `rockpool-node upgrade`, which \
+                 lifts this limit.",
             ),
             _ => described,
         }

@@ -40,4 +40,6 @@ pub use datum::{
 };
 pub use error::{ErrorClass, ErrorFields, Result, SqlError, SqlState};
 pub use locks::{AdvisoryLockInfo, AdvisoryLocks, LockKey, LockMode, LockScope, RowLockInfo};
-pub use store::{Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Store, StoreError};
+pub use store::{
+    Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, Store, StoreError,
+};

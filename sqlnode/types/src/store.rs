@@ -83,6 +83,13 @@ pub enum RowLockStatus {
     Skipped,
 }
 
+/// A temporary map of any size in bounded memory, for a statement's intermediate data. Dropping it frees its space.
+pub trait Scratch {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
+
+    fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError>;
+}
+
 /// One transaction's read snapshot and write set.
 pub trait Store {
     /// Returns the value of `key`, if any.
@@ -121,6 +128,12 @@ pub trait Store {
     /// reruns the statement if the status returned here turns out to be wrong.
     fn lock(&self, _key: &[u8], _strength: RowLockStrength, _reason: LockReason) -> Result<RowLockStatus, StoreError> {
         Ok(RowLockStatus::No)
+    }
+
+    /// Returns temporary storage for a caller that holds `held_bytes` of intermediate data in memory. Returns `None` if
+    /// that is little enough to stay there, or if the store has no such storage.
+    fn scratch(&self, _held_bytes: usize) -> Option<Box<dyn Scratch>> {
+        None
     }
 
     /// Adds a key-value pair to the write set.

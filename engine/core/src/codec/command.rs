@@ -1,8 +1,10 @@
 //! The commands stored in Raft log entries, and their encoding.
 
 use super::CodecError;
-use super::message::{decode_txn_id, write_from_wire, write_to_wire};
+use super::commit::{decode_txn_id, write_from_wire, write_to_wire};
+use super::staging::{PublishCommand, StageRequest};
 use crate::request::{Timestamp, TxnId};
+use crate::version::VERSION_3;
 use bytes::Bytes;
 use prost::Message;
 use rockpool_proto::ClusterVersion;
@@ -36,6 +38,12 @@ pub(crate) enum Command {
     },
     /// Raises the cluster's version.
     Upgrade { version: ClusterVersion },
+    /// Stores blocks of a large transaction's writes, invisibly.
+    Stage(StageRequest),
+    /// Commits a staged transaction.
+    Publish(PublishCommand),
+    /// Turns the next blocks of a published transaction into MVCC versions.
+    Merge,
 }
 
 impl Command {
@@ -45,6 +53,7 @@ impl Command {
             // Every build must be able to decode `Upgrade`, since that command tells it whether it supports the rest of
             // the log.
             Command::Upgrade { .. } => ClusterVersion(0),
+            Command::Stage(_) | Command::Publish(_) | Command::Merge => VERSION_3,
             Command::Commit(_) | Command::Resolve { .. } | Command::Collect { .. } | Command::CollectStep { .. } => {
                 ClusterVersion(1)
             }
@@ -87,6 +96,9 @@ fn to_wire(command: Command) -> wire::Command {
         Command::Collect { safe_point } => Kind::Collect(wire::CollectRequest { safe_point: safe_point.0 }),
         Command::CollectStep { versions_max } => Kind::CollectStep(wire::CollectStep { versions_max }),
         Command::Upgrade { version } => Kind::Upgrade(wire::UpgradeRequest { version: version.0 }),
+        Command::Stage(stage) => Kind::Stage(stage.into_wire()),
+        Command::Publish(publish) => Kind::Publish(publish.into_wire()),
+        Command::Merge => Kind::Merge(wire::Nothing {}),
     };
     wire::Command { kind: Some(kind) }
 }
@@ -107,6 +119,9 @@ fn from_wire(command: wire::Command) -> Result<Command, CodecError> {
         Some(Kind::Collect(collect)) => Ok(Command::Collect { safe_point: Timestamp(collect.safe_point) }),
         Some(Kind::CollectStep(step)) => Ok(Command::CollectStep { versions_max: step.versions_max }),
         Some(Kind::Upgrade(upgrade)) => Ok(Command::Upgrade { version: ClusterVersion(upgrade.version) }),
+        Some(Kind::Stage(stage)) => StageRequest::from_wire(stage).map(Command::Stage),
+        Some(Kind::Publish(publish)) => PublishCommand::from_wire(publish).map(Command::Publish),
+        Some(Kind::Merge(_)) => Ok(Command::Merge),
         None => Err(CodecError::new("a command of an unknown kind")),
     }
 }

@@ -6,6 +6,7 @@
 //!   [group: 8][generation: 8]['d'][escaped key][!time: 8]   an MVCC version of a key
 //!   [group: 8][generation: 8]['o'][transaction id: 16]      a transaction's outcome
 //!   [group: 8][generation: 8]['r']                          progress of a snapshot that is being received
+//!   [group: 8][generation: 8]['z'][transaction id][bound]   a block of a staged transaction's writes
 //! ```
 //!
 //! Numbers are big-endian. Zero bytes in a user key are escaped as `00 ff` and the key ends in `00 00`, which preserves
@@ -20,6 +21,8 @@ use rockpool_proto::GroupId;
 const KIND_DATA: u8 = b'd';
 const KIND_OUTCOME: u8 = b'o';
 const KIND_SNAPSHOT_PROGRESS: u8 = b'r';
+/// Sorts after every other kind, so that the scrub can stop before it.
+const KIND_STAGED: u8 = b'z';
 const KIND_META: u8 = b'm';
 
 fn generation_prefix(group: GroupId, generation: u64) -> Vec<u8> {
@@ -158,6 +161,32 @@ impl StateKeys {
         let mut full = generation_prefix(self.group, self.generation);
         full.push(KIND_OUTCOME);
         full
+    }
+
+    /// Returns the *bound* of a staged block whose last key is `key`: the suffix that follows all versions of `key`.
+    /// Blocks are stored by their bound, so the first block at or after a version's suffix is the one that may hold it.
+    pub(crate) fn block_bound(&self, key: &[u8]) -> Vec<u8> {
+        self.clamped_suffix(&self.versions_end(key)).to_vec()
+    }
+
+    /// Returns the key of a transaction's staged block with this [bound](Self::block_bound).
+    pub(crate) fn staged_block(&self, txn: &TxnId, bound: &[u8]) -> Vec<u8> {
+        self.with_prefix(&[&[KIND_STAGED], &txn.0[..], bound].concat())
+    }
+
+    /// Returns a key that sorts after all staged blocks of a transaction.
+    pub(crate) fn staged_blocks_end(&self, txn: &TxnId) -> Vec<u8> {
+        self.staged_block(txn, &[0xff; 2])
+    }
+
+    /// Returns the key range of all staged blocks.
+    pub(crate) fn staged_bounds(&self) -> (Vec<u8>, Vec<u8>) {
+        (self.with_prefix(&[KIND_STAGED]), self.with_prefix(&[KIND_STAGED + 1]))
+    }
+
+    /// Returns the suffix of a scan's bound. One outside this generation becomes a suffix before or after all others.
+    pub(crate) fn clamped_suffix<'a>(&self, bound: &'a [u8]) -> &'a [u8] {
+        self.suffix(bound).unwrap_or_else(|_| if *bound < *self.with_prefix(&[]) { &[] } else { &[0xff] })
     }
 
     /// Returns the key range that holds this generation, one complete copy of a group's state.

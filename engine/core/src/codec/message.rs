@@ -1,10 +1,12 @@
 //! Messages between nodes, and their wire encoding.
 
 use super::CodecError;
+use super::commit::{commit_from_wire, commit_to_wire, decode_txn_id};
 use super::frame::{decode_frame, encode_frame};
-use super::locks::{LockMessage, ticket_from_wire, ticket_to_wire};
+use super::locks::LockMessage;
 use super::meta::StateMeta;
-use crate::request::{CommitRequest, MembershipChange, ReadSet, Refusal, Span, Timestamp, TxnId};
+use super::staging::{PublishRequest, StageRequest};
+use crate::request::{CommitRequest, MembershipChange, Refusal, Timestamp, TxnId};
 use crate::version::VersionRange;
 use bytes::Bytes;
 use rockpool_proto::engine::v1 as wire;
@@ -15,6 +17,8 @@ use rockpool_proto::{ClusterVersion, GroupId, NodeId, Term, limits};
 pub(crate) enum ForwardedRequest {
     /// Validates and commits a transaction.
     Commit(CommitRequest),
+    Stage(StageRequest),
+    Publish(PublishRequest),
     /// Determines a transaction's outcome, aborting it if it has not committed.
     Resolve {
         txn: TxnId,
@@ -34,6 +38,8 @@ impl ForwardedRequest {
     pub(crate) fn size_bytes(&self) -> usize {
         match self {
             ForwardedRequest::Commit(commit) => commit.size_bytes(),
+            ForwardedRequest::Stage(stage) => stage.size_bytes(),
+            ForwardedRequest::Publish(publish) => publish.size_bytes(),
             ForwardedRequest::Resolve { .. }
             | ForwardedRequest::Membership(_)
             | ForwardedRequest::Collect { .. }
@@ -50,7 +56,8 @@ pub(crate) enum LeaderAnswer {
     Conflict(Vec<u8>),
     /// The transaction did not commit and never will.
     Aborted,
-    /// The transaction is too old to validate and will never commit.
+    /// The transaction is too old to validate and will never commit. A staged one may still be published from a newer
+    /// snapshot.
     TooOld,
     /// The transaction is too old for its outcome to be known. It did not commit, unless a duplicate of the request
     /// did.
@@ -241,35 +248,12 @@ fn meta_from_wire(meta: Option<wire::StateMeta>) -> Result<Option<StateMeta>, Co
     meta.map(|meta| StateMeta::from_wire(meta).ok_or_else(|| CodecError::new("incomplete group metadata"))).transpose()
 }
 
-pub(super) fn decode_txn_id(bytes: &[u8]) -> Result<TxnId, CodecError> {
-    let id = bytes.try_into().map_err(|_| CodecError::new("a transaction id of the wrong length"))?;
-    Ok(TxnId(id))
-}
-
-pub(super) fn write_to_wire((key, value): (Vec<u8>, Option<Vec<u8>>)) -> wire::Write {
-    wire::Write { key: key.into(), value: value.map(Into::into) }
-}
-
-pub(super) fn write_from_wire(write: wire::Write) -> (Vec<u8>, Option<Vec<u8>>) {
-    (write.key.into(), write.value.map(Into::into))
-}
-
 fn forwarded_to_wire(request: ForwardedRequest) -> wire::forward::Request {
     use wire::forward::Request;
     match request {
-        ForwardedRequest::Commit(commit) => Request::Commit(wire::CommitRequest {
-            txn: Bytes::copy_from_slice(&commit.txn.0),
-            read_timestamp: commit.read_timestamp.0,
-            read_keys: commit.reads.keys.into_iter().map(Into::into).collect(),
-            read_spans: commit
-                .reads
-                .spans
-                .into_iter()
-                .map(|span| wire::Span { start: span.start.into(), end: span.end.into() })
-                .collect(),
-            writes: commit.writes.into_iter().map(write_to_wire).collect(),
-            ticket: commit.ticket.map(ticket_to_wire),
-        }),
+        ForwardedRequest::Commit(commit) => Request::Commit(commit_to_wire(commit)),
+        ForwardedRequest::Stage(stage) => Request::Stage(stage.into_wire()),
+        ForwardedRequest::Publish(publish) => Request::Publish(publish.into_wire()),
         ForwardedRequest::Resolve { txn, read_timestamp } => Request::Resolve(wire::ResolveRequest {
             txn: Bytes::copy_from_slice(&txn.0),
             read_timestamp: read_timestamp.0,
@@ -293,25 +277,9 @@ fn forwarded_from_wire(
 ) -> Result<ForwardedRequest, CodecError> {
     use wire::forward::Request;
     match request {
-        Some(Request::Commit(commit)) => {
-            let commit = CommitRequest {
-                group,
-                txn: decode_txn_id(&commit.txn)?,
-                read_timestamp: Timestamp(commit.read_timestamp),
-                reads: ReadSet {
-                    keys: commit.read_keys.into_iter().map(Into::into).collect(),
-                    spans: commit
-                        .read_spans
-                        .into_iter()
-                        .map(|span| Span { start: span.start.into(), end: span.end.into() })
-                        .collect(),
-                },
-                writes: commit.writes.into_iter().map(write_from_wire).collect(),
-                ticket: commit.ticket.map(ticket_from_wire),
-            };
-            check_commit_limits(&commit)?;
-            Ok(ForwardedRequest::Commit(commit))
-        }
+        Some(Request::Commit(commit)) => commit_from_wire(group, commit).map(ForwardedRequest::Commit),
+        Some(Request::Stage(stage)) => StageRequest::from_wire(stage).map(ForwardedRequest::Stage),
+        Some(Request::Publish(publish)) => PublishRequest::from_wire(group, publish).map(ForwardedRequest::Publish),
         Some(Request::Resolve(resolve)) => Ok(ForwardedRequest::Resolve {
             txn: decode_txn_id(&resolve.txn)?,
             read_timestamp: Timestamp(resolve.read_timestamp),
@@ -334,17 +302,6 @@ fn forwarded_from_wire(
     }
 }
 
-/// Checks a commit's size limits again on receipt, rather than trusting the sender's check.
-fn check_commit_limits(commit: &CommitRequest) -> Result<(), CodecError> {
-    let fits = |(key, value): (&Vec<u8>, &Option<Vec<u8>>)| {
-        key.len() <= limits::KEY_BYTES_MAX && value.as_ref().is_none_or(|value| value.len() <= limits::VALUE_BYTES_MAX)
-    };
-    if commit.writes_size_bytes() > limits::TRANSACTION_WRITES_BYTES_MAX || !commit.writes.iter().all(fits) {
-        return Err(CodecError::new("a transaction that exceeds the size limits"));
-    }
-    Ok(())
-}
-
 fn answer_to_wire(answer: LeaderAnswer) -> wire::forward_reply::Answer {
     use wire::forward_reply::Answer as Wire;
     let nothing = wire::Nothing {};
@@ -362,6 +319,7 @@ fn answer_to_wire(answer: LeaderAnswer) -> wire::forward_reply::Answer {
             Refusal::NotYet => wire::Refusal::NotYet,
             Refusal::UnknownVersion => wire::Refusal::UnknownVersion,
             Refusal::MemberSilent => wire::Refusal::MemberSilent,
+            Refusal::StagingFull => wire::Refusal::StagingFull,
             Refusal::NoGroup | Refusal::NoLeader | Refusal::NotLeader | Refusal::Overloaded => {
                 return Wire::Again(nothing);
             }
@@ -389,6 +347,7 @@ fn answer_from_wire(answer: Option<wire::forward_reply::Answer>) -> Result<Leade
             Ok(wire::Refusal::NotYet) => Refusal::NotYet,
             Ok(wire::Refusal::UnknownVersion) => Refusal::UnknownVersion,
             Ok(wire::Refusal::MemberSilent) => Refusal::MemberSilent,
+            Ok(wire::Refusal::StagingFull) => Refusal::StagingFull,
             Ok(wire::Refusal::Unspecified) | Err(_) => return Err(CodecError::new("a refusal of an unknown kind")),
         }),
         Wire::NotNow(sending) => LeaderAnswer::NotNow(sending),
@@ -401,6 +360,7 @@ fn answer_from_wire(answer: Option<wire::forward_reply::Answer>) -> Result<Leade
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::request::{ReadSet, Span};
     use proptest::prelude::*;
     use std::collections::{BTreeMap, BTreeSet};
 

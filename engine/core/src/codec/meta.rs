@@ -1,5 +1,6 @@
 //! A group's metadata (applied index, membership, safe point), stored as one value in the state store.
 
+use super::staging::StagedTxn;
 use super::value::corruption_error;
 use super::{meta_key, verify_checksum};
 use crate::kv::{StoreError, View};
@@ -93,6 +94,8 @@ pub(crate) struct StateMeta {
     /// The key suffix at which garbage collection continues, or `None` if it has finished.
     pub(crate) collect_from: Option<Vec<u8>>,
     pub(crate) version: ClusterVersion,
+    /// The large transactions that are being staged or merged.
+    pub(crate) staged: Vec<StagedTxn>,
 }
 
 /// The cluster version assumed for a state written before versions were recorded.
@@ -111,7 +114,14 @@ impl StateMeta {
             safe_point: Timestamp::ZERO,
             collect_from: None,
             version: FIRST_VERSION,
+            staged: Vec::new(),
         }
+    }
+
+    /// Returns the timestamp up to which every commit is stored as MVCC versions, rather than in staged blocks.
+    pub(crate) fn merged_through(&self) -> Timestamp {
+        let earliest = self.staged.iter().filter_map(|staged| staged.published).min();
+        earliest.map_or(self.last_commit, |timestamp| Timestamp(timestamp.0.saturating_sub(1)))
     }
 
     /// Reads a group's metadata. Returns `None` if this node has no state for the group.
@@ -141,6 +151,7 @@ impl StateMeta {
             safe_point: self.safe_point.0,
             collect_from: self.collect_from.clone().map(Into::into),
             version: Some(self.version.0),
+            staged: self.staged.iter().map(StagedTxn::to_wire).collect(),
         }
     }
 
@@ -157,6 +168,7 @@ impl StateMeta {
             safe_point: Timestamp(wire.safe_point),
             collect_from: wire.collect_from.map(Into::into),
             version: wire.version.map_or(FIRST_VERSION, ClusterVersion),
+            staged: wire.staged.into_iter().map(StagedTxn::from_wire).collect::<Option<_>>()?,
         })
     }
 }

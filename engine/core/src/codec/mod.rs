@@ -3,7 +3,9 @@
 //! Generated protobuf types do not leave this module. Malformed input must never cause a panic: every decoder returns a
 //! [`CodecError`].
 
+mod block;
 mod command;
+mod commit;
 mod frame;
 mod key;
 mod locks;
@@ -11,8 +13,10 @@ mod log_marker;
 mod message;
 mod meta;
 mod scrub;
+mod staging;
 mod value;
 
+pub(crate) use block::{Block, append_write};
 pub(crate) use command::{Command, CommitCommand, LogRecord};
 pub(crate) use frame::checksum;
 pub(crate) use key::{StateKeys, decode_data_suffix, encode_data_suffix, meta_key, outcome_txn_id, split_version};
@@ -23,6 +27,9 @@ pub(crate) use message::{
 };
 pub(crate) use meta::{Membership, StateMeta};
 pub(crate) use scrub::{Digest, Payloads, RangeSummary, ScrubAnswer, ScrubMessage, ScrubRange};
+pub(crate) use staging::{
+    PublishCommand, PublishRequest, StageRequest, StagedTxn, decode_stored_block, encode_stored_block,
+};
 pub(crate) use value::{Version, add_checksum, corruption_error, decode_outcome, encode_outcome, verify_checksum};
 
 /// An error from decoding malformed bytes.

@@ -21,7 +21,7 @@ mod table;
 pub(crate) use answers::HeldAnswers;
 pub(crate) use client::LockClient;
 pub use row_locks::{LockMark, LockNeed, LockStatus, LockingResult, RowLocks};
-pub(crate) use table::{LockOwnerId, LockTable};
+pub(crate) use table::{Forbidden, LockOwnerId, LockTable};
 
 /// The limit on the memory of the locks that a transaction takes implicitly for its writes: enough for about 7,000
 /// rows. Further writes take no lock and are only validated at commit.

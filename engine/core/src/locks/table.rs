@@ -5,6 +5,10 @@
 //! holds the key goes to the front. A cycle can only form when an owner starts to wait, so deadlocks are detected then,
 //! and that owner's request fails.
 
+mod spans;
+
+pub(crate) use spans::Forbidden;
+
 use super::{LISTED_LOCKS_MAX, OWNER_TIMEOUT_TICKS, OWNERS_MAX, SKIP_HINTS_MAX, TABLE_BYTES_MAX};
 use crate::codec::checksum;
 use crate::request::{

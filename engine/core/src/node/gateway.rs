@@ -34,10 +34,13 @@ impl PendingRequest {
     fn timeout_reply(&self) -> Reply {
         match self.wanted {
             ForwardedRequest::Commit(_) if self.open.is_empty() => Reply::Retry(RetryReason::NoLeader),
-            ForwardedRequest::Commit(_) | ForwardedRequest::Resolve { .. } => Reply::Unknown,
-            ForwardedRequest::Membership(_) | ForwardedRequest::Collect { .. } | ForwardedRequest::Upgrade(_) => {
-                Reply::Refused(Refusal::NoLeader)
+            ForwardedRequest::Commit(_) | ForwardedRequest::Publish(_) | ForwardedRequest::Resolve { .. } => {
+                Reply::Unknown
             }
+            ForwardedRequest::Stage(_)
+            | ForwardedRequest::Membership(_)
+            | ForwardedRequest::Collect { .. }
+            | ForwardedRequest::Upgrade(_) => Reply::Refused(Refusal::NoLeader),
         }
     }
 }
@@ -76,7 +79,9 @@ impl Gateway {
         if self.waiting.len() >= limits.requests_max || self.bytes >= limits.requests_bytes_max {
             RareBranch::GatewayBusy.reached();
             return Some(match wanted {
-                ForwardedRequest::Commit(_) => Reply::Retry(RetryReason::Overloaded),
+                ForwardedRequest::Commit(_) | ForwardedRequest::Stage(_) | ForwardedRequest::Publish(_) => {
+                    Reply::Retry(RetryReason::Overloaded)
+                }
                 ForwardedRequest::Resolve { .. } => Reply::Unknown,
                 ForwardedRequest::Membership(_) | ForwardedRequest::Collect { .. } | ForwardedRequest::Upgrade(_) => {
                     Reply::Refused(Refusal::Overloaded)
@@ -132,11 +137,12 @@ impl Gateway {
             return None;
         }
         let waiting = self.remove(id)?;
+        let is_staged = matches!(waiting.wanted, ForwardedRequest::Stage(_) | ForwardedRequest::Publish(_));
         let reply = match answer {
             LeaderAnswer::Committed(timestamp) => Reply::Committed { timestamp },
             LeaderAnswer::Conflict(key) => Reply::Conflict { key },
             LeaderAnswer::Aborted => Reply::Aborted,
-            LeaderAnswer::TooOld if commits => Reply::Retry(RetryReason::TooOld),
+            LeaderAnswer::TooOld if commits || is_staged => Reply::Retry(RetryReason::TooOld),
             LeaderAnswer::NotTaken(_) => Reply::Retry(RetryReason::Overloaded),
             // The leader no longer knows this commit's outcome, but a retry is safe: a commit that was sent only once
             // has no earlier duplicate that could have succeeded.

@@ -149,6 +149,8 @@ impl Group {
         self.tick_receiver(context);
         self.expire_leadership_transfer(context);
         self.propose_gc_step();
+        self.propose_merge_step();
+        self.expire_staged_transactions(context);
         self.request_flush(context);
         Ok(())
     }
@@ -401,9 +403,13 @@ impl Group {
                     if let CommandEffect::Committed { txn, timestamp, keys } = effect {
                         self.window.apply(*timestamp, std::mem::take(keys));
                         self.window.record_txn(*timestamp, *txn);
+                    } else if let CommandEffect::Published { txn, timestamp, write_spans } = effect {
+                        self.window.apply_publish(*timestamp, std::mem::take(write_spans));
+                        self.window.record_txn(*timestamp, *txn);
                     }
                 }
                 self.answer_applied_requests(context, effects)?;
+                self.propose_merge_step();
                 if membership_changed {
                     self.notify_membership(context);
                 }

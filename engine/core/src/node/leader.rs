@@ -94,6 +94,8 @@ impl Group {
         }
         match wanted {
             ForwardedRequest::Commit(commit) => Ok(self.serve_commit(context, origin, commit, None)),
+            ForwardedRequest::Stage(stage) => Ok(self.serve_stage(origin, stage)),
+            ForwardedRequest::Publish(publish) => Ok(self.serve_publish(context, origin, publish)),
             ForwardedRequest::Resolve { txn, read_timestamp } => {
                 Ok(self.serve_outcome_query(origin, txn, read_timestamp))
             }
@@ -175,7 +177,9 @@ impl Group {
                 leader.proposed(txn, Some(timestamp), origin, RequestKind::Commit);
                 None
             }
-            ValidationResult::Wait => (!leader.queue_blocked_commit(origin, commit)).then(|| origin.rejection()),
+            ValidationResult::Wait => {
+                (!leader.queue_blocked(origin, ForwardedRequest::Commit(commit))).then(|| origin.rejection())
+            }
             // The conflicting write may be this transaction's own, if the answer was lost and the request resent.
             ValidationResult::Conflict(key) => Some(
                 self.window
@@ -209,7 +213,7 @@ impl Group {
     }
 
     /// Proposes to abort a transaction, which has no effect if it already has an outcome.
-    fn propose_abort(
+    pub(super) fn propose_abort(
         &mut self,
         origin: RequestOrigin,
         txn: TxnId,

@@ -16,8 +16,8 @@ use crate::codec::{ForwardedRequest, LeaderAnswer};
 use crate::config::NodeLimits;
 use crate::locks::{HeldAnswers, LockTable};
 use crate::rare_branches::RareBranch;
-use crate::request::{CommitRequest, MembershipChange, Timestamp, TxnId};
-use crate::state::{CommandEffect, Outcome};
+use crate::request::{CommitRequest, MembershipChange, Refusal, Timestamp, TxnId};
+use crate::state::{CommandEffect, Outcome, StageResult};
 use rockpool_base::Time;
 use rockpool_proto::{LogIndex, NodeId, Term};
 use std::collections::{BTreeMap, VecDeque};
@@ -95,10 +95,14 @@ pub(super) struct LeaderState {
     blocked: RequestQueue,
     /// Transactions waiting for validation against the store, in the order in which the lookup results will arrive.
     lookups: RequestQueue,
-    /// Proposed safe point and version changes, with the request waiting for each.
+    /// Proposed safe point changes, version changes and staged blocks, with the request waiting for each.
     settings: Vec<(LogIndex, RequestOrigin)>,
     /// True while a garbage collection step is proposed but not yet applied.
     pub(super) collecting: bool,
+    /// True while a merge step is proposed but not yet applied.
+    pub(super) merging: bool,
+    /// The ticks since each unpublished staged transaction's last request.
+    pub(super) staged_idle_ticks: BTreeMap<TxnId, u64>,
     /// The send attempts received from other nodes in this term, for deduplication.
     taken: RequestDedup,
     /// The commit index at each of the last ticks, oldest first.
@@ -154,8 +158,8 @@ impl LeaderState {
     }
 
     /// Queues a transaction behind conflicting proposals. Returns false if it is already queued.
-    pub(super) fn queue_blocked_commit(&mut self, origin: RequestOrigin, commit: CommitRequest) -> bool {
-        self.blocked.push(origin, ForwardedRequest::Commit(commit))
+    pub(super) fn queue_blocked(&mut self, origin: RequestOrigin, wanted: ForwardedRequest) -> bool {
+        self.blocked.push(origin, wanted)
     }
 
     /// Queues a transaction to wait for a store lookup. Returns false if it is already queued.
@@ -207,7 +211,7 @@ impl LeaderState {
         !self.proposals.is_empty()
     }
 
-    /// Registers a waiter for the safe point or version change proposed at `index`.
+    /// Registers a waiter for the safe point change, version change or blocks proposed at `index`.
     pub(super) fn add_index_waiter(&mut self, index: LogIndex, origin: RequestOrigin) {
         self.settings.push((index, origin));
     }
@@ -215,12 +219,24 @@ impl LeaderState {
     /// Returns the requests that waited for an applied command, each with its answer.
     pub(super) fn applied(&mut self, index: LogIndex, effect: &CommandEffect) -> Vec<(RequestOrigin, LeaderAnswer)> {
         let (txn, outcome) = match effect {
-            CommandEffect::Committed { txn, timestamp, .. } => (txn, Some(Outcome::Committed(*timestamp))),
+            CommandEffect::Committed { txn, timestamp, .. } | CommandEffect::Published { txn, timestamp, .. } => {
+                (txn, Some(Outcome::Committed(*timestamp)))
+            }
             CommandEffect::Ended { txn, outcome } => (txn, Some(*outcome)),
             CommandEffect::TooOld { txn } => (txn, None),
-            CommandEffect::Set => {
-                let done = self.settings.extract_if(.., |(at, _)| *at <= index);
-                return done.map(|(_, origin)| (origin, LeaderAnswer::Done)).collect();
+            CommandEffect::Set => return self.answer_index_waiters(index, LeaderAnswer::Done),
+            CommandEffect::Staged(result) => {
+                let answer = match result {
+                    StageResult::Staged => LeaderAnswer::Done,
+                    StageResult::Ended => LeaderAnswer::Aborted,
+                    StageResult::TooOld => LeaderAnswer::TooOld,
+                    StageResult::Full => LeaderAnswer::Refused(Refusal::StagingFull),
+                };
+                return self.answer_index_waiters(index, answer);
+            }
+            CommandEffect::Merged => {
+                self.merging = false;
+                return Vec::new();
             }
             CommandEffect::Collected => {
                 self.collecting = false;
@@ -231,6 +247,10 @@ impl LeaderState {
         waiting
             .map(|(origin, ask)| (origin, outcome.map_or(LeaderAnswer::Forgotten, |outcome| ask.answer(outcome))))
             .collect()
+    }
+
+    fn answer_index_waiters(&mut self, index: LogIndex, answer: LeaderAnswer) -> Vec<(RequestOrigin, LeaderAnswer)> {
+        self.settings.extract_if(.., |(at, _)| *at <= index).map(|(_, origin)| (origin, answer.clone())).collect()
     }
 }
 

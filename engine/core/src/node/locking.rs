@@ -102,7 +102,11 @@ impl Group {
             let mut proposed = false;
             let written = |key: &[u8], since| {
                 proposed |= window.key_proposed_since(key, since);
-                proposed || !window.reaches(since) || window.key_applied_since(key, since)
+                proposed |= window.publishing.may_write(key, since);
+                proposed
+                    || !window.reaches(since)
+                    || window.key_applied_since(key, since)
+                    || window.published.may_write(key, since)
             };
             let Some((owner, step, ended)) = leader.locks.next_finished_request(leader.term(), written) else { break };
             let index = match &ended {

@@ -16,6 +16,8 @@ mod membership;
 mod open;
 mod read_index;
 mod snapshot;
+mod staged_commit;
+mod staging;
 mod upgrade;
 mod wall_clock;
 
@@ -35,6 +37,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 pub use log_identity::stored_version;
+pub use staged_commit::{StagedCommit, StagedStep};
 
 /// The maximum number of missed ticks replayed after a process pause. A paused node received no heartbeats, and must
 /// not start an election because of that.
@@ -242,6 +245,13 @@ impl Node {
             }
             Input::Commit { request, commit } => {
                 self.route_request(request, commit.group, |group, context| group.commit(context, request, commit));
+                Ok(())
+            }
+            Input::Staged { request, group, step } => {
+                self.route_request(request, group, |group, context| match step.forwarded {
+                    Some(wanted) => group.queue_for_leader(context, request, wanted),
+                    None => group.begin(context, request),
+                });
                 Ok(())
             }
             Input::Lock { request, group, call } => {

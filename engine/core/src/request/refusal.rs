@@ -33,4 +33,7 @@ pub enum Refusal {
     /// A member has not sent a message recently, so its supported versions are unknown.
     #[error("a member is unresponsive and may not support that version")]
     MemberSilent,
+    /// The staged transactions have reached the limit on their size or number.
+    #[error("the large transactions that are running have used up the space for staged writes")]
+    StagingFull,
 }

@@ -88,7 +88,9 @@ impl RangeData {
         bytes_max: usize,
     ) -> Result<RangeData, StoreError> {
         let ScrubRange { safe_point, last_commit, .. } = slice;
-        let stored = view.scan_once(&keys.with_prefix(&slice.start), &keys.with_prefix(&slice.end));
+        // Staged blocks come and go, so replicas at different log indexes can't compare them.
+        let end = keys.with_prefix(&slice.end).min(keys.staged_bounds().0);
+        let stored = view.scan_once(&keys.with_prefix(&slice.start), &end);
         let mut piece =
             RangeData { keys, slice, pairs: Payloads::new(), damaged: Vec::new(), unreadable: None, bytes_read: 0 };
         let (mut filter, mut previous) = (GarbageRule { keys, safe_point }.filter(), piece.slice.start.clone());

@@ -17,6 +17,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const DIGEST_RESEND_INTERVAL_US: u64 = 1_000_000;
 /// The delay before a key range is compared again when this or another replica is slightly behind in applying the log.
 const CATCH_UP_US: u64 = 50_000;
+/// The delay before a key range is read again while a large transaction is being staged or merged.
+const STAGING_PAUSE_US: u64 = 1_000_000;
 /// The timeout for the other replicas' answers.
 const ANSWER_TIMEOUT_US: u64 = 10_000_000;
 /// The maximum number of times that comparing a key range is retried because the other replicas have advanced.
@@ -280,6 +282,12 @@ impl Scrub {
             return self.end(Some(format!("the scrub needs cluster version {VERSION_2}: finish the upgrade first")));
         }
         self.status.damaged |= !piece.is_intact();
+        // Wait while blocks are staged: a rebuild would not copy them, and the versions of a published transaction are
+        // incomplete until they are merged.
+        if meta.staged.iter().any(|staged| staged.blocks > 0) {
+            self.stage = ScrubStage::Pause(self.now.plus_us(STAGING_PAUSE_US), piece.slice.end);
+            return;
+        }
         if files_damaged && self.pass.rebuild != Some(piece.keys) {
             self.report_finding("a file of the state is damaged: rebuilding the state in new files".to_owned());
             (self.pass.rebuild, self.pass.cursor) = (Some(piece.keys), Bytes::new());

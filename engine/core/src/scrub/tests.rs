@@ -1,7 +1,10 @@
 //! Scrub tests on in-memory stores, over a network that drops and duplicates messages.
 
 use super::{Scrub, ScrubInput, ScrubOutput, ScrubReport, ScrubSettings, ScrubWorker};
-use crate::codec::{Command, CommitCommand, LogRecord, StateKeys, StateMeta, add_checksum};
+use crate::codec::{
+    Block, Command, CommitCommand, LogRecord, PublishCommand, StageRequest, StateKeys, StateMeta, add_checksum,
+    append_write,
+};
 use crate::kv::{MemoryState, StateStore, WriteBatch};
 use crate::request::{Timestamp, TxnId};
 use crate::state::{ApplyItem, ApplyTask, Fingerprint, ItemKind, fingerprint, put_meta};
@@ -63,12 +66,34 @@ impl World {
         self.append(Command::Commit(CommitCommand { txn, timestamp: self.last_commit, read_timestamp, writes }));
     }
 
+    /// Appends a staged transaction that writes one key, and leaves it unmerged.
+    fn commit_staged(&mut self, key: &[u8]) {
+        let (read_timestamp, txn, mut block) = (self.last_commit, TxnId(self.rng.random()), Vec::new());
+        append_write(&mut block, &[key], Some(b"staged"));
+        let blocks = vec![Block::decode(block.into()).unwrap()];
+        self.append(Command::Stage(StageRequest {
+            txn,
+            read_timestamp,
+            first_block: 0,
+            blocks,
+            staged_bytes_max: 999,
+        }));
+        self.last_commit.0 += 1;
+        let (timestamp, (write_spans, contended_keys, referenced_keys)) = (self.last_commit, Default::default());
+        let blocks = 1;
+        let publish =
+            PublishCommand { txn, timestamp, read_timestamp, blocks, write_spans, contended_keys, referenced_keys };
+        self.append(Command::Publish(publish));
+    }
+
     fn append_random_command(&mut self) {
         let (key, bytes) = ([self.rng.random_range(0..8u8)], self.rng.random());
         match self.rng.random_range(0..12) {
             0 => self.append(Command::Collect { safe_point: Timestamp(self.last_commit.0.saturating_sub(15)) }),
             1 if self.busy => self.append(Command::Resolve { txn: TxnId(bytes), read_timestamp: self.last_commit }),
             2..5 => self.commit(&key, None),
+            5 if self.busy => self.commit_staged(&key),
+            6..9 if self.busy => self.append(Command::Merge),
             _ => self.commit(&key, Some(&bytes)),
         }
     }

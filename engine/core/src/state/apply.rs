@@ -3,6 +3,8 @@
 //! A failure that is the same on every replica (a transaction that has already ended or is too old) is a
 //! [`CommandEffect`]. A failure local to this replica is [`Fatal`].
 
+mod staging;
+
 use super::garbage::GarbageRule;
 use super::log_driven_gc::run_gc_step;
 use super::outcome::{Outcome, read_outcome_record, write_outcome};
@@ -10,7 +12,7 @@ use crate::codec::{Command, CommitCommand, LogRecord, Membership, StateKeys, Sta
 use crate::error::Fatal;
 use crate::kv::{View, WriteBatch};
 use crate::rare_branches::RareBranch;
-use crate::request::{Timestamp, TxnId};
+use crate::request::{Span, Timestamp, TxnId};
 use crate::version::{VERSION_2, VersionRange};
 use bytes::Bytes;
 use rockpool_proto::{GroupId, LogIndex, Term};
@@ -59,6 +61,25 @@ pub(crate) enum CommandEffect {
     Set,
     /// A garbage collection step ran.
     Collected,
+    /// A request to stage blocks was applied.
+    Staged(StageResult),
+    /// A staged transaction's writes, all inside `write_spans`, took effect.
+    Published { txn: TxnId, timestamp: Timestamp, write_spans: Vec<Span> },
+    /// A merge step ran.
+    Merged,
+}
+
+/// The result of applying a request to stage blocks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StageResult {
+    /// The blocks are stored, by this request or by a duplicate.
+    Staged,
+    /// The transaction has ended, or the blocks do not continue those that are stored.
+    Ended,
+    /// The transaction's read timestamp is before the safe point.
+    TooOld,
+    /// A limit on the size or number of staged transactions was reached.
+    Full,
 }
 
 /// Accumulates the writes and metadata changes of a run of log entries.
@@ -79,10 +100,13 @@ pub(super) struct AppliedBatch {
     pub(super) effects: Vec<(LogIndex, CommandEffect)>,
 }
 
-/// Returns true if applying the entry needs a store view that includes all earlier entries, because garbage collection
-/// scans that view.
+/// Returns true if applying the entry needs a store view that includes all earlier entries, because it reads versions or
+/// staged blocks from that view.
 pub(super) fn needs_own_view(record: &LogRecord) -> bool {
-    record.commands.iter().any(|command| matches!(command, Command::CollectStep { .. }))
+    record
+        .commands
+        .iter()
+        .any(|command| matches!(command, Command::CollectStep { .. } | Command::Publish(_) | Command::Merge))
 }
 
 /// A decoded log entry.
@@ -158,6 +182,9 @@ impl Applier<'_> {
     fn apply_command(&mut self, command: Command) -> Result<CommandEffect, Fatal> {
         match command {
             Command::Commit(commit) => self.commit(commit),
+            Command::Stage(stage) => self.stage(stage).map(CommandEffect::Staged),
+            Command::Publish(publish) => self.publish(publish),
+            Command::Merge => self.merge().map(|()| CommandEffect::Merged),
             Command::Resolve { txn, read_timestamp } => {
                 if let Some(outcome) = self.outcome(&txn)? {
                     return Ok(CommandEffect::Ended { txn, outcome });
@@ -165,11 +192,15 @@ impl Applier<'_> {
                 if read_timestamp < self.meta.safe_point {
                     return Ok(CommandEffect::TooOld { txn });
                 }
+                self.discard_staged(&txn);
                 self.record(&txn, Outcome::Aborted, read_timestamp);
                 Ok(CommandEffect::Ended { txn, outcome: Outcome::Aborted })
             }
             Command::Collect { safe_point } => {
-                let safe_point = safe_point.min(self.meta.last_commit);
+                // A staged transaction must stay valid until it is published. Until it is merged, the tombstones that
+                // shadow its writes must stay too.
+                let held = self.meta.staged.iter().map(|staged| staged.read_timestamp);
+                let safe_point = held.fold(safe_point.min(self.meta.last_commit), Timestamp::min);
                 if safe_point > self.meta.safe_point {
                     self.meta.safe_point = safe_point;
                     // Let a running garbage collection continue. If each new safe point restarted it, it would never

@@ -1,6 +1,7 @@
 //! Validation against the store, for a transaction that is older than the leader's in-memory window.
 
 use super::outcome::{Outcome, read_outcome};
+use super::published::with_published_writes;
 use super::written_since::{WriteSearchResult, WrittenSince};
 use crate::codec::{StateKeys, StateMeta};
 use crate::kv::{StoreError, View};
@@ -33,9 +34,11 @@ pub(crate) enum LookupResult {
 impl ValidationLookup {
     pub(super) fn run(&self, view: Arc<dyn View>, group: GroupId) -> Result<LookupResult, StoreError> {
         let Some(meta) = StateMeta::read(&*view, group)? else { return Ok(LookupResult::Unknown) };
-        if let Some(outcome) = read_outcome(&*view, StateKeys { group, generation: meta.generation }, &self.txn)? {
+        let keys = StateKeys { group, generation: meta.generation };
+        if let Some(outcome) = read_outcome(&*view, keys, &self.txn)? {
             return Ok(LookupResult::Ended(outcome));
         }
+        let view = with_published_writes(view, keys, &meta);
         let Some(mut written) = WrittenSince::new(view, group, self.since)? else { return Ok(LookupResult::Unknown) };
         let decisive = |written| match written {
             WriteSearchResult::Nothing => None,

@@ -8,20 +8,24 @@ mod fingerprint;
 mod garbage;
 mod log_driven_gc;
 mod lookup;
+mod merge_sorted;
 #[cfg(test)]
 mod model_tests;
 mod mvcc;
 mod outcome;
+mod published;
 mod snapshot_io;
 mod task;
 mod written_since;
 
-pub(crate) use apply::{ApplyItem, CommandEffect, ItemKind};
+pub(crate) use apply::{ApplyItem, CommandEffect, ItemKind, StageResult};
 pub use fingerprint::{Fingerprint, fingerprint};
 pub use garbage::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub(crate) use lookup::{LookupResult, ValidationLookup};
+pub(crate) use merge_sorted::merge_sorted;
 pub use mvcc::{MvccScan, MvccView};
 pub(crate) use outcome::Outcome;
+pub(crate) use published::with_published_writes;
 pub(crate) use snapshot_io::{ChunkPairs, ChunkRead, SnapshotSource, clear_stale_generations};
 pub use task::{ApplyDone, ApplyTask};
 pub(crate) use task::{ApplyWorkResult, put_meta};

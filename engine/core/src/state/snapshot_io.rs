@@ -96,6 +96,7 @@ impl ChunkRead {
 struct SnapshotProgress {
     /// The applied index of the newest snapshot that contributed to the partially received data.
     index: LogIndex,
+    /// The timestamp up to which that snapshot holds every commit as versions.
     last_commit: Timestamp,
     held: ResumePoint,
 }
@@ -141,7 +142,12 @@ pub(super) fn write_chunk(
     let (mut batch, mut kept) = (WriteBatch::new(), ResumePoint::default());
     if chunk.seq == 0 {
         match receipt.filter(|receipt| chunk.opening.as_ref().is_some_and(|meta| receipt.can_resume(meta))) {
-            Some(receipt) => kept = receipt.held,
+            Some(receipt) => {
+                // Staged blocks are deleted without a trace, so every transfer sends all that exist.
+                let (start, end) = keys.staged_bounds();
+                batch.delete_range(start, end);
+                kept = receipt.held;
+            }
             None => {
                 let (start, end) = keys.generation_bounds();
                 batch.delete_range(start, end);
@@ -150,7 +156,7 @@ pub(super) fn write_chunk(
         let held = kept.clone();
         receipt = chunk.opening.map(|meta| SnapshotProgress {
             index: meta.applied_index,
-            last_commit: meta.last_commit,
+            last_commit: meta.merged_through(),
             held,
         });
     }

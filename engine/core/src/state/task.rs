@@ -179,8 +179,7 @@ fn apply_entries(
     while let Some(item) = items.next() {
         let item = decode_committed_entry(group, versions, item)?;
         let alone = matches!(&item.kind, DecodedKind::Record(record) if needs_own_view(record));
-        // A garbage collection step scans the state, so give it a fresh view that does not depend on how entries were
-        // batched.
+        // Give an entry that reads the state a fresh view, which does not depend on how entries were batched.
         let segments = if alone {
             vec![std::mem::take(&mut gathered), vec![item]]
         } else {

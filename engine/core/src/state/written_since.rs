@@ -56,6 +56,14 @@ impl WrittenSince {
         Ok(if is_newer { WriteSearchResult::Key(key.to_vec()) } else { WriteSearchResult::Nothing })
     }
 
+    /// Iterates over all keys in `span` that were written after the timestamp, regardless of the budget.
+    pub(crate) fn all_keys_in(&self, span: &Span) -> impl Iterator<Item = Result<Vec<u8>, StoreError>> + use<'_> {
+        let versions =
+            self.view.scan_once(&self.keys.versions_start(&span.start), &self.keys.versions_start(&span.end));
+        let decoded = versions.map(|version| decode_version_key(self.keys, &version?.0));
+        decoded.filter_map(|version| version.map(|(key, at)| (at > self.since).then_some(key)).transpose())
+    }
+
     /// Finds a key in `span` that was written after the timestamp.
     pub(crate) fn span(&mut self, span: &Span) -> Result<WriteSearchResult, StoreError> {
         if span.start >= span.end {

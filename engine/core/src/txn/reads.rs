@@ -6,6 +6,7 @@
 
 use crate::rare_branches::RareBranch;
 use crate::request::{ReadSet, Span};
+use rockpool_proto::limits::KEY_BYTES_MAX;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -48,6 +49,22 @@ impl ReadSetBuilder {
         if self.keys.len() > READ_KEYS_MAX || self.keys_bytes > READ_KEYS_BYTES_MAX {
             self.coalesce_keys();
         }
+    }
+
+    /// Returns true if one more point read would coalesce the keys.
+    pub(super) fn is_full_of_keys(&self) -> bool {
+        self.keys.len() >= READ_KEYS_MAX || self.keys_bytes + KEY_BYTES_MAX > READ_KEYS_BYTES_MAX
+    }
+
+    pub(super) fn coalesce_keys_if_half_full(&mut self) {
+        if self.keys.len() > READ_KEYS_MAX / 2 || self.keys_bytes > READ_KEYS_BYTES_MAX / 2 {
+            self.coalesce_keys();
+        }
+    }
+
+    pub(super) fn retain_keys(&mut self, keep: impl FnMut(&Vec<u8>) -> bool) {
+        self.keys.retain(keep);
+        self.keys_bytes = self.keys.iter().map(Vec::len).sum();
     }
 
     /// Records a scan of `start <= key < end`.

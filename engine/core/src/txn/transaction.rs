@@ -7,14 +7,16 @@
 //! A savepoint is a position in the undo log of writes.
 
 mod advance;
+mod spilling;
 
 use super::reads::{ReadSetBuilder, after};
+use super::spill::SpillState;
 use crate::codec::{StateKeys, StateMeta};
 use crate::error::TransactionError;
 use crate::kv::{Direction, Pair, StoreError, View};
 use crate::request::{CommitRequest, LockTicket, Timestamp, TxnId, write_size_bytes};
-use crate::state::{MvccScan, MvccView};
-use rockpool_proto::{GroupId, limits};
+use crate::state::{MvccView, with_published_writes};
+use rockpool_proto::{ClusterVersion, GroupId, limits};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, btree_map};
 use std::iter::Peekable;
@@ -33,6 +35,9 @@ type ErrorCallback = Arc<dyn Fn(&StoreError) + Send + Sync>;
 /// The transaction's own writes within a scan's range, in scan order.
 type OwnWrites<'a> = Box<dyn Iterator<Item = (&'a Vec<u8>, &'a Write)> + 'a>;
 
+/// The pairs of the snapshot and the spilled writes within a scan's range, in scan order.
+type StoredPairs<'a> = Box<dyn Iterator<Item = Result<Pair, TransactionError>> + 'a>;
+
 /// Reads from one snapshot, and buffers writes until the commit.
 pub struct Transaction {
     snapshot: MvccView,
@@ -49,6 +54,10 @@ pub struct Transaction {
     marked: bool,
     writes_bytes: usize,
     on_error: Option<ErrorCallback>,
+    /// The cluster version when the transaction began.
+    version: ClusterVersion,
+    /// The writes on disk, which are older than `writes`. `None` if the transaction cannot spill.
+    spill: Option<Box<SpillState>>,
 }
 
 impl Transaction {
@@ -62,7 +71,7 @@ impl Transaction {
         }
         let keys = StateKeys { group, generation: meta.generation };
         Ok(Transaction {
-            snapshot: MvccView::new(view, keys, read_timestamp),
+            snapshot: MvccView::new(with_published_writes(view, keys, &meta), keys, read_timestamp),
             group,
             read_timestamp,
             reads: RefCell::default(),
@@ -73,6 +82,8 @@ impl Transaction {
             marked: false,
             writes_bytes: 0,
             on_error: None,
+            version: meta.version,
+            spill: None,
         })
     }
 
@@ -87,36 +98,55 @@ impl Transaction {
         self.read_timestamp
     }
 
+    pub(crate) fn group(&self) -> GroupId {
+        self.group
+    }
+
+    pub(crate) fn lock_ticket(&self) -> Option<LockTicket> {
+        self.ticket
+    }
+
     /// Returns true if the transaction has no writes so far.
     pub fn is_read_only(&self) -> bool {
-        self.writes.is_empty()
+        self.writes.is_empty() && !self.is_spilled()
     }
 
     /// Reads `key`, including the transaction's own writes, and adds it to the read set.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TransactionError> {
-        self.note_read(key);
-        self.peek(key)
+        if let Some(written) = self.own_write(key)? {
+            return Ok(written);
+        }
+        self.record_read(key);
+        self.snapshot.get(key).map_err(|error| report_read_error(&self.on_error, error))
     }
 
     /// Reads `key` without adding it to the read set. Use [`Transaction::note_read`] to add it later.
     pub fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TransactionError> {
-        match self.writes.get(key) {
-            Some(written) => Ok(written.clone()),
+        match self.own_write(key)? {
+            Some(written) => Ok(written),
             None => self.snapshot.get(key).map_err(|error| report_read_error(&self.on_error, error)),
+        }
+    }
+
+    fn own_write(&self, key: &[u8]) -> Result<Option<Write>, TransactionError> {
+        match self.writes.get(key) {
+            Some(written) => Ok(Some(written.clone())),
+            None => self.spilled_write(key),
         }
     }
 
     /// Adds `key` to the read set without reading it.
     pub fn note_read(&self, key: &[u8]) {
         if !self.writes.contains_key(key) {
-            self.reads.borrow_mut().key(key);
+            self.record_read(key);
         }
     }
 
     /// Returns the size of the read and write sets. While it is zero, the transaction can safely move to a later
     /// timestamp.
     pub fn touched(&self) -> usize {
-        self.writes.len() + self.reads.borrow().count() + self.settled.count()
+        let spilled = self.spilled_runs().map_or(0, |runs| runs.count());
+        self.writes.len() + spilled + self.reads.borrow().count() + self.settled.count()
     }
 
     /// Iterates lazily over the pairs with `start <= key < end`, including the transaction's own writes. When the scan
@@ -149,11 +179,10 @@ impl Transaction {
         };
         TransactionScan {
             reads,
-            on_error: &self.on_error,
             direction,
             start: start.to_vec(),
             end: end.to_vec(),
-            stored: self.snapshot.scan(start, end, direction).peekable(),
+            stored: self.scan_stored(start, end, direction).peekable(),
             own: own.peekable(),
             progress: ScanProgress::Untouched,
         }
@@ -174,11 +203,12 @@ impl Transaction {
     /// Creates a savepoint for [`Transaction::rollback_to`].
     pub fn savepoint(&mut self) -> Savepoint {
         self.marked = true;
-        Savepoint(self.undo.len())
+        Savepoint(self.undo_start() + self.undo.len())
     }
 
     /// Undoes the writes made since `savepoint`, which stays valid. Reads remain in the read set.
     pub fn rollback_to(&mut self, savepoint: Savepoint) {
+        let savepoint = self.roll_back_spilled(savepoint);
         while self.undo.len() > savepoint.0 {
             let Some((key, before)) = self.undo.pop() else { return };
             self.writes_bytes -= self.buffered_bytes(&key);
@@ -189,13 +219,21 @@ impl Transaction {
                 }
                 None => {
                     self.writes.remove(&key);
+                    if self.has_dropped_reads() {
+                        self.reads.get_mut().key(&key);
+                    }
                 }
             }
         }
     }
 
     /// Converts the transaction into the request for [`Input::Commit`](crate::Input::Commit).
+    ///
+    /// # Panics
+    ///
+    /// If the transaction [is spilled](Self::is_spilled), since one request cannot hold its writes.
     pub fn into_commit(mut self, txn: TxnId) -> CommitRequest {
+        assert!(!self.is_spilled(), "a spilled transaction needs a staged commit");
         self.settle_reads();
         CommitRequest {
             group: self.group,
@@ -211,6 +249,7 @@ impl Transaction {
         if key.len() > limits::KEY_BYTES_MAX {
             return Err(TransactionError::KeyTooLong { bytes: key.len(), max: limits::KEY_BYTES_MAX });
         }
+        self.make_room_for(&key, &value)?;
         let bytes = self.writes_bytes - self.buffered_bytes(&key) + write_size_bytes(&key, value.as_ref());
         if bytes > limits::TRANSACTION_WRITES_BYTES_MAX {
             return Err(TransactionError::TooLarge { max: limits::TRANSACTION_WRITES_BYTES_MAX });
@@ -253,11 +292,10 @@ enum ScanProgress {
 pub struct TransactionScan<'a> {
     /// The read set that receives the scanned range, or `None` for an untracked scan.
     reads: Option<&'a RefCell<ReadSetBuilder>>,
-    on_error: &'a Option<ErrorCallback>,
     direction: Direction,
     start: Vec<u8>,
     end: Vec<u8>,
-    stored: Peekable<MvccScan<'a>>,
+    stored: Peekable<StoredPairs<'a>>,
     own: Peekable<OwnWrites<'a>>,
     progress: ScanProgress,
 }
@@ -267,10 +305,7 @@ impl TransactionScan<'_> {
         loop {
             let stored = match self.stored.peek() {
                 Some(Ok((key, _))) => Some(key),
-                Some(Err(_)) => {
-                    let error = self.stored.next()?.err()?;
-                    return Some(Err(report_read_error(self.on_error, error)));
-                }
+                Some(Err(_)) => return self.stored.next(),
                 None => None,
             };
             let own_first = match (stored, self.own.peek()) {
@@ -285,7 +320,7 @@ impl TransactionScan<'_> {
                 (Some(stored), Some((own, _))) => (*own < stored) == (self.direction == Direction::Forward),
             };
             if !own_first {
-                return self.stored.next().map(|pair| pair.map_err(TransactionError::from));
+                return self.stored.next();
             }
             if let Some((key, Some(value))) = self.own.next() {
                 return Some(Ok((key.clone(), value.clone())));

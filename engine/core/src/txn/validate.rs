@@ -19,7 +19,7 @@ pub(crate) enum ValidationResult {
     Conflict(Vec<u8>),
     /// The transaction conflicts with an unapplied proposal. Validate it again once that is applied.
     Wait,
-    /// The read timestamp is older than the validation window.
+    /// The validation window can't decide: the read timestamp is older, or a staged transaction wrote nearby keys.
     TooOld,
 }
 
@@ -41,6 +41,7 @@ pub(crate) fn validate(window: &ValidationWindow, request: &CommitRequest) -> Va
         .or_else(|| spans.iter().find_map(|span| window.span_applied_since(span, since)));
     match conflict {
         Some(key) => ValidationResult::Conflict(key),
+        None if window.published.may_conflict(request, &[]) => ValidationResult::TooOld,
         None => validate_against_proposals(window, request),
     }
 }
@@ -55,7 +56,8 @@ pub(crate) fn build_validation_lookup(request: &CommitRequest) -> ValidationLook
 pub(crate) fn validate_against_proposals(window: &ValidationWindow, request: &CommitRequest) -> ValidationResult {
     let since = request.read_timestamp;
     let undecided = touched_keys(request).any(|key| window.key_proposed_since(key, since))
-        || request.reads.spans.iter().any(|span| window.span_proposed_since(span, since));
+        || request.reads.spans.iter().any(|span| window.span_proposed_since(span, since))
+        || window.publishing.may_conflict(request, &[]);
     if undecided { ValidationResult::Wait } else { ValidationResult::Admitted }
 }
 

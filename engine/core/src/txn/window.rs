@@ -4,6 +4,7 @@
 //! unapplied proposals form a second layer, which is dropped when it is deposed, since the next leader decides their
 //! outcome.
 
+use super::staged_window::StagedCommits;
 use crate::request::{Span, Timestamp, TxnId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -20,6 +21,8 @@ const KEYS_RETURNED_MAX: usize = 16_384;
 const COMMITS_SCANNED_MAX: usize = if cfg!(test) { 1 } else { 128 };
 /// The number of keys after which one conflict check stops extending the index of recently written keys.
 const KEYS_INDEXED_MAX: usize = if cfg!(test) { 2 } else { 8_192 };
+/// The maximum number of staged transactions in the window.
+const STAGED_COMMITS_MAX: usize = 64;
 /// The number of key hash buckets for which the last write timestamp is tracked.
 const KEY_HASH_BUCKETS: usize = 4_096;
 
@@ -88,6 +91,10 @@ impl CommitLayer {
         scanned.chain(indexed).min().filter(|key| RangeBounds::<[u8]>::contains(&range, key.as_slice())).cloned()
     }
 
+    fn keys_after(&self, since: Timestamp) -> impl Iterator<Item = &Vec<u8>> {
+        self.commits.iter().rev().take_while(move |(at, _)| since < *at).flat_map(|(_, keys)| keys)
+    }
+
     fn written_since(&self, key: &[u8], since: Timestamp) -> bool {
         self.first_key_written_since(key, Bound::Included(key), since).is_some()
     }
@@ -105,6 +112,10 @@ impl CommitLayer {
 pub(crate) struct ValidationWindow {
     applied: CommitLayer,
     proposed: CommitLayer,
+    /// The staged transactions among the applied commits, where they have no keys.
+    pub(crate) published: StagedCommits,
+    /// The staged transactions whose publish is proposed.
+    pub(crate) publishing: StagedCommits,
     /// The last write or proposal timestamp per key hash bucket, which rules out most conflicts cheaply.
     stripes: Vec<Timestamp>,
     /// The transaction ids of the applied commits, oldest first.
@@ -121,6 +132,8 @@ impl ValidationWindow {
         ValidationWindow {
             applied: CommitLayer::default(),
             proposed: CommitLayer::default(),
+            published: StagedCommits::default(),
+            publishing: StagedCommits::default(),
             stripes: vec![Timestamp::ZERO; KEY_HASH_BUCKETS],
             txns: VecDeque::new(),
             complete_since,
@@ -152,12 +165,31 @@ impl ValidationWindow {
         while self.proposed.commits.front().is_some_and(|(at, _)| *at <= timestamp) {
             self.proposed.pop();
         }
+        self.publishing.drop_through(timestamp);
         self.update_hash_buckets(timestamp, &keys);
         self.applied.push(timestamp, keys);
-        while self.applied.commits.len() > self.commits_max || self.applied.bytes > self.bytes_max {
+        let excess_staged = self.published.newest_beyond(STAGED_COMMITS_MAX).unwrap_or_default();
+        while self.applied.commits.len() > self.commits_max
+            || self.applied.bytes > self.bytes_max
+            || self.complete_since < excess_staged
+        {
             let Some((dropped, _)) = self.applied.pop() else { break };
             self.complete_since = dropped;
         }
+        self.published.drop_through(self.complete_since);
+    }
+
+    /// Adds an applied publish of a staged transaction.
+    pub(crate) fn apply_publish(&mut self, timestamp: Timestamp, write_spans: Vec<Span>) {
+        self.published.push(timestamp, write_spans);
+        self.apply(timestamp, Vec::new());
+    }
+
+    /// Iterates over the keys written after `since`, except by staged transactions. Those of applied commits come
+    /// first, marked with true, and those of proposals follow.
+    pub(super) fn writes_since(&self, since: Timestamp) -> impl Iterator<Item = (&Vec<u8>, bool)> {
+        let applied = self.applied.keys_after(since).map(|key| (key, true));
+        applied.chain(self.proposed.keys_after(since).map(|key| (key, false)))
     }
 
     /// Records the transaction id of the commit that was just applied.
@@ -175,6 +207,7 @@ impl ValidationWindow {
     /// Drops all proposals, when the leader is deposed or they are known to have failed.
     pub(crate) fn drop_proposals(&mut self) {
         self.proposed = CommitLayer::default();
+        self.publishing = StagedCommits::default();
     }
 
     /// Returns the keys written after `since` and up to `until`, or `None` if the window does not cover that or there
@@ -185,6 +218,7 @@ impl ValidationWindow {
             commits.range(commits.partition_point(|(at, _)| *at <= since)..).take_while(|(at, _)| *at <= until);
         let keys = between.flat_map(|(_, keys)| keys);
         let known = self.reaches(since) && commits.back().is_some_and(|(last, _)| until <= *last);
+        let known = known && !self.published.has_commit_between(since, until);
         (known && keys.clone().nth(KEYS_RETURNED_MAX).is_none()).then(|| keys.cloned().collect())
     }
 

@@ -9,3 +9,4 @@ mod limits;
 mod locks;
 mod regressions;
 mod scripts;
+mod staging;

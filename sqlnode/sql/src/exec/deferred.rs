@@ -12,12 +12,15 @@ use rockpool_types::{Direction, Result, SqlError, SqlState, Value};
 
 use super::dml::unique_violation_error;
 use super::foreign_keys::{
-    find_referencing_rows, key_values, missing_parent_error, parent_row_exists, referenced_table,
+    first_referencing_row, key_values, missing_parent_error, parent_row_exists, referenced_table,
     still_referenced_error,
 };
 use super::{Context, Runtime};
 use crate::catalog::{Catalog, Deferral, ForeignKey, Index, Table, decode_stored_row, index_prefix};
 use crate::session::{Deferred, Row, Side, Violation, ViolationDetails, lock_session_state, search_path};
+
+/// The memory that a recorded duplicate key takes in addition to its bytes.
+const DUPLICATE_OVERHEAD_BYTES: usize = 64;
 
 /// Returns true if a constraint is currently deferred until commit.
 pub(super) fn is_deferred(id: u32, deferral: Deferral, runtime: &Runtime<'_>) -> bool {
@@ -44,6 +47,7 @@ pub(super) fn defer_fk_violation(
 pub(super) fn record_duplicate_key(table: &Table, index: &Index, row: &[Value], ctx: &Context<'_>) -> Result<()> {
     let start = index_key_prefix(table, index, row)?;
     if count_entries_up_to_two(&start, ctx)? > 1 {
+        ctx.runtime.charge_until_end(start.len() + DUPLICATE_OVERHEAD_BYTES)?;
         ctx.runtime.duplicate_keys.borrow_mut().insert(start, (table.id, index.id));
     }
     Ok(())
@@ -152,7 +156,7 @@ fn find_referencing_row(
             return Ok(Some(row));
         }
     }
-    Ok(find_referencing_rows(child, &key.columns, &details.values, ctx)?.into_iter().next())
+    first_referencing_row(child, &key.columns, &details.values, ctx)
 }
 
 /// Rechecks all deferred violations against the catalog at commit time.

@@ -1,17 +1,17 @@
 //! Executes INSERT, UPDATE and DELETE in three phases: read all input, write all changes, then check foreign keys.
 //!
-//! Reading first ensures that a statement never sees its own writes. An UPDATE deletes all old entries before it
-//! inserts the new ones, so that `SET id = id + 1` does not conflict with a row that is about to move.
-
-use std::collections::BTreeSet;
+//! Reading first ensures that a statement never sees its own writes. The rows wait in a queue that overflows to disk. An
+//! UPDATE deletes all old entries of the rows whose unique keys change before it inserts their new ones, so that
+//! `SET id = id + 1` does not conflict with a row that is about to move.
 
 use rockpool_types::{LockReason, Result, RowLockStrength, SqlError, SqlState, Store, Value};
 
 use super::deferred;
 use super::eval::{Env, all_true, eval};
-use super::foreign_keys::{ForeignChecks, ParentChange};
+use super::foreign_keys::ForeignChecks;
 use super::lock::{changes_unique_key, lock_for_change};
-use super::{Context, Runtime, collect_rows};
+use super::spool::{KeySet, QueuedRow, RowQueue};
+use super::{Context, Runtime, open_plan};
 use crate::catalog::{
     Table, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key, index_prefix,
     row_storage_key,
@@ -219,18 +219,24 @@ pub(crate) fn run_insert(
     sink: &mut dyn RowSink,
 ) -> Result<u64> {
     let table = &insert.table;
-    let rows = collect_rows(&insert.source, None, &Context::new(&*store, runtime))?;
     let mut returned = ReturningRows::new(insert.returning.as_ref());
     let mut foreign = ForeignChecks::new(&insert.referrers);
     // With ON CONFLICT, whether a row is inserted is known only after the preceding rows are written.
     let returned_first = returned.has_subqueries() && insert.conflict.is_none();
-    if returned_first {
+    let mut rows = RowQueue::default();
+    {
         let ctx = Context::new(&*store, runtime);
-        rows.iter().try_for_each(|row| returned.add(row, &ctx))?;
+        for row in open_plan(&insert.source, None, &ctx)? {
+            let row = row?;
+            if returned_first {
+                returned.add(&row, &ctx)?;
+            }
+            rows.push(table, (row, None), ctx.store, runtime)?;
+        }
     }
-    let mut touched: BTreeSet<Vec<u8>> = BTreeSet::new();
+    let mut touched = KeySet::default();
     let mut count = 0;
-    for mut row in rows {
+    while let Some(QueuedRow { mut row, .. }) = rows.pop(runtime)? {
         if !table.has_primary_key() {
             ensure_unused_row_id(&*store, table, &mut row)?;
         }
@@ -268,9 +274,9 @@ pub(crate) fn run_insert(
         let reason = if insert.conflict.is_some() { LockReason::Change } else { LockReason::Constraint };
         put_row(store, table, &insert.checks, &row, Some(reason), runtime)?;
         if insert.conflict.is_some() {
-            touched.insert(row_storage_key(table, &row)?);
+            touched.insert(row_storage_key(table, &row)?, store)?;
         }
-        foreign.record_insert(table, &row);
+        foreign.record_insert(table, &row, store, runtime)?;
         if !returned_first {
             returned.add(&row, &Context::new(&*store, runtime))?;
         }
@@ -297,7 +303,7 @@ fn apply_on_conflict_action(
     conflict: &OnConflict,
     excluded: Row,
     suffix: &[u8],
-    touched: &mut BTreeSet<Vec<u8>>,
+    touched: &mut KeySet,
     foreign: &mut ForeignChecks<'_>,
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
@@ -308,7 +314,7 @@ fn apply_on_conflict_action(
     let table = &insert.table;
     let mut key = index_prefix(table.id, table.primary_index().id);
     key.extend(suffix);
-    if touched.contains(&key) {
+    if touched.contains(&key)? {
         let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
             .with_hint("Ensure that no rows proposed for insertion have duplicate constrained values."));
@@ -332,8 +338,8 @@ fn apply_on_conflict_action(
         }
     }
     replace_row(store, table, &insert.checks, &old, &new, runtime)?;
-    touched.insert(row_storage_key(table, &new)?);
-    foreign.record_update(table, old, &new, runtime.catalog);
+    touched.insert(row_storage_key(table, &new)?, store)?;
+    foreign.record_update(table, old, &new, store, runtime)?;
     Ok(Some(new))
 }
 
@@ -345,15 +351,16 @@ pub(crate) fn run_update(
 ) -> Result<u64> {
     let table = &update.table;
     let width = table.columns.len();
-    let mut changes: Vec<(Row, Row)> = Vec::new();
+    let (mut changes, mut count) = (RowQueue::default(), 0);
     let mut returned = ReturningRows::new(update.returning.as_ref());
     {
         let ctx = Context::new(&*store, runtime);
-        let mut seen = BTreeSet::new();
-        for row in collect_rows(&update.source, None, &ctx)? {
+        let mut seen = KeySet::default();
+        for row in open_plan(&update.source, None, &ctx)? {
+            let mut row = row?;
             // A target row that joins with several rows is updated only once.
             let key = row_storage_key(table, &row)?;
-            if seen.contains(&key) {
+            if seen.contains(&key)? {
                 continue;
             }
             lock_for_change(ctx.store, &key, false)?;
@@ -364,23 +371,36 @@ pub(crate) fn run_update(
             if changes_unique_key(table, &row, &new) {
                 lock_for_change(ctx.store, &key, true)?;
             }
-            seen.insert(key);
+            seen.insert(key, ctx.store)?;
             check_row_constraints(table, &update.checks, &new[..width].to_vec(), &ctx)?;
             returned.add(&new, &ctx)?;
-            ctx.runtime.charge_row_memory(&new)?;
-            changes.push((row[..width].to_vec(), new));
+            row.truncate(width);
+            new.truncate(width);
+            changes.push(table, (row, Some(new)), ctx.store, runtime)?;
+            count += 1;
         }
     }
-    for (old, _) in &changes {
-        remove_row(store, table, old)?;
-    }
     let mut foreign = ForeignChecks::new(&update.referrers);
-    let count = changes.len() as u64;
-    for (old, new) in changes {
-        let stored = new[..width].to_vec();
-        let claim = changes_unique_key(table, &old, &stored).then_some(LockReason::Constraint);
-        put_row(store, table, &update.checks, &stored, claim, runtime)?;
-        foreign.record_update(table, old, &stored, runtime.catalog);
+    // In a partial or deferrable unique index, a row may need another's entry although no key column changes.
+    let mut unique_indexes = table.indexes.iter().filter(|index| index.unique);
+    let only_keys_compete = unique_indexes.all(|index| index.is_immediately_unique() && index.predicate.is_none());
+    let mut put = |store: &mut dyn Store, old: Row, new: Row| {
+        let claim = changes_unique_key(table, &old, &new).then_some(LockReason::Constraint);
+        put_row(store, table, &update.checks, &new, claim, runtime)?;
+        foreign.record_update(table, old, &new, store, runtime)
+    };
+    let mut moving = RowQueue::default();
+    while let Some(QueuedRow { row: old, new: Some(new), .. }) = changes.pop(runtime)? {
+        remove_row(store, table, &old)?;
+        if only_keys_compete && !changes_unique_key(table, &old, &new) {
+            put(store, old, new)?;
+        } else {
+            moving.push(table, (old, Some(new)), store, runtime)?;
+        }
+    }
+    drop(changes);
+    while let Some(QueuedRow { row: old, new: Some(new), .. }) = moving.pop(runtime)? {
+        put(store, old, new)?;
     }
     foreign.run_checks_and_actions(store, runtime)?;
     returned.send(sink)?;
@@ -396,24 +416,27 @@ pub(crate) fn run_delete(
     let table = &delete.table;
     let width = table.columns.len();
     let mut returned = ReturningRows::new(delete.returning.as_ref());
-    let mut removed = Vec::new();
+    let (mut removed, mut count) = (RowQueue::default(), 0);
     {
         let ctx = Context::new(&*store, runtime);
-        let mut seen = BTreeSet::new();
-        for row in collect_rows(&delete.source, None, &ctx)? {
+        let mut seen = KeySet::default();
+        for row in open_plan(&delete.source, None, &ctx)? {
+            let mut row = row?;
             let key = row_storage_key(table, &row)?;
             lock_for_change(ctx.store, &key, true)?;
-            if seen.insert(key) {
+            if !seen.contains(&key)? {
+                seen.insert(key, ctx.store)?;
                 returned.add(&row, &ctx)?;
-                removed.push(row[..width].to_vec());
+                row.truncate(width);
+                removed.push(table, (row, None), ctx.store, runtime)?;
+                count += 1;
             }
         }
     }
     let mut foreign = ForeignChecks::new(&delete.referrers);
-    let count = removed.len() as u64;
-    for row in removed {
+    while let Some(QueuedRow { row, .. }) = removed.pop(runtime)? {
         remove_row(store, table, &row)?;
-        foreign.record_parent_change(ParentChange { table: table.id, old: row, new: None });
+        foreign.record_delete(table, row, store, runtime)?;
     }
     foreign.run_checks_and_actions(store, runtime)?;
     returned.send(sink)?;

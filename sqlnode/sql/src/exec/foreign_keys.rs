@@ -4,7 +4,7 @@
 //! the referencing rows, which may delete or change further rows. Those join the same work queue, so cascades are
 //! iterative, not recursive.
 
-use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use rockpool_types::codec::{KeyOrder, encode_key, prefix_end};
@@ -15,24 +15,20 @@ use rockpool_types::{
 use super::deferred;
 use super::dml::{format_key, remove_row, replace_row};
 use super::lock::lock_for_change;
+use super::spool::{QueuedRow, RowQueue};
 use super::{Context, Runtime};
 use crate::catalog::{Catalog, ForeignKey, ReferentialAction, Table, decode_stored_row, index_prefix, row_storage_key};
 use crate::plan::ForeignKeyActions;
 use crate::session::{Row, Side};
 
-/// A row that was deleted (`new` is `None`) or updated.
-pub(super) struct ParentChange {
-    pub(super) table: u32,
-    pub(super) old: Row,
-    pub(super) new: Option<Row>,
-}
-
 /// The foreign key checks and actions that are queued until the statement has finished writing.
 pub(super) struct ForeignChecks<'a> {
     /// Plans for the tables that the statement's foreign key actions may update.
     referrers: &'a ForeignKeyActions,
-    added: VecDeque<(u32, Row)>,
-    removed: VecDeque<ParentChange>,
+    /// The rows whose references must be checked.
+    added: RowQueue,
+    /// The rows that were deleted, or whose referenced columns were updated.
+    removed: RowQueue,
 }
 
 pub(super) fn key_values(row: &[Value], columns: &[usize]) -> Vec<Value> {
@@ -41,35 +37,60 @@ pub(super) fn key_values(row: &[Value], columns: &[usize]) -> Vec<Value> {
 
 impl<'a> ForeignChecks<'a> {
     pub(super) fn new(referrers: &'a ForeignKeyActions) -> Self {
-        ForeignChecks { referrers, added: VecDeque::new(), removed: VecDeque::new() }
+        ForeignChecks { referrers, added: RowQueue::default(), removed: RowQueue::default() }
     }
 
-    pub(super) fn record_insert(&mut self, table: &Table, row: &Row) {
+    pub(super) fn record_insert(
+        &mut self,
+        table: &Table,
+        row: &Row,
+        store: &dyn Store,
+        runtime: &Runtime<'_>,
+    ) -> Result<()> {
         if !table.foreign_keys.is_empty() {
-            self.added.push_back((table.id, row.clone()));
+            self.added.push(table, (row.clone(), None), store, runtime)?;
         }
+        Ok(())
     }
 
-    pub(super) fn record_parent_change(&mut self, removed: ParentChange) {
-        self.removed.push_back(removed);
+    pub(super) fn record_delete(
+        &mut self,
+        table: &Table,
+        old: Row,
+        store: &dyn Store,
+        runtime: &Runtime<'_>,
+    ) -> Result<()> {
+        if runtime.catalog.referencing_foreign_keys(table.id).next().is_some() {
+            self.removed.push(table, (old, None), store, runtime)?;
+        }
+        Ok(())
     }
 
-    pub(super) fn record_update(&mut self, table: &Table, old: Row, new: &Row, catalog: &Catalog) {
+    pub(super) fn record_update(
+        &mut self,
+        table: &Table,
+        old: Row,
+        new: &Row,
+        store: &dyn Store,
+        runtime: &Runtime<'_>,
+    ) -> Result<()> {
         let referring =
             table.foreign_keys.iter().any(|key| key_values(&old, &key.columns) != key_values(new, &key.columns));
         if referring {
-            self.record_insert(table, new);
+            self.record_insert(table, new, store, runtime)?;
         }
-        let referred = catalog
+        let referred = runtime
+            .catalog
             .referencing_foreign_keys(table.id)
             .any(|(_, key)| key_values(&old, &key.parent_columns) != key_values(new, &key.parent_columns));
         if referred {
-            self.removed.push_back(ParentChange { table: table.id, old, new: Some(new.clone()) });
+            self.removed.push(table, (old, Some(new.clone())), store, runtime)?;
         }
+        Ok(())
     }
 
     pub(super) fn run_checks_and_actions(mut self, store: &mut dyn Store, runtime: &Runtime<'_>) -> Result<()> {
-        while let Some(removed) = self.removed.pop_front() {
+        while let Some(removed) = self.removed.pop(runtime)? {
             let Some(parent) = runtime.catalog.table_by_id(removed.table) else { continue };
             let referrers: Vec<(Arc<Table>, ForeignKey)> = runtime
                 .catalog
@@ -80,7 +101,7 @@ impl<'a> ForeignChecks<'a> {
                 self.apply_action(parent, &child, &key, &removed, store, runtime)?;
             }
         }
-        while let Some((table, row)) = self.added.pop_front() {
+        while let Some(QueuedRow { table, row, .. }) = self.added.pop(runtime)? {
             let Some(table) = runtime.catalog.table_by_id(table) else { continue };
             // A cascade may have deleted or changed the row since it was queued, so read it again.
             let place = row_storage_key(table, &row)?;
@@ -112,11 +133,11 @@ impl<'a> ForeignChecks<'a> {
         parent: &Table,
         child: &Table,
         key: &ForeignKey,
-        removed: &ParentChange,
+        removed: &QueuedRow,
         store: &mut dyn Store,
         runtime: &Runtime<'_>,
     ) -> Result<()> {
-        let old = key_values(&removed.old, &key.parent_columns);
+        let old = key_values(&removed.row, &key.parent_columns);
         if old.iter().any(Value::is_null) {
             return Ok(());
         }
@@ -124,16 +145,23 @@ impl<'a> ForeignChecks<'a> {
             return Ok(());
         }
         let action = if removed.new.is_some() { key.on_update } else { key.on_delete };
-        let rows = {
+        let (mut rows, mut is_referenced) = (RowQueue::default(), false);
+        {
             let ctx = Context::new(&*store, runtime);
             // Another parent row may have taken over the referenced key in the same statement. Then no action is
             // needed, unless the action is RESTRICT.
             if action != ReferentialAction::Restrict && parent_row_exists(parent, &key.parent_columns, &old, &ctx)? {
                 return Ok(());
             }
-            find_referencing_rows(child, &key.columns, &old, &ctx)?
-        };
-        if rows.is_empty() {
+            visit_referencing_rows(child, &key.columns, &old, &ctx, &mut |row| {
+                is_referenced = true;
+                if matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+                    return Ok(ControlFlow::Break(()));
+                }
+                rows.push(child, (row, None), ctx.store, runtime).map(ControlFlow::Continue)
+            })?;
+        }
+        if !is_referenced {
             return Ok(());
         }
         match (action, &removed.new) {
@@ -141,19 +169,19 @@ impl<'a> ForeignChecks<'a> {
                 deferred::defer_fk_violation(key, Side::Parent, old, None, runtime)
             }
             (ReferentialAction::NoAction | ReferentialAction::Restrict, _) => {
-                Err(still_referenced_error(parent, child, key, &removed.old, &Context::new(&*store, runtime)))
+                Err(still_referenced_error(parent, child, key, &removed.row, &Context::new(&*store, runtime)))
             }
             (ReferentialAction::Cascade, None) => {
-                for row in rows {
+                while let Some(QueuedRow { row, .. }) = rows.pop(runtime)? {
                     lock_for_change(store, &row_storage_key(child, &row)?, true)?;
                     remove_row(store, child, &row)?;
-                    self.removed.push_back(ParentChange { table: child.id, old: row, new: None });
+                    self.record_delete(child, row, store, runtime)?;
                 }
                 Ok(())
             }
             (action, new) => {
                 let referrer = self.referrers.get(child.id)?;
-                for row in rows {
+                while let Some(QueuedRow { row, .. }) = rows.pop(runtime)? {
                     let mut changed = row.clone();
                     for (at, &column) in key.columns.iter().enumerate() {
                         changed[column] = match (action, new) {
@@ -168,8 +196,8 @@ impl<'a> ForeignChecks<'a> {
                     replace_row(store, child, &referrer.checks, &row, &changed, runtime)?;
                     // Always recheck the updated row's foreign key: SET DEFAULT may leave its value unchanged although
                     // the parent row is gone.
-                    self.record_insert(child, &changed);
-                    self.record_update(child, row, &changed, runtime.catalog);
+                    self.record_insert(child, &changed, store, runtime)?;
+                    self.record_update(child, row, &changed, store, runtime)?;
                 }
                 Ok(())
             }
@@ -239,7 +267,7 @@ pub(super) fn parent_row_exists(
     ctx: &Context<'_>,
 ) -> Result<bool> {
     let Some(index) = parent.indexes.iter().find(|index| index.can_be_referenced_by(columns)) else {
-        return Ok(!find_referencing_rows(parent, columns, values, ctx)?.is_empty());
+        return Ok(first_referencing_row(parent, columns, values, ctx)?.is_some());
     };
     let mut key = index_prefix(parent.id, index.id);
     for column in &index.columns {
@@ -273,29 +301,40 @@ fn cast_to_key_type(value: &Value, ty: &Type) -> Option<Value> {
     }
 }
 
-/// Finds the rows with these values in these columns, using the index with the longest matching prefix or a full scan.
-pub(super) fn find_referencing_rows(
+/// Finds a row with these values in these columns.
+pub(super) fn first_referencing_row(
     table: &Table,
     columns: &[usize],
     values: &[Value],
     ctx: &Context<'_>,
-) -> Result<Vec<Row>> {
+) -> Result<Option<Row>> {
+    let mut first = None;
+    visit_referencing_rows(table, columns, values, ctx, &mut |row| {
+        first = Some(row);
+        Ok(ControlFlow::Break(()))
+    })?;
+    Ok(first)
+}
+
+/// Visits the rows with these values in these columns, using the index with the longest matching prefix or a full scan.
+fn visit_referencing_rows(
+    table: &Table,
+    columns: &[usize],
+    values: &[Value],
+    ctx: &Context<'_>,
+    visit: &mut dyn FnMut(Row) -> Result<ControlFlow<()>>,
+) -> Result<()> {
     let begins = |index: &crate::catalog::Index| match index.predicate {
         Some(_) => 0,
         None => index.columns.iter().take_while(|column| columns.contains(column)).count(),
     };
     let wanted: Option<Vec<Value>> =
         columns.iter().zip(values).map(|(&column, value)| cast_to_key_type(value, &table.columns[column].ty)).collect();
-    let Some(values) = wanted else { return Ok(vec![]) };
-    let mut rows = Vec::new();
-    let mut keep = |bytes: &[u8]| -> Result<()> {
+    let Some(values) = wanted else { return Ok(()) };
+    let mut is_last_visit = |bytes: &[u8]| -> Result<bool> {
         let row = decode_stored_row(table, bytes)?;
         ctx.runtime.count_row_and_check_cancel()?;
-        if key_values(&row, columns) == values {
-            ctx.runtime.charge_row_memory(&row)?;
-            rows.push(row);
-        }
-        Ok(())
+        Ok(key_values(&row, columns) == values && visit(row)?.is_break())
     };
     // Iterate in reverse because `max_by_key` returns the last maximum, and the first of equally good indexes should
     // win.
@@ -310,25 +349,27 @@ pub(super) fn find_referencing_rows(
             }
             for pair in ctx.store.scan(&prefix, &prefix_end(&prefix), Direction::Forward)? {
                 let (_, value) = pair?;
-                if at == 0 {
-                    keep(&value)?;
-                    continue;
-                }
-                let mut key = index_prefix(table.id, table.primary_index().id);
-                key.extend(value);
-                if let Some(bytes) = ctx.store.get(&key)? {
-                    keep(&bytes)?;
+                let stored = match at {
+                    0 => Some(value),
+                    _ => ctx.store.get(&[index_prefix(table.id, table.primary_index().id), value].concat())?,
+                };
+                if let Some(bytes) = stored
+                    && is_last_visit(&bytes)?
+                {
+                    break;
                 }
             }
         }
         None => {
             let prefix = index_prefix(table.id, table.primary_index().id);
             for pair in ctx.store.scan(&prefix, &prefix_end(&prefix), Direction::Forward)? {
-                keep(&pair?.1)?;
+                if is_last_visit(&pair?.1)? {
+                    break;
+                }
             }
         }
     }
-    Ok(rows)
+    Ok(())
 }
 
 /// Removes all rows and index entries of a table.

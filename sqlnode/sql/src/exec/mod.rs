@@ -1,7 +1,8 @@
 //! The executor, which runs plans in the iterator (Volcano) model.
 //!
 //! Rows are read from the store lazily, so a LIMIT reads, and adds to the transaction's read set, no more than it
-//! needs. Buffered data (sorts, hash tables, rows to modify) is charged to a bounded memory budget.
+//! needs. Buffered data (sorts, hash tables) is charged to a bounded memory budget. The rows that a statement
+//! modifies overflow to disk instead (`spool`).
 
 mod aggregate;
 mod cast_ranges;
@@ -16,6 +17,7 @@ mod operators;
 mod recursive;
 mod scan;
 mod spans;
+mod spool;
 mod subquery;
 
 pub(crate) use deferred::{

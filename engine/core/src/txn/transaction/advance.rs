@@ -18,6 +18,9 @@ impl Transaction {
 
     /// Keeps the reads so far in the read set, even if the next statement is undone.
     pub fn settle_reads(&mut self) {
+        if self.has_dropped_reads() {
+            self.drop_reads_of_written_keys();
+        }
         self.settled.merge(self.reads.take());
     }
 
@@ -44,6 +47,9 @@ impl Transaction {
             return Ok(None);
         }
         self.settle_reads();
+        if let Some(key) = self.find_spilled_conflict(&newer, written.as_deref())? {
+            return Ok(Some(key));
+        }
         let conflict = match written {
             _ if self.touched() == 0 => None,
             Some(keys) => keys.into_iter().find(|key| self.writes.contains_key(key) || self.settled.contains(key)),
@@ -65,7 +71,9 @@ impl Transaction {
     /// Returns true if [`Transaction::advance`] has only a few keys to look up.
     pub fn advances_cheaply(&self) -> bool {
         const KEYS_MAX: usize = 32;
-        self.touched() <= KEYS_MAX && self.settled.spans().chain(self.reads.borrow().spans()).next().is_none()
+        !self.is_spilled()
+            && self.touched() <= KEYS_MAX
+            && self.settled.spans().chain(self.reads.borrow().spans()).next().is_none()
     }
 
     fn search_store_for_conflict(&self, newer: &Transaction) -> Result<WriteSearchResult, StoreError> {

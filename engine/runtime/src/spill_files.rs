@@ -1,0 +1,82 @@
+//! The temporary files of large transactions.
+//!
+//! They are in the data folder but have no name, so the operating system frees them when they are closed, and a crash
+//! leaves nothing behind.
+
+use rockpool_engine::SpillFile;
+use rockpool_engine::kv::StoreError;
+use std::fs::File;
+use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// Creates temporary files, and limits their total size.
+pub(crate) struct SpillFolder {
+    path: PathBuf,
+    bytes_max: u64,
+    used_bytes: AtomicU64,
+}
+
+impl SpillFolder {
+    pub(crate) fn new(path: PathBuf, bytes_max: u64) -> Arc<SpillFolder> {
+        Arc::new(SpillFolder { path, bytes_max, used_bytes: AtomicU64::new(0) })
+    }
+
+    pub(crate) fn create_file(self: &Arc<Self>) -> Result<Box<dyn SpillFile>, StoreError> {
+        let file = tempfile::tempfile_in(&self.path).map_err(io_error)?;
+        Ok(Box::new(TemporaryFile { file, bytes: 0, folder: self.clone() }))
+    }
+}
+
+struct TemporaryFile {
+    file: File,
+    bytes: u64,
+    folder: Arc<SpillFolder>,
+}
+
+impl SpillFile for TemporaryFile {
+    fn append(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
+        let (added, max) = (bytes.len() as u64, self.folder.bytes_max);
+        self.bytes += added;
+        if self.folder.used_bytes.fetch_add(added, Ordering::Relaxed) + added > max {
+            return Err(StoreError::Io { text: format!("they would take more than {max} bytes"), full: true });
+        }
+        self.file.write_all(bytes).map_err(io_error)
+    }
+
+    fn read_at(&self, offset: u64, into: &mut [u8]) -> Result<(), StoreError> {
+        self.file.read_exact_at(into, offset).map_err(io_error)
+    }
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        self.folder.used_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+fn io_error(error: io::Error) -> StoreError {
+    let full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
+    StoreError::Io { text: error.to_string(), full }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_share_the_limit_have_no_name_and_free_their_space() {
+        let path = tempfile::tempdir().unwrap();
+        let folder = SpillFolder::new(path.path().to_owned(), 10);
+        let (mut first, mut second) = (folder.create_file().unwrap(), folder.create_file().unwrap());
+        first.append(b"abcdef").unwrap();
+        assert!(matches!(second.append(b"ghijk"), Err(StoreError::Io { full: true, .. })));
+        let mut read = [0; 2];
+        first.read_at(3, &mut read).unwrap();
+        assert_eq!((&read, path.path().read_dir().unwrap().count()), (b"de", 0));
+        drop((first, second));
+        folder.create_file().unwrap().append(b"0123456789").unwrap();
+    }
+}
