@@ -6,14 +6,15 @@
 //!              +-- lost -----+--> Unsettled -> (queries any node until resolved) -> Idle
 //! ```
 //!
-//! A transaction that takes row locks runs its statements in `Locking`, between `Beginning` and `Committing`.
+//! A transaction that takes row locks runs its statements in `Locking`, between `Beginning` and `Committing`. One that
+//! has spilled goes through `Staging` instead of `Committing`.
 
 use crate::history::{Event, TxnOutcome};
 use crate::invariants::LockClaim;
 use crate::locking_txn::LockingTxn;
 use crate::workload::WorkloadTxn;
 use rockpool_base::Rng;
-use rockpool_engine::{NodeId, RequestId, Time, Timestamp, Transaction, TxnId};
+use rockpool_engine::{NodeId, RequestId, StagedCommit, Time, Timestamp, Transaction, TxnId};
 
 /// The client's timeout for an unresponsive node. It exceeds the engine's own deadlines, so it fires only if the node
 /// died.
@@ -30,6 +31,8 @@ pub(crate) enum Phase {
     Locking { request: RequestId, node: NodeId, txn: Box<LockingTxn>, awaited: Awaited },
     /// Waiting for the commit's outcome.
     Committing { request: RequestId, node: NodeId, event: Event },
+    /// Waiting for the reply to one request of a staged commit.
+    Staging { request: RequestId, node: NodeId, event: Event, commit: Box<StagedCommit> },
     /// Querying the outcome of a commit whose reply was lost. `request` is `None` when the next query is due.
     Unsettled { request: Option<(RequestId, NodeId)>, event: Event },
 }
@@ -107,6 +110,7 @@ impl Client {
             Phase::Idle => None,
             Phase::Beginning { request, node, .. }
             | Phase::Locking { request, node, .. }
+            | Phase::Staging { request, node, .. }
             | Phase::Committing { request, node, .. } => Some((*request, *node)),
             Phase::Unsettled { request, .. } => *request,
         }
@@ -115,7 +119,9 @@ impl Client {
     /// Returns the read timestamp of a transaction that is committing or has an unknown outcome.
     pub(crate) fn open_read_timestamp(&self) -> Option<Timestamp> {
         match &self.phase {
-            Phase::Committing { event, .. } | Phase::Unsettled { event, .. } => Some(event.read_timestamp),
+            Phase::Committing { event, .. } | Phase::Staging { event, .. } | Phase::Unsettled { event, .. } => {
+                Some(event.read_timestamp)
+            }
             Phase::Idle | Phase::Beginning { .. } | Phase::Locking { .. } => None,
         }
     }
@@ -129,7 +135,7 @@ impl Client {
         self.step += 1;
         self.phase = match std::mem::replace(&mut self.phase, Phase::Idle) {
             Phase::Idle | Phase::Beginning { .. } | Phase::Locking { .. } => Phase::Idle,
-            Phase::Committing { event, .. } | Phase::Unsettled { event, .. } => {
+            Phase::Committing { event, .. } | Phase::Staging { event, .. } | Phase::Unsettled { event, .. } => {
                 Phase::Unsettled { request: None, event: Event { fate: TxnOutcome::Unknown, ..event } }
             }
         };

@@ -8,7 +8,7 @@ use crate::build::Build;
 use crate::disk::StorageFault;
 use crate::mutant::Mutant;
 use rockpool_base::{Rng, mix};
-use rockpool_engine::{Config, GroupId, NodeId, NodeLimits, StartMode, Timing};
+use rockpool_engine::{Config, GroupId, NodeId, NodeLimits, StagingLimits, StartMode, Timing};
 pub(crate) use stress::{LONG_PAUSE_US, TargetedFault, Trigger};
 
 /// The earliest time for a fault, so that the cluster can form first.
@@ -124,6 +124,10 @@ pub struct Plan {
     pub(crate) early_query_permille: u64,
     /// The probability that a transaction starts at its replica's applied state, without a `Begin`.
     pub(crate) local_permille: u64,
+    /// The limits beyond which the clients' transactions spill and are staged, or `None` if none is.
+    pub(crate) staging: Option<StagingLimits>,
+    /// How many more faults may be aimed at staged transactions.
+    pub(crate) staging_faults: u64,
 }
 
 impl Plan {
@@ -145,6 +149,13 @@ impl Plan {
         let mut rng = Rng::new(seed, "locks");
         if rng.permille(600) {
             plan.locking_clients = rng.between(3, 5).max(2 * plan.groups.len() as u64);
+        }
+        let mut rng = Rng::new(seed, "staging");
+        if rng.permille(400) {
+            // The smallest buffer stages every transaction with two writes, and the others only the large ones.
+            let buffer_bytes = *rng.pick(&[1, 1, 400, 800]).expect("the list is not empty");
+            plan.staging = Some(StagingLimits::new(buffer_bytes, if rng.permille(200) { 400 } else { u64::MAX }));
+            plan.staging_faults = rng.below(8);
         }
         plan.faults.sort_by_key(|(at, _)| *at);
         plan
@@ -201,6 +212,8 @@ impl Plan {
             aggressive_gc: false,
             early_query_permille: 0,
             local_permille: 0,
+            staging: None,
+            staging_faults: 0,
         };
         plan.faults = generate_faults(&mut rng, &plan, bad, span.fault_us_max);
         plan

@@ -131,6 +131,7 @@ fn run_phases(world: &mut World) -> Result<(), Failure> {
         ));
     }
     world.plan.groups.iter().try_for_each(|group| run_final_checks(world, *group))?;
+    world.plan.groups.clone().into_iter().try_for_each(|group| world.check_staged_data_is_gone(group))?;
     if world.plan.locking_clients > 0 {
         world.plan.groups.clone().into_iter().try_for_each(|group| world.check_locks_are_released(group))?;
     }

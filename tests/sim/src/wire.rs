@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use prost::Message;
-use rockpool_engine::kv::StateStore;
+use rockpool_engine::kv::{Direction, StateStore, View};
 use rockpool_engine::{GroupId, Time};
 use rockpool_proto::engine::v1::{NodeMessage, StateMeta, lock_message, node_message::Body};
 use rockpool_stores::MemoryState;
+use std::sync::Arc;
 
 /// The length of the checksum that precedes messages and stored values.
 const CHECKSUM_BYTES: usize = 4;
@@ -98,6 +99,14 @@ pub(crate) fn lock_call_owner(frame: &Bytes) -> Option<u64> {
 /// Returns a store's metadata for a group, or zeros if it has none.
 pub(crate) fn current_meta(state: &MemoryState, group: GroupId) -> StateMeta {
     read_meta(state.view().and_then(|view| view.get(&meta_key(group))).ok().flatten())
+}
+
+/// Returns whether a store has a record or a block of a staged transaction.
+pub(crate) fn holds_staged_data(state: &MemoryState, group: GroupId) -> bool {
+    let meta = current_meta(state, group);
+    let bound = |kind: u8| [&group.0.to_be_bytes()[..], &meta.generation.to_be_bytes(), &[kind]].concat();
+    let has_blocks = |view: Arc<dyn View>| view.scan(&bound(b'z'), &bound(0xff), Direction::Forward).next().is_some();
+    !meta.staged.is_empty() || state.view().is_ok_and(has_blocks)
 }
 
 /// Returns the metadata that would survive a crash now.

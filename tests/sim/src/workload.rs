@@ -3,6 +3,7 @@
 //! ```text
 //!   account/NN   a balance; the total never changes                transfer, audit
 //!   key/NN       a value that identifies its writer                set, get, append, swap, skew, list, remove
+//!   key/NN+M     the same, in rows between the others              load
 //! ```
 
 use crate::build::NEW_RECORD;
@@ -51,6 +52,8 @@ pub(crate) enum WorkloadTxn {
     Survey { keys: u64, backward: bool },
     /// Removes a key.
     Remove { key: u64 },
+    /// Writes or removes a row after each of the first `count` keys without reading it, and possibly one of those keys.
+    Load { count: u64, series: u64, key: Option<u64>, value: u64 },
     /// Writes the record that only the next build can read.
     NewRecord { value: u64 },
 }
@@ -89,6 +92,12 @@ impl WorkloadTxn {
         }
     }
 
+    /// Generates a transaction with many writes, which spills in runs that have staged commits.
+    pub(crate) fn generate_load(rng: &mut Rng, keys: u64, value: u64) -> WorkloadTxn {
+        let key = rng.permille(400).then(|| rng.below(keys));
+        WorkloadTxn::Load { count: rng.between(3, 12), series: rng.below(3), key, value }
+    }
+
     pub(crate) fn name(&self) -> &'static str {
         match self {
             WorkloadTxn::Open { .. } => "open",
@@ -105,6 +114,7 @@ impl WorkloadTxn {
             WorkloadTxn::Wide { .. } => "wide",
             WorkloadTxn::Survey { .. } => "survey",
             WorkloadTxn::Remove { .. } => "remove",
+            WorkloadTxn::Load { .. } => "load",
             WorkloadTxn::NewRecord { .. } => "new record",
         }
     }
@@ -205,6 +215,14 @@ impl WorkloadTxn {
                 (0..*keys).try_for_each(|key| get_and_record(t, &mut seen, register_key(key)).map(drop))?;
             }
             WorkloadTxn::Remove { key } => write_and_record(t, &mut seen, register_key(*key), None)?,
+            WorkloadTxn::Load { count, series, key, value } => {
+                key.iter()
+                    .try_for_each(|key| put_and_record(t, &mut seen, register_key(*key), encode_value(*value)))?;
+                for row in (0..*count).rev() {
+                    let written = (!(row + value).is_multiple_of(4)).then(|| encode_value(*value));
+                    write_and_record(t, &mut seen, format!("key/{row:02}+{series}").into_bytes(), written)?;
+                }
+            }
             WorkloadTxn::NewRecord { value } => {
                 put_and_record(t, &mut seen, NEW_RECORD.to_vec(), encode_value(*value))?
             }

@@ -6,6 +6,7 @@ mod faults;
 mod locking_clients;
 mod membership;
 mod readers;
+mod staged_commits;
 mod targeted_faults;
 mod upgrade;
 mod wrong_stores;

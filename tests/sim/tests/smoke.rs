@@ -25,6 +25,26 @@ fn store_seeds_pass_deterministically() {
 }
 
 #[test]
+fn store_seeds_commit_staged_transactions_under_faults() {
+    let mut missing = vec![
+        "a staged transaction committed",
+        "a fault was aimed at a transaction that was staging",
+        "a fault was aimed at a merge of staged blocks",
+        "rare branch: a publish was aborted because it wrote a contended key",
+        "rare branch: a staged transaction moved to a newer snapshot before its publish",
+    ];
+    for seed in 13..=60 {
+        let outcome = run(seed, Settings { kind: Some(Kind::Store), ..Settings::default() });
+        assert_eq!(outcome.failure, None, "seed {seed}");
+        missing.retain(|mark| outcome.marks.get(mark).is_none_or(|count| *count == 0));
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed reached {missing:?}");
+}
+
+#[test]
 fn pool_seeds_pass_deterministically() {
     let transactions = pass_and_repeat(Kind::Pool, 1..=6);
     assert!(transactions > 500, "the seeds did next to nothing: {transactions} transactions");

@@ -1,11 +1,12 @@
 //! A reference model of a group's committed log and the state that it produces, without garbage collection.
 
+use super::staged_model::StagedModel;
 use super::{CheckResult, ensure};
 use bytes::Bytes;
 use prost::Message;
 use rockpool_engine::kv::{EntryKind, LogEntry};
 use rockpool_engine::{LogIndex, NodeId, Term, Timestamp, TxnId};
-use rockpool_proto::engine::v1::{CommitCommand, LogRecord, StateMeta, command};
+use rockpool_proto::engine::v1::{CommitCommand, LogRecord, PublishCommand, StateMeta, command};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The model's state after one log entry.
@@ -25,13 +26,20 @@ pub(crate) struct LogModel {
     denied: BTreeSet<TxnId>,
     /// The commit timestamps of each key's writes, in order.
     writes: BTreeMap<Bytes, Vec<Timestamp>>,
+    staged: StagedModel,
 }
 
 impl Default for LogModel {
     /// A group's initial state counts as entry 1 of term 1.
     fn default() -> LogModel {
         let states = vec![ModelState::default(), ModelState { term: Term(1), ..ModelState::default() }];
-        LogModel { states, outcomes: BTreeMap::new(), denied: BTreeSet::new(), writes: BTreeMap::new() }
+        LogModel {
+            states,
+            outcomes: BTreeMap::new(),
+            denied: BTreeSet::new(),
+            writes: BTreeMap::new(),
+            staged: StagedModel::default(),
+        }
     }
 }
 
@@ -74,10 +82,19 @@ impl LogModel {
                 command::Kind::Commit(commit) => self.apply_commit(&mut now, commit)?,
                 command::Kind::Resolve(resolve) => {
                     self.outcomes.entry(txn_id(&resolve.txn)).or_default();
+                    self.staged.abort(&resolve.txn);
                 }
                 command::Kind::Collect(collect) => {
-                    now.safe_point = now.safe_point.max(Timestamp(collect.safe_point).min(now.last_commit));
+                    let allowed = now.last_commit.min(self.staged.safe_point_max());
+                    now.safe_point = now.safe_point.max(Timestamp(collect.safe_point).min(allowed));
                 }
+                command::Kind::Stage(stage) if self.is_open(&now, &stage.txn, stage.read_timestamp) => {
+                    self.staged.stage(stage);
+                }
+                command::Kind::Publish(publish) if self.is_open(&now, &publish.txn, publish.read_timestamp) => {
+                    self.apply_publish(&mut now, publish)?;
+                }
+                command::Kind::Merge(_) => self.staged.merge(),
                 _ => {}
             }
         }
@@ -85,9 +102,24 @@ impl LogModel {
         Ok(())
     }
 
+    /// Returns whether a transaction may still commit.
+    fn is_open(&self, now: &ModelState, txn: &[u8], read_timestamp: u64) -> bool {
+        !self.outcomes.contains_key(&txn_id(txn)) && read_timestamp >= now.safe_point.0
+    }
+
+    fn apply_publish(&mut self, now: &mut ModelState, publish: PublishCommand) -> CheckResult {
+        let Some(writes) = self.staged.publish(&publish) else {
+            self.outcomes.insert(txn_id(&publish.txn), None);
+            self.staged.abort(&publish.txn);
+            return Ok(());
+        };
+        let PublishCommand { txn, timestamp, read_timestamp, .. } = publish;
+        self.apply_commit(now, CommitCommand { txn, timestamp, read_timestamp, writes })
+    }
+
     fn apply_commit(&mut self, now: &mut ModelState, commit: CommitCommand) -> CheckResult {
         let (txn, at) = (txn_id(&commit.txn), Timestamp(commit.timestamp));
-        if self.outcomes.contains_key(&txn) || commit.read_timestamp < now.safe_point.0 {
+        if !self.is_open(now, &commit.txn, commit.read_timestamp) {
             return Ok(());
         }
         ensure!(!self.denied.contains(&txn), "true answers: {txn} takes effect, and was told that it never would");

@@ -10,7 +10,9 @@ mod leases;
 mod locks;
 mod log_model;
 mod reads;
+mod staged_model;
 
+use crate::history::Event;
 use crate::host::Host;
 use crate::wire::{RaftMessage, RaftMessageType};
 use consensus::Consensus;
@@ -222,6 +224,19 @@ impl Invariants {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Checks the final result of a staged commit, as if it were the reply to an ordinary one.
+    pub(crate) fn check_staged_outcome(
+        &mut self,
+        node: NodeId,
+        request: RequestId,
+        group: GroupId,
+        event: &Event,
+        reply: &Reply,
+    ) -> CheckResult {
+        self.asked.insert(request, (group, RequestKind::Outcome(event.txn, event.read_timestamp)));
+        self.check_reply(node, request, reply)
     }
 
     /// Checks a transaction's locks after the leader has confirmed them.

@@ -6,6 +6,8 @@ use rockpool_engine::LogIndex;
 
 /// The probability that a transaction also opens a long-running reader.
 const LONG_READER_PERMILLE: u64 = 20;
+/// The probability of a transaction with many writes, in runs that have staged commits.
+const LOAD_PERMILLE: u64 = 80;
 /// How long after an election a leader counts as new.
 const NEW_LEADER_US: u64 = 200_000;
 /// The maximum staleness, in log entries, of a transaction that starts without a `Begin`.
@@ -52,6 +54,9 @@ impl World {
                     Some(work) => work,
                     None if first => WorkloadTxn::Open { accounts },
                     None if new_records && it.rng.permille(100) => WorkloadTxn::NewRecord { value },
+                    None if self.plan.staging.is_some() && it.rng.permille(LOAD_PERMILLE) => {
+                        WorkloadTxn::generate_load(&mut it.rng, keys, value)
+                    }
                     None => WorkloadTxn::generate(&mut it.rng, keys, accounts, value),
                 };
                 it.last = Some(work.clone());
@@ -141,6 +146,9 @@ impl World {
         match std::mem::replace(&mut it.phase, Phase::Idle) {
             Phase::Idle => {}
             Phase::Locking { txn, awaited, .. } => return self.handle_locking_reply(client, node, txn, awaited, reply),
+            Phase::Staging { commit, event, .. } => {
+                return self.continue_staged_commit(client, node, commit, event, Some(reply));
+            }
             Phase::Beginning { work, invoked, .. } => {
                 if let Reply::Begun { read_timestamp } = reply {
                     return self.run_client_transaction(client, node, work, invoked, read_timestamp);
@@ -202,7 +210,8 @@ impl World {
             self.open_long_reader(client, node, read_timestamp, 0)?;
         }
         let view = self.hosts[&node].disk.view().map_err(|error| error.to_string())?;
-        let ran = Transaction::new(view, group, read_timestamp).and_then(|mut it| Ok((work.run(&mut it)?, it)));
+        let begun = Transaction::new(view, group, read_timestamp).map(|it| self.with_spill_space(it));
+        let ran = begun.and_then(|mut it| Ok((work.run(&mut it)?, it)));
         let (seen, transaction) = match ran {
             Ok((Ok(seen), transaction)) => (seen, transaction),
             Err(TransactionError::TooOld) if read_timestamp < self.safe_point => {
@@ -239,6 +248,9 @@ impl World {
             self.conclude(client, event, TxnOutcome::Read(read_timestamp));
             self.schedule_client_step(client, self.plan.think_us);
             return Ok(());
+        }
+        if transaction.is_spilled() {
+            return self.start_staged_commit(client, node, transaction, event);
         }
         let request = self.requests.next();
         let commit = transaction.into_commit(txn);

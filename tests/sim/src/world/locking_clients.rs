@@ -41,6 +41,7 @@ impl World {
             self.schedule_client_step(client, self.plan.think_us);
             return Ok(());
         };
+        let transaction = self.with_spill_space(transaction);
         let host = self.hosts.get_mut(&node).expect("the transaction began there");
         host.last_lock_owner += 1;
         let it = &mut self.clients[client];
@@ -64,7 +65,7 @@ impl World {
         let group = self.group_of_client(client);
         match std::mem::replace(&mut self.clients[client].phase, Phase::Idle) {
             Phase::Locking { node, txn, awaited: Awaited::ThinkTime, .. } if txn.is_finished() => {
-                self.commit_with_locks(client, node, txn);
+                self.commit_with_locks(client, node, txn)?;
             }
             Phase::Locking { node, txn, awaited: Awaited::ThinkTime, .. } => {
                 self.await_reply(client, node, txn, Awaited::Snapshot, |request| Input::Begin { request, group });
@@ -236,15 +237,18 @@ impl World {
         }
     }
 
-    fn commit_with_locks(&mut self, client: usize, node: NodeId, mut txn: Box<LockingTxn>) {
+    fn commit_with_locks(&mut self, client: usize, node: NodeId, mut txn: Box<LockingTxn>) -> Result<(), Failure> {
         let (claim, event, ticket) = (self.claim(client, &txn), txn.event(), txn.locks.ticket());
         if !txn.transaction.is_read_only() {
             let (request, incarnation) = (self.requests.next(), self.hosts[&node].incarnation);
             let LockingTxn { mut transaction, owner, .. } = *txn;
             transaction.rely_on(ticket);
-            let commit = transaction.into_commit(event.txn);
             let it = &mut self.clients[client];
             it.committing_locks = Some(CommittingLocks { node, incarnation, owner, claim });
+            if transaction.is_spilled() {
+                return self.start_staged_commit(client, node, transaction, event);
+            }
+            let commit = transaction.into_commit(event.txn);
             it.step += 1;
             it.phase = Phase::Committing { request, node, event };
             let step = it.step;
@@ -261,6 +265,7 @@ impl World {
             let awaited = Awaited::Confirmation(claim);
             self.await_reply(client, node, txn, awaited, |request| Input::Commit { request, commit });
         }
+        Ok(())
     }
 
     /// Releases the transaction's locks, and records its reads in the history.
