@@ -8,6 +8,7 @@ mod conversation;
 mod device_failures;
 mod downloads_and_reports;
 mod isolation;
+mod large_transactions;
 mod ledgers;
 mod live;
 mod nat;
