@@ -12,6 +12,7 @@ mod device_failures;
 mod downloads_and_reports;
 mod full_disk;
 mod isolation;
+mod killed_transfers;
 mod large_transactions;
 mod ledgers;
 mod live;
