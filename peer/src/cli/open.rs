@@ -66,6 +66,7 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
     // The parent of a background process has already done this check.
     if !args.background {
         ensure_trusted(&cluster, &pool, args.trust_cluster).await?;
+        super::uploads::confirm_switching_to(context, &pool.pool_id).await?;
     }
     if args.detach {
         context.home.unsigned_warning(id)?.iter().for_each(|warning| note!("Warning: {warning}"));
@@ -203,6 +204,7 @@ async fn run_chat_or_print_events(
     full_screen: bool,
     daemon: Option<Daemon>,
 ) -> Result<(), ApiError> {
+    let signals = Signals::new()?;
     let outcome = match full_screen {
         true => screen::run(context, &pool.pool_id, None).await.map(|end| {
             if matches!(end, screen::ChatEnd::PoolClosed) {
@@ -213,7 +215,10 @@ async fn run_chat_or_print_events(
     };
     match daemon {
         // A daemon started by this process stops with the chat; one that was already running stays.
-        Some(daemon) => daemon.stop().await.and(outcome),
+        Some(daemon) => {
+            super::uploads::wait_for_receivers(context, signals).await;
+            daemon.stop().await.and(outcome)
+        }
         None => outcome,
     }
 }

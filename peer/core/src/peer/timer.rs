@@ -25,6 +25,8 @@ pub(super) enum Timer {
     Removal,
     /// A download's request times out, or a throttled download may send its next request.
     Downloads,
+    /// The upload limit allows the next frame.
+    Uploads,
     /// The searches for seeders are reviewed.
     SeederSearch,
     /// A relay's request or a client's lease times out.
@@ -42,7 +44,7 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 18] = [
+    pub(super) const ALL: [Timer; 19] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
@@ -54,6 +56,7 @@ impl Timer {
         Timer::Ledger,
         Timer::Removal,
         Timer::Downloads,
+        Timer::Uploads,
         Timer::SeederSearch,
         Timer::Relays,
         Timer::Broadcast,

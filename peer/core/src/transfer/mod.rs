@@ -14,6 +14,7 @@
 //! * `groups`, `journal`: sets of groups, and the record of what is on disk.
 //! * `bulk`: the binary layout of bulk frames.
 //! * `download`: the state machine that decides what to request from which seeder.
+//! * `rate_limit`: the user's limit on the rate of uploads or downloads.
 //! * `seeder`: the state machine that decides which request to serve next.
 //! * `segments`, `partial_tree`: what a downloader announces, and proves, before it has the whole content.
 //! * `relay`: the state machine that fetches and caches ranges for other devices.
@@ -32,6 +33,7 @@ mod journal;
 pub mod manifest;
 pub(crate) mod partial_tree;
 mod range;
+pub(crate) mod rate_limit;
 pub(crate) mod relay;
 pub(crate) mod seeder;
 pub(crate) mod segments;

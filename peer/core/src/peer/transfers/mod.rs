@@ -8,16 +8,20 @@
 //! | `swarms`, `assignments` | which segments other downloaders have, and which a seeder was asked for |
 //! | `routes`, `relaying` | finding relays, and being one |
 //! | `serving` | whether a request is answered from a whole copy, a download or a relay |
+//! | `uploads` | the upload limit, and who fetches what |
+//! | `file_times` | modification times |
 
 mod assignments;
 mod context;
 mod downloads;
+mod file_times;
 mod relaying;
 mod routes;
 mod search;
 mod seeding;
 mod serving;
 mod swarms;
+mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -32,11 +36,12 @@ use self::relaying::{RelayContext, Relaying};
 pub(super) use self::search::SearchContext;
 use self::search::SeederSearches;
 use self::seeding::Seeding;
+pub use self::uploads::{Upload, UploadState};
 use super::conversation::wrap_for_recipient;
 use super::links::Links;
 use super::write_queue::Draft;
 use crate::api::event::{Event, Warning};
-use crate::api::input::CommandId;
+use crate::api::input::{CommandId, TransferCommand};
 use crate::api::output::Refusal;
 use crate::api::range_job::RangeJob;
 use crate::common::time::Time;
@@ -200,6 +205,50 @@ impl Transfers {
         self.end_offer(ctx, offer);
     }
 
+    // ---- Limits, times and receivers ---------------------------------------------------------------------------------
+
+    pub(super) fn handle_command(&mut self, ctx: &mut TransferContext<'_>, command: TransferCommand) {
+        match command {
+            TransferCommand::LimitRates { upload, download } => {
+                self.seeding.uploads.limit.set_rate(ctx.now, upload);
+                self.downloads.counters_mut().rate_limit.set_rate(ctx.now, download);
+            }
+            TransferCommand::SetFileTimes(root, modified_ns) => self.store_file_times(root, 0, modified_ns),
+            TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),
+            TransferCommand::MarkPartial(download) => self.downloads.mark_partial(download),
+        }
+    }
+
+    /// Accepts times only from the device that a download or a relay is fetching this manifest from.
+    pub(super) fn handle_file_times(&mut self, from: DeviceId, root: Root, first_item: u32, modified_ns: Vec<i64>) {
+        let mut fetches = self.downloads.of_root(root).chain(self.relaying.manifest_fetches(root));
+        if fetches.any(|download| download.is_fetching_manifest_from(from)) {
+            drop(fetches);
+            self.store_file_times(root, first_item, modified_ns);
+        }
+    }
+
+    fn store_file_times(&mut self, root: Root, first_item: u32, modified_ns: Vec<i64>) {
+        let mut times = std::mem::take(&mut self.seeding.times);
+        times.insert(root, first_item, modified_ns);
+        times.retain(|root| {
+            self.seeding.serves(root) || self.downloads.of_root(root).next().is_some() || self.relaying.has_root(root)
+        });
+        self.seeding.times = times;
+    }
+
+    pub(super) fn file_times(&self, root: Root) -> &[i64] {
+        self.seeding.times.of(root)
+    }
+
+    pub(super) fn uploads(&self, now: Time, links: &Links) -> Vec<(Root, Upload)> {
+        self.seeding.uploads.list(now, |device| links.is_linked(device))
+    }
+
+    pub(super) fn upload_timeout(&self) -> Option<Time> {
+        self.seeding.uploads.limit.poll_timeout()
+    }
+
     // ---- Downloads ---------------------------------------------------------------------------------------------------
 
     pub(super) fn start_download(
@@ -244,6 +293,7 @@ impl Transfers {
     /// Turns the pending work of the seeder and the downloads into outputs, and starts to seed completed downloads.
     /// Returns whether there was any work.
     pub(super) fn flush(&mut self, ctx: &mut TransferContext<'_>) -> bool {
+        self.seeding.send_due_frames(ctx);
         let mut completed = Vec::new();
         let has_acted = self.downloads.flush(ctx, &mut completed);
         // Announce seeding before leaving the swarm, so that other downloaders keep their requests to this device.

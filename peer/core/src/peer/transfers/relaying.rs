@@ -94,6 +94,18 @@ impl Relaying {
             .find_map(Relayed::relay)
     }
 
+    pub(super) fn has_root(&self, root: Root) -> bool {
+        self.active().any(|it| it.offer.manifest_root == root)
+    }
+
+    /// Returns the downloads that fetch the manifest of `root` for a relay.
+    pub(super) fn manifest_fetches(&self, root: Root) -> impl Iterator<Item = &Download> {
+        self.0.values().filter_map(move |it| match &it.stage {
+            Stage::FetchingManifest(download) if download.root() == root => Some(&**download),
+            _ => None,
+        })
+    }
+
     pub(super) fn cached_bytes(&self) -> u64 {
         let bytes = |it: &Relayed| if let Stage::Relaying(relay) = &it.stage { relay.cached_bytes() } else { 0 };
         self.0.values().map(bytes).sum()

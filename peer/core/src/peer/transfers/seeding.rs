@@ -11,6 +11,8 @@ use rockpool_proto::DeviceId;
 
 use super::assignments::Assignments;
 use super::context::TransferContext;
+use super::file_times::FileTimes;
+use super::uploads::Uploads;
 use crate::entry::EntryId;
 use crate::network::frame::{Frame, MANIFEST_PAGE_BYTES_MAX, ROOTS_PER_FRAME_MAX, RefusedReason};
 use crate::transfer::manifest::Manifest;
@@ -27,6 +29,8 @@ pub(crate) struct Seeding {
     downloaded: BTreeSet<Root>,
     /// The served roots that the whole pool may download.
     public: BTreeSet<Root>,
+    pub(super) uploads: Uploads,
+    pub(super) times: FileTimes,
 }
 
 impl Seeding {
@@ -99,6 +103,7 @@ impl Seeding {
         for (device, request) in self.seeder.remove_manifest(root) {
             ctx.sender.send(device, Frame::RangesRefused { request, reason });
         }
+        self.uploads.forget(root);
         self.stop_announcing(ctx, root);
     }
 
@@ -126,6 +131,12 @@ impl Seeding {
         root.is_some_and(|root| self.serves(root) && !self.roots_visible_to(ctx, asker, vec![root]).is_empty())
     }
 
+    pub(super) fn announce_again(&self, ctx: &mut TransferContext<'_>, root: Root) {
+        if self.public.contains(&root) {
+            self.announce_change(ctx, &[root], &[]);
+        }
+    }
+
     fn stop_announcing(&mut self, ctx: &mut TransferContext<'_>, root: Root) {
         if self.public.remove(&root) {
             self.announce_change(ctx, &[], &[root]);
@@ -150,7 +161,7 @@ impl Seeding {
     /// Sends a page of a manifest to a device that may download it.
     pub(super) fn serve_manifest(&mut self, ctx: &mut TransferContext<'_>, device: DeviceId, root: Root, offset: u64) {
         self.record_assignment(ctx, device, root, &[]);
-        send_manifest_page(ctx, device, root, offset, self.seeder.manifest(root).map(|manifest| &**manifest));
+        self.send_manifest_page(ctx, device, root, offset, self.seeder.manifest(root).map(|manifest| &**manifest));
     }
 
     /// Queues a request from a device that may download the content.
@@ -164,6 +175,7 @@ impl Seeding {
     ) -> Result<(), RefusedReason> {
         self.seeder.handle_request(device, request, root, pieces.clone())?;
         self.record_assignment(ctx, device, root, &pieces);
+        self.uploads.record_request(ctx.now, device, root);
         Ok(())
     }
 
@@ -181,6 +193,16 @@ impl Seeding {
 
     pub(crate) fn handle_cancel(&mut self, device: DeviceId, request: u32) {
         self.seeder.handle_cancel(device, request);
+        self.seeder.handle_sent(device, self.uploads.cancel(device, request));
+    }
+
+    /// Records that a device has finished downloading these roots.
+    pub(crate) fn handle_done(&mut self, ctx: &TransferContext<'_>, device: DeviceId, roots: &[Root]) {
+        for root in roots {
+            if self.may_download(ctx, device, *root) {
+                self.uploads.record_done(device, *root);
+            }
+        }
     }
 
     pub(crate) fn handle_sent(&mut self, device: DeviceId, bytes: u64) {
@@ -190,9 +212,17 @@ impl Seeding {
     /// Drops the requests of a device whose bulk channel has closed.
     pub(crate) fn drop_requests_of(&mut self, device: DeviceId) {
         self.seeder.drop_device(device);
+        self.uploads.drop_device(device);
     }
 
-    /// Sends a range that the driver has read, or a refusal. If the source files are missing or changed, stops serving
+    /// Sends the frames that the upload limit allows.
+    pub(super) fn send_due_frames(&mut self, ctx: &mut TransferContext<'_>) {
+        while let Some((device, frames)) = self.uploads.poll_frames(ctx.now) {
+            ctx.sender.links.send_bulk(ctx.sender.outbox, device, frames);
+        }
+    }
+
+    /// Queues a range that the driver has read, or sends a refusal. If the source files are missing or changed, stops serving
     /// them and returns their offers.
     pub(super) fn handle_read(
         &mut self,
@@ -202,7 +232,7 @@ impl Seeding {
     ) -> Vec<EntryId> {
         match self.seeder.handle_read(ticket, result) {
             ReadOutcome::Nothing => {}
-            ReadOutcome::Frames(device, frames) => ctx.sender.links.send_bulk(ctx.sender.outbox, device, frames),
+            ReadOutcome::Frames(device, root, frames) => self.uploads.enqueue(device, root, frames),
             ReadOutcome::Failed { device, request, failure: ReadFailure::Failed(_), .. } => {
                 ctx.sender.send(device, Frame::RangesRefused { request, reason: RefusedReason::ReadFailed });
             }
@@ -220,21 +250,25 @@ impl Seeding {
     pub(super) fn may_download(&self, ctx: &TransferContext<'_>, device: DeviceId, root: Root) -> bool {
         self.public.contains(&root) || self.offers_of(root).any(|id| ctx.log.is_whispered_to(ctx.directory, id, device))
     }
-}
 
-/// Sends a page of a manifest, which is empty if there is no manifest.
-pub(super) fn send_manifest_page(
-    ctx: &mut TransferContext<'_>,
-    device: DeviceId,
-    root: Root,
-    offset: u64,
-    manifest: Option<&Manifest>,
-) {
-    let encoded = manifest.map(|manifest| manifest.encoded().clone()).unwrap_or_default();
-    let start = usize::try_from(offset).unwrap_or(usize::MAX).min(encoded.len());
-    let end = (start + MANIFEST_PAGE_BYTES_MAX).min(encoded.len());
-    let (total_bytes, data) = (encoded.len() as u64, encoded.slice(start..end));
-    ctx.sender.send(device, Frame::ManifestPage { root, offset, total_bytes, data });
+    /// Sends a page of a manifest with its files' times. The page is empty if there is no manifest.
+    pub(super) fn send_manifest_page(
+        &self,
+        ctx: &mut TransferContext<'_>,
+        device: DeviceId,
+        root: Root,
+        offset: u64,
+        manifest: Option<&Manifest>,
+    ) {
+        if let Some(times) = manifest.and_then(|_| self.times.frame_for_page(root, offset)) {
+            ctx.send_detail(device, times);
+        }
+        let encoded = manifest.map(|manifest| manifest.encoded().clone()).unwrap_or_default();
+        let start = usize::try_from(offset).unwrap_or(usize::MAX).min(encoded.len());
+        let end = (start + MANIFEST_PAGE_BYTES_MAX).min(encoded.len());
+        let (total_bytes, data) = (encoded.len() as u64, encoded.slice(start..end));
+        ctx.sender.send(device, Frame::ManifestPage { root, offset, total_bytes, data });
+    }
 }
 
 #[cfg(test)]

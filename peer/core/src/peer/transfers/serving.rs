@@ -5,7 +5,6 @@ use rockpool_proto::DeviceId;
 use super::Transfers;
 use super::context::TransferContext;
 use super::relaying::RelayContext;
-use super::seeding::send_manifest_page;
 use crate::api::output::Output;
 use crate::api::range_job::RangeJob;
 use crate::common::time::Time;
@@ -31,7 +30,7 @@ impl Transfers {
         }
         let partial = self.downloads.serving(root).and_then(|download| download.manifest.as_ref());
         let manifest = partial.or_else(|| self.relaying.relay_for(device, root).map(|relay| relay.manifest()));
-        send_manifest_page(ctx, device, root, offset, manifest.map(|manifest| &**manifest));
+        self.seeding.send_manifest_page(ctx, device, root, offset, manifest.map(|manifest| &**manifest));
     }
 
     /// Queues or refuses a request for ranges. Returns whether the device may download the content at all.

@@ -10,6 +10,7 @@ use crate::common::time::Time;
 use crate::network::frame::{Frame, PIECES_PER_REQUEST_MAX};
 use crate::transfer::GroupRange;
 use crate::transfer::manifest::Manifest;
+use crate::transfer::rate_limit::RateLimit;
 use crate::transfer::segments::Position;
 use crate::transfer::tree::{group_count, range_bytes};
 
@@ -20,10 +21,13 @@ impl Download {
         let Some(manifest) = self.manifest.clone().filter(|_| budget >= REQUEST_BYTES_MIN) else { return false };
         let free = self.seeders.iter().filter(|(_, seeder)| seeder.is_usable(now) && seeder.has_room());
         let mut free: Vec<_> = free.map(|(device, seeder)| (seeder.unreceived_bytes(), *device)).collect();
+        if free.is_empty() || !counters.rate_limit.admits(now) {
+            return false;
+        }
         free.sort_unstable();
         for (_, device) in free {
             let share = (self.seeders[&device].window.bytes() / 4).clamp(REQUEST_BYTES_MIN, REQUEST_BYTES_MAX);
-            let mut pieces = self.take_pieces(&manifest, device, share.min(budget));
+            let mut pieces = self.take_pieces(&manifest, device, share.min(budget), &counters.rate_limit);
             if pieces.is_empty() {
                 pieces = self.duplicate_slow_request(now, device);
             }
@@ -32,7 +36,10 @@ impl Download {
             }
             let request = counters.next_request_id();
             let seeder = self.seeders.get_mut(&device).expect("the seeder was just found");
-            self.unstored_bytes += seeder.add_request(now, request, &manifest, &pieces);
+            let bytes = seeder.add_request(now, request, &manifest, &pieces);
+            self.unstored_bytes += bytes;
+            counters.rate_limit.charge(now, bytes);
+            counters.last_requester = Some(self.id);
             self.steps
                 .push_back(DownloadAction::Frame(device, Frame::RangesRequest { request, root: self.root, pieces }));
             return true;
@@ -41,15 +48,25 @@ impl Download {
     }
 
     /// Takes the next pieces to request from a seeder, up to about `bytes_max`.
-    fn take_pieces(&mut self, manifest: &Manifest, device: DeviceId, bytes_max: u64) -> Vec<(u32, GroupRange)> {
+    fn take_pieces(
+        &mut self,
+        manifest: &Manifest,
+        device: DeviceId,
+        bytes_max: u64,
+        limit: &RateLimit,
+    ) -> Vec<(u32, GroupRange)> {
         let seeder = &self.seeders[&device];
         let others = self.seeders.values().filter(|other| other.reachable && !other.banned);
         let copies = others.filter_map(|other| other.holding.segments()).chain(&seeder.assigned).collect();
         let choice = Choice { segments: &self.segments, offered: seeder.holding.segments(), copies };
         // A set, because a piece that was requested twice in the endgame can be requeued twice.
         let (mut pieces, mut bytes) = (BTreeSet::new(), 0);
-        while pieces.len() < PIECES_PER_REQUEST_MAX && bytes < bytes_max {
-            let next = self.picker.take(&choice, |from, end| next_missing_piece(manifest, &self.items, from, end));
+        while pieces.len() < PIECES_PER_REQUEST_MAX && bytes < bytes_max.min(limit.request_bytes_max()) {
+            // Only new pieces are shortened. Copies of a piece are matched by their first group, so a requeued piece must
+            // keep its length.
+            let next = self.picker.take(&choice, |from, end| {
+                next_missing_piece(manifest, &self.items, from, end).map(|(file, range)| (file, limit.shorten(range)))
+            });
             let Some((file, range)) = next else { break };
             let is_received = self.items[file as usize].stored.contains(range.first)
                 || self.being_stored.contains(&(file, range.first));
