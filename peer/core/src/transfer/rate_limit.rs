@@ -77,7 +77,7 @@ mod tests {
         for rate in [16_384, 1_000_000, 100_000_000] {
             let (mut limit, start) = (RateLimit::default(), Time(3_600_000_000));
             limit.set_rate(Time(0), NonZeroU64::new(rate));
-            let (mut now, mut bytes) = (start, 0);
+            let (mut now, mut bytes) = (start, 0u64);
             while now.since(start) < Duration::from_secs(100) {
                 while limit.admits(now) {
                     limit.charge(now, 49_168);
