@@ -3,7 +3,8 @@
 //!
 //! It uses the same library, buffers and allocator as a real link, without requests, hashes or journal. The parent
 //! sends and a child process receives; SDP and ICE candidates travel as JSON lines over the child's standard input and
-//! output. Prints Gbit/s as measured by the receiver, from the first byte to the last.
+//! output. With `--hops`, each child forwards to a child of its own. Prints Gbit/s as measured by the last receiver, from
+//! the first byte to the last.
 
 use std::fs::File;
 use std::io::{IoSlice, Read, Write};
@@ -32,7 +33,7 @@ const QUEUED_BATCHES_MAX: usize = 8;
 
 /// Measure what a plain WebRTC channel carries between two processes
 #[derive(Clone, clap::Parser)]
-#[command(name = "rockpool-channel", max_term_width = 100)]
+#[command(name = "rockpool-channel", max_term_width = 100, args_override_self = true)]
 struct Options {
     /// Mebibytes to send
     #[arg(long, default_value_t = 1024, value_parser = value_parser!(u32).range(1..))]
@@ -52,9 +53,12 @@ struct Options {
     /// Write received data to this new file, and sync it [default: only count it]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Set for the receiving process
-    #[arg(long, hide = true)]
-    receive: bool,
+    /// Links in a chain; a process between two of them forwards each message
+    #[arg(long, default_value_t = 1, value_parser = value_parser!(u8).range(1..=8))]
+    hops: u8,
+    /// Set for the process that receives from this link of the chain
+    #[arg(long, hide = true, default_value_t = 0)]
+    receive: u8,
 }
 
 impl Options {
@@ -95,22 +99,30 @@ type Signals = (mpsc::Sender<Signal>, mpsc::Receiver<Signal>);
 #[tokio::main]
 async fn main() -> Result<()> {
     let options = <Options as clap::Parser>::parse();
-    if options.receive {
+    if options.receive > 0 {
         let received =
             run_receiver(&options, spawn_json_line_signalling(tokio::io::stdin(), tokio::io::stdout())).await;
         // Returning would block on a read of standard input, which cannot be cancelled.
         std::process::exit(received.map_err(|error| eprintln!("Error: {error:#}")).is_err().into());
     }
+    let seconds = send_to_child(options.clone(), None).await?;
+    println!("{:.3} Gbit/s", options.total_bytes() as f64 * 8e-9 / seconds);
+    Ok(())
+}
+
+/// Starts the next process of the chain, and sends it the `forwarded` messages or else our own. Returns the seconds that
+/// the last receiver has measured.
+async fn send_to_child(options: Options, forwarded: Option<mpsc::Receiver<Bytes>>) -> Result<f64> {
     let mut child = tokio::process::Command::new(std::env::current_exe()?)
         .args(std::env::args().skip(1))
-        .arg("--receive")
+        .arg(format!("--receive={}", options.receive + 1))
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .kill_on_drop(true)
         .spawn()?;
     let stdout = child.stdout.take().context("the child's standard output is piped")?;
     let stdin = child.stdin.take().context("the child's standard input is piped")?;
-    run_sender(&options, spawn_json_line_signalling(stdout, stdin)).await
+    run_sender(&options, spawn_json_line_signalling(stdout, stdin), forwarded).await
 }
 
 /// Spawns tasks that read and write signalling messages as JSON lines.
@@ -140,7 +152,11 @@ fn spawn_json_line_signalling(
     (out_tx, in_rx)
 }
 
-async fn run_sender(options: &Options, (out, mut signals): Signals) -> Result<()> {
+async fn run_sender(
+    options: &Options,
+    (out, mut signals): Signals,
+    mut forwarded: Option<mpsc::Receiver<Bytes>>,
+) -> Result<f64> {
     let (link, mut events) = Link::new(&options.link_config()).await?;
     out.send(Signal::Offer(link.create_offer().await?)).await?;
     let mut flooding = JoinSet::new();
@@ -148,7 +164,10 @@ async fn run_sender(options: &Options, (out, mut signals): Signals) -> Result<()
         tokio::select! {
             Some(event) = events.recv() => match event {
                 LinkEvent::Candidate(Some(found)) => out.send(found.into()).await?,
-                LinkEvent::Open(ChannelId::Reliable, sender) => drop(flooding.spawn(send_all_messages(options.clone(), sender))),
+                LinkEvent::Open(ChannelId::Reliable, sender) => drop(match forwarded.take() {
+                    Some(messages) => flooding.spawn(forward_messages(messages, sender)),
+                    None => flooding.spawn(send_all_messages(options.clone(), sender)),
+                }),
                 LinkEvent::Closed(reason) => bail!("the link went down: {reason}"),
                 _ => {}
             },
@@ -158,14 +177,18 @@ async fn run_sender(options: &Options, (out, mut signals): Signals) -> Result<()
                 Signal::Candidate(candidate, sdp_mid, sdp_mline_index) => {
                     link.add_candidate(LinkCandidate { candidate, sdp_mid, sdp_mline_index }).await?;
                 }
-                Signal::Received { seconds } => {
-                    println!("{:.3} Gbit/s", options.total_bytes() as f64 * 8e-9 / seconds);
-                    return Ok(());
-                }
+                Signal::Received { seconds } => return Ok(seconds),
                 Signal::Offer(_) => bail!("the sender received an unexpected SDP offer"),
             },
         }
     }
+}
+
+async fn forward_messages(mut messages: mpsc::Receiver<Bytes>, sender: FrameSender) -> Result<()> {
+    while let Some(message) = messages.recv().await {
+        sender.send_shared(message).await?;
+    }
+    Ok(())
 }
 
 async fn send_all_messages(options: Options, sender: FrameSender) -> Result<()> {
@@ -197,7 +220,10 @@ async fn send_all_messages(options: Options, sender: FrameSender) -> Result<()> 
 async fn run_receiver(options: &Options, (out, mut signals): Signals) -> Result<()> {
     let (link, mut events) = Link::new(&options.link_config()).await?;
     let create = |path: &PathBuf| File::create_new(path).with_context(|| format!("making {}", path.display()));
-    let mut file = options.to.as_ref().map(create).transpose()?;
+    let (forward, forwarded) = mpsc::channel(MESSAGES_PER_BATCH);
+    let next_hop =
+        (options.receive < options.hops).then(|| tokio::spawn(send_to_child(options.clone(), Some(forwarded))));
+    let mut file = options.to.as_ref().filter(|_| next_hop.is_none()).map(create).transpose()?;
     let (write, mut batches) = mpsc::channel::<Vec<Bytes>>(QUEUED_BATCHES_MAX);
     let writing = spawn_blocking(move || {
         while let (Some(batch), Some(file)) = (batches.blocking_recv(), &mut file) {
@@ -221,6 +247,12 @@ async fn run_receiver(options: &Options, (out, mut signals): Signals) -> Result<
                         started = Instant::now();
                     }
                     bytes += frame.len() as u64;
+                    if next_hop.is_some() {
+                        if forward.send(frame).await.is_err() {
+                            break;
+                        }
+                        continue;
+                    }
                     batch.extend(options.to.is_some().then_some(frame));
                     let full = batch.len() == MESSAGES_PER_BATCH || bytes == options.total_bytes();
                     if full && write.send(std::mem::take(&mut batch)).await.is_err() {
@@ -241,7 +273,11 @@ async fn run_receiver(options: &Options, (out, mut signals): Signals) -> Result<
     }
     drop(write);
     writing.await?.context("writing")?;
-    out.send(Signal::Received { seconds: started.elapsed().as_secs_f64() }).await?;
+    let seconds = match next_hop {
+        Some(sending) => sending.await??,
+        None => started.elapsed().as_secs_f64(),
+    };
+    out.send(Signal::Received { seconds }).await?;
     while signals.recv().await.is_some() {}
     Ok(())
 }

@@ -39,7 +39,8 @@ use std::time::Instant;
 use tools::{Kind, Tool};
 
 const MESSAGE_SIZES_KIB: [usize; 4] = [16, 64, 256, 1024];
-const MESSAGE_SIZE_MIB: u64 = 256;
+const MESSAGE_SIZE_HOPS: [u8; 2] = [1, 3];
+const MESSAGE_SIZE_MIB: u64 = 1024;
 const LINK_CHECK_SECONDS: u64 = 4;
 
 /// One invocation of the comparison.
@@ -185,10 +186,12 @@ impl Run<'_> {
                 results.not_run.push(format!("{what}: devices accept {} KiB at most", PEER_FRAME_BYTES_MAX >> 10));
                 continue;
             }
-            let rate = |_| transfer::plain_channel_rate(mib, false, &["--frame", &bytes.to_string()]);
-            match (0..self.rounds).map(rate).collect() {
-                Ok(rates) => results.message_sizes.push((bytes, rates)),
-                Err(error) => record_failure(results, &what, &error),
+            for hops in MESSAGE_SIZE_HOPS {
+                let flags = ["--frame", &bytes.to_string(), "--hops", &hops.to_string()];
+                match (0..self.rounds).map(|_| transfer::plain_channel_rate(mib, false, &flags)).collect() {
+                    Ok(rates) => results.message_sizes.push((bytes, hops, rates)),
+                    Err(error) => record_failure(results, &what, &error),
+                }
             }
         }
     }

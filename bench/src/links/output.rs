@@ -132,7 +132,10 @@ pub(super) fn to_markdown(results: &Results) -> String {
         "dropped at queue, %",
         "",
     ];
-    let sizes = results.message_sizes.iter().map(|(bytes, rates)| vec![(bytes >> 10).to_string(), range_text(rates)]);
+    let sizes = results
+        .message_sizes
+        .iter()
+        .map(|(bytes, hops, rates)| vec![(bytes >> 10).to_string(), hops.to_string(), range_text(rates)]);
     let checks = results.link_checks.iter().map(|check| {
         let figures = [check.expected, check.measured].map(format_number);
         [
@@ -150,7 +153,7 @@ pub(super) fn to_markdown(results: &Results) -> String {
         targets_table(results),
         table("Transfers", &columns, 2, series().map(|it| transfer_cells(results, it)).collect()),
         plots(results).map(|(file, title, _)| format!("\n![{title}]({file})\n")).collect(),
-        table("Message sizes on a plain channel, one hop over loopback", &["KiB", "Gbit/s"], 0, sizes.collect()),
+        table("Message sizes on a plain channel over loopback", &["KiB", "hops", "Gbit/s"], 0, sizes.collect()),
         table("Check of the links", &["link", "figure", "expected", "measured", "fell behind"], 2, checks.collect()),
         list("Where the link emulator fell behind", &behind.collect::<Vec<_>>()),
         list("Not run", &results.not_run),
@@ -192,7 +195,10 @@ pub(super) fn to_json(results: &Results) -> Value {
         let link = row.link.map(|link| link.settings().into_iter().collect::<Value>());
         json!({ "name": row.name, "what": row.describe(), "link": link, "programs": programs.collect::<Value>() })
     });
-    let sizes = results.message_sizes.iter().map(|(bytes, rates)| json!({ "bytes": bytes, "gbit_per_s": rates }));
+    let sizes = results
+        .message_sizes
+        .iter()
+        .map(|(bytes, hops, rates)| json!({ "bytes": bytes, "hops": hops, "gbit_per_s": rates }));
     let checks = results.link_checks.iter().map(|check| {
         let (link, behind) = (check.link.to_string(), &check.inaccuracy);
         json!({ "link": link, "what": check.what, "expected": check.expected, "measured": check.measured, "link_fell_behind": behind })

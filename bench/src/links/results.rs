@@ -66,8 +66,8 @@ pub(super) struct Results {
     pub rows: Vec<Row>,
     pub series: Vec<Series>,
     pub link_checks: Vec<LinkCheck>,
-    /// Bytes in a message, and Gbit/s in each round.
-    pub message_sizes: Vec<(usize, Vec<f64>)>,
+    /// Bytes in a message, hops, and Gbit/s in each round.
+    pub message_sizes: Vec<(usize, u8, Vec<f64>)>,
     pub not_run: Vec<String>,
     pub failures: Vec<String>,
 }
