@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rockpool_proto::DeviceId;
 use rockpool_trust::Misbehaviour;
@@ -19,12 +20,13 @@ use crate::transfer::bulk::BulkFrame;
 use crate::transfer::download::request::Holding;
 use crate::transfer::download::{Download, DownloadAction, TransferCounters};
 use crate::transfer::manifest::Manifest;
-use crate::transfer::{DownloadId, DownloadJournal, Root, StoreFailure, Ticket};
+use crate::transfer::{DownloadEvent, DownloadId, DownloadJournal, Root, StoreFailure, Ticket};
 
 /// The most concurrent downloads.
 const DOWNLOADS_MAX: usize = 64;
 /// The maximum number of manifest roots remembered per device from its announcements of what it seeds.
 const SEEDS_PER_DEVICE_MAX: usize = 4_096;
+const RECENT_MANIFEST_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The running downloads, and the content that other devices seed.
 #[derive(Debug, Default)]
@@ -50,6 +52,8 @@ pub(crate) struct Downloads {
     ask_relays_at: Option<Time>,
     /// The running downloads that leave files out, and so are not seeded.
     partial: BTreeSet<DownloadId>,
+    /// The manifest that was fetched last, and when it is dropped. Users list an offer and then download it.
+    recent_manifest: Option<(Arc<Manifest>, Time)>,
 }
 
 impl Downloads {
@@ -57,6 +61,7 @@ impl Downloads {
 
     pub(crate) fn poll_timeout(&self) -> Option<Time> {
         let downloads = self.running.values().filter_map(|(_, download)| download.poll_timeout());
+        let downloads = downloads.chain(self.recent_manifest.as_ref().map(|(_, until)| *until));
         downloads
             .chain(self.ask_relays_at)
             .chain(self.routes.poll_timeout())
@@ -70,6 +75,10 @@ impl Downloads {
 
     pub(crate) fn manifest(&self, id: DownloadId) -> Option<&Manifest> {
         self.running.get(&id)?.1.manifest.as_deref()
+    }
+
+    pub(super) fn recent_manifest(&self, root: Root) -> Option<&Arc<Manifest>> {
+        self.recent_manifest.as_ref().map(|(manifest, _)| manifest).filter(|manifest| manifest.root() == root)
     }
 
     /// Returns the downloads that need seeders, with their offers, oldest first.
@@ -118,6 +127,9 @@ impl Downloads {
             if self.is_sharing {
                 download.serve_others();
             }
+        }
+        if let Some(manifest) = self.recent_manifest(file_offer.manifest_root) {
+            download.start_with_manifest(manifest.clone());
         }
         self.running.insert(id, (offer, download));
         self.counters.downloads = self.running.len() as u64;
@@ -362,6 +374,7 @@ impl Downloads {
 
     pub(crate) fn handle_timeout(&mut self, now: Time) {
         self.counters.rate_limit.handle_timeout(now);
+        self.recent_manifest.take_if(|(_, until)| *until <= now);
         let mut in_turn = Vec::from_iter(self.running.iter_mut());
         in_turn.sort_by_key(|(id, _)| Some(**id) <= self.counters.last_requester);
         for (_, (_, download)) in in_turn {
@@ -393,7 +406,12 @@ impl Downloads {
             match action {
                 DownloadAction::Frame(device, frame) => ctx.sender.send(device, frame),
                 DownloadAction::Files(command) => ctx.sender.outbox.push(Output::Files(command)),
-                DownloadAction::Event(event) => ctx.sender.outbox.event(Event::of_download(id, event)),
+                DownloadAction::Event(event) => {
+                    if let DownloadEvent::Started(manifest) = &event {
+                        self.recent_manifest = Some((manifest.clone(), ctx.now.after(RECENT_MANIFEST_LIFETIME)));
+                    }
+                    ctx.sender.outbox.event(Event::of_download(id, event));
+                }
                 DownloadAction::Complete(manifest) => {
                     self.set_preferred(manifest.root(), false);
                     let (root, is_public) = (manifest.root(), ctx.is_public(offer));
@@ -447,5 +465,22 @@ mod tests {
         downloads.handle_announcement(&f.transfer_context(&mut queue), device(CID), &[manifest.root()], &[]);
         downloads.flush(&mut f.transfer_context(&mut queue), &mut Vec::new());
         assert!(matches!(f.frames()[..], [Frame::ManifestRequest { .. }]));
+    }
+
+    #[test]
+    fn download_after_a_listing_does_not_fetch_the_manifest_again() {
+        let (mut f, mut downloads, (offer, manifest)) = (Fixture::new(), Downloads::default(), offered_folder("docs"));
+        f.link(BOB);
+        let entry = written_by(BOB, [Body::FileOffer(offer.clone())]).remove(0);
+        f.log.insert(f.membership.directory(), (*entry).clone(), f.now.wall_ms);
+        let (mut queue, now) = (f.write_queue(), f.now.time);
+        let listing = downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None).unwrap();
+        downloads.handle_manifest_page(now, device(BOB), manifest.root(), 0, manifest.encoded());
+        downloads.cancel(listing).unwrap();
+        downloads.flush(&mut f.transfer_context(&mut queue), &mut Vec::new());
+        let download = downloads.start(&f.transfer_context(&mut queue), entry.id, &offer, None).unwrap();
+        assert_eq!(downloads.manifest(download).map(Manifest::root), Some(manifest.root()));
+        downloads.handle_timeout(now.after(RECENT_MANIFEST_LIFETIME));
+        assert!(downloads.recent_manifest(manifest.root()).is_none());
     }
 }

@@ -232,7 +232,10 @@ impl Transfers {
         let mut times = std::mem::take(&mut self.seeding.times);
         times.insert(root, first_item, modified_ns);
         times.retain(|root| {
-            self.seeding.serves(root) || self.downloads.of_root(root).next().is_some() || self.relaying.has_root(root)
+            self.seeding.serves(root)
+                || self.downloads.of_root(root).next().is_some()
+                || self.downloads.recent_manifest(root).is_some()
+                || self.relaying.has_root(root)
         });
         self.seeding.times = times;
     }

@@ -70,17 +70,17 @@ impl Download {
         }
         // The root matches, so any defect in the manifest is the fault of the offer's author.
         match Manifest::decode(self.root, encoded) {
-            Ok(manifest) if (manifest.file_count(), manifest.size_bytes()) != self.offered => {
-                let (files, bytes) = (manifest.file_count(), manifest.size_bytes());
-                self.fail_with(DownloadFailure::BadManifest(ManifestError::NotAsOffered { files, bytes }));
-            }
-            Ok(manifest) => self.start_with_manifest(manifest),
+            Ok(manifest) => self.start_with_manifest(Arc::new(manifest)),
             Err(error) => self.fail_with(DownloadFailure::BadManifest(error)),
         }
     }
 
-    pub(super) fn start_with_manifest(&mut self, manifest: Manifest) {
-        let manifest = Arc::new(manifest);
+    /// Starts with a manifest that matches the download's root, unless it contradicts the offer.
+    pub(crate) fn start_with_manifest(&mut self, manifest: Arc<Manifest>) {
+        let (files, bytes) = (manifest.file_count(), manifest.size_bytes());
+        if (files, bytes) != self.offered {
+            return self.fail_with(DownloadFailure::BadManifest(ManifestError::NotAsOffered { files, bytes }));
+        }
         self.items = manifest.items().iter().map(|_| ItemState::default()).collect();
         for (item, progress) in self.journal.take().map(|journal| journal.items).unwrap_or_default() {
             let Some((size_bytes, _)) = manifest.file(item) else { continue };

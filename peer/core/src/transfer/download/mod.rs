@@ -54,7 +54,9 @@ use crate::transfer::manifest::Manifest;
 const REQUEST_BYTES_MIN: u64 = 1 << 20;
 pub(crate) const REQUEST_BYTES_MAX: u64 = 4 << 20;
 /// The maximum number of bytes requested but not yet written, over all downloads.
-const UNSTORED_BYTES_MAX: u64 = 64 << 20;
+const UNSTORED_BYTES_MAX: u64 = 40 << 20;
+/// No request is sent while this many received bytes of a download wait for the disk. More would only cost memory.
+const WRITE_BACKLOG_BYTES_MAX: u64 = 8 << 20;
 /// How long a download receives nothing before it counts as starved, and looks for relays.
 const STARVED_AFTER: Duration = Duration::from_secs(6);
 /// How often to check whether an idle seeder should duplicate a request. It is also the least age of such a request.

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use rockpool_proto::DeviceId;
 
 use super::picker::Choice;
-use super::{Download, DownloadAction, ItemState, REQUEST_BYTES_MAX, REQUEST_BYTES_MIN, TransferCounters};
+use super::{
+    Download, DownloadAction, ItemState, REQUEST_BYTES_MAX, REQUEST_BYTES_MIN, TransferCounters,
+    WRITE_BACKLOG_BYTES_MAX,
+};
 use crate::common::time::Time;
 use crate::network::frame::{Frame, PIECES_PER_REQUEST_MAX};
 use crate::transfer::GroupRange;
@@ -18,7 +21,9 @@ impl Download {
     /// Sends one request to a seeder whose window has room, trying the least busy first. Returns whether it sent one.
     pub(super) fn send_request(&mut self, now: Time, counters: &mut TransferCounters) -> bool {
         let budget = counters.unstored_bytes_max().saturating_sub(self.unstored_bytes);
-        let Some(manifest) = self.manifest.clone().filter(|_| budget >= REQUEST_BYTES_MIN) else { return false };
+        let is_disk_behind = self.storing.values().map(|write| write.bytes).sum::<u64>() >= WRITE_BACKLOG_BYTES_MAX;
+        let may_request = budget >= REQUEST_BYTES_MIN && !is_disk_behind;
+        let Some(manifest) = self.manifest.clone().filter(|_| may_request) else { return false };
         let free = self.seeders.iter().filter(|(_, seeder)| seeder.is_usable(now) && seeder.has_room());
         let mut free: Vec<_> = free.map(|(device, seeder)| (seeder.unreceived_bytes(), *device)).collect();
         if free.is_empty() || !counters.rate_limit.admits(now) {
