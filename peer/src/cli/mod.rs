@@ -324,6 +324,7 @@ pub fn main_with_commit(commit: &str) -> ExitCode {
     let cli =
         Cli::from_arg_matches(&command.get_matches_mut()).unwrap_or_else(|error| error.format(&mut command).exit());
     disable_core_dumps();
+    disable_huge_pages();
     start_logging(cli.common.verbose);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -436,6 +437,13 @@ fn disable_core_dumps() {
     let none = Rlimit { current: Some(0), maximum: getrlimit(Resource::Core).maximum };
     if let Err(error) = setrlimit(Resource::Core, none) {
         tracing::debug!(%error, "cannot disable core dumps");
+    }
+}
+
+/// With transparent huge pages, the allocator's sparsely used arenas cost 30 MiB more and transfers are no faster.
+fn disable_huge_pages() {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        tracing::debug!(%error, "cannot disable huge pages");
     }
 }
 
