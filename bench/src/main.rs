@@ -10,6 +10,7 @@
 //!   all        all of the above, as reported in docs/reference/performance.md
 //!   engine     the store against its goals, compared with PostgreSQL and etcd, which it starts itself
 //!   large-tables  time and memory of statements that change millions of rows; --against PostgreSQL
+//!   commands   latency of a device's commands while it hashes an offer or relays a download
 //!   churn      thirty devices chat for ten minutes while some are killed and others start
 //!   live       a broadcast to 9, 27 and 63 devices: delay, loss, upload, and the effect on chat latency
 //! ```
@@ -20,6 +21,7 @@
 
 mod abuse;
 mod churn;
+mod commands;
 mod engine;
 mod failover;
 mod idle;
@@ -106,6 +108,8 @@ enum Command {
     All,
     /// Measure missing messages, links and processor time in a pool whose devices are killed and started all the time
     Churn(churn::Settings),
+    /// Measure how quickly a device answers while it hashes a large offer, and while it relays a download
+    Commands(commands::Settings),
     /// Measure delay, loss and upload of a broadcast, and chat latency during it
     Live(live::Settings),
     /// Measure time and memory of loading, changing, indexing and dropping a large table
@@ -193,6 +197,7 @@ fn run(cli: &Cli) -> Result<()> {
             transfer::run(&root.join("transfer"), mib.unwrap_or(1024), *rounds, &mut report)?;
         }
         Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
+        Command::Commands(settings) => commands::run(&root, settings, &mut report)?,
         Command::Engine(settings) => return engine::run(&root, settings, report, cli.json),
         Command::Live(settings) => live::run(&root, settings, &mut report)?,
         Command::LargeTables(settings) => large_tables::run(&root, settings, &mut report)?,
