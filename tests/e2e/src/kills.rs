@@ -27,6 +27,8 @@ const SENDER: usize = 0;
 const RECEIVERS: [usize; 2] = [2, 3];
 /// The most kills during one offer's transfer.
 const KILLS_PER_ROUND: u64 = 5;
+/// A rate limit makes a download last about this long, so that small files leave time for the kills.
+const DOWNLOAD_SECONDS: u64 = 2;
 const FILE_BYTES_MAX: u64 = 1 << 30;
 const ROUND_TIME: Duration = Duration::from_secs(60);
 
@@ -59,14 +61,18 @@ pub fn run(folder: &Path, plan: Plan) -> Result<BTreeMap<&'static str, u64>> {
         device.must_with(&["pool", "join", "-"], invite["invite"].as_str().context("an invite")?)?;
     }
     let open = devices.iter().map(|device| device.open(POOL)).collect::<Result<_>>()?;
+    for receiver in RECEIVERS {
+        devices[receiver].must(&["limit", "--down", &format!("{}B", plan.file_bytes / DOWNLOAD_SECONDS)])?;
+    }
     let random = blake3::Hasher::new().update(&plan.seed.to_le_bytes()).finalize_xof();
     let mut campaign = Campaign { plan, folder: folder.into(), devices, open, random, kills: BTreeMap::new() };
     let mut round = 0;
     while campaign.kill_count() < plan.kills {
         round += 1;
         ensure!(round <= 10 * plan.kills, "the transfers end before anything is killed");
-        let kills_before = campaign.kill_count();
+        let (kills_before, began) = (campaign.kill_count(), Instant::now());
         campaign.play_round(round).with_context(|| format!("in round {round} of seed {}", plan.seed))?;
+        eprintln!("seed {}: round {round} took {:.0?}; kills so far: {:?}", plan.seed, began.elapsed(), campaign.kills);
         if campaign.kill_count() == kills_before && campaign.plan.file_bytes <= FILE_BYTES_MAX / 2 {
             campaign.plan.file_bytes *= 2;
         }
@@ -183,12 +189,15 @@ impl Campaign {
 
     /// Kills and restarts a random device once the slowest download has come this far, unless all have finished.
     fn kill_at(&mut self, round: &mut Round, permille: u64) -> Result<()> {
-        let progress = |receiver: &usize| {
-            let listed = self.devices[*receiver].must(&["downloads"]).ok()?;
-            let download = listed.as_array()?.first()?;
-            Some(download["done_bytes"].as_u64()? * 1_000 / download["total_bytes"].as_u64()?.max(1))
+        let has_come_far = || {
+            let mut receivers = round.gets.iter_mut();
+            let is_far = |event: &Value| {
+                let done = event["done_bytes"].as_u64().zip(event["total_bytes"].as_u64());
+                event["offer"] == round.id.as_str()
+                    && done.is_some_and(|(done, total)| done * 1_000 >= total * permille)
+            };
+            receivers.all(|(receiver, get)| !get.is_running() || self.open[*receiver].seen().any(is_far)).then_some(())
         };
-        let has_come_far = || (round.gets.keys().map(progress).min()?? >= permille).then_some(());
         wait_until("the downloads' progress", ROUND_TIME, has_come_far)?;
         // Progress is reported four times a second, so the moment between two reports is random too.
         let moment = Instant::now() + Duration::from_millis(self.below(250));
