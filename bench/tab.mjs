@@ -1,14 +1,14 @@
-// The receiving tab of `rockpool-bench transfer`: node tab.mjs CHROMIUM FOLDER COPY.
+// The tab of `rockpool-bench transfer`: node tab.mjs CHROMIUM FOLDER send|receive FILE.
 //
-// It joins with the link in FOLDER/invite, downloads the offer named like COPY once FOLDER/start exists, and saves it
-// as COPY once FOLDER/save exists. It prints a line after each step.
+// It joins with the link in FOLDER/invite. A sender then offers FILE, and stays. A receiver downloads the offer named like
+// FILE once FOLDER/start exists, and saves it as FILE once FOLDER/save exists. It prints a line after each step.
 
 import { existsSync, readFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { chromium } from "@playwright/test";
 
-const [executablePath, folder, copy] = process.argv.slice(2);
+const [executablePath, folder, role, file] = process.argv.slice(2);
 // A profile on disk, as people have: a private window keeps downloads in memory.
 const browser = await chromium.launchPersistentContext(join(folder, "profile"), {
   executablePath,
@@ -28,21 +28,26 @@ await button("Join").click();
 await page.getByRole("navigation", { name: "Pool" }).getByRole("link", { name: "Files" }).click();
 console.log("tab: joined");
 
-const download = await button(`Download ${basename(copy)}`).elementHandle();
-console.log("tab: offered");
+if (role === "send") await page.getByLabel("Share files").setInputFiles(file);
+else await receive(file);
 
-await waitForFile("start");
-await download.evaluate((element) => element.click());
-// Playwright's own waiting looks only twice a second.
-const save = `Save ${basename(copy)}`;
-await page.waitForFunction((label) => document.querySelector(`[aria-label="${label}"]`), save, {
-  polling: 20,
-  timeout: 0,
-});
-console.log("tab: downloaded");
+async function receive(copy) {
+  const download = await button(`Download ${basename(copy)}`).elementHandle();
+  console.log("tab: offered");
 
-await waitForFile("save");
-const [saved] = await Promise.all([page.waitForEvent("download"), button(save).click()]);
-await saved.saveAs(copy);
-console.log("tab: saved");
-await browser.close();
+  await waitForFile("start");
+  await download.evaluate((element) => element.click());
+  // Playwright's own waiting looks only twice a second.
+  const save = `Save ${basename(copy)}`;
+  await page.waitForFunction((label) => document.querySelector(`[aria-label="${label}"]`), save, {
+    polling: 20,
+    timeout: 0,
+  });
+  console.log("tab: downloaded");
+
+  await waitForFile("save");
+  const [saved] = await Promise.all([page.waitForEvent("download"), button(save).click()]);
+  await saved.saveAs(copy);
+  console.log("tab: saved");
+  await browser.close();
+}

@@ -132,7 +132,7 @@ impl Run<'_> {
 
     fn measure_row(&self, row: &Row, results: &mut Results) -> Result<()> {
         let missing = match row.scenario {
-            Scenario::Tab => tools::check_tab_prerequisites().err(),
+            Scenario::Tab | Scenario::SendingTab => tools::check_tab_prerequisites().err(),
             Scenario::CompetingCubic => iperf::find_iperf().err(),
             _ => None,
         };

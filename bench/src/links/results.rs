@@ -117,6 +117,9 @@ impl Results {
         match metric {
             Metric::ChatDelayP99 => series.chat_delay_ms(99),
             Metric::CubicShare => series.cubic_percent(),
+            Metric::PeakMemory if row.scenario == Scenario::SendingTab => {
+                Some(series.largest(|it| it.receiver.peak_mib))
+            }
             Metric::PeakMemory if row.scenario == Scenario::Tab => Some(series.largest(|it| it.sender.peak_mib)),
             Metric::PeakMemory => Some(series.largest(|it| it.sender.peak_mib.max(it.receiver.peak_mib))),
             Metric::TimeOfRsync => ratio().map(f64::recip),

@@ -22,6 +22,8 @@ pub(super) enum Scenario {
     Alone,
     /// The receiver is a tab in Chromium.
     Tab,
+    /// The sender is a tab in Chromium.
+    SendingTab,
     /// The sender also sends chat messages.
     Chat,
     /// A TCP flow with Cubic shares the link.
@@ -122,6 +124,7 @@ impl Row {
         };
         match self.scenario {
             Scenario::Tab => format!("{link}; {content} into a tab"),
+            Scenario::SendingTab => format!("{link}; {content} from a tab"),
             Scenario::Seeders(count) => format!("{link}; {content} from {count} seeders"),
             _ => format!("{link}; {content}"),
         }
@@ -156,6 +159,8 @@ pub(super) fn all_rows() -> Vec<Row> {
         tab("tab-30-0.1", link(30.0).with_loss(0.1)),
         tab("tab-30-1", link(30.0).with_loss(1.0)),
         tab("tab-100-1", link(100.0).with_loss(1.0)),
+        Row::new("from-tab-30", link(30.0), 160 * MB, SendingTab),
+        Row { seconds_max: 120, ..Row::new("from-tab-50-0.5", link(50.0).with_loss(0.5), 160 * MB, SendingTab) },
         gigabit("gigabit-0", 0.0, 0.0),
         gigabit("gigabit-100-0", 100.0, 0.0).target(OfRow("gigabit-0"), 0.5, 0.8),
         gigabit("gigabit-100-1", 100.0, 1.0).target(OfRow("gigabit-0"), 0.5, 0.8),

@@ -31,6 +31,7 @@
 mod connection;
 mod driver;
 mod error;
+mod lan;
 mod link;
 mod network;
 mod path;
@@ -43,6 +44,7 @@ mod settings;
 pub use connection::{Description, LinkCandidate};
 pub use driver::LinkEvent;
 pub use error::LinkError;
+pub use lan::{LanScope, LanSocket};
 pub use link::Link;
 pub use network::NetworkWatcher;
 pub use path::{Path, RelayReason, Route, Side};

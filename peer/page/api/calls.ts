@@ -33,6 +33,7 @@ interface Replies extends Record<WithoutResult, void> {
   uploads: Payload<"uploads">;
   transfer_settings: Payload<"transfer_settings">;
   limit_rates: Payload<"transfer_settings">;
+  relay_files: Payload<"transfer_settings">;
   accept_offers: Payload<"transfer_settings">;
   stop_accepting: Payload<"transfer_settings">;
   downloads: Payload<"downloads">;

@@ -36,7 +36,7 @@ export function fileWays(
     async offer(picked, { to, onEvent, signal: cancelled } = {}) {
       const ended = new AbortController();
       const signal = cancelled ? AbortSignal.any([cancelled, ended.signal]) : ended.signal;
-      const items = picked.map(({ path, file }) => ({ path, bytes: file?.size }));
+      const items = picked.map(({ path, file }) => ({ path, bytes: file?.size, modified_ms: file?.lastModified }));
       const files = picked.flatMap(({ file }) => (file?.size ? [file] : []));
       try {
         const body = JSON.stringify({ pool: (await ask("status", {})).pool_id, to, items } satisfies UploadRequest);

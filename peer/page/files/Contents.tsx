@@ -51,13 +51,10 @@ export function Contents(props: {
         <code>{props.of.id.slice(0, 12)}</code>.
       </p>
       <Show when={isListed()} fallback={<Names list={props.of.top} />}>
-        <FileList
-          offer={props.of.id}
-          onPick={props.onGet && !home().tab ? (only) => (selection.only = only) : undefined}
-        />
+        <FileList offer={props.of.id} onPick={props.onGet ? (only) => (selection.only = only) : undefined} />
       </Show>
       <Show when={!isListed() && props.of.top.first.join() !== props.of.name}>
-        <button onClick={() => setListed(true)}>{props.onGet && !home().tab ? "Pick files" : "List all files"}</button>
+        <button onClick={() => setListed(true)}>{props.onGet ? "Pick files" : "List all files"}</button>
       </Show>
       <Show when={props.onGet}>
         <Choice
@@ -67,15 +64,15 @@ export function Contents(props: {
         />
         <Show when={!home().tab}>
           <Choice what="executable" warning="These are programs. They arrive as plain files." label="Let them be run" />
-          <Show when={transfers.hasEarlierDownload(props.of)}>
-            <label>
-              <input type="checkbox" onChange={(event) => (selection.replace = event.target.checked)} /> Update my
-              earlier download
-            </label>
-          </Show>
           <p class="muted small">
             Into <code>{home().downloads_folder}</code>. Nothing that you wrote or edited is overwritten.
           </p>
+        </Show>
+        <Show when={transfers.hasEarlierDownload(props.of)}>
+          <label>
+            <input type="checkbox" onChange={(event) => (selection.replace = event.target.checked)} /> Update my earlier
+            download
+          </label>
         </Show>
         <button
           class="primary"

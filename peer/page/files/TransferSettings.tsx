@@ -1,10 +1,11 @@
-// This device's rate limits, and the devices whose offers it downloads without asking.
+// This device's rate limits, what it leaves out of folders, and the devices whose offers it downloads without asking.
 
 import { For, Show, createSignal } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import type { TransferSettingsView } from "../api";
 import { useApp, usePool } from "../context";
-import { Choice, type Entered, Field, Form } from "../ui/Form";
+import { Choice, type Entered, Field, Form, Tick } from "../ui/Form";
+import { ExclusionSettings } from "./ExclusionSettings";
 import { plain } from "./parts";
 
 const toBytes = (megabytes: string) => Math.round(Number(megabytes) * 1e6);
@@ -24,8 +25,9 @@ export function TransferSettings() {
       .filter(([id]) => id !== pool.status().me.device_id);
   const show = (request: Promise<TransferSettingsView>) => void attempt(request.then(setSettings));
 
-  async function limit({ upload, download }: Entered) {
-    setSettings(await device.ask("limit_rates", { upload: toBytes(upload), download: toBytes(download) }));
+  async function limit({ upload, download, relay }: Entered) {
+    const limited = await device.ask("limit_rates", { upload: toBytes(upload), download: toBytes(download) });
+    setSettings(home().tab ? limited : await device.ask("relay_files", { enabled: !!relay }));
     notify("The limits are saved.");
   }
 
@@ -55,26 +57,30 @@ export function TransferSettings() {
                 value={toMegabytes(current().download_bytes_per_second)}
                 {...NUMBER}
               />
+              <Show when={!home().tab}>
+                <Tick name="relay" checked={current().relays_files}>
+                  Relay files for members who cannot reach the sender
+                </Tick>
+              </Show>
             </Form>
-            <Show when={!home().tab}>
-              <Form deed="Accept its offers" onSubmit={accept}>
-                <For each={current().accepted}>
-                  {(it) => (
-                    <p class="row small">
-                      <span class="grow">
-                        <bdi>{it.author}</bdi> on <bdi>{it.device}</bdi>: up to {bytes(it.max_bytes)}, into{" "}
-                        <code>{it.to}</code>
-                      </span>
-                      <button type="button" onClick={() => show(device.ask("stop_accepting", { from: it.device_id }))}>
-                        Stop accepting
-                      </button>
-                    </p>
-                  )}
-                </For>
-                <Choice label="Download without asking from" name="from" among={Object.fromEntries(otherDevices())} />
-                <Field label="Largest offer, MB" name="size" value="10000" {...NUMBER} />
-              </Form>
-            </Show>
+            <ExclusionSettings />
+            <Form deed="Accept its offers" onSubmit={accept}>
+              <For each={current().accepted}>
+                {(it) => (
+                  <p class="row small">
+                    <span class="grow">
+                      <bdi>{it.author}</bdi> on <bdi>{it.device}</bdi>: up to {bytes(it.max_bytes)}, into{" "}
+                      {home().tab ? "this browser's storage" : <code>{it.to}</code>}
+                    </span>
+                    <button type="button" onClick={() => show(device.ask("stop_accepting", { from: it.device_id }))}>
+                      Stop accepting
+                    </button>
+                  </p>
+                )}
+              </For>
+              <Choice label="Download without asking from" name="from" among={Object.fromEntries(otherDevices())} />
+              <Field label="Largest offer, MB" name="size" value="10000" {...NUMBER} />
+            </Form>
           </div>
         )}
       </Show>

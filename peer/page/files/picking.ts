@@ -2,9 +2,11 @@
 
 import { ApiError } from "../api";
 import type { Picked } from "../device";
+import { Exclusions, withoutExcluded } from "./exclusions";
 
 /** As `FILES_PER_OFFER_MAX`: nobody waits for the walk of a whole disk to hear that it is too much. */
 const ITEMS_MAX = 100_000;
+const VISITED_AT_ONCE = 100;
 
 /** What is to be shared, under a name that is known before its folders were read. */
 export type Selection = { name: string; list(signal: AbortSignal): Promise<Picked[]> };
@@ -13,7 +15,7 @@ const nameOf = (tops: string[]) => (tops.length === 1 ? tops[0] : `${tops.length
 
 export const listed = (picked: Picked[]): Selection => ({
   name: nameOf([...new Set(picked.map(({ path }) => path[0]))]),
-  list: async () => picked,
+  list: () => withoutExcluded(picked),
 });
 
 /** Of an `<input type="file">`, which knows nothing of empty folders. */
@@ -36,7 +38,7 @@ export function dropped(data: DataTransfer): Selection | undefined {
 
 async function walk(tops: (FileSystemEntry | File)[], signal: AbortSignal): Promise<Picked[]> {
   const picked: Picked[] = [];
-  async function visit(entry: FileSystemEntry | File, above: string[]): Promise<unknown> {
+  async function visit(entry: FileSystemEntry | File, above: string[], outside: Exclusions): Promise<unknown> {
     if (signal.aborted) throw new ApiError("cancelled", "stopped");
     if (picked.length >= ITEMS_MAX) throw new ApiError("limit", `more than ${ITEMS_MAX} files: share them in parts`);
     const path = [...above, entry.name];
@@ -50,11 +52,18 @@ async function walk(tops: (FileSystemEntry | File)[], signal: AbortSignal): Prom
     }
     picked.push({ path });
     const reader = (entry as FileSystemDirectoryEntry).createReader();
+    const entries: FileSystemEntry[] = [];
     // Each call gives some of the entries; only an empty answer is the end.
     for (let batch; (batch = await read<FileSystemEntry[]>((...ends) => reader.readEntries(...ends))).length;) {
-      await Promise.all(batch.map((inside) => visit(inside, path)));
+      entries.push(...batch);
     }
+    const rules = await outside.inside(path, (name) => {
+      const found = entries.find((it) => it.name === name && it.isFile) as FileSystemFileEntry | undefined;
+      return found && new Promise<File>((resolve, reject) => found.file(resolve, reject));
+    });
+    const kept = entries.filter((it) => !rules.excludes([...path, it.name], it.isDirectory));
+    while (kept.length > 0) await Promise.all(kept.splice(0, VISITED_AT_ONCE).map((it) => visit(it, path, rules)));
   }
-  for (const top of tops) await visit(top, []);
+  for (const top of tops) await visit(top, [], Exclusions.ofSettings());
   return picked;
 }

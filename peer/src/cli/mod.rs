@@ -52,6 +52,7 @@ mod downloads;
 mod durations;
 mod get;
 mod known_pools;
+mod lan;
 mod line_mode;
 mod line_wrap;
 mod live;
@@ -252,10 +253,14 @@ enum Command {
     Withdraw(daemon_commands::WithdrawArgs),
     /// Show who is fetching from this device, and who is done
     Uploads,
-    /// Show or set this device's rate limits for files
+    /// Show or set this device's rate limits for files, and whether it relays them
     ///
     /// A limit applies to all transfers together, in every pool, until you change it. Messages are not limited.
     Limit(transfer_settings::LimitArgs),
+    /// Show or set whether this device finds others on the LAN while the cluster is unreachable
+    ///
+    /// It then sends encrypted multicast datagrams to UDP port 7471. The setting is on at first, and applies to every pool.
+    Lan(lan::LanArgs),
     /// Download the offers of chosen devices without asking, or list those devices
     ///
     /// It applies to the open pool's future offers. Hidden top-level names are escaped, and nothing is executable. A new
@@ -397,6 +402,7 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Send(args) => send::run(&context, args).await,
         Command::Uploads => uploads::list(&context).await,
         Command::Limit(args) => transfer_settings::limit(&context, args).await,
+        Command::Lan(args) => lan::run(&context, args).await,
         Command::Accept(args) => transfer_settings::accept(&context, args).await,
         Command::Withdraw(args) => daemon_commands::withdraw_offer(&context, args).await,
         Command::Get(args) => get::download_offer(&context, args).await,

@@ -10,7 +10,9 @@ use super::{Context, paths, print};
 use crate::api::{ApiError, ErrorCode, Reply, Request, TransferSettingsView};
 
 #[derive(Args, Debug)]
-#[command(after_help = "Examples:\n  rockpool limit --up 2MB --down 50Mbit\n  rockpool limit --up off")]
+#[command(
+    after_help = "Examples:\n  rockpool limit --up 2MB --down 50Mbit\n  rockpool limit --up off\n  rockpool limit --relay off"
+)]
 pub(super) struct LimitArgs {
     /// The most to send per second, such as 500kB, 2MiB or 20Mbit; or "off"
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
@@ -18,6 +20,9 @@ pub(super) struct LimitArgs {
     /// The most to fetch per second; or "off"
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     down: Option<u64>,
+    /// Whether to relay files for members who cannot reach a device that has them. Turn it off on a metered link
+    #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    relay: Option<bool>,
 }
 
 #[derive(Args, Debug)]
@@ -41,9 +46,14 @@ pub(super) async fn limit(context: &Context, args: LimitArgs) -> Result<(), ApiE
         (None, None) => Request::TransferSettings,
         (upload, download) => Request::LimitRates { upload, download },
     };
-    context.print(&ask(context, request).await?, |settings| {
+    let mut settings = ask(context, request).await?;
+    if let Some(enabled) = args.relay {
+        settings = ask(context, Request::RelayFiles { enabled }).await?;
+    }
+    context.print(&settings, |settings| {
         let shown = |rate: Option<u64>| rate.map_or("no limit".into(), |it| format!("{}/s", print::format_bytes(it)));
         say!("up    {}\ndown  {}", shown(settings.upload_bytes_per_second), shown(settings.download_bytes_per_second));
+        say!("relay {}", if settings.relays_files { "on" } else { "off" });
     });
     Ok(())
 }

@@ -16,6 +16,7 @@
 //! |---|---|
 //! | `pool_daemon` | the event loop around `rockpool_device::pool`, which holds the state machine, the cluster and the callers |
 //! | `links`, `storage`, `socket` | I/O: WebRTC connections, the disk, the local socket |
+//! | `lan` | the multicast socket for discovery on the LAN |
 //! | `start` | restoring entries, members, offers and downloads |
 //! | `calls` | requests about files |
 //! | `store_requests` | copying and erasing pools for other processes |
@@ -29,6 +30,7 @@
 mod calls;
 mod disk;
 mod file_jobs;
+mod lan;
 mod links;
 mod local_files;
 mod offer_updates;
@@ -41,6 +43,7 @@ mod storage;
 mod store_requests;
 
 use rockpool_device::pool::{Call, Caller, caller, connect_to_cluster};
+use rockpool_link::LanScope;
 use rockpool_peer_core::downloads::Token;
 use rockpool_peer_core::{Input, Root, StoreFailure, Ticket};
 use rockpool_proto::{DeviceId, PoolId};
@@ -109,13 +112,18 @@ impl Daemon {
         });
         let links = LinkConfig { ice_servers, ..LinkConfig::default() };
         let connect = Box::new(move |me| connect_to_cluster(cluster, pool, me, weak));
-        Daemon::start_parts(DaemonParts { home, pool, pool_name, links, connect }).await
+        let lan = home.server()?.map(|server| LanScope::for_cluster(&server.addresses));
+        Daemon::spawn(DaemonParts { home, pool, pool_name, links, connect }, lan).await
     }
 
-    /// Opens a pool with a custom cluster connection.
+    /// Opens a pool with a custom cluster connection, and without discovery on the LAN.
     pub async fn start_parts(parts: DaemonParts) -> Result<Daemon, ApiError> {
+        Daemon::spawn(parts, None).await
+    }
+
+    async fn spawn(parts: DaemonParts, lan: Option<LanScope>) -> Result<Daemon, ApiError> {
         let (calls, calls_rx) = mpsc::channel(CALLS_QUEUED_MAX);
-        let (daemon, loop_events) = start::start(parts, calls.clone()).await?;
+        let (daemon, loop_events) = start::start(parts, lan::Lan::new(lan), calls.clone()).await?;
         Ok(Daemon { calls, task: tokio::spawn(daemon.run(calls_rx, loop_events)) })
     }
 

@@ -10,6 +10,7 @@ use rockpool_proto::PoolId;
 use tokio::sync::mpsc;
 
 use super::LoopEvent;
+use super::lan::Lan;
 use super::links::Links;
 use super::socket::SocketServer;
 use super::storage::{OwnOffer, Storage, store_error};
@@ -28,6 +29,7 @@ pub(super) struct PoolDaemon {
     pub(super) pool_name: String,
     pub(super) open: OpenPool,
     pub(super) links: Links,
+    pub(super) lan: Lan,
     pub(super) storage: Storage,
     pub(super) socket: SocketServer,
     pub(super) downloads: Downloads,
@@ -58,6 +60,7 @@ impl PoolDaemon {
         let ending = loop {
             let ending = self.open.poll_ending();
             self.dispatch_outputs();
+            self.lan.flush(&mut self.open);
             if let Some(ending) = ending {
                 break ending;
             }
@@ -65,6 +68,7 @@ impl PoolDaemon {
             tokio::select! {
                 Some(event) = loop_events.recv() => self.on_event(event),
                 Some(call) = calls.recv() => self.on_call(call),
+                datagram = self.lan.receive() => self.open.handle_lan_datagram(&datagram),
                 () = self.open.wait() => {}
                 _ = sources_due.tick() => {
                     self.storage.follow_replaced_offers(self.open.peer());
@@ -164,6 +168,7 @@ impl PoolDaemon {
             LoopEvent::StoreRequest(request, caller) => self.on_store_request(request, caller),
             LoopEvent::NetworkChanged => {
                 tracing::info!("the addresses of this device changed");
+                self.lan.close();
                 self.open.network_changed();
             }
         }

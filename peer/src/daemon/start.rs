@@ -9,6 +9,7 @@ use rockpool_peer_core::{DeviceKeys, EntryId, Member, RestoredState, Root};
 use rockpool_proto::PoolId;
 use tokio::sync::mpsc;
 
+use super::lan::Lan;
 use super::links::Links;
 use super::pool_daemon::PoolDaemon;
 use super::socket::{LocalSocket, Queues, SocketServer};
@@ -39,6 +40,7 @@ struct LoadedState {
 
 pub(super) async fn start(
     parts: DaemonParts,
+    lan: Lan,
     calls: mpsc::Sender<Call>,
 ) -> Result<(PoolDaemon, mpsc::Receiver<LoopEvent>), ApiError> {
     let internal = |error: std::io::Error| ApiError::new(ErrorCode::Internal, format!("starting threads: {error}"));
@@ -78,6 +80,7 @@ pub(super) async fn start(
         pool_name,
         open,
         links: Links::new(links, loop_events.clone()),
+        lan,
         storage: Storage {
             pool,
             workers,
@@ -99,6 +102,7 @@ pub(super) async fn start(
     };
     daemon.record_opening();
     daemon.open.enable_range_jobs();
+    daemon.lan.apply_setting(&mut daemon.open);
     served.iter().for_each(|(root, source)| daemon.share_file_times(*root, source));
     daemon.downloads.resume(&daemon.open);
     if is_store_lost {

@@ -57,6 +57,9 @@ extern "C" {
     pub(crate) type Blob;
     #[wasm_bindgen(method, getter)]
     pub(crate) fn size(this: &Blob) -> f64;
+    /// Returns a `File`'s modification time in milliseconds since 1970 UTC. Other blobs have none.
+    #[wasm_bindgen(method, getter, js_name = lastModified)]
+    pub(crate) fn last_modified(this: &Blob) -> Option<f64>;
     #[wasm_bindgen(method)]
     fn slice(this: &Blob, start: f64, end: f64) -> Blob;
 

@@ -63,7 +63,8 @@ pub(crate) async fn start(
         seeds: files.seedable_manifests(),
     };
     let opening = OpenOptions { home: cluster.home().clone(), pool, pool_name: name.into(), restored, pid: 0 };
-    let open = OpenPool::new(opening, |me| Ok(connect_to_cluster(cluster, pool, me, None)))?;
+    let mut open = OpenPool::new(opening, |me| Ok(connect_to_cluster(cluster, pool, me, None)))?;
+    open.enable_extra_connections();
     files.downloads.resume(&open);
     let (loop_events, inbox) = mpsc::unbounded_channel();
     let pool = TabPool { open, links: Links::new(browser.clone()), records, files, loop_events: loop_events.clone() };
@@ -105,8 +106,12 @@ impl TabPool {
             while let Some(action) = self.files.downloads.poll_disk(&mut self.open) {
                 self.files.disk_action(&mut self.open, action).await;
             }
-            let Some(work) = self.open.poll_work() else { return };
-            self.execute_work(work);
+            self.files.share_file_times(&mut self.open);
+            match self.open.poll_work() {
+                Some(work) => self.execute_work(work),
+                None if self.files.start_automatic_downloads(&mut self.open) => {}
+                None => return,
+            }
         }
     }
 

@@ -5,6 +5,7 @@ mod croc;
 mod pool;
 mod rockpool;
 mod rsync;
+mod sending_tab;
 mod syncthing;
 mod tab;
 
@@ -111,6 +112,9 @@ impl Tool {
         setup.network.set_congestion_control(if self.kind == Kind::RsyncBbr { "bbr" } else { "cubic" })?;
         Ok(match self.kind {
             Kind::Rockpool if setup.row.scenario == Scenario::Tab => Box::new(tab::prepare(&self.program, setup)?),
+            Kind::Rockpool if setup.row.scenario == Scenario::SendingTab => {
+                Box::new(sending_tab::prepare(&self.program, setup)?)
+            }
             Kind::Rockpool => Box::new(rockpool::prepare(&self.program, setup)?),
             Kind::RsyncCubic | Kind::RsyncBbr => Box::new(rsync::prepare(&self.program, setup)?),
             Kind::Croc => Box::new(croc::prepare(&self.program, setup)?),

@@ -27,15 +27,26 @@ pub(super) struct Pool {
 impl Pool {
     /// Starts the node, and creates the pool with `owner` as its first member.
     pub(super) fn create(program: &Path, setup: &Setup, owner: &str) -> Result<Pool> {
+        Pool::create_on(&setup.network.hub, Network::HUB_ADDRESS, program, setup, owner)
+    }
+
+    /// Like [`Pool::create`], with the node and the commands on another machine, which has the address `host`.
+    pub(super) fn create_on(
+        machine: &Namespace,
+        host: &str,
+        program: &Path,
+        setup: &Setup,
+        owner: &str,
+    ) -> Result<Pool> {
         let mut start = Command::new(program.with_file_name("rockpool-node"));
         start.arg("start").arg("--data").arg(setup.folder.join("node")).env("ROCKPOOL_WEB", WEB_ADDRESS);
-        start.args(["--grpc", &format!("{}:7400", Network::HUB_ADDRESS)]);
-        let node = Process::start("node", setup.network.hub.enter(&start), &setup.folder.join("node.log"), false)?;
+        start.args(["--grpc", &format!("{host}:7400")]);
+        let node = Process::start("node", machine.enter(&start), &setup.folder.join("node.log"), false)?;
         let address = programs::wait_for(&node, "its address", || {
             let log = std::fs::read_to_string(&node.log).ok()?;
             Some(log[log.find("rockpool://")?..].split_once(char::is_whitespace)?.0.to_owned())
         })?;
-        let (program, folder, hub) = (program.to_owned(), setup.folder.to_owned(), setup.network.hub.clone());
+        let (program, folder, hub) = (program.to_owned(), setup.folder.to_owned(), machine.clone());
         let mut pool = Pool { program, folder, hub, address, invite: String::new(), _node: node };
         pool.sign_up(owner)?;
         pool.run(owner, &["pool", "create", POOL_NAME], "")?;

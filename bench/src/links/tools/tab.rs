@@ -5,6 +5,8 @@ use super::{Setup, Transfer};
 use crate::links::{payload::Payload, programs};
 use anyhow::{Context, Result, ensure};
 use rockpool_e2e::Process;
+use rockpool_e2e::namespace::Namespace;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -25,21 +27,34 @@ pub(crate) fn check_prerequisites() -> Result<[PathBuf; 2]> {
     Ok([programs::find("node", "apt-get install nodejs")?, programs::find("chromium", "apt-get install chromium")?])
 }
 
-pub(super) fn prepare(program: &Path, setup: &Setup) -> Result<Tab> {
+/// Starts a tab on `machine`, and waits until it has joined the pool as a guest. `arguments` are those of the script
+/// after the folder.
+pub(super) fn join_with_tab(
+    pool: &Pool,
+    owner: &str,
+    setup: &Setup,
+    machine: &Namespace,
+    arguments: &[&OsStr],
+) -> Result<Process> {
     let [node, chromium] = check_prerequisites()?;
-    setup.network.add_default_routes()?;
-    let pool = Pool::create(program, setup, SENDER)?;
-    pool.run(SENDER, &["pool", "settings", POOL_NAME, "--guests", "yes"], "")?;
+    pool.run(owner, &["pool", "settings", POOL_NAME, "--guests", "yes"], "")?;
     let (_, code) = pool.invite.split_once("/invite/").context("an invite has a code")?;
     std::fs::write(setup.folder.join("invite"), format!("http://{WEB_ADDRESS}/#/invite/{code}"))?;
-    let sender = pool.open(SENDER, &setup.network.remotes[0])?;
-
     let mut drive = Command::new(node);
-    drive.arg(SCRIPT).arg(chromium).arg(setup.folder).arg(setup.destination.join(Payload::NAME));
+    drive.arg(SCRIPT).arg(chromium).arg(setup.folder).args(arguments);
     // Keeps the browser's temporary files where they are removed, since it is killed.
     drive.env("TMPDIR", setup.folder).env("HOME", setup.folder);
-    let browser = programs::start(&setup.network.hub, &drive, setup.folder, "browser")?;
+    let browser = programs::start(machine, &drive, setup.folder, "browser")?;
     programs::wait_for_log(&browser, "tab: joined")?;
+    Ok(browser)
+}
+
+pub(super) fn prepare(program: &Path, setup: &Setup) -> Result<Tab> {
+    setup.network.add_default_routes()?;
+    let pool = Pool::create(program, setup, SENDER)?;
+    let sender = pool.open(SENDER, &setup.network.remotes[0])?;
+    let copy = setup.destination.join(Payload::NAME);
+    let browser = join_with_tab(&pool, SENDER, setup, &setup.network.hub, &["receive".as_ref(), copy.as_os_str()])?;
     wait_for_event(&sender, "linked", |_| true)?;
     pool.offer(SENDER, setup)?;
     programs::wait_for_log(&browser, "tab: offered")?;

@@ -100,6 +100,8 @@ pub enum Command {
 pub enum TransferCommand {
     /// Limit the file data that this device sends and requests, in bytes per second over all transfers.
     LimitRates { upload: Option<NonZeroU64>, download: Option<NonZeroU64> },
+    /// Set whether this device relays files for devices that cannot reach a seeder. It does at first.
+    SetRelaying(bool),
     /// Set the modification times of served content: nanoseconds since 1970 UTC for each manifest item, 0 if unknown.
     SetFileTimes(Root, Vec<i64>),
     /// Announce served content again after its files were unreadable, so that waiting devices retry at once.

@@ -31,11 +31,14 @@ impl Features {
     pub(crate) const SHARED_RANGES: Features = Features(16);
     /// The device reads `FileTimes` and `DownloadDone` frames.
     pub(crate) const FILE_DETAILS: Features = Features(1 << 8);
+    /// The device accepts extra connections for file data, and confirms MARK frames.
+    pub(crate) const EXTRA_CONNECTIONS: Features = Features(1 << 12);
     /// The features that this build supports.
     pub(crate) const SUPPORTED: Features = Features(
         Features::ROUTED_PACKETS.0
             | Features::LIVE_BROADCASTS.0
             | Features::FORMAT_1_ENTRIES.0
+            | Features::EXTRA_CONNECTIONS.0
             | Features::SHARED_RANGES.0
             | Features::FILE_DETAILS.0,
     );

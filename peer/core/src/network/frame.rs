@@ -47,6 +47,7 @@ pub(crate) enum Frame {
     RelayRoute { offer: EntryId, path: Vec<DeviceId> },
     FileTimes { root: Root, first_item: u32, modified_ns: Vec<i64> },
     DownloadDone(Root),
+    ExtraConnection(wire::ExtraConnection),
     Ping { nonce: u64 },
     Pong { nonce: u64 },
     Signal(wire::SignedSignal),
@@ -186,6 +187,7 @@ impl Frame {
                 modified_ns: times.modified_ns,
             },
             Kind::DownloadDone(done) => Frame::DownloadDone(parse_root(&done.manifest_root)?),
+            Kind::ExtraConnection(signal) => Frame::ExtraConnection(signal),
             Kind::Ping(ping) => Frame::Ping { nonce: ping.nonce },
             Kind::Pong(pong) => Frame::Pong { nonce: pong.nonce },
             Kind::Signal(signal) => Frame::Signal(signal),
@@ -296,6 +298,7 @@ impl Frame {
                 Kind::FileTimes(wire::FileTimes { manifest_root: hash(root), first_item, modified_ns })
             }
             Frame::DownloadDone(root) => Kind::DownloadDone(wire::DownloadDone { manifest_root: hash(root) }),
+            Frame::ExtraConnection(signal) => Kind::ExtraConnection(signal),
             Frame::Ping { nonce } => Kind::Ping(wire::Ping { nonce }),
             Frame::Pong { nonce } => Kind::Pong(wire::Pong { nonce }),
             Frame::Signal(signal) => Kind::Signal(signal),

@@ -24,6 +24,8 @@ mod broadcasting;
 mod config;
 mod connections;
 mod conversation;
+mod extra_connections;
+mod lan_discovery;
 mod links;
 mod membership;
 mod misbehaviour;
@@ -54,7 +56,7 @@ use rockpool_trust::{Commit, DevicePublicKey, LedgerChange};
 
 use self::broadcasting::{BroadcastContext, Broadcasting};
 pub use self::config::{Config, RestoredState};
-use self::connections::{ConnectionChange, ConnectionContext, Connections};
+use self::connections::{ConnectionChange, ConnectionContext, Connections, SignalSource};
 use self::conversation::Conversation;
 use self::links::{Incoming, Links, ReceiveContext};
 use self::membership::Membership;
@@ -145,7 +147,7 @@ impl Peer {
         membership.apply_removals(&mut log);
         let mut peer = Peer {
             now,
-            connections: Connections::new(local.id),
+            connections: Connections::new(&local),
             links: Links::new(local.id),
             replication: Replication::open(now.time, &local, &*view),
             write_queue,
@@ -203,6 +205,7 @@ impl Peer {
             Input::Signal { from, payload } => self.handle_cluster_signal(from, payload),
             Input::Called(id, result) => self.handle_call_reply(id, &result),
 
+            input if self.links.extra.owns(&input) => self.links.extra.handle_input(now.time, &mut self.outbox, input),
             Input::LocalDescription { connection, sdp } => negotiation.handle_local_description(connection, sdp),
             Input::LocalCandidate { connection, candidate } => {
                 negotiation.handle_local_candidate(connection, candidate)
@@ -297,12 +300,14 @@ impl Peer {
         if self.membership.take_new_removal() {
             self.handle_member_change();
         }
+        self.update_lan();
         // These steps give each other work: a download wants a link, a link starts a sync, an appended offer is seeded.
         loop {
             // Routing and topology decide which connections the negotiation wants, so they run before its actions.
             self.with_connections(Connections::update_routing);
             self.update_wanted_links();
             let mut has_progressed = self.execute_negotiation();
+            self.update_extra_connections();
             has_progressed |= self.append_queued_entries();
             // Commits and keys go out before the entries that depend on them.
             self.send_ledger_updates();
@@ -444,6 +449,7 @@ impl Peer {
             Timer::Negotiation => self.connections.negotiation.poll_timeout(),
             Timer::Channels => self.links.poll_timeout(),
             Timer::Topology => self.connections.topology.poll_timeout(),
+            Timer::Lan => self.connections.lan.poll_timeout(),
             Timer::Routing => self.connections.routing_timeout(),
             Timer::Sync => self.replication.sync().poll_timeout(),
             Timer::MissedMessages => self.replication.missed.poll_timeout(),
@@ -719,17 +725,21 @@ impl Peer {
     fn handle_cluster_signal(&mut self, from: DeviceId, payload: Bytes) {
         self.connections.signalling.mark_attached(from);
         if self.membership.directory().device(from).is_some() {
-            self.handle_signal(from, |key| Signal::open(payload, key));
+            self.handle_signal(SignalSource::Relayed(from), |key| Signal::open(payload, key));
         } else {
             self.membership.authority_mut().handle_unknown_signal(self.now.time, &mut self.outbox, from, payload);
         }
     }
 
-    fn handle_signal(&mut self, from: DeviceId, open: impl FnOnce(&DevicePublicKey) -> Result<Signal, SignalError>) {
-        let Some(signal) = self.with_connections(|connections, ctx| connections.admit_signal(ctx, from, open)) else {
+    fn handle_signal(
+        &mut self,
+        source: SignalSource,
+        open: impl FnOnce(&DevicePublicKey) -> Result<Signal, SignalError>,
+    ) {
+        let Some(signal) = self.with_connections(|connections, ctx| connections.admit_signal(ctx, source, open)) else {
             return;
         };
-        if self.membership.is_in_roster(from) && !self.connections.negotiation.wants(from) {
+        if self.membership.is_in_roster(signal.from) && !self.connections.negotiation.wants(signal.from) {
             // The device sent `Goodbye` and came back before the roster changed, so recompute the wanted links.
             self.handle_roster_change();
         }
@@ -871,13 +881,14 @@ impl Peer {
                 self.with_transfers(|transfers, ctx| transfers.seeding.handle_done(ctx, from, &[root]))
             }
 
-            Frame::Signal(signed) => self.handle_signal(from, |key| Signal::open_wire(signed, key)),
+            Frame::Signal(signed) => self.handle_signal(SignalSource::Link(from), |key| Signal::open_wire(signed, key)),
             Frame::Package(packet) => self.handle_packet(from, packet),
             Frame::Goodbye => self.connections.negotiation.drop_device(from),
             // Seeder searches and their replies come only in routed packets. Over a direct link, the `Seeding` frame
             // serves their purpose.
             Frame::SeedersRequest(_) | Frame::SeederHere(_) => {}
-            // `Links` has already handled handshake, ping and pong frames.
+            // `Links` has already handled these.
+            Frame::ExtraConnection(_) => {}
             Frame::Hello { .. } | Frame::HelloAck(_) | Frame::Ping { .. } | Frame::Pong { .. } => {}
         }
         Ok(())
@@ -896,7 +907,7 @@ impl Peer {
                     &signed,
                 );
                 if is_accepted {
-                    self.handle_signal(source, |key| Signal::open_wire(signed, key));
+                    self.handle_signal(SignalSource::Relayed(source), |key| Signal::open_wire(signed, key));
                 }
             }
             Frame::SeedersRequest(offer) => {
@@ -1014,6 +1025,7 @@ impl Peer {
             directory: self.membership.directory(),
             log: &mut self.log,
             overlay: self.connections.topology.overlay(),
+            floods: self.connections.lan.has_neighbours(),
             sender: sender!(self),
         };
         step(&mut self.replication, &mut ctx)

@@ -5,10 +5,12 @@
 pub(super) enum Timer {
     /// A connection attempt times out or is retried, or a connection is probed.
     Negotiation,
-    /// A Hello is repeated, a handshake times out, or a media pacer may send.
+    /// A Hello is repeated, a handshake times out, a media pacer may send, or extra connections are reviewed.
     Channels,
     /// The overlay tree follows the roster again after a freeze, or unneeded links are closed.
     Topology,
+    /// The search on the LAN starts, or one of its datagrams is due.
+    Lan,
     /// A routed packet is retransmitted.
     Routing,
     /// A request for entries times out, or a paused chain is requested again.
@@ -44,10 +46,11 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 19] = [
+    pub(super) const ALL: [Timer; 20] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
+        Timer::Lan,
         Timer::Routing,
         Timer::Sync,
         Timer::MissedMessages,

@@ -226,6 +226,8 @@ pub enum Request {
         #[cfg_attr(test, ts(optional = nullable))]
         download: Option<u64>,
     },
+    /// Stores whether this device relays files for others. Replies with [`Reply::TransferSettings`].
+    RelayFiles { enabled: bool },
     /// Downloads a device's future offers without asking. Replies with [`Reply::TransferSettings`].
     AcceptOffers {
         /// `name/device`, a device's id, or a login name for all of that member's present devices.

@@ -94,6 +94,8 @@ pub enum ReceiverState {
 pub struct TransferSettingsView {
     pub upload_bytes_per_second: Option<u64>,
     pub download_bytes_per_second: Option<u64>,
+    /// Whether this device relays files for members who cannot reach a device that has them.
+    pub relays_files: bool,
     pub accepted: Vec<AcceptedDevice>,
 }
 

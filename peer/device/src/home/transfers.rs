@@ -17,6 +17,7 @@ pub(crate) struct TransferSettings {
     format: u32,
     pub(crate) upload_bytes_per_second: Option<NonZeroU64>,
     pub(crate) download_bytes_per_second: Option<NonZeroU64>,
+    pub(crate) refuses_to_relay: bool,
     pub(crate) accept: Vec<AcceptRule>,
 }
 

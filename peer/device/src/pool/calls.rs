@@ -110,6 +110,7 @@ impl OpenPool {
             }
             Request::TransferSettings => caller.answer(Ok(self.transfer_settings_reply())),
             Request::LimitRates { upload, download } => caller.answer(self.limit_rates(upload, download)),
+            Request::RelayFiles { enabled } => caller.answer(self.set_relaying(enabled)),
             Request::AcceptOffers { from, to, max_bytes } => caller.answer(self.accept_offers(&from, &to, max_bytes)),
             Request::StopAccepting { from } => caller.answer(self.stop_accepting(&from)),
             Request::Withdraw { offer } => self.withdraw_offer(&offer, caller),

@@ -41,6 +41,10 @@ impl Machine {
         self.peer.poll_timeout().is_some_and(|at| at <= self.clock.now().time.after(Duration::from_millis(1)))
     }
 
+    pub(super) fn now(&self) -> Now {
+        self.clock.now()
+    }
+
     pub(super) fn time(&self) -> Time {
         self.clock.now().time
     }

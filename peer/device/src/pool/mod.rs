@@ -44,6 +44,7 @@ mod live;
 mod machine;
 mod map;
 mod naming;
+mod network;
 mod offer_versions;
 mod open;
 mod own_devices;

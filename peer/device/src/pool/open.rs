@@ -209,6 +209,10 @@ impl OpenPool {
     pub fn input(&mut self, input: Input) {
         self.paths.count_traffic(&input);
         self.machine.handle_input(input);
+        self.handle_outputs();
+    }
+
+    pub(super) fn handle_outputs(&mut self) {
         self.copy_commits_of_short_ledger();
         while let Some(output) = self.machine.peer.poll_output() {
             self.handle_output(output);

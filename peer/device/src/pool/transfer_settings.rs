@@ -26,6 +26,7 @@ impl OpenPool {
         Reply::TransferSettings(TransferSettingsView {
             upload_bytes_per_second: self.transfer_settings.upload_bytes_per_second.map(NonZeroU64::get),
             download_bytes_per_second: self.transfer_settings.download_bytes_per_second.map(NonZeroU64::get),
+            relays_files: !self.transfer_settings.refuses_to_relay,
             accepted: accepted.collect(),
         })
     }
@@ -43,14 +44,24 @@ impl OpenPool {
         Ok(self.transfer_settings_reply())
     }
 
+    pub(super) fn set_relaying(&mut self, is_enabled: bool) -> Result<Reply, ApiError> {
+        self.change_transfer_settings(|it| it.refuses_to_relay = !is_enabled)?;
+        self.apply_rate_limits();
+        Ok(self.transfer_settings_reply())
+    }
+
+    /// Passes the rate limits and the choice about relaying to the peer.
     pub(super) fn apply_rate_limits(&mut self) {
         let TransferSettings { upload_bytes_per_second: upload, download_bytes_per_second: download, .. } =
             self.transfer_settings;
         self.submit(Command::Transfer(TransferCommand::LimitRates { upload, download }), Caller::nobody());
+        let relaying = TransferCommand::SetRelaying(!self.transfer_settings.refuses_to_relay);
+        self.submit(Command::Transfer(relaying), Caller::nobody());
     }
 
     pub(super) fn accept_offers(&mut self, from: &str, to: &Path, max_bytes: u64) -> Result<Reply, ApiError> {
-        if !to.is_absolute() {
+        // Use `has_root`, because on WebAssembly `is_absolute` is false for every path.
+        if !to.has_root() {
             return Err(ApiError::new(ErrorCode::Invalid, format!("{} is not absolute", to.display())));
         }
         let rule = |device: DeviceId| AcceptRule {

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use axum::Router;
 use axum::body::Body;
@@ -45,6 +45,19 @@ struct Uploads {
     in_progress: Mutex<HashMap<String, mpsc::Sender<Bytes>>>,
 }
 
+/// The part of an upload's request that dates its files.
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+struct UploadTimes {
+    items: Vec<UploadTime>,
+}
+
+#[derive(serde::Deserialize)]
+struct UploadTime {
+    /// A file's modification time, in milliseconds since 1970 UTC.
+    modified_ms: Option<i64>,
+}
+
 pub(super) fn routes(home: HomeFolder) -> Router {
     Router::new()
         .route("/files/drops", post(begin_upload).layer(DefaultBodyLimit::max(MANIFEST_BYTES_MAX)))
@@ -55,6 +68,7 @@ pub(super) fn routes(home: HomeFolder) -> Router {
 async fn begin_upload(State(uploads): State<Arc<Uploads>>, body: Bytes) -> Result<impl IntoResponse, HttpError> {
     let dropped: UploadRequest = serde_json::from_slice(&body)
         .map_err(|error| HttpError::new(ErrorCode::Invalid, format!("not a list of files: {error}")))?;
+    let times: UploadTimes = serde_json::from_slice(&body).unwrap_or_default();
     if dropped.items.len() > FILES_PER_OFFER_MAX {
         return Err(HttpError::new(
             ErrorCode::Limit,
@@ -72,7 +86,7 @@ async fn begin_upload(State(uploads): State<Arc<Uploads>>, body: Bytes) -> Resul
     }
     let (page, lines) = mpsc::channel::<UploadLine>(LINES_QUEUED_MAX);
     tokio::spawn(async move {
-        let offered = spool_and_offer(&uploads.home, &ticket, dropped, chunks, &page).await;
+        let offered = spool_and_offer(&uploads.home, &ticket, dropped, chunks, times, &page).await;
         uploads.in_progress.lock().remove(&ticket);
         let _ = page.send(offered.map_or_else(ReplyBody::Error, ReplyBody::Ok).into()).await;
     });
@@ -104,6 +118,7 @@ async fn spool_and_offer(
     ticket: &str,
     UploadRequest { pool, to, items }: UploadRequest,
     chunks: mpsc::Receiver<Bytes>,
+    times: UploadTimes,
     page: &mpsc::Sender<UploadLine>,
 ) -> Result<Reply, ApiError> {
     // Use one daemon connection for the whole upload, so that the files cannot be offered in a different pool.
@@ -113,7 +128,7 @@ async fn spool_and_offer(
     }
     let copying = {
         let (spools, ticket, page) = (home.spools_path(&pool), ticket.to_owned(), page.clone());
-        spawn_blocking(move || split_stream_into_files(&spools, &ticket, &items, chunks, &page))
+        spawn_blocking(move || split_stream_into_files(&spools, &ticket, &items, &times, chunks, &page))
     };
     let copied = unless_disconnected(page, copying).await?.unwrap_or_else(|lost| Err(lost.into()));
     let (spool, paths) = copied.map_err(copy_error)?;
@@ -144,6 +159,7 @@ fn split_stream_into_files(
     spools: &Path,
     ticket: &str,
     items: &[UploadItem],
+    times: &UploadTimes,
     mut chunks: mpsc::Receiver<Bytes>,
     page: &mpsc::Sender<UploadLine>,
 ) -> io::Result<(Spool, Vec<PathBuf>)> {
@@ -156,6 +172,7 @@ fn split_stream_into_files(
     let _ = page.try_send(UploadLine::Ticket { ticket: ticket.to_owned() });
 
     let (mut chunk, mut done_bytes, mut report_at) = (Bytes::new(), 0, Instant::now());
+    let mut times = items.iter().zip(&times.items).filter(|(item, _)| item.bytes.is_some()).map(|(_, time)| time);
     for (done_files, (path, size_bytes)) in files.enumerate() {
         let mut file = spool.file(path).map_err(with_path_context(path))?;
         let end = done_bytes + size_bytes;
@@ -174,6 +191,11 @@ fn split_stream_into_files(
                 let event = UploadEvent::Copying { done_bytes, total_bytes, done_files, total_files };
                 let _ = page.try_send(UploadLine::Progress { event });
             }
+        }
+        if let Some(ms) = times.next().and_then(|time| u64::try_from(time.modified_ms?).ok())
+            && let Some(time) = UNIX_EPOCH.checked_add(Duration::from_millis(ms))
+        {
+            file.set_modified(time).map_err(with_path_context(path))?;
         }
     }
     let tops = spool.tops()?;

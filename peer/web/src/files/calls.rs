@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use rockpool_device::api::{ApiError, ErrorCode, Reply};
 use rockpool_device::pool::{Caller, FileRequest, OpenPool, transfers};
-use rockpool_peer_core::downloads::{ManagerInput, Outcome};
+use rockpool_peer_core::downloads::{ManagerInput, Options, Outcome, Replace};
 use rockpool_peer_core::{CommandId, EntryId, Manifest, Recipient, Reply as CoreReply};
 
 use super::source::Source;
@@ -25,9 +25,12 @@ impl Files {
             FileRequest::ListFiles { offer, only, from } => {
                 self.downloads.list_files(open, &offer, only, from, caller, |id| self.offers.manifest(id))
             }
-            FileRequest::SendFiltered { .. } | FileRequest::GetSelected { .. } => {
-                caller.answer(Err(ApiError::new(ErrorCode::Invalid, "a browser tab sends and gets only whole offers")))
+            FileRequest::GetSelected { offer, to, allow, only, replace } => {
+                let options = Options::new(only, if replace { Replace::SameName } else { Replace::default() });
+                self.downloads.get_selected(open, &offer, to, allow, options, caller)
             }
+            FileRequest::SendFiltered { .. } => caller
+                .answer(Err(ApiError::new(ErrorCode::Invalid, "in a browser tab, the page leaves files out itself"))),
             FileRequest::Held { .. } => {
                 caller.answer(Err(ApiError::new(ErrorCode::Invalid, "files in a browser tab have no local paths")))
             }
@@ -39,6 +42,7 @@ impl Files {
         let browser = self.browser.clone();
         let picked = names.iter().flat_map(|name| browser.picked(&name.to_string_lossy())).collect();
         self.last_hash_job += 1;
+        self.file_times.record(self.last_hash_job, Vec::as_slice(&picked));
         let number = self.last_hash_job;
         self.hashing.insert(number, caller.clone());
         self.jobs.push(Box::pin(async move {
@@ -49,10 +53,13 @@ impl Files {
     pub(crate) fn on_job_done(&mut self, open: &mut OpenPool, done: JobResult) {
         let (caller, source, to) = match done {
             JobResult::Read(input) => return open.input(*input),
+            JobResult::Audited(token, result) => return self.on_audited(open, token, result),
             JobResult::Stored(token, result) => {
+                self.is_automatic_due = true;
                 return self.downloads.input(open, ManagerInput::Done(token, result.map(|()| Outcome::Done)));
             }
             JobResult::Hashed(number, source, to) => {
+                self.file_times.finish(number, source.as_ref().ok().map(|source| &*source.manifest));
                 (self.hashing.remove(&number).expect("a job ends once"), source, to)
             }
         };

@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use rockpool_device::api::{ApiError, ErrorCode};
 use rockpool_device::pool::OpenPool;
-use rockpool_peer_core::downloads::{DiskAction, DownloadRecord, FileJob, FileState, ManagerInput, Outcome, Token};
-use rockpool_peer_core::transfer::ItemProgress;
+use rockpool_peer_core::downloads::{DiskAction, DownloadRecord, FileJob, ManagerInput, Outcome, Token};
 use rockpool_peer_core::{Input, Manifest, ReadFailure, ReadRange, Root, Ticket};
 use tokio::sync::oneshot;
 use wasm_bindgen::JsValue;
 
+use super::audit::{StoredDownload, audit};
+use super::contents::PackContents;
 use super::pack::{Pack, PackLayout, pack_name};
 use super::source::Source;
 use super::{Files, JobResult};
@@ -51,8 +52,9 @@ impl Files {
                 Err(thrown) => self.downloads.input(open, ManagerInput::Done(token, Err(storage_error(thrown)))),
             },
             DiskAction::Files { token, job, manifest, record } => {
-                let outcome = self.run_job(job, manifest, &record).await.map_err(storage_error);
-                self.downloads.input(open, ManagerInput::Done(token, outcome));
+                if let Some(outcome) = self.run_job(open, token, job, manifest, *record).await.transpose() {
+                    self.downloads.input(open, ManagerInput::Done(token, outcome.map_err(storage_error)));
+                }
             }
             DiskAction::Close(root) => drop(self.packs.remove(&root)),
         }
@@ -68,55 +70,86 @@ impl Files {
         }));
     }
 
+    /// Runs a job. Returns no outcome if it goes on in the background.
     async fn run_job(
         &mut self,
+        open: &OpenPool,
+        token: Token,
         job: FileJob,
         manifest: Arc<Manifest>,
-        record: &DownloadRecord,
-    ) -> Result<Outcome, JsValue> {
+        record: DownloadRecord,
+    ) -> Result<Option<Outcome>, JsValue> {
         let root = manifest.root();
         let name = pack_name(self.pool, root);
-        Ok(match job {
+        Ok(Some(match job {
             FileJob::Place => Outcome::Placed(None),
             FileJob::Audit { .. } => {
-                let has_pack = Source::find_pack(&self.browser, self.pool, manifest.clone()).await.is_some();
-                Outcome::Audited((0..).zip(manifest.items()).map(|(at, _)| file_state(has_pack, record, at)).collect())
+                self.start_audit(open, token, manifest, record);
+                return Ok(None);
             }
             FileJob::Allocate => {
                 // Opening a download's pack file for writing invalidates the blobs that read it.
                 self.finished.remove(&root);
-                self.packs.insert(root, Pack::open(&self.browser, &name, PackLayout::for_manifest(manifest)).await?);
+                self.packs.insert(root, Pack::open(&self.browser, &name, self.layout(manifest)).await?);
                 Outcome::Allocated(Vec::new())
             }
             FileJob::Complete => {
                 self.packs.remove(&root).expect("the manager allocates before it completes").sync()?;
                 let pack = self.browser.file(&name).await?;
-                self.finished.insert(root, Rc::new(Source::from_pack(PackLayout::for_manifest(manifest), pack)));
+                // A finished download stays if only some of its files were updated, since it alone has the others.
+                for old in self.downloads.earlier_downloads(open, &manifest, &record) {
+                    if old.is_replaced && (record.options.only.is_empty() || old.record.is_unfinished()) {
+                        self.downloads.retire(open, old.root);
+                    }
+                }
+                self.finished.insert(root, Rc::new(Source::from_pack(self.layout(manifest), pack)));
                 Outcome::Completed(Default::default())
             }
             // Remove the download's whole pack file: files can be saved only from a finished pack, so all of an
             // unfinished one is partial data.
             FileJob::RemovePartial => self.remove_pack(root).await.map(|_| Outcome::Done)?,
             FileJob::Delete => Outcome::Deleted { removed: self.remove_pack(root).await?, spared: 0 },
-        })
+        }))
+    }
+
+    /// Starts an audit as a job, since it may copy large files.
+    fn start_audit(&mut self, open: &OpenPool, token: Token, manifest: Arc<Manifest>, record: DownloadRecord) {
+        let stored = |manifest: Arc<Manifest>, record| StoredDownload {
+            contents: self.record_rows.contents(manifest.root()),
+            manifest,
+            record,
+        };
+        let earlier = self.downloads.earlier_downloads(open, &manifest, &record).into_iter();
+        let earlier = earlier.filter_map(|old| Some(stored(old.record.manifest.clone()?, old.record))).collect();
+        let (download, browser, pool) = (stored(manifest, record), self.browser.clone(), self.pool);
+        self.jobs.push(Box::pin(async move {
+            JobResult::Audited(token, audit(&browser, pool, download, earlier).await.map_err(storage_error))
+        }));
+    }
+
+    pub(super) fn on_audited(
+        &mut self,
+        open: &OpenPool,
+        token: Token,
+        result: Result<(Outcome, PackContents), ApiError>,
+    ) {
+        let outcome = result.map(|(outcome, contents)| {
+            self.record_rows.set_contents(token.root, contents);
+            outcome
+        });
+        self.downloads.input(open, ManagerInput::Done(token, outcome));
+    }
+
+    fn layout(&self, manifest: Arc<Manifest>) -> PackLayout {
+        let contents = self.record_rows.contents(manifest.root());
+        PackLayout::new(manifest, &contents)
     }
 
     /// Removes the pack file that holds a download, and returns the number of files that the user could have saved from
     /// it.
     async fn remove_pack(&mut self, root: Root) -> Result<usize, JsValue> {
         self.packs.remove(&root);
-        let files = self.finished.remove(&root).map_or(0, |source| source.manifest.file_count() as usize);
+        let files = self.finished.remove(&root).map_or(0, |source| self.layout(source.manifest.clone()).file_count());
         self.browser.remove(&pack_name(self.pool, root)).await.map(|()| files)
-    }
-}
-
-/// Returns the state of one item of a download. Nothing else writes to the download's pack file, so the progress
-/// journal is accurate as long as the pack exists.
-fn file_state(has_pack: bool, record: &DownloadRecord, position: u32) -> FileState {
-    let is_file = record.manifest.as_ref().is_some_and(|manifest| manifest.file(position).is_some());
-    match record.journal.as_ref().and_then(|journal| journal.items.get(&position)) {
-        _ if !has_pack || !is_file => FileState::Missing,
-        Some(ItemProgress::Finished) => FileState::Complete,
-        _ => FileState::Partial,
     }
 }

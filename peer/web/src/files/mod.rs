@@ -1,6 +1,8 @@
 //! File offers and downloads in a browser tab. The download manager decides; this module reads, writes and syncs.
 //!
 //! ```text
+//!   audit    what a pack holds, and reuse            contents the files in a pack, if not all
+//!   times    modification times of offered files
 //!   calls    the page's requests                     source   servable files: dropped or downloaded
 //!   disk     the download manager's disk actions     pack     a download's single file on disk
 //!   record   the stored form of a download
@@ -9,11 +11,14 @@
 //! Hashing, reading and database commits run as jobs alongside the pool's event loop. Opening and removing a pack are
 //! quick and awaited in the loop, which keeps each download's operations in order.
 
+mod audit;
 mod calls;
+mod contents;
 mod disk;
 mod pack;
 mod record;
 mod source;
+mod times;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,15 +30,17 @@ use futures::future::LocalBoxFuture;
 use futures::stream::FuturesUnordered;
 use rockpool_device::api::ApiError;
 use rockpool_device::pool::{Caller, Downloads, OpenPool, transfers};
-use rockpool_peer_core::downloads::{RecordState, Token};
+use rockpool_peer_core::downloads::{Outcome, RecordState, Token};
 use rockpool_peer_core::{CommandId, EntryId, Input, Manifest, Recipient, Root};
 use rockpool_proto::PoolId;
 
 use crate::browser::{Blob, Browser};
 use crate::records::Records;
-use pack::Pack;
+use contents::PackContents;
+use pack::{Pack, PackLayout};
 use record::RecordRows;
 use source::Source;
+use times::FileTimes;
 
 pub(crate) struct Files {
     browser: Browser,
@@ -51,6 +58,9 @@ pub(crate) struct Files {
     /// The callers that wait for hashing, by job number.
     hashing: BTreeMap<u64, Caller>,
     last_hash_job: u64,
+    file_times: FileTimes,
+    /// Whether a download or an offer has ended, which an automatic download may have waited for.
+    is_automatic_due: bool,
     jobs: FuturesUnordered<LocalBoxFuture<'static, JobResult>>,
 }
 
@@ -73,6 +83,7 @@ pub(crate) enum JobResult {
     Read(Box<Input>),
     /// A download's record was stored or deleted.
     Stored(Token, Result<(), ApiError>),
+    Audited(Token, Result<(Outcome, PackContents), ApiError>),
     Hashed(u64, Result<Rc<Source>, ApiError>, Option<Recipient>),
 }
 
@@ -83,17 +94,21 @@ impl Files {
         let mut finished = BTreeMap::new();
         for (root, record) in &mut stored {
             let pack = match record.manifest.clone() {
-                Some(manifest) => Source::find_pack(&browser, pool, manifest).await,
+                Some(manifest) => {
+                    Source::find_pack(&browser, pool, PackLayout::new(manifest, &record_rows.contents(*root))).await
+                }
                 None => None,
             };
             match pack {
                 Some(pack) if record.state == RecordState::Finished => drop(finished.insert(*root, Rc::new(pack))),
                 Some(_) => {}
+                // The audit checks the pack of an unfinished download, which may not have its full size yet.
+                None if record.is_unfinished() && browser.file(&pack::pack_name(pool, *root)).await.is_ok() => {}
                 None => record.mark_files_lost("the browser no longer has it".into()),
             }
         }
         let (packs, pending_offers, hashing, jobs) = Default::default();
-        let downloads = Downloads::new(stored);
+        let downloads = Downloads::new(stored).following_versions();
         Files {
             browser,
             pool,
@@ -106,6 +121,8 @@ impl Files {
             pending_offers,
             hashing,
             last_hash_job: 0,
+            file_times: FileTimes::default(),
+            is_automatic_due: true,
             jobs,
         }
     }
@@ -113,6 +130,21 @@ impl Files {
     /// Returns the manifests of the finished downloads that this tab can seed.
     pub(crate) fn seedable_manifests(&self) -> Vec<Arc<Manifest>> {
         self.finished.keys().filter_map(|root| self.downloads.manager().record(*root)?.seedable().cloned()).collect()
+    }
+
+    pub(crate) fn share_file_times(&mut self, open: &mut OpenPool) {
+        if self.pending_offers.is_empty() {
+            self.file_times.submit(open);
+        }
+    }
+
+    /// Starts the downloads of accepted devices' offers and of new versions. Returns whether any could be due.
+    pub(crate) fn start_automatic_downloads(&mut self, open: &mut OpenPool) -> bool {
+        let is_due = open.take_has_new_offers() | std::mem::take(&mut self.is_automatic_due);
+        if is_due {
+            self.downloads.start_automatic(open, |_| true);
+        }
+        is_due
     }
 
     /// Waits for the next finished job. Cancel-safe.
@@ -129,6 +161,7 @@ impl Files {
         let is_kept = |source: &Source| withdrawn.is_some_and(|root| root != source.manifest.root());
         self.offers.0.borrow_mut().retain(|own, source| *own != id || is_kept(source));
         self.downloads.offers_changed(open);
+        self.is_automatic_due = true;
     }
 
     /// Returns an offer's locally available files, with names that are safe to save.

@@ -49,9 +49,8 @@ impl Source {
     }
 
     /// Returns the pack file that holds a download, for reading, if the browser still has it in full length.
-    pub(super) async fn find_pack(browser: &Browser, pool: PoolId, manifest: Arc<Manifest>) -> Option<Source> {
-        let pack = browser.file(&pack_name(pool, manifest.root())).await.ok()?;
-        let layout = PackLayout::for_manifest(manifest);
+    pub(super) async fn find_pack(browser: &Browser, pool: PoolId, layout: PackLayout) -> Option<Source> {
+        let pack = browser.file(&pack_name(pool, layout.manifest.root())).await.ok()?;
         layout.matches_pack_size(&pack).then(|| Source::from_pack(layout, pack))
     }
 

@@ -13,6 +13,7 @@ mod downloads_and_reports;
 mod full_disk;
 mod isolation;
 mod killed_transfers;
+mod lan;
 mod large_transactions;
 mod ledgers;
 mod live;

@@ -1,9 +1,10 @@
 //! Decides which devices to connect to, and exchanges the signals that set those connections up.
 //!
 //! ```text
-//!   roster -> `topology`: wanted links -> negotiation <-> `signalling` <-> the cluster, a link, or `routing`
+//!   roster -> `topology`: wanted links -> negotiation <-> `signalling` <-> the cluster, a link, `routing` or `lan`
 //! ```
 
+mod lan;
 mod routing;
 mod signalling;
 mod topology;
@@ -14,6 +15,7 @@ use rockpool_proto::limits::FULL_MESH_DEVICES_MAX;
 use rockpool_proto::{DeviceId, PresenceEpoch};
 use rockpool_trust::DevicePublicKey;
 
+use self::lan::{Lan, LanEvent};
 use self::routing::{Routing, RoutingContext};
 use self::signalling::Signalling;
 use self::topology::{Topology, TopologyContext};
@@ -46,19 +48,29 @@ pub(super) enum ConnectionChange {
     Down(ConnectionId),
 }
 
+/// The device that a signal claims to be from, and how the signal arrived.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SignalSource {
+    /// Through the cluster or other devices.
+    Relayed(DeviceId),
+    /// On the control channel of the device's own link.
+    Link(DeviceId),
+}
+
 /// The state machines that set up and close connections.
 #[derive(Debug)]
 pub(super) struct Connections {
     pub(super) negotiation: Negotiation,
     pub(super) topology: Topology,
     pub(super) signalling: Signalling,
+    pub(super) lan: Lan,
     routing: Routing,
 }
 
 impl Connections {
-    pub(super) fn new(me: DeviceId) -> Connections {
+    pub(super) fn new(local: &LocalDevice) -> Connections {
         let (topology, signalling, routing) = Default::default();
-        Connections { negotiation: Negotiation::new(me), topology, signalling, routing }
+        Connections { negotiation: Negotiation::new(local.id), topology, signalling, lan: Lan::new(local), routing }
     }
 
     /// Returns the devices to which a link is wanted but not yet up.
@@ -127,7 +139,7 @@ impl Connections {
                 sender.outbox.push(Output::Link(command));
             }
             Action::Signal { to, purpose, generation, round, kind } => {
-                let (PresenceEpoch(from_epoch), PresenceEpoch(to_epoch), sequence) = self.signalling.next_header(to)?;
+                let (PresenceEpoch(from_epoch), PresenceEpoch(to_epoch), sequence) = self.signalling.next_header(to);
                 let (pool, from) = (ctx.local.pool, ctx.local.id);
                 let signal =
                     Signal { pool, from, to, from_epoch, to_epoch, sequence, purpose, generation, round, kind };
@@ -150,12 +162,17 @@ impl Connections {
     pub(super) fn admit_signal(
         &mut self,
         ctx: &mut ConnectionContext<'_>,
-        from: DeviceId,
+        source: SignalSource,
         open: impl FnOnce(&DevicePublicKey) -> Result<Signal, SignalError>,
     ) -> Option<Signal> {
-        let membership = ctx.sender.membership;
+        let (SignalSource::Relayed(from) | SignalSource::Link(from)) = source;
+        let (now, membership) = (ctx.sender.now.time, ctx.sender.membership);
         let key = &membership.directory().device(from)?.key;
-        let signal = match self.signalling.verify(ctx.sender.now.time, ctx.local, from, || open(key))? {
+        let verified = match source {
+            SignalSource::Relayed(_) => self.signalling.verify(now, ctx.local, from, || open(key)),
+            SignalSource::Link(_) => self.signalling.verify_from_link(now, ctx.local, from, || open(key)),
+        };
+        let signal = match verified? {
             Ok(signal) => signal,
             Err(SignalError::Unknown) => return None,
             Err(error) => {
@@ -181,11 +198,41 @@ impl Connections {
         let (to, keys) = (signal.to, &ctx.local.keys);
         if signal.purpose == Purpose::Bulk && ctx.sender.links.is_linked(to) {
             ctx.sender.send(to, Frame::Signal(signal.seal_to_wire(keys)));
+        } else if self.lan.neighbours().any(|neighbour| neighbour == to) {
+            self.lan.send_signal(ctx.sender.now.time, ctx.local, signal);
         } else if !ctx.sender.membership.is_attached() || self.signalling.is_detached(to) {
             self.send_routed(ctx, to, Frame::Signal(signal.seal_to_wire(keys)));
         } else {
             ctx.sender.outbox.push(Output::SendSignal { to, payload: signal.seal(keys) });
         }
+    }
+
+    // ---- The LAN -----------------------------------------------------------------------------------------------------
+
+    pub(super) fn handle_lan_event(&mut self, ctx: &mut ConnectionContext<'_>, event: LanEvent) {
+        match event {
+            LanEvent::Found { device, has_restarted } => {
+                // This also ends the backoff of attempts that had no way to reach the device.
+                if has_restarted || !ctx.sender.links.contains(device) {
+                    self.negotiation.drop_device(device);
+                }
+                self.update_lan_links(ctx);
+            }
+            LanEvent::Signal(signal) => {
+                let (now, from) = (ctx.sender.now, signal.from);
+                if let Some(Ok(signal)) = self.signalling.open_within_limit(now.time, from, || Ok(signal))
+                    && self.has_slot_for(from)
+                {
+                    self.negotiation.handle_signal(now, signal);
+                }
+            }
+        }
+    }
+
+    /// Recomputes the wanted links after the neighbours on the LAN changed.
+    pub(super) fn update_lan_links(&mut self, ctx: &mut ConnectionContext<'_>) {
+        let devices = self.lan.wanted_links(ctx.local.id);
+        self.with_topology(ctx, |topology, ctx| topology.set_lan_links(ctx, devices));
     }
 
     // ---- Routed packets ----------------------------------------------------------------------------------------------
@@ -214,12 +261,14 @@ impl Connections {
         self.routing.poll_timeout()
     }
 
-    /// Retransmits the routed packets that are due, and lets the negotiation use the overlay in place of the cluster.
+    /// Retransmits the routed packets that are due, and lets the negotiation use the overlay or the LAN in place of
+    /// the cluster.
     pub(super) fn update_routing(&mut self, ctx: &mut ConnectionContext<'_>) {
         self.with_routing(ctx, Routing::retransmit);
         let Sender { now, membership, links, .. } = &ctx.sender;
         let needs_relay = !membership.is_attached() && !membership.has_left();
-        self.negotiation.set_relay_available(*now, needs_relay && links.routing_neighbours().next().is_some());
+        let has_relay = links.routing_neighbours().next().is_some() || self.lan.has_neighbours();
+        self.negotiation.set_relay_available(*now, needs_relay && has_relay);
     }
 
     fn with_routing<T>(

@@ -33,7 +33,7 @@ pub(super) struct RoutingContext<'a, 'b> {
 /// The packet router, with its rate limit.
 #[derive(Debug, Default)]
 pub(super) struct Routing {
-    /// The packet router; `None` until this device first connects to the cluster, since there are no links before that.
+    /// The packet router; `None` until this device first connects to the cluster, since packets name a presence epoch.
     router: Option<Router>,
     /// Rate limit per link and source, so that a flooding source does not starve others on the same link.
     limiter: RateLimiter<(DeviceId, DeviceId)>,

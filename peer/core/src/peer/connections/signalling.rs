@@ -11,7 +11,7 @@ use rockpool_proto::{DeviceId, PresenceEpoch};
 
 use crate::common::local_device::LocalDevice;
 use crate::common::time::Time;
-use crate::network::signal::{ReplayWindow, Signal, SignalError, SignalKind};
+use crate::network::signal::{Purpose, ReplayWindow, Signal, SignalError, SignalKind};
 use crate::roster::{Directory, Roster};
 
 /// The rate limit on signals from one device. Each signal may cost a signature check, a connection, or packets to an
@@ -95,13 +95,13 @@ impl Signalling {
         is_newer
     }
 
-    /// Returns our epoch, the recipient's epoch and the sequence number for the next signal to a device; `None` before
-    /// our first presence.
-    pub(super) fn next_header(&mut self, to: DeviceId) -> Option<(PresenceEpoch, PresenceEpoch, u64)> {
-        let own = *self.own_epochs.last()?;
+    /// Returns our epoch, the recipient's epoch and the sequence number for the next signal to a device. An unknown
+    /// epoch is zero.
+    pub(super) fn next_header(&mut self, to: DeviceId) -> (PresenceEpoch, PresenceEpoch, u64) {
+        let own = self.own_epochs.last().copied().unwrap_or_default();
         let sequence = self.sequences.entry(to).or_default();
         *sequence += 1;
-        Some((own, self.epochs.get(&to).copied().unwrap_or_default(), *sequence))
+        (own, self.epochs.get(&to).copied().unwrap_or_default(), *sequence)
     }
 
     /// Opens a signal, and checks that it is for this device, pool and presence, and is not a replay. Returns `None`
@@ -113,13 +113,38 @@ impl Signalling {
         from: DeviceId,
         open: impl FnOnce() -> Result<Signal, SignalError>,
     ) -> Option<Result<Signal, SignalError>> {
+        Some(self.open_within_limit(now, from, open)?.and_then(|signal| self.check(local, signal)))
+    }
+
+    /// Like [`Signalling::verify`], for a signal on its sender's own link. Nobody else can replay anything there, so
+    /// signals for Bulk need no presence epochs, which devices that met on the LAN may lack.
+    pub(super) fn verify_from_link(
+        &mut self,
+        now: Time,
+        local: &LocalDevice,
+        from: DeviceId,
+        open: impl FnOnce() -> Result<Signal, SignalError>,
+    ) -> Option<Result<Signal, SignalError>> {
+        Some(self.open_within_limit(now, from, open)?.and_then(|signal| match signal.purpose {
+            Purpose::Bulk if signal.pool == local.pool && signal.to == local.id => Ok(signal),
+            _ => self.check(local, signal),
+        }))
+    }
+
+    /// Opens a signal and charges it to its sender, unless that is over its rate limit.
+    pub(super) fn open_within_limit(
+        &mut self,
+        now: Time,
+        from: DeviceId,
+        open: impl FnOnce() -> Result<Signal, SignalError>,
+    ) -> Option<Result<Signal, SignalError>> {
         if self.limiter.bucket(&from, SIGNAL_RATE).available(now) == 0 {
             return None;
         }
         let opened = open();
         let is_offer = opened.as_ref().is_ok_and(|signal| matches!(signal.kind, SignalKind::Offer(_)));
         self.limiter.take(now, from, SIGNAL_RATE, if is_offer { OFFER_WEIGHT } else { 1 });
-        Some(opened.and_then(|signal| self.check(local, signal)))
+        Some(opened)
     }
 
     fn check(&mut self, local: &LocalDevice, signal: Signal) -> Result<Signal, SignalError> {
@@ -142,7 +167,6 @@ impl Signalling {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::signal::Purpose;
     use crate::peer::test_fixture::{BOB, Fixture, device};
 
     /// Verifies an offer from Bob. Returns the reason if it is refused, and `None` if it is over the rate limit.

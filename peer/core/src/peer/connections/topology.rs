@@ -57,6 +57,8 @@ pub(crate) struct Topology {
     frozen_until: Option<Time>,
     /// The devices that the overlay wants links to.
     neighbours: BTreeSet<DeviceId>,
+    /// The devices on the LAN that this one links to while the cluster is unreachable. They count as neighbours.
+    lan_links: BTreeSet<DeviceId>,
     spares: SpareLinks,
     /// The devices that download from this one, and until when their links count as download links.
     served: BTreeMap<DeviceId, Time>,
@@ -112,6 +114,11 @@ impl Topology {
         }
     }
 
+    pub(super) fn set_lan_links(&mut self, ctx: TopologyContext<'_>, devices: BTreeSet<DeviceId>) {
+        self.lan_links = devices;
+        self.request_links(ctx);
+    }
+
     /// Closes the spare links beyond the limit, and starts the timer for the others.
     pub(super) fn trim_spare_links(&mut self, ctx: TopologyContext<'_>) {
         let Topology { neighbours, spares, served, download_targets, .. } = self;
@@ -139,6 +146,13 @@ impl Topology {
     fn request_links(&mut self, ctx: TopologyContext<'_>) {
         let (membership, roster) = (ctx.membership, ctx.membership.roster());
         let mut wanted = self.overlay.wanted_links(roster, membership.me());
+        // Device ids decide the roles on the LAN, since a restarted device has no roster.
+        wanted.retain(|link| !self.lan_links.contains(&link.device));
+        wanted.extend(self.lan_links.iter().map(|&device| WantedLink {
+            device,
+            presence_epoch: roster.node(device).map_or(0, |node| node.presence_epoch),
+            role: if membership.me() > device { Role::Offers } else { Role::Answers },
+        }));
         self.neighbours = wanted.iter().map(|link| link.device).collect();
         for node in self.download_targets.difference(&self.neighbours).filter_map(|device| roster.node(*device)) {
             // The seeder does not know that we want a link, so we make the offer.

@@ -1,6 +1,7 @@
 //! The data channels of established connections: their handshakes, their send buffers, and the decoding of messages.
 
 mod channel;
+mod extra;
 
 use std::collections::BTreeMap;
 
@@ -9,6 +10,8 @@ use rockpool_proto::DeviceId;
 use rockpool_proto::limits::PEER_FRAME_BYTES_MAX;
 
 use self::channel::Channel;
+pub(super) use self::extra::ExtraAction;
+use self::extra::ExtraConnections;
 use super::misbehaviour::MisbehaviourReports;
 use crate::api::event::Warning;
 use crate::api::outbox::Outbox;
@@ -59,6 +62,7 @@ pub(super) enum Incoming {
 pub(super) struct Links {
     me: DeviceId,
     links: BTreeMap<DeviceId, Link>,
+    pub(super) extra: ExtraConnections,
 }
 
 /// The Control and Bulk channels to one device.
@@ -89,7 +93,7 @@ impl Link {
 
 impl Links {
     pub(super) fn new(me: DeviceId) -> Links {
-        Links { me, links: BTreeMap::new() }
+        Links { me, links: BTreeMap::new(), extra: ExtraConnections::new(me) }
     }
 
     // ---- Queries -----------------------------------------------------------------------------------------------------
@@ -154,7 +158,7 @@ impl Links {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Time> {
-        self.channels().filter_map(Channel::poll_timeout).min()
+        self.channels().filter_map(Channel::poll_timeout).chain(self.extra.poll_timeout()).min()
     }
 
     // ---- Opening and closing -----------------------------------------------------------------------------------------
@@ -210,6 +214,15 @@ impl Links {
         }
     }
 
+    /// Opens and closes extra connections as is due.
+    pub(super) fn update_extra(&mut self, now: Now, outbox: &mut Outbox) {
+        if self.extra.is_in_use() {
+            let links = self.channels_with(Features::EXTRA_CONNECTIONS);
+            let bulks = Vec::from_iter(links.filter_map(|it| self.bulk_connection(it.connection.device)));
+            self.extra.update(now, outbox, &bulks);
+        }
+    }
+
     // ---- Sending -----------------------------------------------------------------------------------------------------
 
     /// Sends a frame if the device's control channel is ready. The caller has checked that the device may get it.
@@ -221,7 +234,9 @@ impl Links {
 
     /// Sends bulk frames. They are dropped if the channel is gone, since the requester then asks again.
     pub(super) fn send_bulk(&mut self, outbox: &mut Outbox, device: DeviceId, frames: Vec<Bytes>) {
-        if let Some(connection) = self.links.get(&device).and_then(Link::ready_bulk).map(|it| it.connection) {
+        let Some(connection) = self.bulk_connection(device) else { return };
+        let frames = self.extra.send(outbox, connection, frames);
+        if !frames.is_empty() {
             self.send(outbox, connection, frames);
         }
     }
@@ -305,6 +320,10 @@ impl Links {
     ) -> Result<Incoming, String> {
         match connection.purpose {
             Purpose::Control => self.receive_control(ctx, connection, message),
+            Purpose::Bulk if let Some(count) = extra::decode_mark(&message) => {
+                self.extra.handle_mark(connection, count);
+                Ok(Incoming::Handled)
+            }
             Purpose::Bulk => match BulkFrame::decode(message).map_err(|error| error.to_string())? {
                 BulkFrame::Hello => Ok(self.handle_hello(ctx.outbox, connection)),
                 BulkFrame::HelloAck => Ok(self.advance_handshake(connection, Channel::handle_hello_ack)),
@@ -360,6 +379,11 @@ impl Links {
                 channel.pacer.handle_pong(now.time);
             }
             Frame::Pong { .. } => {}
+            Frame::ExtraConnection(signal) => {
+                if let Some(bulk) = self.bulk_connection(device) {
+                    self.extra.handle_signal(now.time, outbox, bulk, signal);
+                }
+            }
             frame => return Ok(Incoming::Control(frame)),
         }
         Ok(Incoming::Handled)
@@ -409,6 +433,10 @@ impl Links {
 
     fn ready_control(&self, device: DeviceId) -> Option<&Channel> {
         self.links.get(&device)?.ready_control()
+    }
+
+    fn bulk_connection(&self, device: DeviceId) -> Option<ConnectionId> {
+        self.links.get(&device)?.ready_bulk().map(|channel| channel.connection)
     }
 
     fn channel(&self, connection: ConnectionId) -> Option<&Channel> {

@@ -49,6 +49,8 @@ pub(super) struct ReplicationContext<'a> {
     pub(super) directory: &'a Directory,
     pub(super) log: &'a mut MessageLog,
     pub(super) overlay: &'a Overlay,
+    /// Whether new entries are forwarded on all links, because the overlay does not know the links made over the LAN.
+    pub(super) floods: bool,
     pub(super) sender: Sender<'a>,
 }
 
@@ -280,7 +282,10 @@ impl Replication {
         let AcceptedEntries { entries, from, answers, highest_counter } = accepted;
         self.sync.handle_entries(ctx.now, *from, *answers, *highest_counter, entries, ctx.log);
         let Some(first) = entries.first().filter(|_| answers.is_none()) else { return };
-        let onward = ctx.overlay.onward(ctx.log.local_device_id(), first.id.device, *from);
+        let onward = match ctx.floods {
+            true => ctx.sender.links.linked().filter(|device| ![*from, first.id.device].contains(device)).collect(),
+            false => ctx.overlay.onward(ctx.log.local_device_id(), first.id.device, *from),
+        };
         if !onward.is_empty() {
             // Reread the entries from the log, since some may have been retracted before they arrived.
             let entries: Vec<_> = entries.iter().filter_map(|entry| ctx.log.entry(entry.id)).collect();
@@ -459,7 +464,7 @@ mod tests {
         let overlay = &Overlay::default();
         let (log, sender) = f.log_and_sender();
         let (now, directory) = (sender.now.time, sender.membership.directory());
-        let ctx = &mut ReplicationContext { now, directory, log, overlay, sender };
+        let ctx = &mut ReplicationContext { now, directory, log, overlay, floods: false, sender };
         let entries = entries.iter().map(|entry| entry.to_wire()).collect();
         replication.accept_entries(ctx, device(BOB), None, entries).entries.len()
     }

@@ -3,10 +3,12 @@
 mod board;
 mod compat;
 mod conversation;
+mod extra_connections;
 mod fault_injection;
 mod file_transfer;
 mod history;
 mod hostile;
+mod lan;
 mod large_pool;
 mod live;
 mod membership;

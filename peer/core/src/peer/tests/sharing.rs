@@ -45,6 +45,25 @@ fn device_without_a_link_to_the_sender_downloads_through_a_relay() {
 }
 
 #[test]
+fn device_that_refuses_to_relay_stops_at_once_and_can_start_again() {
+    let mut world = start_pool();
+    let offer = world.offer_files(ANN, Source::new(&[("a", content(12 << 20, 1))]));
+    let set_relaying =
+        |world: &mut World, node, on| world.submit_command(node, Command::Transfer(TransferCommand::SetRelaying(on)));
+    set_relaying(&mut world, DAN, false);
+    world.run_for(SETTLE_US);
+    world.cut_links(ANN, BOB);
+    let download = world.start_download(BOB, offer);
+    world.run_until(SETTLE_US, |world| stored_bytes(world, BOB, download) > 0);
+    set_relaying(&mut world, EVE, false);
+    assert_eq!(world.peer(EVE).relay_cache_bytes(), 0);
+    world.run_for(3 * SETTLE_US);
+    assert!(!world.is_download_complete(BOB, download) && world.nodes[DAN].sent_bytes < 100_000);
+    set_relaying(&mut world, DAN, true);
+    world.run_until(3 * SETTLE_US, |world| world.is_download_complete(BOB, download));
+}
+
+#[test]
 fn downloads_that_wait_for_an_absent_sender_do_not_use_up_a_relay() {
     let mut world = start_pool();
     let gone = (0..RELAYED_OFFERS_MAX as u8).map(|n| world.offer_files(DAN, Source::new(&[("a", content(9, n))])));

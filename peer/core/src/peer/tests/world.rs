@@ -5,6 +5,7 @@
 //! write with a delay, and a crash loses unwritten data.
 
 mod files;
+mod lan;
 mod live;
 mod sequencing;
 
@@ -30,6 +31,8 @@ enum ScheduledEvent {
     Write(usize, u64, u64, Vec<Record>),
     /// A message reaches the other end of a data channel.
     Deliver(usize, ConnectionId, Bytes),
+    /// A multicast datagram reaches a device.
+    Datagram(usize, Bytes),
 }
 
 /// One simulated device with its driver.
@@ -114,6 +117,10 @@ pub(super) struct World {
     pub(super) delay_us: u64,
     /// The delay of bulk connections, if it differs from `delay_us`.
     pub(super) bulk_delay_us: Option<u64>,
+    /// The bytes per second that each connection carries, if that is limited.
+    pub(super) connection_rate: Option<u64>,
+    /// The number of datagrams that were sent on the LAN.
+    pub(super) datagrams: usize,
     /// Whether devices serve unfinished downloads and relay, from their next start on.
     pub(super) runs_range_jobs: bool,
 }
@@ -152,6 +159,8 @@ impl World {
             loses_media: false,
             delay_us: 20_000,
             bulk_delay_us: None,
+            connection_rate: None,
+            datagrams: 0,
             runs_range_jobs: false,
         };
         for (index, owner) in owners.iter().enumerate() {
@@ -511,6 +520,7 @@ impl World {
             }
         }
         self.run_range_jobs(node);
+        self.multicast_datagrams(node);
         let timeout = self.nodes[node].peer.as_ref().and_then(Peer::poll_timeout).map(|at| at.0);
         if let Some(at) = timeout
             && self.nodes[node].woken.is_none_or(|woken| at < woken || woken <= self.now_us)
@@ -570,12 +580,13 @@ impl World {
         };
         let delay = self.rng.random_range(most / 2..most);
         let earliest = self.arrivals.get(&end).copied().unwrap_or(0);
-        let at = (self.now_us + delay).max(earliest);
-        self.arrivals.insert(end, at);
+        let mut at = (self.now_us + delay).max(earliest);
         let bytes = frames.iter().map(|frame| frame.len() as u64).sum();
         for frame in frames {
+            at += self.connection_rate.map_or(0, |rate| frame.len() as u64 * 1_000_000 / rate);
             self.schedule_event(at, ScheduledEvent::Deliver(end.0, end.1, frame));
         }
+        self.arrivals.insert(end, at);
         self.nodes[node].sent_bytes += bytes;
         self.schedule_input(200, node, Input::Sent(connection, channel, bytes));
     }
@@ -606,6 +617,7 @@ impl World {
             ScheduledEvent::Deliver(node, connection, frame) if self.channels.contains_key(&(node, connection)) => {
                 self.deliver_input(node, Input::Frame(connection, ChannelId::Reliable, frame));
             }
+            ScheduledEvent::Datagram(node, datagram) => self.deliver_datagram(node, &datagram),
             ScheduledEvent::Input(..) | ScheduledEvent::Write(..) | ScheduledEvent::Deliver(..) => {}
         }
         true
@@ -653,6 +665,18 @@ impl World {
     pub(super) fn connection(&self, node: usize, device: DeviceId, purpose: Purpose) -> Option<ConnectionId> {
         let mut ends = self.channels.keys().filter(|(owner, _)| *owner == node).map(|(_, connection)| *connection);
         ends.find(|connection| connection.device == device && connection.purpose == purpose)
+    }
+
+    /// Returns `node`'s ends of its connections for file data, with the Bulk connection first.
+    pub(super) fn file_connections(&self, node: usize) -> Vec<ConnectionId> {
+        let ends = self.channels.keys().filter(|(owner, it)| *owner == node && it.purpose == Purpose::Bulk);
+        ends.map(|(_, connection)| *connection).collect()
+    }
+
+    /// Makes a connection lose everything from now on, without telling either end.
+    pub(super) fn black_hole(&mut self, node: usize, connection: ConnectionId) {
+        let other = self.channels.remove(&(node, connection)).expect("the connection is open");
+        self.channels.remove(&other);
     }
 
     pub(super) fn all_linked(&self) -> bool {

@@ -56,6 +56,7 @@ pub(super) struct Transfers {
     pub(super) downloads: Downloads,
     searches: SeederSearches,
     relaying: Relaying,
+    refuses_to_relay: bool,
     /// The jobs that the driver has not taken yet.
     pub(super) jobs: VecDeque<RangeJob>,
     /// Content that the driver can serve, but whose offer the log lacks. Other devices may still return that entry, or
@@ -212,6 +213,12 @@ impl Transfers {
             TransferCommand::LimitRates { upload, download } => {
                 self.seeding.uploads.limit.set_rate(ctx.now, upload);
                 self.downloads.counters_mut().rate_limit.set_rate(ctx.now, download);
+            }
+            TransferCommand::SetRelaying(is_enabled) => {
+                self.refuses_to_relay = !is_enabled;
+                if self.refuses_to_relay {
+                    self.relaying.expire_leases(ctx.now);
+                }
             }
             TransferCommand::SetFileTimes(root, modified_ns) => self.store_file_times(root, 0, modified_ns),
             TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),

@@ -149,6 +149,11 @@ impl Relaying {
         }
     }
 
+    /// Makes the next flush end all leases, and tell the clients so.
+    pub(super) fn expire_leases(&mut self, now: Time) {
+        self.0.values_mut().flat_map(|relayed| relayed.clients.values_mut()).for_each(|until| *until = now);
+    }
+
     pub(super) fn handle_manifest_page(
         &mut self,
         now: Time,

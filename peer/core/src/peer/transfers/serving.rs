@@ -79,7 +79,7 @@ impl Transfers {
         offer: EntryId,
         relays_max: u32,
     ) {
-        if self.downloads.is_sharing && transfer.sender.links.carries_bulk(client) {
+        if self.downloads.is_sharing && !self.refuses_to_relay && transfer.sender.links.carries_bulk(client) {
             let Transfers { seeding, downloads, jobs, relaying, .. } = self;
             relaying.handle_request(RelayContext { transfer, seeding, downloads, jobs }, client, offer, relays_max);
         }
