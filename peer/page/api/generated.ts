@@ -344,6 +344,7 @@ export type Request =
   | { "kind": "uploads" }
   | { "kind": "transfer_settings" }
   | { "kind": "limit_rates", upload?: number | null, download?: number | null }
+  | { "kind": "relay_files", enabled: boolean }
   | { "kind": "accept_offers", from: string, to: string, max_bytes: number }
   | { "kind": "stop_accepting", from: string }
   | { "kind": "withdraw", offer: string }
@@ -442,7 +443,7 @@ export type SvgCursor = { layer: string, bounds: [number, number, number, number
 
 export type TabMeasurements = { servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
-export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, accepted: Array<AcceptedDevice> };
+export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, relays_files: boolean, accepted: Array<AcceptedDevice> };
 
 export type UploadEvent = { "event": "copying", done_bytes: number, total_bytes: number, done_files: number, total_files: number };
 

@@ -9,7 +9,7 @@ use rockpool_peer_core::downloads::FileState;
 
 /// The files of a pack. The default stands for all items, in manifest order.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct PackContents {
+pub(crate) struct PackContents {
     /// Whether the pack holds only `positions`.
     #[prost(bool, tag = "1")]
     is_partial: bool,
