@@ -33,5 +33,7 @@ impl Peer {
                 }
             }
         }
+        let counts = self.links.extra.incoming_counts();
+        self.with_transfers(|transfers, ctx| transfers.set_extra_connections(ctx, counts));
     }
 }

@@ -34,6 +34,15 @@ fn extra_connections_shorten_a_transfer_and_close_when_it_is_over() {
 }
 
 #[test]
+fn slow_connections_all_get_requests_although_one_request_fills_the_window() {
+    let (mut world, source, download) = start_transfer(400_000, 40 << 20);
+    let began_us = world.now_us;
+    finish(&mut world, &source, download);
+    assert!(world.now_us - began_us < 35 * SECOND_US, "one connection needs 105 s: {}", world.now_us - began_us);
+    assert_eq!(world.file_connections(0).len(), 8);
+}
+
+#[test]
 fn data_on_a_lost_connection_is_fetched_again_whoever_notices() {
     for notified in [Some(0), Some(1), None] {
         let (mut world, source, download) = start_transfer(1 << 20, 14 << 20);

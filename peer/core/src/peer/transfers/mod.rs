@@ -274,6 +274,14 @@ impl Transfers {
         self.searches.review(ctx, &self.downloads, have_seeders_changed)
     }
 
+    /// Lets the downloads keep a request open on each connection from a seeder.
+    pub(super) fn set_extra_connections(&mut self, ctx: &TransferContext<'_>, counts: BTreeMap<DeviceId, usize>) {
+        if self.downloads.counters_mut().extra_connections != counts {
+            self.downloads.counters_mut().extra_connections = counts;
+            self.downloads.refresh_seeders(ctx);
+        }
+    }
+
     pub(super) fn search_timeout(&self) -> Option<Time> {
         self.searches.poll_timeout()
     }

@@ -103,6 +103,8 @@ pub(crate) struct TransferCounters {
     pub(crate) rate_limit: RateLimit,
     /// The download that sent the latest request, so that a limited rate is shared in turns.
     pub(crate) last_requester: Option<DownloadId>,
+    /// The number of extra connections that each seeder has opened to this device, unless it is zero.
+    pub(crate) extra_connections: BTreeMap<DeviceId, usize>,
 }
 
 impl TransferCounters {

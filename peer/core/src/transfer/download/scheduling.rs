@@ -19,7 +19,12 @@ impl Download {
     pub(super) fn send_request(&mut self, now: Time, counters: &mut TransferCounters) -> bool {
         let budget = counters.unstored_bytes_max().saturating_sub(self.unstored_bytes);
         let Some(manifest) = self.manifest.clone().filter(|_| budget >= REQUEST_BYTES_MIN) else { return false };
-        let free = self.seeders.iter().filter(|(_, seeder)| seeder.is_usable(now) && seeder.has_room());
+        // A request uses one connection, so a seeder with several needs a request for each, and one that waits.
+        let has_idle_connection =
+            |device: &DeviceId, open: usize| counters.extra_connections.get(device).is_some_and(|it| open < it + 2);
+        let free = self.seeders.iter().filter(|(device, seeder)| {
+            seeder.is_usable(now) && (seeder.has_room() || has_idle_connection(device, seeder.requests.len()))
+        });
         let mut free: Vec<_> = free.map(|(device, seeder)| (seeder.unreceived_bytes(), *device)).collect();
         if free.is_empty() || !counters.rate_limit.admits(now) {
             return false;

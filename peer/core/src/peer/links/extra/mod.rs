@@ -131,6 +131,15 @@ impl ExtraConnections {
         connections.chain(senders).flatten().min()
     }
 
+    /// Counts the ready connections on which each device sends to this one.
+    pub(crate) fn incoming_counts(&self) -> BTreeMap<DeviceId, usize> {
+        let mut counts = BTreeMap::new();
+        for (id, _) in self.connections.iter().filter(|(_, it)| !it.is_outgoing && it.channel.is_ready()) {
+            *counts.entry(id.device).or_default() += 1;
+        }
+        counts
+    }
+
     /// Returns whether this device has or may open extra connections.
     pub(super) fn is_in_use(&self) -> bool {
         self.may_open || !self.connections.is_empty()
