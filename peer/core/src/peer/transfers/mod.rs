@@ -56,6 +56,7 @@ pub(super) struct Transfers {
     pub(super) downloads: Downloads,
     searches: SeederSearches,
     relaying: Relaying,
+    refuses_to_relay: bool,
     /// The jobs that the driver has not taken yet.
     pub(super) jobs: VecDeque<RangeJob>,
     /// Content that the driver can serve, but whose offer the log lacks. Other devices may still return that entry, or
@@ -213,6 +214,12 @@ impl Transfers {
                 self.seeding.uploads.limit.set_rate(ctx.now, upload);
                 self.downloads.counters_mut().rate_limit.set_rate(ctx.now, download);
             }
+            TransferCommand::SetRelaying(is_enabled) => {
+                self.refuses_to_relay = !is_enabled;
+                if self.refuses_to_relay {
+                    self.relaying.expire_leases(ctx.now);
+                }
+            }
             TransferCommand::SetFileTimes(root, modified_ns) => self.store_file_times(root, 0, modified_ns),
             TransferCommand::Announce(root) => self.seeding.announce_again(ctx, root),
             TransferCommand::MarkPartial(download) => self.downloads.mark_partial(download),
@@ -268,6 +275,14 @@ impl Transfers {
     pub(super) fn search_seeders(&mut self, ctx: &mut SearchContext<'_>) -> Option<BTreeSet<DeviceId>> {
         let have_seeders_changed = self.downloads.take_seeders_changed();
         self.searches.review(ctx, &self.downloads, have_seeders_changed)
+    }
+
+    /// Lets the downloads keep a request open on each connection from a seeder.
+    pub(super) fn set_extra_connections(&mut self, ctx: &TransferContext<'_>, counts: BTreeMap<DeviceId, usize>) {
+        if self.downloads.counters_mut().extra_connections != counts {
+            self.downloads.counters_mut().extra_connections = counts;
+            self.downloads.refresh_seeders(ctx);
+        }
     }
 
     pub(super) fn search_timeout(&self) -> Option<Time> {

@@ -24,7 +24,12 @@ impl Download {
         let is_disk_behind = self.storing.values().map(|write| write.bytes).sum::<u64>() >= WRITE_BACKLOG_BYTES_MAX;
         let may_request = budget >= REQUEST_BYTES_MIN && !is_disk_behind;
         let Some(manifest) = self.manifest.clone().filter(|_| may_request) else { return false };
-        let free = self.seeders.iter().filter(|(_, seeder)| seeder.is_usable(now) && seeder.has_room());
+        // A request uses one connection, so a seeder with several needs a request for each, and one that waits.
+        let has_idle_connection =
+            |device: &DeviceId, open: usize| counters.extra_connections.get(device).is_some_and(|it| open < it + 2);
+        let free = self.seeders.iter().filter(|(device, seeder)| {
+            seeder.is_usable(now) && (seeder.has_room() || has_idle_connection(device, seeder.requests.len()))
+        });
         let mut free: Vec<_> = free.map(|(device, seeder)| (seeder.unreceived_bytes(), *device)).collect();
         if free.is_empty() || !counters.rate_limit.admits(now) {
             return false;
