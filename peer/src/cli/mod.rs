@@ -242,7 +242,7 @@ enum Command {
     Offers(get::OffersArgs),
     /// Offer files or folders to the open pool
     ///
-    /// Others download them from this device, or from anyone who has finished downloading. Symbolic links, unfinished
+    /// Others download them from this device, or from each other. Symbolic links, unfinished
     /// downloads and this device's home folder are skipped with a warning. What a `.rockpoolignore` file names is left out.
     ///
     /// If an offered file changes, the offer is replaced by a new version. While one is missing, the offer is paused.
@@ -269,7 +269,7 @@ enum Command {
     /// Download an offer; run it again to resume
     ///
     /// It lists the contents first and, on a terminal, asks for confirmation. With --json it does not list them; use `offers
-    /// OFFER`. It downloads from up to three devices that have the files, and keeps trying while none can be reached.
+    /// OFFER`. It downloads from several devices at once, and keeps trying while none can be reached.
     ///
     /// Ctrl-C, SIGTERM or closing the terminal stops the download and keeps what has arrived. A download that was running
     /// when the pool closed resumes when it is next opened. If the sender's files change, it goes on with the new version
