@@ -209,6 +209,12 @@ pub const PACKAGES_UNCONFIRMED_MAX: usize = 256;
 pub const PACKAGES_BURST_MAX: u64 = 1_024;
 /// The maximum sustained rate of one source's routed packets accepted from one link.
 pub const PACKAGES_PER_SECOND_MAX: u64 = 32;
+/// The most counter ranges in each list of a delivery receipt. Older ranges are left out.
+pub const RECEIPT_RANGES_MAX: usize = 64;
+/// The most receipts that a device carries for absent authors.
+pub const RECEIPTS_CARRIED_MAX: usize = 1_024;
+/// The most present devices with which typing indicators are sent.
+pub const TYPING_PRESENT_DEVICES_MAX: usize = 64;
 /// The maximum number of a device's links that serve no download: those for its seat in the overlay tree, and those
 /// left from an earlier seat.
 pub const OVERLAY_LINKS_MAX: usize = 8;

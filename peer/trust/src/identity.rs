@@ -41,6 +41,8 @@ pub enum SigningContext {
     Admission,
     /// The cluster's receipt, which assigns a commit its epoch.
     Receipt,
+    /// A device's statement of which of an author's messages it has stored.
+    DeliveryReceipt,
 }
 
 impl SigningContext {
@@ -59,6 +61,7 @@ impl SigningContext {
             SigningContext::Introduction => b"rockpool 2026 introduction v1\0",
             SigningContext::Admission => b"rockpool 2026 admission v1\0",
             SigningContext::Receipt => b"rockpool 2026 receipt v1\0",
+            SigningContext::DeliveryReceipt => b"rockpool 2026 delivery receipt v1\0",
         }
     }
 

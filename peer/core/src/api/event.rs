@@ -20,6 +20,11 @@ pub enum Event {
     Entry(Arc<StoredEntry>),
     /// A message was retracted, or its author was no longer a member. Hide it, even if it arrives later.
     Retracted(EntryId),
+    /// The [delivery](crate::Peer::delivery) of these own messages may have changed. Of many, only the newest are
+    /// listed.
+    Delivery(Vec<EntryId>),
+    /// The list of [`Peer::typists`](crate::Peer::typists) has changed.
+    Typing,
     /// The pool's drawing board may have changed within these ranges of log entries, or the right to erase strokes has
     /// changed. See [`Peer::board`](crate::Peer::board).
     Board(Vec<EntryRange>),

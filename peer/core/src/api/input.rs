@@ -38,6 +38,10 @@ pub enum Command {
     Edit(Edit),
     /// Add a reaction to a message, or remove it. Answered with `Appended`.
     React(Reaction),
+    /// Tell the authors that the user has read this message and all that sort before it.
+    MarkRead(EntryId),
+    /// Tell the present devices that the user is writing to the pool, or has stopped. Repeat it while the user types.
+    Typing(bool),
     /// Change the pool's drawing board. Answered with `Appended`, or with `Done` if an erase finds no strokes.
     Board(BoardCommand),
     /// Offer files. The driver has hashed them already and can read each by its position in the manifest.

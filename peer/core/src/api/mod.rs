@@ -1,6 +1,7 @@
 //! The interface between the peer and its driver: inputs, outputs, events for the user, and calls to the cluster.
 
 pub(crate) mod call;
+pub(crate) mod delivery;
 pub(crate) mod event;
 pub(crate) mod input;
 pub(crate) mod outbox;

@@ -179,6 +179,15 @@ impl LogStorage {
         }
     }
 
+    /// Returns the number of the batch that holds the latest change.
+    pub(super) fn newest_batch(&self) -> u64 {
+        self.number - u64::from(self.batch.is_empty())
+    }
+
+    pub(super) fn is_written(&self, batch: u64) -> bool {
+        batch < self.number && self.batches.front().is_none_or(|(first, _)| *first > batch)
+    }
+
     pub(super) fn has_write_backlog(&self) -> bool {
         self.batches.len() >= PENDING_BATCHES_MAX
     }

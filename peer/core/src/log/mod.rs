@@ -28,6 +28,7 @@ mod branches;
 mod chain;
 mod conversation;
 mod conversation_index;
+mod delivery;
 mod disk;
 mod displaced;
 mod epoch_keys;

@@ -100,6 +100,11 @@ impl LogSync {
         self.neighbours.get(&device).is_some_and(|neighbour| neighbour.compared)
     }
 
+    /// Returns whether `device`'s copy of our own chain has been compared with ours.
+    pub(crate) fn has_compared_own_chain(&self, device: DeviceId) -> bool {
+        self.neighbours.get(&device).is_some_and(|neighbour| neighbour.own_chain.is_done())
+    }
+
     /// Returns whether any linked device has sent its chain heads.
     pub(crate) fn has_received_any_heads(&self) -> bool {
         self.neighbours.values().any(|neighbour| neighbour.compared)

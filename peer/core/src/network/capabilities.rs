@@ -31,12 +31,15 @@ impl Features {
     pub(crate) const SHARED_RANGES: Features = Features(16);
     /// The device reads `FileTimes` and `DownloadDone` frames.
     pub(crate) const FILE_DETAILS: Features = Features(1 << 8);
+    /// The device sends and carries delivery receipts, and reads `Typing` frames.
+    pub(crate) const RECEIPTS: Features = Features(1 << 9);
     /// The features that this build supports.
     pub(crate) const SUPPORTED: Features = Features(
         Features::ROUTED_PACKETS.0
             | Features::LIVE_BROADCASTS.0
             | Features::FORMAT_1_ENTRIES.0
             | Features::SHARED_RANGES.0
+            | Features::RECEIPTS.0
             | Features::FILE_DETAILS.0,
     );
 

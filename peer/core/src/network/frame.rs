@@ -31,6 +31,8 @@ pub(crate) enum Frame {
     Have(Vec<(DeviceId, u64)>),
     HeardRequest(Vec<DeviceId>),
     Heard(Vec<(DeviceId, u64)>),
+    Receipts(Vec<wire::DeliveryReceipt>),
+    Typing(bool),
     EntriesRequest { device: DeviceId, first_counter: u64, last_counter: u64 },
     Entries { entries: Vec<wire::Entry>, answers: Option<DeviceId> },
     Seeding { roots: Vec<Root>, stopped: Vec<Root> },
@@ -113,6 +115,8 @@ impl Frame {
                 let heads = heard.heads.iter().map(|head| Ok((parse_device_id(&head.device_id)?, head.counter)));
                 Frame::Heard(heads.collect::<Result<_, FrameError>>()?)
             }
+            Kind::DeliveryReceipts(list) => Frame::Receipts(list.receipts),
+            Kind::Typing(typing) => Frame::Typing(typing.active),
             Kind::EntriesRequest(request) => Frame::EntriesRequest {
                 device: parse_device_id(&request.device_id)?,
                 first_counter: request.first_counter,
@@ -235,6 +239,8 @@ impl Frame {
                 let head = |(device, counter)| wire::ChainHead { device_id: id(device), counter };
                 Kind::Heard(wire::Have { heads: heads.into_iter().map(head).collect() })
             }
+            Frame::Receipts(receipts) => Kind::DeliveryReceipts(wire::DeliveryReceipts { receipts }),
+            Frame::Typing(active) => Kind::Typing(wire::Typing { active }),
             Frame::EntriesRequest { device, first_counter, last_counter } => {
                 Kind::EntriesRequest(wire::EntriesRequest { device_id: id(device), first_counter, last_counter })
             }
@@ -392,6 +398,8 @@ mod tests {
             Frame::Hello { speaks, device, pool: PoolId([1; 16]), frame_bytes_max: 65536, wall_ms: 5 },
             Frame::HelloAck(speaks),
             Frame::Have(vec![(device, 7)]),
+            Frame::Receipts(vec![wire::DeliveryReceipt::default()]),
+            Frame::Typing(true),
             Frame::EntriesRequest { device, first_counter: 1, last_counter: 9 },
             Frame::Entries { entries: vec![wire::Entry::default()], answers: Some(device) },
             Frame::Seeding { roots: vec![root], stopped: vec![] },
@@ -476,7 +484,7 @@ mod tests {
         }
 
         #[test]
-        fn decoding_corrupted_frames_never_panics(which in 0usize..21, at: usize, by: u8) {
+        fn decoding_corrupted_frames_never_panics(which in 0..sample_frames().len(), at: usize, by: u8) {
             let mut message = sample_frames().swap_remove(which).encode(ME).to_vec();
             if !message.is_empty() {
                 let at = at % message.len();

@@ -32,6 +32,10 @@ impl Conversation<'_> {
         self.log.is_retracted(self.membership.directory(), id)
     }
 
+    pub(super) fn is_announced(self, id: EntryId) -> bool {
+        self.membership.authority().announcements().any(|it| self.log.current_id(it.entry) == id)
+    }
+
     pub(super) fn message(self, id: EntryId) -> Option<Message> {
         let entry = self.log.entry(id).filter(|_| !self.is_retracted(id))?;
         self.log.message(self.membership.directory(), &entry)

@@ -7,6 +7,8 @@
 //! | `links` | the handshake and the backpressure of each data channel |
 //! | `replication` | which entries to accept, request and pass on |
 //! | `write_queue` | when this device's entries are appended, and when they are durable |
+//! | `delivery` | which receipts to send, and how far each own message has come |
+//! | `typing` | who is shown as typing |
 //! | `transfers` | what to seed to whom, and where to download from |
 //! | `broadcasting` | who may broadcast, and the lease |
 //! | `whiteboard` | drawing, erasing and compaction |
@@ -24,6 +26,7 @@ mod broadcasting;
 mod config;
 mod connections;
 mod conversation;
+mod delivery;
 mod links;
 mod membership;
 mod misbehaviour;
@@ -40,6 +43,7 @@ mod test_fixture;
 mod tests;
 mod timer;
 mod transfers;
+mod typing;
 mod whiteboard;
 mod witness;
 mod write_queue;
@@ -56,6 +60,7 @@ use self::broadcasting::{BroadcastContext, Broadcasting};
 pub use self::config::{Config, RestoredState};
 use self::connections::{ConnectionChange, ConnectionContext, Connections};
 use self::conversation::Conversation;
+use self::delivery::{DeliveryContext, DeliveryMarks};
 use self::links::{Incoming, Links, ReceiveContext};
 use self::membership::Membership;
 use self::misbehaviour::{MisbehaviourReports, ReportContext};
@@ -66,6 +71,7 @@ use self::stored_messages::{StoredMessageContext, StoredMessages};
 use self::timer::Timer;
 use self::transfers::{SearchContext, TransferContext, Transfers};
 pub use self::transfers::{Upload, UploadState};
+use self::typing::Typing;
 use self::whiteboard::{BoardContext, Whiteboard, is_stale_snapshot};
 use self::witness::Witness;
 use self::write_queue::{AppendedEntry, Draft, WriteContext, WriteQueue};
@@ -104,6 +110,8 @@ pub struct Peer {
     links: Links,
     replication: Replication,
     write_queue: WriteQueue,
+    delivery: DeliveryMarks,
+    typing: Typing,
     witness: Witness,
     transfers: Transfers,
     broadcasting: Broadcasting,
@@ -149,6 +157,8 @@ impl Peer {
             links: Links::new(local.id),
             replication: Replication::open(now.time, &local, &*view),
             write_queue,
+            delivery: DeliveryMarks::open(&local, &log),
+            typing: Typing::new(),
             witness: Witness::default(),
             transfers: Transfers::default(),
             broadcasting: Broadcasting::new(&local),
@@ -333,6 +343,9 @@ impl Peer {
         self.set_timer(Timer::Retention, expire_at);
         self.with_transfers(Transfers::end_expired_offers);
         self.with_whiteboard(Whiteboard::report_changes);
+        // Receipts describe the log as this input leaves it.
+        self.with_delivery(DeliveryMarks::advance).into_iter().for_each(|record| self.log.put_record(record));
+        self.typing.report(now.time, &mut self.outbox);
         // The records of all steps go into one atomic write, so that "may have missed" flags and pending cluster
         // requests are stored with their entries.
         self.write_queue.persist(&mut self.log, &mut self.outbox);
@@ -391,6 +404,7 @@ impl Peer {
                 if let Some(manifest) = manifest {
                     self.with_transfers(|transfers, ctx| transfers.seeding.seed_offer(ctx, entry.id, manifest));
                 }
+                self.delivery.handle_own_entry(Conversation { membership: &self.membership, log: &self.log }, &entry);
                 let command = self.with_stored_messages(|stored, ctx| stored.handle_own_entry(ctx, command, &entry));
                 self.write_queue.hold_until_durable(AppendedEntry { entry, command });
             }
@@ -405,6 +419,7 @@ impl Peer {
         if let Some(first) = self.log.take_rewind() {
             self.replication.handle_rewind(self.now.time, &self.log, first);
             self.write_queue.handle_rewind(first);
+            self.delivery.handle_rewind(first);
             self.stored_messages.handle_rewind(first);
             self.with_transfers(|transfers, ctx| transfers.handle_rewind(ctx, first));
         }
@@ -418,6 +433,7 @@ impl Peer {
         for entry in self.with_write_queue(WriteQueue::replace_displaced) {
             self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, std::slice::from_ref(&entry)));
             self.with_stored_messages(|stored, ctx| stored.handle_own_entry(ctx, None, &entry));
+            self.delivery.handle_own_entry(Conversation { membership: &self.membership, log: &self.log }, &entry);
             self.write_queue.hold_until_durable(AppendedEntry { entry, command: None });
         }
     }
@@ -445,6 +461,8 @@ impl Peer {
             Timer::Channels => self.links.poll_timeout(),
             Timer::Topology => self.connections.topology.poll_timeout(),
             Timer::Routing => self.connections.routing_timeout(),
+            Timer::Receipts => self.delivery.poll_timeout(),
+            Timer::Typing => self.typing.poll_timeout(),
             Timer::Sync => self.replication.sync().poll_timeout(),
             Timer::MissedMessages => self.replication.missed.poll_timeout(),
             Timer::UnknownAuthors => self.replication.unknown_authors.poll_timeout(online),
@@ -504,6 +522,12 @@ impl Peer {
             }
             Command::Edit(edit) => queue.push(Some(id), conversation.edit_body(edit)?).map(later),
             Command::React(reaction) => queue.push(Some(id), conversation.reaction_body(reaction)?).map(later),
+            Command::MarkRead(message) => self.delivery.mark_read(&self.log, message).map(done),
+            Command::Typing(active) => {
+                let ctx = &mut ConnectionContext { local: &self.local, sender: sender!(self) };
+                self.typing.announce(&mut self.connections, ctx, active);
+                Ok(Some(Reply::Done))
+            }
             Command::Retract(target) => {
                 queue.push(Some(id), conversation.retraction_body(target)?)?;
                 queue.retract_edits(conversation.own_edits(target));
@@ -587,6 +611,7 @@ impl Peer {
     }
 
     fn handle_roster_change(&mut self) {
+        self.delivery.handle_route_change();
         self.presence.invalidate();
         self.membership.check_for_unadmitted(self.now.time);
         self.with_connections(Connections::handle_roster_change);
@@ -702,6 +727,12 @@ impl Peer {
                 self.end_offer(pin.into());
                 self.outbox.event(Event::Retracted(pin.into()));
             }
+            if let LedgerChange::Announced(pin) = change
+                && is_news
+                && pin.device == self.local.id
+            {
+                self.outbox.event(Event::Delivery(vec![pin.into()]));
+            }
             if is_news {
                 self.outbox.event(Event::Ledger(change));
             }
@@ -752,6 +783,7 @@ impl Peer {
             self.connections.negotiation.set_ready(self.now, device);
             self.with_ledger(|ledger, ctx, _| ledger.link_up(ctx.now, device));
             self.with_replication(|replication, ctx| replication.link_up(ctx, device, agreed));
+            self.with_delivery(|delivery, ctx| delivery.link_up(ctx, device));
             self.with_transfers(|transfers, ctx| transfers.seeding.announce_to(ctx, device));
         }
         self.with_transfers(|transfers, ctx| transfers.downloads.refresh_seeders(ctx));
@@ -769,6 +801,7 @@ impl Peer {
                 self.with_ledger(|ledger, _, _| ledger.link_down(device));
                 if was_linked {
                     self.replication.link_down(self.now.time, &self.log, device);
+                    self.delivery.handle_route_change();
                     self.outbox.event(Event::LinkDown(device));
                 }
             }
@@ -817,6 +850,9 @@ impl Peer {
                 if self.replication.missed.was_unreachable(from) {
                     self.presence.invalidate();
                 }
+                if self.replication.sync().has_compared_own_chain(from) {
+                    self.with_delivery(|delivery, ctx| delivery.handle_heads(ctx, from, &heads));
+                }
                 self.with_replication(|replication, ctx| replication.handle_heads(ctx, from, heads));
             }
             Frame::EntriesRequest { device: author, first_counter: first, last_counter: last } => {
@@ -829,6 +865,8 @@ impl Peer {
             Frame::Heard(heads) => {
                 self.with_replication(|replication, ctx| replication.handle_relayed_heads(ctx, from, heads));
             }
+            Frame::Receipts(list) => self.with_delivery(|delivery, ctx| delivery.handle_receipts(ctx, from, list)),
+            Frame::Typing(active) => self.typing.handle_indicator(now, from, active),
             Frame::Ledger(news) => self.handle_ledger_update(from, news)?,
 
             Frame::Seeding { roots, stopped } => {
@@ -911,6 +949,8 @@ impl Peer {
             Frame::SeederHere(offer) => {
                 self.with_transfers(|transfers, ctx| transfers.downloads.handle_search_reply(ctx, source, offer));
             }
+            Frame::Receipts(list) => self.with_delivery(|delivery, ctx| delivery.handle_receipts(ctx, source, list)),
+            Frame::Typing(active) => self.typing.handle_indicator(self.now.time, source, active),
             // Ignore all other frames in routed packets, since they are valid only on a direct link.
             _ => {}
         }
@@ -947,6 +987,7 @@ impl Peer {
         let (id, directory) = (entry.id, self.membership.directory());
         let conversation = Conversation { membership: &self.membership, log: &self.log };
         self.stored_messages.handle_readable_entry(conversation, entry);
+        self.delivery.handle_readable_entry(&self.log, entry);
         match &entry.body {
             Body::Retract(target) if directory.same_account(target.device, id.device) => {
                 self.handle_retraction(*target)
@@ -1017,6 +1058,12 @@ impl Peer {
             sender: sender!(self),
         };
         step(&mut self.replication, &mut ctx)
+    }
+
+    fn with_delivery<T>(&mut self, step: impl FnOnce(&mut DeliveryMarks, &mut DeliveryContext<'_>) -> T) -> T {
+        let connection = ConnectionContext { local: &self.local, sender: sender!(self) };
+        let ctx = &mut DeliveryContext { log: &self.log, connections: &mut self.connections, connection };
+        step(&mut self.delivery, ctx)
     }
 
     fn with_write_queue<T>(&mut self, step: impl FnOnce(&mut WriteQueue, &mut WriteContext<'_>) -> T) -> T {

@@ -7,6 +7,7 @@ use rockpool_proto::DeviceId;
 use rockpool_trust::Ledger;
 
 use super::{Peer, Upload};
+use crate::api::delivery::Delivery;
 use crate::api::stored_messages::{Notice, NoticeReason};
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, FileOffer, Kind, OrderKey, StoredEntry};
@@ -88,6 +89,22 @@ impl Peer {
         self.conversation().message(id)
     }
 
+    /// Returns how far a text message of this device has come. `None` for other entries, for a retracted message, and
+    /// for one from before this device tracked delivery that nobody has confirmed since.
+    pub fn delivery(&self, id: EntryId) -> Option<Delivery> {
+        self.delivery.delivery(self.conversation(), id)
+    }
+
+    /// Returns this device's messages that no other device is known to have, oldest first.
+    pub fn undelivered(&self) -> Vec<EntryId> {
+        self.delivery.undelivered(self.conversation())
+    }
+
+    /// Returns the devices whose users are typing.
+    pub fn typists(&self) -> impl Iterator<Item = DeviceId> {
+        self.typing.typists()
+    }
+
     /// Counts the entries that are known to exist but have not arrived yet.
     pub fn missing_entries(&self) -> u64 {
         let devices = self.directory().members().flat_map(|member| &member.devices);
@@ -114,6 +131,17 @@ impl Peer {
     /// Returns the user's mentions or the pool's pinned announcements, oldest first.
     pub fn notices(&self, reason: NoticeReason) -> Vec<Notice> {
         self.stored_messages.notices(self.conversation(), reason, false)
+    }
+
+    /// Returns the pinned announcements that [`Peer::notices`] does not list yet, mostly because their text or the key
+    /// to it has not arrived.
+    pub fn pending_announcements(&self) -> Vec<Notice> {
+        self.stored_messages.pending_announcements(self.conversation())
+    }
+
+    /// Returns whether a message was pinned as an announcement.
+    pub fn is_announced(&self, id: EntryId) -> bool {
+        self.conversation().is_announced(id)
     }
 
     /// Returns the notices that have not been shown yet.

@@ -11,6 +11,10 @@ pub(super) enum Timer {
     Topology,
     /// A routed packet is retransmitted.
     Routing,
+    /// Delivery receipts are issued or routed.
+    Receipts,
+    /// A typing indicator expires.
+    Typing,
     /// A request for entries times out, or a paused chain is requested again.
     Sync,
     /// The user is warned of messages that may have been missed.
@@ -44,11 +48,13 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 19] = [
+    pub(super) const ALL: [Timer; 21] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
         Timer::Routing,
+        Timer::Receipts,
+        Timer::Typing,
         Timer::Sync,
         Timer::MissedMessages,
         Timer::UnknownAuthors,

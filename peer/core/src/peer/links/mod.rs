@@ -133,6 +133,11 @@ impl Links {
         channels.filter(|channel| channel.unsent_bytes < CONTROL_BUSY_BYTES).map(|channel| channel.connection.device)
     }
 
+    /// Returns the linked devices that understand receipts and typing indicators.
+    pub(super) fn receipt_neighbours(&self) -> impl Iterator<Item = DeviceId> {
+        self.channels_with(Features::RECEIPTS).map(|channel| channel.connection.device)
+    }
+
     /// Returns the linked devices that receive broadcasts, with the congestion of their media channels.
     pub(super) fn media_neighbours(&self, now: Time) -> impl Iterator<Item = (DeviceId, Congestion)> {
         self.channels_with(Features::LIVE_BROADCASTS).map(move |it| (it.connection.device, it.pacer.congestion(now)))

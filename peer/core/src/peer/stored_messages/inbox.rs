@@ -103,6 +103,24 @@ impl Inbox {
         Some(Notice { id, at_ms: state.at_ms, text, read: state.read })
     }
 
+    /// Returns the pinned announcements that have not been reported, unless their text will never be readable here.
+    pub(super) fn pending_announcements(&self, conversation: Conversation<'_>, records: &NoticeRecords) -> Vec<Notice> {
+        let Conversation { membership, log } = conversation;
+        let pending = |Announcement { entry: pin, at, .. }: &Announcement| {
+            let (id, text) = (log.current_id(*pin), self.pinned_text(conversation, *pin));
+            // The cluster drops its copy of a retracted or expired announcement.
+            let is_in_cluster = !self.has_collected(at.epoch)
+                || self.copies.contains_key(&id)
+                || self.unchecked.iter().any(|(_, copy)| copy.id == id);
+            let may_arrive = membership.directory().may_read(membership.me(), id.device, at.ms)
+                && !conversation.is_retracted(id)
+                && (log.awaits_body_or_key(id) || (is_in_cluster && id.counter > log.chain_length(id.device)));
+            (text.is_some() || may_arrive).then_some(Notice { id, at_ms: at.ms, text, read: false })
+        };
+        let is_new = |it: &&Announcement| records.notice_state(NoticeReason::Announced, it.entry.into()).is_none();
+        pinned(conversation).filter(is_new).filter_map(pending).collect()
+    }
+
     /// Returns an unretracted entry from the log, or else the cluster's copy of it.
     pub(super) fn unretracted_entry(&self, conversation: Conversation<'_>, id: EntryId) -> Option<Arc<StoredEntry>> {
         let entry = conversation

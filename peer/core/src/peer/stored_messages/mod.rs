@@ -160,6 +160,10 @@ impl StoredMessages {
         states.filter_map(|(id, state)| self.inbox.notice(conversation, reason, id, state)).collect()
     }
 
+    pub(super) fn pending_announcements(&self, conversation: Conversation<'_>) -> Vec<Notice> {
+        self.inbox.pending_announcements(conversation, &self.records)
+    }
+
     /// Handles a new connection to the cluster by scheduling a fresh fetch of notices.
     pub(super) fn handle_cluster_connected(&mut self) {
         self.discard_fetch();

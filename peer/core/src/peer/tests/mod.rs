@@ -3,6 +3,7 @@
 mod board;
 mod compat;
 mod conversation;
+mod delivery;
 mod fault_injection;
 mod file_transfer;
 mod history;

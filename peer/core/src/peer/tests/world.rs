@@ -99,6 +99,8 @@ pub(super) struct World {
     pub(super) calls: Vec<(usize, CallId)>,
     /// The misbehaviour reports that the cluster received.
     pub(super) reports: Vec<rockpool_trust::Report>,
+    /// The features that every handshake is rewritten to, as with an earlier release.
+    pub(super) features: Option<Features>,
     /// A device that ignores requests for entries.
     pub(super) ignores_requests: Option<usize>,
     /// The calls about stored messages that the cluster received. `deposits` is what it returns for `Collect`.
@@ -143,6 +145,7 @@ impl World {
             removed: BTreeMap::new(),
             calls: Vec::new(),
             reports: Vec::new(),
+            features: None,
             ignores_requests: None,
             stored_message_calls: Vec::new(),
             deposits: Vec::new(),
@@ -574,6 +577,8 @@ impl World {
         self.arrivals.insert(end, at);
         let bytes = frames.iter().map(|frame| frame.len() as u64).sum();
         for frame in frames {
+            let features = self.features.filter(|_| connection.purpose == Purpose::Control);
+            let frame = features.map_or(frame.clone(), |it| with_features(frame, self.nodes[node].id, it));
             self.schedule_event(at, ScheduledEvent::Deliver(end.0, end.1, frame));
         }
         self.nodes[node].sent_bytes += bytes;
@@ -684,6 +689,16 @@ impl World {
     pub(super) fn is_download_complete(&self, node: usize, download: DownloadId) -> bool {
         self.nodes[node].downloads.get(&download).is_some_and(|landing| landing.complete)
     }
+}
+
+/// Replaces the features in a handshake frame.
+fn with_features(message: Bytes, sender: DeviceId, features: Features) -> Bytes {
+    use network::frame::Frame;
+    let mut frame = Frame::decode(message, sender).expect("a peer's frames are valid");
+    if let Frame::Hello { speaks, .. } | Frame::HelloAck(speaks) = &mut frame {
+        speaks.features = features;
+    }
+    frame.encode(sender)
 }
 
 impl Node {

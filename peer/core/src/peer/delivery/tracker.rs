@@ -1,0 +1,229 @@
+//! The author's side of delivery marks: one record per reader, from which the state of each own message follows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use rockpool_proto::DeviceId;
+use rockpool_proto::peer::v1 as wire;
+
+use super::ranges::Ranges;
+use super::receipt::Receipt;
+use super::records;
+use crate::api::delivery::{Delivery, DeliveryState};
+use crate::common::record::Record;
+use crate::entry::{EntryId, Kind, Recipient};
+use crate::log::MessageLog;
+use crate::peer::conversation::Conversation;
+
+/// The most entries whose change is reported in one event.
+const REPORTED_ENTRIES_MAX: usize = 200;
+
+/// What is known about one other device's copy of our chain.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Reader {
+    /// The union of its receipts. A delivery stays one even if the device later loses or deletes the message.
+    confirmed: Receipt,
+    /// The chain head that a device without receipts has announced.
+    claimed: u64,
+    /// The first and last whisper that was addressed to the device but not encrypted for it.
+    skipped: Option<(u64, u64)>,
+}
+
+impl Reader {
+    fn held(&self) -> Ranges {
+        let mut held = Ranges::span(1, self.claimed);
+        held.add(&self.confirmed.stored);
+        held
+    }
+
+    fn state_of(&self, counter: u64, is_whisper: bool) -> DeliveryState {
+        let can_decrypt = !is_whisper
+            || (self.confirmed.first_whisper.is_some_and(|first| first <= counter)
+                && self.skipped.is_none_or(|(first, last)| !(first..=last).contains(&counter)));
+        match self.confirmed.stored.contains(counter) {
+            true if can_decrypt && self.confirmed.read.contains(counter) => DeliveryState::Read,
+            true if can_decrypt => DeliveryState::Delivered,
+            is_stored if is_stored || counter <= self.claimed => DeliveryState::Sent,
+            _ => DeliveryState::Local,
+        }
+    }
+
+    fn to_wire(&self) -> wire::DeliveryRecord {
+        let (first_skipped, last_skipped) = self.skipped.unwrap_or_default();
+        let confirmed = Some(self.confirmed.to_wire());
+        wire::DeliveryRecord { confirmed, claimed_counter: self.claimed, first_skipped, last_skipped }
+    }
+
+    fn from_wire(record: &wire::DeliveryRecord) -> Option<Reader> {
+        Some(Reader {
+            confirmed: Receipt::from_wire(record.confirmed.as_ref()?)?,
+            claimed: record.claimed_counter,
+            skipped: (record.first_skipped > 0).then_some((record.first_skipped, record.last_skipped)),
+        })
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tracker {
+    readers: BTreeMap<DeviceId, Reader>,
+    /// Receipts about entries that our chain lacks. After a restore they match once the chain has come back.
+    unmatched: BTreeMap<DeviceId, Receipt>,
+    /// Our entries up to this counter were written by a release without marks, so no receipt means nothing.
+    untracked: u64,
+    is_untracked_stored: bool,
+    unwritten: BTreeSet<DeviceId>,
+    unreported: Ranges,
+}
+
+impl Tracker {
+    pub(super) fn open(log: &MessageLog) -> Tracker {
+        let (view, me) = (log.store_view(), log.local_device_id());
+        let since = records::load::<u64>(&*view, records::TRACKED_SINCE).pop().map(|(_, counter)| counter);
+        let stored = records::load::<wire::DeliveryRecord>(&*view, records::CONFIRMED).into_iter();
+        let readers = stored.filter_map(|(key, record)| Some((key[..].try_into().ok()?, Reader::from_wire(&record)?)));
+        // An earlier release may have rewritten the chain since a record was stored.
+        let readers = readers.filter(|(_, reader)| reader.confirmed.matches(log, me)).collect();
+        let untracked = since.unwrap_or(log.chain_length(me));
+        Tracker { readers, untracked, is_untracked_stored: since.is_some(), ..Tracker::default() }
+    }
+
+    // ---- Evidence ----------------------------------------------------------------------------------------------------
+
+    pub(super) fn handle_receipt(&mut self, log: &MessageLog, reader: DeviceId, receipt: Receipt) {
+        if !receipt.matches(log, log.local_device_id()) {
+            self.unmatched.insert(reader, receipt);
+            return;
+        }
+        self.change(reader, |Reader { confirmed, .. }| {
+            for (known, new) in [(&mut confirmed.stored, &receipt.stored), (&mut confirmed.read, &receipt.read)] {
+                known.add(new);
+                known.trim();
+            }
+            confirmed.first_whisper = confirmed.first_whisper.into_iter().chain(receipt.first_whisper).min();
+        });
+    }
+
+    /// Handles the announced head of our chain from a device that sends no receipts. The head has no hash, so it is
+    /// ignored if it may be on another branch.
+    pub(super) fn handle_claim(&mut self, log: &MessageLog, reader: DeviceId, counter: u64) {
+        if counter <= log.have_of(log.local_device_id()) && !log.has_abandoned_own_counter(counter) {
+            self.change(reader, |known| known.claimed = known.claimed.max(counter));
+        }
+    }
+
+    /// Applies the receipts that waited for our chain to come back.
+    pub(super) fn retry_unmatched(&mut self, log: &MessageLog) {
+        for (reader, receipt) in std::mem::take(&mut self.unmatched) {
+            self.handle_receipt(log, reader, receipt);
+        }
+    }
+
+    /// Records which addressees of a new own whisper were left out of its encryption.
+    pub(super) fn handle_own_whisper(&mut self, Conversation { membership, log }: Conversation<'_>, id: EntryId) {
+        let directory = membership.directory();
+        let message = log.message_written_by(id).unwrap_or(id);
+        for device in directory.members().flat_map(|member| &member.devices) {
+            let reader = device.key.device_id();
+            if log.is_whispered_to(directory, message, reader)
+                && (device.exchange_key.is_none() || membership.is_excluded(reader))
+            {
+                self.change(reader, |it| it.skipped = Some((it.skipped.map_or(id.counter, |it| it.0), id.counter)));
+            }
+        }
+    }
+
+    /// Forgets everything about our entries from counter `first` on, which have left our chain.
+    pub(super) fn handle_rewind(&mut self, first: u64) {
+        let last = first - 1;
+        for Reader { confirmed, claimed, .. } in self.readers.values_mut() {
+            (confirmed.stored, confirmed.read) = (confirmed.stored.up_to(last), confirmed.read.up_to(last));
+            confirmed.first_whisper.take_if(|whisper| *whisper > last);
+            *claimed = last.min(*claimed);
+        }
+        self.unwritten.extend(self.readers.keys());
+        (self.untracked, self.is_untracked_stored) = (self.untracked.min(last), false);
+    }
+
+    fn change(&mut self, device: DeviceId, change: impl FnOnce(&mut Reader)) {
+        let reader = self.readers.entry(device).or_default();
+        let before = reader.clone();
+        change(reader);
+        if *reader != before {
+            self.unwritten.insert(device);
+            self.unreported.add(&reader.held().without(&before.held()));
+            self.unreported.add(&reader.confirmed.stored.without(&before.confirmed.stored));
+            self.unreported.add(&reader.confirmed.read.without(&before.confirmed.read));
+        }
+    }
+
+    pub(super) fn take_records(&mut self, log: &MessageLog, writes: &mut Vec<Record>) {
+        let me = log.local_device_id();
+        if log.chain_length(me) > self.untracked && !std::mem::replace(&mut self.is_untracked_stored, true) {
+            writes.push(records::record(records::TRACKED_SINCE, &[], Some(&self.untracked)));
+        }
+        for device in std::mem::take(&mut self.unwritten) {
+            let Some(reader) = self.readers.get_mut(&device) else { continue };
+            reader.confirmed.move_head_to_end(log, me);
+            writes.push(records::record(records::CONFIRMED, &[device], Some(&reader.to_wire())));
+        }
+    }
+
+    /// Returns the newest messages whose delivery has changed since the last call.
+    pub(super) fn take_changed_messages(&mut self, log: &MessageLog) -> Vec<EntryId> {
+        let changed = std::mem::take(&mut self.unreported);
+        Vec::from_iter(own_messages(log, changed.counters().rev().take(REPORTED_ENTRIES_MAX)))
+    }
+
+    // ---- Queries -----------------------------------------------------------------------------------------------------
+
+    /// Returns the delivery of an own message. An edited one has come only as far as its latest edit from this device.
+    pub(super) fn delivery(&self, conversation: Conversation<'_>, id: EntryId) -> Option<Delivery> {
+        let Conversation { membership, log } = conversation;
+        let (directory, me) = (membership.directory(), log.local_device_id());
+        if id.device != me || log.message_written_by(id) != Some(id) || conversation.is_retracted(id) {
+            return None;
+        }
+        let edit = log.amendments(id, Kind::Edit).rfind(|edit| edit.device == me && log.has_body(*edit));
+        let (latest, to) = (edit.unwrap_or(id).counter, log.whisper_info(id).map(|whisper| whisper.to));
+        let own_account = directory.member_of(me).map(|member| member.account);
+        let is_for_own_account = match to {
+            Some(Recipient::Person(account)) => Some(account) == own_account,
+            Some(Recipient::Device(device)) => membership.is_own_account(device),
+            None => directory.members().all(|it| Some(it.account) == own_account || !directory.belongs(it.account)),
+        };
+        let is_recipient = |device: DeviceId| match to {
+            Some(Recipient::Device(only)) => device == only,
+            _ if membership.is_own_account(device) => is_for_own_account,
+            _ => to.is_none() || log.is_whispered_to(directory, id, device),
+        };
+        let states = self.readers.iter().map(|(&device, reader)| {
+            let state = reader.state_of(id.counter, to.is_some()).min(reader.state_of(latest, to.is_some()));
+            (device, if is_recipient(device) { state } else { state.min(DeliveryState::Sent) })
+        });
+        let devices = Vec::from_iter(states.filter(|(_, state)| *state > DeliveryState::Local));
+        let state = match devices.iter().map(|(_, state)| *state).max() {
+            Some(state) => state,
+            // The cluster holds an announcement, but not its edits.
+            None if edit.is_none() && conversation.is_announced(id) => DeliveryState::Sent,
+            None => DeliveryState::Local,
+        };
+        (state > DeliveryState::Local || latest > self.untracked).then_some(Delivery { state, devices })
+    }
+
+    /// Returns the own messages that no other device is known to have, oldest first.
+    pub(super) fn undelivered(&self, conversation: Conversation<'_>) -> Vec<EntryId> {
+        let log = conversation.log;
+        let retained = log.retained_counters(log.local_device_id());
+        let tracked = Ranges::span(self.untracked.saturating_add(1).max(*retained.start()), *retained.end());
+        let unheld = self.readers.values().fold(tracked, |unheld, reader| unheld.without(&reader.held()));
+        let is_local = |id: &EntryId| {
+            self.delivery(conversation, *id).is_some_and(|delivery| delivery.state == DeliveryState::Local)
+        };
+        own_messages(log, unheld.counters()).into_iter().filter(is_local).collect()
+    }
+}
+
+/// Returns the messages that our entries with these counters are or edit.
+fn own_messages(log: &MessageLog, counters: impl Iterator<Item = u64>) -> BTreeSet<EntryId> {
+    let device = log.local_device_id();
+    counters.filter_map(|counter| log.message_written_by(EntryId { device, counter })).collect()
+}
