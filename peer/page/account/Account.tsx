@@ -1,7 +1,8 @@
 // One's own account: name, devices, password, recovery key.
 
 import { Show, createSignal } from "solid-js";
-import { useApp } from "../context";
+import { useApp, usePool } from "../context";
+import { leavingWarning } from "../shell/leaving";
 import { go } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
 import { type Entered, Field, Form, Tick } from "../ui/Form";
@@ -9,11 +10,13 @@ import { Opens, Panel, Sheet } from "../ui/Sheet";
 import { Anew } from "./Anew";
 import { Devices } from "./Devices";
 import { KEYS_IN_BROWSER, NewPassword, Password } from "./fields";
+import { Privacy } from "./Privacy";
 import { RecoveryKey } from "./RecoveryKey";
 import { SignUp } from "./SignUp";
 
 export function Account() {
   const { device, home, refresh, notify, attempt, confirm } = useApp();
+  const pool = usePool();
   const account = () => home().account!;
   const [key, setKey] = createSignal<string | null>();
 
@@ -30,7 +33,7 @@ export function Account() {
     const question = account().guest
       ? "A guest can't log in again: you will need a new invite."
       : "The pool closes on this device until you log in again.";
-    if (!(await confirm(question, "Log out"))) return;
+    if (!(await confirm(`${await leavingWarning(device)} ${question}`.trim(), "Log out"))) return;
     await attempt(device.ask("log_out", {}).then(() => go("talk")));
     await refresh();
   }
@@ -77,6 +80,9 @@ export function Account() {
           <Field label="Display name" name="name" value={account().display_name} dir="auto" />
         </Form>
       </Panel>
+      <Show when={pool}>
+        <Privacy />
+      </Show>
       <Show when={!account().guest}>
         <Devices />
         <Panel title="Password" about="It logs you in. By itself it opens no pool." action={password} />

@@ -21,6 +21,9 @@ interface Replies extends Record<WithoutResult, void> {
   react: Payload<"message">;
   search: Payload<"found">;
   history: Payload<"history">;
+  receipts: Payload<"receipts">;
+  undelivered: Payload<"undelivered">;
+  privacy: Payload<"privacy">;
   offers: Payload<"offers">;
   contents: Payload<"contents">;
   send: Payload<"offered">;
@@ -68,6 +71,9 @@ interface Replies extends Record<WithoutResult, void> {
 
 type WithoutResult =
   | "retract"
+  | "mark_read"
+  | "typing"
+  | "activity"
   | "withdraw"
   | "prefer"
   | "cancel"

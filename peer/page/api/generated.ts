@@ -58,6 +58,16 @@ export type ControlLine = { "kind": "abort", id: number };
 
 export type DeletionSummary = { removed: number, spared: number };
 
+export type DeliveryChange = { id: string, delivery: DeliveryView };
+
+export type DeliveryState =
+  | "local"
+  | "delivered"
+  | "read"
+  | "sent";
+
+export type DeliveryView = { state: DeliveryState, delivered: number, read: number, delivered_to: Array<string>, read_by: Array<string> };
+
 export type DeviceView = { device_id: string, device: string, author: string, this_device: boolean };
 
 export type DownloadState =
@@ -89,6 +99,8 @@ export type Event =
   | { "event": "edited" } & MessageView
   | { "event": "reacted", message: MessageView, by: DeviceView, sign: string, removed: boolean }
   | { "event": "retracted", message: string }
+  | { "event": "delivery", messages: Array<DeliveryChange> }
+  | { "event": "typing", devices: Array<DeviceView> }
   | { "event": "member_in" } & PersonView
   | { "event": "member_out" } & PersonView
   | { "event": "notice" } & NoticeView
@@ -161,7 +173,7 @@ export type MemberView = { account_id: string, login_name: string, display_name:
 
 export type MessageRef = { id: string, short_id: string };
 
-export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView> };
+export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, delivery?: DeliveryView, edited_since_announced?: boolean };
 
 export type MotionText =
   | { "ban": { person: string } }
@@ -182,7 +194,7 @@ export type Nat =
 
 export type NewInvite = { link: string, web_link: string | null, expires_ms: number };
 
-export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, device_id: string, device: string, author: string, this_device: boolean };
+export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, edited_since_announced: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
 export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean };
 
@@ -226,6 +238,8 @@ export type PoolsRequest =
   | { "kind": "reports", pool: string }
   | { "kind": "dismiss_reports", pool: string, device: string };
 
+export type PrivacySettings = { read_marks: boolean, typing: boolean };
+
 export type ProblemKind =
   | "forked"
   | "recovering"
@@ -241,6 +255,8 @@ export type ProposalView = { number: number, by: string, motion: MotionText, wor
 export type QuotaView = { messages: number, messages_max: number, bytes: number, bytes_max: number };
 
 export type ReactionView = { sign: string, count: number, by: Array<string> };
+
+export type ReceiptView = { device_id: string, device: string, author: string, state: DeliveryState };
 
 export type ReceiverState =
   | "fetching"
@@ -295,6 +311,9 @@ export type Reply =
   | { "proposals": Array<ProposalView> }
   | { "message": MessageView }
   | { "history": Array<MessageView> }
+  | { "receipts": Array<ReceiptView> }
+  | { "undelivered": number }
+  | { "privacy": PrivacySettings }
   | { "found": { messages: Array<MessageView>, before: string | null } }
   | { "offers": Array<OfferView> }
   | { "contents": ContentsView }
@@ -334,6 +353,12 @@ export type Request =
   | { "kind": "search" } & Search
   | { "kind": "retract", message: string }
   | { "kind": "history", limit: number, before?: string | null }
+  | { "kind": "receipts", message: string }
+  | { "kind": "undelivered" }
+  | { "kind": "mark_read", message: string }
+  | { "kind": "typing", active: boolean }
+  | { "kind": "activity" }
+  | { "kind": "privacy", read_marks?: boolean | null, typing?: boolean | null }
   | { "kind": "offers" }
   | { "kind": "contents", offer: string }
   | { "kind": "send", paths: Array<string>, portable?: boolean }

@@ -11,6 +11,7 @@ import { Icon } from "../ui/Icon";
 import { sentence } from "../ui/sentence";
 import { watched } from "../ui/watched";
 import { Banners } from "./Banners";
+import { leavingWarning } from "./leaving";
 import { NoPool } from "./NoPool";
 import { go, route } from "./route";
 import { AroundPool, DEVICE_SECTIONS, POOL_SECTIONS, type Section, sectionAt } from "./sections";
@@ -22,7 +23,7 @@ import { createUnread } from "./unread";
 const NARROW = matchMedia("(max-width: 46rem)");
 
 export function Frame(props: { onEnded(why: LoginEnd): void }) {
-  const { home, refresh } = useApp();
+  const { device, home, refresh, confirm } = useApp();
   const session = createSession(props.onEnded);
   const pool = createMemo(() => session.shown()?.pool);
   const section = createMemo(() => sectionAt(route()));
@@ -55,7 +56,12 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
   function enter(id: string) {
     setPulled(false);
     go("talk");
-    if (pool()?.id !== id) void session.open(id);
+    if (pool()?.id !== id) void switchTo(id);
+  }
+
+  async function switchTo(id: string) {
+    const warning = pool() && (await leavingWarning(device));
+    if (!warning || (await confirm(warning, "Switch pools"))) await session.open(id);
   }
 
   return (

@@ -4,6 +4,7 @@ import { For, Show, createSignal } from "solid-js";
 import type { Cheat, MotionText } from "../api";
 import { useApp, usePool } from "../context";
 import { Dialog } from "../ui/Dialog";
+import { DeliveryDialog, MARKS } from "./Delivery";
 import { Item, Menu } from "./Menu";
 import { ICONS } from "./parts";
 import { type Opened, useTalk } from "./state";
@@ -68,6 +69,11 @@ function MessageMenu(props: Props) {
       >
         Save
       </Item>
+      <Show when={view().delivery}>
+        <Item icon={MARKS.read} act={() => talk.open({ ...props, what: "delivery" })}>
+          Who has it
+        </Item>
+      </Show>
       <Show when={!view().whispered_to}>
         <Show when={view().this_device && view().mentions.length}>
           <Item icon={ICONS.bell} act={enclose}>
@@ -164,7 +170,9 @@ export function Actions() {
   return (
     <Show when={talk.opened()} keyed>
       {(opened) => {
-        const Shown = { menu: MessageMenu, react: ReactDialog, report: ReportDialog }[opened.what];
+        const Shown = { menu: MessageMenu, react: ReactDialog, report: ReportDialog, delivery: DeliveryDialog }[
+          opened.what
+        ];
         return <Shown {...opened} onClose={() => talk.opened() === opened && talk.open()} />;
       }}
     </Show>

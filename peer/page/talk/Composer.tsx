@@ -95,6 +95,8 @@ export function Composer() {
 
   function typed() {
     draft.setText(box.value);
+    // Typing a whisper is not reported, since that would tell everybody about it.
+    talk.activity.reportTyping(!!box.value.trim() && !hush() && draft.mode().kind !== "edit");
     names.look();
   }
 
@@ -102,6 +104,7 @@ export function Composer() {
     if (!maySend()) return;
     if (draft.mode().kind !== "edit") talk.setFollowing(true);
     talk.unread.dismiss();
+    talk.activity.reportTyping(false);
     draft.send();
     box.focus();
   }

@@ -6,6 +6,7 @@ import { useApp, usePool } from "../context";
 import { Icon } from "../ui/Icon";
 import { Actions } from "./Actions";
 import { Composer } from "./Composer";
+import { ActivityLine } from "./Delivery";
 import { List } from "./List";
 import { Announcements, Notices } from "./Notices";
 import { Failure, ICONS, Tool } from "./parts";
@@ -70,7 +71,12 @@ export function Conversation() {
                 <button class="talk-pinned" onClick={toggle(PINNED)}>
                   <Icon path={ICONS.announce} />
                   <span class="spoken">Pinned: </span>
-                  <bdi class="talk-line">{excerpt(newest().text ?? "")}</bdi>
+                  <bdi class="talk-line">
+                    {excerpt(newest().text ?? "An announcement whose text has not arrived yet")}
+                  </bdi>
+                  <Show when={newest().edited_since_announced}>
+                    <span class="talk-aside">(edited since)</span>
+                  </Show>
                 </button>
               )}
             </Show>
@@ -110,6 +116,7 @@ export function Conversation() {
             <Failure why={talk.history.failure()} retry={talk.history.reread} />
             <List />
             <Missed />
+            <ActivityLine />
             <Composer />
           </div>
         </div>

@@ -5,6 +5,7 @@ import { moment } from "../../../proto/pages/format";
 import type { DeviceView } from "../api";
 import { Avatar } from "../ui/Avatar";
 import { Icon } from "../ui/Icon";
+import { Mark } from "./Delivery";
 import type { Held } from "./history";
 import { ICONS, Tool } from "./parts";
 import { type Opened, jumpTo, useTalk } from "./state";
@@ -135,6 +136,7 @@ export function Message(props: { message: Held; continued: boolean; tabindex: nu
           <Show when={talk.isPinned(id)}>
             <span class="badge">{view().edited ? "Announced as first written" : "Announced"}</span>
           </Show>
+          <Show when={view().delivery}>{(it) => <Mark delivery={it()} onClick={open("delivery")} />}</Show>
         </div>
         <Show when={view().reactions.length}>
           <div class="talk-reactions">

@@ -21,6 +21,9 @@ const Listed = (props: { notices: ReturnType<typeof createNotices>; none: string
             <Show when={notice().text} fallback={<i class="muted">The words come with a device that has them.</i>}>
               {(text) => <Words text={text()} />}
             </Show>
+            <Show when={notice().edited_since_announced}>
+              <p class="talk-aside">The message was edited after it was announced.</p>
+            </Show>
             <button class="talk-link" onClick={() => jumpTo(notice().id)}>
               Show in the conversation
             </button>

@@ -4,6 +4,7 @@ import { createContext, createEffect, createSignal, onCleanup, useContext } from
 import type { MessageView } from "../api";
 import { useApp } from "../context";
 import { go } from "../shell/route";
+import { createActivity } from "./activity";
 import { createDraft } from "./draft";
 import { type Held, createHistory } from "./history";
 import { createNotices } from "./lists";
@@ -20,7 +21,7 @@ export function jumpTo(id: string) {
 }
 
 /** What is open about one message. It lives outside of the list, whose rows come and go. */
-export type Opened = { what: "menu" | "react" | "report"; message: Held; anchor: HTMLElement };
+export type Opened = { what: "menu" | "react" | "report" | "delivery"; message: Held; anchor: HTMLElement };
 
 export function createTalk() {
   const app = useApp();
@@ -55,6 +56,7 @@ export function createTalk() {
     people,
     history,
     unread,
+    activity: createActivity(history, watching),
     draft,
     pinned,
     isPinned,

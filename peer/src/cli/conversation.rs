@@ -7,7 +7,7 @@ use clap::Subcommand;
 use super::daemon_commands::{absolute_path, message_text, unexpected_reply_error};
 use super::local_client::LocalClient;
 use super::progress::Progress;
-use super::{Context, paths, print};
+use super::{Context, delivery, paths, print};
 use crate::api::{ApiError, Reply, Request};
 
 #[derive(Subcommand, Debug)]
@@ -72,7 +72,7 @@ Example:
   rockpool edit 3f9:12 see you at seven
 
 The message is marked as edited, and its mentions do not change. It can be edited 32 times. Earlier versions stay on every \
-device until the message is retracted or expires.";
+device until the message is retracted or expires. An announcement keeps its first text: retract it and announce again.";
 
 impl ConversationCommand {
     pub(super) fn into_request(self) -> Result<Request, ApiError> {
@@ -93,12 +93,18 @@ impl ConversationCommand {
 
 pub(super) async fn run(context: &Context, command: ConversationCommand) -> Result<(), ApiError> {
     let request = command.into_request()?;
+    let is_reaction = matches!(request, Request::React { .. });
     let mut bar = Progress::new(context.json);
     let reply =
         LocalClient::connect(&context.home).await?.request_and_wait(request, |event| bar.show_event(&event)).await;
     bar.clear();
     match reply? {
-        Reply::Message(message) => context.print(&message, |message| say!("{}", print::format_message(message))),
+        Reply::Message(message) => {
+            context.print(&message, |message| say!("{}", print::format_message(message)));
+            if !is_reaction {
+                delivery::note_if_alone(context).await;
+            }
+        }
         Reply::Offered(offer) => context.print(&offer, |offer| say!("{}", print::format_offer(offer))),
         other => return Err(unexpected_reply_error(&other)),
     }

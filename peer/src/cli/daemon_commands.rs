@@ -2,7 +2,7 @@
 
 use super::local_client::LocalClient;
 use super::stored_pools::MessageSource;
-use super::{Context, offer_history, print, uploads, warnings};
+use super::{Context, delivery, offer_history, print, uploads, warnings};
 use crate::api::{
     ApiError, ErrorCode, KeptRequest, KeptView, LINE_BYTES_MAX, MessageView, Reply, Request, StatusView, UploadView,
 };
@@ -83,12 +83,17 @@ pub(super) async fn print_status(context: &Context) -> Result<(), ApiError> {
         warnings: Vec<StoredWarning>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         uploads: Vec<UploadView>,
+        undelivered: usize,
     }
     match LocalClient::connect(&context.home).await?.request_and_wait(Request::Status, drop).await? {
         Reply::Status(status) => {
             let uploads = uploads::noteworthy(&context.home).await;
-            context.print(&StatusWithWarnings { status, warnings: warnings::take(&context.home), uploads }, |it| {
+            let (warnings, undelivered) = (warnings::take(&context.home), delivery::undelivered(&context.home).await);
+            context.print(&StatusWithWarnings { status, warnings, uploads, undelivered }, |it| {
                 print::print_pool_status(&it.status);
+                if undelivered > 0 {
+                    say!("unsent    {}", delivery::undelivered_text(undelivered));
+                }
                 it.uploads.iter().flat_map(uploads::status_lines).for_each(|line| say!("{line}"));
                 it.warnings.iter().for_each(|warning| say!("{}", warnings::format(warning)));
             })
@@ -104,6 +109,9 @@ pub(super) async fn send_message(context: &Context, args: SayArgs) -> Result<(),
         Reply::Message(message) if args.leave_copy => store_copy_in_cluster(context, &message).await?,
         Reply::Message(message) => context.print(&message, |message| say!("{}", print::format_message(message))),
         other => return Err(unexpected_reply_error(&other)),
+    }
+    if !args.leave_copy {
+        delivery::note_if_alone(context).await;
     }
     Ok(())
 }
@@ -202,12 +210,17 @@ pub(super) async fn cancel_download(context: &Context, args: CancelArgs) -> Resu
 
 pub(super) async fn close_pool(context: &Context, args: CloseArgs) -> Result<(), ApiError> {
     uploads::confirm_cutting_off(context, None, args.yes).await?;
+    let undelivered = delivery::confirm_leaving(context, args.yes).await?;
     match LocalClient::connect(&context.home).await?.request_and_wait(Request::Close, drop).await? {
         // Wait for the lock's release, so that an immediately following `open` succeeds.
         Reply::Done => super::open::wait_until_closed(&context.home).await,
         other => return Err(unexpected_reply_error(&other)),
     }
-    context.print(&serde_json::json!({ "done": true }), |_| say!("Closed"));
+    let mut done = serde_json::json!({ "done": true });
+    if undelivered > 0 {
+        done["undelivered"] = undelivered.into();
+    }
+    context.print(&done, |_| say!("Closed"));
     Ok(())
 }
 

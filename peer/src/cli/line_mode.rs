@@ -11,6 +11,7 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
 use rustyline::error::ReadlineError;
 use rustyline::{DefaultEditor, ExternalPrinter};
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::{Instant, sleep_until};
 use unicode_width::UnicodeWidthStr;
 
 use super::chat_input::{
@@ -19,7 +20,7 @@ use super::chat_input::{
 };
 use super::signals::Signals;
 use super::slash::{self, Outcome};
-use super::{Context, line_wrap, print};
+use super::{Context, delivery, line_wrap, print};
 use crate::api::{ApiError, ErrorCode, Event, Reply, ReplyBody, Request};
 use crate::home::KnownPool;
 use crate::local_client::{ReplyReader, RequestWriter};
@@ -29,6 +30,8 @@ const PROMPT: &str = "> ";
 const TEXTS_QUEUED_MAX: usize = 64;
 /// How long to wait for queued lines after the pool closes. Without a prompt the printer would block forever.
 const PRINT_FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long after an own message, and then how often, to check for undelivered ones.
+const DELIVERY_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Restores the terminal mode on drop, since the line-reading thread may still have it in raw mode when the chat ends.
 struct Terminal {
@@ -111,13 +114,35 @@ pub(super) async fn run_chat(
     let mut wanted = None;
     // The text of a sent message whose typed line could not be erased.
     let mut unerased_text: Option<String> = None;
+    // The last message printed. A typed line shows that the user is there to read it.
+    let mut unread: Option<String> = None;
+    // The next check for undelivered messages, and their number as last printed.
+    let (mut check_at, mut undelivered) = (Some(Instant::now() + DELIVERY_CHECK_INTERVAL), 0);
+    // Requests that the user did not type, whose errors are not shown.
+    let mut silent = BTreeSet::new();
     let ended = loop {
         tokio::select! {
             (room, line) = async { (texts.reserve().await, events.next().await) } => {
                 let (Ok(room), Some(line)) = (room, line?) else { break Ok(()) };
                 let text = match line.body {
+                    ReplyBody::Ok(Reply::Undelivered(count)) => {
+                        silent.remove(&line.id);
+                        check_at = check_at.or((count > 0).then(|| Instant::now() + DELIVERY_CHECK_INTERVAL));
+                        (std::mem::replace(&mut undelivered, count) != count).then(|| match count {
+                            0 => "* no message is only on this device any more".to_owned(),
+                            count => format!("* {}", delivery::undelivered_text(count)),
+                        })
+                    }
+                    _ if silent.remove(&line.id) => None,
                     ReplyBody::Event(Event::Closed { reason, text }) => break close_reason_to_result(&reason, text),
                     ReplyBody::Event(event) => {
+                        match &event {
+                            Event::Message(own) | Event::Edited(own) if own.from.this_device => {
+                                check_at = Some(Instant::now() + DELIVERY_CHECK_INTERVAL);
+                            }
+                            Event::Message(message) => unread = Some(message.id.clone()),
+                            _ => {}
+                        }
                         if let (Event::Message(message), Some(shown)) = (&event, &mut shown) {
                             shown.insert(message.id.clone());
                         }
@@ -130,6 +155,7 @@ pub(super) async fn run_chat(
                         }
                     }
                     ReplyBody::Ok(Reply::History(mut messages)) if line.id == first => {
+                        unread = unread.take().or(messages.last().map(|message| message.id.clone()));
                         let shown = shown.take().unwrap_or_default();
                         messages.retain(|message| !shown.contains(&message.id));
                         format_reply(&Reply::History(messages))
@@ -143,6 +169,9 @@ pub(super) async fn run_chat(
             }
             line = typed_lines.recv() => {
                 let Some((typed, go_on)) = line else { return Ok(()) };
+                if let Some(message) = unread.take() {
+                    silent.insert(requests.send(Request::MarkRead { message }).await?);
+                }
                 unerased_text = echoed_text(&typed).filter(|_| !erases).cloned();
                 // No prompt is active here, so print directly.
                 match typed {
@@ -162,6 +191,11 @@ pub(super) async fn run_chat(
                     },
                 }
                 let _ = go_on.send(());
+            }
+            () = sleep_until(check_at.unwrap_or_else(Instant::now)), if check_at.is_some() => {
+                check_at = None;
+                // If the daemon has ended, the reason is still to be read.
+                silent.extend(requests.send(Request::Undelivered).await);
             }
             () = signals.next() => return Ok(()),
         }

@@ -12,6 +12,7 @@
 //!   open      open: presence, detaching; the chat is in screen or line_mode              daemon
 //!   web       web, open --web                                                            both
 //!   daemon_commands   status say retract history withdraw cancel close                   local socket
+//!   delivery  receipts privacy                                                           local socket, home
 //!   votes     propose vote proposals                                                     local socket
 //!   conversation, search   whisper reply edit react, search export                       local socket
 //!   board     board, board export|draw|undo|clear                                        local socket
@@ -47,6 +48,7 @@ mod confirm;
 mod contacts;
 mod conversation;
 mod daemon_commands;
+mod delivery;
 mod doctor;
 mod downloads;
 mod durations;
@@ -233,8 +235,18 @@ enum Command {
     /// Print a pool's latest messages
     ///
     /// A line marks each place where messages are known to exist but have not arrived yet. Times come from the author's
-    /// clock, but are never in the future; the order does not depend on them.
+    /// clock, but are never in the future; the order does not depend on them. This device's messages show how far they have
+    /// come.
     History(daemon_commands::HistoryArgs),
+    /// Show which devices have one of this device's messages, and who has read it
+    ///
+    /// "Passed on" means that a device has the message but has not confirmed it as a recipient: it is your own, only
+    /// carries a whisper, or runs an earlier release.
+    Receipts(delivery::ReceiptsArgs),
+    /// Show or set whether this device sends read marks and typing indicators
+    ///
+    /// The settings apply at once, in every pool. You still see those of others. Delivery is always confirmed.
+    Privacy(delivery::PrivacyArgs),
     #[command(flatten)]
     Kept(stored::StoredCommand),
     /// List the open pool's file offers, or the contents of one
@@ -294,7 +306,7 @@ enum Command {
     /// Close the open pool and end its process
     ///
     /// You stay a member. The command returns when the home folder is free for the next `open`. On a terminal it asks
-    /// first if somebody is fetching files from this device.
+    /// first if somebody is fetching files from this device, or if a message has reached no other device.
     Close(daemon_commands::CloseArgs),
     /// Save this device's keys, login and history in a file, encrypted with a passphrase
     ///
@@ -392,6 +404,8 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Board(args) => board::run(&context, args).await,
         Command::Retract(args) => daemon_commands::retract_message(&context, args).await,
         Command::History(args) => daemon_commands::print_history(&context, args).await,
+        Command::Receipts(args) => delivery::receipts(&context, args).await,
+        Command::Privacy(args) => delivery::privacy(&context, &args),
         Command::Kept(command) => stored::run(&context, command).await,
         Command::Offers(args) => get::list_offers(&context, args).await,
         Command::Send(args) => send::run(&context, args).await,

@@ -117,6 +117,7 @@ pub(super) fn format_message_labels(marks: &crate::api::Marks) -> String {
         marks.reply_to.as_ref().map(|target| format!("re {}", target.short_id)),
         marks.mentions_me.then(|| "@you".to_owned()),
         marks.edited.then(|| "edited".to_owned()),
+        marks.edited_since_announced.then(|| "the announcement keeps the first text".to_owned()),
     ];
     let said: Vec<String> = said.into_iter().flatten().collect();
     if said.is_empty() { String::new() } else { format!(" ({})", said.join(", ")) }
@@ -132,10 +133,14 @@ pub(super) fn format_reaction(reaction: &crate::api::ReactionView) -> String {
 /// The placeholder shown at a gap in the history.
 pub(super) const HISTORY_GAP_TEXT: &str = "messages that belong here have not arrived yet";
 
-/// Formats a history message, preceded by a gap line if earlier messages are missing.
+/// Formats a history message, preceded by a gap line if earlier messages are missing. Its delivery comes before the
+/// author, where no text can imitate it.
 pub(super) fn message_in_history(shown: &MessageView) -> String {
     let gap = if shown.gap_before { format!("{CONTINUATION_INDENT}({HISTORY_GAP_TEXT})\n") } else { String::new() };
-    format!("{gap}{}", format_message(shown))
+    let delivery = shown.marks.delivery.as_ref().map(|it| format!(" [{}]", super::delivery::describe(it)));
+    let line =
+        format!("{}{} {}", format_local_time(shown.at_ms), delivery.unwrap_or_default(), message_without_time(shown));
+    format!("{gap}{}", wrap_to_terminal(line))
 }
 
 /// Formats a notice or announcement, marking unread ones with `!`.
@@ -145,7 +150,8 @@ fn format_notice(what: &str, notice: &NoticeView) -> String {
         .as_deref()
         .map_or("(the text arrives when a device that has it is online)".into(), sanitize_multiline);
     let (mark, id) = (if notice.read { '*' } else { '!' }, abbreviate_message_id(&notice.id));
-    format!("{mark} {what}: {} {id} <{}> {text}", format_local_time(notice.at_ms), format_device(&notice.from))
+    let edited = if notice.edited_since_announced { " (edited since; history has the new text)" } else { "" };
+    format!("{mark} {what}: {} {id}{edited} <{}> {text}", format_local_time(notice.at_ms), format_device(&notice.from))
 }
 
 /// Abbreviates a message id when there is no log from which to compute the shortest unique prefix.
@@ -381,6 +387,7 @@ pub(super) fn format_event(event: &Event) -> Option<String> {
             let why = trouble.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
             format!("* the broadcast of {} has ended{why}", format_device(&live.speaker))
         }
+        Event::Delivery { .. } | Event::Typing { .. } => return None,
         Event::OnAir(_) | Event::LiveFrame { .. } => return None,
         Event::Warning { text } | Event::WarningWithRemedy(WarningView { text, .. }) => {
             format!("! {}", sanitize_multiline(text))

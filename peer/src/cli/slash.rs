@@ -39,7 +39,8 @@ pub(super) async fn run(context: &Context, pool: &str, line: &str, signals: &mut
         _ if cli.common.home.is_some() => invalid("--home cannot be used in the chat, only on the command line"),
         Command::Open(_) => invalid("a device is in one pool at a time: /quit, then rockpool open POOL"),
         Command::Close(args) => {
-            super::uploads::confirm_cutting_off(context, None, args.yes).await.map(|()| Outcome::Ask(Request::Close))
+            super::uploads::confirm_cutting_off(context, None, args.yes).await?;
+            super::delivery::confirm_leaving(context, args.yes).await.map(|_| Outcome::Ask(Request::Close))
         }
         _ => {
             let common = super::Common { home: Some(context.home.root().to_owned()), ..cli.common };

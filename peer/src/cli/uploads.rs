@@ -7,7 +7,7 @@ use super::confirm::confirm;
 use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
 use super::signals::Signals;
-use super::{Context, print};
+use super::{Context, delivery, print};
 use crate::api::{ApiError, ReceiverState, ReceiverView, Reply, Request, UploadView};
 use crate::home::HomeFolder;
 
@@ -89,27 +89,38 @@ pub(super) async fn confirm_cutting_off(context: &Context, offer: Option<&str>, 
     Ok(())
 }
 
-/// Asks before opening the pool with this id closes another from which somebody is fetching.
+/// Asks before opening the pool with this id closes another from which somebody is fetching, or which has undelivered
+/// messages.
 pub(super) async fn confirm_switching_to(context: &Context, pool_id: &str) -> Result<(), ApiError> {
     let Ok(Some(mut local)) = LocalClient::try_connect(&context.home).await else { return Ok(()) };
     match local.request_and_wait(Request::Status, drop).await {
-        Ok(Reply::Status(status)) if status.pool_id != pool_id => confirm_cutting_off(context, None, false).await,
+        Ok(Reply::Status(status)) if status.pool_id != pool_id => {
+            confirm_cutting_off(context, None, false).await?;
+            match context.json {
+                true => delivery::warn_of_leaving(context).await,
+                false => _ = delivery::confirm_leaving(context, false).await?,
+            }
+            Ok(())
+        }
         _ => Ok(()),
     }
 }
 
-/// Keeps the pool open after the user has left the chat, until nobody is fetching or a signal arrives. `during_chat`
-/// has listened since the chat began: if it was ended by a signal other than Ctrl-C, nothing is waited for.
+/// Keeps the pool open after the user has left the chat, until nobody is fetching and all messages are delivered, or a
+/// signal arrives. `during_chat` has listened since the chat began: if it was ended by a signal other than Ctrl-C,
+/// nothing is waited for.
 pub(super) async fn wait_for_receivers(context: &Context, mut during_chat: Signals) {
     if context.json || !std::io::stdin().is_terminal() || !std::io::stdout().is_terminal() {
-        return;
+        return delivery::warn_of_leaving(context).await;
     }
-    let Some(who) = who_is_fetching(&context.home, None).await else { return };
     while let Some(is_interrupt) = futures::FutureExt::now_or_never(during_chat.next_is_interrupt()) {
         if !is_interrupt {
-            return;
+            return delivery::warn_of_leaving(context).await;
         }
     }
+    let Some(who) = who_is_fetching(&context.home, None).await else {
+        return delivery::wait_for_delivery(context, &mut during_chat).await;
+    };
     note!("{who}. The pool closes when that is done; Ctrl-C cuts it off now.");
     let done = async {
         while who_is_fetching(&context.home, None).await.is_some() {
@@ -120,4 +131,5 @@ pub(super) async fn wait_for_receivers(context: &Context, mut during_chat: Signa
         () = done => {}
         () = during_chat.next() => {}
     }
+    delivery::warn_of_leaving(context).await;
 }

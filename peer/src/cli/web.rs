@@ -79,6 +79,9 @@ pub(super) async fn run(context: &Context, args: WebArgs, first: Option<InitialP
         outcome = serve => outcome,
         () = signals.next() => Ok(()),
     };
+    if device.owns_pool().await {
+        super::delivery::warn_of_leaving(context).await;
+    }
     device.close_pool().await;
     outcome
 }

@@ -67,6 +67,11 @@ impl Device {
         ended
     }
 
+    /// Returns whether this process has a pool open, which then closes with it.
+    pub(crate) async fn owns_pool(&self) -> bool {
+        self.daemon.lock().await.is_some()
+    }
+
     /// Closes the pool if this process has it open.
     pub(crate) async fn close_pool(&self) {
         if let Some(daemon) = self.daemon.lock().await.take()

@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::delivery::DeliveryView;
+
 /// A message's metadata: whisper recipient, reply target, mentions, edits and reactions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -21,6 +23,14 @@ pub struct MessageMetadata {
     pub edited: bool,
     /// Reactions, most frequent first.
     pub reactions: Vec<ReactionView>,
+    /// How far the message has come, if this device wrote it and knows.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub delivery: Option<DeliveryView>,
+    /// Whether the message is pinned as an announcement and was edited since. The announcement keeps the first text.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub edited_since_announced: bool,
 }
 
 /// A reference to another message.

@@ -16,6 +16,7 @@
 
 mod board;
 mod conversation;
+mod delivery;
 mod downloads;
 mod error;
 mod files;
@@ -31,6 +32,7 @@ mod warning;
 
 pub use board::{BoardRequest, BoardView, Ink, StretchView, StrokeView, SvgCursor};
 pub use conversation::{MessageMetadata, MessageRef, ReactionView, Search};
+pub use delivery::{DeliveryChange, DeliveryState, DeliveryView, PrivacySettings, ReceiptView};
 pub use downloads::{DeletionSummary, DownloadState, HeldFile, ListedDownload};
 pub use error::{ApiError, ErrorCode};
 pub use files::{
@@ -140,6 +142,33 @@ pub enum Request {
         /// Returns only messages before the one with this [`MessageView::id`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<String>,
+    },
+    /// Lists the devices that have or should get one of this device's messages, as [`Reply::Receipts`].
+    Receipts {
+        /// The message's [`MessageView::id`] or [`MessageMetadata::short_id`].
+        message: String,
+    },
+    /// Counts the messages that would wait if the pool closed now, as [`Reply::Undelivered`].
+    Undelivered,
+    /// Tells the authors that the user has seen a message and all before it, unless read marks are off. Replies with
+    /// [`Reply::Done`].
+    MarkRead {
+        /// The message's [`MessageView::id`] or [`MessageMetadata::short_id`].
+        message: String,
+    },
+    /// Tells the others that the user is writing to the pool or has stopped, unless typing indicators are off. Repeat
+    /// it every second or two while the user types. Replies with [`Reply::Done`].
+    Typing { active: bool },
+    /// Streams [`Event::Delivery`] and [`Event::Typing`], which [`Request::Subscribe`] leaves out.
+    Activity,
+    /// Stores the given privacy settings; an absent one stays. Replies with [`Reply::Privacy`].
+    Privacy {
+        #[serde(default)]
+        #[cfg_attr(test, ts(optional = nullable))]
+        read_marks: Option<bool>,
+        #[serde(default)]
+        #[cfg_attr(test, ts(optional = nullable))]
+        typing: Option<bool>,
     },
     /// Lists the pool's open offers as [`Reply::Offers`].
     Offers,
@@ -397,6 +426,10 @@ pub enum Reply {
     /// The reply to [`Request::Say`].
     Message(MessageView),
     History(Vec<MessageView>),
+    Receipts(Vec<ReceiptView>),
+    /// The number of this device's messages that no other device has. 0 if there is nobody else to get them.
+    Undelivered(usize),
+    Privacy(PrivacySettings),
     /// The reply to [`Request::Search`].
     Found {
         /// The matches in this batch, newest first.
@@ -449,6 +482,10 @@ pub enum Event {
         /// The message's id ([`MessageView::id`]).
         message: String,
     },
+    /// Messages of this device have come further. Of many, only the newest are listed. See [`Request::Activity`].
+    Delivery { messages: Vec<DeliveryChange> },
+    /// The other people who are typing. Each event replaces the previous list. See [`Request::Activity`].
+    Typing { devices: Vec<DeviceView> },
     /// A new member joined the pool.
     MemberIn(PersonView),
     /// A member left the pool or was removed.

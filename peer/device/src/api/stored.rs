@@ -81,6 +81,9 @@ pub struct NoticeView {
     /// The message text, or `None` until it has arrived.
     pub text: Option<String>,
     pub read: bool,
+    /// Whether this is an announcement whose message was edited. `text` is what was announced.
+    #[serde(default)]
+    pub edited_since_announced: bool,
 }
 
 /// An account's usage and limits for saved messages.

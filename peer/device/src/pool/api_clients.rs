@@ -15,6 +15,8 @@ const BUFFERED_WARNINGS_MAX: usize = 32;
 #[derive(Default)]
 pub(super) struct ApiClients {
     pub(super) subscribers: Vec<Subscriber>,
+    /// Callers that follow delivery marks and typing indicators.
+    pub(super) activity_watchers: Vec<Subscriber>,
     pub(super) broadcast: BroadcastClients,
     pub(super) board_watchers: BoardWatchers,
     /// Callers that requested closing the pool.
@@ -56,6 +58,7 @@ impl ApiClients {
             subscriber.send_final_event(Event::Closed { reason: reason.into(), text: text.into() });
         }
         self.broadcast.close_all();
+        self.activity_watchers.drain(..).for_each(Subscriber::finish);
         self.board_watchers.close_all(text);
         self.closers.drain(..).for_each(|closer| closer.answer(Ok(Reply::Done)));
     }

@@ -205,6 +205,11 @@ impl Subscriber {
         status != SendStatus::Gone
     }
 
+    /// Ends the stream with [`Reply::Done`].
+    pub(super) fn finish(self) {
+        self.caller.answer(Ok(Reply::Done));
+    }
+
     /// Sends the final event, using the reserved queue slot.
     pub(super) fn send_final_event(mut self, event: Event) {
         self.report_dropped_events();

@@ -10,7 +10,7 @@ use super::caller::{Call, Caller, Subscriber};
 use super::machine::Pending;
 use super::naming::{find_message, find_recipient};
 use super::open::OpenPool;
-use super::{conversation, map, offer_versions, view, votes};
+use super::{conversation, delivery, map, offer_versions, view, votes};
 use crate::api::{Allowed, ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
 
 /// The maximum number of messages per reply.
@@ -83,6 +83,14 @@ impl OpenPool {
                     caller.answer(Ok(Reply::History(newest_that_fit(messages))));
                 }
             },
+            Request::Receipts { message } => caller.answer(delivery::receipts(peer, &message)),
+            Request::Undelivered => caller.answer(Ok(Reply::Undelivered(delivery::undelivered_count(peer)))),
+            Request::MarkRead { message } => self.mark_read(&message, caller),
+            Request::Typing { active } => self.announce_typing(active, caller),
+            Request::Activity => self.watch_activity(caller),
+            Request::Privacy { read_marks, typing } => {
+                caller.answer(self.home.change_privacy(read_marks, typing).map(Reply::Privacy))
+            }
             Request::Offers => {
                 let offers = view::open_offers(&self.machine.peer).into_iter().rev().take(OFFERS_PER_REPLY_MAX);
                 let offers =

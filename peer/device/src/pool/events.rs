@@ -43,6 +43,8 @@ impl OpenPool {
             CoreEvent::Board(changed) => {
                 return self.clients.board_watchers.publish_changes(&self.machine.peer, changed);
             }
+            CoreEvent::Delivery(changed) => return self.publish_delivery(&changed),
+            CoreEvent::Typing => return self.publish_typing(),
             CoreEvent::Notice(..) => return self.deliver_unread_notices(),
             CoreEvent::MemberIn(account) => Some(Event::MemberIn(view::person_view(&self.machine.peer, account))),
             CoreEvent::MemberOut(account) => Some(Event::MemberOut(view::person_view(&self.machine.peer, account))),

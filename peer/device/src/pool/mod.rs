@@ -16,6 +16,7 @@
 //! | `upgrade` | follows a `pool upgrade` |
 //! | `recovery`, `recovery_watch` | the wait or the fork after a restore of the cluster |
 //! | `calls`, `conversation`, `stored`, `live`, `votes`, `naming` | request handlers |
+//! | `delivery` | delivery marks, read marks and typing indicators |
 //! | `warnings` | stores the warnings that no subscriber has received |
 //! | `stored_pool` | reads a pool that is not open |
 //! | `refusal` | the state machine's refusals as API errors |
@@ -35,6 +36,7 @@ mod calls;
 mod cluster;
 mod contacts;
 mod conversation;
+mod delivery;
 mod download_views;
 mod downloads;
 mod events;

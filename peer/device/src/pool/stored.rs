@@ -52,10 +52,12 @@ impl OpenPool {
     /// Sends each notice as its own event, since together they may exceed the line limit.
     fn list_notices(&mut self, reason: NoticeReason, caller: &Caller) {
         let peer = &self.machine.peer;
-        let handed = peer
-            .notices(reason)
-            .into_iter()
-            .filter(|it| caller.event(notice_event(peer, reason, it)) == SendStatus::Yes);
+        let mut notices = peer.notices(reason);
+        if reason == NoticeReason::Announced {
+            notices.extend(peer.pending_announcements());
+            notices.sort_by_key(|notice| notice.at_ms);
+        }
+        let handed = notices.into_iter().filter(|it| caller.event(notice_event(peer, reason, it)) == SendStatus::Yes);
         let read = StoredMessageCommand::Read(handed.map(|notice| (reason, notice.id)).collect());
         caller.answer(Ok(Reply::Kept(StoredMessageView::Listed { muted: peer.is_muted() })));
         self.submit_command(Command::Kept(read), Pending::Plain(Caller::nobody()));
@@ -82,7 +84,9 @@ impl OpenPool {
 
 fn notice_event(peer: &Peer, reason: NoticeReason, notice: &Notice) -> Event {
     let Notice { id, at_ms, text, read } = notice.clone();
-    let view = NoticeView { id: view::message_id(id), from: view::device_view(peer, id.device), at_ms, text, read };
+    let edited_since_announced = reason == NoticeReason::Announced && peer.message(id).is_some_and(|it| it.edited);
+    let from = view::device_view(peer, id.device);
+    let view = NoticeView { id: view::message_id(id), from, at_ms, text, read, edited_since_announced };
     match reason {
         NoticeReason::Tagged => Event::Notice(view),
         NoticeReason::Announced => Event::Announcement(view),

@@ -1,15 +1,19 @@
 //! Converts devices, messages and offers to their local API views.
 
+use std::collections::BTreeSet;
+
 use rockpool_peer_core::names::{sanitize_file_name, sanitize_for_display};
-use rockpool_peer_core::{EntryId, FileOffer, Kind, Message, Peer, Recipient, Root, StoredEntry};
+use rockpool_peer_core::{self as core, EntryId, FileOffer, Kind, Message, Peer, Recipient, Root, StoredEntry};
 use rockpool_proto::{AccountId, DeviceId};
 
 use super::naming::short_message_id;
 use crate::api::{ApiError, DeviceView, ErrorCode, MessageView, OfferView, PersonView};
-use crate::api::{MessageMetadata, MessageRef, ReactionView};
+use crate::api::{DeliveryState, DeliveryView, MessageMetadata, MessageRef, ReactionView};
 
 /// The maximum number of members named per reaction.
 const REACTORS_NAMED_MAX: usize = 5;
+/// The maximum number of members named as having or having read a message.
+const READERS_NAMED_MAX: usize = 5;
 
 /// Formats an entry id as the API's message id.
 pub(super) fn message_id(id: EntryId) -> String {
@@ -89,6 +93,30 @@ fn message_metadata(peer: &Peer, id: EntryId, message: &Message) -> MessageMetad
         mentions_me: me.is_some_and(|me| message.text.tagged.contains(&me.account)),
         edited: message.edited,
         reactions: reactions.collect(),
+        delivery: delivery_view(peer, id),
+        edited_since_announced: message.edited && peer.is_announced(id),
+    }
+}
+
+pub(super) fn delivery_view(peer: &Peer, id: EntryId) -> Option<DeliveryView> {
+    let delivery = peer.delivery(id)?;
+    let people = |least: core::DeliveryState| {
+        let devices = delivery.devices.iter().filter(|(_, state)| *state >= least);
+        let owners = devices.filter_map(|(device, _)| peer.directory().member_of(*device));
+        let names = BTreeSet::from_iter(owners.map(|owner| owner.login_name.as_str()));
+        (names.len(), names.into_iter().take(READERS_NAMED_MAX).map(sanitize_for_display).collect())
+    };
+    let ((delivered, delivered_to), (read, read_by)) =
+        (people(core::DeliveryState::Delivered), people(core::DeliveryState::Read));
+    Some(DeliveryView { state: delivery_state(delivery.state), delivered, read, delivered_to, read_by })
+}
+
+pub(super) fn delivery_state(state: core::DeliveryState) -> DeliveryState {
+    match state {
+        core::DeliveryState::Local => DeliveryState::Local,
+        core::DeliveryState::Delivered => DeliveryState::Delivered,
+        core::DeliveryState::Read => DeliveryState::Read,
+        _ => DeliveryState::Sent,
     }
 }
 

@@ -88,6 +88,7 @@ fn title_row(state: &State) -> Row {
         (!status.cluster_connected).then(|| "cluster out of reach".to_owned()),
         (status.gaps || !status.unheard.is_empty()).then(|| "messages may be missing".to_owned()),
         Some(format!("{} here", status.present.len())),
+        (state.activity.undelivered > 0).then(|| format!("{} only on this device", state.activity.undelivered)),
         (!state.offers.is_empty()).then(|| format!("{} on offer", state.offers.len())),
         state.page.as_ref().map(|page| format!("page at {page}")),
     ];
@@ -126,6 +127,8 @@ fn hint_row(state: &State, columns: usize) -> Row {
         rule("more below · Esc goes to the end").yellow()
     } else if let Some(name) = state.commands.values().next_back() {
         rule(&format!("/{} is running · Ctrl-C stops it", sanitize_line(name)))
+    } else if let Some(typing) = state.activity.typing_text() {
+        rule(&typing).dim()
     } else if state.output.contains("://") {
         rule("F3 shows the address in one piece, for copying")
     } else {

@@ -37,6 +37,12 @@ impl Editor {
         self.input.value().is_empty()
     }
 
+    /// Returns whether the line is a message to the pool, not a command.
+    pub(super) fn holds_message(&self) -> bool {
+        let (before, after) = self.split_at_cursor();
+        before.chars().chain(after.chars()).find(|c| !c.is_whitespace()).is_some_and(|first| first != '/')
+    }
+
     pub(super) fn handle_key(&mut self, key: KeyEvent) {
         self.completion = None;
         let request = match (key.code, key.modifiers) {

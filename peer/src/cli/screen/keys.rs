@@ -19,10 +19,12 @@ const HELP: &str = "  Tab         complete, or the next choice
   F2          show or hide the members
   F3          the last output alone, for copying
   Ctrl-C      clear the line, stop a command, leave
-  /help       the commands";
+  /help       the commands
+  Your messages: ○ only here, → passed on, ✓ delivered, ✓✓ read";
 
 impl State {
     pub(super) fn handle_input(&mut self, event: Event, list: ListFolder) {
+        let is_typed = matches!(event, Event::Key(_) | Event::Paste(_)) && !self.is_prompt_active();
         match event {
             Event::Key(key) => self.handle_key(key, list),
             Event::Paste(text) if self.is_prompt_active() => self.add_to_answer(&text),
@@ -31,6 +33,9 @@ impl State {
             Event::FocusLost => self.unfocused = true,
             Event::Resize(..) => self.effects.push(Effect::Repaint),
             Event::Mouse(_) => {}
+        }
+        if is_typed {
+            self.report_typing();
         }
     }
 

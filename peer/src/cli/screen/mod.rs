@@ -8,6 +8,7 @@
 //! Slash commands are the CLI's commands. Each runs on its own thread, where it can block on a prompt while the
 //! conversation continues. Its output and prompts arrive through [`super::output_redirect`].
 
+mod activity;
 mod complete;
 mod draw;
 mod editor;

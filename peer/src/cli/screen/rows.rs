@@ -9,7 +9,7 @@ use rockpool_peer_core::names::sanitize_lines_for_display;
 use unicode_width::UnicodeWidthStr;
 
 use super::transcript::{Body, NoteStyle, Transcript};
-use crate::api::MessageView;
+use crate::api::{DeliveryState, MessageView};
 use crate::cli::line_wrap::CONTINUATION_INDENT;
 use crate::cli::print::{self, sanitize_line};
 
@@ -74,7 +74,9 @@ fn render_message(transcript: &Transcript, view: &MessageView, columns: usize) -
     };
     let mut lines = text.split('\n').map(|line| Span::styled(line, style));
     let first = [
-        format!("{} {}", print::format_local_time(view.at_ms), marks.short_id).dim(),
+        print::format_local_time(view.at_ms).dim(),
+        delivery_mark(view),
+        format!(" {}", marks.short_id).dim(),
         Span::styled(print::format_message_labels(marks), mark),
         " <".dim(),
         sanitize_line(&view.from.author).fg(colour_for_name(&view.from.author)).bold(),
@@ -88,6 +90,16 @@ fn render_message(transcript: &Transcript, view: &MessageView, columns: usize) -
         rows.extend(wrap(&[format!("    {}", signs.join("   ")).dim()], columns));
     }
     rows
+}
+
+fn delivery_mark(view: &MessageView) -> Span<'static> {
+    match view.marks.delivery.as_ref().filter(|_| !view.retracted).map(|delivery| delivery.state) {
+        None => Span::default(),
+        Some(DeliveryState::Local) => " ○".yellow().bold(),
+        Some(DeliveryState::Delivered) => " ✓".dim(),
+        Some(DeliveryState::Read) => " ✓✓".green(),
+        Some(_) => " →".dim(),
+    }
 }
 
 fn indent(columns: usize) -> &'static str {

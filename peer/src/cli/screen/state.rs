@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ratatui::layout::Size;
 use zeroize::Zeroizing;
 
+use super::activity::Activity;
 use super::editor::Editor;
 use super::limits::{FULL_RELOAD_TICKS, OUTPUT_BYTES_MAX};
 use super::scroll::Scroll;
@@ -22,6 +23,9 @@ pub(super) enum RequestPurpose {
     Status,
     People,
     Offers,
+    Undelivered,
+    /// Delivery marks, read marks and typing, which an earlier release's daemon refuses.
+    Activity,
     ChatInput,
 }
 
@@ -61,6 +65,7 @@ pub(super) struct State {
     /// Bytes hashed and total bytes of each offer being prepared, by request id.
     pub hashing: BTreeMap<u64, (u64, u64)>,
     pub transcript: Transcript,
+    pub activity: Activity,
     pub scroll: Scroll,
     /// The size of the conversation pane at the last redraw.
     pub pane: Size,
@@ -92,7 +97,10 @@ pub(super) struct State {
 impl State {
     /// Creates the initial state. `page` is the full URL of this device's web page.
     pub(super) fn new(pool_id: &str, page: Option<&str>) -> State {
-        let effects = vec![Effect::Ask(RequestPurpose::News, Request::Subscribe)];
+        let effects = vec![
+            Effect::Ask(RequestPurpose::News, Request::Subscribe),
+            Effect::Ask(RequestPurpose::Activity, Request::Activity),
+        ];
         let mut state = State { pool_id: pool_id.to_owned(), effects, ..State::default() };
         if let Some(url) = page {
             state.page = url.split('/').nth(2).map(str::to_owned);
@@ -106,6 +114,9 @@ impl State {
     pub(super) fn take_effects(&mut self) -> Vec<Effect> {
         if self.is_being_read() {
             (self.unread, self.unread_for_me) = (0, 0);
+            let (newest, loaded) = (self.transcript.messages().next_back(), self.transcript.messages().count());
+            let read = newest.and_then(|newest| self.activity.read_up_to(&newest.id, loaded));
+            self.effects.extend(read.map(|request| Effect::Ask(RequestPurpose::Activity, request)));
         }
         let older = self.scroll.is_near_top(&self.transcript, self.pane);
         self.effects.extend(
@@ -115,6 +126,7 @@ impl State {
             (RequestPurpose::Status, Request::Status),
             (RequestPurpose::People, Request::People),
             (RequestPurpose::Offers, Request::Offers),
+            (RequestPurpose::Undelivered, Request::Undelivered),
         ];
         for (purpose, request) in lists {
             if self.stale.contains(&purpose) && self.awaited.insert(purpose) {
@@ -134,6 +146,12 @@ impl State {
         }
     }
 
+    /// Reports whether the user is writing a message. Commands and whispers begin with a slash, and are not reported.
+    pub(super) fn report_typing(&mut self) {
+        let request = self.activity.typed(self.editor.holds_message(), self.ticks);
+        self.effects.extend(request.map(|request| Effect::Ask(RequestPurpose::Activity, request)));
+    }
+
     /// Handles a reply line for request `id`.
     pub(super) fn on_reply(&mut self, id: u64, purpose: RequestPurpose, body: ReplyBody) {
         if !matches!(body, ReplyBody::Event(_)) {
@@ -147,6 +165,8 @@ impl State {
             (RequestPurpose::Status, ReplyBody::Ok(Reply::Status(status))) => self.on_status(status),
             (RequestPurpose::People, ReplyBody::Ok(Reply::People(people))) => self.people = people,
             (RequestPurpose::Offers, ReplyBody::Ok(Reply::Offers(offers))) => self.offers = offers,
+            (_, ReplyBody::Ok(Reply::Undelivered(count))) => self.activity.undelivered = count,
+            (RequestPurpose::Undelivered | RequestPurpose::Activity, _) => {}
             // Older daemons cannot list members. Online devices are still shown.
             (RequestPurpose::People, _) => {}
             (_, ReplyBody::Ok(reply)) => {
@@ -197,6 +217,7 @@ impl State {
 
     fn reload(&mut self) {
         self.transcript.schedule_reload();
+        self.stale.insert(RequestPurpose::Undelivered);
         self.stale.extend([RequestPurpose::Status, RequestPurpose::People, RequestPurpose::Offers]);
     }
 
@@ -214,7 +235,14 @@ impl State {
     }
 
     fn on_event(&mut self, id: u64, event: Event) {
+        if matches!(event, Event::Message(_) | Event::Edited(_) | Event::Retracted { .. } | Event::Delivery { .. }) {
+            self.stale.insert(RequestPurpose::Undelivered);
+        }
         match event {
+            Event::Delivery { messages } => messages.into_iter().for_each(|change| {
+                self.transcript.update_message(&change.id, |message| message.marks.delivery = Some(change.delivery));
+            }),
+            Event::Typing { devices } => self.activity.typists = devices,
             Event::Message(message) => self.on_message(message),
             Event::Edited(message) => self.on_message_changed(message),
             Event::Reacted { message, .. } => self.on_message_changed(*message),

@@ -3,6 +3,7 @@
 mod backup;
 mod chat;
 mod damaged_home;
+mod delivery;
 mod downloaded_files;
 mod folders;
 mod local;

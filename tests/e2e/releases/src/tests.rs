@@ -106,7 +106,10 @@ fn old_device_homes_keep_identity_and_history_and_can_still_chat() -> Result<()>
         ensure_same_output(&expected, &device_output::replay_commands(&env, &expected)?)?;
         let mut pool = open_pool_on_all_devices(&env)?;
         pool.exchange_messages(&env, "new program")?;
-        let history = pool.bob.must(&["history"])?;
+        let mut history = pool.bob.must(&["history"])?;
+        // Delivery marks move on.
+        let messages = history.as_array_mut().into_iter().flatten();
+        messages.filter_map(|message| message.as_object_mut()).for_each(|message| _ = message.remove("delivery"));
         pool.close(&env)?;
 
         // Gives a pool that predates ledgers a signed membership, and does nothing to newer pools.

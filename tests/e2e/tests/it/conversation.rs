@@ -151,7 +151,8 @@ fn interactive_chat_runs_commands_and_their_prompts() -> Result<()> {
     types("/pool remove bob\r", &["[y/N]"])?;
     types("n\r", &["nothing was changed", "> "])?;
     assert_eq!(message_texts(&ann, &["history"])?, ["hello", "it's \"so\""]);
-    types("/close\r", &[])?;
+    types("/close\r", &["2 messages are only on this device", "[y/N]"])?;
+    types("y\r", &[])?;
     assert!(wait_until("the chat's end", DEADLINE, || script.try_wait().ok()?)?.success());
     Ok(())
 }

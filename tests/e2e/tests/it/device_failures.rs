@@ -367,6 +367,8 @@ fn concurrent_open_commands_report_consistent_results() -> Result<()> {
 fn chat_restores_terminal_settings_on_exit() -> Result<()> {
     let fixture = Fixture::new()?;
     let program = rockpool_e2e::process::binary("rockpool")?;
+    // Leaving the chat waits until its message is delivered.
+    let _at_bob = fixture.bob.open(POOL)?;
     for leaves in ["by itself", "because the pool is closed"] {
         // `script` runs the chat in a pseudo-terminal.
         let chat = format!(

@@ -1,0 +1,110 @@
+// The mark on an own message, the list of who has it, and the line that says who is typing.
+
+import { For, Match, Show, Switch, createMemo, createResource } from "solid-js";
+import type { DeliveryState, DeliveryView } from "../api";
+import { useApp } from "../context";
+import { onlyHere } from "../shell/leaving";
+import { Dialog } from "../ui/Dialog";
+import { Icon } from "../ui/Icon";
+import { Loaded } from "../ui/Loaded";
+import "./delivery.css";
+import type { Held } from "./history";
+import { useTalk } from "./state";
+
+/** Each state has its own shape, so that colour is not the only cue. */
+export const MARKS: Record<DeliveryState, string> = {
+  local: "M4 12a8 8 0 1016 0 8 8 0 10-16 0M12 8v4l3 2",
+  sent: "M5 12h13M13 7l5 5-5 5",
+  delivered: "M5 13l4 4L19 7",
+  read: "M2 13l4 4L16 7M12 16l1 1L23 7",
+};
+
+const ON_DEVICE: Record<DeliveryState, string> = {
+  local: "Not yet",
+  sent: "Passed on",
+  delivered: "Delivered",
+  read: "Read",
+};
+
+function describe({ state, delivered, delivered_to, read, read_by }: DeliveryView) {
+  const names = (named: string[], count: number) =>
+    named.join(", ") + (count > named.length ? ` and ${count - named.length} more` : "");
+  if (state === "local") return "Only on this device";
+  if (state === "delivered") return `Delivered to ${names(delivered_to, delivered)}`;
+  if (state === "read") return `Read by ${names(read_by, read)}`;
+  return "Passed on, not yet confirmed by a recipient";
+}
+
+/** A click opens the details. For the keyboard they are in the message's menu. */
+export const Mark = (props: { delivery: DeliveryView; onClick: (event: { currentTarget: HTMLElement }) => void }) => (
+  <span
+    class="talk-delivery"
+    role="img"
+    data-state={props.delivery.state}
+    aria-label={describe(props.delivery)}
+    title={describe(props.delivery)}
+    onClick={(event) => props.onClick(event)}
+  >
+    <Icon path={MARKS[props.delivery.state]} />
+  </span>
+);
+
+export function DeliveryDialog(props: { message: Held; onClose: () => void }) {
+  const { device } = useApp();
+  const [receipts, { refetch }] = createResource(
+    () => props.message.view(),
+    ({ id }) => device.ask("receipts", { message: id }),
+  );
+  return (
+    <Dialog title="Who has this message" onClose={props.onClose}>
+      <Loaded from={receipts} retry={refetch}>
+        {(all) => (
+          <>
+            <ul class="plain stack">
+              <For each={all()} fallback={<li class="muted">There is no other device to deliver it to.</li>}>
+                {(it) => (
+                  <li class="row">
+                    <span class="grow">
+                      <bdi>{it.author}</bdi> <bdi class="muted">{it.device}</bdi>
+                    </span>
+                    <span class="talk-delivery" data-state={it.state}>
+                      <Icon path={MARKS[it.state]} /> {ON_DEVICE[it.state]}
+                    </span>
+                  </li>
+                )}
+              </For>
+            </ul>
+            <Show when={all().some((it) => it.state === "sent")}>
+              <p class="muted small">
+                “Passed on” means that a device has the message but has not confirmed it as a recipient: it is your own,
+                only carries a whisper, or runs an earlier release.
+              </p>
+            </Show>
+          </>
+        )}
+      </Loaded>
+    </Dialog>
+  );
+}
+
+/** A line of constant height above the composer, so that the conversation does not jump. */
+export function ActivityLine() {
+  const { activity } = useTalk();
+  const names = createMemo(() => [...new Set(activity.typists().map((it) => it.author))].sort());
+  return (
+    <p class="talk-activity muted">
+      <Switch>
+        <Match when={names().length === 1}>
+          <bdi>{names()[0]}</bdi> is typing…
+        </Match>
+        <Match when={names().length === 2}>
+          <bdi>{names()[0]}</bdi> and <bdi>{names()[1]}</bdi> are typing…
+        </Match>
+        <Match when={names().length > 2}>{names().length} people are typing…</Match>
+        <Match when={activity.undelivered()}>
+          <span class="talk-undelivered">{onlyHere(activity.undelivered())}. Stay online.</span>
+        </Match>
+      </Switch>
+    </p>
+  );
+}

@@ -1,0 +1,49 @@
+// Delivery marks and typing indicators as they arrive, and the user's own reading and typing as it is reported.
+
+import { createEffect, createSignal, onCleanup } from "solid-js";
+import type { DeviceView, Event } from "../api";
+import { useApp } from "../context";
+import type { History } from "./history";
+import { createFollowed } from "./lists";
+
+/** The least time between two reports that the user is still typing. */
+const TYPING_REPORT_MS = 1_000;
+
+/** `watching` says whether the end of the conversation is on the screen. */
+export function createActivity(history: History, watching: () => boolean) {
+  const { device, home } = useApp();
+  const [typists, setTypists] = createSignal<DeviceView[]>([]);
+  const undelivered = createFollowed(() => device.ask("undelivered", {}), "message", "edited", "retracted");
+  // The user did not ask for these requests, and the daemon of an earlier release refuses them.
+  const quietly = (request: Promise<void>) => void request.catch(() => {});
+
+  function onEvent(event: Event) {
+    if (event.event === "typing") return void setTypists(event.devices);
+    if (event.event === "delivery")
+      for (const { id, delivery } of event.messages) history.get(id)?.set((old) => ({ ...old, delivery }));
+    void undelivered.refresh();
+  }
+  const life = new AbortController();
+  onCleanup(() => life.abort());
+  quietly(device.ask("activity", {}, { signal: life.signal, onEvent }));
+
+  // A tab is the device itself. The page of a native device can close while its pool stays open.
+  addEventListener("beforeunload", (leaving) => home().tab && undelivered.value() && leaving.preventDefault(), {
+    signal: life.signal,
+  });
+
+  createEffect(() => {
+    const newest = watching() && history.messages().at(-1);
+    if (newest) quietly(device.ask("mark_read", { message: newest.id }));
+  });
+
+  let reportedAt: number | undefined;
+  function reportTyping(active: boolean) {
+    const now = performance.now();
+    if (reportedAt === undefined ? !active : active && now - reportedAt < TYPING_REPORT_MS) return;
+    reportedAt = active ? now : undefined;
+    quietly(device.ask("typing", { active }));
+  }
+
+  return { typists, undelivered: () => undelivered.value() ?? 0, reportTyping };
+}

@@ -1,0 +1,196 @@
+//! The `receipts` and `privacy` commands, the wording of delivery marks, and the warnings about undelivered messages.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use tokio::time::{Instant, sleep};
+
+use super::confirm::confirm;
+use super::daemon_commands::unexpected_reply_error;
+use super::local_client::LocalClient;
+use super::signals::Signals;
+use super::{Context, print};
+use crate::api::{ApiError, DeliveryState, DeliveryView, Reply, Request};
+use crate::home::HomeFolder;
+
+/// How long to wait for a linked device's receipt before calling a message undelivered.
+const RECEIPT_WAIT: Duration = Duration::from_millis(1_500);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+#[derive(Args, Debug)]
+pub(super) struct ReceiptsArgs {
+    /// The message's id, shown after its time (such as 3f9:12)
+    message: String,
+}
+
+#[derive(Args, Debug)]
+#[command(after_help = "Example:\n  rockpool privacy --read-marks off --typing off")]
+pub(super) struct PrivacyArgs {
+    /// Tell authors that you have read their messages
+    #[arg(long, value_name = "SWITCH", ignore_case = true, value_parser = switch_parser())]
+    read_marks: Option<bool>,
+    /// Show others that you are typing
+    #[arg(long, value_name = "SWITCH", ignore_case = true, value_parser = switch_parser())]
+    typing: Option<bool>,
+}
+
+fn switch_parser() -> impl TypedValueParser<Value = bool> {
+    PossibleValuesParser::new(["on", "off"]).map(|word| word.eq_ignore_ascii_case("on"))
+}
+
+pub(super) fn privacy(context: &Context, args: &PrivacyArgs) -> Result<(), ApiError> {
+    context.print(&context.home.change_privacy(args.read_marks, args.typing)?, |settings| {
+        let word = |is_on| if is_on { "on" } else { "off" };
+        say!("read marks  {}\ntyping      {}", word(settings.read_marks), word(settings.typing));
+    });
+    Ok(())
+}
+
+pub(super) async fn receipts(context: &Context, ReceiptsArgs { message }: ReceiptsArgs) -> Result<(), ApiError> {
+    let reply =
+        LocalClient::connect(&context.home).await?.request_and_wait(Request::Receipts { message }, drop).await?;
+    let Reply::Receipts(receipts) = reply else { return Err(unexpected_reply_error(&reply)) };
+    context.print(&receipts, |receipts| {
+        if receipts.is_empty() {
+            say!("There is no other device to deliver it to");
+        }
+        for receipt in receipts {
+            let state = match receipt.state {
+                DeliveryState::Local => "not yet",
+                DeliveryState::Delivered => "delivered",
+                DeliveryState::Read => "read",
+                _ => "passed on",
+            };
+            say!("{state:<9}  {}, {}", print::sanitize_line(&receipt.author), print::sanitize_line(&receipt.device));
+        }
+    });
+    Ok(())
+}
+
+/// Describes a message's delivery in words, such as "read by bob; delivered to cat".
+pub(super) fn describe(delivery: &DeliveryView) -> String {
+    let names = |count: usize, named: Vec<&str>| match (print::sanitize_line(&named.join(", ")), count - named.len()) {
+        (names, 0) => names,
+        (_, more) if named.is_empty() => format!("{more} more"),
+        (names, more) => format!("{names} and {more} more"),
+    };
+    let readers = Vec::from_iter(delivery.read_by.iter().map(String::as_str));
+    let unread = delivery.delivered.saturating_sub(delivery.read);
+    // Names tell who has not read a message only if all its readers are named.
+    let others = delivery.delivered_to.iter().map(String::as_str);
+    let others = others.filter(|name| readers.len() == delivery.read && !readers.contains(name));
+    let delivered = format!("delivered to {}", names(unread, others.take(unread).collect()));
+    let read = format!("read by {}", names(delivery.read.max(readers.len()), readers));
+    match delivery.state {
+        DeliveryState::Local => "only on this device".into(),
+        DeliveryState::Delivered => delivered,
+        DeliveryState::Read if unread == 0 => read,
+        DeliveryState::Read => format!("{read}; {delivered}"),
+        _ => "passed on".into(),
+    }
+}
+
+/// Returns the sentence that says how many messages no other device has.
+pub(super) fn undelivered_text(count: usize) -> String {
+    format!("{count} {} only on this device", print::plural(count, "message is", "messages are"))
+}
+
+/// Counts the undelivered messages. A daemon that cannot tell, such as an earlier release's, has none.
+pub(super) async fn undelivered(home: &HomeFolder) -> usize {
+    match ask(home, Request::Undelivered).await {
+        Some(Reply::Undelivered(count)) => count,
+        _ => 0,
+    }
+}
+
+async fn ask(home: &HomeFolder, request: Request) -> Option<Reply> {
+    LocalClient::try_connect(home).await.ok()??.request_and_wait(request, drop).await.ok()
+}
+
+async fn has_links(home: &HomeFolder) -> bool {
+    matches!(ask(home, Request::Status).await, Some(Reply::Status(status)) if !status.linked.is_empty())
+}
+
+/// Counts the undelivered messages, after giving linked devices a moment to confirm them.
+async fn undelivered_after_wait(home: &HomeFolder) -> usize {
+    let deadline = Instant::now() + RECEIPT_WAIT;
+    loop {
+        let count = undelivered(home).await;
+        if count == 0 || Instant::now() >= deadline || !has_links(home).await {
+            return count;
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Says so if a message that was just written has no linked device to go to.
+pub(super) async fn note_if_alone(context: &Context) {
+    if !context.json && !has_links(&context.home).await && undelivered(&context.home).await > 0 {
+        note!("No other device has this yet. It is delivered when one is online while this pool is open here.");
+    }
+}
+
+/// Asks before closing a pool with undelivered messages, and returns their number. A script is only told.
+pub(super) async fn confirm_leaving(context: &Context, yes: bool) -> Result<usize, ApiError> {
+    let count = undelivered_after_wait(&context.home).await;
+    if count > 0 && !context.json {
+        match !yes && std::io::stdin().is_terminal() {
+            true => confirm(context, &format!("{}. Close the pool anyway?", leaving_text(count)), false)?,
+            false => note!("Warning: {}", leaving_text(count)),
+        }
+    }
+    Ok(count)
+}
+
+/// Warns of undelivered messages when the pool closes without a chance to ask.
+pub(super) async fn warn_of_leaving(context: &Context) {
+    match undelivered_after_wait(&context.home).await {
+        0 => {}
+        count => note!("Warning: {}", leaving_text(count)),
+    }
+}
+
+/// Keeps the pool open after the user has left the chat, until its messages are delivered or a signal arrives.
+pub(super) async fn wait_for_delivery(context: &Context, signals: &mut Signals) {
+    let count = undelivered_after_wait(&context.home).await;
+    if count == 0 {
+        return;
+    }
+    note!("{}. The pool stays open until another device is online; Ctrl-C closes it now.", undelivered_text(count));
+    let delivered = async {
+        while undelivered(&context.home).await > 0 {
+            sleep(RECEIPT_WAIT).await;
+        }
+    };
+    tokio::select! {
+        () = delivered => {}
+        () = signals.next() => {}
+    }
+}
+
+fn leaving_text(count: usize) -> String {
+    format!("{}, and cannot be delivered until you open this pool again", undelivered_text(count))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn description_names_readers_apart_from_other_recipients() {
+        let names = |count: usize| &["a", "b", "c", "d", "e"][..count.min(5)];
+        let described = [("delivered", 2, 0), ("read", 1, 1), ("read", 3, 1), ("read", 9, 6), ("from-later", 0, 0)].map(
+            |(state, delivered, read)| {
+                let (delivered_to, read_by) = (names(delivered), names(read));
+                let view = serde_json::json!({
+                    "state": state, "delivered": delivered, "read": read, "delivered_to": delivered_to, "read_by": read_by,
+                });
+                describe(&serde_json::from_value(view).unwrap())
+            },
+        );
+        let many = "read by a, b, c, d, e and 1 more; delivered to 3 more";
+        assert_eq!(described, ["delivered to a, b", "read by a", "read by a; delivered to b, c", many, "passed on"]);
+    }
+}
