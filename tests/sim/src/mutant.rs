@@ -59,6 +59,8 @@ pub enum Mutant {
     WriteSkipsNewIndex,
     /// The keys of a dropped table are deleted before the safe point has passed the drop.
     DropBeforeSafePoint,
+    /// Devices confirm a received message before it is durable.
+    DeliveredEarly,
 }
 
 impl Mutant {
@@ -84,6 +86,7 @@ impl Mutant {
             | Mutant::VoteCountedTwice
             | Mutant::ReplayedWhisperShown
             | Mutant::RestoreReadmitsRemoved
+            | Mutant::DeliveredEarly
             | Mutant::SavedInPlain => Kind::Pool,
         }
     }

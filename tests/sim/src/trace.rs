@@ -132,6 +132,8 @@ marks! {
     LOCAL: "a transaction committed without a begin",
     LOG_CUT: "a log was cut",
     READ_HEAVY_PHASE: "a read-heavy phase ran",
+    MARKED_DELIVERED: "a message was marked as delivered",
+    MARKED_READ: "a message was marked as read",
     MEMBER_REMOVED: "a member was removed",
     PACKET_ARRIVED: "an addressed packet arrived",
     PACKET_LOST: "a copy of a packet was lost with a link or a device",

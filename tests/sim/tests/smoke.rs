@@ -211,6 +211,11 @@ fn detects_a_vote_counted_twice() {
 }
 
 #[test]
+fn detects_a_delivery_confirmed_before_it_is_durable() {
+    assert_detected_with(Mutant::DeliveredEarly, "which did not happen");
+}
+
+#[test]
 fn detects_a_replayed_whisper_shown_twice() {
     assert_detected_with(Mutant::ReplayedWhisperShown, "shows this a second time");
 }

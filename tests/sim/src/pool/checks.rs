@@ -9,6 +9,7 @@
 //! Messages are checked in `delivery`, keys in `secrecy`, votes in `ledger_model`, and the final state in `final_checks`.
 
 use super::delivery::IssuedCommand;
+use super::marks::MarkFacts;
 use crate::world::Failure;
 use rockpool_directory::coordinator::RosterEvent;
 use rockpool_engine::{NodeId, Time};
@@ -35,6 +36,7 @@ pub(super) struct Checks {
     pub(super) shown: BTreeMap<(u64, EntryId), BTreeMap<usize, Time>>,
     /// The devices that show each announcement and since when, by pool and message.
     pub(super) noticed: BTreeMap<(u64, EntryId), BTreeMap<usize, Time>>,
+    pub(super) marks: MarkFacts,
     /// Every epoch key that any device has held.
     pub(super) keys: BTreeSet<[u8; 32]>,
     /// Whether the rollback test has begun, which checks the devices' events by itself.

@@ -134,6 +134,7 @@ impl World {
         self.trace_line(format_args!("d{device}"), format_args!("starts in pool {pool}"));
         self.drain_device_outputs(device)?;
         self.device_input(device, Input::Commits(self.devices[device].pool_states[&pool].commits.clone()))?;
+        self.check_all_marks(device)?;
         self.schedule_after(1_000, PoolEvent::Connect(device, incarnation));
         Ok(())
     }
@@ -370,6 +371,7 @@ impl World {
                 }
                 _ => drop(it.getting.remove(&command)),
             },
+            Output::Event(Event::Delivery(messages)) => self.check_marks(device, &messages)?,
             Output::Event(event) if self.checks.is_rolling_back => self.check_event_after_rollback(device, &event)?,
             Output::Event(event) => {
                 match event {

@@ -63,6 +63,7 @@ impl World {
                 .or_else(|| self.describe_unconverged_ledger(pool))
                 .or_else(|| self.describe_unconverged_history(pool))
                 .or_else(|| self.unsettled_stored_messages(pool))
+                .or_else(|| self.describe_missing_mark(pool))
         };
         self.describe_unfinished_command().or_else(|| (0..self.pools).find_map(unsettled))
     }
@@ -203,6 +204,7 @@ impl World {
     /// Checks the converged state against the actions performed.
     pub(super) fn run_final_checks(&mut self) -> Result<(), Failure> {
         (0..self.pools).try_for_each(|pool| self.check_pool(pool))?;
+        (0..self.people.device_count()).try_for_each(|device| self.check_all_marks(device))?;
         self.check_secrecy()?;
         self.check_whispers()?;
         self.check_saved_messages()

@@ -24,6 +24,7 @@
 //! | `calls`, `ledgers`, `members` | device RPCs, ordering of commits, membership actions |
 //! | `restores` | restores from a backup, after which devices return the lost commits |
 //! | `delivery`, `ledger_model`, `secrecy` | checks on messages, on members and votes, and on keys |
+//! | `marks` | delivery marks and read marks |
 //! | `checks`, `final_checks` | safety invariants, and final checks |
 //! | `misbehaviour` | a malicious device and the reports against it |
 //! | `rollback` | a device whose store is restored from an old copy |
@@ -46,6 +47,7 @@ mod final_checks;
 mod ledger_model;
 mod ledgers;
 mod links;
+mod marks;
 mod members;
 mod misbehaviour;
 mod mutant;

@@ -104,6 +104,9 @@ pub(super) struct Peer {
     /// The whispers shown so far. `replayed` holds those that were received again.
     whispers: Vec<Arc<peer::StoredEntry>>,
     replayed: Vec<Arc<peer::StoredEntry>>,
+    /// The latest write with an entry of the device's own, and the latest write that is durable.
+    own_write: u64,
+    persisted: u64,
 }
 
 impl Peer {
@@ -118,6 +121,8 @@ impl Peer {
             presence_epoch: 0,
             whispers: Vec::new(),
             replayed: Vec::new(),
+            own_write: 0,
+            persisted: 0,
         }
     }
 
@@ -160,6 +165,7 @@ impl Peer {
             }
             // The `ToldEarly` mutant has already reported this write as durable.
             (Some(Mutant::ToldEarly), peer::Input::Persisted(_)) => return,
+            (Some(Mutant::DeliveredEarly), peer::Input::Persisted(sequence)) => self.persisted = *sequence,
             _ => {}
         }
         self.peer.handle_input(now, input);
@@ -173,6 +179,15 @@ impl Peer {
         match (self.mutant, &mut output) {
             (Some(Mutant::ToldEarly), peer::Output::Persist { sequence, .. }) => {
                 self.peer.handle_input(self.now, peer::Input::Persisted(*sequence))
+            }
+            // Own entries still wait for the disk, so that only receipts come early.
+            (Some(Mutant::DeliveredEarly), peer::Output::Persist { sequence, records }) => {
+                let me = self.peer.device_id();
+                if records.iter().any(|record| record.table == peer::Table::Entries && record.key.starts_with(&me.0)) {
+                    self.own_write = *sequence;
+                } else if self.own_write <= self.persisted {
+                    self.peer.handle_input(self.now, peer::Input::Persisted(*sequence));
+                }
             }
             (Some(Mutant::ReplayedWhisperShown), peer::Output::Event(peer::Event::Entry(entry)))
                 if entry.kind == peer::Kind::Whisper =>

@@ -37,7 +37,8 @@ impl World {
             self.devices[*device].lost = *device != restored;
         }
         let disk = if self.rng.permille(300) { Disk::default() } else { backups.swap_remove(restored) };
-        self.devices[restored].pool_states.entry(0).or_default().disk = disk;
+        let former = std::mem::replace(&mut self.devices[restored].pool_states.entry(0).or_default().disk, disk);
+        self.checks.marks.former_disks.insert(restored, former);
         self.trace_line(format_args!("d{restored}"), format_args!("is rolled back"));
         self.start_device(restored)?;
         self.run_until(self.now().plus_us(ALONE_US), |_| false)?;
@@ -62,6 +63,7 @@ impl World {
             })
         };
         self.run_until(self.now().plus_us(CONVERGENCE_TIMEOUT_US), |world| describe_difference(world).is_none())?;
+        present.iter().try_for_each(|device| self.check_all_marks(*device))?;
         describe_difference(self).map_or(Ok(()), |what| Err(format!("after the rollback of d{restored}, {what}")))
     }
 

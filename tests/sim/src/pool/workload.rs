@@ -99,6 +99,11 @@ impl World {
                 let pool = (self.devices[device].pool + 1) % self.pools;
                 self.move_device(device, pool)
             }
+            29 => self.read_messages(device),
+            39 => {
+                self.issue_command(device, Command::Typing(true))?;
+                self.read_messages(device)
+            }
             30 | 31 => {
                 let other = self.user_rng.below(self.people.device_count() as u64) as usize;
                 if other != device {

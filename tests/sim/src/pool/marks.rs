@@ -1,0 +1,123 @@
+//! The workload and checks for delivery marks and read marks.
+//!
+//! * **A mark never claims a delivery that did not happen.** Whenever a mark changes, and when its device starts, the
+//!   named device's disk must hold the entry, its body and its key, and a whisper must decrypt there.
+//! * **A read mark** is only for a message that its device had when its user read that far.
+//! * **Marks catch up**: at the end, each message is marked as delivered to every present recipient that shows it.
+
+use super::disk::Disk;
+use super::people::pool_id;
+use super::world::World;
+use crate::trace::mark;
+use crate::world::Failure;
+use rockpool_peer_core::{
+    Body, Command, DeliveryState, EntryId, Kind, Peer, Recipient, StoredEntry, Table, View, Whisper,
+};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The facts that marks are checked against, besides the devices' disks.
+#[derive(Default)]
+pub(super) struct MarkFacts {
+    /// The hashes of the messages that each device's user has read.
+    read: BTreeSet<(usize, [u8; 32])>,
+    /// The disk that a device had before it was rolled back. What it held was delivered.
+    pub(super) former_disks: BTreeMap<usize, Disk>,
+}
+
+impl World {
+    /// Lets a user read up to one of the latest messages.
+    pub(super) fn read_messages(&mut self, device: usize) -> Result<(), Failure> {
+        let Some(last) = self.pick_message(device).map(|entry| entry.id) else { return Ok(()) };
+        let Some(log) = self.devices[device].real_peer().map(Peer::log) else { return Ok(()) };
+        let read = log.before(log.place(last)).chain([last]).filter_map(|id| log.entry(id));
+        self.checks.marks.read.extend(read.map(|entry| (device, entry.hash().0)));
+        self.issue_command(device, Command::MarkRead(last))
+    }
+
+    /// Checks the marks of all of a device's messages.
+    pub(super) fn check_all_marks(&mut self, author: usize) -> Result<(), Failure> {
+        let own = self.devices[author].real_peer().map(own_entries).unwrap_or_default();
+        self.check_marks(author, &own)
+    }
+
+    pub(super) fn check_marks(&mut self, author: usize, messages: &[EntryId]) -> Result<(), Failure> {
+        let pool = self.devices[author].pool;
+        // The others delete what a removed device wrote too late.
+        let Some(peer) = self.devices[author].real_peer().filter(|_| !self.is_removed(pool, author)) else {
+            return Ok(());
+        };
+        let mut highest = DeliveryState::Local;
+        for (entry, delivery) in messages.iter().filter_map(|id| peer.log().entry(*id).zip(peer.delivery(*id))) {
+            highest = highest.max(delivery.state);
+            for (device, state) in delivery.devices {
+                let reader = self.people.device_index(device).ok_or("a mark names an unknown device")?;
+                if !self.is_mark_true(pool, &entry, reader, state) {
+                    return Err(format!("d{author} marks {entry:?} as {state:?} at d{reader}, which did not happen"));
+                }
+            }
+        }
+        match highest {
+            DeliveryState::Delivered => self.cluster.trace.count_coverage(mark::MARKED_DELIVERED),
+            DeliveryState::Read => self.cluster.trace.count_coverage(mark::MARKED_READ),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn is_mark_true(&self, pool: u64, entry: &StoredEntry, reader: usize, state: DeliveryState) -> bool {
+        let Some(stored) = self.devices[reader].pool_states.get(&pool) else { return false };
+        let body_key = [&entry.id.device.0[..], &entry.id.counter.to_be_bytes()].concat();
+        let epoch_key = [b"k".as_slice(), &entry.header.group_epoch.to_be_bytes()].concat();
+        let holds = |disk: &Disk| {
+            disk.contains_entry(&entry.to_wire().signature)
+                && (has_record(disk, Table::Bodies, &body_key) || self.may_be_retracted(pool, entry.id))
+                // A restored cluster can make a device retire a key, which is then stored under a longer name.
+                && (entry.header.group_epoch == 0 || has_record(disk, Table::Ledger, &epoch_key))
+        };
+        let decrypts = || match &entry.body {
+            Body::Envelope(sealed) => {
+                Whisper::open(pool_id(pool), entry.id, &self.people.person(reader).exchange, sealed).is_some()
+            }
+            _ => true,
+        };
+        (holds(&stored.disk) || self.checks.marks.former_disks.get(&reader).is_some_and(holds))
+            && (state < DeliveryState::Delivered || decrypts())
+            && (state < DeliveryState::Read || self.checks.marks.read.contains(&(reader, entry.hash().0)))
+    }
+
+    /// Describes a message that a recipient shows, but that its author has not marked as delivered there.
+    pub(super) fn describe_missing_mark(&self, pool: u64) -> Option<String> {
+        let peers = Vec::from_iter(self.peers(pool));
+        peers.iter().find_map(|(author, peer)| {
+            own_entries(peer).into_iter().find_map(|id| {
+                let (message, marked) = (peer.message(id)?, peer.delivery(id).map(|it| it.devices).unwrap_or_default());
+                let (reader, _) = peers.iter().find(|(_, other)| {
+                    let device = other.device_id();
+                    let is_recipient = match message.to {
+                        Some(Recipient::Device(only)) => device == only && device != id.device,
+                        _ => !peer.directory().same_account(device, id.device),
+                    };
+                    is_recipient
+                        && !marked.iter().any(|it| it.0 == device && it.1 >= DeliveryState::Delivered)
+                        && other.message(id).is_some_and(|shown| shown.text == message.text)
+                })?;
+                Some(format!("d{reader} shows {id}, but d{author} has only the marks {marked:?}"))
+            })
+        })
+    }
+}
+
+fn own_entries(peer: &Peer) -> Vec<EntryId> {
+    let ids = (1..=peer.log().have_of(peer.device_id())).map(|counter| EntryId { device: peer.device_id(), counter });
+    ids.filter(|id| matches!(peer.log().kind(*id), Some(Kind::Text | Kind::Whisper))).collect()
+}
+
+/// Returns whether a table has a record whose key begins with `prefix`.
+fn has_record(disk: &Disk, table: Table, prefix: &[u8]) -> bool {
+    let mut found = false;
+    disk.scan(table, prefix, &mut |key, _| {
+        found = key.starts_with(prefix);
+        false
+    });
+    found
+}
