@@ -1,6 +1,6 @@
 // The switches for read marks and typing indicators.
 
-import { For, createResource } from "solid-js";
+import { For, type JSX, createResource } from "solid-js";
 import type { PrivacySettings } from "../api";
 import { useApp } from "../context";
 import { Loaded } from "../ui/Loaded";
@@ -11,7 +11,7 @@ const SWITCHES: [keyof PrivacySettings, string][] = [
   ["typing", "Show others when I am typing"],
 ];
 
-export function Privacy() {
+export function Privacy(): JSX.Element {
   const { device, attempt } = useApp();
   const [settings, { mutate, refetch }] = createResource(() => device.ask("privacy", {}));
 

@@ -1,6 +1,6 @@
 // The mark on an own message, the list of who has it, and the line that says who is typing.
 
-import { For, Match, Show, Switch, createMemo, createResource } from "solid-js";
+import { For, type JSX, Match, Show, Switch, createMemo, createResource } from "solid-js";
 import type { DeliveryState, DeliveryView } from "../api";
 import { useApp } from "../context";
 import { onlyHere } from "../shell/leaving";
@@ -36,7 +36,10 @@ function describe({ state, delivered, delivered_to, read, read_by }: DeliveryVie
 }
 
 /** A click opens the details. For the keyboard they are in the message's menu. */
-export const Mark = (props: { delivery: DeliveryView; onClick: (event: { currentTarget: HTMLElement }) => void }) => (
+export const Mark = (props: {
+  delivery: DeliveryView;
+  onClick: (event: { currentTarget: HTMLElement }) => void;
+}): JSX.Element => (
   <span
     class="talk-delivery"
     role="img"
@@ -49,7 +52,7 @@ export const Mark = (props: { delivery: DeliveryView; onClick: (event: { current
   </span>
 );
 
-export function DeliveryDialog(props: { message: Held; onClose: () => void }) {
+export function DeliveryDialog(props: { message: Held; onClose: () => void }): JSX.Element {
   const { device } = useApp();
   const [receipts, { refetch }] = createResource(
     () => props.message.view(),
@@ -88,7 +91,7 @@ export function DeliveryDialog(props: { message: Held; onClose: () => void }) {
 }
 
 /** A line of constant height above the composer, so that the conversation does not jump. */
-export function ActivityLine() {
+export function ActivityLine(): JSX.Element {
   const { activity } = useTalk();
   const names = createMemo(() => [...new Set(activity.typists().map((it) => it.author))].sort());
   return (

@@ -1,6 +1,6 @@
 // Delivery marks and typing indicators as they arrive, and the user's own reading and typing as it is reported.
 
-import { createEffect, createSignal, onCleanup } from "solid-js";
+import { type Accessor, createEffect, createSignal, onCleanup } from "solid-js";
 import type { DeviceView, Event } from "../api";
 import { useApp } from "../context";
 import type { History } from "./history";
@@ -9,8 +9,15 @@ import { createFollowed } from "./lists";
 /** The least time between two reports that the user is still typing. */
 const TYPING_REPORT_MS = 1_000;
 
+export interface Activity {
+  typists: Accessor<DeviceView[]>;
+  /** The number of messages that only this device has. */
+  undelivered: Accessor<number>;
+  reportTyping(active: boolean): void;
+}
+
 /** `watching` says whether the end of the conversation is on the screen. */
-export function createActivity(history: History, watching: () => boolean) {
+export function createActivity(history: History, watching: () => boolean): Activity {
   const { device, home } = useApp();
   const [typists, setTypists] = createSignal<DeviceView[]>([]);
   const undelivered = createFollowed(() => device.ask("undelivered", {}), "message", "edited", "retracted");
