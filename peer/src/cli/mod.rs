@@ -49,6 +49,7 @@ mod contacts;
 mod conversation;
 mod daemon_commands;
 mod delivery;
+mod delivery_text;
 mod doctor;
 mod downloads;
 mod durations;

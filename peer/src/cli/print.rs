@@ -137,7 +137,7 @@ pub(super) const HISTORY_GAP_TEXT: &str = "messages that belong here have not ar
 /// author, where no text can imitate it.
 pub(super) fn message_in_history(shown: &MessageView) -> String {
     let gap = if shown.gap_before { format!("{CONTINUATION_INDENT}({HISTORY_GAP_TEXT})\n") } else { String::new() };
-    let delivery = shown.marks.delivery.as_ref().map(|it| format!(" [{}]", super::delivery::describe(it)));
+    let delivery = shown.marks.delivery.as_ref().map(|it| format!(" [{}]", super::delivery_text::describe(it)));
     let line =
         format!("{}{} {}", format_local_time(shown.at_ms), delivery.unwrap_or_default(), message_without_time(shown));
     format!("{gap}{}", wrap_to_terminal(line))
