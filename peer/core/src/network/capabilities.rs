@@ -33,6 +33,8 @@ impl Features {
     pub(crate) const FILE_DETAILS: Features = Features(1 << 8);
     /// The device accepts extra connections for file data, and confirms MARK frames.
     pub(crate) const EXTRA_CONNECTIONS: Features = Features(1 << 12);
+    /// The device sends and carries delivery receipts, and reads `Typing` frames.
+    pub(crate) const RECEIPTS: Features = Features(1 << 9);
     /// The features that this build supports.
     pub(crate) const SUPPORTED: Features = Features(
         Features::ROUTED_PACKETS.0
@@ -40,6 +42,7 @@ impl Features {
             | Features::FORMAT_1_ENTRIES.0
             | Features::EXTRA_CONNECTIONS.0
             | Features::SHARED_RANGES.0
+            | Features::RECEIPTS.0
             | Features::FILE_DETAILS.0,
     );
 

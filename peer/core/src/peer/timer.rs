@@ -13,6 +13,10 @@ pub(super) enum Timer {
     Lan,
     /// A routed packet is retransmitted.
     Routing,
+    /// Delivery receipts are issued or routed.
+    Receipts,
+    /// A typing indicator expires.
+    Typing,
     /// A request for entries times out, or a paused chain is requested again.
     Sync,
     /// The user is warned of messages that may have been missed.
@@ -46,12 +50,14 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 20] = [
+    pub(super) const ALL: [Timer; 22] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
         Timer::Lan,
         Timer::Routing,
+        Timer::Receipts,
+        Timer::Typing,
         Timer::Sync,
         Timer::MissedMessages,
         Timer::UnknownAuthors,

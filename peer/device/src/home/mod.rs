@@ -8,6 +8,7 @@ mod compat;
 pub mod contacts;
 mod damage;
 mod lan;
+mod privacy;
 pub(crate) mod resync;
 mod revoked;
 pub(crate) mod transfers;

@@ -4,6 +4,7 @@ mod board;
 mod compat;
 mod conversation;
 mod extra_connections;
+mod delivery;
 mod fault_injection;
 mod file_transfer;
 mod history;
