@@ -1,6 +1,7 @@
 // The page of `rockpool web`.
 
+import { withDesktop } from "./desktop/device";
 import { connect } from "./device/daemon";
 import { start } from "./start";
 
-start(connect);
+start(() => connect().then(withDesktop));

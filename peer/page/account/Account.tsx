@@ -2,6 +2,7 @@
 
 import { Show, createSignal } from "solid-js";
 import { useApp } from "../context";
+import { DesktopPanel } from "../desktop/Settings";
 import { go } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
 import { type Entered, Field, Form, Tick } from "../ui/Form";
@@ -77,6 +78,7 @@ export function Account() {
           <Field label="Display name" name="name" value={account().display_name} dir="auto" />
         </Form>
       </Panel>
+      <DesktopPanel />
       <Show when={!account().guest}>
         <Devices />
         <Panel title="Password" about="It logs you in. By itself it opens no pool." action={password} />

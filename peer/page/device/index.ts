@@ -5,7 +5,12 @@ import type { Calls, Event, OfferView } from "../api";
 export type Options = { onEvent?: (event: Event) => void; signal?: AbortSignal };
 
 /** A file that somebody has picked or dropped, or without `file` a folder. Every folder on the way is listed. */
-export type Picked = { path: string[]; file?: File };
+export type Picked = {
+  path: string[];
+  file?: File;
+  /** In the desktop app, the path of a file or a whole folder, which is offered where it is. */
+  place?: string;
+};
 
 /** A file that is here: of an own offer, or of a finished download. */
 export type HeldFile = {

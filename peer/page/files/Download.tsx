@@ -2,6 +2,7 @@ import { Show } from "solid-js";
 import { bytes, counted } from "../../../proto/pages/format";
 import type { ListedDownload } from "../api";
 import { useApp } from "../context";
+import { OpenDownload } from "../desktop/files";
 import { plain } from "./parts";
 import { Save } from "./Save";
 import { isUnderWay, useTransfers } from "./transfers";
@@ -62,6 +63,9 @@ export function Download(props: { of: ListedDownload }) {
       <div class="row small">
         <Show when={isFinished() && home().tab}>
           <Save offer={props.of.offer} name={name()} hidden={props.of.allow.hidden} />
+        </Show>
+        <Show when={isFinished()}>
+          <OpenDownload offer={props.of.offer} name={name()} />
         </Show>
         <Show when={isUnderWay(props.of) || (!isFinished() && transfers.offer(props.of.offer))}>
           <button aria-label={`${deed()} ${name()}`} onClick={toggle}>

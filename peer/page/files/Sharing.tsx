@@ -13,6 +13,7 @@ import {
 import { bytes } from "../../../proto/pages/format";
 import type { Event, Events } from "../api";
 import { useApp, usePool } from "../context";
+import { createPathPicker } from "../desktop/files";
 import type { Picked } from "../device";
 import { Icon } from "../ui/Icon";
 import { ICONS, Name } from "./parts";
@@ -123,9 +124,10 @@ export function Sharing(props: ParentProps) {
   let files!: HTMLInputElement;
   let folder!: HTMLInputElement;
   let pickedFor: string | undefined;
+  const pickPaths = createPathPicker((picked, to) => shares.share(picked, to ?? aimed()));
   const shares: Shares = {
-    pick: (to) => ((pickedFor = to), files.click()),
-    pickFolder: (to) => ((pickedFor = to), folder.click()),
+    pick: (to) => (pickPaths ? void pickPaths(false, to) : ((pickedFor = to), files.click())),
+    pickFolder: (to) => (pickPaths ? void pickPaths(true, to) : ((pickedFor = to), folder.click())),
     share: (picked, to) => picked.length > 0 && offer(listed(picked), to),
     aim(to) {
       setAims((all) => [...all, to]);

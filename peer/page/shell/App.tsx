@@ -3,6 +3,7 @@
 import { Show, createSignal } from "solid-js";
 import { ApiError, type HomeView } from "../api";
 import { AppContext, type App as Context } from "../context";
+import { DesktopLinks } from "../desktop/Links";
 import type { Device } from "../device";
 import { Dialog } from "../ui/Dialog";
 import { sentence } from "../ui/sentence";
@@ -56,6 +57,7 @@ export function App(props: { device: Device; home: HomeView }) {
           </Dialog>
         )}
       </Show>
+      <DesktopLinks />
       {shelf}
     </AppContext.Provider>
   );

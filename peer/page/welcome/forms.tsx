@@ -4,6 +4,7 @@ import { Show, createSignal, onCleanup } from "solid-js";
 import { DeviceName, LoginName, NewPassword, Password } from "../account/fields";
 import type { Event, KnownPool } from "../api";
 import { useApp } from "../context";
+import { askShell, isDesktop } from "../desktop/shell";
 import { holdInvite } from "../shell/route";
 import { Copyable } from "../ui/Copyable";
 import { type Entered, Field, Form, VERBATIM } from "../ui/Form";
@@ -16,7 +17,9 @@ type Step = { onDone(): unknown };
 export function ClusterForm(props: Step) {
   const { device } = useApp();
   async function add(entered: Entered) {
-    const [address, code] = entered.address.trim().split("/invite/");
+    const [typed, code] = entered.address.trim().split("/invite/");
+    const isWebInvite = isDesktop && code && /^https?:/.test(typed);
+    const address = isWebInvite ? await askShell("find_cluster", { invite: entered.address }) : typed;
     if (/^https?:/.test(address)) {
       throw new Error(
         "That link is for a browser alone: open it in a new tab. Or ask for the one that begins with rockpool://",

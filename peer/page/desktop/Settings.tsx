@@ -1,0 +1,65 @@
+// The desktop app's settings, on the account's page.
+
+import { For, Show, createSignal, createUniqueId, onCleanup } from "solid-js";
+import { useApp } from "../context";
+import { Panel } from "../ui/Sheet";
+import { type DesktopSettings, type NotifyLevel, askShell, isDesktop, onShellEvent } from "./shell";
+
+const LEVELS: [NotifyLevel, string][] = [
+  ["mentions", "Mentions, whispers and announcements"],
+  ["everything", "Every message and file"],
+  ["nothing", "Nothing"],
+];
+
+export function DesktopPanel() {
+  const { attempt } = useApp();
+  const group = createUniqueId();
+  const [settings, setSettings] = createSignal<DesktopSettings>();
+  async function change(to: Partial<DesktopSettings>) {
+    setSettings((old) => old && { ...old, ...to });
+    // After a failure, reading the settings again resets the control.
+    setSettings((await attempt(askShell("settings", to))) ?? (await askShell("settings", {})));
+  }
+  if (isDesktop) void change({});
+  onCleanup(onShellEvent("settings_changed", () => void change({})));
+
+  const Toggle = (props: { name: "previews" | "autostart"; label: string }) => (
+    <label class="ui-tick">
+      <input
+        type="checkbox"
+        checked={settings()?.[props.name]}
+        onChange={(event) => void change({ [props.name]: event.target.checked })}
+      />
+      <span>{props.label}</span>
+    </label>
+  );
+
+  return (
+    <Show when={settings()}>
+      <Panel
+        title="Desktop app"
+        about="Closing the window keeps your pool online."
+        action={<button onClick={() => void attempt(askShell("quit", {}))}>Quit Rockpool</button>}
+      >
+        <Toggle name="autostart" label="Start at login, without a window" />
+        <div class="stack" role="radiogroup" aria-labelledby={group}>
+          <strong id={group}>Notify me of</strong>
+          <For each={LEVELS}>
+            {([notify, label]) => (
+              <label class="ui-tick">
+                <input
+                  type="radio"
+                  name={group}
+                  checked={settings()?.notify === notify}
+                  onChange={() => void change({ notify })}
+                />
+                <span>{label}</span>
+              </label>
+            )}
+          </For>
+        </div>
+        <Toggle name="previews" label="Show names and text in notifications" />
+      </Panel>
+    </Show>
+  );
+}

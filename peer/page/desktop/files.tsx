@@ -1,0 +1,38 @@
+// Files in the desktop app: picked and dropped by path, and downloads opened where they are.
+
+import { Show, onCleanup } from "solid-js";
+import { useApp } from "../context";
+import type { Picked } from "../device";
+import { askShell, isDesktop, onShellEvent } from "./shell";
+
+const byPath = (place: string): Picked => ({ path: [place.split("/").at(-1)!], place });
+
+/** Passes dropped files to `share`, and returns the app's file dialog. Returns nothing in a browser. */
+export function createPathPicker(share: (picked: Picked[], to?: string) => void) {
+  if (!isDesktop) return;
+  const { attempt } = useApp();
+  let gone = false;
+  onCleanup(onShellEvent("dropped", ({ paths }) => share(paths.map(byPath))));
+  onCleanup(() => (gone = true));
+  return async (folder: boolean, to?: string) => {
+    const paths = await attempt(askShell("pick", { folder }));
+    // Files that were picked for one pool must not be offered to the next.
+    if (paths && !gone) share(paths.map(byPath), to);
+  };
+}
+
+/** The buttons of a finished download. */
+export function OpenDownload(props: { offer: string; name: string }) {
+  const { attempt } = useApp();
+  const ask = (kind: "open" | "show_in_folder") => void attempt(askShell(kind, { offer: props.offer }));
+  return (
+    <Show when={isDesktop}>
+      <button class="primary" aria-label={`Open ${props.name}`} onClick={() => ask("open")}>
+        Open
+      </button>
+      <button aria-label={`Show in folder: ${props.name}`} onClick={() => ask("show_in_folder")}>
+        Show in folder
+      </button>
+    </Show>
+  );
+}
