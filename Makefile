@@ -49,6 +49,7 @@ lint: web
 	npm run --silent check
 	@scripts/lint-new
 	$(CARGO) fmt --all --check
+	$(CARGO) fmt --manifest-path peer/desktop/Cargo.toml --check
 	$(CARGO) clippy --release --locked --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --release --locked --workspace --no-deps --lib
 	@scripts/audit
@@ -147,6 +148,21 @@ interop: build ## Chat and move files with Chromium, node-datachannel and aiortc
 	target/release/rockpool-clients --webrtc --mib $(or $(MIB),256) $(if $(ONLY),--only $(ONLY))
 	target/release/rockpool-clients --webrtc --mib $(or $(MIB),256) --loss 1 $(if $(ONLY),--only $(ONLY))
 
+# The desktop app is a workspace of its own, so that only these targets and `dist` need GTK.
+TARGET := $(or $(CARGO_TARGET_DIR),target)
+DESKTOP_FLAGS := --release --locked --manifest-path peer/desktop/Cargo.toml --target-dir $(TARGET)/desktop
+
+.PHONY: desktop desktop-test
+desktop: ## Build rockpool-desktop into target/release; installs WebKitGTK's headers
+	@scripts/lab gcc pkg-config libwebkit2gtk-4.1-dev libayatana-appindicator3-1 librsvg2-common
+	$(CARGO) build $(DESKTOP_FLAGS)
+	install -D -t $(TARGET)/release $(TARGET)/desktop/release/rockpool-desktop
+
+desktop-test: programs desktop ## Lint and test the desktop app, also under Xvfb, with screenshots in target/desktop-test; ONLY=
+	$(CARGO) clippy $(DESKTOP_FLAGS) --all-targets -- -D warnings
+	$(CARGO) test $(DESKTOP_FLAGS)
+	@tests/desktop/run $$(tr , ' ' <<<'$(ONLY)')
+
 # Nothing is built where BIN names the programs, in another user's checkout (`sudo make install`), or without cargo.
 PROGRAMS := $(shell [ -z "$(BIN)" ] && [ -O Makefile ] && command -v $(firstword $(CARGO)) >/dev/null && echo programs)
 
@@ -157,7 +173,8 @@ install: $(PROGRAMS) ## Install both programs with man pages, completions and do
 uninstall: ## Remove what `make install` installed, but no data; PREFIX=/usr/local, DESTDIR=
 	@scripts/packaging/files/install.sh --uninstall
 
-dist: $(PROGRAMS) ## Debian packages, a tarball, the node's image, a Compose file and checksums, into target/dist
+DIST_PROGRAMS := $(PROGRAMS) $(if $(PROGRAMS),$(if $(filter no,$(DESKTOP)),,desktop))
+dist: $(DIST_PROGRAMS) ## Debian packages, a tarball, the node's image, a Compose file and checksums, into target/dist; DESKTOP=no
 	@scripts/packaging/dist
 
 dist-test: dist ## Install and use each of those on minimal Debian 12 machines (root or sudo); ONLY=packages,containers or ec2

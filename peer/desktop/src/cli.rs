@@ -1,5 +1,6 @@
 //! The command line, and the steps before the window opens.
 
+use std::ffi::OsStr;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -92,7 +93,7 @@ fn start(cli: Cli) -> Result<()> {
 fn restart_without_link(program: &Path, link: &str, home: Option<&Path>) -> Error {
     let mut command = Command::new(program);
     if let Some(home) = home {
-        command.arg("--home").arg(Path::new(".").join(home));
+        command.arg([OsStr::new("--home="), home.as_os_str()].join(OsStr::new("")));
     }
     Error::disk("run", program, &command.env(LINK_VARIABLE, link).exec())
 }

@@ -1,5 +1,6 @@
 // What can be broadcast: a microphone, a camera, a screen, a file. Each is let go of when its broadcast ends.
 
+import { isDesktop } from "../desktop/shell";
 import { type SourceKind, lacks } from "./media";
 
 export type Choice = { kind: SourceKind; file?: File; microphone: boolean };
@@ -71,6 +72,7 @@ async function openFile(file: File, source: Source, life: AbortController) {
 function refusal(what: string, { name }: DOMException): string {
   if (name === "NotFoundError") return `No ${what} was found. Connect one, or choose something else.`;
   if (name !== "NotAllowedError") return `The ${what} cannot be used just now. Another program may have it.`;
+  if (isDesktop && what !== "screen") return `This page may not use the ${what}. Try again, and choose Allow.`;
   return what === "screen"
     ? "No screen was shared."
     : `This page may not use the ${what}. Allow it beside the address, and try again.`;

@@ -63,14 +63,21 @@ const SANS_IO_CRATES: &[&str] = &[
 const IO_DEPENDENCIES: &[&str] =
     &["tokio", "getrandom", "parking_lot", "futures", "rustls", "redb", "rocksdb", "quinn-udp"];
 
-/// Maps each package to its dependencies. Unless `all` is set, skips dev, build and optional dependencies.
-fn dependencies(all: bool) -> Result<BTreeMap<String, BTreeSet<String>>> {
-    let output =
-        Command::new(env!("CARGO")).args(["metadata", "--format-version", "1", "--no-deps", "--offline"]).output()?;
+/// Returns the packages of the workspace with this manifest.
+fn packages(manifest: &str) -> Result<Vec<Value>> {
+    let output = Command::new(env!("CARGO"))
+        .args(["metadata", "--format-version", "1", "--no-deps", "--offline", "--manifest-path"])
+        .arg(repository_root().join(manifest))
+        .output()?;
     anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Value = serde_json::from_slice(&output.stdout)?;
+    metadata["packages"].as_array().cloned().context("packages")
+}
+
+/// Maps each package to its dependencies. Unless `all` is set, skips dev, build and optional dependencies.
+fn dependencies(all: bool) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let mut found = BTreeMap::new();
-    for package in metadata["packages"].as_array().context("packages")? {
+    for package in [packages("Cargo.toml")?, packages("peer/desktop/Cargo.toml")?].concat() {
         let wanted = package["dependencies"]
             .as_array()
             .context("dependencies")?
