@@ -14,7 +14,7 @@ from typing import Any, TypeVar
 from gi.repository import Gio, GLib
 
 T = TypeVar("T")
-PATIENCE_SECONDS = 120
+PATIENCE_SECONDS = int(os.environ["PATIENCE"])
 HOME, OUT = Path.home(), Path(os.environ["OUT"])
 REPOSITORY = Path(__file__).resolve().parents[2]
 # The arguments of every start of the stand-in for browser, viewer and file manager.
@@ -26,7 +26,7 @@ def eventually(what: str, probe: Callable[[], T | None]) -> T:
     while not (found := probe()):
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out waiting for {what}")
-        time.sleep(0.2)
+        time.sleep(0.5)
     return found
 
 
@@ -170,7 +170,7 @@ def screenshot(name: str) -> None:
     path, previous = OUT / f"{name}.png", b""
     for _ in range(4):
         time.sleep(0.3)
-        run("import", "-window", "root", "-strip", str(path))
+        run("import", "-window", "root", "-strip", "-quality", "10", str(path))
         if previous == (previous := path.read_bytes()):
             return
 
@@ -183,13 +183,14 @@ def descendants(node: Any) -> Iterator[Any]:
             yield from descendants(child)
 
 
-def find(role: str, text: str) -> Any:
+def find(role: str, text: str, focused: bool = False) -> Any:
     """Waits for a visible element whose role contains `role`, and whose name or text starts with `text`."""
     # Importing connects to the accessibility bus, which `Desktop` starts.
     import pyatspi
 
     def matches(node: Any) -> bool:
-        if role not in node.getRoleName() or not node.getState().contains(pyatspi.STATE_VISIBLE):
+        state = pyatspi.STATE_FOCUSED if focused else pyatspi.STATE_VISIBLE
+        if role not in node.getRoleName() or not node.getState().contains(state):
             return False
         content = node.queryText().getText(0, -1) if "Text" in node.get_interfaces() else ""
         return bool(node.name.strip().startswith(text) or content.strip().startswith(text))
@@ -203,23 +204,30 @@ def find(role: str, text: str) -> Any:
     return eventually(f"the {role} {text!r}", probe)[0]
 
 
+def is_shown(text: str) -> bool:
+    """Returns whether the app shows a label of its own that starts with `text`."""
+    import pyatspi
+
+    labels = (node for node in descendants(pyatspi.Registry.getDesktop(0)) if node.getRoleName() == "label")
+    return any(node.name.startswith(text) and node.getState().contains(pyatspi.STATE_SHOWING) for node in labels)
+
+
 def click(role: str, text: str) -> None:
     assert find(role, text).queryAction().doAction(0)
 
 
-def type_into(role: str, label: str, text: str) -> None:
+def type_into(role: str, label: str, text: str, then: str) -> None:
     assert find(role, label).queryComponent().grabFocus()
     run("xdotool", "type", "--", text)
+    run("xdotool", "key", then)
 
 
 def choose_file(dialog: str, path: Path) -> None:
     """Enters a path in a file dialog and accepts it."""
     focus(dialog)
-    run("xdotool", "key", "ctrl+l")
-    if dialog == "Save":
-        run("xdotool", "key", "ctrl+a")
-    run("xdotool", "type", "--", str(path))
-    find("text", str(path))
+    if dialog != "Save":
+        run("xdotool", "key", "ctrl+l")
+    assert find("text", "", focused=True).queryEditableText().setTextContents(str(path))
     # The dialog ignores Enter until it has looked the path up.
     eventually("the dialog to close", lambda: dialog not in windows() or bool(run("xdotool", "key", "Return", "sleep", "1")))
 

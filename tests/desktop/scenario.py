@@ -5,6 +5,7 @@ import signal
 import subprocess
 import sys
 import time
+import traceback
 from pathlib import Path
 
 from desktop import (
@@ -20,6 +21,7 @@ from desktop import (
     eventually,
     find,
     focus,
+    is_shown,
     run,
     screenshot,
     stand_in,
@@ -39,7 +41,7 @@ class World:
         ports = [word for flag in ("grpc", "pg", "http", "web") for word in (f"--{flag}", "127.0.0.1:0")]
         node = Process("node", "rockpool-node", "start", "--data", str(HOME / "node"), *ports)
         self.address = node.says(r"(rockpool://\S+)\s")[1]
-        self.site = node.says(r"(?i)(?:web|browser).*?(http://127.0.0.1:\d+/)")[1]
+        self.site = node.says(r"for browsers\s+(\S+)\s")[1]
         self.ann, self.bob = Device(HOME / ".rockpool"), Device(HOME / "bob")
         self.bob("server", "add", self.address)
         self.bob("signup", "bob", "--password-file", "-", stdin="a test password of bob")
@@ -84,8 +86,8 @@ def joins_by_web_invite(world: World) -> None:
     click("button", "Use it")
     click("button", "Sign up instead")
     focus("Rockpool")
-    type_into("entry", "Login name", "ann")
-    type_into("password", "Password", "a test password of ann\n")
+    type_into("entry", "Login name", "ann", then="Tab")
+    type_into("password", "Password", "a test password of ann", then="Return")
 
     click("link", "Download")
     choose_file("Save", HOME / "key.txt")
@@ -93,9 +95,10 @@ def joins_by_web_invite(world: World) -> None:
     click("button", "I have kept it")
     focus(TITLE)
     world.await_link()
-    type_into("", "Message", "hello from the app\n")
+    type_into("entry", "Message", "hello from the app", then="Return")
     eventually("Ann's message", lambda: "hello from the app" in str(world.bob("history")))
     screenshot("talk")
+    assert not is_shown("This page comes from an earlier version")
 
 
 def explains_failed_starts(world: World) -> None:
@@ -299,6 +302,7 @@ def shares_a_running_server_and_pool(world: World) -> None:
     pool = world.ann.status()["pid"]
     world.start_app()
     window(TITLE)
+    find("", "Your account was logged in to with a new device")
     screenshot("shared")
     assert world.app.child("rockpool") is None
 
@@ -332,20 +336,26 @@ STEPS = [
 def main(only: list[str]) -> None:
     if unknown := set(only) - {step.__name__ for step in STEPS}:
         sys.exit(f"there is no step {unknown.pop()}")
+    failures = 0
     try:
         world = World()
         for step in [step for step in STEPS if not only or step is STEPS[0] or step.__name__ in only]:
             started = time.monotonic()
-            step(world)
-            print(f"ok      {step.__name__} ({time.monotonic() - started:.0f} s)", flush=True)
-    except BaseException:
-        screenshot("failed")
-        print(f"FAILED  the screen and the logs are in {OUT}", flush=True)
-        raise
+            try:
+                step(world)
+                print(f"ok      {step.__name__} ({time.monotonic() - started:.0f} s)", flush=True)
+            except Exception:
+                failures += 1
+                screenshot(f"failed-{step.__name__}")
+                print(f"FAILED  {step.__name__}\n{traceback.format_exc()}", flush=True)
+                if step is STEPS[0]:
+                    break
     finally:
         subprocess.run([*Device(HOME / ".rockpool").command, "close"], capture_output=True, timeout=PATIENCE_SECONDS)
         for process in reversed(Process.started):
             process.stop()
+    if failures:
+        sys.exit(f"{failures} failed; the screens and logs are in {OUT}")
 
 
 main(sys.argv[1:])

@@ -53,5 +53,5 @@ export function onShellEvent<Kind extends ShellEvent["kind"]>(kind: Kind, listen
 }
 
 onShellEvent("link", setPendingLink);
-// This must happen while the page loads: the app takes a page that has not called by then for an earlier release's.
+// Called at once: the app takes a page that does not listen soon after loading for an earlier release's.
 void shell?.listen((event) => listeners.forEach((listener) => listener(event)));

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use gtk::prelude::*;
 use gtk::{gio, glib};
+use serde::Deserialize as _;
 use serde_json::{Value, json};
 use tao::event::{Event, WindowEvent};
 use tao::event_loop::{ControlFlow, DeviceEventFilter, EventLoopBuilder};
@@ -36,6 +37,7 @@ use crate::supervisor::{self, Supervisor};
 
 /// Beyond this, the subscription stops reading and the daemon drops events.
 const UPDATES_QUEUED_MAX: usize = 256;
+const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 const ALERT_CHARS_MAX: usize = 400;
 const OLD_PAGE_TEXT: &str = "This page comes from an earlier version of rockpool, so it takes no invite links and \
     shares copies of files. Upgrade rockpool, and end any \"rockpool web\" that is still running.";
@@ -60,6 +62,8 @@ struct App {
     pool_id: String,
     /// Whether the page is loading, as opposed to a failed load that WebKit also reports as finished.
     is_loading: bool,
+    /// When a loaded page that has not said hello counts as one of an earlier release.
+    hello_deadline: Option<Instant>,
     has_old_page: bool,
     timer_at: Option<Instant>,
     is_quitting: Arc<AtomicBool>,
@@ -119,6 +123,7 @@ impl App {
             inbox: Inbox::default(),
             pool_id: String::new(),
             is_loading: false,
+            hello_deadline: None,
             has_old_page: false,
             timer_at: None,
             is_quitting: Arc::default(),
@@ -188,6 +193,9 @@ impl App {
         let now = Instant::now();
         let restart = self.supervisor.poll_output(now);
         self.apply(restart);
+        if self.hello_deadline.take_if(|at| *at <= now).is_some() {
+            self.handle_old_page();
+        }
         self.inbox.handle_focus(self.window.is_focused());
         while let Some(output) = self.inbox.poll_output(now, &self.settings) {
             match output {
@@ -199,7 +207,10 @@ impl App {
         if let Some(tray) = self.tray.as_mut().filter(|_| self.inbox.poll_timeout().is_none()) {
             tray.set_badge(self.inbox.badge());
         }
-        let next = self.supervisor.poll_timeout().into_iter().chain(self.inbox.poll_timeout()).min();
+        let next = [self.supervisor.poll_timeout(), self.inbox.poll_timeout(), self.hello_deadline]
+            .into_iter()
+            .flatten()
+            .min();
         if let Some(next) = next.filter(|next| self.timer_at.is_none_or(|at| *next < at)) {
             self.timer_at = Some(next);
             // GLib rounds down to milliseconds.
@@ -215,7 +226,7 @@ impl App {
 
     fn apply(&mut self, output: Option<supervisor::Output>) {
         let Some(output) = output else { return };
-        self.is_loading = false;
+        (self.is_loading, self.hello_deadline) = (false, None);
         self.page.set_listens(false);
         self.window.show_waiting();
         match output {
@@ -235,16 +246,23 @@ impl App {
         }
     }
 
-    /// A page says hello while its scripts run, so one that has not done so by now is of an earlier release.
     fn handle_page_loaded(&mut self) {
         if !std::mem::take(&mut self.is_loading) {
             return;
         }
         self.window.show_page();
         self.page.focus();
-        self.has_old_page = !self.page.listens();
-        if self.has_old_page {
-            self.window.show_problem(OLD_PAGE_TEXT);
+        self.hello_deadline = (!self.page.listens()).then(|| Instant::now() + HELLO_TIMEOUT);
+    }
+
+    fn handle_old_page(&mut self) {
+        self.has_old_page = true;
+        self.window.show_problem(OLD_PAGE_TEXT);
+        let missed = self.page.take_pool_events().into_iter().filter_map(|event| PoolEvent::deserialize(event).ok());
+        let warning = |event| if let PoolEvent::Warning { text } = event { Some(text) } else { None };
+        let warnings: Vec<String> = missed.filter_map(warning).collect();
+        if !warnings.is_empty() {
+            self.alert("Rockpool", &warnings.join(" "));
         }
     }
 
@@ -275,7 +293,10 @@ impl App {
     fn handle_request(&mut self, id: u64, request: Request) {
         match request {
             Request::Hello => {
-                self.has_old_page = false;
+                self.hello_deadline = None;
+                if std::mem::take(&mut self.has_old_page) {
+                    self.window.hide_problem();
+                }
                 self.page.set_listens(true);
                 self.page.reply(id, Ok(Value::Null));
             }

@@ -107,6 +107,17 @@ impl Page {
         }
     }
 
+    /// Removes the daemon's events from the queue. A link stays, for a later page that listens.
+    pub(super) fn take_pool_events(&mut self) -> Vec<Value> {
+        let mut taken = Vec::new();
+        self.queued.retain_mut(|queued| {
+            let PageEvent::PoolEvent { event, .. } = queued else { return true };
+            taken.push(event.take());
+            false
+        });
+        taken
+    }
+
     pub(super) fn reply(&self, id: u64, reply: Result<Value>) {
         let _ = self.view.evaluate_script(&ipc::reply_script(id, reply));
     }

@@ -102,6 +102,10 @@ impl Window {
         self.bar.show();
     }
 
+    pub(super) fn hide_problem(&self) {
+        self.bar.hide();
+    }
+
     fn show_status(&self, text: &str) {
         self.gtk().set_title("Rockpool");
         self.bar.hide();
