@@ -188,6 +188,8 @@ def find(role: str, text: str, focused: bool = False) -> Any:
     # Importing connects to the accessibility bus, which `Desktop` starts.
     import pyatspi
 
+    pyatspi.setTimeout(PATIENCE_SECONDS * 1000, -1)
+
     def matches(node: Any) -> bool:
         state = pyatspi.STATE_FOCUSED if focused else pyatspi.STATE_VISIBLE
         if role not in node.getRoleName() or not node.getState().contains(state):

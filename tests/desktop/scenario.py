@@ -46,6 +46,7 @@ class World:
         self.bob("server", "add", self.address)
         self.bob("signup", "bob", "--password-file", "-", stdin="a test password of bob")
         self.bob("pool", "create", "reef")
+        self.bob("pool", "settings", "reef", "--announcers", "everybody")
         Process("bob", *self.bob.command, "open", "reef").says('"opened"')
 
     def start_app(self, *arguments: str) -> None:
@@ -279,9 +280,10 @@ def recovers_from_crashes(world: World) -> None:
 
 
 def explains_a_server_that_cannot_start(world: World) -> None:
+    server = world.ann.status()["pid"]
     # rockpool refuses a home that others can write to.
     world.ann.home.chmod(0o777)
-    os.kill(world.ann.status()["pid"], signal.SIGKILL)
+    os.kill(server, signal.SIGKILL)
     find("label", '"rockpool web" did not start')
     screenshot("failure")
     world.ann.home.chmod(0o700)

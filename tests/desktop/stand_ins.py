@@ -10,7 +10,7 @@ from typing import Any
 
 import gi
 
-gi.require_version("Gtk", "3.0")
+gi.require_versions({"Gdk": "3.0", "Gtk": "3.0"})
 from gi.repository import Gio, GLib  # noqa: E402
 
 WATCHER = """<method name="RegisterStatusNotifierItem"><arg type="s"/></method>

@@ -5,6 +5,8 @@ import { useApp } from "../context";
 import type { Picked } from "../device";
 import { askShell, isDesktop, onShellEvent } from "./shell";
 
+export const IN_PLACE = "They are not copied, so leave them where they are while they are on offer.";
+
 const byPath = (place: string): Picked => ({ path: [place.split("/").at(-1)!], place });
 
 /** Passes dropped files to `share`, and returns the app's file dialog. Returns nothing in a browser. */

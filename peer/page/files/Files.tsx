@@ -1,6 +1,8 @@
 import { For, type JSX, Show, createSignal } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
+import { IN_PLACE } from "../desktop/files";
+import { isDesktop } from "../desktop/shell";
 import { sentence } from "../ui/sentence";
 import { Icon } from "../ui/Icon";
 import { Download } from "./Download";
@@ -68,7 +70,10 @@ export function Files() {
         </div>
         <p class="small muted">
           Or drop files and folders anywhere. They go from device to device, and no server keeps them.{" "}
-          <Show when={home().tab} fallback="This device keeps a copy until you withdraw the offer.">
+          <Show
+            when={home().tab}
+            fallback={isDesktop ? IN_PLACE : "This device keeps a copy until you withdraw the offer."}
+          >
             <strong>Your offers end when this tab closes.</strong>
           </Show>
         </p>
