@@ -301,14 +301,15 @@ def shares_a_running_server_and_pool(world: World) -> None:
     server = Process("web", *world.ann.command, "web", "--no-browser", "--port", "0")
     server.says("url")
     world.ann("open", "reef", "--detach")
-    pool = world.ann.status()["pid"]
+    warnings = world.ann.home / "warnings.json"
+    eventually("the stored warning", lambda: warnings.exists() and "new device" in warnings.read_text())
     world.start_app()
     window(TITLE)
     find("", "Your account was logged in to with a new device")
     screenshot("shared")
     assert world.app.child("rockpool") is None
 
-    os.kill(pool, signal.SIGKILL)
+    os.kill(world.ann.status()["pid"], signal.SIGKILL)
     eventually("the other server to open the pool", lambda: world.ann.status().get("pid") == server.process.pid)
     focus(TITLE)
     run("xdotool", "key", "ctrl+q")

@@ -66,6 +66,10 @@ impl TryFrom<String> for OfferId {
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(crate) enum PageEvent {
     Link(Link),
+    /// Whether files are being dragged over the window, which WebKitGTK does not tell the page.
+    Dragging {
+        over: bool,
+    },
     Dropped {
         paths: Vec<String>,
     },

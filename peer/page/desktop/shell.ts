@@ -19,6 +19,7 @@ type Requests = {
 
 type ShellEvent =
   | ({ kind: "link" } & Link)
+  | { kind: "dragging"; over: boolean }
   | { kind: "dropped"; paths: string[] }
   | { kind: "pool_event"; pool: string; event: Event }
   | { kind: "settings_changed" };
@@ -40,6 +41,8 @@ const listeners = new Set<(event: ShellEvent) => void>();
 export const isDesktop = !!shell;
 /** The link that the app was last given, until it is handled. */
 export const [pendingLink, setPendingLink] = createSignal<Link>();
+/** Whether local files are being dragged over the window. */
+export const [isDraggingPaths, setDraggingPaths] = createSignal(false);
 
 /** Only for use where `isDesktop` holds. Rejects with a message for the user. */
 export const askShell = <Kind extends keyof Requests>(kind: Kind, fields: Requests[Kind][0]) =>
@@ -53,5 +56,6 @@ export function onShellEvent<Kind extends ShellEvent["kind"]>(kind: Kind, listen
 }
 
 onShellEvent("link", setPendingLink);
+onShellEvent("dragging", ({ over }) => setDraggingPaths(over));
 // Called at once: the app takes a page that does not listen soon after loading for an earlier release's.
 void shell?.listen((event) => listeners.forEach((listener) => listener(event)));

@@ -14,6 +14,7 @@ import { bytes } from "../../../proto/pages/format";
 import type { Event, Events } from "../api";
 import { useApp, usePool } from "../context";
 import { createPathPicker } from "../desktop/files";
+import { isDraggingPaths } from "../desktop/shell";
 import type { Picked } from "../device";
 import { Icon } from "../ui/Icon";
 import { ICONS, Name } from "./parts";
@@ -157,7 +158,7 @@ export function Sharing(props: ParentProps) {
           <For each={jobs()}>{(job) => <JobCard job={job} />}</For>
         </section>
       </Show>
-      <Show when={isDragging()}>
+      <Show when={isDragging() || isDraggingPaths()}>
         <div class="files-drop" classList={{ "files-whispered": !!aimed() }} aria-hidden="true">
           <Icon path={ICONS.up} />
           <p>

@@ -179,6 +179,7 @@ impl App {
             },
             AppEvent::Reply(id, reply) => self.page.reply(id, reply),
             AppEvent::LinkClicked(link) => self.open_link(link),
+            AppEvent::Dragging(over) => self.page.send(PageEvent::Dragging { over }),
             AppEvent::Dropped(paths) => match ipc::path_texts(paths) {
                 Ok(paths) => self.page.send(PageEvent::Dropped { paths }),
                 Err(error) => self.window.show_problem(&error.sentence()),

@@ -26,6 +26,7 @@ pub(super) enum AppEvent {
     /// The result of the IPC request with this id.
     Reply(u64, Result<Value>),
     LinkClicked(Link),
+    Dragging(bool),
     Dropped(Vec<PathBuf>),
     /// A failure to show above the page.
     Failed(Error),

@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use gtk::glib;
@@ -149,12 +149,19 @@ impl Shared {
 
     /// Takes dropped local files, so that they are offered by path. The page handles any other drop itself.
     fn take_drop(&self, event: DragDropEvent) -> bool {
-        let DragDropEvent::Drop { paths, .. } = event else { return false };
-        let is_taken = self.listens.get() && !paths.is_empty() && paths.iter().all(|path| path.is_absolute());
-        if is_taken {
-            self.events.send(AppEvent::Dropped(paths));
+        let are_files = |paths: &[PathBuf]| !paths.is_empty() && paths.iter().all(|path| path.is_absolute());
+        match event {
+            _ if !self.listens.get() => {}
+            DragDropEvent::Enter { paths, .. } => self.events.send(AppEvent::Dragging(are_files(&paths))),
+            DragDropEvent::Leave => self.events.send(AppEvent::Dragging(false)),
+            DragDropEvent::Drop { paths, .. } if are_files(&paths) => {
+                self.events.send(AppEvent::Dragging(false));
+                self.events.send(AppEvent::Dropped(paths));
+                return true;
+            }
+            _ => {}
         }
-        is_taken
+        false
     }
 
     fn report_lost(&self, cause: &str) {
