@@ -9,7 +9,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, ClassVar, TypeVar
 
 from gi.repository import Gio, GLib
 
@@ -30,8 +30,12 @@ def eventually(what: str, probe: Callable[[], T | None]) -> T:
     return found
 
 
+def attempt(*command: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    return subprocess.run(command, check=False, input=stdin, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+
+
 def run(*command: str, stdin: str = "") -> str:
-    done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+    done = attempt(*command, stdin=stdin)
     assert done.returncode == 0, f"{command}: status {done.returncode}: {done.stdout}{done.stderr}"
     return done.stdout
 
@@ -39,7 +43,7 @@ def run(*command: str, stdin: str = "") -> str:
 class Process:
     """A background process, whose output goes to a log in $OUT."""
 
-    started: list["Process"] = []
+    started: ClassVar[list["Process"]] = []
 
     def __init__(self, name: str, *command: str) -> None:
         self.log = OUT / f"{len(self.started):02}-{name}.log"
@@ -151,7 +155,7 @@ class Desktop:
 
 def windows() -> dict[str, str]:
     """Returns the ids of the visible windows, by title."""
-    listing = subprocess.run(["wmctrl", "-l"], capture_output=True, text=True, timeout=PATIENCE_SECONDS).stdout
+    listing = attempt("wmctrl", "-l").stdout
     return {"".join(line.split(None, 3)[3:]): line.split()[0] for line in listing.splitlines()}
 
 
@@ -246,5 +250,5 @@ class Device:
 
     def status(self) -> dict[str, Any]:
         """Returns the open pool's status, which is empty if there is none."""
-        done = subprocess.run([*self.command, "status"], capture_output=True, timeout=PATIENCE_SECONDS)
+        done = attempt(*self.command, "status")
         return json.loads(done.stdout) if done.returncode == 0 else {}

@@ -2,20 +2,18 @@
 
 import os
 import signal
-import subprocess
 import sys
 import time
-import traceback
 from pathlib import Path
 
 from desktop import (
     HOME,
     OPENED,
     OUT,
-    PATIENCE_SECONDS,
     Desktop,
     Device,
     Process,
+    attempt,
     choose_file,
     click,
     eventually,
@@ -109,7 +107,7 @@ def explains_failed_starts(world: World) -> None:
         (["rockpool-desktop", "rockpool://cut/#off"], 2, "Was it copied whole?"),
         (["rockpool-desktop", "--home", str(HOME / "key.txt")], 6, "key.txt"),
     ]:
-        done = subprocess.run(command, capture_output=True, text=True, timeout=PATIENCE_SECONDS)
+        done = attempt(*command)
         assert (done.returncode, text in done.stderr) == (status, True), done
     assert "display" in world.desktop.notification("Rockpool could not start")
     run("dunstctl", "close-all")
@@ -191,11 +189,14 @@ def offers_by_path(world: World) -> None:
 
 
 def opens_downloads_and_links(world: World) -> None:
-    for name in ("notes.txt", "run.sh"):
+    def download(name: str) -> None:
         (HOME / name).write_text(f"the file {name}")
         offer = world.bob("send", str(HOME / name))["id"]
         eventually(f"the offer {name}", lambda: offer in str(world.ann("offers")))
         world.ann("get", offer, "--to", str(HOME / "in"), "--yes")
+
+    download("notes.txt")
+    download("run.sh")
     world.go_to("Files")
     click("button", "Open notes.txt")
     await_opened(f"{HOME}/in/notes.txt")
@@ -339,26 +340,20 @@ STEPS = [
 def main(only: list[str]) -> None:
     if unknown := set(only) - {step.__name__ for step in STEPS}:
         sys.exit(f"there is no step {unknown.pop()}")
-    failures = 0
     try:
         world = World()
         for step in [step for step in STEPS if not only or step is STEPS[0] or step.__name__ in only]:
             started = time.monotonic()
-            try:
-                step(world)
-                print(f"ok      {step.__name__} ({time.monotonic() - started:.0f} s)", flush=True)
-            except Exception:
-                failures += 1
-                screenshot(f"failed-{step.__name__}")
-                print(f"FAILED  {step.__name__}\n{traceback.format_exc()}", flush=True)
-                if step is STEPS[0]:
-                    break
+            step(world)
+            print(f"ok      {step.__name__} ({time.monotonic() - started:.0f} s)", flush=True)
+    except Exception:
+        screenshot("failed")
+        print(f"FAILED  the screen and the logs are in {OUT}", flush=True)
+        raise
     finally:
-        subprocess.run([*Device(HOME / ".rockpool").command, "close"], capture_output=True, timeout=PATIENCE_SECONDS)
+        attempt(*Device(HOME / ".rockpool").command, "close")
         for process in reversed(Process.started):
             process.stop()
-    if failures:
-        sys.exit(f"{failures} failed; the screens and logs are in {OUT}")
 
 
 main(sys.argv[1:])
