@@ -1,7 +1,7 @@
 // Invites and cluster addresses that the desktop app was started with. Any website can send one, so the user is asked
 // before a cluster is contacted, and again before a pool is joined.
 
-import { Match, Switch, createEffect } from "solid-js";
+import { type JSX, Match, Switch, createEffect } from "solid-js";
 import { useApp } from "../context";
 import { holdInvite } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
@@ -14,7 +14,7 @@ function isSameCluster(ours: string, theirs: string) {
   return parts(ours).some((part, index) => part === parts(theirs)[index]);
 }
 
-export function DesktopLinks() {
+export function DesktopLinks(): JSX.Element {
   const { device, home, refresh, notify } = useApp();
   const close = () => void setPendingLink();
   // A web invite does not name its cluster. If it is for another, this device's cluster refuses it.

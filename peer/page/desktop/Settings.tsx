@@ -1,6 +1,6 @@
 // The desktop app's settings, on the account's page.
 
-import { For, Show, createSignal, createUniqueId, onCleanup } from "solid-js";
+import { For, type JSX, Show, createSignal, createUniqueId, onCleanup } from "solid-js";
 import { useApp } from "../context";
 import { Panel } from "../ui/Sheet";
 import { type DesktopSettings, type NotifyLevel, askShell, isDesktop, onShellEvent } from "./shell";
@@ -11,7 +11,7 @@ const LEVELS: [NotifyLevel, string][] = [
   ["nothing", "Nothing"],
 ];
 
-export function DesktopPanel() {
+export function DesktopPanel(): JSX.Element {
   const { attempt } = useApp();
   const group = createUniqueId();
   const [settings, setSettings] = createSignal<DesktopSettings>();

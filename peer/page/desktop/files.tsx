@@ -1,16 +1,18 @@
 // Files in the desktop app: picked and dropped by path, and downloads opened where they are.
 
-import { Show, onCleanup } from "solid-js";
+import { type JSX, Show, onCleanup } from "solid-js";
 import { useApp } from "../context";
 import type { Picked } from "../device";
 import { askShell, isDesktop, onShellEvent } from "./shell";
 
 export const IN_PLACE = "They are not copied, so leave them where they are while they are on offer.";
 
+type PathPicker = (folder: boolean, to?: string) => Promise<void>;
+
 const byPath = (place: string): Picked => ({ path: [place.split("/").at(-1)!], place });
 
 /** Passes dropped files to `share`, and returns the app's file dialog. Returns nothing in a browser. */
-export function createPathPicker(share: (picked: Picked[], to?: string) => void) {
+export function createPathPicker(share: (picked: Picked[], to?: string) => void): PathPicker | undefined {
   if (!isDesktop) return;
   const { attempt } = useApp();
   let gone = false;
@@ -24,7 +26,7 @@ export function createPathPicker(share: (picked: Picked[], to?: string) => void)
 }
 
 /** The buttons of a finished download. */
-export function OpenDownload(props: { offer: string; name: string }) {
+export function OpenDownload(props: { offer: string; name: string }): JSX.Element {
   const { attempt } = useApp();
   const ask = (kind: "open" | "show_in_folder") => void attempt(askShell(kind, { offer: props.offer }));
   return (

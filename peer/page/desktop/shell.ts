@@ -45,11 +45,16 @@ export const [pendingLink, setPendingLink] = createSignal<Link>();
 export const [isDraggingPaths, setDraggingPaths] = createSignal(false);
 
 /** Only for use where `isDesktop` holds. Rejects with a message for the user. */
-export const askShell = <Kind extends keyof Requests>(kind: Kind, fields: Requests[Kind][0]) =>
-  shell!.request({ ...fields, kind }) as Promise<Requests[Kind][1]>;
+export const askShell = <Kind extends keyof Requests>(
+  kind: Kind,
+  fields: Requests[Kind][0],
+): Promise<Requests[Kind][1]> => shell!.request({ ...fields, kind }) as Promise<Requests[Kind][1]>;
 
 /** Returns a function that stops listening. */
-export function onShellEvent<Kind extends ShellEvent["kind"]>(kind: Kind, listen: (event: ShellEventOf<Kind>) => void) {
+export function onShellEvent<Kind extends ShellEvent["kind"]>(
+  kind: Kind,
+  listen: (event: ShellEventOf<Kind>) => void,
+): () => void {
   const listener = (event: ShellEvent) => event.kind === kind && listen(event as ShellEventOf<Kind>);
   listeners.add(listener);
   return () => void listeners.delete(listener);
