@@ -3,6 +3,7 @@
 import { Show, createSignal } from "solid-js";
 import { useApp, usePool } from "../context";
 import { leavingWarning } from "../shell/leaving";
+import { DesktopPanel } from "../desktop/Settings";
 import { go } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
 import { type Entered, Field, Form, Tick } from "../ui/Form";
@@ -83,6 +84,7 @@ export function Account() {
       <Show when={pool}>
         <Privacy />
       </Show>
+      <DesktopPanel />
       <Show when={!account().guest}>
         <Devices />
         <Panel title="Password" about="It logs you in. By itself it opens no pool." action={password} />
