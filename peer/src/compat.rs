@@ -11,6 +11,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rockpool_device::client::Invite;
 use rockpool_device::home::UnsignedPool;
 use rockpool_proto::PoolId;
+use rockpool_text::{Pasted, trim};
 use rockpool_trust::has_ledger;
 
 use crate::api::{ApiError, ErrorCode};
@@ -22,6 +23,7 @@ const FORMAT_FILE: &str = "format";
 const HOME_FORMAT_VERSION: &str = "2";
 
 const TICKET_PREFIX: &str = "rockpool-invite:";
+const TICKET_CHARS: usize = 43;
 
 /// An invite in the format of any release.
 pub(crate) enum AnyInvite {
@@ -32,12 +34,15 @@ pub(crate) enum AnyInvite {
 
 impl AnyInvite {
     pub(crate) fn parse(text: &str) -> Result<AnyInvite, ApiError> {
-        let code = text.trim();
-        let bytes = URL_SAFE_NO_PAD.decode(code.strip_prefix(TICKET_PREFIX).unwrap_or(code));
-        match bytes.ok().and_then(|bytes| bytes.try_into().ok()) {
-            Some(ticket) => Ok(AnyInvite::Ticket(ticket)),
-            None => Invite::parse(text).map(AnyInvite::Link),
-        }
+        let decode = |code: &str| <[u8; 32]>::try_from(URL_SAFE_NO_PAD.decode(code).ok()?).ok();
+        // A ticket has no checksum, so among other words it needs its prefix.
+        let find_ticket = || {
+            let pasted = Pasted::new(text);
+            let mut readings = pasted.after(TICKET_PREFIX).flat_map(|at| pasted.base64url(at, TICKET_CHARS));
+            let prefixed = readings.find(|(_, end)| pasted.is_word_boundary(*end));
+            prefixed.map_or_else(|| decode(trim(text)), |(code, _)| decode(&code))
+        };
+        Invite::parse(text).map(AnyInvite::Link).or_else(|error| find_ticket().map(AnyInvite::Ticket).ok_or(error))
     }
 
     /// Returns whether an argument looks like an invite rather than a file name.

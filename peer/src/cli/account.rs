@@ -5,10 +5,10 @@ mod linking;
 pub(super) mod recovery;
 pub(super) mod revoke;
 
-use super::secret::{self, PasswordArgs};
-use super::{Context, pools, print};
+use super::secret::PasswordArgs;
+use super::{Context, pasted, pools, print};
 use crate::api::{ApiError, ErrorCode};
-use crate::client::{DeviceIdentity, add_server, cluster_of, host_name};
+use crate::client::{DeviceIdentity, Invite, add_server, cluster_of, host_name};
 use crate::home::{DeviceSecret, KnownPool, LoginSession};
 use clap::{Args, Subcommand, ValueEnum};
 use rockpool_device::operations::account::{self as operations, device_type};
@@ -24,8 +24,8 @@ pub(super) struct SignupArgs {
     /// Your display name [default: the login name]
     #[arg(long, value_name = "NAME")]
     display: Option<String>,
-    /// Also join a pool, with the invite on the first line of this file; "-" reads standard input. Some clusters require an
-    /// invite
+    /// Also join a pool, with the invite in this file; "-" reads standard input. A device without a cluster takes the
+    /// invite's. Some clusters require an invite
     #[arg(long, value_name = "FILE", value_parser = super::paths::value_parser())]
     invite_file: Option<PathBuf>,
     #[command(flatten)]
@@ -97,7 +97,7 @@ pub(super) enum ServerCommand {
     /// The node must present the CA certificate with the fingerprint in the address.
     #[command(after_help = "Example:\n  rockpool server add rockpool://node1.example.org:7400/#FINGERPRINT")]
     Add {
-        /// The cluster's address, as rockpool://HOST:7400/#FINGERPRINT
+        /// The cluster's address, as rockpool://HOST:7400/#FINGERPRINT, or an invite; "-" reads standard input
         address: String,
     },
     /// Show the cluster and its nodes, and whether it is reachable
@@ -105,13 +105,14 @@ pub(super) enum ServerCommand {
 }
 
 pub(super) async fn signup(context: &Context, args: SignupArgs) -> Result<(), ApiError> {
-    let cluster = cluster_of(&context.home)?;
     if context.home.session()?.is_some() {
-        return guests::upgrade_guest_account(context, &cluster, args).await;
+        return guests::upgrade_guest_account(context, &cluster_of(&context.home)?, args).await;
     }
-    let invite = match &args.invite_file {
-        Some(file) => Some(crate::client::Invite::parse(&secret::read_secret_line(Some(file), "the invite")?)?),
-        None => None,
+    let read_invite = |file| pasted::from_file(Some(file), "the invite", Invite::parse);
+    let invite = args.invite_file.as_deref().map(read_invite).transpose()?;
+    let cluster = match &invite {
+        Some(invite) => guests::cluster_of_invite(context, invite).await?,
+        None => cluster_of(&context.home)?,
     };
     let password = args.password.read(true)?;
     let device = device_identity(&context.home.device_secret()?, args.device);
@@ -210,7 +211,9 @@ pub(super) async fn run_device_command(context: &Context, command: DeviceCommand
 
 pub(super) async fn run_server_command(context: &Context, command: ServerCommand) -> Result<(), ApiError> {
     match command {
-        ServerCommand::Add { address } => add_server(&context.home, &address.parse()?).await?,
+        ServerCommand::Add { address } => {
+            add_server(&context.home, &pasted::from_argument(Some(&address), "the address", str::parse)?).await?;
+        }
         ServerCommand::Show => {}
     }
     let described = cluster_of(&context.home)?.describe().await?;
@@ -265,7 +268,7 @@ fn device_identity(secret: &DeviceSecret, args: DeviceArgs) -> DeviceIdentity {
 /// Finds an unrevoked device by name or id prefix.
 fn find_device<'a>(devices: &'a [Device], text: &str) -> Result<&'a Device, ApiError> {
     let live = || devices.iter().filter(|device| device.revoked_at_us == 0);
-    let by_name: Vec<_> = live().filter(|device| device.name == text).collect();
+    let by_name = rockpool_text::best_matches(text, live(), |device| &device.name);
     let found = if by_name.is_empty() {
         live().filter(|device| hex::encode(&device.device_id).starts_with(&text.to_ascii_lowercase())).collect()
     } else {

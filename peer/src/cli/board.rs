@@ -124,9 +124,11 @@ async fn draw_from_stdin(context: &Context, local: LocalClient) -> Result<(), Ap
         return Err(ApiError::new(ErrorCode::Invalid, why));
     }
     let ((mut answers, mut requests), mut count) = (local.split(), 0);
-    for line in std::io::stdin().lines().filter(|line| !line.as_ref().is_ok_and(|line| line.trim().is_empty())) {
+    for line in
+        std::io::stdin().lines().filter(|line| !line.as_ref().is_ok_and(|line| rockpool_text::trim(line).is_empty()))
+    {
         count += 1;
-        let ink = line.and_then(|line| Ok(serde_json::from_str(&line)?)).map_err(|error| {
+        let ink = line.and_then(|line| Ok(serde_json::from_str(rockpool_text::trim(&line))?)).map_err(|error| {
             ApiError::new(ErrorCode::Invalid, format!("stroke {count}: {error} (see: rockpool board draw --help)"))
         })?;
         requests.send(Request::Board(BoardRequest::Draw(ink))).await?;

@@ -45,7 +45,7 @@ impl ChatInput {
     }
 }
 
-const HELP: &str = "  text                say it; @name tags somebody
+const HELP: &str = "  text                say it; @name mentions somebody
   //text              say /text
   /whisper WHO text   to one person
   /reply ID text      ID is shown after the time
@@ -53,26 +53,35 @@ const HELP: &str = "  text                say it; @name tags somebody
   /react ID EMOJI     add a reaction
   /who, /history [N]  who is here, what was said
   /send PATH...       offer files; /withdraw ends it
-  /offers             what is on offer
+  /offers             shared files
   /get OFFER [DIR]    list it; /yes downloads it
   /cancel OFFER       stop a download
   /quit               leave (Ctrl-D does, too)
   Put a path with spaces in \"quotes\"; ~ is your home folder.";
 
 pub(super) fn parse_input(line: &str) -> ChatInput {
+    let say = |text: &str| ChatInput::Ask(Request::Say { text: text.to_owned() });
+    // The first of several lines keeps its indentation, like the others.
+    let indent = line[..line.len() - line.trim_start().len()].rsplit(['\r', '\n']).next().unwrap_or_default();
     let line = line.trim();
-    let Some(command) = line.strip_prefix('/') else {
-        return if line.is_empty() {
-            ChatInput::Nothing
-        } else {
-            ChatInput::Ask(Request::Say { text: line.to_string() })
-        };
-    };
-    if command.starts_with('/') {
-        return ChatInput::Ask(Request::Say { text: command.to_string() });
+    if line.contains('\n') && !indent.is_empty() {
+        return say(&format!("{indent}{line}"));
     }
-    if let Some(text) = command.strip_prefix("say ").filter(|text| !text.starts_with('-')) {
-        return ChatInput::Ask(Request::Say { text: text.to_string() });
+    let Some(command) = line.strip_prefix('/') else {
+        return if line.is_empty() { ChatInput::Nothing } else { say(line) };
+    };
+    if let Some(escaped) = command.strip_prefix('/') {
+        // A comment such as `// note` needs no escape, and keeps both slashes.
+        return say(if escaped.starts_with(|c: char| c.is_whitespace() || "/!".contains(c)) { line } else { command });
+    }
+    let first = command.split(char::is_whitespace).next().unwrap_or_default();
+    if first.starts_with('*') || first.split_once('/').is_some_and(|(folder, _)| !slash::is_command(folder)) {
+        return say(line);
+    }
+    let may_have_options =
+        |text: &str| text.split_whitespace().any(|word| word.starts_with(['-', '–', '—']) && word.chars().count() > 1);
+    if let Some(text) = command.strip_prefix("say ").filter(|text| !may_have_options(text)) {
+        return say(text);
     }
     // The chat's short forms of commands take no options, and do not block the prompt while they run.
     let words = slash::split_words(command).filter(|words| !words.iter().any(|word| word.starts_with('-')));
@@ -135,13 +144,14 @@ pub(super) fn format_reply(reply: &Reply) -> Option<String> {
         Reply::History(messages) | Reply::Found { messages, .. } => {
             lines(messages.iter().map(print::message_in_history).collect())
         }
-        Reply::Offers(offers) if offers.is_empty() => Some("  nothing is on offer".into()),
+        Reply::Offers(offers) if offers.is_empty() => Some("  no files are shared".into()),
         Reply::Offers(offers) => lines(offers.iter().map(print::format_offer).collect()),
         Reply::Contents(contents) => {
             let mut shown = print::format_offer_contents(contents, Some(Allowed::default()));
             shown.push("/yes downloads it".into());
             lines(shown.into_iter().map(|line| format!("  {line}")).collect())
         }
+        Reply::Message(message) => print::format_unmatched_mentions(message).map(|text| format!("! {text}")),
         Reply::Downloaded(download) => Some(format!("* {}", print::format_download_summary(download).join("\n  "))),
         _ => None,
     }
@@ -150,6 +160,21 @@ pub(super) fn format_reply(reply: &Reply) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pasted_paths_and_code_are_sent_unchanged() {
+        for text in [
+            "/etc/hosts has it\n/etc/passwd too",
+            "    if a:\n        b()",
+            "// note\nlet a;",
+            "/* note */",
+            "  /quit\nnow",
+        ] {
+            assert_eq!(parse_input(&format!("\n{text}\n")), ChatInput::Ask(Request::Say { text: text.into() }));
+        }
+        assert!(matches!(parse_input("/whisper/bob a secret"), ChatInput::Command(_)));
+        assert!(matches!(parse_input("/say hi --leave-copy"), ChatInput::Command(_)));
+    }
 
     #[test]
     fn chat_input_parses_as_documented() {

@@ -140,11 +140,15 @@ async fn verify(context: &Context, args: VerifyArgs) -> Result<(), ApiError> {
 }
 
 fn check_typed_code_matches(seen: &str, right: [&str; 2]) -> Result<(), ApiError> {
-    let seen = seen.split_whitespace().collect::<Vec<_>>().join(" ");
+    // Quotes, commas, line breaks and invisible characters from copying must not raise the alarm.
+    let letters = |text: &str| {
+        String::from_iter(rockpool_text::Pasted::new(text).chars_from(0).filter(char::is_ascii_alphanumeric))
+    };
+    let seen = letters(seen);
     if seen.is_empty() {
         return Err(ApiError::new(ErrorCode::Invalid, "--matches is empty, so nothing was compared"));
     }
-    if right.iter().any(|right| right.eq_ignore_ascii_case(&seen)) {
+    if right.iter().any(|right| letters(right).eq_ignore_ascii_case(&seen)) {
         return Ok(());
     }
     let text = "THE KEYS DIFFER. Unless that was copied wrongly, this member is not the person before you. Tell the pool's owner";
@@ -174,10 +178,13 @@ async fn all_contacts(context: &Context, only: Option<&str>) -> Result<Vec<Known
 }
 
 fn find_contact(all_contacts: Vec<KnownContact>, who: &str) -> Result<KnownContact, ApiError> {
-    let who = who.to_lowercase();
-    let (mut found, others): (Vec<_>, Vec<_>) = all_contacts.into_iter().partition(|entry| entry.contact.name() == who);
+    let names = Vec::from_iter(all_contacts.iter().map(|entry| entry.contact.name()));
+    let meant = rockpool_text::best_matches(who, &names, |name| name);
+    let (mut found, others): (Vec<_>, Vec<_>) =
+        all_contacts.into_iter().partition(|entry| meant.contains(&&entry.contact.name()));
     if found.is_empty() && !who.is_empty() {
-        found.extend(others.into_iter().filter(|entry| entry.contact.account_id.starts_with(&who)));
+        found
+            .extend(others.into_iter().filter(|entry| entry.contact.account_id.starts_with(&who.to_ascii_lowercase())));
     }
     if found.len() > 1 {
         let text = format!(

@@ -21,7 +21,7 @@ pub(super) enum ConversationCommand {
         /// A login name, or NAME/DEVICE for one device
         who: String,
         /// The message; "-" reads it from standard input
-        #[arg(required_unless_present = "file", conflicts_with = "file", trailing_var_arg = true)]
+        #[arg(required_unless_present = "file", conflicts_with = "file")]
         text: Vec<String>,
         /// Offer these files and folders instead
         #[arg(long, short, num_args = 1.., value_name = "PATH", value_parser = paths::value_parser())]
@@ -33,7 +33,7 @@ pub(super) enum ConversationCommand {
         /// The message's id, shown after its time (such as 3f9:12)
         message: String,
         /// The reply; "-" reads it from standard input
-        #[arg(required = true, trailing_var_arg = true)]
+        #[arg(required = true)]
         text: Vec<String>,
     },
     /// Edit one of your messages
@@ -42,7 +42,7 @@ pub(super) enum ConversationCommand {
         /// The message's id, shown after its time (such as 3f9:12)
         message: String,
         /// The new text; "-" reads it from standard input
-        #[arg(required = true, trailing_var_arg = true)]
+        #[arg(required = true)]
         text: Vec<String>,
     },
     /// React to a message with an emoji or a short word
@@ -98,7 +98,7 @@ pub(super) async fn run(context: &Context, command: ConversationCommand) -> Resu
         LocalClient::connect(&context.home).await?.request_and_wait(request, |event| bar.show_event(&event)).await;
     bar.clear();
     match reply? {
-        Reply::Message(message) => context.print(&message, |message| say!("{}", print::format_message(message))),
+        Reply::Message(message) => context.print(&message, print::print_own_message),
         Reply::Offered(offer) => context.print(&offer, |offer| say!("{}", print::format_offer(offer))),
         other => return Err(unexpected_reply_error(&other)),
     }

@@ -23,7 +23,7 @@ pub(super) struct SayArgs {
     #[arg(long)]
     leave_copy: bool,
     /// The message; "-" reads it from standard input
-    #[arg(required = true, num_args = 1.., allow_hyphen_values = true)]
+    #[arg(required = true, num_args = 1..)]
     text: Vec<String>,
 }
 
@@ -102,7 +102,7 @@ pub(super) async fn send_message(context: &Context, args: SayArgs) -> Result<(),
     let text = message_text(&args.text)?;
     match LocalClient::connect(&context.home).await?.request_and_wait(Request::Say { text }, drop).await? {
         Reply::Message(message) if args.leave_copy => store_copy_in_cluster(context, &message).await?,
-        Reply::Message(message) => context.print(&message, |message| say!("{}", print::format_message(message))),
+        Reply::Message(message) => context.print(&message, print::print_own_message),
         other => return Err(unexpected_reply_error(&other)),
     }
     Ok(())
@@ -122,7 +122,8 @@ async fn store_copy_in_cluster(context: &Context, message: &MessageView) -> Resu
         ApiError::new(error.code, format!("the message was sent, but storing a copy failed: {error}"))
     })? {
         Reply::Kept(left) => context.print(&MessageWithCopy { message, left }, |_| {
-            say!("{}\n{}", print::format_message(message), print::format_stored_reply(left))
+            print::print_own_message(message);
+            say!("{}", print::format_stored_reply(left));
         }),
         other => return Err(unexpected_reply_error(other)),
     }
@@ -150,8 +151,8 @@ fn read_message(from: impl Read) -> Result<String, ApiError> {
     if bytes.len() > STDIN_MESSAGE_BYTES_MAX {
         return Err(invalid(format!("a message has 1 to {MESSAGE_TEXT_CHARS_MAX} characters; this is far more")));
     }
-    let text = "the message is not valid UTF-8; files are offered with: rockpool send";
-    String::from_utf8(bytes).map_err(|_| invalid(text.into()))
+    let text = "the message is not valid UTF-8 or UTF-16; files are offered with: rockpool send";
+    rockpool_text::decode(&bytes).map(|text| text.to_string()).ok_or_else(|| invalid(text.into()))
 }
 
 pub(super) async fn retract_message(context: &Context, args: RetractArgs) -> Result<(), ApiError> {

@@ -10,7 +10,7 @@ use crate::home::KnownPool;
 /// Finds a pool by name or id prefix, using the cached pool list if the cluster is unreachable.
 pub(super) async fn find_pool(cluster: &Cluster, text: &str) -> Result<KnownPool, ApiError> {
     let (pools, _) = pools::list(cluster, &print::warn).await?;
-    let by_name: Vec<_> = pools.iter().filter(|pool| pool.name == text).collect();
+    let by_name = rockpool_text::best_matches(text, &pools, |pool| &pool.name);
     let found = if by_name.is_empty() {
         pools.iter().filter(|pool| !text.is_empty() && pool.pool_id.starts_with(&text.to_ascii_lowercase())).collect()
     } else {

@@ -17,6 +17,7 @@ use super::chat_input::{
     ChatInput, INITIAL_HISTORY_MESSAGES, NOTHING_TO_CONFIRM, close_reason_to_result, defer_download, format_reply,
     parse_input,
 };
+use super::repeats::Repeats;
 use super::signals::Signals;
 use super::slash::{self, Outcome};
 use super::{Context, line_wrap, print};
@@ -107,6 +108,7 @@ pub(super) async fn run_chat(
     // Request recent history. Messages that arrive as events in the meantime are filtered out of it.
     let first = requests.send(Request::History { limit: INITIAL_HISTORY_MESSAGES, before: None }).await?;
     let mut shown = Some(BTreeSet::new());
+    let mut repeats = Repeats::default();
     // A requested download that waits for confirmation after its contents are listed.
     let mut wanted = None;
     // The text of a sent message whose typed line could not be erased.
@@ -117,6 +119,7 @@ pub(super) async fn run_chat(
                 let (Ok(room), Some(line)) = (room, line?) else { break Ok(()) };
                 let text = match line.body {
                     ReplyBody::Event(Event::Closed { reason, text }) => break close_reason_to_result(&reason, text),
+                    ReplyBody::Event(event) if repeats.is_repeat(&event) => None,
                     ReplyBody::Event(event) => {
                         if let (Event::Message(message), Some(shown)) = (&event, &mut shown) {
                             shown.insert(message.id.clone());
@@ -132,6 +135,7 @@ pub(super) async fn run_chat(
                     ReplyBody::Ok(Reply::History(mut messages)) if line.id == first => {
                         let shown = shown.take().unwrap_or_default();
                         messages.retain(|message| !shown.contains(&message.id));
+                        messages.iter().for_each(|message| _ = repeats.record_message(message));
                         format_reply(&Reply::History(messages))
                     }
                     ReplyBody::Ok(reply) => format_reply(&reply),

@@ -33,7 +33,14 @@ pub(super) fn wrap_to_terminal(text: String) -> String {
     }
 }
 
-/// Breaks lines longer than `columns`, between words where possible.
+/// Returns the link that a text starts with. It has no space or angle bracket, so no part of it can pass for a message.
+pub(super) fn link_at(text: &str) -> Option<&str> {
+    let is_link = ["https://", "http://", "rockpool://"].iter().any(|scheme| text.starts_with(scheme));
+    is_link.then(|| text.split(|c: char| !c.is_ascii_graphic() || "<>".contains(c)).next()).flatten()
+}
+
+/// Breaks lines longer than `columns`, between words where possible. A link that fits no line is left for the terminal
+/// to wrap, so that it can be clicked and copied.
 fn wrap_lines(text: &str, columns: usize) -> String {
     let columns = columns.max(COLUMNS_MIN);
     let mut shown = String::with_capacity(text.len() + text.len() / 8);
@@ -44,7 +51,21 @@ fn wrap_lines(text: &str, columns: usize) -> String {
         let mut column = 0;
         // The byte offset and column just after the last space on this line.
         let mut word = None;
-        for c in line.chars() {
+        let mut link_end = None;
+        for (at, c) in line.char_indices() {
+            if link_end.is_some_and(|end| at < end || (at == end && c == ' ' && column >= columns)) {
+                continue;
+            }
+            if let Some(link) = link_at(&line[at..]).filter(|link| column + link.len() > columns) {
+                let fits_alone = CONTINUATION_INDENT.len() + link.len() <= columns;
+                if fits_alone || column >= columns {
+                    shown.extend(["\n", CONTINUATION_INDENT]);
+                }
+                shown.push_str(link);
+                column = if fits_alone { CONTINUATION_INDENT.len() + link.len() } else { columns + 1 };
+                (word, link_end) = (None, Some(at + link.len()));
+                continue;
+            }
             // Where terminals disagree on a character's width, use the larger width.
             let width = if c == '\t' { 8 } else { c.width_cjk().unwrap_or(0) };
             if column + width > columns {
@@ -92,6 +113,17 @@ mod tests {
             lines(&"x".repeat(40), 20),
             ["x".repeat(20), format!("      {}", "x".repeat(14)), "      xxxxxx".into()]
         );
+    }
+
+    #[test]
+    fn link_is_never_broken_and_cannot_carry_a_forged_line() {
+        for length in 0..60 {
+            let link = format!("https://a.example/{}", "x".repeat(length));
+            let lines = lines(&format!("14:40 <mal, x> see ({link} 14:41 <bob, laptop> yes"), 40);
+            let with_link = lines.iter().find(|line| line.contains(&link)).expect("the link is whole");
+            assert!(with_link.len() <= 40 || with_link.ends_with(&link), "{lines:?}");
+            assert!(lines[1..].iter().all(|line| line.starts_with(CONTINUATION_INDENT)), "{lines:?}");
+        }
     }
 
     /// Padding must not wrap a text so that its end looks like another member's message.

@@ -40,6 +40,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("account.key", "The account's secret key"),
     ("revoked.json", "Replaces the two key files once the device is revoked"),
     ("session.json", "Login tokens"),
+    ("password-form.json", "Whether to try a password with its surrounding space first"),
     ("resync.json, POOL.fork", "A ticket for getting back in after a restore of the cluster, and a pool's fork"),
     ("server.json, authorities.json", "The cluster's addresses and CA certificate, and the CAs that it had before"),
     ("pools.json, POOL.commits", "The last known list of pools, and each pool's signed membership log"),

@@ -223,12 +223,10 @@ fn display_and_login_name(person: &Account) -> String {
 
 /// Finds a member by name. Login names are unique, so they take precedence over display names.
 fn find_person<'a>(members: &'a [MemberRow], name: &str) -> Result<&'a MemberRow, ApiError> {
-    let people = || members.iter();
-    let by_login = people().find(|person| person.login_name.to_lowercase() == name.to_lowercase());
-    if let Some(person) = by_login {
-        return Ok(person);
+    let mut called = rockpool_text::best_matches(name, members, |person| &person.login_name);
+    if called.is_empty() {
+        called = rockpool_text::best_matches(name, members, |person| &person.display_name);
     }
-    let called: Vec<_> = people().filter(|person| person.display_name == name).collect();
     match &called[..] {
         [person] => Ok(person),
         [] => Err(ApiError::new(

@@ -61,6 +61,7 @@ mod offer_history;
 mod open;
 mod output_redirect;
 mod passkeys;
+mod pasted;
 mod paths;
 mod pipes;
 mod pool_resume;
@@ -69,6 +70,7 @@ mod pools;
 mod print;
 mod profile;
 mod progress;
+mod repeats;
 mod reports;
 mod saved;
 mod screen;
@@ -82,6 +84,7 @@ mod signals;
 mod slash;
 mod stored;
 mod stored_pools;
+mod text_arguments;
 mod transfer_settings;
 mod uploads;
 mod votes;
@@ -153,8 +156,7 @@ enum Command {
     Login(account::LoginArgs),
     /// Join a pool with an invite, as a guest if you have no account
     ///
-    /// If this device has no cluster yet, it uses the one in the invite. An invite from the web page works after `server
-    /// add`.
+    /// If this device has no cluster yet, it uses the one in the invite. You can paste the whole mail that the invite came in.
     Join(account::guests::JoinArgs),
     /// Recover your account with its recovery key
     Recover(account::recovery::RecoverArgs),
@@ -217,8 +219,8 @@ enum Command {
     Doctor(doctor::DoctorArgs),
     /// Send a message to the open pool
     ///
-    /// `@login` mentions a member. The text must be UTF-8 without NUL. CRLF and CR count as line breaks, and trailing ones
-    /// are removed.
+    /// `@login` mentions a member. Options go before or after the text; after `--`, everything is text. Standard input may be
+    /// UTF-8 or UTF-16, without NUL. CRLF and CR count as line breaks, and trailing ones are removed.
     Say(daemon_commands::SayArgs),
     #[command(flatten)]
     Conversation(conversation::ConversationCommand),
@@ -321,8 +323,10 @@ pub fn main() -> ExitCode {
 /// this library.
 pub fn main_with_commit(commit: &str) -> ExitCode {
     let mut command = Cli::command().version(rockpool_cli::version(commit));
-    let cli =
-        Cli::from_arg_matches(&command.get_matches_mut()).unwrap_or_else(|error| error.format(&mut command).exit());
+    let arguments = text_arguments::separate_text(std::env::args_os().collect())
+        .unwrap_or_else(|why| clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why + "\n").exit());
+    let matches = command.try_get_matches_from_mut(arguments).unwrap_or_else(|error| error.exit());
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit());
     disable_core_dumps();
     start_logging(cli.common.verbose);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {

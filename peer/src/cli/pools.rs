@@ -2,12 +2,13 @@
 
 use super::durations::{RetentionPeriod, parse_duration};
 use super::known_pools::{find_pool, id_bytes};
-use super::{Context, confirm, local_client, members, print, secret, settings, stored_pools};
+use super::{Context, confirm, local_client, members, pasted, print, settings, stored_pools};
 use crate::api::ApiError;
 use crate::client::cluster_of;
 use crate::compat::AnyInvite;
 use crate::home::KnownPool;
 use clap::Subcommand;
+use rockpool_device::operations::invites;
 use rockpool_device::operations::pools::{self, RoleName};
 use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::Pool;
@@ -33,6 +34,8 @@ pub(super) enum PoolCommand {
         local: bool,
     },
     /// Create an invite link; anyone who has it can join
+    ///
+    /// If the cluster serves the web app, the link works in a browser too.
     #[command(after_help = "Examples:\n  rockpool pool invite reef\n  rockpool pool invite reef --uses 20 --ttl 7d")]
     Invite {
         /// The pool's name, id or unique id prefix
@@ -49,7 +52,7 @@ pub(super) enum PoolCommand {
         after_help = "Examples:\n  rockpool pool join                asks for the invite\n  wl-paste | rockpool pool join -\n\nThe invite itself is also accepted as the argument, with a warning: other users of this machine could read it."
     )]
     Join {
-        /// File whose first line is the invite; "-" reads standard input [default: ask]
+        /// File that contains the invite; "-" reads standard input [default: ask]
         #[arg(value_name = "FILE", value_parser = super::paths::value_parser())]
         invite: Option<PathBuf>,
     },
@@ -168,18 +171,32 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
     match command {
         PoolCommand::Ls { local: true } => stored_pools::list(context).await,
         PoolCommand::Erase { pool, yes } => stored_pools::erase(context, &pool, yes).await,
+        PoolCommand::Join { invite } => join(context, invite.as_deref()).await,
         command => run_with_cluster(context, command).await,
     }
+}
+
+async fn join(context: &Context, file: Option<&Path>) -> Result<(), ApiError> {
+    context.home.check_device_key()?;
+    let pool = match read_invite(file)? {
+        AnyInvite::Link(invite) => {
+            super::account::guests::cluster_of_invite(context, &invite).await?.join_by(&invite).await?
+        }
+        AnyInvite::Ticket(ticket) => cluster_of(&context.home)?.join(&ticket).await?,
+    };
+    context.print(&record_joined_pool(context, &pool), print_joined);
+    local_client::request_daemon_reload(&context.home).await;
+    Ok(())
 }
 
 async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(), ApiError> {
     let cluster = cluster_of(&context.home)?;
     context.home.check_device_key()?;
     match command {
-        PoolCommand::Erase { .. } => unreachable!("it needs no cluster"),
+        PoolCommand::Erase { .. } | PoolCommand::Join { .. } => unreachable!("these work without a configured cluster"),
         PoolCommand::Create { name } => {
             let pool = pools::remember(&context.home, &cluster.create_pool(&name).await?, &print::warn);
-            context.print(&pool, |pool| say!("Made {} ({})", print::sanitize_line(&pool.name), pool.pool_id));
+            context.print(&pool, |pool| say!("Created {} ({})", print::sanitize_line(&pool.name), pool.pool_id));
         }
         PoolCommand::Ls { .. } => {
             let (pools, fresh) = pools::list(&cluster, &print::warn).await?;
@@ -201,22 +218,16 @@ async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(),
         }
         PoolCommand::Invite { pool, uses, ttl } => {
             let pool = find_pool(&cluster, &pool).await?;
-            let (invite, expires_at_us) = cluster.make_invite(PoolId(id_bytes(&pool)?), uses, ttl).await?;
+            let created = invites::create(&cluster, PoolId(id_bytes(&pool)?), uses, ttl).await?;
+            let link = created.invite.link();
             let value = json!({
-                "invite": invite.link(),
-                "invite_id": hex::encode(invite.id().0),
+                "invite": link,
+                "web_link": created.web_link,
+                "invite_id": hex::encode(created.invite.id().0),
                 "uses": uses,
-                "expires_at_us": expires_at_us,
+                "expires_at_us": created.expires_at_us,
             });
-            context.print(&value, |_| say!("{}", invite.link()));
-        }
-        PoolCommand::Join { invite } => {
-            let pool = match read_invite(invite.as_deref())? {
-                AnyInvite::Link(invite) => cluster.join_by(&invite).await?,
-                AnyInvite::Ticket(ticket) => cluster.join(&ticket).await?,
-            };
-            let pool = record_joined_pool(context, &pool);
-            context.print(&pool, print_joined);
+            context.print(&value, |_| say!("{}", print::sanitize_line(created.web_link.as_ref().unwrap_or(&link))));
         }
         PoolCommand::Leave { pool, yes } => {
             let pool = find_pool(&cluster, &pool).await?;
@@ -264,7 +275,7 @@ pub(super) fn record_joined_pool(context: &Context, pool: &Pool) -> KnownPool {
 }
 
 pub(super) fn print_joined(pool: &KnownPool) {
-    say!("You belong to {} now. Open it with: rockpool open {}", print::sanitize_line(&pool.name), &pool.pool_id[..12]);
+    say!("You joined {}. Open it with: rockpool open {}", print::sanitize_line(&pool.name), &pool.pool_id[..12]);
 }
 
 /// Reads the invite from a file, standard input or the terminal. The argument may also be the invite itself.
@@ -277,11 +288,7 @@ fn read_invite(file: Option<&Path>) -> Result<AnyInvite, ApiError> {
         );
         return AnyInvite::parse(text);
     }
-    let asks = file.is_none_or(|file| file.as_os_str() == "-") && std::io::stdin().is_terminal();
-    if asks {
-        note!("Paste the invite:");
-    }
-    AnyInvite::parse(&secret::read_secret_line(file, "the invite")?)
+    pasted::from_file(file, "the invite", AnyInvite::parse)
 }
 
 #[cfg(test)]
@@ -295,13 +302,14 @@ mod tests {
     fn an_invite_is_read_from_a_file_or_the_argument() {
         let code = URL_SAFE_NO_PAD.encode([&[0; 64], &blake3::hash(&[0; 64]).as_bytes()[..2]].concat());
         let folder = tempfile::tempdir().unwrap();
-        let (file, link) = (folder.path().join("invite"), format!("rockpool://host/#ab/invite/{code}"));
+        let (file, link) =
+            (folder.path().join("invite"), format!("rockpool://host:7400/#{}/invite/{code}", "ab".repeat(32)));
         std::fs::write(&file, format!("{link}\n")).unwrap();
         for argument in [&file, Path::new(&link)] {
             assert!(matches!(read_invite(Some(argument)), Ok(AnyInvite::Link(invite)) if invite.link() == link));
         }
         let ticket = URL_SAFE_NO_PAD.encode([7; 32]);
-        for argument in [format!("rockpool-invite:{ticket}"), ticket] {
+        for argument in [format!("rockpool-invite:{ticket}"), format!("Use <rockpool-invite:{ticket}>."), ticket] {
             assert!(matches!(read_invite(Some(Path::new(&argument))), Ok(AnyInvite::Ticket(it)) if it == [7; 32]));
         }
         let cut = read_invite(Some(Path::new("rockpool-invite:abc")));

@@ -93,6 +93,22 @@ pub(super) fn format_message(message: &MessageView) -> String {
     wrap_to_terminal(format!("{} {}", format_local_time(message.at_ms), message_without_time(message)))
 }
 
+/// Prints a message that a command has just written, and warns of `@names` in it that mention nobody.
+pub(super) fn print_own_message(message: &MessageView) {
+    say!("{}", format_message(message));
+    format_unmatched_mentions(message).into_iter().for_each(|text| note!("Warning: {text}"));
+}
+
+/// Formats the warning that some `@names` in a message mention nobody.
+pub(super) fn format_unmatched_mentions(message: &MessageView) -> Option<String> {
+    let names = Vec::from_iter(message.marks.unmatched_mentions.iter().map(|name| format!("@{}", sanitize_line(name))));
+    let why = match message.marks.edited {
+        true => "an edit cannot add mentions. Send a new message",
+        false => "use a member's login name (see: rockpool pool members POOL)",
+    };
+    (!names.is_empty()).then(|| format!("nobody was notified by {}: {why}", names.join(", ")))
+}
+
 /// Formats a message for export, with the full date in UTC.
 pub(super) fn message_with_date(message: &MessageView) -> String {
     let at = i64::try_from(message.at_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
@@ -163,16 +179,16 @@ pub(super) fn format_stored_reply(view: &KeptView) -> String {
         KeptView::Enclosed { left_for } => {
             let names: Vec<_> =
                 left_for.iter().map(|person| format_person_name(&person.name, &person.login_name)).collect();
-            format!("The cluster keeps a sealed copy for {}", names.join(", "))
+            format!("The cluster keeps an encrypted copy for {}", names.join(", "))
         }
         KeptView::Announced { pinned: false, proposal: Some(number), .. } => {
-            format!("Said, and proposed as an announcement. The others decide with: rockpool vote {number} yes")
+            format!("Sent, and proposed as an announcement. The others decide with: rockpool vote {number} yes")
         }
         KeptView::Announced { id, .. } => {
-            format!("Announced. To take it down: rockpool retract {}", abbreviate_message_id(id))
+            format!("Announced and pinned. To delete it: rockpool retract {}", abbreviate_message_id(id))
         }
-        KeptView::Listed { muted: true } => "Notices are off in this pool".into(),
-        KeptView::Listed { muted: false } => "Notices are on in this pool".into(),
+        KeptView::Listed { muted: true } => "Mention notifications are off in this pool".into(),
+        KeptView::Listed { muted: false } => "Mention notifications are on in this pool".into(),
     }
 }
 
@@ -336,15 +352,15 @@ pub(super) fn format_event(event: &Event) -> Option<String> {
         }
         Event::Message(view) | Event::Edited(view) => format_message(view),
         Event::Reacted { message, by, sign, removed } => {
-            let (does, place) = if *removed { ("takes", "off") } else { ("puts", "on") };
+            let (does, place) = if *removed { ("removed", "from") } else { ("reacted with", "to") };
             format!("* {} {does} {} {place} {}", sanitize_line(&by.author), sanitize_line(sign), message.marks.short_id)
         }
         Event::Retracted { .. } => "* a message was retracted".to_string(),
         Event::MemberIn(person) => {
-            format!("* {} belongs to the pool now", format_person_name(&person.name, &person.login_name))
+            format!("* {} joined the pool", format_person_name(&person.name, &person.login_name))
         }
         Event::MemberOut(person) => {
-            format!("* {} does not belong to the pool any more", format_person_name(&person.name, &person.login_name))
+            format!("* {} is no longer a member", format_person_name(&person.name, &person.login_name))
         }
         Event::Notice(view) => format_notice("mentioned", view),
         Event::Announcement(view) => format_notice("announced", view),

@@ -13,7 +13,7 @@ pub(super) async fn merge_into_history(
     open: &StatusView,
     history: &mut Vec<MessageView>,
 ) -> Result<(), ApiError> {
-    for SavedView { id, pool_id, author, device, at_ms, text, .. } in
+    for SavedView { id, pool_id, author, device, at_ms, text, whispered_to, .. } in
         saved::list(&cluster_of(&context.home)?).await?.saved
     {
         if pool_id != open.pool_id || history.iter().any(|known| known.id == id) {
@@ -21,7 +21,7 @@ pub(super) async fn merge_into_history(
         }
         let device_id = id.split(':').next().unwrap_or_default().to_owned();
         let from = DeviceView { this_device: device_id == open.me.device_id, device_id, device, author };
-        let marks = Box::new(Marks { short_id: print::abbreviate_message_id(&id), ..Marks::default() });
+        let marks = Box::new(Marks { short_id: print::abbreviate_message_id(&id), whispered_to, ..Marks::default() });
         let place = history.iter().position(|known| known.at_ms > at_ms).unwrap_or(history.len());
         history.insert(place, MessageView { id, from, at_ms, text, retracted: false, gap_before: false, marks });
     }
@@ -34,7 +34,9 @@ pub(super) async fn list(context: &Context) -> Result<(), ApiError> {
             let id = print::abbreviate_message_id(&it.id);
             let [pool, author, device] = [&it.pool, &it.author, &it.device].map(|name| print::sanitize_line(name));
             let (time, text) = (print::format_local_time(it.at_ms), print::sanitize_multiline(&it.text));
-            say!("{}", wrap_to_terminal(format!("{time} {id} [{pool}] <{author}, {device}> {text}")));
+            let labels =
+                print::format_message_labels(&Marks { whispered_to: it.whispered_to.clone(), ..Marks::default() });
+            say!("{}", wrap_to_terminal(format!("{time} {id}{labels} [{pool}] <{author}, {device}> {text}")));
         }
         for id in unreadable {
             say!("! {id} cannot be decrypted: it was altered, or saved under an earlier key of your account");

@@ -13,7 +13,7 @@ use crate::api::{ApiError, ErrorCode, MessageView, Reply, Search};
 #[derive(Args, Debug)]
 #[command(after_help = "Examples:\n  rockpool search ferry \"low tide\"\n  rockpool search --from bob --mentions")]
 pub(super) struct SearchArgs {
-    /// Words that must all occur; case is ignored
+    /// Words that must all occur; case and accents are ignored
     #[arg(required_unless_present_any = ["from", "mentions"])]
     words: Vec<String>,
     /// Only messages from this person

@@ -3,12 +3,11 @@
 use super::output_redirect;
 use crate::api::{ApiError, ErrorCode};
 use clap::Args;
-use std::io::{BufRead, BufReader, IsTerminal, Read};
+use rockpool_device::client::trim_password;
+use rockpool_text::{decode, read_path_until, read_until, trimmed_lines};
+use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
-
-/// Longest secret read from a file or from standard input.
-const SECRET_BYTES_MAX: u64 = 4096;
 
 // The password source option. Not a doc comment, because clap would use it as the command's description.
 #[derive(Args, Debug)]
@@ -19,12 +18,13 @@ pub(super) struct PasswordArgs {
 }
 
 impl PasswordArgs {
-    /// Reads the password. With `confirm`, a prompt asks twice.
-    pub(super) fn read(&self, confirm: bool) -> Result<Zeroizing<String>, ApiError> {
-        match &self.password_file {
-            None if std::io::stdin().is_terminal() => prompt_with_confirmation("Password: ", confirm),
-            file => read_secret_line(file.as_deref(), "the password"),
-        }
+    /// Reads the password. A prompt asks twice for one that `is_new`.
+    pub(super) fn read(&self, is_new: bool) -> Result<Zeroizing<String>, ApiError> {
+        let [password] = match &self.password_file {
+            None if std::io::stdin().is_terminal() => return prompt_with_confirmation("Password: ", is_new),
+            file => read_secret_lines(file.as_deref(), "the password")?,
+        };
+        if is_new { checked_new_password(&password) } else { Ok(password) }
     }
 }
 
@@ -33,18 +33,21 @@ pub(super) fn read_secret_and_new_password(file: Option<&Path>, old: &str) -> Re
     if file.is_none() && std::io::stdin().is_terminal() {
         return Ok([prompt(old)?, prompt_with_confirmation("New password: ", true)?]);
     }
-    read_secret_lines(file, "the passwords")
+    let [old, new] = read_secret_lines(file, "the passwords")?;
+    Ok([old, checked_new_password(&new)?])
 }
 
-/// Returns a short-lived secret from its argument, or from standard input if the argument is "-" or absent.
-pub(super) fn argument_or_stdin(given: Option<String>, what: &str) -> Result<Zeroizing<String>, ApiError> {
-    if let Some(given) = given.filter(|given| given != "-") {
-        return Ok(Zeroizing::new(given));
+/// Trims a new password from a file, and makes sure that its owner can type it.
+fn checked_new_password(line: &str) -> Result<Zeroizing<String>, ApiError> {
+    let password = trim_password(line);
+    if password.contains(|c: char| c.is_control() && c != '\t') {
+        let text = "the new password contains a control character. Save its file as UTF-8 text; nothing was changed";
+        return Err(ApiError::new(ErrorCode::Invalid, text));
     }
-    if std::io::stdin().is_terminal() {
-        note!("Enter {what}:");
+    if password.starts_with(['"', '\'', '“']) && password.ends_with(['"', '\'', '”']) {
+        note!("Note: the quotes around the new password are part of it");
     }
-    read_secret_line(None, what)
+    Ok(password)
 }
 
 fn prompt(text: &str) -> Result<Zeroizing<String>, ApiError> {
@@ -64,46 +67,46 @@ pub(super) fn prompt_with_confirmation(question: &str, confirm: bool) -> Result<
     Ok(password)
 }
 
-/// Reads the first line of `file`, or of standard input if it is "-" or absent. `what` names the secret in messages.
-pub(super) fn read_secret_line(file: Option<&Path>, what: &str) -> Result<Zeroizing<String>, ApiError> {
-    read_secret_lines(file, what).map(|[line]| line)
-}
-
+/// Reads `N` secrets from the lines of `file`, or of standard input if it is "-" or absent. `what` names them in
+/// messages. Does not wait for the end of input, so the user need not type Ctrl-D.
 fn read_secret_lines<const N: usize>(file: Option<&Path>, what: &str) -> Result<[Zeroizing<String>; N], ApiError> {
-    let Some(path) = file.filter(|path| path.as_os_str() != "-") else {
-        let mut lines = [(); N].map(|()| Zeroizing::default());
-        for line in &mut lines {
-            match output_redirect::prompt_in_chat(&format!("{what}: "), true) {
-                Some(answer) => *line = answer?,
-                None => return read_first_lines(std::io::stdin(), "standard input"),
+    let has_all = |text: &str| trimmed_lines(text).count() >= N;
+    let (name, bytes) = match file.filter(|path| path.as_os_str() != "-") {
+        Some(path) => (path.display().to_string(), read_path_until(path, has_all)),
+        None if output_redirect::is_active() => {
+            let mut lines = [(); N].map(|()| Zeroizing::default());
+            for line in &mut lines {
+                *line = prompt(&format!("{what}: "))?;
             }
+            return Ok(lines);
         }
-        return Ok(lines);
+        None => ("standard input".into(), read_until(std::io::stdin(), has_all)),
     };
-    let shown = path.display().to_string();
-    let file = std::fs::File::open(path)
-        .map_err(|error| ApiError::new(ErrorCode::Invalid, format!("cannot read {what} from {shown}: {error}")))?;
-    read_first_lines(file, &shown)
+    let invalid = |why: String| ApiError::new(ErrorCode::Invalid, format!("cannot read {what} from {name}: {why}"));
+    first_lines(&bytes.map_err(|error| invalid(error.to_string()))?).map_err(invalid)
 }
 
-/// Reads the first `N` lines without their line endings. Does not wait for end of input, so the user need not type
-/// Ctrl-D.
-fn read_first_lines<const N: usize>(from: impl Read, name: &str) -> Result<[Zeroizing<String>; N], ApiError> {
-    let mut from = BufReader::new(from.take(SECRET_BYTES_MAX));
+/// Returns the first `N` lines that are not blank. The very first keeps the space and byte order mark that earlier
+/// releases took for part of a password, so that the cluster client can try both forms.
+fn first_lines<const N: usize>(bytes: &[u8]) -> Result<[Zeroizing<String>; N], String> {
+    let (text, lossy) = (decode(bytes), rockpool_text::decode_lossy(bytes));
+    let mut found = trimmed_lines(&lossy);
     let mut lines = [(); N].map(|()| Zeroizing::new(String::new()));
     for (at, line) in lines.iter_mut().enumerate() {
-        from.read_line(line)
-            .map_err(|error| ApiError::new(ErrorCode::Invalid, format!("cannot read a line from {name}: {error}")))?;
-        let length = line.trim_end_matches(['\r', '\n']).len();
-        line.truncate(length);
-        match at {
-            _ if !line.is_empty() => {}
-            0 => return Err(ApiError::new(ErrorCode::Invalid, format!("the first line of {name} is empty"))),
-            at => {
-                let text = format!("line {} of {name} is missing or empty", at + 1);
-                return Err(ApiError::new(ErrorCode::Invalid, text));
+        line.push_str(match found.next() {
+            Some(line) if text.is_none() && line.contains(char::REPLACEMENT_CHARACTER) => {
+                return Err("it is not UTF-8 or UTF-16; save it as UTF-8".into());
             }
-        }
+            Some(line) => line,
+            None if at == 0 => return Err("it is empty".into()),
+            None => return Err(format!("line {} is missing or empty", at + 1)),
+        });
+    }
+    let verbatim = bytes.split(|byte| *byte == b'\n').next().and_then(|line| str::from_utf8(line).ok());
+    if let Some((first, verbatim)) = lines.first_mut().zip(verbatim.map(|line| line.trim_end_matches('\r')))
+        && trim_password(verbatim) == *first
+    {
+        *first = Zeroizing::new(verbatim.to_owned());
     }
     Ok(lines)
 }
@@ -113,12 +116,31 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_read_from_the_leading_lines() {
-        assert_eq!(*read_first_lines::<1>(&b"secret word\r\nrest"[..], "x").unwrap()[0], "secret word");
-        let [old, new] = read_first_lines(&b"old one\nnew one\n"[..], "x").unwrap();
-        assert_eq!((old.as_str(), new.as_str()), ("old one", "new one"));
-        assert!(read_first_lines::<2>(&b"old one\n"[..], "x").unwrap_err().message.contains("line 2"));
-        assert!(read_first_lines::<1>(&b"\nsecond"[..], "x").unwrap_err().message.contains("empty"));
-        assert!(read_first_lines::<1>(&b"\xff\xfe"[..], "x").is_err());
+    fn every_editors_file_gives_the_same_passwords() {
+        for text in ["old é\nnew é", "\u{feff}old é \r\nnew é\u{a0}\r\n\r\n", "\r old é\r\r\tnew é\rrest"] {
+            let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(text.encode_utf16().flat_map(unit));
+            for bytes in [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+                assert_eq!(
+                    first_lines(&bytes).unwrap().map(|line| trim_password(&line).to_string()),
+                    ["old é", "new é"]
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn first_line_stays_as_earlier_releases_read_it() {
+        for (file, line) in [("\u{feff}secret word \r\nrest", "\u{feff}secret word "), ("p\0w\0\r\0\n\0", "p\0w\0\r\0")]
+        {
+            assert_eq!(*first_lines::<1>(file.as_bytes()).unwrap()[0], line);
+        }
+    }
+
+    #[test]
+    fn missing_lines_and_other_encodings_are_refused() {
+        assert!(first_lines::<2>(b"old one\n").unwrap_err().contains("line 2"));
+        assert!(first_lines::<1>(b"\xff\xfe").unwrap_err().contains("empty"));
+        assert!(first_lines::<1>(b"caf\xe9 au lait").unwrap_err().contains("UTF-8"));
+        assert!(checked_new_password("long\u{4}enough").is_err());
     }
 }

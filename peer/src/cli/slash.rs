@@ -1,7 +1,8 @@
 //! Slash commands in the chat: every CLI command is available as `/name`, through the same parser.
 //!
 //! Commands need no code here. Two argument names are special: `pool` defaults to the open pool, and `text` takes the
-//! rest of the line verbatim, including quotes. Commands run in this process, so nothing typed in the chat appears in a
+//! rest of the line verbatim, including quotes, up to any options that end it. Commands run in this process,
+//! so nothing typed in the chat appears in a
 //! process's arguments.
 
 use std::time::Duration;
@@ -10,6 +11,7 @@ use clap::{CommandFactory, Parser};
 use tokio::time::timeout;
 
 use super::signals::Signals;
+use super::text_arguments::{find_option, text_length, value_count, with_hyphens};
 use super::{Cli, Command, Context};
 use crate::api::{ApiError, ErrorCode, Request};
 
@@ -23,6 +25,12 @@ pub(super) fn command_names() -> String {
     let cli = Cli::command();
     let shown = cli.get_subcommands().filter(|command| !command.is_hide_set() && command.get_name() != "open");
     shown.map(|command| format!("/{}", command.get_name())).collect::<Vec<_>>().join(" ")
+}
+
+/// Returns whether a word, without its slash, names a command.
+pub(super) fn is_command(name: &str) -> bool {
+    let is_chat_only = super::chat_input::CHAT_ONLY_COMMANDS.split(' ').any(|command| command[1..] == *name);
+    is_chat_only || Cli::command().find_subcommand(name).is_some()
 }
 
 /// Runs a slash command (without its slash) that is not a plain daemon [`as_daemon_request`].
@@ -83,15 +91,20 @@ pub(super) enum Outcome {
 
 /// Parses a slash command. The error is text for the user: a usage error or the requested help.
 fn parse(line: &str, pool: &str) -> Result<Cli, String> {
+    let name = line.split_whitespace().next().unwrap_or_default();
+    if !name.starts_with('-') && !is_command(name) {
+        return Err(format!("There is no command /{name}; /help lists them. To send this as text, begin it with //"));
+    }
     let read = |pool| {
-        let arguments = to_cli_arguments(line, pool).ok_or("A quote is not closed")?;
+        let arguments = to_cli_arguments(line, pool)?;
         Cli::try_parse_from(arguments).map_err(|error| error.to_string().replace("rockpool ", "/"))
     };
     read(Some(pool)).or_else(|usage: String| read(None).map_err(|_| usage))
 }
 
-/// Converts a slash command to CLI arguments. Returns `None` on an unclosed quote.
-fn to_cli_arguments(mut line: &str, pool: Option<&str>) -> Option<Vec<String>> {
+/// Converts a slash command to CLI arguments.
+fn to_cli_arguments(mut line: &str, pool: Option<&str>) -> Result<Vec<String>, String> {
+    let unclosed = "A quote is not closed";
     let mut cli = Cli::command();
     cli.build();
     let (mut command, mut arguments) = (&cli, vec![cli.get_name().to_owned()]);
@@ -105,16 +118,20 @@ fn to_cli_arguments(mut line: &str, pool: Option<&str>) -> Option<Vec<String>> {
             position += 1;
             continue;
         }
-        let Some(first) = line.split_whitespace().next() else { return Some(arguments) };
+        let Some(first) = line.split_whitespace().next() else { return Ok(arguments) };
         let option = find_option(command, first);
         if next == Some("text") && option.is_none() {
-            arguments.extend(["--".to_owned(), line.to_owned()]);
-            return Some(arguments);
+            let (text, options) = split_text(command, line)?;
+            let restored =
+                |word: String| if find_option(command, &word).is_some() { with_hyphens(&word) } else { word };
+            arguments.extend(split_words(options).ok_or(unclosed)?.into_iter().map(restored));
+            arguments.extend(["--".to_owned(), text.to_owned()]);
+            return Ok(arguments);
         }
-        let word = take_word(&mut line)?;
+        let word = take_word(&mut line).ok_or(unclosed)?;
+        let word = if option.is_some() { with_hyphens(&word) } else { word };
         match (option, command.find_subcommand(&word)) {
-            (Some(_), _) if word.contains('=') => values = 0,
-            (Some(option), _) => values = option.get_num_args().map_or(0, |range| range.max_values()),
+            (Some(option), _) => values = value_count(option, &word),
             _ if values > 0 => values -= 1,
             (_, Some(inner)) => (command, position) = (inner, 0),
             _ => position += 1,
@@ -123,12 +140,17 @@ fn to_cli_arguments(mut line: &str, pool: Option<&str>) -> Option<Vec<String>> {
     }
 }
 
-fn find_option<'a>(command: &'a clap::Command, word: &str) -> Option<&'a clap::Arg> {
-    let name = word.split('=').next()?;
-    command.get_arguments().find(|option| {
-        option.get_long().is_some_and(|long| name == format!("--{long}"))
-            || option.get_short().is_some_and(|short| name == format!("-{short}"))
-    })
+/// Splits the rest of a line into a message's text and the options after it.
+fn split_text<'a>(command: &clap::Command, line: &'a str) -> Result<(&'a str, &'a str), String> {
+    let words = Vec::from_iter(line.split_whitespace());
+    if words.first() == Some(&"--") {
+        return Ok((line["--".len()..].trim_start(), ""));
+    }
+    let mut options = line;
+    for word in &words[..text_length(command, &words)?] {
+        options = &options.trim_start()[word.len()..];
+    }
+    Ok((&line[..line.len() - options.len()], options))
 }
 
 /// Splits a line into words, honouring quotes. Returns `None` on an unclosed quote.
@@ -161,7 +183,11 @@ mod tests {
             let typed = Cli::try_parse_from([&["rockpool"], arguments].concat()).unwrap();
             assert_eq!(format!("{:?}", parse(line, "aa11").unwrap()), format!("{typed:?}"));
         };
-        same("whisper 'bob/old phone' it's  \"so\" --json", &["whisper", "bob/old phone", "it's  \"so\" --json"]);
+        same("whisper 'bob/old phone' it's  \"so\" --json", &["--json", "whisper", "bob/old phone", "it's  \"so\""]);
+        same("announce We  meet --propose", &["announce", "--propose", "We  meet"]);
+        same("say -- try --json now", &["say", "--", "try --json now"]);
+        assert!(parse("say try --json now", "aa11").unwrap_err().contains("within the message"));
+        assert!(parse("nonsense here", "aa11").unwrap_err().contains("//"));
         same("reply 3f9:1 -1 from me", &["reply", "3f9:1", "--", "-1 from me"]);
         same("whisper bob --file '/a b' /c", &["whisper", "bob", "--file", "/a b", "/c"]);
         same("pool role bob admin", &["pool", "role", "aa11", "bob", "admin"]);

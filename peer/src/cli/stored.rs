@@ -34,7 +34,7 @@ pub(super) enum StoredCommand {
         #[arg(long)]
         propose: bool,
         /// The message; "-" reads it from standard input
-        #[arg(required = true, num_args = 1.., trailing_var_arg = true)]
+        #[arg(required = true, num_args = 1..)]
         text: Vec<String>,
     },
     /// List the open pool's announcements
@@ -74,7 +74,7 @@ pub(super) async fn run(context: &Context, command: StoredCommand) -> Result<(),
         }
         (Reply::Kept(view @ KeptView::Listed { muted }), _) => {
             context.print(&json!({ "notices": listed, "muted": muted }), |_| {
-                print_events_or_placeholder(&listed, "No notices");
+                print_events_or_placeholder(&listed, "No mentions");
                 say!("{}", print::format_stored_reply(&view));
             });
         }

@@ -108,10 +108,10 @@ impl Snapshot {
 
     /// Finds a pool by name or id prefix.
     fn find(&self, text: &str) -> Result<PoolOnDisk, ApiError> {
-        let mut pools = self.pools()?;
-        match pools.iter().any(|pool| pool.name == text) {
-            true => pools.retain(|pool| pool.name == text),
-            false => pools.retain(|pool| !text.is_empty() && pool.pool_id.starts_with(&text.to_ascii_lowercase())),
+        let mut pools = rockpool_text::best_matches(text, self.pools()?, |pool| &pool.name);
+        if pools.is_empty() {
+            pools = self.pools()?;
+            pools.retain(|pool| !text.is_empty() && pool.pool_id.starts_with(&text.to_ascii_lowercase()));
         }
         let (code, problem) = match pools.len() {
             1 => return Ok(pools.remove(0)),

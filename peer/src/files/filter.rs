@@ -5,6 +5,7 @@ use std::path::Path;
 
 use rockpool_peer_core::FileName;
 use rockpool_peer_core::patterns::{MatchPath, Pattern, PatternError};
+use rockpool_text::{decode_lossy, numbered_lines, trim};
 
 use super::walk_error::WalkError;
 
@@ -42,9 +43,12 @@ impl Filter {
             }
             let unfit = |why: String| WalkError::Unfit { path: path.clone(), why };
             let text = read_text(&path).map_err(|error| unfit(format!("this ignore file cannot be read: {error}")))?;
-            for (number, line) in (1..).zip(text.replace("\r\n", "\n").split(['\n', '\r'])) {
+            for (number, line) in numbered_lines(&text) {
                 match Pattern::parse(trim_line(line)) {
-                    _ if line.trim_start().starts_with('#') => {}
+                    _ if trim(line).starts_with('#') => {}
+                    _ if line.contains(['\0', char::REPLACEMENT_CHARACTER]) => {
+                        return Err(unfit(format!("line {number} is not UTF-8 or UTF-16; save the file as UTF-8")));
+                    }
                     Ok(pattern) => self.inherited.push((depth, pattern)),
                     Err(PatternError::Empty) => {}
                     Err(error) => return Err(unfit(format!("line {number}: {error}"))),
@@ -75,10 +79,11 @@ impl Filter {
     }
 }
 
-/// Removes surrounding space, except for a last space that is escaped.
+/// Removes surrounding space and invisible marks, except for a last space that is escaped.
 fn trim_line(line: &str) -> &str {
-    let (line, trimmed) = (line.trim_start(), line.trim());
-    if trimmed.ends_with('\\') && line[trimmed.len()..].starts_with(' ') { &line[..=trimmed.len()] } else { trimmed }
+    let trimmed = trim(line);
+    let Some(start) = line.find(trimmed).filter(|_| trimmed.ends_with('\\')) else { return trimmed };
+    if line[start + trimmed.len()..].starts_with(' ') { &line[start..=start + trimmed.len()] } else { trimmed }
 }
 
 /// Reads UTF-8 or UTF-16 text, with or without a byte order mark.
@@ -92,15 +97,7 @@ fn read_text(path: &Path) -> io::Result<String> {
     {
         return Err(io::Error::other("it is larger than 1 MiB"));
     }
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(bytes.chunks_exact(2).map(|pair| unit([pair[0], pair[1]]))))
-    };
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] | [_, 0, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, _, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(&bytes).into_owned(),
-    };
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    Ok(decode_lossy(&bytes).to_string())
 }
 
 #[cfg(test)]

@@ -369,6 +369,7 @@ impl Download {
                 let _ = parent.remove_file(self.partial_file_name(position));
             }
         }
+        self.end_folder_privacy();
         if self.destination.folder.is_some() {
             // Remove the download's own subfolder too, if it is empty.
             let _ = std::fs::remove_dir(&self.root_path);

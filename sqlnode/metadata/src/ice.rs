@@ -27,9 +27,9 @@ const TURN_USER_KDF_CONTEXT: &str = "rockpool 2026 turn user v1";
 pub struct TurnSecret(Zeroizing<String>);
 
 impl TurnSecret {
-    /// Parses a secret from a setting or a file, trimming surrounding whitespace.
+    /// Parses a secret from a setting or a file, trimming surrounding space and invisible marks.
     pub fn new(text: &str) -> Result<Self, String> {
-        let text = text.trim();
+        let text = rockpool_text::trim(text);
         if text.is_empty() || text.len() > ICE_SERVER_TEXT_BYTES_MAX {
             return Err(format!("a secret of 1 to {ICE_SERVER_TEXT_BYTES_MAX} bytes is expected"));
         }

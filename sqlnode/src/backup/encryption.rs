@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 
 use age::secrecy::ExposeSecret;
 use age::{DecryptError, Decryptor, Encryptor, pq, x25519};
+use rockpool_text::{content_lines, decode_lossy, read_file};
 use zeroize::Zeroizing;
 
 use super::error::{MALFORMED_FILE_MESSAGE, backup_error, io_error, usage_error};
-use super::text_file::{content_lines, read_text_file};
 use crate::error::StartError;
 
 const RECIPIENTS_MAX: usize = 16;
@@ -59,7 +59,7 @@ impl Recipients {
                 continue;
             }
             let unreadable = |why: String| usage_error(format!("can't read a public key from {argument}: {why}"));
-            let text = read_text_file(Path::new(argument)).map_err(|error| unreadable(error.to_string()))?;
+            let text = decode_lossy(&read_file(Path::new(argument)).map_err(|error| unreadable(error.to_string()))?);
             if content_lines(&text).next().is_none() {
                 return Err(unreadable("the file has none".to_owned()));
             }
@@ -118,7 +118,7 @@ impl Identities {
             }
             let unreadable =
                 |why: String| usage_error(format!("can't read a private key from {}: {why}", path.display()));
-            let text = read_text_file(path).map_err(|error| unreadable(error.to_string()))?;
+            let text = decode_lossy(&read_file(path).map_err(|error| unreadable(error.to_string()))?);
             let known = identities.len();
             for (number, line) in content_lines(&text).filter(|(_, line)| !has_prefix(line, PUBLIC_KEY_PREFIX)) {
                 let key = Zeroizing::new(line.to_ascii_uppercase());

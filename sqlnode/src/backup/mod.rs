@@ -34,7 +34,6 @@ mod schedule;
 mod service;
 mod storage;
 mod take;
-mod text_file;
 mod time;
 
 pub(crate) use archive::{Archive, BackupTarget, read_manifest};

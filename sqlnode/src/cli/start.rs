@@ -185,7 +185,13 @@ fn banner(node: &Node, config: &Config) -> String {
     let console = format!("{scheme}://{}/ (role root; its password is the last field of pgpass)", addresses.http);
     let pgpass = shell_quote(&in_folder("pgpass"));
     let folder = shell_quote(&folder.display().to_string());
-    let browsers = node.web_url().map(|url| format!("  for browsers  {url}\n")).unwrap_or_default();
+    let browsers = match node.web_url() {
+        Some(url) => format!("  for browsers  {url}\n"),
+        None => {
+            "  web app       off (the default if --grpc is changed or port 7470 is taken); --web HOST:PORT serves it\n"
+                .into()
+        }
+    };
     format!(
         "node {} of cluster {} is ready\n\
          \n  for people    rockpool://{}/#{}\n{browsers}  for SQL       PGPASSFILE={pgpass} psql {connection}\n\

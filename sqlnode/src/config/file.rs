@@ -1,8 +1,11 @@
 //! Parses the TOML configuration file, a flat list of settings, and records each setting's line number.
 
+use std::io;
 use std::path::{Path, PathBuf};
 
+use rockpool_text::{decode, numbered_lines, read_file, trim};
 use toml::de::{DeTable, DeValue};
+use zeroize::Zeroizing;
 
 use super::Setting;
 use super::settings::closest_setting;
@@ -15,10 +18,16 @@ pub(super) struct FileSetting {
     pub(super) origin: Origin,
 }
 
+/// Reads a text file in any Unicode encoding, with line feeds between its trimmed lines.
+fn read_text_file(path: &Path) -> io::Result<Zeroizing<String>> {
+    let text =
+        decode(&read_file(path)?).ok_or_else(|| io::Error::other("it is not UTF-8 or UTF-16; save it as UTF-8"))?;
+    Ok(Zeroizing::new(Vec::from_iter(numbered_lines(&text).map(|(_, line)| trim(line))).join("\n")))
+}
+
 /// Reads a configuration file. Every key must be a known setting and appear only once.
 pub(super) fn read(path: &Path) -> Result<Vec<FileSetting>, ConfigError> {
-    let text =
-        std::fs::read_to_string(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
+    let text = read_text_file(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
     let line_of = |offset: usize| 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
     let origin_at = |offset: usize| Origin::File(path.to_owned(), line_of(offset));
 

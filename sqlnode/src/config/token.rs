@@ -1,22 +1,21 @@
 //! Sources of the join token. A file or the environment is preferred to an argument, which every process on a host can
 //! read.
 
-use std::fs::File;
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::{Path, PathBuf};
+
+use rockpool_text::{decode_lossy, read_path_until, read_until};
+use zeroize::Zeroizing;
 
 use crate::error::{ConfigError, Origin};
 use crate::identity::JoinToken;
-
-/// Maximum bytes read from a token file. A token has about a hundred.
-const TOKEN_BYTES_MAX: u64 = 4096;
 
 /// The source of a join token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokenSource {
     /// A token given directly, as in the environment or the configuration file.
     Given(JoinToken),
-    /// The first line of a file, or of standard input for `-`. It is read only when needed, since the file may be
+    /// A file that contains a token, or standard input for `-`. It is read only when needed, since the file may be
     /// deleted after the node has joined.
     File(PathBuf),
 }
@@ -34,9 +33,10 @@ impl TokenSource {
             value: path.display().to_string(),
             reason,
         };
-        let line = read_token_line(path).map_err(|error| refused(format!("it can't be read ({error})")))?;
-        line.parse()
-            .map_err(|_| refused("its first line is no token; `rockpool-node token` on a member prints one".to_owned()))
+        let bytes = read_up_to_token(path).map_err(|error| refused(format!("it can't be read ({error})")))?;
+        decode_lossy(&bytes).parse().map_err(|_| {
+            refused("it contains no token, or several; `rockpool-node token` on a member prints one".to_owned())
+        })
     }
 
     /// Returns the token if it can be read without prompting. Used by a node that has already joined.
@@ -50,21 +50,17 @@ fn is_standard_input(path: &Path) -> bool {
     path.as_os_str() == "-"
 }
 
-fn read_token_line(path: &Path) -> io::Result<String> {
+fn read_up_to_token(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+    let has_token = |text: &str| text.parse::<JoinToken>().is_ok();
     if !is_standard_input(path) {
-        return read_first_line(File::open(path)?);
+        return read_path_until(path, has_token);
     }
-    if io::stdin().is_terminal() {
+    let is_typed = io::stdin().is_terminal();
+    if is_typed {
         // Prompt, so that the user sees why the program is waiting.
-        let _ = io::Write::write_all(&mut io::stderr(), b"Token: ");
+        let _ = io::Write::write_all(&mut io::stderr(), b"Token (an empty line gives up): ");
     }
-    read_first_line(io::stdin().lock())
-}
-
-fn read_first_line(from: impl Read) -> io::Result<String> {
-    let mut line = String::new();
-    io::BufRead::read_line(&mut io::BufReader::new(from.take(TOKEN_BYTES_MAX)), &mut line)?;
-    Ok(line.trim_start_matches('\u{feff}').to_owned())
+    read_until(io::stdin().lock(), |text| has_token(text) || (is_typed && (text == "\n" || text.ends_with("\n\n"))))
 }
 
 #[cfg(test)]
@@ -73,12 +69,7 @@ mod tests {
     use crate::identity::Fingerprint;
 
     #[test]
-    fn a_byte_order_mark_is_skipped() {
-        assert_eq!(read_first_line("\u{feff}token\r\n".as_bytes()).unwrap(), "token\r\n");
-    }
-
-    #[test]
-    fn token_is_read_from_first_line_and_errors_hide_file_contents() {
+    fn token_is_read_from_any_editors_file_and_errors_hide_file_contents() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("token");
         let token = JoinToken { fingerprint: Fingerprint([1; 32]), id: [2; 8], secret: [3; 32] };
@@ -86,6 +77,8 @@ mod tests {
         assert!(source.read().unwrap_err().to_string().contains("can't be read"));
         std::fs::write(&path, format!("{token}\nand more")).unwrap();
         assert_eq!(source.read().unwrap(), token);
+        let mail = format!("\u{feff}Here it is:\r\n\r\n> {token}.\r\n");
+        std::fs::write(&path, Vec::from_iter(mail.encode_utf16().flat_map(u16::to_le_bytes))).unwrap();
         assert_eq!(source.peek(), Some(token));
         std::fs::write(&path, "swordfish").unwrap();
         let error = source.read().unwrap_err().to_string();

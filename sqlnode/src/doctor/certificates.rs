@@ -56,10 +56,12 @@ fn names(certificate: &CertificateDer<'_>, host: &str) -> bool {
 fn judge_web_certificate(file: &Path, host: Option<&str>, now_s: i64) -> Finding {
     let advice = "Renew it. With `acme`, the node's log says why that fails";
     let problem = |what: String| Finding::new(CHECK, Level::Problem, format!("the web certificate {what}"), advice);
-    let certificate = match CertificateDer::from_pem_file(file) {
-        Ok(certificate) => certificate,
-        Err(error) => return problem(format!("can't be read from {}: {error}", file.display())),
-    };
+    let pem = rockpool_text::read_file(file).map(|bytes| crate::identity::normalize_pem(&bytes));
+    let certificate =
+        match pem.map_err(rustls_pki_types::pem::Error::Io).and_then(|pem| CertificateDer::from_pem_slice(&pem)) {
+            Ok(certificate) => certificate,
+            Err(error) => return problem(format!("can't be read from {}: {error}", file.display())),
+        };
     let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&certificate) else {
         return problem(format!("in {} is damaged", file.display()));
     };

@@ -59,9 +59,9 @@ impl FromStr for Fingerprint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let bytes = hex::decode(text).map_err(|_| "a fingerprint is 64 hexadecimal digits".to_owned())?;
-        let bytes = bytes.try_into().map_err(|_| "a fingerprint is 64 hexadecimal digits".to_owned())?;
-        Ok(Fingerprint(bytes))
+        let pasted = rockpool_text::Pasted::new(text);
+        let bytes = pasted.long_words(1).find_map(|at| pasted.hex(at));
+        bytes.map(Fingerprint).ok_or_else(|| "a fingerprint is 64 hexadecimal digits".to_owned())
     }
 }
 

@@ -268,7 +268,7 @@ pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, Sta
     }
 }
 
-/// Reads a small text file, or returns `None` if it does not exist. Bytes that are not UTF-8 are replaced, so that the
+/// Reads a small text file, or returns `None` if it does not exist. Bytes that are not text are replaced, so that the
 /// caller reports them like any other damage.
 pub(crate) fn read_small_file(path: &Path) -> Result<Option<String>, StartError> {
     let file = match permissions::no_follow_open_options().read(true).open(path) {
@@ -278,7 +278,7 @@ pub(crate) fn read_small_file(path: &Path) -> Result<Option<String>, StartError>
     };
     let mut bytes = Vec::new();
     file.take(SMALL_FILE_BYTES_MAX).read_to_end(&mut bytes).map_err(StartError::io("read", path))?;
-    Ok(Some(String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())))
+    Ok(Some(std::mem::take(&mut *rockpool_text::decode_lossy(&zeroize::Zeroizing::new(bytes)))))
 }
 
 /// Replaces a file atomically: a crash leaves either the old contents or the new.

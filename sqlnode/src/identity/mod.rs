@@ -22,6 +22,7 @@ mod folder;
 mod keyring;
 mod password;
 mod pem;
+mod pem;
 mod permissions;
 mod token;
 
@@ -38,6 +39,7 @@ pub(crate) use folder::{
 };
 pub(crate) use keyring::Keyring;
 pub use password::{RootPassword, generate_password, read_pgpass, write_pgpass};
+pub(crate) use pem::normalize_pem;
 pub(crate) use permissions::check_not_writable_by_others;
 pub use token::{JoinToken, TokenError};
 

@@ -40,9 +40,9 @@ pub fn write_pgpass(folder: &Path, password: &str) -> Result<(), StartError> {
 /// Reads root's password from the folder's `pgpass`, if it is there.
 pub fn read_pgpass(folder: &Path) -> Result<Option<String>, StartError> {
     let text = read_small_file(&folder.join("pgpass"))?;
-    let Some(line) =
-        text.as_deref().and_then(|text| text.lines().find_map(|line| line.strip_prefix(PGPASS_LINE_PREFIX)))
-    else {
+    let Some(line) = text.as_deref().and_then(|text| {
+        rockpool_text::numbered_lines(text).find_map(|(_, line)| line.strip_prefix(PGPASS_LINE_PREFIX))
+    }) else {
         return Ok(None);
     };
     let mut password = String::new();

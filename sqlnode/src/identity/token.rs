@@ -8,10 +8,12 @@ use std::str::FromStr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64URL;
+use rockpool_text::Pasted;
 
 use super::Fingerprint;
 
 const PREFIX: &str = "rockpool-join:";
+const ENCODED_CHARS: usize = 96;
 const HASH_CONTEXT: &str = "rockpool 2026 join token secret v1";
 
 /// A single-use credential that lets one node join a cluster.
@@ -40,9 +42,13 @@ impl JoinToken {
 impl FromStr for JoinToken {
     type Err = TokenError;
 
+    /// Finds the token in pasted text. A token has no checksum, so all readings of the text must agree.
     fn from_str(text: &str) -> Result<Self, TokenError> {
-        let encoded = text.trim().strip_prefix(PREFIX).ok_or(TokenError)?;
-        let bytes = BASE64URL.decode(encoded).map_err(|_| TokenError)?;
+        let pasted = Pasted::new(text);
+        let readings = pasted.after(PREFIX).flat_map(|at| pasted.base64url(at, ENCODED_CHARS));
+        let mut readings = readings.filter(|(_, end)| pasted.is_word_boundary(*end)).map(|(encoded, _)| encoded);
+        let encoded = readings.next().filter(|first| readings.all(|other| other == *first)).ok_or(TokenError)?;
+        let bytes = BASE64URL.decode(encoded.as_bytes()).map_err(|_| TokenError)?;
         let bytes: [u8; 72] = bytes.try_into().map_err(|_| TokenError)?;
         let (fingerprint, rest) = bytes.split_first_chunk::<32>().ok_or(TokenError)?;
         let (id, secret) = rest.split_first_chunk::<8>().ok_or(TokenError)?;
@@ -73,7 +79,9 @@ mod tests {
         let token = JoinToken { fingerprint: Fingerprint([1; 32]), id: [2; 8], secret: [3; 32] };
         let text = token.to_string();
         assert_eq!(format!(" {text}\n").parse(), Ok(token.clone()));
-        for wrong in ["", "rockpool-join:", &text[1..], &text[..text.len() - 1], "rockpool-join:!!!"] {
+        assert_eq!(format!("Use “{}\r\n> {}”.", &text[..72], &text[72..]).parse(), Ok(token.clone()));
+        let two = format!("{text}\n{}", JoinToken { id: [4; 8], ..token.clone() });
+        for wrong in [&two, "", "rockpool-join:", &text[1..], &text[..text.len() - 1], "rockpool-join:!!!"] {
             assert_eq!(wrong.parse::<JoinToken>(), Err(TokenError), "{wrong}");
         }
         assert!(!format!("{token:?}").contains("03"));

@@ -126,5 +126,6 @@ impl CertificateFiles {
 }
 
 async fn read_secret_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
-    tokio::fs::read(path).await.map(Zeroizing::new).map_err(|error| format!("can't read {}: {error}", path.display()))
+    let bytes = tokio::fs::read(path).await.map_err(|error| format!("can't read {}: {error}", path.display()))?;
+    Ok(crate::identity::normalize_pem(&Zeroizing::new(bytes)))
 }

@@ -180,7 +180,8 @@ pub fn sanitize_for_display(text: &str) -> String {
     sanitize(text, DisplayMode::Line)
 }
 
-/// Sanitizes a multi-line message for a terminal, keeping tabs and any system's line breaks.
+/// Sanitizes a multi-line message for a terminal, keeping tabs and any system's line breaks. Soft hyphens, zero-width
+/// spaces and direction marks are normal in prose, so they are left out instead of escaped.
 pub fn sanitize_lines_for_display(text: &str) -> String {
     sanitize(&unix_lines(text), DisplayMode::Lines)
 }
@@ -251,6 +252,15 @@ fn sanitize(text: &str, what: DisplayMode) -> String {
     let mut before = None;
     let mut characters = text.chars().peekable();
     while let Some(c) = characters.next() {
+        if c == '🏴'
+            && what != DisplayMode::Name
+            && let Some(tags) = flag_tags(characters.clone())
+        {
+            shown.push(c);
+            shown.extend(characters.by_ref().take(tags));
+            (before, marks) = (Some(c), 0);
+            continue;
+        }
         let after = characters.peek().copied();
         // Limit stacked combining marks, which would cover the neighbouring lines.
         marks = if unicode_normalization::char::is_combining_mark(c) { marks + 1 } else { 0 };
@@ -267,12 +277,27 @@ fn sanitize(text: &str, what: DisplayMode) -> String {
             shown.push_str("\\\\");
         } else if is_kept && marks <= 8 {
             shown.push(c);
-        } else {
+        } else if what != DisplayMode::Lines || !is_typographic(c) {
             write!(shown, "\\u{{{:x}}}", u32::from(c)).expect("writing to a string can't fail");
         }
         before = Some(c);
     }
     shown
+}
+
+/// Returns whether an invisible character only guides hyphenation, line breaks, shaping or the direction of a script.
+/// Bidirectional overrides, which reverse letters, are not among these.
+fn is_typographic(c: char) -> bool {
+    matches!(c,
+        '\u{ad}' | '\u{34f}' | '\u{61c}' | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202c}'
+        | '\u{2060}' | '\u{2066}'..='\u{2069}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{e0100}'..='\u{e01ef}')
+}
+
+/// Returns the number of tag characters that turn a preceding black flag into a region's flag, such as Scotland's.
+fn flag_tags(after: impl Iterator<Item = char>) -> Option<usize> {
+    let is_letter_or_digit = |c: char| matches!(c, '\u{e0030}'..='\u{e0039}' | '\u{e0061}'..='\u{e007a}');
+    let (letters, end) = after.take(7).enumerate().find(|(_, c)| !is_letter_or_digit(*c))?;
+    (letters >= 3 && end == '\u{e007f}').then_some(letters + 1)
 }
 
 /// Returns whether a zero-width joiner or non-joiner is legitimate here: between letters of a script that needs it, or
@@ -323,6 +348,16 @@ mod tests {
     }
 
     /// Path traversal, as reported in croc#593, magic-wormhole 0.23 and 0.24, GSConnect#2163 and LocalSend#3263.
+    #[test]
+    fn prose_shows_no_escapes_for_typography_and_flags() {
+        let scotland = "🏴\u{e0067}\u{e0062}\u{e0073}\u{e0063}\u{e0074}\u{e007f}";
+        let text = format!("שלום\u{200f} co\u{ad}op \u{2068}a\u{2069} {scotland}");
+        assert_eq!(sanitize_lines_for_display(&text), format!("שלום coop a {scotland}"));
+        assert_eq!(sanitize_for_display(scotland), scotland);
+        assert_eq!(sanitize_lines_for_display("\u{202e}🏴\u{e0067}"), "\\u{202e}🏴\\u{e0067}");
+        assert_eq!(sanitize_file_name("co\u{ad}op".as_bytes()), "co\\u{ad}op");
+    }
+
     #[test]
     fn rejects_path_traversal_names() {
         assert_name_refused("..", NameError::Dots);

@@ -9,10 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use rockpool_proto::limits::{AMENDMENTS_PER_MESSAGE_MAX, REACTION_SIGNS_MAX};
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_seal::ExchangeSecret;
+use rockpool_text::caseless;
 
 use super::MessageLog;
 use super::conversation_index::WhisperInfo;
-use crate::entry::{Body, EntryId, Kind, Recipient, StoredEntry, Text, Whisper};
+use crate::entry::{Body, EntryId, Kind, Reaction, Recipient, StoredEntry, Text, Whisper};
 use crate::roster::Directory;
 
 /// A text message with its edits and reactions applied.
@@ -96,7 +97,8 @@ impl MessageLog {
     pub fn message(&self, directory: &Directory, entry: &StoredEntry) -> Option<Message> {
         let (Body::Text(text), to) = self.plaintext(directory, entry)? else { return None };
         let mut message = Message { text, to, ..Message::default() };
-        let mut signs: BTreeMap<String, BTreeSet<AccountId>> = BTreeMap::new();
+        // Spellings of one reaction, such as an emoji with and without U+FE0F, count together under the first.
+        let mut signs: BTreeMap<String, (String, BTreeSet<AccountId>)> = BTreeMap::new();
         let amendments =
             self.newest_amendments(entry.id, Kind::Edit).chain(self.newest_amendments(entry.id, Kind::Reaction));
         let amendments = amendments.filter(|id| self.amends(directory, *id) == Some(entry.id));
@@ -106,7 +108,7 @@ impl MessageLog {
             match (self.plaintext(directory, &amendment), directory.member_of(amendment.id.device)) {
                 (Some((Body::Edit(edit), _)), _) => (message.text.text, message.edited) = (edit.text, true),
                 (Some((Body::Reaction(reaction), _)), Some(by)) => {
-                    let people = signs.entry(reaction.sign).or_default();
+                    let (_, people) = signs.entry(caseless(&reaction.sign)).or_insert((reaction.sign, BTreeSet::new()));
                     match reaction.removed {
                         true => people.remove(&by.account),
                         false => people.insert(by.account),
@@ -115,10 +117,33 @@ impl MessageLog {
                 _ => {}
             }
         }
-        message.reactions = signs.into_iter().filter(|(_, people)| !people.is_empty()).collect();
+        message.reactions = signs.into_values().filter(|(_, people)| !people.is_empty()).collect();
         message.reactions.sort_by_key(|(_, people)| std::cmp::Reverse(people.len()));
         message.reactions.truncate(REACTION_SIGNS_MAX);
         Some(message)
+    }
+
+    /// Respells a new reaction as this account last added it, or else as the message first got it. Devices of
+    /// earlier releases compare reactions byte for byte, and then count the same.
+    pub(crate) fn respell_reaction(&self, directory: &Directory, reaction: Reaction) -> Reaction {
+        let (target, key) = (reaction.target, caseless(&reaction.sign));
+        let ids =
+            self.newest_amendments(target, Kind::Reaction).filter(|id| self.amends(directory, *id) == Some(target));
+        let mut added = Vec::new();
+        for entry in ids.filter_map(|id| self.entry(id)) {
+            if let Some((Body::Reaction(earlier), _)) = self.plaintext(directory, &entry)
+                && !earlier.removed
+                && caseless(&earlier.sign) == key
+            {
+                added.push((entry.header.time, entry.id, earlier.sign));
+            }
+        }
+        added.sort();
+        let own = added.iter().rfind(|(_, id, _)| directory.same_account(id.device, self.me));
+        match own.or(added.first()) {
+            Some((_, _, sign)) => Reaction { sign: sign.clone(), ..reaction },
+            None => reaction,
+        }
     }
 
     /// Returns the message that an edit or reaction changes, if that message is here and the change is permitted. A

@@ -105,7 +105,7 @@ impl Conversation<'_> {
             return Err(Refusal::NoSign(REACTION_CHARS_MAX));
         }
         let to = self.reply_recipient(reaction.target)?;
-        Ok(wrap_for_recipient(Body::Reaction(reaction), to))
+        Ok(wrap_for_recipient(Body::Reaction(self.log.respell_reaction(self.membership.directory(), reaction)), to))
     }
 
     pub(super) fn retraction_body(self, target: EntryId) -> Result<Body, Refusal> {

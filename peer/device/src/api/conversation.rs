@@ -16,6 +16,10 @@ pub struct MessageMetadata {
     pub reply_to: Option<MessageRef>,
     /// Login names of the mentioned members.
     pub mentions: Vec<String>,
+    /// The `@names` in the text that mention nobody. Set only in the reply to the request that wrote the text.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub unmatched_mentions: Vec<String>,
     /// Whether the message mentions this account.
     pub mentions_me: bool,
     pub edited: bool,
@@ -50,7 +54,7 @@ pub struct ReactionView {
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct Search {
-    /// Search terms. All must occur in the text; case is ignored.
+    /// Search terms. All must occur in the text; case and accents are ignored.
     pub words: Vec<String>,
     /// Matches only messages whose author has this login name.
     #[cfg_attr(test, ts(optional = nullable))]

@@ -11,6 +11,7 @@ use super::authority;
 use super::errors::login_error;
 pub(super) use super::errors::status_to_error;
 pub(super) use super::identity::DeviceIdentity;
+use super::passwords::trim_password;
 use super::revocation::Standing;
 use super::transport::{Channel, Incoming, Transport};
 use crate::api::{ApiError, ErrorCode, Remedy};
@@ -22,10 +23,12 @@ use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::meta::v1::accounts_client::AccountsClient;
 use rockpool_proto::meta::v1::auth_client::AuthClient;
 use rockpool_proto::meta::v1::devices_client::DevicesClient;
+use rockpool_text::trim;
 use std::future::Future;
 use std::sync::Arc;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
+use zeroize::Zeroizing;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(15);
 /// The remaining lifetime below which an access token is refreshed.
@@ -121,9 +124,9 @@ impl Cluster {
     ) -> Result<(LoginSession, Option<meta::Pool>), ApiError> {
         let challenge = self.fetch_challenge().await?;
         let request = meta::SignUpRequest {
-            login_name: login_name.into(),
-            display_name: display_name.into(),
-            password: password.into(),
+            login_name: trim(login_name).into(),
+            display_name: trim(display_name).into(),
+            password: trim_password(password).to_string(),
             device: Some(device.signed_claim(challenge)),
             invite: invite.to_vec().into(),
         };
@@ -156,15 +159,13 @@ impl Cluster {
         password: &str,
         device: &DeviceIdentity,
     ) -> Result<LoginSession, ApiError> {
-        let challenge = self.fetch_challenge().await?;
-        let device = Some(device.signed_claim(challenge));
-        let request = meta::LoginRequest { login_name: login_name.into(), password: password.into(), device };
-        let reply = self
-            .call_to_log_in(|channel| {
-                let request = request.clone();
-                async move { AuthClient::new(channel).login(request).await.map(|reply| reply.into_inner()) }
-            })
-            .await?;
+        let log_in = |password: Zeroizing<String>| async move {
+            let device = Some(device.signed_claim(self.fetch_challenge().await?));
+            let request =
+                &meta::LoginRequest { login_name: trim(login_name).into(), password: password.to_string(), device };
+            self.call_to_log_in(|channel| async move { AuthClient::new(channel).login(request.clone()).await }).await
+        };
+        let reply = self.with_password(password, log_in).await?.into_inner();
         let (session, home) = (self.store_login(reply).await?, self.home());
         // If this device created the account and is its only device ever, no account key can exist elsewhere.
         if home.has_begun_sign_up(&session.login_name)?
@@ -213,7 +214,7 @@ impl Cluster {
     }
 
     pub async fn rename_device(&self, device_id: &[u8], name: &str) -> Result<meta::Device, ApiError> {
-        let message = meta::RenameDeviceRequest { device_id: device_id.to_vec().into(), name: name.into() };
+        let message = meta::RenameDeviceRequest { device_id: device_id.to_vec().into(), name: trim(name).into() };
         self.call_idempotent(|channel, request| {
             let message = message.clone();
             async move {
@@ -238,17 +239,19 @@ impl Cluster {
     /// Changes the account's password. With `end_others`, also ends the other devices' sessions. Returns the number of
     /// sessions ended.
     pub async fn change_password(&self, old: &str, new: &str, end_others: bool) -> Result<u32, ApiError> {
-        let message = meta::ChangePasswordRequest {
-            password: old.into(),
-            new_password: new.into(),
-            end_other_sessions: end_others,
-        };
-        let changed = self.call_once(|channel, request| {
-            let message = message.clone();
-            async move {
-                let reply = AccountsClient::new(channel).change_password(request.wrap_request(message)).await?;
+        let changed = self.with_password(old, |password| async move {
+            // Setting the same password again verifies it, and must not change its form.
+            let new_password = if new == old { password.to_string() } else { trim_password(new).to_string() };
+            let message = &meta::ChangePasswordRequest {
+                password: password.to_string(),
+                new_password,
+                end_other_sessions: end_others,
+            };
+            self.call_once(|channel, request| async move {
+                let reply = AccountsClient::new(channel).change_password(request.wrap_request(message.clone())).await?;
                 Ok(reply.into_inner().ended_sessions)
-            }
+            })
+            .await
         });
         self.then_renew_ticket(changed).await
     }
@@ -264,10 +267,12 @@ impl Cluster {
 
     /// Permanently deletes the account, and removes the local login session.
     pub async fn delete_account(&self, password: &str) -> Result<(), ApiError> {
-        let message = meta::DeleteAccountRequest { password: password.into() };
-        self.call_once(|channel, request| {
-            let message = message.clone();
-            async move { AccountsClient::new(channel).delete(request.wrap_request(message)).await.map(drop) }
+        self.with_password(password, |password| async move {
+            let message = &meta::DeleteAccountRequest { password: password.to_string() };
+            self.call_once(|channel, request| async move {
+                AccountsClient::new(channel).delete(request.wrap_request(message.clone())).await.map(drop)
+            })
+            .await
         })
         .await?;
         self.shared.home.forget_session()

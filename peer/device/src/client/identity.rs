@@ -48,7 +48,7 @@ impl DeviceIdentity {
 
     pub(super) fn signed_claim(&self, challenge: Vec<u8>) -> DeviceClaim {
         DeviceClaim {
-            name: self.name.clone(),
+            name: rockpool_text::trim(&self.name).into(),
             r#type: self.kind as i32,
             signing_key: self.signing_key.to_vec().into(),
             proof: (self.prove)(&challenge).into(),

@@ -135,7 +135,7 @@ impl Cluster {
     /// Creates a pool owned by this account.
     pub async fn create_pool(&self, name: &str) -> Result<meta::Pool, ApiError> {
         let id = self.account_keys().await?.public().pool_id(random()?);
-        let pool = self.register_pool(&id.0, name).await?;
+        let pool = self.register_pool(&id.0, rockpool_text::trim(name)).await?;
         ensure_pool_id(&pool, id)?;
         self.write_first_commit(id, &pool.name).await?;
         Ok(pool)
@@ -168,6 +168,7 @@ impl Cluster {
             ticket,
             server: server.addresses.first().map(address),
             secret: self.new_invite_secret(pool).await?,
+            accounts_only: false,
         };
         let expires_at_ms = u64::try_from(made.expires_at_us / 1_000).unwrap_or_default();
         if let Err(error) =

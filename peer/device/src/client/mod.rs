@@ -8,6 +8,7 @@
 //!   ledgers     reading a pool's ledger and writing commits; `invite`: invite links
 //!   compat      pools and accounts that predate ledgers
 //!   linking, recovery, profiles   login without a password; display names and guests
+//!   passwords   trimming new passwords, and trying both forms of an existing one
 //!   revocation, secrets, keyring  erasing a revoked device's keys; rotating the account's secret
 //!   resync      after a restore of the cluster: resuming the session, and returning commits
 //!   stored      RPCs for saved messages, notices and announcements
@@ -29,6 +30,7 @@ mod keyring;
 mod ledgers;
 mod linking;
 mod passkeys;
+mod passwords;
 mod pools;
 mod profiles;
 mod recovery;
@@ -46,6 +48,7 @@ pub(crate) use compat::UpgradeEvidence;
 pub use compat::UpgradePlan;
 pub use identity::DeviceIdentity;
 pub use invite::Invite;
+pub use passwords::trim_password;
 pub(crate) use resync::{PoolResync, UNKNOWN_DEVICE_CAUSE};
 pub(crate) use secrets::SecretUse;
 pub use signalling::{ClusterEvent, Signalling, SignallingHandle};

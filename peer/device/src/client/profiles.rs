@@ -2,8 +2,10 @@
 
 use rockpool_proto::meta::v1::profiles_client::ProfilesClient;
 use rockpool_proto::meta::v1::{Account, Pool, RenameAccountRequest, UpgradeGuestRequest, VisitRequest};
+use rockpool_text::trim;
 
 use super::cluster::{Cluster, DeviceIdentity};
+use super::trim_password;
 use crate::api::ApiError;
 use crate::home::{LoginSession, random};
 
@@ -17,7 +19,7 @@ impl Cluster {
     pub async fn rename_account(&self, display_name: &str) -> Result<Account, ApiError> {
         let renamed = self.call_idempotent(|channel, request| async move {
             ProfilesClient::new(channel)
-                .rename(request.wrap_request(RenameAccountRequest { display_name: display_name.into() }))
+                .rename(request.wrap_request(RenameAccountRequest { display_name: trim(display_name).into() }))
                 .await
         });
         self.store_account_names(renamed.await?.into_inner()).await
@@ -32,7 +34,7 @@ impl Cluster {
         device: &DeviceIdentity,
     ) -> Result<Pool, ApiError> {
         let device = Some(device.signed_claim(self.fetch_challenge().await?));
-        let request = &VisitRequest { display_name: display_name.into(), invite: ticket.to_vec().into(), device };
+        let request = &VisitRequest { display_name: trim(display_name).into(), invite: ticket.to_vec().into(), device };
         let visit = |channel| async move { ProfilesClient::new(channel).visit(request.clone()).await };
         let mut login = self.call_unauthenticated(false, visit).await?.into_inner();
         let pool = login.pool.take().unwrap_or_default();
@@ -44,7 +46,10 @@ impl Cluster {
     /// Converts the logged-in guest to a regular account.
     pub async fn upgrade_guest(&self, login_name: &str, password: &str) -> Result<Account, ApiError> {
         let upgraded = self.call_once(|channel, request| async move {
-            let message = UpgradeGuestRequest { login_name: login_name.into(), password: password.into() };
+            let message = UpgradeGuestRequest {
+                login_name: trim(login_name).into(),
+                password: trim_password(password).to_string(),
+            };
             ProfilesClient::new(channel).upgrade(request.wrap_request(message)).await
         });
         self.then_renew_ticket(self.store_account_names(upgraded.await?.into_inner())).await

@@ -7,8 +7,8 @@ use rockpool_seal::RecoveryKey;
 use rockpool_trust::identity::SigningContext;
 use rockpool_trust::{AccountKeys, DeviceKeys};
 
-use super::SecretUse;
 use super::cluster::{Cluster, DeviceIdentity};
+use super::{SecretUse, trim_password};
 use crate::api::{ApiError, ErrorCode};
 use crate::home::{LoginSession, random};
 
@@ -29,6 +29,18 @@ impl Cluster {
     }
 
     async fn register_recovery(
+        &self,
+        keys: &AccountKeys,
+        password: &str,
+        replaces_account_key: bool,
+    ) -> Result<(RecoveryKey, u32), ApiError> {
+        self.with_password(password, |password| async move {
+            self.send_recovery(keys, &password, replaces_account_key).await
+        })
+        .await
+    }
+
+    async fn send_recovery(
         &self,
         keys: &AccountKeys,
         password: &str,
@@ -63,7 +75,7 @@ impl Cluster {
             recovery_key: signing.public().as_bytes().to_vec().into(),
             signature: signing.sign(SigningContext::Recovery, &[&device.signing_key, &challenge]).to_vec().into(),
             device: Some(device.signed_claim(challenge)),
-            new_password: new_password.into(),
+            new_password: trim_password(new_password).to_string(),
         };
         let recover = |channel| async move { RecoveryClient::new(channel).recover(request.clone()).await };
         let reply = self.call_to_log_in(recover).await?.into_inner();

@@ -78,9 +78,9 @@ impl Cluster {
     ) -> Result<Bytes, ApiError> {
         let keys = self.sync_secrets(SecretUse::Write).await?.newest_first();
         let text = "the account's key has changed since the pool was opened. Close it and open it again";
-        let message = keys.last().and_then(|first| SavedMessage::open(first, pool, id, sealed));
-        let message = message.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
-        Ok(message.seal(&keys[0], pool, id, random()?).into())
+        let message = keys.last().and_then(|first| SavedMessage::open_with_recipient(first, pool, id, sealed));
+        let (message, to) = message.ok_or_else(|| ApiError::new(ErrorCode::Denied, text))?;
+        Ok(message.seal_with_recipient(to, &keys[0], pool, id, random()?).into())
     }
 
     /// Shares the secrets with a new recovery key, or with a device that is about to finish linking. A failure is only

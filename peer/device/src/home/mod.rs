@@ -7,6 +7,7 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod damage;
+mod password_form;
 pub(crate) mod resync;
 mod revoked;
 pub(crate) mod transfers;
@@ -261,7 +262,7 @@ impl Home {
 
     /// Records a pending sign-up, so that a later login can finish it if the reply is lost.
     pub(crate) fn record_pending_sign_up(&self, login_name: &str) -> Result<(), ApiError> {
-        self.write_json("sign-up.json", &login_name.trim().to_lowercase())
+        self.write_json("sign-up.json", &rockpool_text::trim(login_name).to_lowercase())
     }
 
     pub(crate) fn has_begun_sign_up(&self, login_name: &str) -> Result<bool, ApiError> {
@@ -275,10 +276,9 @@ impl Home {
     }
 
     fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, ApiError> {
-        self.files
-            .read(name)?
-            .map(|bytes| serde_json::from_slice(&bytes).map_err(|_| self.damaged_file_error(name)))
-            .transpose()
+        // The user may have edited the file, and saved it in another encoding.
+        let parse = |bytes: Vec<u8>| serde_json::from_str(rockpool_text::trim(&rockpool_text::decode(&bytes)?)).ok();
+        self.files.read(name)?.map(|bytes| parse(bytes).ok_or_else(|| self.damaged_file_error(name))).transpose()
     }
 
     fn write_json<T: Serialize>(&self, name: &str, value: &T) -> Result<(), ApiError> {

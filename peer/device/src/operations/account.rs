@@ -4,6 +4,7 @@ use rockpool_proto::DeviceId;
 use rockpool_proto::meta::v1::{AccountKind, Device, DeviceType, Pool};
 use rockpool_seal::RecoveryKey;
 use rockpool_seal::link::LinkCode;
+use rockpool_text::Pasted;
 use rockpool_trust::Action;
 
 use super::{Warn, WarnWithRemedy, parse_id};
@@ -53,6 +54,8 @@ pub async fn sign_up(
 pub async fn ensure_guest(cluster: &Cluster) -> Result<(), ApiError> {
     match cluster.profile().await {
         Err(error) if error.code == ErrorCode::Unavailable => return Err(error),
+        // An expired guest needs the cluster's advice: logging out would not help.
+        Err(error) if cluster.home().must_session()?.is_guest() => return Err(error),
         Ok(account) if account.kind() == AccountKind::Guest => return Ok(()),
         _ => {}
     }
@@ -60,7 +63,7 @@ pub async fn ensure_guest(cluster: &Cluster) -> Result<(), ApiError> {
     publish_login_name(cluster).await.ok();
     let name = cluster.home().must_session()?.login_name;
     let error = ApiError::new(ErrorCode::Denied, format!("{name} is logged in here"));
-    Err(error.with_remedy(Remedy::LogOut, ". Log out first, or give the new account another --home"))
+    Err(error.with_remedy(Remedy::NewDevice, ". A device belongs to one account: give the new account another --home"))
 }
 
 /// Converts a guest to a regular account, preserving its pool memberships.
@@ -104,16 +107,24 @@ async fn publish_login_name(cluster: &Cluster) -> Result<(), ApiError> {
     outcome
 }
 
-/// Parses a recovery key typed by the user.
+/// Finds a recovery key in typed or pasted text.
 pub fn parse_recovery_key(typed: &str) -> Result<RecoveryKey, ApiError> {
     let text = "that is not a recovery key, or it has a typo: one has eight groups of four characters. Try again";
-    RecoveryKey::parse(typed).ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
+    find_code(typed, 8, RecoveryKey::parse).ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
 }
 
-/// Parses a device link code typed by the user.
+/// Finds a device link code in typed or pasted text.
 pub fn parse_link_code(typed: &str) -> Result<LinkCode, ApiError> {
     let text = "that is not a code, or it has a typo: one has three groups of four characters. Try again";
-    LinkCode::parse(typed).ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
+    find_code(typed, 3, LinkCode::parse).ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))
+}
+
+/// Returns the only code of `groups` groups in a text that `parse` accepts.
+fn find_code<T>(typed: &str, groups: usize, parse: impl Fn(&str) -> Option<T>) -> Option<T> {
+    parse(typed).or_else(|| {
+        let mut found = Pasted::new(typed).grouped_codes(groups).into_iter().filter_map(|code| parse(&code));
+        found.next().filter(|_| found.next().is_none())
+    })
 }
 
 /// Renames a device, and updates the stored session if it is this one.
@@ -181,5 +192,24 @@ pub fn device_type(device: &Device) -> &'static str {
         DeviceType::Browser => "browser",
         DeviceType::Server => "server",
         DeviceType::Unspecified => "unknown",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recovery_key_is_found_in_what_was_copied_with_it() {
+        let [key, other] = [7, 9].map(|byte| RecoveryKey::new([byte; 31]).text());
+        for text in [
+            format!("Your recovery key:  {key}\n\nWrite it down: it is not shown again."),
+            format!("\u{feff}“{}”.", key.replace('-', " – ")),
+            format!("> {}\r\n> {}", &key[..22], &key[22..]),
+        ] {
+            assert_eq!(parse_recovery_key(&text).map(|it| it.text()).as_ref(), Ok(&key), "{text}");
+        }
+        assert!(parse_recovery_key(&format!("old: {other} new: {key}")).is_err());
+        assert!(parse_link_code(&key).is_err());
     }
 }

@@ -10,6 +10,7 @@
 //! [`Reload`](crate::api::Request::Reload).
 
 pub mod account;
+pub mod invites;
 pub mod pools;
 pub mod reports;
 pub mod resume;

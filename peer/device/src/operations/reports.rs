@@ -4,6 +4,7 @@ use n0_future::time::SystemTime;
 use rockpool_peer_core::Member;
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
+use rockpool_text::best_matches;
 use rockpool_trust::{DeviceKeys, DevicePublicKey, Misbehaviour, Report};
 use serde::Serialize;
 
@@ -100,14 +101,15 @@ impl PoolReports {
 
     /// Resolves `LOGIN`, `LOGIN/DEVICE` or an id prefix to a device.
     pub fn find(&self, text: &str) -> Result<DeviceId, ApiError> {
-        let wanted = text.to_lowercase();
-        let devices = self.named_devices().map(|(name, key)| (name.to_lowercase(), key.device_id()));
-        let is_meant = |(name, id): &(String, DeviceId)| {
-            *name == wanted
-                || name.starts_with(&format!("{wanted}/"))
-                || (wanted.len() >= 4 && id.to_string().starts_with(&wanted))
+        let devices = Vec::from_iter(self.named_devices().map(|(name, key)| (name, key.device_id())));
+        let mut found = match text.contains('/') {
+            true => best_matches(text, &devices, |(name, _)| name),
+            false => best_matches(text, &devices, |(name, _)| name.split('/').next().unwrap_or_default()),
         };
-        match &devices.filter(is_meant).collect::<Vec<_>>()[..] {
+        let prefix = text.to_ascii_lowercase();
+        found.extend(devices.iter().filter(|(_, id)| prefix.len() >= 4 && id.to_string().starts_with(&prefix)));
+        found.dedup();
+        match &found[..] {
             [(_, id)] => Ok(*id),
             [] => Err(ApiError::new(
                 ErrorCode::NotFound,

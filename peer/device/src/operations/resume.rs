@@ -41,7 +41,9 @@ pub fn find_forked_pool(home: &Home, text: &str) -> Result<Option<(PoolId, Strin
     let mut found = Vec::new();
     for pool in home.pools_with_commits()?.into_iter().filter(|pool| home.fork(*pool).is_some()) {
         let name = replay(pool, &home.commits(pool)?).name().to_owned();
-        if name == text || (!text.is_empty() && pool.to_string().starts_with(&text.to_ascii_lowercase())) {
+        if rockpool_text::fold(&name) == rockpool_text::fold(rockpool_text::trim(text))
+            || (!text.is_empty() && pool.to_string().starts_with(&text.to_ascii_lowercase()))
+        {
             found.push((pool, name));
         }
     }

@@ -21,6 +21,10 @@ pub struct SavedView {
     /// The time of the message, in milliseconds since 1970 UTC.
     pub at_ms: u64,
     pub text: String,
+    /// The recipient, if the message is a whisper: a login name or `name/device`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional))]
+    pub whispered_to: Option<String>,
 }
 
 /// An account's saved messages and quota.
@@ -41,9 +45,9 @@ pub async fn list(cluster: &Cluster) -> Result<SavedList, ApiError> {
     let (mut saved, mut unreadable) = (Vec::new(), Vec::new());
     for (pool, entry, sealed) in copies {
         let (id, pool_id) = (format!("{}:{}", entry.device, entry.counter), pool.to_string());
-        match keys.iter().find_map(|keys| SavedMessage::open(keys, pool, entry, &sealed)) {
-            Some(SavedMessage { pool_name: pool, author, device_name: device, at_ms, text }) => {
-                saved.push(SavedView { id, pool_id, pool, author, device, at_ms, text });
+        match keys.iter().find_map(|keys| SavedMessage::open_with_recipient(keys, pool, entry, &sealed)) {
+            Some((SavedMessage { pool_name: pool, author, device_name: device, at_ms, text }, whispered_to)) => {
+                saved.push(SavedView { id, pool_id, pool, author, device, at_ms, text, whispered_to });
             }
             None => unreadable.push(id),
         }

@@ -2,8 +2,10 @@
 
 use rockpool_peer_core::names::unix_lines;
 use rockpool_peer_core::{Body, Command, Edit, EntryId, Peer, Reaction, StoredEntry, Text, WhisperContent};
+use rockpool_text::fold;
 
-use super::naming::{find_message, find_recipient, mentioned_accounts};
+use super::mentions::mentioned_accounts;
+use super::naming::{author_filter, find_message, find_recipient};
 use super::view;
 use crate::api::{ApiError, ErrorCode, Event, LINE_BYTES_MAX, Remedy, Reply, Search};
 
@@ -69,12 +71,11 @@ pub(super) fn search_history(peer: &Peer, search: &Search, now_ms: u64) -> Resul
     let gone = || ApiError::new(ErrorCode::NotFound, "the history has changed meanwhile: try again");
     let place = |text| peer.log().place(find_message(peer, text)?).ok_or_else(gone);
     let before = search.before.as_deref().map(place).transpose()?;
-    let words: Vec<String> = search.words.iter().map(|word| word.to_lowercase()).collect();
+    let words: Vec<String> = search.words.iter().map(|word| fold(word)).collect();
+    let is_by_author = author_filter(peer, search.from.as_deref());
     let matches = |id: &EntryId| {
-        let author = peer.directory().member_of(id.device).map(|member| member.login_name.to_lowercase());
-        let text = || peer.message(*id).map(|message| message.text.text.to_lowercase());
-        search.from.as_ref().is_none_or(|from| Some(from.to_lowercase()) == author)
-            && text().is_some_and(|text| words.iter().all(|word| text.contains(word)))
+        let text = || peer.message(*id).map(|message| fold(&message.text.text));
+        is_by_author(id.device) && text().is_some_and(|text| words.iter().all(|word| text.contains(word)))
     };
     let (mut messages, mut bytes, mut last) = (Vec::new(), 0, None);
     for id in peer.log().before(before).take(SEARCH_ENTRIES_MAX) {

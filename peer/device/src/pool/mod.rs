@@ -43,6 +43,7 @@ pub mod lines;
 mod live;
 mod machine;
 mod map;
+mod mentions;
 mod naming;
 mod offer_versions;
 mod open;

@@ -1,7 +1,8 @@
-//! Parses and formats user-facing references to messages, members and devices: short ids, `@name`, `name/device`.
+//! Parses and formats user-facing references to messages, members and devices: short ids, `name`, `name/device`.
 
 use rockpool_peer_core::{EntryId, Member, Peer, Recipient};
-use rockpool_proto::{AccountId, DeviceId};
+use rockpool_proto::DeviceId;
+use rockpool_text::{best_matches, trim};
 
 use crate::api::{ApiError, ErrorCode, Remedy};
 
@@ -41,56 +42,48 @@ fn exactly_one<T>(mut found: impl Iterator<Item = T>, what: &str) -> Result<T, A
     }
 }
 
-fn current_members(peer: &Peer) -> impl Iterator<Item = &Member> {
-    peer.directory().members().filter(|member| peer.directory().belongs(member.account))
+/// Returns whether a member has no account, and so a login name that the cluster made up.
+pub(super) fn is_guest(member: &Member) -> bool {
+    member.login_name.strip_prefix("guest-").is_some_and(|id| id == &member.account.to_string()[..8])
 }
 
-/// Resolves `bob` or `bob/phone` to a recipient. Only login names match, since anyone can take any display name.
-pub(super) fn find_recipient(peer: &Peer, who: &str) -> Result<Recipient, ApiError> {
-    let who = who.trim_start_matches('@').to_lowercase();
-    let (name, device) = who.split_once('/').map_or((who.as_str(), None), |(name, device)| (name, Some(device)));
-    let named = current_members(peer).filter(|member| member.login_name.to_lowercase() == name);
-    let member = exactly_one(named, &format!("member who logs in as {name}"))
-        .map_err(|error| error.with_remedy(Remedy::CheckMembers, ": rockpool pool members lists them"))?;
-    let Some(wanted) = device else { return Ok(Recipient::Person(member.account)) };
-    let used = member.devices.iter().filter(|device| device.revoked_at_ms.is_none());
-    let used: Vec<_> = used.map(|device| (device.name.to_lowercase(), device.key.device_id())).collect();
-    let begins = |id: &DeviceId| wanted.len() >= ID_PREFIX_DIGITS_MIN && id.to_string().starts_with(wanted);
-    let named = used.iter().filter(|(name, id)| name == wanted || begins(id)).map(|(_, id)| Recipient::Device(*id));
-    let listed: Vec<_> = used.iter().map(|(name, id)| format!("{name} ({})", &id.to_string()[..8])).collect();
-    exactly_one(named, &format!("device {who}: {name} has {}", listed.join(", ")))
-}
-
-/// Returns the members that a text mentions as `@login`.
-pub(super) fn mentioned_accounts(peer: &Peer, text: &str) -> Vec<AccountId> {
-    if !text.contains('@') {
-        return Vec::new();
+/// Finds a current or former member by login name, or a guest by a display name that no other current member has.
+/// Former members count, so that a name never falls to somebody with a similar one because its owner has left.
+pub(super) fn member_called<'a>(peer: &'a Peer, typed: &str) -> Option<&'a Member> {
+    let (directory, typed) = (peer.directory(), trim(typed).trim_start_matches(['@', '＠']));
+    let mut by_login = best_matches(typed, directory.members(), |member| &member.login_name);
+    if !by_login.is_empty() {
+        return by_login.pop().filter(|_| by_login.is_empty());
     }
-    let names: Vec<_> =
-        current_members(peer).map(|member| (member.login_name.to_lowercase(), member.account)).collect();
-    find_mentions(&text.to_lowercase(), &names)
+    let current = directory.members().filter(|member| directory.belongs(member.account));
+    let typed = rockpool_text::fold(typed);
+    let mut shown = current.filter(|member| rockpool_text::fold(&member.display_name) == typed);
+    shown.next().filter(|member| is_guest(member) && shown.next().is_none())
 }
 
-fn find_mentions<T: Copy + Ord>(text: &str, names: &[(String, T)]) -> Vec<T> {
-    let signs = text.match_indices('@').filter(|(at, _)| !text[..*at].ends_with(char::is_alphanumeric));
-    let goes_on = |rest: &str| rest.trim_start_matches(['.', '-', '_']).starts_with(char::is_alphanumeric);
-    let named = signs.filter_map(|(at, _)| {
-        let fits =
-            |name: &str| !name.is_empty() && text[at + 1..].strip_prefix(name).is_some_and(|rest| !goes_on(rest));
-        names.iter().filter(|(name, _)| fits(name)).max_by_key(|(name, _)| name.len()).map(|(_, who)| *who)
-    });
-    named.collect::<std::collections::BTreeSet<T>>().into_iter().collect()
+/// Resolves `bob` or `bob/phone` to a recipient.
+pub(super) fn find_recipient(peer: &Peer, who: &str) -> Result<Recipient, ApiError> {
+    let who = trim(who).trim_start_matches('@');
+    let (name, device) = who.split_once('/').map_or((who, None), |(name, device)| (name, Some(device)));
+    let named = member_called(peer, name).filter(|member| peer.directory().belongs(member.account));
+    let member = exactly_one(named.into_iter(), &format!("member who logs in as {name}"))
+        .map_err(|error| error.with_remedy(Remedy::CheckMembers, ": rockpool pool members POOL lists them"))?;
+    let Some(wanted) = device else { return Ok(Recipient::Person(member.account)) };
+    let used = || member.devices.iter().filter(|device| device.revoked_at_ms.is_none());
+    let mut ids = Vec::from_iter(best_matches(wanted, used(), |it| &it.name).iter().map(|it| it.key.device_id()));
+    let prefix = wanted.to_ascii_lowercase();
+    let begins = |id: &DeviceId| prefix.len() >= ID_PREFIX_DIGITS_MIN && id.to_string().starts_with(&prefix);
+    ids.extend(used().map(|device| device.key.device_id()).filter(begins));
+    ids.dedup();
+    let listed = Vec::from_iter(used().map(|it| format!("{} ({})", it.name, &it.key.device_id().to_string()[..8])));
+    exactly_one(ids.into_iter().map(Recipient::Device), &format!("device {who}: {name} has {}", listed.join(", ")))
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn mentions_match_whole_names_but_not_email_addresses() {
-        let names = [("ann".to_owned(), 1), ("ann.lee".to_owned(), 2), ("zoë".to_owned(), 3)];
-        assert_eq!(find_mentions("@ann, (@zoë) and @ann.", &names), [1, 3]);
-        assert_eq!(find_mentions("@ann.lee's", &names), [2]);
-        assert!(find_mentions("bob@ann @anna @ann.other ann @", &names).is_empty());
+/// Returns a test for whether a device belongs to the member called `from`. Without `from`, every device passes.
+pub(super) fn author_filter<'a>(peer: &'a Peer, from: Option<&str>) -> impl Fn(DeviceId) -> bool + use<'a> {
+    let wanted = from.map(|from| member_called(peer, from).map(|member| member.account));
+    move |device| {
+        let author = peer.directory().member_of(device).map(|member| member.account);
+        wanted.is_none_or(|wanted| wanted.is_some() && wanted == author)
     }
 }

@@ -85,11 +85,11 @@ pub(super) fn past_offers(
     from: Option<&str>,
     now_ms: u64,
 ) -> impl Iterator<Item = PastOffer> {
-    let (words, from) = (Vec::from_iter(words.iter().map(|word| word.to_lowercase())), from.map(str::to_lowercase));
+    let words = Vec::from_iter(words.iter().map(|word| rockpool_text::fold(word)));
+    let is_by_author = super::naming::author_filter(peer, from);
     let matches = move |(id, offer): &(EntryId, &FileOffer)| {
-        let author = peer.directory().member_of(id.device).map(|member| member.login_name.to_lowercase());
-        let name = offer.name.to_lowercase();
-        (from.is_none() || from == author) && words.iter().all(|word| name.contains(word))
+        let name = rockpool_text::fold(&offer.name);
+        is_by_author(id.device) && words.iter().all(|word| name.contains(word))
     };
     all_offers(peer).filter(matches).map(move |(id, offer)| {
         let next = peer.next_version(id).and_then(|next| peer.log().offer(next));

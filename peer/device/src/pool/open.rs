@@ -324,6 +324,7 @@ impl OpenPool {
                 let peer = &self.machine.peer;
                 let shown = peer.log().amends(peer.directory(), id).unwrap_or(id);
                 let message = view::message_by_id(peer, shown, self.machine.now_ms());
+                let message = message.map(|message| super::mentions::note_unmatched(peer, shown, message));
                 let missing = || ApiError::new(ErrorCode::Internal, "the message is not in the log");
                 caller.answer(message.map(Reply::Message).ok_or_else(missing));
             }

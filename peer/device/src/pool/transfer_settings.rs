@@ -67,11 +67,13 @@ impl OpenPool {
 
     pub(super) fn stop_accepting(&mut self, from: &str) -> Result<Reply, ApiError> {
         // Match against the rules, since the device may have been revoked or its member may have left.
-        let (peer, wanted) = (self.peer(), from.trim_start_matches('@').to_lowercase());
+        let (peer, from) = (self.peer(), rockpool_text::trim(from));
+        let (owner, name) =
+            from.split_once('/').map_or((from, None), |(owner, name)| (owner, Some(rockpool_text::fold(name))));
+        let is_owners = super::naming::author_filter(peer, Some(owner));
         let is_meant = |device: DeviceId| {
-            let login = peer.directory().member_of(device).map(|it| it.login_name.to_lowercase()).unwrap_or_default();
-            let named = format!("{login}/{}", view::device_view(peer, device).device.to_lowercase());
-            [login, named, device.to_string()].contains(&wanted)
+            let is_named = |name: &String| *name == rockpool_text::fold(&view::device_view(peer, device).device);
+            device.to_string().eq_ignore_ascii_case(from) || (is_owners(device) && name.as_ref().is_none_or(is_named))
         };
         let rules = Vec::from_iter(self.accept_rules().into_iter().filter(|it| is_meant(it.0)).map(|it| it.1));
         if rules.is_empty() {

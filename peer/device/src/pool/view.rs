@@ -37,10 +37,9 @@ pub(super) fn person_view(peer: &Peer, account: AccountId) -> PersonView {
     }
 }
 
-/// Finds a current member by login name.
+/// Finds a current member by login name, or a guest by display name.
 pub(super) fn find_member(peer: &Peer, name: &str) -> Result<AccountId, ApiError> {
-    let mut members = peer.directory().members().filter(|member| peer.directory().belongs(member.account));
-    let member = members.find(|member| member.login_name.to_lowercase() == name.to_lowercase());
+    let member = super::naming::member_called(peer, name).filter(|member| peer.directory().belongs(member.account));
     member.map(|member| member.account).ok_or_else(|| {
         let text = format!("no member of the pool has the login name {name}");
         ApiError::new(ErrorCode::NotFound, text)
@@ -86,6 +85,7 @@ fn message_metadata(peer: &Peer, id: EntryId, message: &Message) -> MessageMetad
             .reply_to
             .map(|id| MessageRef { id: message_id(id), short_id: short_message_id(peer, id) }),
         mentions: message.text.tagged.iter().map(login).collect(),
+        unmatched_mentions: Vec::new(),
         mentions_me: me.is_some_and(|me| message.text.tagged.contains(&me.account)),
         edited: message.edited,
         reactions: reactions.collect(),

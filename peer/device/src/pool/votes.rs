@@ -17,7 +17,7 @@ const EXCERPT_CHARS_MAX: usize = 200;
 pub(super) fn resolve_motion(peer: &Peer, text: &MotionText) -> Result<Motion, ApiError> {
     // Former members can be banned and pardoned too.
     let find = |name: &str| {
-        let known = peer.directory().members().find(|member| member.login_name.to_lowercase() == name.to_lowercase());
+        let known = super::naming::member_called(peer, name);
         known.map_or_else(|| view::find_member(peer, name), |member| Ok(member.account))
     };
     let is_subject = |kind: Kind| {

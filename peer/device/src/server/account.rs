@@ -179,7 +179,7 @@ async fn read_home_state(context: &RequestContext) -> Result<HomeView, ApiError>
 
 fn device_identity(context: &RequestContext, name: String) -> Result<DeviceIdentity, ApiError> {
     let about = context.host.about();
-    let name = if name.is_empty() { about.device_name } else { name };
+    let name = if rockpool_text::trim(&name).is_empty() { about.device_name } else { name };
     Ok(account::identity(&context.host.home().device_secret()?, name, about.kind))
 }
 
@@ -195,7 +195,7 @@ async fn sign_up(context: &RequestContext, request: SignUpRequest) -> Result<Sig
         None => None,
     };
     let cluster = context.host.cluster()?;
-    let shown = Some(display_name.as_str()).filter(|name| !name.is_empty());
+    let shown = Some(display_name.as_str()).filter(|name| !rockpool_text::trim(name).is_empty());
     let pool = if cluster.home().session()?.is_some() {
         account::ensure_guest(&cluster).await?;
         account::upgrade_with_remedies(&cluster, &login_name, shown, &password, &|warning| context.warn(warning))

@@ -14,7 +14,7 @@ use crate::home::contacts::{Contact, safety_number_qr_text};
 use crate::operations::pools::{self, RoleName};
 use crate::operations::reports::{self, PoolReports};
 use crate::operations::settings::{Settings, SettingsChange};
-use crate::operations::{micros_to_ms, parse_id, resume, saved};
+use crate::operations::{invites, micros_to_ms, parse_id, resume, saved};
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -223,14 +223,12 @@ async fn create_invite(
     uses: u32,
     ttl: Duration,
 ) -> Result<NewInvite, ApiError> {
-    let cluster = context.host.cluster()?;
-    let site = Some(cluster.describe().await?.web_url).filter(|url| !url.is_empty());
-    let (invite, expires_at_us) = cluster.make_invite(pool, uses, ttl).await?;
+    let created = invites::create(&context.host.cluster()?, pool, uses, ttl).await?;
     context.reload_open_pool().await;
     Ok(NewInvite {
-        link: invite.link(),
-        web_link: site.map(|url| invite.web_link(&url)),
-        expires_ms: micros_to_ms(expires_at_us),
+        link: created.invite.link(),
+        web_link: created.web_link,
+        expires_ms: micros_to_ms(created.expires_at_us),
     })
 }
 

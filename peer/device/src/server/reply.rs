@@ -132,7 +132,7 @@ pub(super) struct OwnDevice {
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub(super) struct NewInvite {
     pub(super) link: String,
-    /// The link for browsers, if the cluster serves the web app.
+    /// The link for browsers and the program, if the cluster serves the web app.
     pub(super) web_link: Option<String>,
     pub(super) expires_ms: u64,
 }

@@ -8,7 +8,7 @@ use rockpool_proto::meta::v1::{Account, AccountKind};
 
 use super::{DeviceArgs, SignupArgs, device_identity, print_login, recovery};
 use crate::api::{ApiError, ErrorCode};
-use crate::cli::{Context, local_client, pools, print, secret};
+use crate::cli::{Context, local_client, pasted, pools, print};
 use crate::client::{Cluster, Invite, add_server, cluster_of};
 
 #[derive(Args, Debug)]
@@ -27,17 +27,8 @@ pub(in crate::cli) struct JoinArgs {
 }
 
 pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<(), ApiError> {
-    let invite = Invite::parse(&secret::argument_or_stdin(args.invite, "the invite")?)?;
-    if operations::server_to_add(&context.home, &invite).is_err()
-        && let Ok(cluster) = cluster_of(&context.home)
-    {
-        // The invite may name a CA that this device has not learned yet.
-        let _ = cluster.describe().await;
-    }
-    if let Some(address) = operations::server_to_add(&context.home, &invite)? {
-        add_server(&context.home, &address).await?;
-    }
-    let cluster = cluster_of(&context.home)?;
+    let invite = pasted::from_argument(args.invite.as_deref(), "the invite", Invite::parse)?;
+    let cluster = cluster_of_invite(context, &invite).await?;
     let pool = match context.home.session()? {
         Some(session) => {
             if args.name.is_some_and(|name| name != session.display_name) {
@@ -46,13 +37,20 @@ pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<()
             cluster.join_by(&invite).await?
         }
         None => {
+            if args.name.is_none() && invite.is_for_accounts_only() {
+                let text = "this invite is for people with an account. Run: rockpool signup NAME --invite-file -   (or \
+                            link this device to your account, and join again)";
+                return Err(ApiError::new(ErrorCode::Invalid, text));
+            }
             if args.name.is_none() && !std::io::stdin().is_terminal() {
                 return Err(ApiError::new(
                     ErrorCode::Invalid,
-                    "nobody is logged in here. To come as a guest, add: --as NAME",
+                    "nobody is logged in here. To join as a guest, add: --as NAME",
                 ));
             }
-            let name = secret::argument_or_stdin(args.name, "your name, as others will see it")?;
+            let name = pasted::from_argument(args.name.as_deref(), "your name, as others will see it", |name| {
+                Ok(name.to_owned())
+            })?;
             let device = device_identity(&context.home.device_secret()?, args.device);
             cluster.join_as_guest(&name, &invite.ticket, &device).await?;
             cluster.join_by(&invite).await?
@@ -66,11 +64,25 @@ pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<()
     Ok(())
 }
 
+/// Returns the client of an invite's cluster, and adds that cluster if this device has none.
+pub(in crate::cli) async fn cluster_of_invite(context: &Context, invite: &Invite) -> Result<Cluster, ApiError> {
+    if operations::server_to_add(&context.home, invite).is_err()
+        && let Ok(cluster) = cluster_of(&context.home)
+    {
+        // The invite may name a CA that this device has not learned yet.
+        let _ = cluster.describe().await;
+    }
+    if let Some(address) = operations::server_to_add(&context.home, invite)? {
+        add_server(&context.home, &address).await?;
+    }
+    cluster_of(&context.home)
+}
+
 /// Prints when a guest account expires.
 pub(in crate::cli) fn print_guest_expiry(account: &Account) {
     if account.kind() == AccountKind::Guest {
         let until = print::format_local_time(u64::try_from(account.expires_at_us / 1_000).unwrap_or_default());
-        say!("You are a guest until {until}. To stay, before then: rockpool signup NAME");
+        say!("You are a guest until {until}. To stay, create an account before then: rockpool signup NAME");
     }
 }
 

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::{DeviceArgs, device_identity, print_login};
 use crate::api::ApiError;
-use crate::cli::{Context, confirm, print, secret};
+use crate::cli::{Context, confirm, pasted, print};
 use crate::client::Cluster;
 
 pub(super) const HELP: &str = "\
@@ -37,7 +37,7 @@ pub(super) async fn confirm_new_device(
     code: Option<String>,
     yes: bool,
 ) -> Result<(), ApiError> {
-    let code = parse_link_code(&secret::argument_or_stdin(code, "the code")?)?;
+    let code = pasted::from_argument(code.as_deref(), "the code", parse_link_code)?;
     let approve = |name: String| async move {
         let question = format!(
             "\"{}\" will read and write as you. Is it yours, and in front of you?",

@@ -13,6 +13,16 @@ const FILE_BYTES_MAX: u64 = 8192;
 
 /// Reads the passphrase from a file, from standard input for "-", or from a prompt. With `confirm`, a prompt asks twice.
 pub(super) fn read(file: Option<&Path>, confirm: bool) -> Result<Zeroizing<String>, ApiError> {
+    let passphrase = read_unchecked(file, confirm)?;
+    if confirm && rockpool_text::trim(&passphrase) != passphrase.as_str() {
+        let text =
+            "the passphrase begins or ends with an invisible character, which you could not type later. Remove it";
+        return Err(ApiError::new(ErrorCode::Invalid, text));
+    }
+    Ok(passphrase)
+}
+
+fn read_unchecked(file: Option<&Path>, confirm: bool) -> Result<Zeroizing<String>, ApiError> {
     let invalid = |text| ApiError::new(ErrorCode::Invalid, text);
     let (name, from): (String, io::Result<Box<dyn Read>>) = match file.filter(|file| file.as_os_str() != "-") {
         Some(file) => (print::format_path(file), File::open(file).map(|file| Box::new(file) as _)),
@@ -28,17 +38,11 @@ pub(super) fn read(file: Option<&Path>, confirm: bool) -> Result<Zeroizing<Strin
         .ok_or_else(|| invalid(format!("{name} holds no passphrase: it is empty, or not UTF-8 or UTF-16")))
 }
 
-/// Returns the first line that is not blank, without surrounding space.
+/// Returns the first line that is not blank, without surrounding space. Nothing else may be trimmed, since the keys of
+/// existing backups are derived from exactly this.
 fn first_line(bytes: &[u8]) -> Option<Zeroizing<String>> {
-    let utf_16 = |unit: fn([u8; 2]) -> u16| {
-        char::decode_utf16(bytes.as_chunks().0.iter().copied().map(unit)).collect::<Result<String, _>>().ok()
-    };
-    let text = Zeroizing::new(match bytes {
-        [0xff, 0xfe, ..] | [1..=u8::MAX, 0, ..] => utf_16(u16::from_le_bytes)?,
-        [0xfe, 0xff, ..] | [0, 1..=u8::MAX, ..] => utf_16(u16::from_be_bytes)?,
-        _ => std::str::from_utf8(bytes).ok()?.to_owned(),
-    });
-    let mut lines = text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim);
+    let text = rockpool_text::decode(bytes)?;
+    let mut lines = text.split(['\r', '\n']).map(str::trim);
     lines.find(|line| !line.is_empty()).map(|line| Zeroizing::new(line.to_owned()))
 }
 

@@ -27,6 +27,12 @@ pub(super) struct Candidate {
 pub(super) fn candidates_for_line(line: &str, known: &CompletionSources<'_>) -> (usize, Vec<Candidate>) {
     let mut start = line.trim_end_matches(|c: char| !c.is_whitespace()).len();
     let logins = || known.people.iter().map(|person| person.login_name.clone());
+    // In a script without spaces, a mention follows other text directly.
+    if let Some(at) =
+        line[start..].rfind('@').filter(|at| line[..start + at].ends_with(rockpool_text::is_unspaced_script))
+    {
+        start += at;
+    }
     if line[start..].starts_with('@') || !line.starts_with('/') {
         let word = format!("@{}", line[start..].trim_start_matches('@'));
         return (start, candidates_with_prefix(&word, logins().map(|login| format!("@{login}"))));
@@ -70,7 +76,7 @@ pub(super) fn candidates_for_line(line: &str, known: &CompletionSources<'_>) -> 
 }
 
 fn starts_with_ignore_case(name: &str, word: &str) -> bool {
-    name.to_lowercase().starts_with(&word.to_lowercase())
+    rockpool_text::fold(name).starts_with(&rockpool_text::fold(word))
 }
 
 /// Returns the printable names that start with `word`, sorted.

@@ -18,6 +18,8 @@ const MEMBER_LIST_COLUMNS: u16 = 26;
 const MEMBER_LIST_SCREEN_COLUMNS_MIN: u16 = 80;
 /// Below this height, only the conversation and the input line are shown.
 const FULL_LAYOUT_ROWS_MIN: u16 = 6;
+/// The newest entries in which a link brings up the hint about F3.
+const HINTED_LINK_ENTRIES: usize = 5;
 const PROMPT: &str = "> ";
 
 /// Draws the whole screen and returns the size of the conversation pane.
@@ -85,7 +87,7 @@ fn title_row(state: &State) -> Row {
     let Some(status) = &state.status else { return Line::from(" opening").reversed() };
     let parts = [
         status.problem.as_ref().map(|problem| if problem.can_write { "waiting" } else { "read-only" }.to_owned()),
-        (!status.cluster_connected).then(|| "cluster out of reach".to_owned()),
+        (!status.cluster_connected).then(|| "cluster unreachable".to_owned()),
         (status.gaps || !status.unheard.is_empty()).then(|| "messages may be missing".to_owned()),
         Some(format!("{} here", status.present.len())),
         (!state.offers.is_empty()).then(|| format!("{} on offer", state.offers.len())),
@@ -126,7 +128,7 @@ fn hint_row(state: &State, columns: usize) -> Row {
         rule("more below · Esc goes to the end").yellow()
     } else if let Some(name) = state.commands.values().next_back() {
         rule(&format!("/{} is running · Ctrl-C stops it", sanitize_line(name)))
-    } else if state.output.contains("://") {
+    } else if state.output.contains("://") || !state.recent_links(HINTED_LINK_ENTRIES).is_empty() {
         rule("F3 shows the address in one piece, for copying")
     } else {
         rule("/help · F1 keys · Tab completes · Ctrl-D leaves").dim()

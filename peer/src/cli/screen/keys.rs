@@ -17,7 +17,7 @@ const HELP: &str = "  Tab         complete, or the next choice
   Alt-Enter   a new line in the message
   PgUp, PgDn  scroll; Esc goes to the end
   F2          show or hide the members
-  F3          the last output alone, for copying
+  F3          the last links and output, for copying
   Ctrl-C      clear the line, stop a command, leave
   /help       the commands";
 

@@ -26,3 +26,7 @@ pub(super) const TICK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) const FULL_RELOAD_TICKS: u64 = 60;
 /// How long running commands get to clean up when the chat ends.
 pub(super) const COMMAND_CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The newest transcript entries whose links F3 shows.
+pub(super) const COPYABLE_LINK_ENTRIES: usize = 50;
+/// The most links that F3 shows.
+pub(super) const COPYABLE_LINKS_MAX: usize = 5;

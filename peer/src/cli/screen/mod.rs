@@ -13,6 +13,7 @@ mod draw;
 mod editor;
 mod keys;
 mod limits;
+mod repaint;
 mod rows;
 mod scroll;
 mod state;
@@ -148,7 +149,7 @@ impl Driver<'_> {
             return Err(ApiError::new(ErrorCode::Internal, "the panic above has ended the chat. Please report it"));
         }
         let drawn = match state.copying {
-            true => terminal.show_plain_text(&rows::sanitized(&format!("{}\nAny key goes back.", state.output))),
+            true => terminal.show_plain_text(&rows::sanitized(&state.text_for_copying())),
             false => terminal.draw(|frame| state.pane = draw::draw(state, frame, !is_env_var_set("NO_COLOR"))),
         };
         drawn.map_err(terminal_error)

@@ -58,9 +58,7 @@ fn render_message(transcript: &Transcript, view: &MessageView, columns: usize) -
     }
     if let Some(answered) = marks.reply_to.as_ref().and_then(|target| transcript.find_message(&target.id)) {
         let words = if answered.retracted { "(retracted)" } else { answered.text.lines().next().unwrap_or_default() };
-        rows.push(
-            Line::from(format!("    ┌ {}: {}", sanitize_line(&answered.from.author), sanitize_line(words))).dim(),
-        );
+        rows.push(Line::from(format!("    ┌ {}: {}", sanitize_line(&answered.from.author), sanitized(words))).dim());
     }
     let mark = match (marks.mentions_me, &marks.whispered_to) {
         (true, _) => Style::new().yellow().bold(),

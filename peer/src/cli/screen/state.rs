@@ -86,6 +86,7 @@ pub(super) struct State {
     /// The lists that must be requested from the daemon again; `awaited` holds those with a request in flight.
     stale: BTreeSet<RequestPurpose>,
     awaited: BTreeSet<RequestPurpose>,
+    repeats: crate::cli::repeats::Repeats,
     ticks: u64,
 }
 
@@ -172,6 +173,24 @@ impl State {
         self.transcript.add_note(tone, plain);
     }
 
+    /// Returns the links in the messages among the newest `entries`, oldest first.
+    pub(super) fn recent_links(&self, entries: usize) -> Vec<&str> {
+        let recent = self.transcript.entries.iter().skip(self.transcript.entries.len().saturating_sub(entries));
+        let words = recent.filter_map(|entry| entry.message()).flat_map(|message| message.text.split_whitespace());
+        words
+            .filter_map(|word| word.char_indices().find_map(|(at, _)| crate::cli::line_wrap::link_at(&word[at..])))
+            .collect()
+    }
+
+    /// Returns what F3 shows: the latest links in the conversation, and the last command's output.
+    pub(super) fn text_for_copying(&self) -> String {
+        let links = self.recent_links(super::limits::COPYABLE_LINK_ENTRIES);
+        let links = links[links.len().saturating_sub(super::limits::COPYABLE_LINKS_MAX)..]
+            .iter()
+            .map(|link| format!("{link}\n"));
+        format!("{}{}\nAny key goes back.", String::from_iter(links), self.output)
+    }
+
     pub(super) fn on_prompt(&mut self, text: String, secret: bool) {
         self.between_secrets = false;
         self.questions.push_back(Question { text, secret, answer: Zeroizing::default() });
@@ -224,6 +243,7 @@ impl State {
             Event::Notice(notice) if self.transcript.find_message(&notice.id).is_some() => {}
             Event::Hashing { done_bytes, total_bytes, .. } => _ = self.hashing.insert(id, (done_bytes, total_bytes)),
             Event::Progress(progress) => _ = self.downloads.insert(progress.offer.clone(), progress),
+            other if self.repeats.is_repeat(&other) => {}
             other => self.show_event(&other),
         }
     }

@@ -5,11 +5,13 @@ use std::sync::Once;
 
 use parking_lot::Mutex;
 use ratatui::backend::CrosstermBackend;
+use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::{Frame, TerminalOptions, Viewport};
 use rustix::process::{Signal, kill_current_process_group};
 use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
 
+use super::repaint::repaint_uncertain_rows;
 use crate::cli::line_wrap;
 
 /// Enables the alternate screen, bracketed paste and focus events.
@@ -54,7 +56,8 @@ fn restore_terminal() {
 enum ScreenContent {
     Unknown,
     Text,
-    Picture(Box<ratatui::Terminal<CrosstermBackend<BufWriter<Stdout>>>>),
+    /// The chat, and the cells that were drawn last.
+    Picture(Box<ratatui::Terminal<CrosstermBackend<BufWriter<Stdout>>>>, Buffer),
 }
 
 /// A guard that keeps the terminal in full-screen mode until dropped.
@@ -107,14 +110,20 @@ impl Terminal {
     }
 
     pub(super) fn draw(&mut self, draw: impl FnOnce(&mut Frame<'_>)) -> io::Result<()> {
-        if !matches!(self.0, ScreenContent::Picture(_)) {
+        if !matches!(self.0, ScreenContent::Picture(..)) {
             write_and_flush(&format!("{CLEAR_SCREEN}{DISABLE_AUTO_WRAP}"))?;
             let backend = CrosstermBackend::new(BufWriter::new(io::stdout()));
-            let options = TerminalOptions { viewport: Viewport::Fixed(screen_area()?) };
-            self.0 = ScreenContent::Picture(Box::new(ratatui::Terminal::with_options(backend, options)?));
+            let area = screen_area()?;
+            let options = TerminalOptions { viewport: Viewport::Fixed(area) };
+            self.0 = ScreenContent::Picture(
+                Box::new(ratatui::Terminal::with_options(backend, options)?),
+                Buffer::empty(area),
+            );
         }
-        if let ScreenContent::Picture(picture) = &mut self.0 {
-            picture.draw(draw)?;
+        if let ScreenContent::Picture(picture, before) = &mut self.0 {
+            let now = picture.draw(draw)?.buffer;
+            repaint_uncertain_rows(&mut BufWriter::new(io::stdout()), before, now)?;
+            before.clone_from(now);
         }
         Ok(())
     }

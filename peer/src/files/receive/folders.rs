@@ -7,7 +7,8 @@ use cap_std::fs::Dir;
 use rockpool_peer_core::{FileName, Item};
 use rustix::fs::Mode;
 
-use super::{Download, IfMissing, Result};
+use super::{Download, IfMissing, Result, reopen_for_fsync};
+use crate::files::modes;
 
 impl Download {
     /// Opens an item's parent folder, one component at a time from the download's root.
@@ -46,6 +47,18 @@ impl Download {
             Err(error) => return Err(self.io_error(Some(item), error)),
         }
         folder.open_dir(name).map(Some).map_err(|error| self.io_error(Some(item), error))
+    }
+
+    /// Gives an abandoned download's folders their final modes, but leaves them writable for deleting or resuming it.
+    pub(super) fn end_folder_privacy(&self) {
+        for item in self.made().into_iter().filter_map(|position| self.manifest.items().get(position as usize)) {
+            if let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip)
+                && let Ok(Some(folder)) = self.open_subfolder(&parent, &item.path, item, IfMissing::Skip)
+            {
+                let mode = modes::downloaded_folder_mode(item.mode()) | 0o700;
+                let _ = reopen_for_fsync(&folder).and_then(|folder| modes::set_mode(folder, mode));
+            }
+        }
     }
 
     fn create_subfolder(&self, folder: &Dir, path: &[FileName]) -> io::Result<()> {

@@ -65,7 +65,7 @@ fn read_batch<L: Listing>(
     wanted: usize,
 ) -> Result<(Vec<L::Summary>, String), DbError> {
     let rows = tx.query(L::BATCH_QUERY, &[L::parse_cursor(after)?, count(BATCH_ROWS as u64)])?;
-    let search = request.search.trim().to_lowercase();
+    let search = rockpool_text::fold(rockpool_text::trim(&request.search));
     let (mut found, mut next) = (Vec::new(), String::new());
     for row in &rows {
         if found.len() == wanted {
@@ -73,7 +73,7 @@ fn read_batch<L: Listing>(
         }
         next = L::cursor(row)?;
         let Some((subject, names)) = L::subject_and_names(row)? else { continue };
-        let is_match = names.iter().any(|name| name.to_lowercase().contains(&search))
+        let is_match = names.iter().any(|name| rockpool_text::fold(name).contains(&search))
             || hex::encode(subject.id()).starts_with(&search);
         if is_match && (!request.suspended_only || restrictions::restriction(tx, subject)?.is_some()) {
             found.push(L::summarize(tx, row)?);

@@ -80,7 +80,8 @@ pub fn must_not_have_expired(tx: &mut Tx<'_>, id: AccountId) -> Result<Option<i6
     let row = tx.query_one("SELECT expires_at FROM meta.accounts WHERE account_id = $1", &[uuid(id.as_bytes())])?;
     let expires_us = row.time_us_opt(0)?;
     if expires_us.is_some_and(|expires_us| expires_us <= tx.now_us()) {
-        let text = "This account was made for a while, and that is over. Ask to be let in again, or sign up.";
+        let text = "This guest account had a time limit, and that is over. To come back, start as a new device (another \
+                    --home), and there join with a new invite or sign up.";
         return Err(Refusal::new(RefusalKind::Forbidden, text).into());
     }
     Ok(expires_us)
@@ -219,7 +220,7 @@ pub fn admit_device(
         let refused = |kind, text| Err(Refusal::new(kind, text).into());
         if known.account != owner {
             let text =
-                "This device key belongs to another account. Make a new one for this account (another home folder).";
+                "This device key belongs to another account. Start as a new device (another --home) for this one.";
             return refused(RefusalKind::FailedPrecondition, text);
         }
         if known.revoked_at_us.is_some() {

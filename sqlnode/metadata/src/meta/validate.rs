@@ -47,12 +47,12 @@ fn validate_name(what: &str, text: &str, chars_max: usize) -> Result<String, Ref
     }
     if text.chars().any(|c| c.is_control() || is_deceptive(c)) {
         return Err(invalid_input_refusal(format!(
-            "The {what} holds invisible or control characters, or marks that change the direction of writing. Leave them out."
+            "The {what} contains invisible or control characters, or marks that change the direction of writing. Leave them out."
         )));
     }
     if let Some(bracket) = text.chars().find(|c| NAME_BRACKETS.contains(*c)) {
         return Err(invalid_input_refusal(format!(
-            "The {what} holds {bracket}. Lists put such brackets around names, so leave them out; ( and ) are fine."
+            "The {what} can't contain {bracket}. Leave it out, or use ( and )."
         )));
     }
     if !text.chars().any(visible) {
@@ -80,11 +80,11 @@ pub fn login_name(text: &str) -> Result<LoginName, Refusal> {
     let name = validate_name("login name", text, LOGIN_NAME_CHARS_MAX)?;
     if name.chars().any(char::is_whitespace) {
         return Err(invalid_input_refusal(
-            "The login name holds a space. Use letters, digits, dots, dashes and the like.".into(),
+            "The login name can't contain a space. Use letters, digits, dots or dashes.".into(),
         ));
     }
     if name.chars().any(is_joiner) {
-        return Err(invalid_input_refusal("The login name holds invisible characters. Leave them out.".into()));
+        return Err(invalid_input_refusal("The login name contains invisible characters. Leave them out.".into()));
     }
     // Upper-casing and then lower-casing folds characters that either step alone leaves distinct (final sigma, sharp
     // s).

@@ -6,10 +6,10 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use hyper::Uri;
+use rockpool_text::{content_lines, decode_lossy, read_file};
 use zeroize::Zeroizing;
 
 use crate::backup::error::usage_error;
-use crate::backup::text_file::{content_lines, read_text_file};
 use crate::error::StartError;
 
 type Secret = Zeroizing<String>;
@@ -31,7 +31,7 @@ impl S3Settings {
         let named_file = variable("AWS_SHARED_CREDENTIALS_FILE").map(|path| PathBuf::from(&*path));
         let path = named_file.clone().or_else(|| Some(Path::new(&*variable("HOME")?).join(".aws/credentials")));
         let profile = variable("AWS_PROFILE").map_or_else(|| "default".to_owned(), |name| name.to_string());
-        let file = match path.as_ref().map(|path| (path, read_text_file(path))) {
+        let file = match path.as_ref().map(|path| (path, read_file(path).map(|bytes| decode_lossy(&bytes)))) {
             Some((_, Ok(text))) => read_profile(&text, &profile),
             // A service may be denied its home folder, and need no file.
             Some((path, Err(error)))

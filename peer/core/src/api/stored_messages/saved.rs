@@ -30,18 +30,45 @@ pub struct SavedMessage {
 impl SavedMessage {
     /// Encrypts the message for storage in the cluster. `nonce` must be random.
     pub fn seal(self, account: &AccountKeys, pool: PoolId, id: EntryId, nonce: [u8; NONCE_BYTES]) -> Vec<u8> {
+        self.seal_with_recipient(None, account, pool, id, nonce)
+    }
+
+    /// Like [`SavedMessage::seal`], with the name of the recipient if the message is a whisper.
+    pub fn seal_with_recipient(
+        self,
+        whispered_to: Option<String>,
+        account: &AccountKeys,
+        pool: PoolId,
+        id: EntryId,
+        nonce: [u8; NONCE_BYTES],
+    ) -> Vec<u8> {
+        let whispered_to = whispered_to.unwrap_or_default();
         let SavedMessage { pool_name, author, device_name, at_ms, text } = self;
-        let mut plain = SavedWords { pool_name, author, device_name, at_ms, text }.encode_length_delimited_to_vec();
+        let mut plain =
+            SavedWords { pool_name, author, device_name, at_ms, text, whispered_to }.encode_length_delimited_to_vec();
         plain.resize(plain.len().next_multiple_of(PADDED_TO_BYTES), 0);
         saved_messages_key(account).seal(nonce, &associated_data(pool, id), &plain)
     }
 
     /// Decrypts a saved message. Returns `None` for another account's key, another message's id, or altered bytes.
     pub fn open(account: &AccountKeys, pool: PoolId, id: EntryId, sealed: &[u8]) -> Option<SavedMessage> {
+        Self::open_with_recipient(account, pool, id, sealed).map(|(message, _)| message)
+    }
+
+    /// Like [`SavedMessage::open`], with the name of the recipient if the message is a whisper.
+    pub fn open_with_recipient(
+        account: &AccountKeys,
+        pool: PoolId,
+        id: EntryId,
+        sealed: &[u8],
+    ) -> Option<(SavedMessage, Option<String>)> {
         let plain = saved_messages_key(account).open(&associated_data(pool, id), sealed)?;
-        let SavedWords { pool_name, author, device_name, at_ms, text } =
+        let SavedWords { pool_name, author, device_name, at_ms, text, whispered_to } =
             SavedWords::decode_length_delimited(plain.as_slice()).ok()?;
-        Some(SavedMessage { pool_name, author, device_name, at_ms, text })
+        Some((
+            SavedMessage { pool_name, author, device_name, at_ms, text },
+            Some(whispered_to).filter(|to| !to.is_empty()),
+        ))
     }
 }
 

@@ -256,6 +256,16 @@ pub(super) fn current_text(conversation: Conversation<'_>, entry: &StoredEntry) 
     conversation.log.message(conversation.membership.directory(), entry).map(|message| message.text.text)
 }
 
+/// Formats a whisper's recipient as `bob` or `bob/phone`.
+pub(super) fn recipient_name(directory: &crate::Directory, to: crate::Recipient) -> String {
+    let (member, device) = match to {
+        crate::Recipient::Person(account) => (directory.members().find(|member| member.account == account), None),
+        crate::Recipient::Device(id) => (directory.member_of(id), directory.name_of(id)),
+    };
+    let login = member.map_or("somebody unknown", |member| &member.login_name);
+    device.map_or_else(|| login.to_owned(), |device| format!("{login}/{device}"))
+}
+
 /// Returns the id under which a notice is recorded, given the id that it was shown with.
 pub(super) fn recorded_id(conversation: Conversation<'_>, reason: NoticeReason, shown: EntryId) -> EntryId {
     let mut pins = pinned(conversation).map(|it| it.entry).filter(|_| reason == NoticeReason::Announced);

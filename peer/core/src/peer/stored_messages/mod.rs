@@ -19,7 +19,7 @@ use rockpool_proto::limits::DEPOSITS_PER_ACCOUNT_MAX;
 use rockpool_proto::{AccountId, Epoch};
 use rockpool_trust::{Action, Motion, RuleViolation};
 
-use self::inbox::{Inbox, current_text, mentions_of, recorded_id};
+use self::inbox::{Inbox, current_text, mentions_of, recipient_name, recorded_id};
 use self::records::{NoticeRecords, PendingRequest};
 use super::conversation::Conversation;
 use super::links::Links;
@@ -224,7 +224,8 @@ impl StoredMessages {
             // other device could decrypt the saved message.
             return Err(RuleViolation::OtherKey.into());
         }
-        let sealed = saved.seal(account, ctx.local.pool, id, self.rng.random_bytes());
+        let to = ctx.conversation.log.whisper_info(id).map(|whisper| recipient_name(directory, whisper.to));
+        let sealed = saved.seal_with_recipient(to, account, ctx.local.pool, id, self.rng.random_bytes());
         self.call_for_command(
             ctx.outbox,
             command,
