@@ -4,6 +4,7 @@ import { For, Show, createSignal, onCleanup } from "solid-js";
 import { bytes, counted } from "../../../proto/pages/format";
 import type { OfferedFile } from "../api";
 import { useApp } from "../context";
+import { matchesFilter } from "../text/fold";
 import { Name } from "./parts";
 
 /** The most rows that are rendered; the filter reaches the others. */
@@ -15,7 +16,7 @@ export function FileList(props: { offer: string; onPick?: (only: string[]) => vo
   const [files, setFiles] = createSignal<OfferedFile[]>([]);
   const [filter, setFilter] = createSignal("");
   const [picked, setPicked] = createSignal<OfferedFile[]>([]);
-  const matching = () => files().filter((file) => file.path.toLowerCase().includes(filter()));
+  const matching = () => files().filter((file) => matchesFilter(file.path, filter()));
   const loading = new AbortController();
   onCleanup(() => loading.abort());
 
@@ -43,7 +44,7 @@ export function FileList(props: { offer: string; onPick?: (only: string[]) => vo
         type="search"
         aria-label="Filter by path"
         placeholder="Filter by path"
-        onInput={(event) => setFilter(event.target.value.trim().toLowerCase())}
+        onInput={(event) => setFilter(event.target.value.trim())}
       />
       <ul class="plain files-tree" aria-label="Files of the offer" tabindex="0">
         <For each={matching().slice(0, ROWS_MAX)}>

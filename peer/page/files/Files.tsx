@@ -1,6 +1,7 @@
 import { For, type JSX, Show, createSignal } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
+import { matchesFilter } from "../text/fold";
 import { sentence } from "../ui/sentence";
 import { Icon } from "../ui/Icon";
 import { Download } from "./Download";
@@ -40,7 +41,7 @@ export function Files() {
   const previews = usePreviews();
   const [to, setTo] = createSignal<string>();
   const [sought, setSought] = createSignal("");
-  const matches = ({ name }: { name: string }) => name.toLowerCase().includes(sought().trim().toLowerCase());
+  const matches = ({ name }: { name: string }) => matchesFilter(name, sought());
   const empty = (text: string) => (!transfers.loaded() ? "Loading…" : sought() ? "Nothing has such a name." : text);
   sharing.aim(to);
   transfers.refresh();

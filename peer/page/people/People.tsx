@@ -1,5 +1,6 @@
 // Who belongs to the pool, and who is here.
 
+import { matchesFilter } from "../text/fold";
 import "./people.css";
 import { For, Show, createMemo, createResource, createSignal } from "solid-js";
 import type { MemberView } from "../api";
@@ -26,7 +27,7 @@ export function People() {
   const listed = () =>
     pool
       .members()
-      .filter((it) => `${it.display_name} @${it.login_name}`.toLowerCase().includes(wanted().trim().toLowerCase()))
+      .filter((it) => matchesFilter(`${it.display_name} @${it.login_name}`, wanted()))
       .sort((a, b) => +b.me - +a.me || a.display_name.localeCompare(b.display_name))
       .map((it) => it.account_id);
   const count = () => {

@@ -5,7 +5,6 @@ import { counted, moment } from "../../../proto/pages/format";
 import type { Calls, Settings } from "../api";
 import { useApp, usePool } from "../context";
 import { RANK, useRank } from "../people/roles";
-import { NO_GUESTS } from "../shell/route";
 import { Copyable } from "../ui/Copyable";
 import { Choice, type Entered, Form, Tick } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
@@ -61,8 +60,7 @@ function NewInvite() {
 
 function ShownInvite(props: { made: Made; settings: Settings }) {
   const { attempt } = useApp();
-  const link = () =>
-    props.made.web_link?.replace("#", props.settings.guests ? "#" : `${NO_GUESTS}#`) ?? props.made.link;
+  const link = () => props.made.web_link ?? props.made.link;
   return (
     <>
       <p role="alert">
@@ -76,19 +74,10 @@ function ShownInvite(props: { made: Made; settings: Settings }) {
           <button onClick={() => attempt(navigator.share({ text: link() }))}>Share</button>
         </Show>
       </Copyable>
-      <Show
-        when={props.made.web_link}
-        fallback={
-          <p class="muted small">
-            They paste it into their Rockpool page, or into <code>rockpool join</code>.
-          </p>
-        }
-      >
-        <details>
-          <summary>For somebody who has the program installed</summary>
-          <Copyable label="Link for the program" text={props.made.link} />
-        </details>
-      </Show>
+      <p class="muted small">
+        They {props.made.web_link ? "open it in a browser, or " : ""}paste it into their Rockpool page or into{" "}
+        <code>rockpool join</code>.
+      </p>
     </>
   );
 }

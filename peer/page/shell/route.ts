@@ -1,13 +1,11 @@
 // Where on the page one is: `#/talk`. An invite, `#/invite/CODE`, is a secret and leaves the address bar at once.
 
 import { createSignal } from "solid-js";
+import { dropClusterQuery } from "./inviteLinks";
 
 const [route, setRoute] = createSignal("talk");
 const [invite, setInvite] = createSignal<string>();
 export { invite, route };
-
-/** Stands in a link to a pool that takes accounts only, so that it leads to signing up. */
-export const NO_GUESTS = "?account";
 
 /** Keeps an invite until it is used or refused. This entry of the history has it too, so that a reload doesn't lose it. */
 export function holdInvite(code: string | undefined) {
@@ -26,6 +24,7 @@ export function followAddress() {
     if (path === "invite") holdInvite(rest);
     else setRoute(path);
   };
+  dropClusterQuery();
   setInvite(history.state?.invite);
   addEventListener("hashchange", read);
   read();

@@ -4,6 +4,7 @@ import { For, Show, createMemo, createSignal } from "solid-js";
 import { bytes, counted } from "../../../proto/pages/format";
 import type { SavedView } from "../api";
 import { useApp, usePool } from "../context";
+import { matchesFilter } from "../text/fold";
 import { Panel, Sheet } from "../ui/Sheet";
 import { createFollowed } from "./lists";
 import { Awaited, Byline, ICONS, Tool } from "./parts";
@@ -15,8 +16,7 @@ export function Saved() {
   const kept = createFollowed(() => app.device.ask("saved", {}), "retracted", "cluster");
   const [filter, setFilter] = createSignal("");
   const all = () => kept.value()?.saved ?? [];
-  const matches = (it: SavedView) =>
-    `${it.author} ${it.pool} ${it.text}`.toLowerCase().includes(filter().toLowerCase());
+  const matches = (it: SavedView) => matchesFilter(`${it.author} ${it.pool} ${it.text}`, filter());
   const shown = createMemo(() =>
     all()
       .filter(matches)
@@ -61,6 +61,11 @@ export function Saved() {
                   </div>
                   <Tool icon={ICONS.retract} label="Delete the copy" onClick={() => remove(saved)} />
                 </div>
+                <Show when={saved.whispered_to}>
+                  <p class="muted small">
+                    Whispered to <bdi>{saved.whispered_to}</bdi>
+                  </p>
+                </Show>
                 <Words text={saved.text} />
                 <Show
                   when={saved.pool_id === pool.id}

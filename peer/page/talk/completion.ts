@@ -2,18 +2,20 @@
 
 import { createMemo, createSignal } from "solid-js";
 import type { MemberView } from "../api";
+import { UNSPACED_SCRIPTS, fold } from "../text/fold";
 import { COMPLETIONS_MAX } from "./limits";
 
-const BEGUN = /(?<![\p{L}\p{N}])@([\p{L}\p{N}._-]*)$/u;
+/** An `@` directly after a letter belongs to a mail address, except in scripts without spaces. */
+const BEGUN = new RegExp(String.raw`(?:^|[^\p{L}\p{N}]|[${UNSPACED_SCRIPTS}])[@＠]([\p{L}\p{M}\p{N}._-]*)$`, "u");
 
 export function createCompletion(box: () => HTMLTextAreaElement, members: () => MemberView[], changed: () => void) {
   const [begun, setBegun] = createSignal<string>();
   const [index, setIndex] = createSignal(0);
   const choices = createMemo(() => {
-    const typed = begun()?.toLowerCase();
+    const typed = begun();
     if (typed === undefined) return [];
     const fits = (it: MemberView) =>
-      [it.login_name, ...it.display_name.split(" ")].some((name) => name.toLowerCase().startsWith(typed));
+      [it.login_name, ...it.display_name.split(" ")].some((name) => fold(name).startsWith(fold(typed)));
     return members()
       .filter(fits)
       .sort((a, b) => a.login_name.localeCompare(b.login_name))

@@ -7,6 +7,7 @@ import type { MessageView } from "../api";
 import { useApp } from "../context";
 import type { People } from "./people";
 import { createStored } from "./stored";
+import { unmatchedMentionsWarning } from "./unmatched";
 
 /** `to` is a login name or `name/device`, and not known of somebody who has left. */
 type Hush = { name: string; to?: string };
@@ -25,7 +26,7 @@ const whisperTo = (to: string): Mode => ({ kind: "whisper", hush: { name: to, to
 const audience = (mode: Mode) => (mode.kind === "edit" ? "edit" : mode.hush ? `to ${mode.hush.name}` : "all");
 
 export function createDraft(people: People) {
-  const { device } = useApp();
+  const { device, notify } = useApp();
   const [mode, setMode] = createStored<Mode>("sessionStorage", "mode", SAY);
   const [texts, setTexts] = createStored<Record<string, string | undefined>>("sessionStorage", "texts", {});
   const [outbox, setOutbox] = createStored<Letter[]>("sessionStorage", "outbox", []);
@@ -53,7 +54,12 @@ export function createDraft(people: People) {
     setOutbox((all) => [...all, letter]);
     const failed = ({ message }: Error) =>
       setOutbox((all) => all.map((it) => (it === letter ? { ...it, failure: message } : it)));
-    const sent = queue.then(() => request(letter) as Promise<unknown>).then(() => discard(letter), failed);
+    const done = (reply: unknown) => {
+      discard(letter);
+      const warning = unmatchedMentionsWarning(reply);
+      if (warning) notify(warning);
+    };
+    const sent = queue.then(() => request(letter) as Promise<unknown>).then(done, failed);
     // An announcement waits for the cluster, and talk doesn't.
     if (letter.mode.kind !== "announce") queue = sent;
   }

@@ -4,6 +4,7 @@ import { createContext, createEffect, createSignal, onCleanup, useContext } from
 import type { MessageView } from "../api";
 import { useApp } from "../context";
 import { go } from "../shell/route";
+import { caseless } from "../text/fold";
 import { createDraft } from "./draft";
 import { type Held, createHistory } from "./history";
 import { createNotices } from "./lists";
@@ -40,7 +41,10 @@ export function createTalk() {
   // The device names only the first few who have reacted.
   const [ownSigns, setOwnSigns] = createSignal<Record<string, boolean>>({});
   function hasReacted(message: MessageView, sign: string) {
-    const { by, count } = message.reactions.find((it) => it.sign === sign) ?? { by: [] as string[], count: 0 };
+    const { by, count } = message.reactions.find((it) => caseless(it.sign) === caseless(sign)) ?? {
+      by: [] as string[],
+      count: 0,
+    };
     return by.includes(people.myLogin()) || (count > by.length && !!ownSigns()[`${message.id} ${sign}`]);
   }
   async function toggleReaction(message: MessageView, sign: string) {

@@ -7,7 +7,8 @@ import { InviteField, KEYS_IN_BROWSER } from "../account/fields";
 import { SignUp, type SignedUp } from "../account/SignUp";
 import type { KnownPool } from "../api";
 import { useApp } from "../context";
-import { NO_GUESTS, go, holdInvite, invite } from "../shell/route";
+import { needsAccount } from "../shell/inviteLinks";
+import { go, holdInvite, invite } from "../shell/route";
 import { type LoginEnd, rememberPool } from "../shell/session";
 import { Cover } from "../ui/Cover";
 import { Form } from "../ui/Form";
@@ -25,7 +26,7 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
     if (props.ended && wasGuest) return "stayOver";
     if (props.ended) return props.ended.revoked ? "revoked" : "logIn";
     if (home().account) return "noKey";
-    if (invite() && location.search !== NO_GUESTS) return "guest";
+    if (invite() && !needsAccount(invite()!)) return "guest";
     return hasBeenHere() ? "logIn" : "signUp";
   }
   const [door, setDoor] = createSignal(first());
@@ -105,7 +106,13 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
     ),
     paste: () => (
       <Screen title="Use an invite">
-        <Form deed="Continue" onSubmit={(entered) => (holdInvite(entered.invite.trim()), setDoor("guest"))}>
+        <Form
+          deed="Continue"
+          onSubmit={(entered) => (
+            holdInvite(entered.invite.trim()),
+            setDoor(needsAccount(entered.invite) ? "signUp" : "guest")
+          )}
+        >
           <InviteField />
         </Form>
       </Screen>

@@ -4,6 +4,7 @@ import { Show, createSignal, onCleanup } from "solid-js";
 import { DeviceName, LoginName, NewPassword, Password } from "../account/fields";
 import type { Event, KnownPool } from "../api";
 import { useApp } from "../context";
+import { hasInvite } from "../shell/inviteLinks";
 import { holdInvite } from "../shell/route";
 import { Copyable } from "../ui/Copyable";
 import { type Entered, Field, Form, VERBATIM } from "../ui/Form";
@@ -12,18 +13,12 @@ import { Qr } from "../ui/Qr";
 
 type Step = { onDone(): unknown };
 
-/** An invite begins with its cluster's address, so it does as well. */
+/** An invite contains its cluster's address, so it does as well. */
 export function ClusterForm(props: Step) {
   const { device } = useApp();
-  async function add(entered: Entered) {
-    const [address, code] = entered.address.trim().split("/invite/");
-    if (/^https?:/.test(address)) {
-      throw new Error(
-        "That link is for a browser alone: open it in a new tab. Or ask for the one that begins with rockpool://",
-      );
-    }
+  async function add({ address }: Entered) {
     await device.ask("add_server", { address });
-    if (code) holdInvite(code);
+    if (hasInvite(address)) holdInvite(address);
     await props.onDone();
   }
   return (

@@ -115,7 +115,7 @@ pub(super) async fn remove_member(
     context.print(&json!({ "removed": person.login_name }), |_| say!("{} is out", person.display_and_login_name()));
     if !context.json && cluster.invites(&id).await.is_ok_and(|invites| !invites.is_empty()) {
         note!(
-            "The pool has open invites. Whoever knows one can come in with another account (see: rockpool pool invites)"
+            "The pool has open invites. Whoever knows one can come in with another account (see: rockpool pool invites POOL)"
         );
     }
     Ok(())
@@ -231,11 +231,11 @@ fn find_person<'a>(members: &'a [MemberRow], name: &str) -> Result<&'a MemberRow
         [person] => Ok(person),
         [] => Err(ApiError::new(
             ErrorCode::NotFound,
-            format!("nobody called {name} belongs to the pool (see: rockpool pool show)"),
+            format!("nobody called {name} belongs to the pool (see: rockpool pool show POOL)"),
         )),
         _ => Err(ApiError::new(
             ErrorCode::Ambiguous,
-            format!("several people are called {name}; give the login name (rockpool pool show)"),
+            format!("several people are called {name}; give the login name (rockpool pool show POOL)"),
         )),
     }
 }
@@ -248,7 +248,7 @@ fn find_invite<'a>(invites: &'a [Invite], text: &str) -> Result<&'a Invite, ApiE
         [invite] => Ok(invite),
         [] => Err(ApiError::new(
             ErrorCode::NotFound,
-            "no open invite of the pool has that id prefix (see: rockpool pool invites)",
+            "no open invite of the pool has that id prefix (see: rockpool pool invites POOL)",
         )),
         _ => Err(ApiError::new(ErrorCode::Ambiguous, "several invites match; give more of the id")),
     }

@@ -323,7 +323,7 @@ pub fn main() -> ExitCode {
 /// this library.
 pub fn main_with_commit(commit: &str) -> ExitCode {
     let mut command = Cli::command().version(rockpool_cli::version(commit));
-    let arguments = text_arguments::separate_text(std::env::args_os().collect())
+    let arguments = text_arguments::separate_text(command.clone(), std::env::args_os().collect())
         .unwrap_or_else(|why| clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why + "\n").exit());
     let matches = command.try_get_matches_from_mut(arguments).unwrap_or_else(|error| error.exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit());

@@ -1,13 +1,15 @@
 //! Commands to create, list, invite to, join and leave pools. Managing other members is in `members`.
 
+use super::account::guests::cluster_of_invite;
 use super::durations::{RetentionPeriod, parse_duration};
 use super::known_pools::{find_pool, id_bytes};
 use super::{Context, confirm, local_client, members, pasted, print, settings, stored_pools};
-use crate::api::ApiError;
+use crate::api::{ApiError, ErrorCode};
 use crate::client::cluster_of;
 use crate::compat::AnyInvite;
 use crate::home::KnownPool;
 use clap::Subcommand;
+use rockpool_device::operations::account::server_to_add;
 use rockpool_device::operations::invites;
 use rockpool_device::operations::pools::{self, RoleName};
 use rockpool_proto::PoolId;
@@ -179,9 +181,16 @@ pub(super) async fn run(context: &Context, command: PoolCommand) -> Result<(), A
 async fn join(context: &Context, file: Option<&Path>) -> Result<(), ApiError> {
     context.home.check_device_key()?;
     let pool = match read_invite(file)? {
-        AnyInvite::Link(invite) => {
-            super::account::guests::cluster_of_invite(context, &invite).await?.join_by(&invite).await?
+        AnyInvite::Link(invite) if context.home.server()?.is_none() => {
+            cluster_of_invite(context, &invite).await?.join_by(&invite).await?
         }
+        // The cluster decides, since an invite may name a CA of it that this device has never seen.
+        AnyInvite::Link(invite) => cluster_of(&context.home)?.join_by(&invite).await.map_err(|error| {
+            match server_to_add(&context.home, &invite) {
+                Err(mismatch) if error.code == ErrorCode::NotFound => ApiError { code: error.code, ..mismatch },
+                _ => error,
+            }
+        })?,
         AnyInvite::Ticket(ticket) => cluster_of(&context.home)?.join(&ticket).await?,
     };
     context.print(&record_joined_pool(context, &pool), print_joined);

@@ -372,7 +372,7 @@ pub(super) fn format_event(event: &Event) -> Option<String> {
             format!("! {author} has a new device, {device}. If that may be somebody else, ask {author} in another way")
         }
         Event::KeyChanged(person) => format!(
-            "! THE KEY OF {} HAS CHANGED. This may be another person. Before you trust them, compare: rockpool contact verify",
+            "! THE KEY OF {} HAS CHANGED. This may be another person. Before you trust them, compare: rockpool contact verify NAME",
             format_person_name(&person.name, &person.login_name)
         ),
         Event::Proposal(proposal) => format!("* {}", sanitize_line(&proposal.to_string())),

@@ -6,9 +6,7 @@
 
 use std::ffi::OsString;
 
-use clap::{Arg, Command, CommandFactory};
-
-use super::Cli;
+use clap::{Arg, Command};
 
 /// Returns the option of `command` that a word names. A word processor may have turned its `--` into a dash.
 pub(super) fn find_option<'a>(command: &'a Command, word: &str) -> Option<&'a Arg> {
@@ -63,8 +61,7 @@ pub(super) fn text_length(command: &Command, words: &[&str]) -> Result<usize, St
 }
 
 /// Rewrites a command line so that its options come first, and its text after `--`.
-pub(super) fn separate_text(mut arguments: Vec<OsString>) -> Result<Vec<OsString>, String> {
-    let mut cli = Cli::command();
+pub(super) fn separate_text(mut cli: Command, mut arguments: Vec<OsString>) -> Result<Vec<OsString>, String> {
     cli.build();
     let lossy = Vec::from_iter(arguments.iter().map(|word| word.to_string_lossy().into_owned()));
     let words = Vec::from_iter(lossy.iter().map(String::as_str));
@@ -100,12 +97,14 @@ pub(super) fn separate_text(mut arguments: Vec<OsString>) -> Result<Vec<OsString
 
 #[cfg(test)]
 mod tests {
-    use clap::Parser;
+    use clap::{CommandFactory, Parser};
 
     use super::*;
+    use crate::cli::Cli;
 
     fn parse(line: &str) -> Result<String, String> {
-        let arguments = separate_text(["rockpool"].into_iter().chain(line.split(' ')).map(Into::into).collect())?;
+        let arguments =
+            separate_text(Cli::command(), ["rockpool"].into_iter().chain(line.split(' ')).map(Into::into).collect())?;
         Cli::try_parse_from(arguments).map(|cli| format!("{cli:?}")).map_err(|error| error.to_string())
     }
 

@@ -318,3 +318,16 @@ fn a_sparse_file_needs_no_free_space_for_its_zeros() {
     let download = Download::open(to.path(), manifest(items), Destination::default()).unwrap();
     download.prepare().unwrap();
 }
+
+#[test]
+fn abandoned_download_leaves_its_folders_with_ordinary_modes() {
+    let to = tempfile::tempdir().unwrap();
+    let folder = Item { path: vec!["d".into()], kind: ItemKind::Folder { mode: 0o555 } };
+    let download = Download::open(to.path(), manifest(vec![folder]), Destination::default()).unwrap();
+    download.prepare().unwrap();
+    finish(&download, &[0]);
+    download.discard();
+    fs::create_dir(to.path().join("usual")).unwrap();
+    let mode = |name| fs::metadata(to.path().join(name)).unwrap().permissions().mode() & 0o777;
+    assert_eq!(mode("d"), mode("usual") & 0o755);
+}

@@ -430,8 +430,8 @@ pub const SETTINGS: &[Setting] = &[
         help: "File with the secret that the TURN servers share with the cluster (coturn: static-auth-secret)",
         secret: false,
         set: |config, value| {
-            let bytes =
-                rockpool_text::read_file(value.as_ref()).map_err(|error| format!("it can't be read ({error})"))?;
+            let bytes = rockpool_text::read_file(std::path::Path::new(value))
+                .map_err(|error| format!("it can't be read ({error})"))?;
             let text = rockpool_text::decode(&bytes).ok_or("it is not UTF-8 or UTF-16; save it as UTF-8")?;
             config.turn_secret = Some(TurnSecret::new(&text)?);
             Ok(())

@@ -22,7 +22,6 @@ mod folder;
 mod keyring;
 mod password;
 mod pem;
-mod pem;
 mod permissions;
 mod token;
 

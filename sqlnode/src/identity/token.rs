@@ -81,7 +81,7 @@ mod tests {
         assert_eq!(format!(" {text}\n").parse(), Ok(token.clone()));
         assert_eq!(format!("Use “{}\r\n> {}”.", &text[..72], &text[72..]).parse(), Ok(token.clone()));
         let two = format!("{text}\n{}", JoinToken { id: [4; 8], ..token.clone() });
-        for wrong in [&two, "", "rockpool-join:", &text[1..], &text[..text.len() - 1], "rockpool-join:!!!"] {
+        for wrong in [two.as_str(), "", "rockpool-join:", &text[1..], &text[..text.len() - 1], "rockpool-join:!!!"] {
             assert_eq!(wrong.parse::<JoinToken>(), Err(TokenError), "{wrong}");
         }
         assert!(!format!("{token:?}").contains("03"));

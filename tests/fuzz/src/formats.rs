@@ -1,6 +1,8 @@
-//! Fuzz targets for a device's standalone parsers: file manifests, SDP descriptions and ICE candidates.
+//! Fuzz targets for a device's standalone parsers: file manifests, pasted invites, SDP descriptions and ICE candidates.
 
 use bytes::Bytes;
+use rockpool_device::client::{Invite, ServerAddress};
+use rockpool_device::operations::account::parse_recovery_key;
 use rockpool_peer_core::names::folder_name;
 use rockpool_peer_core::signal::fingerprint_of_sdp;
 use rockpool_peer_core::{FileName, Item, ItemKind, Manifest, Root};
@@ -35,6 +37,27 @@ pub(crate) fn manifest_seeds() -> Vec<Vec<u8>> {
     offers
         .map(|paths| Manifest::new(paths.map(item).into()).expect("the file names are valid").encoded().to_vec())
         .into()
+}
+
+/// Fuzzes the readers of pasted text. An accepted address or invite must read the same after it is printed.
+pub(crate) fn fuzz_pasted_text(input: &[u8]) -> bool {
+    let text = rockpool_text::decode_lossy(input);
+    let _ = (rockpool_text::fold(&text), parse_recovery_key(&text));
+    if let Ok(invite) = Invite::parse(&text) {
+        assert_eq!(Invite::parse(&invite.link()).map(|again| again.ticket), Ok(invite.ticket));
+    }
+    let Ok(address) = text.parse::<ServerAddress>() else { return false };
+    assert_eq!(address.to_string().parse::<ServerAddress>().map(|again| again.fingerprint), Ok(address.fingerprint));
+    true
+}
+
+pub(crate) fn pasted_seeds() -> Vec<Vec<u8>> {
+    // The code of an invite whose bytes are all zero, with its checksum.
+    let (fingerprint, code) = ("ab".repeat(32), "A".repeat(85) + "E0A");
+    let mail =
+        format!("\u{feff}Join: <https://h/?cluster=my–node:7400/{fingerprint},acc=\r\n> ount%23/invite/{code}>.");
+    let address = format!("rockpool://[::1]:7400/#{fingerprint}/invite/{code}");
+    vec![mail.into_bytes(), address.encode_utf16().flat_map(u16::to_le_bytes).collect()]
 }
 
 /// Fuzzes the parsers of a session description, its fingerprint and its ICE candidate lines.

@@ -62,6 +62,7 @@ targets! {
     live: live::fuzz_packets, live::seeds;
     manifests: formats::fuzz_manifests, formats::manifest_seeds;
     sdp: formats::fuzz_sdp, formats::sdp_seeds;
+    pasted: formats::fuzz_pasted_text, formats::pasted_seeds;
     sctp: sctp::fuzz_packets, sctp::seeds;
     commits: trust::fuzz_commits, trust::commit_seeds;
     mls: trust::fuzz_mls, trust::mls_seeds;

@@ -12,8 +12,6 @@ use crate::api::{ApiError, ErrorCode};
 const DEFAULT_PORT: u16 = 7400;
 const SCHEME: &str = "rockpool://";
 const QUERY: &str = "?cluster";
-/// The most characters of `HOST:PORT`.
-const ADDRESS_CHARS_MAX: usize = 260;
 /// The most addresses in one text that are examined.
 const ADDRESSES_MAX: usize = 64;
 
@@ -37,8 +35,8 @@ impl ServerAddress {
     }
 
     fn read_at(text: &Pasted, at: usize) -> Result<ServerAddress, ApiError> {
-        let is_in_address = |c: &char| c.is_ascii_alphanumeric() || ".-_:[]%".contains(*c);
-        let address = String::from_iter(text.chars_from(at).take(ADDRESS_CHARS_MAX).take_while(is_in_address));
+        let is_in_address = |c: &char| c.is_ascii_alphanumeric() || ".-_:[]".contains(*c);
+        let address = String::from_iter(text.chars_from(at).take_while(is_in_address));
         // Some link scanners replace `#` with `*`.
         let separators = text.chars_from(at + address.len()).take_while(|c| "/#*".contains(*c)).count();
         let start = at + address.len() + separators;
@@ -63,7 +61,7 @@ impl ServerAddress {
 
     /// Formats the address as the query of a link for browsers.
     pub(super) fn to_query(&self) -> String {
-        let address = self.address.replace('%', "%25").replace('[', "%5B").replace(']', "%5D");
+        let address = self.address.replace('[', "%5B").replace(']', "%5D");
         format!("{QUERY}={address}/{}", self.fingerprint)
     }
 }

@@ -42,13 +42,13 @@ mod signalling;
 mod stored;
 mod transport;
 
+pub use crate::home::password_form::trim_password;
 pub use address::ServerAddress;
 pub use cluster::Cluster;
 pub(crate) use compat::UpgradeEvidence;
 pub use compat::UpgradePlan;
 pub use identity::DeviceIdentity;
 pub use invite::Invite;
-pub use passwords::trim_password;
 pub(crate) use resync::{PoolResync, UNKNOWN_DEVICE_CAUSE};
 pub(crate) use secrets::SecretUse;
 pub use signalling::{ClusterEvent, Signalling, SignallingHandle};

@@ -7,14 +7,7 @@ use zeroize::Zeroizing;
 
 use super::Cluster;
 use crate::api::{ApiError, ErrorCode};
-
-/// Returns the form in which a new password is set: without surrounding space and invisible marks, and without the NUL
-/// characters of UTF-16 that was read as UTF-8.
-pub fn trim_password(typed: &str) -> Zeroizing<String> {
-    let mut password = Zeroizing::new(rockpool_text::trim(typed).to_owned());
-    password.retain(|c| c != '\0');
-    password
-}
+use crate::home::password_form::trim_password;
 
 impl Cluster {
     /// Makes a call that proves an existing password, with its other form too if the first is refused.

@@ -7,7 +7,7 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod damage;
-mod password_form;
+pub(crate) mod password_form;
 pub(crate) mod resync;
 mod revoked;
 pub(crate) mod transfers;

@@ -1,6 +1,7 @@
-//! Remembers which form of a password with surrounding space to try first. Losing it costs one failed attempt.
+//! Trims passwords, and remembers whether to try the trimmed or the verbatim form first. Losing that costs one attempt.
 
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 use super::Home;
 
@@ -11,6 +12,14 @@ const FORMAT_VERSION: u32 = 1;
 struct Record {
     format: u32,
     verbatim_first: bool,
+}
+
+/// Returns the form in which a new password is set: without surrounding space and invisible marks, and without the NUL
+/// characters of UTF-16 that was read as UTF-8.
+pub fn trim_password(typed: &str) -> Zeroizing<String> {
+    let mut password = Zeroizing::new(rockpool_text::trim(typed).to_owned());
+    password.retain(|c| c != '\0');
+    password
 }
 
 impl Home {

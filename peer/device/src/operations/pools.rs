@@ -160,7 +160,7 @@ pub async fn members(cluster: &Cluster, pool: PoolId) -> Result<Vec<MemberView>,
 pub async fn remove(cluster: &Cluster, pool: PoolId, account: AccountId) -> Result<(), ApiError> {
     if account == cluster.home().account_id()? {
         return Err(ApiError::new(ErrorCode::Invalid, "that is you")
-            .with_remedy(Remedy::LeavePool, ". To go, run: rockpool pool leave"));
+            .with_remedy(Remedy::LeavePool, ". To go, run: rockpool pool leave POOL"));
     }
     if !cluster.act(pool, Action::Remove { account, since_ms: None }).await? {
         cluster.remove_member(&pool.0, &account.0, None).await?;

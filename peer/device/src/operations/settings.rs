@@ -128,7 +128,7 @@ impl SettingsChange {
         let SettingsChange { inviters, announcers, guests, history, keep_seconds } = self;
         if (announcers.is_some() || guests.is_some()) && !cluster.has_ledger(id).await? {
             let text = "a pool of an earlier version has no guests and no announcements";
-            let advice = ". Its owner can change that: rockpool pool upgrade";
+            let advice = ". Its owner can change that: rockpool pool upgrade POOL";
             return Err(ApiError::new(ErrorCode::Invalid, text).with_remedy(Remedy::UpgradePool, advice));
         }
         let changed = |rules: Rules| Rules {

@@ -7,7 +7,8 @@ use cap_std::fs::Dir;
 use rockpool_peer_core::{FileName, Item};
 use rustix::fs::Mode;
 
-use super::{Download, IfMissing, Result, reopen_for_fsync};
+use super::durability::reopen_for_fsync;
+use super::{Download, IfMissing, Result};
 use crate::files::modes;
 
 impl Download {

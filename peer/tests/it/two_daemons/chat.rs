@@ -88,7 +88,7 @@ async fn full_screen_chat_tracks_messages_edits_and_scrolling() {
     pty.wait_until("the same, narrower", |text| text.matches('潮').count() == 70 && !text.contains('●')).await;
     pty.resize(100, 24);
     hub.start_outage();
-    pty.wait_for_text(&["test · cluster out of reach", "● ann"]).await;
+    pty.wait_for_text(&["test · cluster unreachable", "● ann"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,6 +8,7 @@ mod folders;
 mod local;
 mod messaging;
 mod offers;
+mod pasting;
 mod removal;
 mod resuming;
 mod stored_pools;

@@ -433,7 +433,7 @@ fn rejects_used_expired_and_forged_invites() -> Result<()> {
     // Corrupts a character near the end of the invite, which is part of its secret.
     let at = good.len() - 6;
     let other = if &good[at..=at] == "A" { "B" } else { "A" };
-    assert_refused(join(&format!("{}{other}{}", &good[..at], &good[at + 1..])), 2, "copied whole");
+    assert_refused(join(&format!("{}{other}{}", &good[..at], &good[at + 1..])), 2, "cut off or changed");
     let mut invented = Invite::parse(&good)?;
     invented.ticket[31] ^= 1;
     assert_refused(join(&invented.link()), 3, "not known, or has been used up");

@@ -27,4 +27,5 @@ mod schema_jobs;
 mod service;
 mod sql;
 mod stored_messages;
+mod tolerant_input;
 mod version_and_help;
