@@ -161,7 +161,7 @@ export type MemberView = { account_id: string, login_name: string, display_name:
 
 export type MessageRef = { id: string, short_id: string };
 
-export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView> };
+export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, unmatched_mentions?: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView> };
 
 export type MotionText =
   | { "ban": { person: string } }
@@ -376,7 +376,7 @@ export type SafetyNumbers = { mine: Array<string>, theirs: Array<string>, qr: st
 
 export type SavedList = { saved: Array<SavedView>, unreadable: Array<string>, quota: QuotaView };
 
-export type SavedView = { id: string, pool_id: string, pool: string, author: string, device: string, at_ms: number, text: string };
+export type SavedView = { id: string, pool_id: string, pool: string, author: string, device: string, at_ms: number, text: string, whispered_to?: string };
 
 export type Search = { words: Array<string>, from?: string | null, mentions?: boolean, before?: string | null };
 

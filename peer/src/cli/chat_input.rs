@@ -64,7 +64,8 @@ pub(super) fn parse_input(line: &str) -> ChatInput {
     // The first of several lines keeps its indentation, like the others.
     let indent = line[..line.len() - line.trim_start().len()].rsplit(['\r', '\n']).next().unwrap_or_default();
     let line = line.trim();
-    if line.contains('\n') && !indent.is_empty() {
+    let is_command = |rest: &str| slash::is_command(rest.split_whitespace().next().unwrap_or_default());
+    if line.contains('\n') && !indent.is_empty() && !line.strip_prefix('/').is_some_and(is_command) {
         return say(&format!("{indent}{line}"));
     }
     let Some(command) = line.strip_prefix('/') else {
@@ -163,15 +164,10 @@ mod tests {
 
     #[test]
     fn pasted_paths_and_code_are_sent_unchanged() {
-        for text in [
-            "/etc/hosts has it\n/etc/passwd too",
-            "    if a:\n        b()",
-            "// note\nlet a;",
-            "/* note */",
-            "  /quit\nnow",
-        ] {
+        for text in ["/etc/hosts has it\n/etc/passwd too", "    if a:\n        b()", "// note\nlet a;", "/* note */"] {
             assert_eq!(parse_input(&format!("\n{text}\n")), ChatInput::Ask(Request::Say { text: text.into() }));
         }
+        assert!(matches!(parse_input(" /whisper bob two\nlines"), ChatInput::Command(_)));
         assert!(matches!(parse_input("/whisper/bob a secret"), ChatInput::Command(_)));
         assert!(matches!(parse_input("/say hi --leave-copy"), ChatInput::Command(_)));
     }

@@ -1,9 +1,8 @@
 //! Slash commands in the chat: every CLI command is available as `/name`, through the same parser.
 //!
 //! Commands need no code here. Two argument names are special: `pool` defaults to the open pool, and `text` takes the
-//! rest of the line verbatim, including quotes, up to any options that end it. Commands run in this process,
-//! so nothing typed in the chat appears in a
-//! process's arguments.
+//! rest of the line verbatim, including quotes, up to any options that end it. Commands run in this process, so
+//! nothing typed in the chat appears in a process's arguments.
 
 use std::time::Duration;
 

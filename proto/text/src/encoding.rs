@@ -70,7 +70,8 @@ mod tests {
             for saved in [text, &marked, &format!("\u{feff}{marked}")] {
                 files.push(saved.into());
                 files.extend(
-                    [u16::to_le_bytes, u16::to_be_bytes].map(|unit| saved.encode_utf16().flat_map(unit).collect()),
+                    [u16::to_le_bytes, u16::to_be_bytes]
+                        .map(|unit| saved.encode_utf16().flat_map(unit).collect::<Vec<u8>>()),
                 );
             }
             for bytes in files {

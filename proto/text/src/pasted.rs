@@ -33,7 +33,7 @@ impl Pasted {
     pub fn new(text: &str) -> Pasted {
         let mut text = to_ascii(text);
         for _ in 0..ENCODING_LAYERS_MAX {
-            text = to_ascii(&crate::decode_lossy(&decode_escapes(&text)));
+            text = to_ascii(&Zeroizing::new(String::from_utf8_lossy(&decode_escapes(&text)).into_owned()));
         }
         let mut pasted = Pasted { ascii: Zeroizing::new(Vec::with_capacity(text.len())), gaps: Vec::new() };
         for &byte in text.iter() {
@@ -221,6 +221,7 @@ mod tests {
         for text in [
             "Join us: <https://h/#/key/a--b_0x1>. Bye",
             "> https://h/#/k\r\n> ey/a--b\r\n> _0x1 bye",
+            "Приглашаю тебя присоединиться к нашей замечательной группе: h/#/key/a--b_0x1",
             "https://h/%23/key/a--b_0x1",
             "https://safe.example/?url=https%3A%2F%2Fh%2F%25\n23%2Fkey%2Fa--b_0x1&data=05",
             "https://urldefense.example/v2/url?u=https-3A__h_-23_key_a-2D-2Db-5F0x1&d=Dw",

@@ -71,11 +71,11 @@ impl OpenPool {
         let (owner, name) =
             from.split_once('/').map_or((from, None), |(owner, name)| (owner, Some(rockpool_text::fold(name))));
         let is_owners = super::naming::author_filter(peer, Some(owner));
-        let is_meant = |device: DeviceId| {
+        let is_meant = move |device: DeviceId| {
             let is_named = |name: &String| *name == rockpool_text::fold(&view::device_view(peer, device).device);
             device.to_string().eq_ignore_ascii_case(from) || (is_owners(device) && name.as_ref().is_none_or(is_named))
         };
-        let rules = Vec::from_iter(self.accept_rules().into_iter().filter(|it| is_meant(it.0)).map(|it| it.1));
+        let rules = Vec::from_iter(self.accept_rules().into_iter().filter(move |it| is_meant(it.0)).map(|it| it.1));
         if rules.is_empty() {
             return Err(ApiError::new(ErrorCode::NotFound, format!("offers from {from} are not being accepted")));
         }

@@ -29,7 +29,7 @@ pub(super) fn repaint_uncertain_rows(out: &mut impl Write, before: &Buffer, now:
 
 /// Lets the text run on at the terminal's own widths, and moves the cursor only to where the member list begins.
 fn paint_row(out: &mut impl Write, y: u16, row: &[Cell]) -> io::Result<()> {
-    let (mut visible, mut x) = (Vec::new(), 0);
+    let (mut visible, mut x) = (Vec::new(), 0u16);
     while let Some(cell) = row.get(usize::from(x)) {
         visible.push((x, cell));
         x += cell.symbol().cell_width().max(1);
