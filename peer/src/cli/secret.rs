@@ -104,7 +104,7 @@ fn first_lines<const N: usize>(bytes: &[u8]) -> Result<[Zeroizing<String>; N], S
     }
     let verbatim = bytes.split(|byte| *byte == b'\n').next().and_then(|line| str::from_utf8(line).ok());
     if let Some((first, verbatim)) = lines.first_mut().zip(verbatim.map(|line| line.trim_end_matches('\r')))
-        && trim_password(verbatim) == *first
+        && trim_password(verbatim) == trim_password(first)
     {
         *first = Zeroizing::new(verbatim.to_owned());
     }
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn every_editors_file_gives_the_same_passwords() {
-        for text in ["old é\nnew é", "\u{feff}old é \r\nnew é\u{a0}\r\n\r\n", "\r old é\r\r\tnew é\rrest"] {
+        for text in ["old é\nnew é", "\u{feff}old é \r\nnew\u{a0}é\u{a0}\r\n\r\n", "\r old é\r\r\tnew é\rrest"] {
             let utf16 = |unit: fn(u16) -> [u8; 2]| Vec::from_iter(text.encode_utf16().flat_map(unit));
             for bytes in [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
                 assert_eq!(

@@ -15,10 +15,11 @@ struct Record {
 }
 
 /// Returns the form in which a new password is set: without surrounding space and invisible marks, and without the NUL
-/// characters of UTF-16 that was read as UTF-8.
+/// characters of UTF-16 that was read as UTF-8. A no-break or other special space becomes a plain one (RFC 8265).
 pub fn trim_password(typed: &str) -> Zeroizing<String> {
-    let mut password = Zeroizing::new(rockpool_text::trim(typed).to_owned());
-    password.retain(|c| c != '\0');
+    let plain_space = |c: char| if c.is_whitespace() && !c.is_control() { ' ' } else { c };
+    let mut password = Zeroizing::new(String::with_capacity(typed.len()));
+    password.extend(rockpool_text::trim(typed).chars().filter(|c| *c != '\0').map(plain_space));
     password
 }
 

@@ -66,7 +66,10 @@ impl OpenPool {
                 self.submit_message_command(conversation::edit_command(peer, &message, &text), caller)
             }
             Request::React { message, sign, remove } => {
-                self.submit_message_command(conversation::reaction_command(peer, &message, sign, remove), caller)
+                match conversation::reaction_command(peer, &message, sign, remove) {
+                    Ok(command) => self.submit_command(command, Pending::React(caller)),
+                    Err(error) => refused(error),
+                }
             }
             Request::Search(search) => {
                 caller.answer(conversation::search_history(peer, &search, self.machine.now_ms()))

@@ -72,6 +72,7 @@ impl Machine {
 /// The recipient of a command's reply, and how to format it.
 pub(super) enum Pending {
     Say(Caller),
+    React(Caller),
     Draw(Caller),
     /// Replies with the proposal made at the given ledger epoch, or else with the proposal that the command's commit
     /// creates.
@@ -89,6 +90,7 @@ impl Pending {
     pub(super) fn reply_with_error(self, error: &ApiError) {
         match self {
             Pending::Say(caller)
+            | Pending::React(caller)
             | Pending::Proposal(caller, _)
             | Pending::Plain(caller)
             | Pending::Speaker(caller)

@@ -319,12 +319,14 @@ impl OpenPool {
 
     fn handle_reply(&mut self, id: CommandId, reply: Result<CoreReply, Refusal>) {
         let Some(pending) = self.machine.take_pending(id) else { return };
+        let wrote_text = matches!(pending, Pending::Say(_));
         match (pending, reply) {
-            (Pending::Say(caller), Ok(CoreReply::Appended(id))) => {
+            (Pending::Say(caller) | Pending::React(caller), Ok(CoreReply::Appended(id))) => {
                 let peer = &self.machine.peer;
                 let shown = peer.log().amends(peer.directory(), id).unwrap_or(id);
                 let message = view::message_by_id(peer, shown, self.machine.now_ms());
-                let message = message.map(|message| super::mentions::note_unmatched(peer, shown, message));
+                let message =
+                    message.map(|it| if wrote_text { super::mentions::note_unmatched(peer, shown, it) } else { it });
                 let missing = || ApiError::new(ErrorCode::Internal, "the message is not in the log");
                 caller.answer(message.map(Reply::Message).ok_or_else(missing));
             }

@@ -141,7 +141,8 @@ fn names_words_reactions_and_options_mean_what_was_typed() -> Result<()> {
     let id = string(&said["id"])?;
     gus.must(&["react", &id, "👍\u{fe0f}"])?;
     at_ann.wait_for("the reaction", DEADLINE, |event| event["event"] == "reacted")?;
-    assert_eq!(ann.must(&["react", &id, "👍"])?["reactions"][0]["count"], 2);
+    let reacted = ann.must(&["react", &id, "👍"])?;
+    assert!(reacted["reactions"][0]["count"] == 2 && reacted["unmatched_mentions"].is_null(), "{reacted}");
     // Earlier releases compare the bytes, so the entry itself has the first spelling.
     let is_anns = |event: &Value| event["event"] == "reacted" && event["by"]["author"] == "Ann";
     assert_eq!(at_gus.wait_for("Ann's reaction", DEADLINE, is_anns)?["sign"], "👍\u{fe0f}");
