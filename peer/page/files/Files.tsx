@@ -3,6 +3,7 @@ import { bytes } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
 import { IN_PLACE } from "../desktop/files";
 import { isDesktop } from "../desktop/shell";
+import { matchesFilter } from "../text/fold";
 import { sentence } from "../ui/sentence";
 import { Icon } from "../ui/Icon";
 import { Download } from "./Download";
@@ -42,7 +43,7 @@ export function Files() {
   const previews = usePreviews();
   const [to, setTo] = createSignal<string>();
   const [sought, setSought] = createSignal("");
-  const matches = ({ name }: { name: string }) => name.toLowerCase().includes(sought().trim().toLowerCase());
+  const matches = ({ name }: { name: string }) => matchesFilter(name, sought());
   const empty = (text: string) => (!transfers.loaded() ? "Loading…" : sought() ? "Nothing has such a name." : text);
   sharing.aim(to);
   transfers.refresh();

@@ -5,6 +5,7 @@ import { DeviceName, LoginName, NewPassword, Password } from "../account/fields"
 import type { Event, KnownPool } from "../api";
 import { useApp } from "../context";
 import { askShell, isDesktop } from "../desktop/shell";
+import { hasInvite } from "../shell/inviteLinks";
 import { holdInvite } from "../shell/route";
 import { Copyable } from "../ui/Copyable";
 import { type Entered, Field, Form, VERBATIM } from "../ui/Form";
@@ -13,20 +14,16 @@ import { Qr } from "../ui/Qr";
 
 type Step = { onDone(): unknown };
 
-/** An invite begins with its cluster's address, so it does as well. */
+/** An invite contains its cluster's address, so it does as well. */
 export function ClusterForm(props: Step) {
   const { device } = useApp();
   async function add(entered: Entered) {
-    const [typed, code] = entered.address.trim().split("/invite/");
-    const isWebInvite = isDesktop && code && /^https?:/.test(typed);
-    const address = isWebInvite ? await askShell("find_cluster", { invite: entered.address }) : typed;
-    if (/^https?:/.test(address)) {
-      throw new Error(
-        "That link is for a browser alone: open it in a new tab. Or ask for the one that begins with rockpool://",
-      );
-    }
+    const pasted = entered.address;
+    // A web invite of an earlier release has no query that names its cluster, so the desktop app asks its site.
+    const needsLookup = isDesktop && /^\s*https?:\/\/[^?]*#\/invite\//.test(pasted);
+    const address = needsLookup ? await askShell("find_cluster", { invite: pasted }) : pasted;
     await device.ask("add_server", { address });
-    if (code) holdInvite(code);
+    if (hasInvite(pasted)) holdInvite(pasted);
     await props.onDone();
   }
   return (

@@ -115,7 +115,7 @@ pub(super) async fn remove_member(
     context.print(&json!({ "removed": person.login_name }), |_| say!("{} is out", person.display_and_login_name()));
     if !context.json && cluster.invites(&id).await.is_ok_and(|invites| !invites.is_empty()) {
         note!(
-            "The pool has open invites. Whoever knows one can come in with another account (see: rockpool pool invites)"
+            "The pool has open invites. Whoever knows one can come in with another account (see: rockpool pool invites POOL)"
         );
     }
     Ok(())
@@ -223,21 +223,19 @@ fn display_and_login_name(person: &Account) -> String {
 
 /// Finds a member by name. Login names are unique, so they take precedence over display names.
 fn find_person<'a>(members: &'a [MemberRow], name: &str) -> Result<&'a MemberRow, ApiError> {
-    let people = || members.iter();
-    let by_login = people().find(|person| person.login_name.to_lowercase() == name.to_lowercase());
-    if let Some(person) = by_login {
-        return Ok(person);
+    let mut called = rockpool_text::best_matches(name, members, |person| &person.login_name);
+    if called.is_empty() {
+        called = rockpool_text::best_matches(name, members, |person| &person.display_name);
     }
-    let called: Vec<_> = people().filter(|person| person.display_name == name).collect();
     match &called[..] {
         [person] => Ok(person),
         [] => Err(ApiError::new(
             ErrorCode::NotFound,
-            format!("nobody called {name} belongs to the pool (see: rockpool pool show)"),
+            format!("nobody called {name} belongs to the pool (see: rockpool pool show POOL)"),
         )),
         _ => Err(ApiError::new(
             ErrorCode::Ambiguous,
-            format!("several people are called {name}; give the login name (rockpool pool show)"),
+            format!("several people are called {name}; give the login name (rockpool pool show POOL)"),
         )),
     }
 }
@@ -250,7 +248,7 @@ fn find_invite<'a>(invites: &'a [Invite], text: &str) -> Result<&'a Invite, ApiE
         [invite] => Ok(invite),
         [] => Err(ApiError::new(
             ErrorCode::NotFound,
-            "no open invite of the pool has that id prefix (see: rockpool pool invites)",
+            "no open invite of the pool has that id prefix (see: rockpool pool invites POOL)",
         )),
         _ => Err(ApiError::new(ErrorCode::Ambiguous, "several invites match; give more of the id")),
     }

@@ -38,6 +38,7 @@ pub(crate) use folder::{
 };
 pub(crate) use keyring::Keyring;
 pub use password::{RootPassword, generate_password, read_pgpass, write_pgpass};
+pub(crate) use pem::normalize_pem;
 pub(crate) use permissions::check_not_writable_by_others;
 pub use token::{JoinToken, TokenError};
 

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use rockpool_text::{decode_lossy, trimmed_lines};
 use zeroize::Zeroizing;
 
 use super::folder::read_small_file;
@@ -47,4 +48,30 @@ pub(super) fn read_text(path: &Path) -> Result<Zeroizing<String>, StartError> {
 pub(super) fn read_blocks(path: &Path, label: &str) -> Result<(Vec<u8>, Vec<Vec<u8>>), StartError> {
     let mut blocks = decode_blocks(&read_text(path)?, label).unwrap_or_default().into_iter();
     Ok((blocks.next().ok_or_else(|| damaged_file(path))?, blocks.collect()))
+}
+
+/// Converts a PEM file to UTF-8 without indentation or byte order marks, which also occur where files were concatenated.
+pub(crate) fn normalize_pem(bytes: &[u8]) -> Zeroizing<Vec<u8>> {
+    let text = decode_lossy(bytes);
+    let mut pem = Zeroizing::new(Vec::with_capacity(text.len() + 1));
+    trimmed_lines(&text).for_each(|line| pem.extend(line.bytes().chain(*b"\n")));
+    pem
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls_pki_types::CertificateDer;
+    use rustls_pki_types::pem::PemObject as _;
+
+    use super::*;
+
+    #[test]
+    fn concatenated_files_from_windows_give_every_certificate() {
+        let chain = "\u{feff}-----BEGIN CERTIFICATE-----\r\n  AQID \r\n-----END CERTIFICATE-----\r\n".repeat(2);
+        for bytes in [Vec::from_iter(chain.encode_utf16().flat_map(u16::to_le_bytes)), chain.into_bytes()] {
+            let pem = normalize_pem(&bytes);
+            let read = Vec::from_iter(CertificateDer::pem_slice_iter(&pem).map(|it| it.unwrap().to_vec()));
+            assert_eq!(read, [[1, 2, 3]; 2]);
+        }
+    }
 }

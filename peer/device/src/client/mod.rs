@@ -8,6 +8,7 @@
 //!   ledgers     reading a pool's ledger and writing commits; `invite`: invite links
 //!   compat      pools and accounts that predate ledgers
 //!   linking, recovery, profiles   login without a password; display names and guests
+//!   passwords   trimming new passwords, and trying both forms of an existing one
 //!   revocation, secrets, keyring  erasing a revoked device's keys; rotating the account's secret
 //!   resync      after a restore of the cluster: resuming the session, and returning commits
 //!   stored      RPCs for saved messages, notices and announcements
@@ -29,6 +30,7 @@ mod keyring;
 mod ledgers;
 mod linking;
 mod passkeys;
+mod passwords;
 mod pools;
 mod profiles;
 mod recovery;
@@ -40,6 +42,7 @@ mod signalling;
 mod stored;
 mod transport;
 
+pub use crate::home::password_form::trim_password;
 pub use address::ServerAddress;
 pub use cluster::Cluster;
 pub(crate) use compat::UpgradeEvidence;

@@ -45,6 +45,7 @@ pub mod lines;
 mod live;
 mod machine;
 mod map;
+mod mentions;
 mod naming;
 mod network;
 mod offer_versions;

@@ -18,6 +18,8 @@ const MEMBER_LIST_COLUMNS: u16 = 26;
 const MEMBER_LIST_SCREEN_COLUMNS_MIN: u16 = 80;
 /// Below this height, only the conversation and the input line are shown.
 const FULL_LAYOUT_ROWS_MIN: u16 = 6;
+/// The newest entries in which a link brings up the hint about F3.
+const HINTED_LINK_ENTRIES: usize = 5;
 const PROMPT: &str = "> ";
 
 /// Draws the whole screen and returns the size of the conversation pane.
@@ -85,7 +87,7 @@ fn title_row(state: &State) -> Row {
     let Some(status) = &state.status else { return Line::from(" opening").reversed() };
     let parts = [
         status.problem.as_ref().map(|problem| if problem.can_write { "waiting" } else { "read-only" }.to_owned()),
-        (!status.cluster_connected).then(|| "cluster out of reach".to_owned()),
+        (!status.cluster_connected).then(|| "cluster unreachable".to_owned()),
         (status.gaps || !status.unheard.is_empty()).then(|| "messages may be missing".to_owned()),
         Some(format!("{} here", status.present.len())),
         (state.activity.undelivered > 0).then(|| format!("{} only on this device", state.activity.undelivered)),
@@ -129,7 +131,7 @@ fn hint_row(state: &State, columns: usize) -> Row {
         rule(&format!("/{} is running · Ctrl-C stops it", sanitize_line(name)))
     } else if let Some(typing) = state.activity.typing_text() {
         rule(&typing).dim()
-    } else if state.output.contains("://") {
+    } else if state.output.contains("://") || !state.recent_links(HINTED_LINK_ENTRIES).is_empty() {
         rule("F3 shows the address in one piece, for copying")
     } else {
         rule("/help · F1 keys · Tab completes · Ctrl-D leaves").dim()

@@ -9,6 +9,7 @@ mod folders;
 mod local;
 mod messaging;
 mod offers;
+mod pasting;
 mod removal;
 mod resuming;
 mod stored_pools;

@@ -28,4 +28,5 @@ mod schema_jobs;
 mod service;
 mod sql;
 mod stored_messages;
+mod tolerant_input;
 mod version_and_help;
