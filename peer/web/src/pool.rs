@@ -54,8 +54,7 @@ pub(crate) async fn start(
         .iter()
         .filter_map(|it| Member::from_wire(it).ok())
         .collect();
-    // Restore only this tab's own offers. The state machine withdraws this device's other offers, which a previous tab
-    // made.
+    // The state machine withdraws this device's other offers, which a previous tab made without a copy.
     let restored = RestoredState {
         view: records.mirror.clone(),
         members,
@@ -64,6 +63,7 @@ pub(crate) async fn start(
     };
     let opening = OpenOptions { home: cluster.home().clone(), pool, pool_name: name.into(), restored, pid: 0 };
     let open = OpenPool::new(opening, |me| Ok(connect_to_cluster(cluster, pool, me, None)))?;
+    files.forget_ended_offers(&open);
     files.downloads.resume(&open);
     let (loop_events, inbox) = mpsc::unbounded_channel();
     let pool = TabPool { open, links: Links::new(browser.clone()), records, files, loop_events: loop_events.clone() };
@@ -79,6 +79,7 @@ impl TabPool {
             if let Some(ending) = ending {
                 break ending;
             }
+            self.files.delete_unused_copies().await;
             tokio::select! {
                 Some(event) = inbox.recv() => self.on_event(event),
                 done = self.files.next_job_result() => self.files.on_job_done(&mut self.open, done),

@@ -22,8 +22,9 @@ impl OpenPool {
         }
         let event = match event {
             CoreEvent::Entry(entry) => {
-                super::conversation::entry_event(&self.machine.peer, &entry, self.machine.now_ms())
-                    .filter(|news| !matches!(news, Event::Offer(_)) || !self.machine.peer.has_lapsed(entry.id))
+                super::conversation::entry_event(&self.machine.peer, &entry, self.machine.now_ms()).filter(|news| {
+                    !matches!(news, Event::Offer(_)) || !view::is_unavailable(&self.machine.peer, entry.id)
+                })
             }
             CoreEvent::Retracted(id) => Some(Event::Retracted { message: view::message_id(id) }),
             CoreEvent::OfferWithdrawn(id) => {
@@ -140,7 +141,7 @@ impl OpenPool {
     }
 
     /// Publishes or withdraws the file offers of a browser tab, which are available only while the tab is present in
-    /// the pool.
+    /// the pool or another device serves them.
     fn publish_tab_offers(&mut self, tab: DeviceId) {
         let peer = &self.machine.peer;
         for (id, offer) in peer.offers().into_iter().filter(|(id, _)| id.device == tab) {

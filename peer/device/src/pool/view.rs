@@ -127,7 +127,16 @@ pub(super) fn offer_view(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u6
 
 /// Returns the open file offers, one per manifest root: this device's own offer if there is one, otherwise the newest.
 pub fn open_offers(peer: &Peer) -> Vec<(EntryId, &FileOffer)> {
-    offers_matching(peer, |id| !peer.has_lapsed(id))
+    offers_matching(peer, |id| !is_unavailable(peer, id))
+}
+
+/// Returns whether an offer comes from an absent browser tab, and neither this device nor a linked one has its files.
+pub(super) fn is_unavailable(peer: &Peer, id: EntryId) -> bool {
+    // A link can outlast its device's presence, and the author would then count as a seeder.
+    let has_holder = |offer: &FileOffer| {
+        peer.seeders_in_reach(offer.manifest_root) > usize::from(peer.linked().any(|device| device == id.device))
+    };
+    peer.has_lapsed(id) && !peer.log().offer(id).is_some_and(has_holder)
 }
 
 /// Finds the offer to download. A full id, which resumed downloads use, also matches the offer of a browser tab that

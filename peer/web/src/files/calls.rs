@@ -36,13 +36,19 @@ impl Files {
 
     /// Starts hashing the dropped files that the page registered under `names`.
     fn hash(&mut self, names: &[PathBuf], to: Option<Recipient>, caller: Caller) {
-        let browser = self.browser.clone();
+        let (browser, copies) = (self.browser.clone(), self.copies.clone());
         let picked = names.iter().flat_map(|name| browser.picked(&name.to_string_lossy())).collect();
         self.last_hash_job += 1;
         let number = self.last_hash_job;
         self.hashing.insert(number, caller.clone());
+        self.has_unused_copies = true;
         self.jobs.push(Box::pin(async move {
-            JobResult::Hashed(number, Source::from_dropped_files(&browser, picked, &caller).await.map(Rc::new), to)
+            let source = match Source::from_dropped_files(&browser, picked, &caller).await {
+                Ok(dropped) => Ok(copies.copy_if_small(dropped).await),
+                Err(error) => Err(error),
+            };
+            let stopped = ApiError::new(ErrorCode::Cancelled, "stopped");
+            JobResult::Hashed(number, if caller.is_gone() { Err(stopped) } else { source }, to)
         }));
     }
 
@@ -67,7 +73,9 @@ impl Files {
     }
 
     fn on_offered(&mut self, open: &OpenPool, id: EntryId, source: Rc<Source>, caller: &Caller) {
+        let root = source.manifest.root();
         self.offers.0.borrow_mut().insert(id, source);
+        self.copies.record_offers(root, &self.offers);
         caller.answer(transfers::offer_at(open.peer(), id, open.now_ms()).map(Reply::Offered));
     }
 

@@ -3,13 +3,14 @@
 //! ```text
 //!   calls    the page's requests                     source   servable files: dropped or downloaded
 //!   disk     the download manager's disk actions     pack     a download's single file on disk
-//!   record   the stored form of a download
+//!   record   the stored form of a download           copies   stored copies of small offers
 //! ```
 //!
 //! Hashing, reading and database commits run as jobs alongside the pool's event loop. Opening and removing a pack are
 //! quick and awaited in the loop, which keeps each download's operations in order.
 
 mod calls;
+mod copies;
 mod disk;
 mod pack;
 mod record;
@@ -31,6 +32,7 @@ use rockpool_proto::PoolId;
 
 use crate::browser::{Blob, Browser};
 use crate::records::Records;
+use copies::Copies;
 use pack::Pack;
 use record::RecordRows;
 use source::Source;
@@ -41,6 +43,9 @@ pub(crate) struct Files {
     records: Records,
     record_rows: RecordRows,
     offers: Offers,
+    copies: Copies,
+    /// Whether a copy may have lost its last offer since the last check.
+    has_unused_copies: bool,
     pub(crate) downloads: Downloads,
     /// The pack files that are open for writing, one per download.
     packs: BTreeMap<Root, Pack>,
@@ -94,12 +99,15 @@ impl Files {
         }
         let (packs, pending_offers, hashing, jobs) = Default::default();
         let downloads = Downloads::new(stored);
+        let copies = Copies::open(browser.clone(), pool, records.clone(), &offers).await;
         Files {
             browser,
             pool,
             records,
             record_rows,
             offers,
+            copies,
+            has_unused_copies: true,
             downloads,
             packs,
             finished,
@@ -128,6 +136,7 @@ impl Files {
         let withdrawn = open.peer().log().offer(id).map(|offer| offer.manifest_root);
         let is_kept = |source: &Source| withdrawn.is_some_and(|root| root != source.manifest.root());
         self.offers.0.borrow_mut().retain(|own, source| *own != id || is_kept(source));
+        self.has_unused_copies = true;
         self.downloads.offers_changed(open);
     }
 

@@ -77,6 +77,11 @@ impl Pack {
         self.handle.sync().map_err(|thrown| self.sync_failure.get_or_init(|| thrown).clone())
     }
 
+    /// Writes at an offset from the start of an item, whose group hashes follow its data.
+    pub(super) fn write_within_item(&self, item: u32, offset: u64, bytes: &[u8]) -> Result<(), JsValue> {
+        self.handle.write((self.layout.starts[item as usize] + offset) as f64, bytes)
+    }
+
     fn check_no_sync_failed(&self) -> Result<(), JsValue> {
         self.sync_failure.get().cloned().map_or(Ok(()), Err)
     }

@@ -113,6 +113,11 @@ impl Source {
         }
     }
 
+    /// Returns the group hashes of a dropped file.
+    pub(super) fn group_hashes(&self, file: u32) -> Option<Bytes> {
+        self.outboards.borrow().get(&file).map(|outboard| outboard.group_hashes().clone())
+    }
+
     /// Reads a requested range and encodes it as frames. Browsers refuse to read a file that changed after it was
     /// dropped.
     pub(super) async fn read_range_as_frames(

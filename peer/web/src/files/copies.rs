@@ -1,0 +1,172 @@
+//! Copies of the small files that this tab offers. A browser forgets picked files at a reload, so an offer outlives one
+//! only with a copy.
+//!
+//! A copy is a pack file and a record. The record is written first and deleted last, so no crash leaves a pack file
+//! that nothing leads to.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_device::pool::{OpenPool, view};
+use rockpool_peer_core::{EntryId, Manifest, Root};
+use rockpool_proto::PoolId;
+
+use super::pack::{Pack, PackLayout};
+use super::source::Source;
+use super::{Files, Offers};
+use crate::browser::Browser;
+use crate::records::{Records, key};
+
+const TABLE: &str = "offer_copies";
+const FORMAT_VERSION: u32 = 1;
+const COPY_BYTES_MAX: u64 = 64 << 20;
+const POOL_BYTES_MAX: u64 = 512 << 20;
+const COPIED_AT_ONCE_BYTES: usize = 2 << 20;
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct StoredCopy {
+    #[prost(uint32, tag = "1")]
+    version: u32,
+    #[prost(bytes = "vec", tag = "2")]
+    root: Vec<u8>,
+    #[prost(bytes = "bytes", tag = "3")]
+    manifest: Bytes,
+    /// The ids of the offers that the copy serves. Empty until the pack file is complete and offered.
+    #[prost(string, repeated, tag = "4")]
+    offers: Vec<String>,
+}
+
+struct OfferCopy {
+    size_bytes: u64,
+    /// `None` while the pack file is incomplete or missing.
+    source: Option<Rc<Source>>,
+}
+
+/// The copies of one pool.
+#[derive(Clone)]
+pub(super) struct Copies {
+    browser: Browser,
+    pool: PoolId,
+    records: Records,
+    by_root: Rc<RefCell<BTreeMap<Root, OfferCopy>>>,
+}
+
+impl Copies {
+    /// Loads the copies that the browser still has, and adds their offers to `offers`.
+    pub(super) async fn open(browser: Browser, pool: PoolId, records: Records, offers: &Offers) -> Copies {
+        let copies = Copies { browser, pool, records, by_root: Rc::default() };
+        for stored in copies.records.decode_all_in_table::<StoredCopy>(TABLE) {
+            let Ok(root) = Root::try_from(&stored.root[..]) else { continue };
+            let (FORMAT_VERSION, Ok(manifest)) = (stored.version, Manifest::decode(root, stored.manifest)) else {
+                continue;
+            };
+            let size_bytes = total_bytes(&manifest);
+            let source = copies.find_pack(Arc::new(manifest)).await.filter(|_| !stored.offers.is_empty());
+            if let Some(source) = &source {
+                let ids = stored.offers.iter().filter_map(|id| id.parse::<EntryId>().ok());
+                offers.0.borrow_mut().extend(ids.map(|id| (id, source.clone())));
+            }
+            copies.by_root.borrow_mut().insert(root, OfferCopy { size_bytes, source });
+        }
+        copies
+    }
+
+    /// Returns a source that reads from a copy, or `dropped` itself if it is too large or the browser has no room.
+    pub(super) async fn copy_if_small(&self, dropped: Source) -> Rc<Source> {
+        let (root, size_bytes) = (dropped.manifest.root(), total_bytes(&dropped.manifest));
+        if let Some(copy) = self.by_root.borrow().get(&root) {
+            return copy.source.clone().unwrap_or_else(|| Rc::new(dropped));
+        }
+        let used_bytes: u64 = self.by_root.borrow().values().map(|copy| copy.size_bytes).sum();
+        if size_bytes > COPY_BYTES_MAX || used_bytes + size_bytes > POOL_BYTES_MAX {
+            return Rc::new(dropped);
+        }
+        self.by_root.borrow_mut().insert(root, OfferCopy { size_bytes, source: None });
+        let source = self.write_pack(&dropped).await;
+        self.by_root.borrow_mut().insert(root, OfferCopy { size_bytes, source: source.clone() });
+        source.unwrap_or_else(|| Rc::new(dropped))
+    }
+
+    /// Records which of `offers` the copy of `root` serves, if there is one.
+    pub(super) fn record_offers(&self, root: Root, offers: &Offers) {
+        if let Some(source) = self.by_root.borrow().get(&root).and_then(|copy| copy.source.as_ref()) {
+            self.store_record(&source.manifest, offer_ids(offers, root).iter().map(EntryId::to_string).collect());
+        }
+    }
+
+    async fn write_pack(&self, dropped: &Source) -> Option<Rc<Source>> {
+        let manifest = &dropped.manifest;
+        self.store_record(manifest, Vec::new());
+        self.records.flush().await.ok()?;
+        let layout = PackLayout::for_manifest(manifest.clone());
+        let pack = Pack::open(&self.browser, &self.pack_name(manifest.root()), layout).await.ok()?;
+        for (position, item) in (0..).zip(manifest.items()) {
+            let Some(file) = dropped.file(position) else { continue };
+            for at in (0..item.size_bytes()).step_by(COPIED_AT_ONCE_BYTES) {
+                let bytes = self.browser.read_blob(file.byte_range(at, COPIED_AT_ONCE_BYTES as u64)).await.ok()?;
+                pack.write_within_item(position, at, &bytes).ok()?;
+            }
+            pack.write_within_item(position, item.size_bytes(), &dropped.group_hashes(position)?).ok()?;
+        }
+        pack.sync().ok()?;
+        drop(pack);
+        self.find_pack(manifest.clone()).await
+    }
+
+    async fn find_pack(&self, manifest: Arc<Manifest>) -> Option<Rc<Source>> {
+        let pack = self.browser.file(&self.pack_name(manifest.root())).await.ok()?;
+        let layout = PackLayout::for_manifest(manifest);
+        layout.matches_pack_size(&pack).then(|| Rc::new(Source::from_pack(layout, pack)))
+    }
+
+    fn store_record(&self, manifest: &Manifest, offers: Vec<String>) {
+        let root = manifest.root();
+        let stored =
+            StoredCopy { version: FORMAT_VERSION, root: root.0.into(), manifest: manifest.encoded().clone(), offers };
+        // A failed write also fails the pool's next one, which reports it.
+        self.records.put(vec![(key(TABLE, &root.0), Some(stored.encode_to_vec().into()))], drop);
+    }
+
+    /// The page looks for this name too (`host/main.ts`).
+    fn pack_name(&self, root: Root) -> String {
+        format!("{}-offer-{root}", self.pool)
+    }
+}
+
+impl Files {
+    /// Forgets the restored offers that the log no longer lists as open.
+    pub(crate) fn forget_ended_offers(&mut self, open: &OpenPool) {
+        let is_open = |source: &Source| !view::own_offers_of(open.peer(), source.manifest.root()).is_empty();
+        self.offers.0.borrow_mut().retain(|_, source| is_open(source));
+    }
+
+    /// Deletes the copies that are incomplete or serve no offer. Waits while an offer is being made, which may need one.
+    pub(crate) async fn delete_unused_copies(&mut self) {
+        if !self.hashing.is_empty() || !self.pending_offers.is_empty() || !std::mem::take(&mut self.has_unused_copies) {
+            return;
+        }
+        let is_unused =
+            |root: Root, copy: &OfferCopy| copy.source.is_none() || offer_ids(&self.offers, root).is_empty();
+        let unused = Vec::from_iter(
+            self.copies.by_root.borrow().iter().filter(|(root, copy)| is_unused(**root, copy)).map(|(root, _)| *root),
+        );
+        for root in unused {
+            if self.browser.remove(&self.copies.pack_name(root)).await.is_ok() {
+                self.copies.by_root.borrow_mut().remove(&root);
+                self.records.put(vec![(key(TABLE, &root.0), None)], drop);
+            }
+        }
+    }
+}
+
+fn offer_ids(offers: &Offers, root: Root) -> Vec<EntryId> {
+    offers.0.borrow().iter().filter(|(_, source)| source.manifest.root() == root).map(|(id, _)| *id).collect()
+}
+
+fn total_bytes(manifest: &Manifest) -> u64 {
+    manifest.items().iter().fold(0, |sum, item| sum.saturating_add(item.size_bytes()))
+}
