@@ -68,7 +68,7 @@ web-test: web build ## The pages and the tab in Chromium and Firefox ESR, with s
 	@scripts/lab chromium firefox-esr openssl
 	ROCKPOOL_TAB_MIB=$(MIB) npm test --silent -- $$(tr , ' ' <<<'$(ONLY)')
 
-web-bench: web build ## Measure a tab's transfer rate against two daemons and against a bare data channel; MIB=128
+web-bench: web build ## Measure a tab's first load, and its transfer rate against two daemons and against a bare data channel; MIB=128
 	@scripts/lab chromium
 	ROCKPOOL_TAB_MIB=$(MIB) ROCKPOOL_BENCH=1 npm test --silent
 

@@ -8,7 +8,9 @@ import { render } from "solid-js/web";
 import { ApiError } from "./api";
 import type { Device } from "./device";
 import { App } from "./shell/App";
+import { otherTab } from "./shell/host";
 import { followAddress, invite } from "./shell/route";
+import { LoadProgress, OpenElsewhere } from "./shell/Starting";
 import { applyTheme } from "./shell/theme";
 import { Copyable } from "./ui/Copyable";
 import { Cover } from "./ui/Cover";
@@ -32,7 +34,7 @@ export function start(connect: () => Promise<Device>) {
           : sentence(props.why)}
       </p>
       <Show when={invite()}>
-        <p class="muted">Where Rockpool is open already, paste your invite under “Add a pool”.</p>
+        <p class="muted">On another device, you can paste your invite under “Add a pool”.</p>
         <Copyable label="Your invite" text={invite()!} />
       </Show>
       <button class="primary" onClick={begin}>
@@ -41,24 +43,32 @@ export function start(connect: () => Promise<Device>) {
     </Cover>
   );
 
+  function stop(title: string, why: unknown) {
+    const isElsewhere = !!otherTab();
+    show(() => (isElsewhere ? <OpenElsewhere restart={begin} /> : <Stopped title={title} why={why} />));
+  }
+
   async function begin() {
     show(() => (
-      <Cover title="One moment">
-        <Waiting>Starting Rockpool…</Waiting>
-      </Cover>
+      <Show when={!otherTab()} fallback={<OpenElsewhere />}>
+        <Cover title="One moment">
+          <Waiting>Starting Rockpool…</Waiting>
+          <LoadProgress />
+        </Cover>
+      </Show>
     ));
     try {
       const device = await connect();
-      const home = await device.ask("home", {});
+      const home = device.homeWhileStarting ?? (await device.ask("home", {}));
       show(() => (
         <ErrorBoundary fallback={(error) => <Broken error={error} />}>
           <App device={device} home={home} />
         </ErrorBoundary>
       ));
       const why = await device.lost;
-      show(() => <Stopped title="Rockpool has stopped" why={why} />);
+      stop("Rockpool has stopped", why);
     } catch (error) {
-      show(() => <Stopped title="Rockpool could not start" why={error} />);
+      stop("Rockpool could not start", error);
     }
   }
 

@@ -1,29 +1,23 @@
 // Builds one of the three sites into .build/pages: `npm run build page|tab|console`.
 
-import { readFileSync, readdirSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
-import { gzipSync } from "node:zlib";
+import { statSync } from "node:fs";
+import { resolve } from "node:path";
 import { defineConfig } from "vite";
 import solid from "vite-plugin-solid";
+import { compress } from "./compress";
+import { installable } from "./installable";
 
 const SOURCES: Record<string, string> = { page: "peer/page", tab: "peer/web/host", console: "sqlnode/console" };
-const PACKED_BYTES_MIN = 4096;
-
-function pack(folder: string) {
-  for (const name of readdirSync(folder)) {
-    const bytes = readFileSync(join(folder, name));
-    if (bytes.length >= PACKED_BYTES_MIN) writeFileSync(join(folder, `${name}.gz`), gzipSync(bytes));
-  }
-}
 
 export default defineConfig(({ mode }) => {
   if (!SOURCES[mode]) throw new Error(`Which site? ${Object.keys(SOURCES).join(", ")}`);
-  const outDir = resolve(".build/pages", mode);
+  const [root, outDir] = [resolve(SOURCES[mode]), resolve(".build/pages", mode)];
   return {
-    root: resolve(SOURCES[mode]),
+    root,
     base: "./",
     logLevel: "warn",
-    plugins: [solid(), { name: "pack", writeBundle: ({ dir }) => pack(dir!) }],
+    plugins: [solid(), mode === "tab" && installable(root), compress(outDir)],
+    define: mode === "tab" ? { WASM_BYTES: statSync(".build/tab/rockpool_web_bg.wasm").size } : {},
     worker: { format: "es" },
     // The content security policy allows nothing inline.
     build: { outDir, emptyOutDir: true, target: "es2022", assetsDir: "", assetsInlineLimit: 0, modulePreload: false },

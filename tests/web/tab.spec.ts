@@ -53,9 +53,8 @@ test("a tab and a daemon talk, whisper, and pass on files of every awkward size 
   await agree(page, "Delete");
   await button(page, "Download awkward").waitFor();
 
-  // Offers end with the tab, and nobody is alarmed by that.
+  // An offer that nobody else holds is out of reach without its tab, and nobody is alarmed by that.
   await share(page, await generate(join(world.folder, "fleeting.bin"), 1), bob);
-  await expect(page.getByRole("group", { name: "fleeting.bin" })).toContainText("until this tab closes");
   await page.close();
   await bob.daemon!.says(/"event":"withdrawn".*browser tab/);
   expect((await bob.run("offers")).map((it: { name: string }) => it.name)).toEqual(["awkward"]);
@@ -123,7 +122,7 @@ test("one account in a tab and a daemon has one history, also after a sleep", as
   await say(page, "word 1");
   await ann.daemon!.says(/word 1/);
   const second = await profile.open(url);
-  await expect(second.getByRole("alert")).toContainText("open in another tab");
+  await expect(second.getByRole("heading")).toContainText("open in another tab");
   await second.close();
 
   const all = await profile.processes();
@@ -199,7 +198,8 @@ test("a tab keeps room for words, its offers over a visit to another pool, and n
       for await (const name of (await navigator.storage.getDirectory()).keys()) names.push(name);
       return names.filter((name) => !name.startsWith("home"));
     });
-  expect(await kept()).toHaveLength(1);
+  // The download, and the copy of its own offer.
+  expect(await kept()).toHaveLength(2);
   await ann.run("pool", "remove", "reef", "bob", "--yes");
   await expect.poll(kept).toEqual([]);
 });
@@ -217,9 +217,6 @@ test("a sign-up whose answer is lost is finished by logging in; an invite leads 
   await expect(page.getByText("Without a recovery key")).toBeVisible();
 
   const link = await invite(page);
-  const second = world.watch(await page.context().newPage());
-  await second.goto(link);
-  await expect(second.getByRole("status", { name: "Your invite" })).toHaveText(link.split("/invite/")[1]);
   await expect((await world.visit(link)).getByText("Then you are in the pool that you were invited to")).toBeVisible();
 });
 

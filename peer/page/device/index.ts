@@ -1,6 +1,6 @@
 // The device behind the page: the program `rockpool` on this machine, or one that runs in this very tab.
 
-import type { Calls, Event, OfferView } from "../api";
+import type { Calls, Event, HomeView, OfferView } from "../api";
 
 export type Options = { onEvent?: (event: Event) => void; signal?: AbortSignal };
 
@@ -27,6 +27,10 @@ export interface Device {
   erase?(): Promise<void>;
   /** Of a tab: makes room when there is too little to keep the pool open. */
   deleteDownloads?(pool: string): Promise<void>;
+  /** Of a tab: whether it has stored a copy of an own offer's files, which then outlives a reload. */
+  hasCopy?(pool: string, offer: string): Promise<boolean>;
+  /** Of a tab on its first visit: what to show while the device starts. Requests wait for the device. */
+  homeWhileStarting?: HomeView;
   /** Why the device is gone, once it is. */
   lost: Promise<string>;
 }

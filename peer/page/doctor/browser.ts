@@ -40,8 +40,9 @@ const OF_A_TAB: Need[] = [
   },
   {
     name: "lasting storage",
-    means: "unless it has promised not to, a browser may erase your keys and messages when space runs out",
-    advice: "Keep your recovery key, or link a second device",
+    means:
+      "unless it has promised not to, a browser may erase your keys and messages when space runs out, and Safari after seven days without a visit",
+    advice: "Install the app, keep your recovery key, or link a second device",
     async find() {
       const promised = await navigator.storage.persisted();
       return [promised, promised ? "promised" : "not promised"];

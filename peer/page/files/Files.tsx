@@ -3,6 +3,7 @@ import { bytes } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
 import { sentence } from "../ui/sentence";
 import { Icon } from "../ui/Icon";
+import { createNarrow } from "../ui/screen";
 import { Download } from "./Download";
 import { OfferCard } from "./OfferCard";
 import { ICONS, Name, plain } from "./parts";
@@ -42,6 +43,9 @@ export function Files() {
   const [sought, setSought] = createSignal("");
   const matches = ({ name }: { name: string }) => name.toLowerCase().includes(sought().trim().toLowerCase());
   const empty = (text: string) => (!transfers.loaded() ? "Loading…" : sought() ? "Nothing has such a name." : text);
+  // A phone has no room for two lists side by side, so a download shows in its offer's card.
+  const isNarrow = createNarrow();
+  const downloads = () => transfers.downloads().filter((it) => !isNarrow() || !transfers.offer(it.offer));
   sharing.aim(to);
   transfers.refresh();
 
@@ -69,7 +73,7 @@ export function Files() {
         <p class="small muted">
           Or drop files and folders anywhere. They go from device to device, and no server keeps them.{" "}
           <Show when={home().tab} fallback="This device keeps a copy until you withdraw the offer.">
-            <strong>Your offers end when this tab closes.</strong>
+            This browser keeps a copy of small offers. Larger ones end when this tab closes.
           </Show>
         </p>
       </div>
@@ -98,22 +102,20 @@ export function Files() {
       </Show>
       <div class="files-lists">
         <Cards title="On offer" each={transfers.offers().filter(matches)} empty={empty("Nothing is on offer yet.")}>
-          {(offer) => <OfferCard offer={offer} listed />}
+          {(offer) => <OfferCard offer={offer} listed withDownload={isNarrow()} />}
         </Cards>
-        <Cards
-          title="Downloads"
-          each={transfers.downloads().filter(matches)}
-          empty={empty("What you download shows here.")}
-        >
-          {(download) => (
-            <div class="files-card" role="group" aria-label={plain(download.name)}>
-              <strong>
-                <Name of={download.name} />
-              </strong>
-              <Download of={download} />
-            </div>
-          )}
-        </Cards>
+        <Show when={!isNarrow() || downloads().length > 0}>
+          <Cards title="Downloads" each={downloads().filter(matches)} empty={empty("What you download shows here.")}>
+            {(download) => (
+              <div class="files-card" role="group" aria-label={plain(download.name)}>
+                <strong>
+                  <Name of={download.name} />
+                </strong>
+                <Download of={download} />
+              </div>
+            )}
+          </Cards>
+        </Show>
       </div>
     </div>
   );

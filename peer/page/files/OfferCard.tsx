@@ -5,6 +5,7 @@ import { useApp } from "../context";
 import { Icon } from "../ui/Icon";
 import { Contents } from "./Contents";
 import { Download } from "./Download";
+import { Lifetime } from "./Lifetime";
 import { ICONS, Name, keepFocus, plain } from "./parts";
 import { Preview } from "./Preview";
 import { isPicture, usePreviews } from "./previews";
@@ -12,8 +13,8 @@ import { Receivers } from "./Receivers";
 import { Save } from "./Save";
 import { type Selection, useTransfers } from "./transfers";
 
-/** An offer and its download. One that is `listed` says whose it is, and leaves the download to the list beside it. */
-export function OfferCard(props: { offer: OfferView; listed?: boolean }) {
+/** An offer and its download. One that is `listed` says whose it is, and leaves the download to the list beside it, unless `withDownload`. */
+export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownload?: boolean }) {
   const { device, home, attempt, confirm } = useApp();
   const transfers = useTransfers();
   const previews = usePreviews();
@@ -88,7 +89,9 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean }) {
             </Show>
             <Show when={isGone()}> · no longer on offer</Show>
             <Show when={canGet() && isAway()}> · nobody who has it is here</Show>
-            <Show when={!isGone() && offer().this_device && home().tab}> · until this tab closes</Show>
+            <Show when={!isGone() && offer().this_device}>
+              <Lifetime offer={offer().id} />
+            </Show>
           </p>
         </div>
       </div>
@@ -99,7 +102,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean }) {
         {(upload) => <Receivers of={upload()} />}
       </Show>
       <Switch>
-        <Match when={!props.listed && download()} keyed>
+        <Match when={(!props.listed || props.withDownload) && download()} keyed>
           {(download) => <Download of={download} />}
         </Match>
         <Match when={looking()}>

@@ -4,6 +4,7 @@ import { createContext, createMemo, createSignal, onCleanup, useContext } from "
 import { createStore, reconcile } from "solid-js/store";
 import type { Allowed, ListedDownload, OfferView, UploadView } from "../api";
 import { useApp, usePool } from "../context";
+import { createOfferHistory } from "./history";
 
 /** No event says that a download has ended which a command or another page began. */
 const LOOK_EVERY_MS = 2000;
@@ -31,6 +32,7 @@ export function createTransfers() {
   const [failure, setFailure] = createSignal<string>();
   const isPreview = (download?: ListedDownload) => download?.to === home().previews_folder;
   const newestFirst = createMemo(() => Object.values(fetched).sort((one, other) => other.began_ms - one.began_ms));
+  const history = createOfferHistory();
   let open = true;
 
   const refresh = coalesced(async () => {
@@ -39,7 +41,9 @@ export function createTransfers() {
       const all: ListedDownload[] = [];
       for (let page; (page = await device.ask("downloads", { after: all.at(-1)?.offer })).length;) all.push(...page);
       setFetched(reconcile(Object.fromEntries(all.map((it) => [it.offer, it]))));
-      setOffers(reconcile(Object.fromEntries((await device.ask("offers", {})).map((it) => [it.id, it]))));
+      await history.refresh();
+      const listed = [...history.open(), ...(await device.ask("offers", {}))];
+      setOffers(reconcile(Object.fromEntries(listed.map((it) => [it.id, it]))));
       setLoaded(true);
       if (all.some(isUnderWay)) setPreferred(await device.ask("preferred", {}));
       setFailure();
@@ -52,13 +56,14 @@ export function createTransfers() {
   const change = <T>(work: Promise<T>) => attempt(work).finally(refresh);
 
   pool.on("offer", (offer) => (setOffers(offer.id, { ...offer }), refresh()));
-  for (const name of ["withdrawn", "linked", "unlinked", "left", "skipped"] as const) pool.on(name, refresh);
+  for (const name of ["withdrawn", "retracted", "linked", "unlinked", "left", "skipped"] as const)
+    pool.on(name, refresh);
   pool.on("progress", ({ offer, done_bytes, total_bytes, bytes_per_second, waiting }) => {
     if (fetched[offer]?.state !== "running" || waiting || done_bytes === total_bytes) refresh();
     else setFetched(offer, { done_bytes, bytes_per_second });
   });
   const timer = setInterval(() => {
-    if (newestFirst().some(isUnderWay)) refresh();
+    if (newestFirst().some(isUnderWay) || (history.isStale() && !document.hidden)) refresh();
     if (Object.values(offers).some((offer) => offer.this_device)) refreshUploads();
   }, LOOK_EVERY_MS);
   onCleanup(() => ((open = false), clearInterval(timer)));
@@ -69,6 +74,8 @@ export function createTransfers() {
     failure,
     refresh,
     offers: createMemo(() => Object.values(offers).sort((one, other) => other.at_ms - one.at_ms)),
+    /** The offers in the conversation, where a card stays after its offer has ended. */
+    cards: createMemo(() => [...history.ended(), ...Object.values(offers)]),
     offer: (id: string): OfferView | undefined => offers[id],
     /** What somebody has asked for. */
     downloads: createMemo(() => newestFirst().filter((it) => !isPreview(it))),

@@ -141,6 +141,8 @@ async function encodePictures(
 ) {
   const start = performance.now();
   let last = new Uint8Array();
+  let timer: Worker | undefined;
+  signal.addEventListener("abort", () => timer?.terminate());
   while (picture && !signal.aborted) {
     const [taken, moves] = [performance.now(), picture instanceof HTMLVideoElement];
     const [width, height] =
@@ -150,12 +152,16 @@ async function encodePictures(
     const bytes = await jpegOf(studio.canvas);
     // The device repeats a picture that stands still.
     if (bytes?.some((byte, at) => byte !== last[at])) await send(true, (taken - start) * 1000, (last = bytes));
-    if (!moves) return;
+    if (!moves || signal.aborted) return;
     const pause = Math.min(
       Math.max((last.length / bytesPerSecond()) * 1000, PICTURE_PAUSE_MS.least),
       PICTURE_PAUSE_MS.most,
     );
-    await new Promise((due) => setTimeout(due, taken + pause - performance.now()));
+    const worker = (timer ??= new Worker(new URL("./timer.worker.ts", import.meta.url), { type: "module" }));
+    await new Promise((due, failed) => {
+      [worker.onmessage, worker.onerror] = [due, () => failed(new Error("the page could not load its timer"))];
+      worker.postMessage(taken + pause - performance.now());
+    });
   }
 }
 

@@ -36,6 +36,8 @@ export function App(props: { device: Device; home: HomeView }) {
       }),
   };
 
+  if (props.device.homeWhileStarting) void app.refresh();
+
   return (
     <AppContext.Provider value={app}>
       <div>

@@ -4,22 +4,24 @@ import { ErrorBoundary, For, Show, createEffect, createMemo, createSignal, on, o
 import { Dynamic } from "solid-js/web";
 import type { KnownPool } from "../api";
 import { PoolContext, useApp } from "../context";
+import { createNotifier } from "../notifications/notifier";
 import { AddPool, HeldInvite } from "../pools/AddPool";
 import { InviteButton } from "../pools/Invites";
+import { closeOnBack } from "../ui/back";
 import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
+import { createNarrow } from "../ui/screen";
 import { sentence } from "../ui/sentence";
-import { watched } from "../ui/watched";
+import { AppBanners } from "./AppBanners";
 import { Banners } from "./Banners";
+import { BottomBar } from "./BottomBar";
 import { NoPool } from "./NoPool";
 import { go, route } from "./route";
 import { AroundPool, DEVICE_SECTIONS, POOL_SECTIONS, type Section, sectionAt } from "./sections";
 import { type LoginEnd, createSession } from "./session";
+import { ShareDialog } from "./ShareDialog";
 import { Sidebar } from "./Sidebar";
 import { createUnread } from "./unread";
-
-/** As in shell.css. */
-const NARROW = matchMedia("(max-width: 46rem)");
 
 export function Frame(props: { onEnded(why: LoginEnd): void }) {
   const { home, refresh } = useApp();
@@ -28,18 +30,21 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
   const section = createMemo(() => sectionAt(route()));
   const inPool = () => POOL_SECTIONS.includes(section());
   const unread = createUnread(pool, () => section().name === "Talk");
+  createNotifier(pool, () => section() === POOL_SECTIONS[0]);
   const poolName = () => pool()?.status().pool ?? home().pools.find((it) => it.pool_id === session.shown()?.id)?.name;
   const title = () => (inPool() ? (poolName() ?? "Welcome") : section().name);
   createEffect(() => (document.title = `${unread() && `(${unread()}) `}${title()} · Rockpool`));
   onCleanup(() => (document.title = "Rockpool"));
 
   let heading!: HTMLHeadingElement;
-  let menu!: HTMLButtonElement;
-  const narrow = watched(() => NARROW.matches, NARROW, "change");
+  let opener: HTMLElement | undefined;
+  const narrow = createNarrow();
   const [pulled, setPulled] = createSignal(false);
   const drawer = createMemo(() => pulled() && narrow());
+  const pull = (button: HTMLElement) => ((opener = button), setPulled(true));
+  createEffect(() => drawer() && closeOnBack(() => setPulled(false)));
   const focusDrawer = (open: boolean) =>
-    (open ? document.querySelector<HTMLElement>("#sidebar button")! : menu).focus();
+    (open ? document.querySelector<HTMLElement>("#sidebar button") : opener)?.focus();
   // A section that has put the focus somewhere knows better.
   const focusSection = () => document.activeElement?.closest(".shell-section:not([hidden]), dialog") || heading.focus();
   createEffect(on(drawer, focusDrawer, { defer: true }));
@@ -77,12 +82,9 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
       <div class="shell-shade" hidden={!drawer()} onClick={() => setPulled(false)} />
       <main class="shell-main" inert={drawer()}>
         <div class="shell-top">
-          <button ref={menu} class="quiet shell-narrow" aria-expanded={drawer()} onClick={() => setPulled(true)}>
+          <button class="quiet shell-narrow" aria-expanded={drawer()} onClick={(event) => pull(event.currentTarget)}>
             <Icon path="M4 6h16M4 12h16M4 18h16" />
             <span class="spoken">Menu</span>
-            <Show when={unread()}>
-              <span class="badge shell-count">{unread()}</span>
-            </Show>
           </button>
           <h1 ref={heading} id="content" tabindex="-1" class="grow shell-cut">
             <bdi>{title()}</bdi>
@@ -102,6 +104,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
             )}
           </Show>
         </div>
+        <AppBanners />
         <Show
           when={pool()}
           keyed
@@ -116,9 +119,13 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
               <Banners />
               <AroundPool>
                 <Sections all={[...POOL_SECTIONS, ...DEVICE_SECTIONS]} shown={section()} />
+                <ShareDialog onPool={enter} />
               </AroundPool>
             </PoolContext.Provider>
           )}
+        </Show>
+        <Show when={pool() && narrow()}>
+          <BottomBar unread={unread()} isOpen={drawer()} onMore={pull} />
         </Show>
       </main>
       <Show when={adding()}>

@@ -1,6 +1,6 @@
 // What is said in passing.
 
-import { For, createSignal } from "solid-js";
+import { For, createSignal, onCleanup } from "solid-js";
 import { FAILURE_TOAST_MS, TOASTS_MAX, TOAST_MS } from "./limits";
 
 type Toast = { text: string; failure: boolean };
@@ -23,6 +23,14 @@ export function createToasts() {
       </For>
     </div>
   ) as HTMLElement;
+
+  // The layout leaves this much room, so that toasts cover nothing.
+  const { style } = document.documentElement;
+  const observer = new ResizeObserver(() =>
+    requestAnimationFrame(() => style.setProperty("--toasts-height", `${shelf.offsetHeight}px`)),
+  );
+  observer.observe(shelf);
+  onCleanup(() => (observer.disconnect(), style.removeProperty("--toasts-height")));
 
   function toast(text: string, failure = false) {
     // What was shown last lies on top, even of a modal dialog.

@@ -1,6 +1,9 @@
 // Where on the page one is: `#/talk`. An invite, `#/invite/CODE`, is a secret and leaves the address bar at once.
 
 import { createSignal } from "solid-js";
+import { ifAllowed } from "../ui/remembered";
+
+const INVITE_KEY = "rockpool.invite";
 
 const [route, setRoute] = createSignal("talk");
 const [invite, setInvite] = createSignal<string>();
@@ -9,9 +12,9 @@ export { invite, route };
 /** Stands in a link to a pool that takes accounts only, so that it leads to signing up. */
 export const NO_GUESTS = "?account";
 
-/** Keeps an invite until it is used or refused. This entry of the history has it too, so that a reload doesn't lose it. */
+/** Keeps an invite until it is used or refused. The session storage has it too, so that a reload doesn't lose it. */
 export function holdInvite(code: string | undefined) {
-  history.replaceState({ invite: code }, "", `#/${route()}`);
+  ifAllowed(() => (code ? sessionStorage.setItem(INVITE_KEY, code) : sessionStorage.removeItem(INVITE_KEY)));
   setInvite(code);
 }
 
@@ -23,10 +26,11 @@ export function go(path: string) {
 export function followAddress() {
   const read = () => {
     const [, path = "talk", rest] = location.hash.match(/^#\/([a-z]+)(?:\/(.+))?/) ?? [];
-    if (path === "invite") holdInvite(rest);
-    else setRoute(path);
+    if (path !== "invite") return setRoute(path);
+    history.replaceState(null, "", `#/${route()}`);
+    holdInvite(rest);
   };
-  setInvite(history.state?.invite);
+  setInvite(ifAllowed(() => sessionStorage.getItem(INVITE_KEY)) ?? undefined);
   addEventListener("hashchange", read);
   read();
 }

@@ -14,6 +14,7 @@ import { Settings } from "../pools/Settings";
 import { Conversation } from "../talk/Conversation";
 import { Saved } from "../talk/Saved";
 import { Votes } from "../talk/Votes";
+import { Preferences } from "./Preferences";
 
 /** It is at `#/` and its name in lower case. One that `stays` is hidden, not unmounted, while another is shown. */
 export type Section = { name: string; icon: string; view?: Component; stays?: boolean };
@@ -29,6 +30,7 @@ const ICONS = {
   map: "M10 3h4v4h-4zM3 17h4v4H3zM17 17h4v4h-4zM11 7L6 17M13 7l5 10M7 19h10",
   settings: "M4 7h16M4 17h16M9 4v6M15 14v6",
   account: "M12 4a4 4 0 1 0 0 8 4 4 0 0 0 0-8M5 21a7 6 0 0 1 14 0",
+  preferences: "M6 17v-6a6 6 0 0 1 12 0v6M4 17h16M10 20h4",
   doctor: "M3 12h4l3-7 4 14 3-7h4",
 };
 
@@ -44,9 +46,15 @@ export const POOL_SECTIONS: Section[] = [
   { name: "Settings", icon: ICONS.settings, view: Settings },
 ];
 
+/** These are in the bottom bar of a phone, the conversation first. */
+export const MAIN_SECTIONS = POOL_SECTIONS.filter(
+  ({ view }) => view === Conversation || view === Files || view === People,
+);
+
 /** These need no open pool. */
 export const DEVICE_SECTIONS: Section[] = [
   { name: "Account", icon: ICONS.account, view: Account },
+  { name: "Preferences", icon: ICONS.preferences, view: Preferences },
   { name: "Doctor", icon: ICONS.doctor, view: Doctor },
 ];
 

@@ -5,6 +5,7 @@ import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
 import { useSharing } from "../files/Sharing";
 import { Icon } from "../ui/Icon";
+import { hasTouchKeyboard } from "../ui/screen";
 import { sentence } from "../ui/sentence";
 import { createCompletion } from "./completion";
 import type { Letter, Mode } from "./draft";
@@ -114,7 +115,7 @@ export function Composer() {
   function pressed(event: KeyboardEvent) {
     if (event.isComposing || event.keyCode === COMPOSING_KEY_CODE) return;
     if (names.pressed(event)) return event.preventDefault();
-    if (event.key === "Enter" && !event.shiftKey) send();
+    if (event.key === "Enter" && (hasTouchKeyboard() ? event.ctrlKey || event.metaKey : !event.shiftKey)) send();
     else if (event.key === "Escape") draft.mode().kind === "say" ? talk.unread.dismiss() : draft.leave();
     else if (event.key === "ArrowUp" && !draft.text()) editLast();
     else return;
@@ -166,7 +167,7 @@ export function Composer() {
             ref={box}
             rows="1"
             dir="auto"
-            enterkeyhint="send"
+            enterkeyhint="enter"
             aria-label="Message"
             aria-autocomplete="list"
             aria-controls={names.chosen() && "talk-names"}

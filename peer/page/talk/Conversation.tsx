@@ -1,8 +1,9 @@
 // The pool's conversation: the list, the composer, and a panel beside them.
 
-import { For, Index, Show, createSignal } from "solid-js";
+import { For, Index, Show, createEffect, createSignal } from "solid-js";
 import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
+import { closeOnBack } from "../ui/back";
 import { Icon } from "../ui/Icon";
 import { Actions } from "./Actions";
 import { Composer } from "./Composer";
@@ -54,6 +55,7 @@ export function Conversation() {
   const company = () => (others() ? `${counted(others(), "other device")} here` : "Nobody else is here now");
   let opener: HTMLElement | undefined;
   const close = () => (setPanel(), opener?.focus());
+  createEffect(() => panel() && talk.visible() && closeOnBack(close));
   const toggle = (which: typeof PINNED) => (event: { currentTarget: HTMLElement }) => {
     opener = event.currentTarget;
     if (setPanel(panel() === which ? undefined : which) === NOTICES) setNoticed(false);

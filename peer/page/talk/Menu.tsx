@@ -1,4 +1,5 @@
 import { type ParentProps, onMount } from "solid-js";
+import { closeOnBack } from "../ui/back";
 import { Icon } from "../ui/Icon";
 import { focusNext } from "./focus";
 
@@ -11,6 +12,7 @@ export function Menu(props: ParentProps<{ label: string; anchor: HTMLElement; on
   let menu!: HTMLDivElement;
   const items = () => [...menu.querySelectorAll("button")];
   const giveBack = () => anchor.focus({ preventScroll: true });
+  closeOnBack(onClose);
   onMount(() => {
     menu.showPopover();
     const [at, own] = [anchor.getBoundingClientRect(), menu.getBoundingClientRect()];

@@ -37,7 +37,7 @@ export const proposalCards = (list: Accessor<ProposalView[] | undefined>) =>
 export function createRows(history: History): Accessor<Row[]> {
   const offers = cards(
     "offer",
-    useTransfers().offers,
+    useTransfers().cards,
     (it) => it.id,
     (it) => it.at_ms,
   );

@@ -1,10 +1,12 @@
 import { type ParentProps, createUniqueId, onCleanup, onMount } from "solid-js";
+import { closeOnBack } from "./back";
 
 /** A modal dialog, open for as long as it is rendered. */
 export function Dialog(props: ParentProps<{ title: string; onClose: () => void }>) {
   const id = createUniqueId();
   const opener = document.activeElement as HTMLElement | null;
   let dialog!: HTMLDialogElement;
+  closeOnBack(() => dialog.close());
   onMount(() => {
     dialog.showModal();
     // By itself the browser picks the button that closes it.

@@ -1,6 +1,6 @@
 // The ways in, one screen each, and how one leads to another.
 
-import { type JSX, type ParentProps, Show, createComputed, createSignal } from "solid-js";
+import { type JSX, type ParentProps, Show, createComputed, createMemo, createSignal } from "solid-js";
 import { Dynamic } from "solid-js/web";
 import { Anew } from "../account/Anew";
 import { InviteField, KEYS_IN_BROWSER } from "../account/fields";
@@ -9,6 +9,7 @@ import type { KnownPool } from "../api";
 import { useApp } from "../context";
 import { NO_GUESTS, go, holdInvite, invite } from "../shell/route";
 import { type LoginEnd, rememberPool } from "../shell/session";
+import { LoadProgress } from "../shell/Starting";
 import { Cover } from "../ui/Cover";
 import { Form } from "../ui/Form";
 import { sentence } from "../ui/sentence";
@@ -31,7 +32,9 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
   const [door, setDoor] = createSignal(first());
   // An invite that is used up must not show another door for the moment until the device says that we are in.
   const [through, setThrough] = createSignal(false);
-  createComputed(() => through() || setDoor(first()));
+  // A memo, so that a door that the user has chosen stays when the device finishes starting.
+  const firstDoor = createMemo(first);
+  createComputed(() => through() || setDoor(firstDoor()));
 
   const done = () => props.onChanged();
   const logOut = () => attempt(device.ask("log_out", {}).finally(done));
@@ -61,6 +64,7 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
       <Show when={home().tab}>
         <p class="muted small welcome-foot">{KEYS_IN_BROWSER}</p>
       </Show>
+      <LoadProgress />
       <Show when={!home().tab && !home().account && door() !== "cluster"}>
         <p class="muted small welcome-foot welcome-others">
           Cluster: {home().server?.split("/")[2]} <To door="cluster">Change</To>

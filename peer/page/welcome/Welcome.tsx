@@ -1,10 +1,11 @@
 // From a device that knows nothing to one that can open pools: a cluster, an account, and the account's key.
 
 import "./welcome.css";
-import { type JSX, Match, Switch, createEffect, createMemo, createSignal } from "solid-js";
+import { type JSX, Match, Show, Switch, createEffect, createMemo, createSignal } from "solid-js";
 import { RecoveryKey } from "../account/RecoveryKey";
 import type { SignedUp } from "../account/SignUp";
 import { useApp } from "../context";
+import { STORAGE_WARNING, isPersistent, markStorageWarningSeen, requestPersistence } from "../shell/install";
 import type { LoginEnd } from "../shell/session";
 import { Cover } from "../ui/Cover";
 import { Doors } from "./Doors";
@@ -17,9 +18,12 @@ export function Welcome(props: { Inside(props: { onEnded(why: LoginEnd): void })
   const [made, setMade] = createSignal<SignedUp>();
   const [ended, setEnded] = createSignal<LoginEnd>();
   createEffect(() => home().account && rememberVisit("yes"));
-  // Unasked, a browser may erase an account's keys when it runs short of space. The Doctor tells what it answered.
-  const worthKeeping = createMemo(() => home().tab && home().account?.has_key && !home().account?.guest);
-  createEffect(() => worthKeeping() && navigator.storage.persist().catch(() => false));
+  // Unasked, a browser may erase an account's keys when it runs short of space.
+  const worthKeeping = createMemo(
+    () => home().tab && (!!made() || (home().account?.has_key && !home().account?.guest)),
+  );
+  createEffect(() => worthKeeping() && requestPersistence());
+  createEffect(() => made() && isPersistent() === false && markStorageWarningSeen("yes"));
   async function changed(account?: SignedUp) {
     if (account?.recovery_key) return void setMade(account);
     await refresh();
@@ -31,6 +35,9 @@ export function Welcome(props: { Inside(props: { onEnded(why: LoginEnd): void })
       <Match when={made()?.recovery_key} keyed>
         {(key) => (
           <Cover title="Keep your recovery key">
+            <Show when={isPersistent() === false}>
+              <p class="note warn small">{STORAGE_WARNING}</p>
+            </Show>
             <RecoveryKey text={key} login={made()!.login} onKept={() => changed()} />
           </Cover>
         )}

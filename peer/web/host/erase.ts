@@ -1,5 +1,7 @@
 // Erasing all that a tab keeps.
 
+import { discardShare } from "./share-inbox";
+
 /** Nothing tells when the browser has closed the files of a worker that was ended. */
 const TRIES_MAX = 50;
 const PAUSE_MS = 100;
@@ -19,6 +21,12 @@ export async function eraseStorage() {
     });
     localStorage.clear();
     sessionStorage.clear();
+    await discardShare();
+    // The cached app stays, since it says nothing about its user.
+    const registration = await navigator.serviceWorker?.getRegistration();
+    for (const notification of (await registration?.getNotifications?.()) ?? []) notification.close();
+    const subscription = await registration?.pushManager?.getSubscription().catch(() => null);
+    await subscription?.unsubscribe().catch(() => false);
   });
 }
 

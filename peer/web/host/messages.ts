@@ -12,6 +12,8 @@ export type LinkCommand =
 type Frame = { type: "frame"; link: number; reliable: boolean; frame: ArrayBuffer };
 
 export type ToWorker =
+  /** The answer to `locked`. `cluster` is a `rockpool://` address. */
+  | { type: "start"; program: WebAssembly.Module; cluster: string; deviceName: string }
   | { type: "line"; line: string }
   | { type: "picked"; name: string; picked: Picked[] }
   | { type: "held"; offer: string; answer: MessagePort }
@@ -21,6 +23,9 @@ export type ToWorker =
   | Frame;
 
 export type FromWorker =
+  /** Another tab holds the device's lock. */
+  | { type: "waiting" }
+  | { type: "locked" }
   | { type: "ready" }
   | { type: "lost"; why: string }
   | { type: "line"; line: string }
@@ -28,6 +33,10 @@ export type FromWorker =
   /** So much more of a link's frames was handled, by their `weight`. */
   | { type: "read"; link: number; weight: number }
   | Frame;
+
+/** Pages and service workers of different builds meet, so these messages are only ever added to. */
+export type ToServiceWorker = { type: "activate" } | { type: "has-file"; path: string };
+export type FromServiceWorker = { type: "notification-clicked" };
 
 /** What a frame costs while it waits: an empty one is not free. */
 export const weight = (bytes: number) => bytes + 256;

@@ -5,8 +5,6 @@ import type { Picked } from "../../page/device";
 import { type FromWorker, type ToWorker, weight } from "./messages";
 import { openStorage } from "./storage";
 
-/** How long a tab that is being reloaded may take to let go. */
-const LOCK_PATIENCE_MS = 3_000;
 /** A tick that comes this late means that the device has slept. */
 const TICK_MS = 1_000;
 const SLEPT_MS = 15_000;
@@ -21,11 +19,8 @@ const read = new Map<number, number>();
 const beAlone = () =>
   new Promise((resolve, reject) => {
     const hold = () => new Promise(() => resolve(null));
-    navigator.locks.request("rockpool", { signal: AbortSignal.timeout(LOCK_PATIENCE_MS) }, hold).catch(() => {
-      reject(
-        new Error("Rockpool is open in another tab of this browser. Use that one, or close it and try again here."),
-      );
-    });
+    const wait = () => (post({ type: "waiting" }), navigator.locks.request("rockpool", hold));
+    navigator.locks.request("rockpool", { ifAvailable: true }, (lock) => (lock ? hold() : wait())).catch(reject);
   });
 
 function socket() {
@@ -73,21 +68,6 @@ const browser = {
   },
 };
 
-function deviceName() {
-  const first = (names: Record<string, string>) =>
-    names[Object.keys(names).find((it) => navigator.userAgent.includes(it))!];
-  const program = first({ Firefox: "firefox", "Edg/": "edge", Chrome: "chrome", Safari: "safari" }) ?? "browser";
-  const system = first({
-    Android: "android",
-    iPhone: "iphone",
-    iPad: "ipad",
-    Windows: "windows",
-    Mac: "mac",
-    Linux: "linux",
-  });
-  return system ? `${program}-${system}` : program;
-}
-
 function take(tab: Tab, message: ToWorker) {
   switch (message.type) {
     case "line":
@@ -107,24 +87,17 @@ function take(tab: Tab, message: ToWorker) {
 
 async function start() {
   const fails = (why: string) => (error: Error) => Promise.reject(new Error(`${why} (${error.message})`));
-  const [storage, { address, fingerprint }] = await Promise.all([
-    openStorage().catch(
-      fails(
-        "This window may keep nothing, so it can't be a device. Use one that is not private, and allow this site to store data.",
-      ),
-    ),
-    fetch("/cluster.json")
-      .then((answer) => answer.json())
-      .catch(fails("The cluster can't be reached.")),
-    load().catch(fails("Rockpool's program could not be loaded.")),
-    beAlone(),
-  ]);
-  const tab = await Tab.start(
-    { ...browser, ...storage },
-    origin,
-    `rockpool://${address}/#${fingerprint}`,
-    deviceName(),
+  const refused = fails(
+    "This window may keep nothing, so it can't be a device. Use one that is not private, and allow this site to store data.",
   );
+  await beAlone().catch(refused);
+  const storage = await openStorage().catch(refused);
+  const { program, cluster, deviceName } = await new Promise<Extract<ToWorker, { type: "start" }>>((resolve) => {
+    onmessage = ({ data }) => resolve(data);
+    post({ type: "locked" });
+  });
+  await load({ module_or_path: program }).catch(fails("Rockpool's program could not be loaded."));
+  const tab = await Tab.start({ ...browser, ...storage }, origin, cluster, deviceName);
   onmessage = ({ data }) => take(tab, data);
   let ticked = Date.now();
   setInterval(() => {

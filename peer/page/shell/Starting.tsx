@@ -1,0 +1,37 @@
+// What is shown until a tab's device runs.
+
+import { type JSX, Show } from "solid-js";
+import { Copyable } from "../ui/Copyable";
+import { Cover } from "../ui/Cover";
+import { loadProgress, otherTab } from "./host";
+import { invite } from "./route";
+
+export const LoadProgress = (): JSX.Element => (
+  <Show when={loadProgress() !== undefined}>
+    <label class="muted small">
+      Loading the app: {Math.floor((loadProgress() ?? 0) * 100)}%
+      <progress value={loadProgress() ?? 0} />
+    </label>
+  </Show>
+);
+
+/** `restart` is given if this tab's device has stopped. */
+export const OpenElsewhere = (props: { restart?: () => void }): JSX.Element => (
+  <Cover title="Rockpool is open in another tab">
+    <Show when={otherTab()?.isInviteTaken}>
+      <p class="note" role="status">
+        Your invite is waiting in that tab.
+      </p>
+    </Show>
+    <p class="muted">It runs in one tab or window at a time. Using it here pauses the other one.</p>
+    <Show when={otherTab()?.isUnanswered}>
+      <p class="note warn" role="alert">
+        The other tab does not answer. Close it, and Rockpool starts here.
+      </p>
+    </Show>
+    <Show when={invite()}>{(code) => <Copyable label="Your invite" text={code()} />}</Show>
+    <button class="primary" onClick={() => (otherTab()?.useHere(), props.restart?.())}>
+      Use here
+    </button>
+  </Cover>
+);

@@ -1,0 +1,86 @@
+// The service worker: starts the app from a cache, receives shares, and shows push notifications.
+//
+// It serves the files of exactly one build, and takes over from an older worker only when a page asks (updates.ts).
+
+import type { FromServiceWorker, ToServiceWorker } from "./messages";
+import { SHARE_PATH, storeShare } from "./share-inbox";
+
+declare const self: ServiceWorkerGlobalScope;
+/** Set by proto/pages/installable.ts. `files` holds each path's subresource integrity value. */
+declare const BUILD: { id: string; files: Record<string, string> };
+
+const { id, files } = BUILD;
+const CACHE_PREFIX = "rockpool-build-";
+const cacheName = CACHE_PREFIX + id;
+const pathOf = (prefix: string) => Object.keys(files).find((path) => path.startsWith(prefix));
+
+/** Fails if the node has another build by now, as it may during a rolling upgrade. */
+async function fetchVerified(path: string) {
+  const response = await fetch(path, { integrity: files[path] });
+  if (!response.ok) throw new Error(`${path}: HTTP ${response.status}`);
+  return response;
+}
+
+async function install() {
+  const responses = await Promise.all(Object.keys(files).map(async (it) => [it, await fetchVerified(it)] as const));
+  const cache = await caches.open(cacheName);
+  await Promise.all(responses.map(([path, response]) => cache.put(path, response)));
+}
+
+async function activate() {
+  const others = (await caches.keys()).filter((name) => name.startsWith(CACHE_PREFIX) && name !== cacheName);
+  await Promise.all(others.map((name) => caches.delete(name)));
+  await self.clients.claim();
+}
+
+async function serve(path: string, request: Request) {
+  const cached = await caches.match(path, { cacheName, ignoreVary: true }).catch(() => undefined);
+  return cached ?? fetch(request);
+}
+
+async function receiveShare(request: Request) {
+  await storeShare(request);
+  return Response.redirect("/#/talk", 303);
+}
+
+/** A push carries no content, and any that it has is ignored. */
+async function showPush() {
+  const look = { icon: pathOf("/icon-192"), badge: pathOf("/badge-96") };
+  const options = { ...look, body: "You have new messages.", tag: "push", renotify: true };
+  await self.registration.showNotification("Rockpool", options);
+  await self.navigator.setAppBadge?.().catch(() => {});
+}
+
+async function openApp() {
+  const windows = await self.clients.matchAll({ type: "window" });
+  const { held = [] } = await self.navigator.locks.query();
+  // Of several tabs, prefer the one that runs the device.
+  const app = windows.find((it) => held.some(({ clientId }) => clientId === it.id)) ?? windows.at(0);
+  if (!app) return self.clients.openWindow("/#/talk");
+  app.postMessage({ type: "notification-clicked" } satisfies FromServiceWorker);
+  return app.focus();
+}
+
+self.addEventListener("install", (event) => event.waitUntil(install()));
+self.addEventListener("activate", (event) => event.waitUntil(activate()));
+self.addEventListener("push", (event) => event.waitUntil(showPush()));
+
+self.addEventListener("fetch", (event) => {
+  const { request } = event;
+  const { origin, pathname } = new URL(request.url);
+  if (origin !== self.origin) return;
+  if (request.method === "POST" && pathname === SHARE_PATH) return event.respondWith(receiveShare(request));
+  const path = pathname === "/index.html" ? "/" : pathname;
+  if (request.method === "GET" && Object.hasOwn(files, path)) event.respondWith(serve(path, request));
+});
+
+self.addEventListener("notificationclick", (event) => {
+  event.notification.close();
+  event.waitUntil(openApp());
+});
+
+self.addEventListener("message", (event) => {
+  const message: ToServiceWorker = event.data;
+  if (message.type === "activate") event.waitUntil(self.skipWaiting());
+  if (message.type === "has-file") event.ports[0].postMessage(Object.hasOwn(files, message.path));
+});
