@@ -10,6 +10,8 @@ import { askToLink, button, createPool, isIn, press, signUp, visitAsGuest } from
 import { digest, generate, guestLink, serve, share } from "./tabs";
 import { PASSWORD, expect, inspect, message, shot, test } from "./world";
 
+const BUILT_TAB = join(process.env.ROCKPOOL_PAGES_DIR ?? ".build/pages", "tab");
+
 const heading = (page: Page, name: string) => page.getByRole("heading", { name });
 const card = (page: Page, name: string) => page.getByRole("group", { name, exact: true });
 
@@ -72,7 +74,7 @@ function rebuild(folder: string, build: string) {
 
 test("an old cached build works with a new node, and updates only to a whole build", async ({ world }) => {
   const folder = join(world.folder, "pages/tab");
-  cpSync(".build/pages/tab", folder, { recursive: true });
+  cpSync(BUILT_TAB, folder, { recursive: true });
   rebuild(folder, "first");
   const env = { ROCKPOOL_PAGES_DIR: join(folder, "..") };
   const node = new Node(join(world.folder, "node"), ["--web", "127.0.0.1:0"], env);
@@ -102,7 +104,7 @@ test("an old cached build works with a new node, and updates only to a whole bui
   await expect(message(page, "in the first build")).toBeVisible();
   expect(await build()).toBe("first");
 
-  cpSync(".build/pages/tab", folder, { recursive: true });
+  cpSync(BUILT_TAB, folder, { recursive: true });
   rebuild(folder, "second");
   await expect.poll(install).toBe(true);
   await expect(page.getByText("A new version is ready.")).toBeVisible();

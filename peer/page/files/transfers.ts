@@ -42,7 +42,7 @@ export function createTransfers() {
       for (let page; (page = await device.ask("downloads", { after: all.at(-1)?.offer })).length;) all.push(...page);
       setFetched(reconcile(Object.fromEntries(all.map((it) => [it.offer, it]))));
       await history.refresh();
-      const listed = [...history.open(), ...(await device.ask("offers", {}))];
+      const listed = [...history.openInTabs(), ...(await device.ask("offers", {}))];
       setOffers(reconcile(Object.fromEntries(listed.map((it) => [it.id, it]))));
       setLoaded(true);
       if (all.some(isUnderWay)) setPreferred(await device.ask("preferred", {}));
@@ -75,7 +75,7 @@ export function createTransfers() {
     refresh,
     offers: createMemo(() => Object.values(offers).sort((one, other) => other.at_ms - one.at_ms)),
     /** The offers in the conversation, where a card stays after its offer has ended. */
-    cards: createMemo(() => [...history.ended(), ...Object.values(offers)]),
+    cards: createMemo(() => [...history.all(), ...Object.values(offers)]),
     offer: (id: string): OfferView | undefined => offers[id],
     /** What somebody has asked for. */
     downloads: createMemo(() => newestFirst().filter((it) => !isPreview(it))),
