@@ -24,7 +24,7 @@ test("the app installs, starts offline with its history, and delivers what was w
   await bob.run("device", "confirm", "--yes", await askToLink(page));
   await expect(message(page, "said before")).toBeVisible();
   await isCached(page);
-  await expect(page.getByText("in Safari after seven days")).toBeVisible();
+  await expect(page.getByText("after seven days")).toBeVisible();
   await inspect(page, "storage-warning");
   await press(page, "Understood");
 
@@ -81,7 +81,7 @@ test("an old cached build works with a new node, and updates only to a whole bui
   const phone = await launchPhone(world);
   const page = await openPage(world, phone, await node.says(/for browsers +(\S+)\s/));
   await signUp(page, "ann", async () => {
-    await expect(page.getByText("in Safari after seven days")).toBeVisible();
+    await expect(page.getByText("after seven days")).toBeVisible();
     await inspect(page, "recovery-key");
   });
   await createPool(page);

@@ -5,7 +5,7 @@ import { type JSX, Match, Show, Switch, createEffect, createMemo, createSignal }
 import { RecoveryKey } from "../account/RecoveryKey";
 import type { SignedUp } from "../account/SignUp";
 import { useApp } from "../context";
-import { STORAGE_WARNING, isPersistent, markStorageWarningSeen, requestPersistence } from "../shell/install";
+import { isPersistent, markStorageWarningSeen, requestPersistence } from "../shell/install";
 import type { LoginEnd } from "../shell/session";
 import { Cover } from "../ui/Cover";
 import { Doors } from "./Doors";
@@ -36,7 +36,7 @@ export function Welcome(props: { Inside(props: { onEnded(why: LoginEnd): void })
         {(key) => (
           <Cover title="Keep your recovery key">
             <Show when={isPersistent() === false}>
-              <p class="note warn small">{STORAGE_WARNING}</p>
+              <p class="note warn small">This browser may erase your keys: Safari does after seven days unused.</p>
             </Show>
             <RecoveryKey text={key} login={made()!.login} onKept={() => changed()} />
           </Cover>
