@@ -8,10 +8,10 @@ import { invite } from "./route";
 
 export const LoadProgress = (): JSX.Element => (
   <Show when={loadProgress() !== undefined}>
-    <label class="muted small">
+    <p class="muted small">
       Loading the app: {Math.floor((loadProgress() ?? 0) * 100)}%
-      <progress value={loadProgress() ?? 0} />
-    </label>
+      <progress aria-label="Loading the app" value={loadProgress() ?? 0} />
+    </p>
   </Show>
 );
 

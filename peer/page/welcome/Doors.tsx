@@ -61,10 +61,10 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
           <To door="anew">Start as a new device</To>
         </Show>
       </div>
+      <LoadProgress />
       <Show when={home().tab}>
         <p class="muted small welcome-foot">{KEYS_IN_BROWSER}</p>
       </Show>
-      <LoadProgress />
       <Show when={!home().tab && !home().account && door() !== "cluster"}>
         <p class="muted small welcome-foot welcome-others">
           Cluster: {home().server?.split("/")[2]} <To door="cluster">Change</To>
