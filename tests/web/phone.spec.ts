@@ -196,7 +196,8 @@ test("a phone has a bottom bar, Back closes what is open, Enter makes a line, an
     await press(dialog, "Send to everybody");
     await ann.daemon!.says(/Tides <b>today/);
     await ann.run("get", await ann.daemon!.says(/"id":"(\w+)","name":"2 items"/), "--to", ann.folder);
-    expect(readFileSync(join(ann.folder, "a (2).txt"), "utf8")).toBe("second");
+    const saved = readdirSync(ann.folder, { recursive: true, encoding: "utf8" }).find((it) => it.endsWith("a (2).txt"));
+    expect(readFileSync(join(ann.folder, saved!), "utf8")).toBe("second");
     await expect.poll(() => page.evaluate(() => caches.has("rockpool-share"))).toBe(false);
   });
 });
