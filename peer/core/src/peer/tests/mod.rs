@@ -3,8 +3,8 @@
 mod board;
 mod compat;
 mod conversation;
-mod extra_connections;
 mod delivery;
+mod extra_connections;
 mod fault_injection;
 mod file_transfer;
 mod history;
