@@ -7,7 +7,7 @@ use super::{DeviceSecret, Home};
 use crate::api::{ApiError, ErrorCode};
 
 /// What follows from moving a file away, by the end of its name.
-const WITHOUT_FILE: [(&str, &str); 10] = [
+const WITHOUT_FILE: [(&str, &str); 11] = [
     ("device.key", "and log in as a new device: rockpool login NAME"),
     ("account.key", "and fetch the key: rockpool device link   (or, with no other device left: rockpool recover)"),
     ("session.json", "and log in again: rockpool login NAME"),
