@@ -145,7 +145,7 @@ fn names_words_reactions_and_options_mean_what_was_typed() -> Result<()> {
     assert!(reacted["reactions"][0]["count"] == 2 && reacted["unmatched_mentions"].is_null(), "{reacted}");
     // Earlier releases compare the bytes, so the entry itself has the first spelling.
     let is_anns = |event: &Value| event["event"] == "reacted" && event["by"]["author"] == "Ann";
-    assert_eq!(at_gus.wait_for("Ann's reaction", DEADLINE, is_anns)?["sign"], "👍\u{fe0f}");
+    assert_eq!(at_gus.wait_for("Ann's reaction", DEADLINE, is_anns)?.1["sign"], "👍\u{fe0f}");
     assert_eq!(ann.must(&["edit", &id, "-1", "from", "@gus", "and", "@ann"])?["unmatched_mentions"], json!(["ann"]));
 
     let whisper = ann.must(&["whisper", "gus/telephone", "psst"])?;
