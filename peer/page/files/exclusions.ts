@@ -33,7 +33,7 @@ export class Exclusions {
   /** Returns the rules inside `folder`. A bad ignore file is an error: going on would share what it was to keep. */
   async inside(folder: string[], find: (name: string) => Promise<File> | File | undefined): Promise<Exclusions> {
     let inherited = this.inherited;
-    for (const name of this.obeysGit ? [".gitignore", ".rockpoolignore"] : [".rockpoolignore"]) {
+    for (const name of [...(this.obeysGit ? [".gitignore"] : []), ".rockpoolignore.txt", ".rockpoolignore"]) {
       try {
         const file = await find(name);
         const patterns = file ? parsePatterns(await readText(file)) : [];

@@ -45,7 +45,8 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
         (false, Some(_)) => return invalid("--name is for standard input: rockpool send - --name NAME"),
         (false, None) => (None, paths),
     };
-    let paths = paths.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
+    let paths: Vec<PathBuf> = paths.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
+    let exclude = Vec::from_iter(exclude.into_iter().map(|text| pattern_of_local_path(&text, &paths).unwrap_or(text)));
     // Prefer the request that the daemon of an earlier release knows too.
     let request = match exclude.is_empty() && !gitignore {
         true => Request::Send { paths, portable },
@@ -62,4 +63,20 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
         other => return Err(unexpected_reply_error(&other)),
     }
     Ok(())
+}
+
+/// Returns the pattern for an exclusion that is the path of something inside the offered paths, as a shell completes it.
+fn pattern_of_local_path(text: &str, offered: &[PathBuf]) -> Option<String> {
+    let path = Path::new(text);
+    // A bare name is a pattern for any depth.
+    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty() && path.symlink_metadata().is_ok())?;
+    let path = folder.canonicalize().ok()?.join(path.file_name()?);
+    let mut tops = offered.iter().filter_map(|top| top.canonicalize().ok());
+    let top = tops.find(|top| path.starts_with(top))?;
+    let mut pattern = String::from("/");
+    for character in path.strip_prefix(top.parent()?).ok()?.to_str()?.chars() {
+        pattern.extend("*?[\\".contains(character).then_some('\\'));
+        pattern.push(character);
+    }
+    Some(pattern)
 }

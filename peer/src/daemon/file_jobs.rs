@@ -104,6 +104,9 @@ fn open(
 
 /// Checks every item against the disk, hashing each file that could be complete.
 fn audit(files: Download, earlier: &[EarlierDownload]) -> Result<JobOutput, DiskError> {
+    for (old, manifest) in replaced(earlier) {
+        files.make_room_among(&open(manifest.clone(), old)?, |position| old.placement.may_delete(position))?;
+    }
     let states = (0..).zip(files.manifest().items()).map(|(position, _)| {
         Ok(match files.audit(position)? {
             ItemDiskState::Finished => FileState::Complete,

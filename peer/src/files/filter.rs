@@ -35,7 +35,9 @@ impl Filter {
     /// Reads the ignore files of a folder whose path in the offer has `depth` names. One that cannot be read is an
     /// error, since going on would offer files that the user meant to keep.
     pub(super) fn enter_folder(&mut self, folder: &Path, depth: usize) -> Result<(), WalkError> {
-        for name in self.gitignore.then_some(".gitignore").into_iter().chain([".rockpoolignore"]) {
+        // Notepad and TextEdit add `.txt` to a name without showing it.
+        for name in self.gitignore.then_some(".gitignore").into_iter().chain([".rockpoolignore.txt", ".rockpoolignore"])
+        {
             let path = folder.join(name);
             // The lookup also fails in a folder that cannot be searched, where no file can be read either.
             if path.symlink_metadata().is_err() {

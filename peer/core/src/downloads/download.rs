@@ -267,6 +267,10 @@ impl<E: Clone + Display> Download<E> {
             }
             Step::Placing(_) | Step::Scanning | Step::SavingJournal | Step::Allocating | Step::SavingFolders => {
                 let waiters = self.give_up_attempt(out);
+                // Only a scan learns which files were there before, so the next attempt must begin with one.
+                if matches!(step, Step::Scanning) {
+                    self.record.manifest = None;
+                }
                 self.record.fail(message);
                 self.save_then(Step::SavingFailure(waiters, error), out);
             }

@@ -38,7 +38,12 @@ impl Download {
             Ok(found) if found.is_symlink() => {
                 return Err(self.in_the_way(Some(item), "a symbolic link is in its path; it is not followed"));
             }
-            Ok(_) => return Err(self.in_the_way(Some(item), "a file exists where a folder is needed")),
+            Ok(_) => {
+                return Err(self.in_the_way(
+                    Some(item),
+                    "a file exists where a folder is needed; move it away, or use another --to",
+                ));
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => match missing {
                 IfMissing::Skip => return Ok(None),
                 IfMissing::Make => {

@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use cap_std::fs::{Dir, MetadataExt};
-use rockpool_peer_core::{Item, ItemKind};
+use rockpool_peer_core::{FileName, Item, ItemKind};
 
 use super::rename::exchange;
 use super::{Download, FREE_SPACE_RESERVE_BYTES, IfMissing, Result, indexed_files};
@@ -108,12 +108,44 @@ impl Download {
                 _ => {}
             }
         }
-        for item in old.made().into_iter().rev().filter_map(|position| old.manifest.items().get(position as usize)) {
-            if let (None, Ok(Some(parent))) = (position_of(item), old.open_parent_folder(item, IfMissing::Skip)) {
-                let _ = parent.remove_dir(old.layout.local_name(&item.path));
+        old.remove_empty_folders(|item| position_of(item).is_none());
+        Ok(())
+    }
+
+    /// Removes the unedited files and the folders that `old` created where this download needs the other kind. They
+    /// cannot wait until the download is complete, since a folder has no numbered name.
+    pub(crate) fn make_room_among(&self, old: &Download, was_created: impl Fn(u32) -> bool) -> Result<()> {
+        if old.root_path != self.root_path {
+            return Ok(());
+        }
+        let items = self.manifest.items();
+        let is_wanted_as = |path: &[FileName], is_file: bool| {
+            let position = items.binary_search_by(|it| it.path.as_slice().cmp(path));
+            position.is_ok_and(|at| items[at].is_file() == is_file && !self.is_skipped(at as u32))
+        };
+        let is_in_the_way = |item: &Item| {
+            is_wanted_as(&item.path, !item.is_file())
+                || (1..item.path.len()).any(|depth| is_wanted_as(&item.path[..depth], true))
+        };
+        for (_, item) in indexed_files(&old.manifest).filter(|(at, item)| was_created(*at) && is_in_the_way(item)) {
+            if let Some((parent, name, stamp)) = old.find_unedited(item)?
+                && stamp_of(&parent, &name).is_ok_and(|now| now == stamp)
+            {
+                parent.remove_file(&name).map_err(|error| self.io_error(Some(item), error))?;
             }
         }
+        old.remove_empty_folders(is_in_the_way);
         Ok(())
+    }
+
+    /// Removes the chosen folders that this download created, unless they hold anything.
+    fn remove_empty_folders(&self, is_chosen: impl Fn(&Item) -> bool) {
+        let made = self.made().into_iter().rev().filter_map(|position| self.manifest.items().get(position as usize));
+        for item in made.filter(|item| is_chosen(item)) {
+            if let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip) {
+                let _ = parent.remove_dir(self.layout.local_name(&item.path));
+            }
+        }
     }
 
     /// Finds an item's file if it still has the downloaded content. The metadata is from before it was hashed.

@@ -64,6 +64,39 @@ async fn replacing_fetches_only_changes_and_keeps_every_local_edit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn files_and_folders_trade_places_and_an_edit_in_the_way_only_delays_updates() {
+    let hub = Hub::start().await;
+    let (ann, bob) = open_pair(&hub).await;
+    let (from, to) = (ann.folder().join("p"), bob.folder().join("in/p"));
+    write_files(&from, &[("a", "1"), ("b", "2"), ("d/e/x", "3"), ("edited", "4")]);
+    bob.expect(&["get", &ann.send_to(&bob, &["p"]).await, "--to", "in"], 0, &[]).await;
+    write_files(&to, &[("edited", "mine")]);
+
+    fs::remove_dir_all(&from).unwrap();
+    write_files(&from, &[("a/x", "5"), ("b", "6"), ("d", "7"), ("edited/x", "8")]);
+    let id = ann.send_to(&bob, &["p"]).await;
+    bob.expect(&["get", &id, "--to", "in", "--replace"], 2, &["p/edited", "move it away"]).await;
+    fs::rename(to.join("edited"), to.join("mine")).unwrap();
+    bob.expect(&["get", &id, "--to", "in", "--replace"], 0, &[]).await;
+    assert_eq!(list_files(&to), ["a/x=5", "b=6", "d=7", "edited/x=8", "mine=mine"]);
+
+    write_files(&from, &[("b", "99")]);
+    bob.expect(&["get", &ann.send_to(&bob, &["p"]).await, "--to", "in", "--replace"], 0, &[]).await;
+    assert_eq!(list_files(&to), ["a/x=5", "b=99", "d=7", "edited/x=8", "mine=mine"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn exclusions_may_be_local_paths_or_in_an_ignore_file_that_an_editor_has_renamed() {
+    let hub = Hub::start().await;
+    let ann = TestDevice::open(&hub, "ann").await;
+    let files = [("kept", ""), ("a [1]", ""), ("sub/b", ""), ("c", ""), (".rockpoolignore.txt", "c\r\n.*")];
+    write_files(&ann.folder().join("far/p"), &files);
+    let absolute = ann.folder().join("far/p/sub/b");
+    let id = ann.send_to(&ann, &["far/p", "--exclude", "./far/p/a [1]", "--exclude", absolute.to_str().unwrap()]).await;
+    ann.expect(&["offers", &id, "--files"], 0, &["p/kept", "in 1 file"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn another_members_offer_of_the_same_name_replaces_nothing() {
     let hub = Hub::start().await;
     let ((ann, bob), cleo) = (open_pair(&hub).await, TestDevice::open(&hub, "cleo").await);
