@@ -17,7 +17,8 @@ Examples:
 
 Rows, by round trip in ms and loss in percent. `clean` stands for all that begin with `clean-`:
   clean-2 clean-30 clean-100 loss-30-0.1 loss-30-1 loss-100-1 jitter reorder
-  tab-direct tab-30-0.1 tab-30-1 tab-100-1 gigabit-0 gigabit-100-0 gigabit-100-1 direct
+  tab-direct tab-30-0.1 tab-30-1 tab-100-1 from-tab-30 from-tab-50-0.5
+  gigabit-0 gigabit-100-0 gigabit-100-1 direct
   chat cubic files-2000 files-80000 seeders message-size link-check
 
 Everything runs in network namespaces without a route out. A rival that is not installed is

@@ -93,13 +93,25 @@ pub(super) enum Outcome {
 fn parse(line: &str, pool: &str) -> Result<Cli, String> {
     let name = line.split_whitespace().next().unwrap_or_default();
     if !name.starts_with('-') && !is_command(name) {
-        return Err(format!("There is no command /{name}; /help lists them. To send this as text, begin it with //"));
+        let hint = similar_command(name).map(|it| format!(" Did you mean '{it}'?")).unwrap_or_default();
+        return Err(format!(
+            "There is no command /{name}; /help lists them.{hint} To send this as text, begin it with //"
+        ));
     }
     let read = |pool| {
         let arguments = to_cli_arguments(line, pool)?;
         Cli::try_parse_from(arguments).map_err(|error| error.to_string().replace("rockpool ", "/"))
     };
     read(Some(pool)).or_else(|usage: String| read(None).map_err(|_| usage))
+}
+
+/// Returns the command that clap suggests for a mistyped name.
+fn similar_command(name: &str) -> Option<String> {
+    match Cli::try_parse_from(["rockpool", name]).err()?.get(clap::error::ContextKind::SuggestedSubcommand)? {
+        // The closest one comes last.
+        clap::error::ContextValue::Strings(names) => names.last().cloned(),
+        _ => None,
+    }
 }
 
 /// Converts a slash command to CLI arguments.

@@ -54,7 +54,8 @@ pub(super) fn run(
                     old.placement.created_folders.iter().filter_map(|at| old_manifest.items().get(*at as usize));
                 let kept =
                     created.filter_map(|item| manifest.items().binary_search_by(|it| it.path.cmp(&item.path)).ok());
-                files.remember_made(kept.map(|position| position as u32));
+                let folders = kept.filter(|position| !manifest.items()[*position].is_file());
+                files.remember_made(folders.map(|position| position as u32));
             }
             Outcome::Allocated(files.made())
         }

@@ -87,7 +87,8 @@ fn after_signs(text: &str) -> impl Iterator<Item = usize> {
     let signs = text.match_indices(['@', '＠']).take(SIGNS_MAX);
     signs
         .filter(move |(at, _)| {
-            !text[..*at].ends_with(is_spaced_letter) && !(text[..*at].ends_with('/') && is_in_link(&text[..*at]))
+            let before = &text[..*at];
+            !(before.ends_with(is_spaced_letter) || (before.ends_with('/') && is_in_link(before)))
         })
         .map(|(at, sign)| at + sign.len())
 }

@@ -98,7 +98,8 @@ impl Download {
                 _ if in_use.contains(&folder.join(&name)) || inodes.contains(&stamp.inode) => {}
                 // The new file has the proper name already if the old one was stored as `name (1)`.
                 Some((position, new_name)) if new_name != self.layout.local_name(&old_item.path) => {
-                    if replace_if_unedited(&parent, new_name, &name, stamp).map_err(failed)? {
+                    let is_replaced = replace_if_unedited(&parent, new_name, &name, stamp).map_err(failed)?;
+                    if is_replaced {
                         self.set_finished(position, &self.manifest.items()[position as usize], &name, None);
                     }
                 }
