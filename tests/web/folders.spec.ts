@@ -104,6 +104,7 @@ test("limits and accepted devices are set on the page", async ({ world }) => {
   expect(await ben.run("limit", "--relay", "on")).toMatchObject({ relays_files: true });
   await inspect(page, "transfer-settings");
 
+  await page.getByLabel("Download without asking from").selectOption({ label: "ann/laptop" });
   await button(page, "Accept its offers").click();
   await expect(button(page, "Stop accepting")).toBeVisible();
   await ann.run("send", writeFolder(join(ann.folder, "scans"), { "1.pdf": "scan" }));
@@ -141,6 +142,7 @@ test("a tab accepts offers, follows a new version, and fetches only what changed
   const [ann] = await world.pool("ann");
   const page = await guestTab(world, ann);
   await page.getByText("Transfer settings").click();
+  await page.getByLabel("Download without asking from").selectOption({ label: "ann/laptop" });
   await button(page, "Accept its offers").click();
   await expect(button(page, "Stop accepting")).toBeVisible();
 

@@ -64,7 +64,7 @@ export function TransferSettings() {
               </Show>
             </Form>
             <ExclusionSettings />
-            <Form deed="Accept its offers" onSubmit={accept}>
+            <div class="stack">
               <For each={current().accepted}>
                 {(it) => (
                   <p class="row small">
@@ -78,9 +78,16 @@ export function TransferSettings() {
                   </p>
                 )}
               </For>
-              <Choice label="Download without asking from" name="from" among={Object.fromEntries(otherDevices())} />
-              <Field label="Largest offer, MB" name="size" value="10000" {...NUMBER} />
-            </Form>
+              <Show
+                when={otherDevices().length > 0}
+                fallback={<p class="muted small">There is no other device to accept offers from.</p>}
+              >
+                <Form deed="Accept its offers" onSubmit={accept}>
+                  <Choice label="Download without asking from" name="from" among={Object.fromEntries(otherDevices())} />
+                  <Field label="Largest offer, MB" name="size" value="10000" {...NUMBER} />
+                </Form>
+              </Show>
+            </div>
           </div>
         )}
       </Show>

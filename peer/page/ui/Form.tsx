@@ -1,6 +1,6 @@
 // Forms that wait for their answer, say what went wrong, and keep what was typed.
 
-import { type JSX, type ParentProps, Show, createSignal, createUniqueId, splitProps } from "solid-js";
+import { For, type JSX, type ParentProps, Show, createSignal, createUniqueId, splitProps } from "solid-js";
 import { ApiError } from "../api";
 import { sentence } from "./sentence";
 
@@ -81,11 +81,14 @@ export function Choice(props: { label: string; name: string; value?: unknown; am
     <div class="field">
       <label for={id}>{props.label}</label>
       <select id={id} name={props.name}>
-        {Object.entries(props.among).map(([value, words]) => (
-          <option value={value} selected={value === String(props.value)}>
-            {words}
-          </option>
-        ))}
+        {/* Keyed by value, so that what is chosen stays chosen when the list is refreshed. */}
+        <For each={Object.keys(props.among)}>
+          {(value) => (
+            <option value={value} selected={value === String(props.value)}>
+              {props.among[value]}
+            </option>
+          )}
+        </For>
       </select>
     </div>
   );
