@@ -29,7 +29,11 @@ impl PoolDaemon {
         let (open, downloads) = (&self.open, &mut self.downloads);
         match request {
             FileRequest::Send { paths, portable, to } => {
-                self.start_offer(OfferRequest { paths, portable, filter: Filter::default(), to }, caller)
+                // The page has filtered what it uploads, by rules that may override a `.rockpoolignore` file.
+                let spools = self.home.spools_path(&self.pool.to_string());
+                let is_upload = paths.iter().all(|path| path.starts_with(&spools));
+                let filter = if is_upload { Filter::keeping_everything() } else { Filter::default() };
+                self.start_offer(OfferRequest { paths, portable, filter, to }, caller)
             }
             FileRequest::SendFiltered { paths, portable, exclude, gitignore } => match Filter::new(&exclude, gitignore)
             {

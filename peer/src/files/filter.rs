@@ -17,6 +17,7 @@ pub(crate) struct Filter {
     /// The user's patterns, each with its text until it has matched.
     exclude: Vec<(Pattern, Option<String>)>,
     gitignore: bool,
+    skips_ignore_files: bool,
     /// The patterns of the enclosing folders' ignore files, outermost first, each with its folder's depth.
     inherited: Vec<(usize, Pattern)>,
 }
@@ -24,7 +25,12 @@ pub(crate) struct Filter {
 impl Filter {
     pub(crate) fn new(exclude: &[String], gitignore: bool) -> Result<Filter, PatternError> {
         let exclude = Pattern::parse_all(exclude)?.into_iter().zip(exclude.iter().cloned().map(Some)).collect();
-        Ok(Filter { exclude, gitignore, inherited: Vec::new() })
+        Ok(Filter { exclude, gitignore, ..Filter::default() })
+    }
+
+    /// Returns a filter that leaves nothing out, whatever the ignore files say.
+    pub(crate) fn keeping_everything() -> Filter {
+        Filter { skips_ignore_files: true, ..Filter::default() }
     }
 
     /// Returns the user's patterns that have matched nothing.
@@ -35,6 +41,9 @@ impl Filter {
     /// Reads the ignore files of a folder whose path in the offer has `depth` names. One that cannot be read is an
     /// error, since going on would offer files that the user meant to keep.
     pub(super) fn enter_folder(&mut self, folder: &Path, depth: usize) -> Result<(), WalkError> {
+        if self.skips_ignore_files {
+            return Ok(());
+        }
         for name in self.gitignore.then_some(".gitignore").into_iter().chain([".rockpoolignore"]) {
             let path = folder.join(name);
             // The lookup also fails in a folder that cannot be searched, where no file can be read either.
