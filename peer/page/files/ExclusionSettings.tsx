@@ -1,12 +1,12 @@
 // What this browser leaves out of every folder that it shares.
 
-import { createUniqueId } from "solid-js";
+import { type JSX, createUniqueId } from "solid-js";
 import { useApp } from "../context";
 import { type Entered, Form, Tick, VERBATIM } from "../ui/Form";
 import { excludedPatterns, gitignoreSetting, setExcludedPatterns, setGitignoreSetting } from "./exclusions";
 import { parsePatterns } from "./patterns";
 
-export function ExclusionSettings() {
+export function ExclusionSettings(): JSX.Element {
   const { notify } = useApp();
   const id = createUniqueId();
 

@@ -1,6 +1,6 @@
 // The files of an offer, with a filter and a choice of which to download.
 
-import { For, Show, createSignal, onCleanup } from "solid-js";
+import { type JSX, For, Show, createSignal, onCleanup } from "solid-js";
 import { bytes, counted } from "../../../proto/pages/format";
 import type { OfferedFile } from "../api";
 import { useApp } from "../context";
@@ -11,7 +11,7 @@ import { Name } from "./parts";
 const ROWS_MAX = 200;
 
 /** Without `onPick`, the files are only listed. It receives the patterns of the ticked files. */
-export function FileList(props: { offer: string; onPick?: (only: string[]) => void }) {
+export function FileList(props: { offer: string; onPick?: (only: string[]) => void }): JSX.Element {
   const { device, attempt } = useApp();
   const [files, setFiles] = createSignal<OfferedFile[]>([]);
   const [filter, setFilter] = createSignal("");

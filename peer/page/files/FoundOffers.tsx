@@ -1,13 +1,13 @@
 // The offers, open or ended, whose names match a search.
 
-import { For, createEffect, createSignal, onCleanup } from "solid-js";
+import { type JSX, For, createEffect, createSignal, onCleanup } from "solid-js";
 import type { PastOffer } from "../api";
 import { useApp } from "../context";
 import { OfferCard } from "./OfferCard";
 
 const RESULTS_MAX = 10;
 
-export function FoundOffers(props: { words: string[]; from?: string }) {
+export function FoundOffers(props: { words: string[]; from?: string }): JSX.Element {
   const { device, attempt } = useApp();
   const [found, setFound] = createSignal<PastOffer[]>([]);
   createEffect(() => {

@@ -1,12 +1,12 @@
 // Who fetches one of this device's offers, and who is done.
 
-import { Index, Show } from "solid-js";
+import { type JSX, Index, Show } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import type { UploadView } from "../api";
 
 const STATES = { fetching: "is fetching", interrupted: "has stopped", done: "is done" };
 
-export const Receivers = (props: { of: UploadView }) => (
+export const Receivers = (props: { of: UploadView }): JSX.Element => (
   <>
     <Show when={props.of.paused}>
       <p class="note warn small" dir="auto">

@@ -1,6 +1,6 @@
 // This device's rate limits, what it leaves out of folders, and the devices whose offers it downloads without asking.
 
-import { For, Show, createSignal } from "solid-js";
+import { type JSX, For, Show, createSignal } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import type { TransferSettingsView } from "../api";
 import { useApp, usePool } from "../context";
@@ -12,7 +12,7 @@ const toBytes = (megabytes: string) => Math.round(Number(megabytes) * 1e6);
 const toMegabytes = (count: number | null) => (count ? count / 1e6 : "");
 const NUMBER = { type: "number", min: "0", step: "any" } as const;
 
-export function TransferSettings() {
+export function TransferSettings(): JSX.Element {
   const { device, home, attempt, notify } = useApp();
   const pool = usePool();
   const [settings, setSettings] = createSignal<TransferSettingsView>();

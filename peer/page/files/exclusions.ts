@@ -28,7 +28,8 @@ export class Exclusions {
     private inherited: [number, Pattern][],
   ) {}
 
-  static ofSettings = () => new Exclusions(parsePatterns(excludedPatterns() ?? ""), gitignoreSetting() === "on", []);
+  static ofSettings = (): Exclusions =>
+    new Exclusions(parsePatterns(excludedPatterns() ?? ""), gitignoreSetting() === "on", []);
 
   /** Returns the rules inside `folder`. A bad ignore file is an error: going on would share what it was to keep. */
   async inside(folder: string[], find: (name: string) => Promise<File> | File | undefined): Promise<Exclusions> {

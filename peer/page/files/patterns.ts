@@ -84,5 +84,5 @@ export function parsePatterns(text: string): Pattern[] {
   });
 }
 
-export const matches = (pattern: Pattern, path: string[], isFolder: boolean) =>
+export const matches = (pattern: Pattern, path: string[], isFolder: boolean): boolean =>
   (isFolder || !pattern.isFolderOnly) && matchesSequence(pattern.steps, path);

@@ -6,14 +6,14 @@ const NO_GUESTS = "?account";
 const unwrapped = (pasted: string) => pasted.replace(/[\s>]/g, "");
 
 /** Returns whether pasted text has an invite, and not only a cluster's address. */
-export const hasInvite = (pasted: string) => /(\/|%(25)?2F|_)invite(\/|%(25)?2F|_)/i.test(unwrapped(pasted));
+export const hasInvite = (pasted: string): boolean => /(\/|%(25)?2F|_)invite(\/|%(25)?2F|_)/i.test(unwrapped(pasted));
 
 /** Returns whether a pasted invite, or the link that opened the page, is for a pool that admits no guests. */
-export const needsAccount = (invite: string) =>
+export const needsAccount = (invite: string): boolean =>
   location.search === NO_GUESTS || /account(#|%(25)?23|\*)/.test(unwrapped(invite));
 
 /** Removes the cluster's address, which only the program needs, from the address bar. */
-export function dropClusterQuery() {
+export function dropClusterQuery(): void {
   if (!location.search.startsWith("?cluster")) return;
   const query = /(,|%2C)account$/i.test(location.search) ? NO_GUESTS : "";
   history.replaceState(history.state, "", `${location.pathname}${query}${location.hash}`);

@@ -11,10 +11,10 @@ const decomposedCaseless = (text: string) =>
   text.replace(INVISIBLE, "").normalize("NFKD").toLowerCase().toUpperCase().toLowerCase().replaceAll("ς", "σ");
 
 /** Returns a key that ignores case, normalization form, character width, variation selectors and invisible marks. */
-export const caseless = (text: string) => decomposedCaseless(text).normalize();
+export const caseless = (text: string): string => decomposedCaseless(text).normalize();
 
 /** Returns a key that also ignores accents, the typography of quotes and dashes, and the kind and amount of space. */
-export const fold = (text: string) =>
+export const fold = (text: string): string =>
   decomposedCaseless(text)
     .replace(OPTIONAL_MARKS, "")
     .replace(/\s+/g, " ")
@@ -25,4 +25,4 @@ export const fold = (text: string) =>
     .normalize();
 
 /** Returns whether a text contains what was typed into a filter. */
-export const matchesFilter = (text: string, typed: string) => fold(text).includes(fold(typed).trim());
+export const matchesFilter = (text: string, typed: string): boolean => fold(text).includes(fold(typed).trim());
