@@ -111,7 +111,7 @@ test("an old cached build works with a new node, and updates only to a whole bui
   expect(await build()).toBe("first");
   await inspect(page, "update");
   await press(page, "Reload");
-  await expect.poll(build).toBe("second");
+  await expect.poll(build, { timeout: 400_000 }).toBe("second");
   await expect(message(page, "in the first build")).toBeVisible();
   await expect.poll(() => page.evaluate(() => caches.keys())).toEqual(["rockpool-build-second"]);
 });

@@ -9,6 +9,8 @@ import type { FromServiceWorker, ToServiceWorker } from "./messages";
 const CHECK_INTERVAL_MS = 3_600_000;
 const CHECK_PAUSE_MS = 60_000;
 const ANSWER_TIMEOUT_MS = 5_000;
+/** A new worker takes over once the old one is idle. After a fetch, Chromium may take 30 s to see that. */
+const ACTIVATION_TIMEOUT_MS = 40_000;
 
 /** Missing in some private windows. The app then needs the network to start. */
 const container = navigator.serviceWorker as ServiceWorkerContainer | undefined;
@@ -33,7 +35,7 @@ function hasOwnBuild(worker: ServiceWorker) {
 function activate(worker: ServiceWorker) {
   return new Promise<void>((resolve) => {
     container?.addEventListener("controllerchange", () => resolve(), { once: true });
-    setTimeout(resolve, ANSWER_TIMEOUT_MS);
+    setTimeout(resolve, ACTIVATION_TIMEOUT_MS);
     worker.postMessage({ type: "activate" } satisfies ToServiceWorker);
   });
 }
@@ -45,6 +47,8 @@ function activate(worker: ServiceWorker) {
 export async function switchToNewestBuild(): Promise<void> {
   const registration = await container?.getRegistration().catch(() => undefined);
   if (registration?.waiting) await activate(registration.waiting);
+  // An activation that comes too late deletes this build's files under the running device.
+  if (registration?.waiting) container?.addEventListener("controllerchange", () => location.reload(), { once: true });
   if (hasWorkerChanged && container?.controller && !(await hasOwnBuild(container.controller))) {
     location.reload();
     await new Promise(() => {});
