@@ -43,6 +43,13 @@ test("every kind of talk goes both ways between the page and a command line", as
   await close(bob);
   await ann.open();
   const page = await world.pageOf(ann, { hasTouch: true });
+  // A laptop with a touch screen, where Enter sends. Chromium's emulation would make it a phone.
+  const pretendFinePointer = () => {
+    const match = matchMedia.bind(window);
+    window.matchMedia = (query) => match(query === "(pointer: coarse)" ? "not all" : query);
+  };
+  await page.addInitScript(pretendFinePointer);
+  await page.evaluate(pretendFinePointer);
   const [box, spoken] = [composer(page), page.getByRole("log", { name: "Just said" })];
 
   await test.step("what was missed is marked, and then takes its place in the middle", async () => {
