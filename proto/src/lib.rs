@@ -41,6 +41,10 @@ pub mod cluster {
 pub mod meta {
     pub mod v1 {
         include!(concat!(env!("OUT_DIR"), "/rockpool.meta.v1.rs"));
+
+        // prost does not derive `Eq` for messages with lists of messages. These hold no floats.
+        impl Eq for MailboxRequest {}
+        impl Eq for MailboxReply {}
     }
 }
 

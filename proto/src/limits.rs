@@ -114,6 +114,24 @@ pub const DEPOSITS_PER_ACCOUNT_MAX: usize = 256;
 pub const NOTICES_MAX: usize = 100;
 /// Milliseconds for which the cluster stores a notice.
 pub const NOTICE_LIFE_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+/// Milliseconds for which a pool's mailbox holds an entry or a key that some device has not fetched.
+pub const MAILBOX_LIFE_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
+/// The maximum bytes of one device's entries in a pool's mailbox. Beyond this, its oldest are dropped.
+pub const MAILBOX_BYTES_PER_DEVICE_MAX: u64 = 16 * 1024 * 1024;
+/// The maximum bytes of all entries in a pool's mailbox. Beyond this, new ones are refused.
+pub const MAILBOX_BYTES_PER_POOL_MAX: u64 = 64 * 1024 * 1024;
+/// The maximum number of devices in a pool whose mailbox works. The cluster tracks each one's position in each chain.
+pub const MAILBOX_DEVICES_MAX: usize = 256;
+/// The maximum number of entries that one call stores in a mailbox.
+pub const MAILBOX_ENTRIES_PER_CALL_MAX: usize = 128;
+/// The maximum number of epoch keys that a mailbox holds for one device, and that one call names.
+pub const MAILBOX_KEYS_MAX: usize = 128;
+/// The maximum number of a mailbox's entries that are examined for an unread count.
+pub const UNREAD_COUNTED_MAX: usize = 200;
+/// The maximum number of a device's Web Push subscriptions. A further one replaces the oldest.
+pub const PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX: usize = 4;
+/// The maximum length of a Web Push endpoint.
+pub const PUSH_ENDPOINT_BYTES_MAX: usize = 1_024;
 /// The maximum number of a pool's announcements that are pinned. The newest ones are.
 pub const ANNOUNCEMENTS_PINNED_MAX: usize = 64;
 /// The maximum number of points in one stroke on a whiteboard. A longer line is several strokes.

@@ -47,7 +47,7 @@ pub use transfer::manifest;
 
 pub use aliases::*;
 pub use api::call::{Call, CallError, CallId, CallReply};
-pub use api::event::{Event, Warning};
+pub use api::event::{Event, MailboxNotice, Warning};
 pub use api::input::{BoardCommand, Command, CommandId, Input, LiveCommand, TransferCommand, WhisperContent};
 pub use api::output::{Output, Refusal, Reply};
 pub use api::range_job::RangeJob;

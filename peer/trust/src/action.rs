@@ -152,3 +152,21 @@ pub enum Action {
     /// listed in that commit.
     SetKey(AccountKey),
 }
+
+/// The invite id that marks a commit as a change of the mailbox setting. Real ids are random.
+const MAILBOX_SETTING: InviteId = InviteId(*b"setting: mailbox");
+
+impl Action {
+    /// Returns the action that switches the pool's mailbox on or off. It has an effect only if an owner commits it.
+    ///
+    /// Earlier releases reject an unknown action, and rules that look unchanged to them. So the setting is encoded as an
+    /// invite without uses, which they accept and forget.
+    pub fn set_mailbox(on: bool) -> Action {
+        Action::Invite { id: MAILBOX_SETTING, key: [u8::from(on); 32], uses: 0, expires_at_ms: 0 }
+    }
+
+    /// Returns the value that the action sets, if it was made by [`Action::set_mailbox`].
+    pub fn mailbox_setting(&self) -> Option<bool> {
+        [false, true].into_iter().find(|on| *self == Action::set_mailbox(*on))
+    }
+}

@@ -21,6 +21,7 @@ mod handback;
 pub mod identity;
 mod invite;
 mod ledger;
+pub mod mailbox;
 mod report;
 mod sequencer;
 mod strikes;

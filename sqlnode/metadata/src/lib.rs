@@ -7,6 +7,7 @@
 //!   meta          the tables of accounts, pools and presence, and the SQL on them; `meta::compat` supports older data
 //!   rate_limits   limits on the calls of accounts and devices
 //!   ice           STUN and TURN servers for devices
+//!   web_push      the allowed push services, and VAPID
 //!   network       client addresses, as limits count them
 //!   database      the transaction interface
 //! ```
@@ -33,3 +34,4 @@ pub mod meta;
 pub mod network;
 mod rate_limits;
 pub mod services;
+pub mod web_push;

@@ -52,10 +52,16 @@ pub(crate) enum CallKind {
     Password,
     /// Reading or rotating the account's secret, which precedes each use of saved messages.
     Secrets,
+    /// An exchange with a pool's mailbox: a poll, or up to a page of entries.
+    Mailbox,
+    /// Counting what waits in all of an account's pools.
+    Unread,
+    /// Managing Web Push subscriptions.
+    Push,
 }
 
 /// For each kind of call: its description in error messages, a device's burst, and the time to regain one call.
-const RATE_LIMITS: [(CallKind, &str, u32, Duration); 17] = [
+const RATE_LIMITS: [(CallKind, &str, u32, Duration); 20] = [
     (CallKind::Any, "made so many requests", 1_000, Duration::from_millis(50)),
     (CallKind::LogIn, "logged in so often", 30, Duration::from_secs(60)),
     (CallKind::ConfirmLink, "tried so many codes", 10, Duration::from_secs(60)),
@@ -73,6 +79,9 @@ const RATE_LIMITS: [(CallKind, &str, u32, Duration); 17] = [
     (CallKind::Commit, "changed pools so often", 1_000, Duration::from_secs(2)),
     (CallKind::Password, "was asked for the password so often", 10, Duration::from_secs(30)),
     (CallKind::Secrets, "fetched the account's secrets so often", 1_000, Duration::from_secs(1)),
+    (CallKind::Mailbox, "used the mailbox so often", 1_000, Duration::from_millis(200)),
+    (CallKind::Unread, "counted unread messages so often", 200, Duration::from_secs(2)),
+    (CallKind::Push, "changed its push subscriptions so often", 60, Duration::from_secs(30)),
 ];
 
 /// An account's rate limit, as a multiple of a device's.

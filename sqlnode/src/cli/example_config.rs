@@ -29,6 +29,7 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("otlp", "http://127.0.0.1:4317"),
     ("sql_memory", "2GB"),
     ("passkey_origin", "https://chat.example.org"),
+    ("push_services", "https://push.example.org"),
     ("stun", "0.0.0.0:3478"),
     ("ice_servers", "stun:turn.example.org:3478 turn:turn.example.org:3478"),
     ("turn_secret_file", "/etc/rockpool/turn-secret"),

@@ -376,6 +376,18 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "push_services",
+        value_name: "URLS",
+        help: "Web Push services to call besides those of Chrome, Edge, Firefox and Safari, as https://HOST, separated by \
+               commas; the same on all nodes [default: none]",
+        secret: false,
+        set: |config, value| {
+            let urls = value.split(',').map(str::trim).filter(|url| !url.is_empty());
+            config.push_services = urls.map(str::parse).collect::<Result<_, _>>()?;
+            Ok(())
+        },
+    },
+    Setting {
         key: "sign_ups",
         value_name: "WHO",
         help: "Who may create an account at this node: open (anyone), invited (with a pool invite) or closed (no one) [default: open]",

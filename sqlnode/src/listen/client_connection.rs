@@ -31,11 +31,13 @@ use crate::admission::{ConnectionSlot, ResponseGuard, Upload, UploadTracker};
 /// Path prefix of all gRPC calls for devices.
 pub(super) const DEVICE_SERVICES_PREFIX: &str = "/rockpool.meta.v1.";
 /// Path prefixes of the calls that succeed only with a token or a password, and so authenticate the connection.
-const AUTHENTICATING_CALLS: [&str; 13] = [
+const AUTHENTICATING_CALLS: [&str; 15] = [
     "Accounts/",
     "Checkup/",
     "Devices/",
     "Kept/",
+    "Mailbox/",
+    "Push/",
     "Ledgers/",
     "Pools/",
     "Signalling/",

@@ -14,6 +14,7 @@ mod folder_check;
 mod identify;
 mod maintenance;
 mod probe;
+mod push_client;
 mod root_password;
 
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use parking_lot::Mutex;
 use rockpool_metadata::coordinators::Coordinators;
 use rockpool_metadata::ice::{CREDENTIAL_TTL, IceServers};
 use rockpool_metadata::meta::model::SignUpRule;
+use rockpool_metadata::web_push::PushSettings;
 use rockpool_metadata::services::PasswordlessSettings;
 use rockpool_runtime::{Engine, EngineOptions};
 use rockpool_sql::Caches;
@@ -117,6 +119,7 @@ struct NodeContext {
     stopping: CancellationToken,
     root_password: Arc<RootPassword>,
     passwordless: PasswordlessSettings,
+    push: PushSettings,
     sign_ups: SignUpRule,
     sign_ups_per_hour: u32,
     ice: IceServers,
@@ -208,6 +211,7 @@ impl Node {
             ready: Arc::new(AtomicBool::new(false)),
             stopping: CancellationToken::new(),
             root_password,
+            push: push_client::push_settings(&config.push_services, web_url.as_ref()),
             passwordless: PasswordlessSettings {
                 guest_stay: config.guest_stay,
                 passkey_origin: config.passkey_origin.clone(),

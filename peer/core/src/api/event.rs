@@ -146,6 +146,9 @@ pub enum Warning {
     /// The cluster sent an invalid commit, or this device cannot join the MLS group.
     #[error("the pool's ledger does not go on here: {0}")]
     LedgerStuck(String),
+    /// The pool's mailbox was switched on or off, or does not take this device's entries.
+    #[error("{0}")]
+    Mailbox(MailboxNotice),
     /// A seeder sent bytes that do not match the root hash. It is not asked again in this download.
     #[error("{device} sent wrong bytes for file {file} of {download}")]
     WrongBytes {
@@ -212,4 +215,28 @@ pub enum Warning {
         /// The other device's clock minus this device's, in milliseconds; negative if the other is behind.
         ahead_ms: i64,
     },
+}
+
+/// What the user should know about the pool's mailbox.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum MailboxNotice {
+    #[error("this pool's mailbox is on: the cluster holds messages, encrypted, until every device has them")]
+    On,
+    #[error("this pool's mailbox is off: messages reach a device only while another that has them is online")]
+    Off,
+    #[error("this pool's mailbox is full. New messages go into it once the absent devices have fetched theirs")]
+    Full,
+    #[error(
+        "this pool has more than {} devices, so its mailbox is not used. Keep one device online instead",
+        rockpool_proto::limits::MAILBOX_DEVICES_MAX
+    )]
+    TooManyDevices,
+    #[error(
+        "this device's home was restored, copied or lost its history. Its messages go into the mailbox again once it \
+         has been online together with another device of the pool"
+    )]
+    Diverged,
+    #[error("the cluster refuses this device's use of the mailbox: {0}")]
+    Refused(String),
 }

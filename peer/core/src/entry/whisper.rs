@@ -20,6 +20,8 @@ use crate::common::rng::Rng;
 
 /// The byte that marks the end of a whisper's plaintext. Zero padding follows.
 const PADDING_MARK: u8 = 0x80;
+/// The length of the tag at the start of each slot.
+const TAG_BYTES: usize = 8;
 
 impl Whisper {
     /// Encrypts the whisper, for the entry `id`, to the owners of the exchange keys in `readers`.
@@ -60,6 +62,21 @@ impl Whisper {
         let content = key.open(&context, &envelope.sealed)?;
         let end = content.iter().rposition(|byte| *byte != 0).filter(|end| content[*end] == PADDING_MARK)?;
         Whisper::decode(&content[..end])
+    }
+
+    /// Returns an envelope's public key and the tags of its slots. They reveal the number of slots, as its size does.
+    pub(crate) fn recipient_tags(envelope: &Bytes) -> Bytes {
+        let envelope = wire::Envelope::decode(envelope.clone()).unwrap_or_default();
+        let tags = envelope.slots.iter().filter_map(|slot| slot.get(..TAG_BYTES));
+        [&envelope.public_key[..]].into_iter().chain(tags).flatten().copied().collect()
+    }
+
+    /// Returns whether the whisper in entry `id` is for this device, by the tags that the mailbox holds beside it.
+    pub fn is_addressed_to(pool: PoolId, id: EntryId, secret: &ExchangeSecret, tags: &[u8]) -> bool {
+        tags.split_first_chunk().is_some_and(|(public_key, tags)| {
+            let own = secret.shared_tag(public_key, &associated_data(pool, id));
+            tags.chunks(TAG_BYTES).any(|tag| tag == own)
+        })
     }
 
     fn encode(&self) -> Vec<u8> {

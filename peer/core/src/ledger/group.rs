@@ -116,8 +116,8 @@ impl Group {
         self.fork
     }
 
-    /// Adds a neighbour's key, which the caller has checked against the ledger, to the pending effects.
-    pub(super) fn add_key(&mut self, epoch: Epoch, key: Key) {
+    /// Adds a key from another device, which the caller has checked against the ledger, to the pending effects.
+    pub(crate) fn add_key(&mut self, epoch: Epoch, key: Key) {
         self.taken.keys.push((epoch, key));
     }
 

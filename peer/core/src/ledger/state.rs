@@ -278,6 +278,11 @@ impl LedgerState {
 
     // ---- Reading commits ---------------------------------------------------------------------------------------------
 
+    /// Asks the cluster for its new commits at once.
+    pub(crate) fn fetch_commits(&mut self, now: Time) {
+        self.requests.schedule_call_now(now);
+    }
+
     /// Allows the ledger to start with this commit, which upgrades a pool that had no ledger. The device has already
     /// checked the commit's signer before passing it to the peer.
     pub(crate) fn expect_upgrade(&mut self, first: &Commit) {

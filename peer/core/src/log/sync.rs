@@ -124,6 +124,21 @@ impl LogSync {
         })
     }
 
+    /// Returns whether a neighbour's copy of our chain was compared with ours, and none has entries that we lack.
+    pub(crate) fn has_verified_own_chain(&self, log: &MessageLog) -> bool {
+        self.neighbours.values().any(|neighbour| neighbour.compared && neighbour.own_chain.is_done())
+            && !self.has_found_own_fork()
+            && !self.has_unrecovered_own_entries(log.local_device_id(), log)
+    }
+
+    /// Tells the neighbours shortly of entries that did not come over a link.
+    pub(crate) fn announce_entries(&mut self, now: Time, entries: &[Arc<StoredEntry>]) {
+        for entry in entries {
+            self.announce.insert(entry.id.device);
+            self.announce_at.get_or_insert(now.after(ANNOUNCE_BATCH_DELAY));
+        }
+    }
+
     /// Counts the entries of `author` that are known to exist but have not arrived.
     pub(crate) fn missing_entry_count(&self, author: DeviceId, log: &MessageLog) -> u64 {
         if log.forked_at(author).is_some() {

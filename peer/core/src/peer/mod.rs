@@ -11,6 +11,7 @@
 //! | `broadcasting` | who may broadcast, and the lease |
 //! | `whiteboard` | drawing, erasing and compaction |
 //! | `stored_messages` | mentions, announcements and saved messages |
+//! | `mailbox` | which entries and keys to leave in the cluster for absent devices, and when to fetch ours |
 //! | `misbehaviour` | when to report a device to the cluster |
 //! | `presence` | which joins, leaves and new members the user is notified of |
 //!
@@ -25,6 +26,7 @@ mod config;
 mod connections;
 mod conversation;
 mod links;
+mod mailbox;
 mod membership;
 mod misbehaviour;
 mod presence;
@@ -57,6 +59,7 @@ pub use self::config::{Config, RestoredState};
 use self::connections::{ConnectionChange, ConnectionContext, Connections};
 use self::conversation::Conversation;
 use self::links::{Incoming, Links, ReceiveContext};
+use self::mailbox::{Mailbox, MailboxContext};
 use self::membership::Membership;
 use self::misbehaviour::{MisbehaviourReports, ReportContext};
 use self::presence::Presence;
@@ -109,6 +112,7 @@ pub struct Peer {
     broadcasting: Broadcasting,
     whiteboard: Whiteboard,
     stored_messages: StoredMessages,
+    mailbox: Mailbox,
     reports: MisbehaviourReports,
     presence: Presence,
 }
@@ -154,6 +158,7 @@ impl Peer {
             broadcasting: Broadcasting::new(&local),
             whiteboard: Whiteboard::default(),
             stored_messages: StoredMessages::open(&local, &*view),
+            mailbox: Mailbox::new(&local, &membership),
             reports: MisbehaviourReports::new(local.seed.derive_rng("reports")),
             presence: Presence::new(membership.directory()),
             membership,
@@ -336,6 +341,10 @@ impl Peer {
         // The records of all steps go into one atomic write, so that "may have missed" flags and pending cluster
         // requests are stored with their entries.
         self.write_queue.persist(&mut self.log, &mut self.outbox);
+        // The mailbox reports our chain heads only while no write is pending, so it comes after the write. It may ask
+        // the ledger for a new key.
+        self.with_mailbox(Mailbox::advance);
+        self.with_ledger(LedgerState::send_due_call);
         // Report presence last, because reporting resets the presence-changed flag, which the update of the "may have
         // missed" flags reads above.
         self.presence.report_devices(&self.membership, &self.links, &mut self.outbox);
@@ -406,6 +415,7 @@ impl Peer {
             self.replication.handle_rewind(self.now.time, &self.log, first);
             self.write_queue.handle_rewind(first);
             self.stored_messages.handle_rewind(first);
+            self.mailbox.handle_rewind(first);
             self.with_transfers(|transfers, ctx| transfers.handle_rewind(ctx, first));
         }
         if let Some(entry) = adopted {
@@ -458,6 +468,7 @@ impl Peer {
             Timer::Broadcast => self.broadcasting.poll_timeout(),
             Timer::BoardCompaction => self.whiteboard.poll_timeout(),
             Timer::StoredMessages => self.stored_messages.poll_timeout(),
+            Timer::Mailbox => self.mailbox.poll_timeout(),
             Timer::Reports => self.reports.poll_timeout(online),
             // Retention has no state besides its timer, which `advance` sets.
             Timer::Retention => self.timers.get(timer),
@@ -573,6 +584,7 @@ impl Peer {
         let now = self.now.time;
         self.connections.signalling.handle_attached(epoch);
         self.stored_messages.handle_cluster_connected();
+        self.mailbox.poll_now(now);
         if self.membership.attach(now) {
             self.outbox.event(Event::ClusterReachable(true));
         }
@@ -587,6 +599,7 @@ impl Peer {
     }
 
     fn handle_roster_change(&mut self) {
+        self.mailbox.handle_roster_change(self.now.time);
         self.presence.invalidate();
         self.membership.check_for_unadmitted(self.now.time);
         self.with_connections(Connections::handle_roster_change);
@@ -628,6 +641,12 @@ impl Peer {
         }
         if let Some((command, announcement)) = self.stored_messages.handle_reply(now, &mut self.outbox, id, result) {
             self.handle_command(command, Command::Act(announcement));
+        }
+        if let Some(reply) = self.with_mailbox(|mailbox, ctx| mailbox.accept_reply(ctx, id, result)) {
+            self.apply_commit_effects();
+            let entries = self.with_mailbox(|mailbox, ctx| mailbox.finish_call(ctx, reply));
+            entries.iter().for_each(|entry| self.handle_readable_entry(entry));
+            self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &entries));
         }
         self.with_broadcasting(|broadcasting, ctx| broadcasting.handle_reply(ctx, id, result));
         self.membership.authority_mut().handle_removal_reply(now, id, result);
@@ -677,6 +696,7 @@ impl Peer {
             self.with_ledger(|ledger, _, _| ledger.take_effects());
         if !records.is_empty() || !keys.is_empty() {
             self.stored_messages.handle_ledger_change();
+            self.mailbox.poll_now(self.now.time);
         }
         if !records.is_empty() {
             records.into_iter().for_each(|record| self.log.put_record(record));
@@ -1059,6 +1079,12 @@ impl Peer {
     fn with_whiteboard<T>(&mut self, step: impl FnOnce(&mut Whiteboard, &mut BoardContext<'_>) -> T) -> T {
         let Peer { now, membership, log, write_queue, outbox, whiteboard, .. } = self;
         step(whiteboard, &mut BoardContext { now: now.time, membership, log, write_queue, outbox })
+    }
+
+    fn with_mailbox<T>(&mut self, step: impl FnOnce(&mut Mailbox, &mut MailboxContext<'_>) -> T) -> T {
+        let Peer { now, local, membership, log, replication, write_queue, outbox, mailbox, .. } = self;
+        let is_durable = write_queue.is_durable();
+        step(mailbox, &mut MailboxContext { now: *now, local, membership, log, replication, is_durable, outbox })
     }
 
     fn with_stored_messages<T>(

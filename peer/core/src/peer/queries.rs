@@ -126,6 +126,18 @@ impl Peer {
         self.stored_messages.is_muted()
     }
 
+    /// Returns the counter up to which the pool's mailbox has taken this device's entries, by the cluster's last reply.
+    /// It holds each until all devices have fetched it or it expires. The counter is 0 while the mailbox is off, and
+    /// until the first reply after a start.
+    pub fn mailbox_counter(&self) -> u64 {
+        self.mailbox.counter()
+    }
+
+    /// Returns whether an exchange with the mailbox is under way. A driver should let it end before it closes the pool.
+    pub fn is_mailbox_busy(&self) -> bool {
+        self.mailbox.is_busy()
+    }
+
     // ---- Files -------------------------------------------------------------------------------------------------------
 
     /// Returns the open file offers, in log order.

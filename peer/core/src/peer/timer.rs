@@ -37,6 +37,8 @@ pub(super) enum Timer {
     BoardCompaction,
     /// A call about stored messages is retried.
     StoredMessages,
+    /// The mailbox is polled, or a call to it is retried.
+    Mailbox,
     /// An unanswered request is probed, or a report of misbehaviour is sent.
     Reports,
     /// Expired messages are deleted.
@@ -44,7 +46,7 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 19] = [
+    pub(super) const ALL: [Timer; 20] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
@@ -62,6 +64,7 @@ impl Timer {
         Timer::Broadcast,
         Timer::BoardCompaction,
         Timer::StoredMessages,
+        Timer::Mailbox,
         Timer::Reports,
         Timer::Retention,
     ];

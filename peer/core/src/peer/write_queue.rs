@@ -117,6 +117,11 @@ impl WriteQueue {
         !self.drafts.is_empty()
     }
 
+    /// Returns whether the driver has confirmed every write.
+    pub(super) fn is_durable(&self) -> bool {
+        self.batches.is_empty()
+    }
+
     pub(super) fn has_draft_for(&self, command: CommandId) -> bool {
         self.drafts.iter().any(|draft| draft.command == Some(command))
     }

@@ -11,6 +11,7 @@
 //!   revocation, secrets, keyring  erasing a revoked device's keys; rotating the account's secret
 //!   resync      after a restore of the cluster: resuming the session, and returning commits
 //!   stored      RPCs for saved messages, notices and announcements
+//!   mailbox     RPCs for mailboxes, unread counts and Web Push
 //!   signalling  one stream per open pool, on any reachable node
 //! ```
 //!
@@ -28,6 +29,7 @@ mod invite;
 mod keyring;
 mod ledgers;
 mod linking;
+mod mailbox;
 mod passkeys;
 mod pools;
 mod profiles;

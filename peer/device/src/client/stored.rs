@@ -49,6 +49,9 @@ impl Cluster {
                     call_service!(self, collect, meta::CollectRequest { pool_id, lacking: refs(lacking) }),
                 ));
             }
+            StoredMessageCall::Mailbox(request) => {
+                return Ok(StoredMessageReply::Mailbox(Box::new(self.exchange_mailbox(&request).await?)));
+            }
             StoredMessageCall::Deposit(entry, absent) => {
                 let notify_account_ids = absent.iter().map(|account| Bytes::copy_from_slice(&account.0)).collect();
                 call_service!(

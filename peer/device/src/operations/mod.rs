@@ -4,12 +4,14 @@
 //!   account   sign-up, guest upgrade, devices           settings   pool settings
 //!   pools     pool list, members, roles, invites        reports    filing and verifying reports
 //!   saved     the account's saved messages                resume     a pool after a restore of the cluster
+//!   mailbox   a pool's mailbox, and unread counts
 //! ```
 //!
 //! Nothing here prompts or prints. After changing a ledger, the caller sends the open pool a
 //! [`Reload`](crate::api::Request::Reload).
 
 pub mod account;
+pub mod mailbox;
 pub mod pools;
 pub mod reports;
 pub mod resume;

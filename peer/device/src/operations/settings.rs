@@ -52,6 +52,8 @@ pub struct Settings {
     pub history: HistoryAccess,
     /// The age at which every device deletes messages, or `None` for no limit.
     pub keep_seconds: Option<u64>,
+    /// Whether the cluster holds encrypted messages for absent devices. [`switch`](super::mailbox::switch) changes it.
+    pub mailbox: bool,
 }
 
 /// A partial update of [`Settings`].
@@ -103,8 +105,8 @@ impl Settings {
     /// Fetches a pool's current settings.
     pub async fn of(cluster: &Cluster, id: PoolId) -> Result<Settings, ApiError> {
         let pool = cluster.pools().await?.into_iter().find(|pool| pool.pool_id == id.0[..]);
-        let (told, rules) =
-            (pool.and_then(|pool| pool.settings).unwrap_or_default(), cluster.ledger(id).await?.rules());
+        let (told, ledger) = (pool.and_then(|pool| pool.settings).unwrap_or_default(), cluster.ledger(id).await?);
+        let rules = ledger.rules();
         let (inviters, shares_history) = match cluster.home().has_ledger(id)? {
             true => (AllowedRoles::from_lowest_role(|(role, _)| role == rules.invites_from), rules.shares_history),
             false => (
@@ -118,6 +120,7 @@ impl Settings {
             guests: rules.admits_guests,
             history: if shares_history { HistoryAccess::All } else { HistoryAccess::SinceJoining },
             keep_seconds: told.retention.map(|retention| retention.keep_seconds),
+            mailbox: ledger.mailbox_since().is_some(),
         })
     }
 }

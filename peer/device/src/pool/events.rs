@@ -210,6 +210,7 @@ impl OpenPool {
                 format!("the clock of {} is {much} {way} this device's: correct the one that is wrong", named(*device))
             }
             Warning::OwnChainForked(_)
+            | Warning::Mailbox(_)
             | Warning::Unadmitted(_)
             | Warning::Withheld(_)
             | Warning::LedgerForked(_)

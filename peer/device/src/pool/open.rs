@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use n0_future::time::{Interval, MissedTickBehavior, interval, sleep_until};
+use n0_future::time::{Interval, Instant, MissedTickBehavior, interval, sleep_until};
 use rockpool_peer_core::{
     ChannelId, Command, CommandId, Config, ConnectionId, DeviceKeys, DownloadId, EntryId, FileCommand, Input,
     LinkCommand, Output, Peer, RangeJob, Record, Refusal, Reply as CoreReply, RestoredState, Root, Secrets, Seed,
@@ -30,6 +30,8 @@ use crate::home::{Home, random};
 
 /// How often slow subscribers are told how many events they missed.
 const SKIPPED_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a requested close waits for the mailbox to take the last entries.
+const MAILBOX_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parameters for opening a pool.
 pub struct OpenOptions {
@@ -106,6 +108,8 @@ pub struct OpenPool {
     pub(super) offer_roots: BTreeMap<EntryId, Root>,
     catch_up: Interval,
     ending: Option<CloseReason>,
+    /// Until when a requested close waits for the mailbox.
+    flush_until: Option<Instant>,
 }
 
 impl OpenPool {
@@ -142,6 +146,7 @@ impl OpenPool {
             offer_roots: BTreeMap::new(),
             catch_up,
             ending: None,
+            flush_until: None,
         };
         open.input(Input::Commits(commits));
         open.submit(Command::Keep(keep), Caller::nobody());
@@ -180,7 +185,7 @@ impl OpenPool {
 
     /// Waits for one cluster event or timer, and handles it. Cancel-safe.
     pub async fn wait(&mut self) {
-        let timeout = self.machine.poll_timeout();
+        let timeout = self.machine.poll_timeout().into_iter().chain(self.flush_until).min();
         let timer = async {
             match timeout {
                 Some(at) => sleep_until(at).await,
@@ -268,6 +273,12 @@ impl OpenPool {
     /// then calls [`OpenPool::close`].
     pub fn poll_ending(&mut self) -> Option<CloseReason> {
         self.store_unread_warnings();
+        if self.ending.as_ref()?.outcome.is_ok() && self.machine.peer.is_mailbox_busy() {
+            let until = *self.flush_until.get_or_insert_with(|| Instant::now() + MAILBOX_FLUSH_TIMEOUT);
+            if Instant::now() < until && !self.uplink.events.is_closed() {
+                return None;
+            }
+        }
         let ending = self.ending.take()?;
         self.submit(Command::Leave, Caller::nobody());
         Some(ending)

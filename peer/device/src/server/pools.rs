@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rockpool_proto::{AccountId, DeviceId, PoolId};
 use rockpool_trust::Fingerprint;
 use serde::{Deserialize, Deserializer};
@@ -14,7 +16,7 @@ use crate::home::contacts::{Contact, safety_number_qr_text};
 use crate::operations::pools::{self, RoleName};
 use crate::operations::reports::{self, PoolReports};
 use crate::operations::settings::{Settings, SettingsChange};
-use crate::operations::{micros_to_ms, parse_id, resume, saved};
+use crate::operations::{mailbox, micros_to_ms, parse_id, resume, saved};
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -77,6 +79,22 @@ pub(super) enum Request {
         pool: Hex<PoolId>,
         #[cfg_attr(test, ts(optional))]
         change: Option<SettingsChange>,
+    },
+    /// Switches the pool's mailbox on or off, and returns the settings.
+    SetMailbox {
+        pool: Hex<PoolId>,
+        on: bool,
+    },
+    /// Counts what waits for this device in each pool.
+    Unread,
+    /// Returns the cluster's public VAPID key in base64url, for `PushManager.subscribe`.
+    PushKey,
+    /// Has the cluster send an empty push to a subscription's endpoint when something waits for this device.
+    SubscribePush {
+        endpoint: String,
+    },
+    UnsubscribePush {
+        endpoint: String,
     },
     Saved,
     DeleteSaved {
@@ -178,6 +196,15 @@ pub(super) async fn answer(context: &RequestContext, request: Request) -> Result
             }
             return Ok(ServerValue::Settings(Settings::of(&cluster()?, pool.0).await?).into());
         }
+        Request::SetMailbox { pool, on } => {
+            mailbox::switch(&cluster()?, pool.0, on).await?;
+            context.reload_open_pool().await;
+            return Ok(ServerValue::Settings(Settings::of(&cluster()?, pool.0).await?).into());
+        }
+        Request::Unread => return Ok(ServerValue::Unread(mailbox::unread(&cluster()?).await?).into()),
+        Request::PushKey => return Ok(ServerValue::PushKey(URL_SAFE_NO_PAD.encode(cluster()?.push_key().await?)).into()),
+        Request::SubscribePush { endpoint } => cluster()?.set_push_subscription(&endpoint, true).await?,
+        Request::UnsubscribePush { endpoint } => cluster()?.set_push_subscription(&endpoint, false).await?,
         Request::Saved => return Ok(ServerValue::Saved(saved::list(&cluster()?).await?).into()),
         Request::DeleteSaved { pool, message } => _ = saved::delete(&cluster()?, &pool.0.to_string(), &message).await?,
         Request::Report { pool, device, cheat } => {

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use crate::api::{ApiError, MemberView, WarningView};
 use crate::home::KnownPool;
+use crate::operations::mailbox::UnreadCounts;
 use crate::operations::reports::ReportView;
 use crate::operations::saved::SavedList;
 use crate::operations::settings::Settings;
@@ -69,6 +70,8 @@ pub(super) enum ServerValue {
     Settings(Settings),
     Saved(SavedList),
     Reports(Vec<ReportView>),
+    Unread(Vec<UnreadCounts>),
+    PushKey(String),
 }
 
 impl From<ServerValue> for ServerReply {

@@ -29,6 +29,12 @@ impl Ledger {
                 upgrade.people.iter().for_each(|person| self.add_upgraded_member(person));
             }
             Action::SetKey(key) => self.person_mut(me).key = *key,
+            act @ Action::Invite { .. } if let Some(on) = act.mailbox_setting() => {
+                // Ignore a non-owner's commit instead of rejecting it, since earlier releases accept it.
+                if self.member(me).is_some_and(|person| person.role == Role::Owner) {
+                    self.mailbox_since = on.then(|| self.mailbox_since.unwrap_or(now));
+                }
+            }
             Action::Invite { id, key, uses, expires_at_ms } => {
                 self.invites.insert(
                     *id,

@@ -137,6 +137,7 @@ pub struct Ledger {
     at_ms: u64,
     bytes: u64,
     rules: Rules,
+    mailbox_since: Option<LedgerTime>,
     people: BTreeMap<AccountId, Person>,
     owners: BTreeMap<DeviceId, AccountId>,
     invites: BTreeMap<InviteId, Invite>,
@@ -168,6 +169,7 @@ impl Ledger {
             at_ms: 0,
             bytes: 0,
             rules: Rules::default(),
+            mailbox_since: None,
             people: BTreeMap::new(),
             owners: BTreeMap::new(),
             invites: BTreeMap::new(),
@@ -318,6 +320,20 @@ impl Ledger {
 
     pub fn rules(&self) -> Rules {
         self.rules
+    }
+
+    /// Returns when the mailbox was switched on, or `None` while it is off.
+    pub fn mailbox_since(&self) -> Option<LedgerTime> {
+        self.mailbox_since
+    }
+
+    pub(crate) fn pool(&self) -> PoolId {
+        self.pool
+    }
+
+    /// Returns the devices that belong to current members and are not revoked.
+    pub fn admitted_devices(&self) -> impl Iterator<Item = DeviceId> {
+        self.owners.keys().copied().filter(|device| self.admits(*device))
     }
 
     /// Returns the current and former members.

@@ -283,6 +283,8 @@ pub fn admit_device(
 /// keys and names remain, for members who still have its messages.
 pub(crate) fn close_account(tx: &mut Tx<'_>, id: AccountId) -> Result<(), DbError> {
     super::stored_messages::forget_account(tx, id)?;
+    super::mailbox::forget_account(tx, id)?;
+    super::push_subscriptions::forget_account(tx, id)?;
     let key = [uuid(id.as_bytes())];
     let login_key = tx.query_one("SELECT login_key FROM meta.accounts WHERE account_id = $1", &key)?;
     let [account] = key.clone();

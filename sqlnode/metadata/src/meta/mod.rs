@@ -12,6 +12,7 @@
 //!   restrictions                  the operator's suspensions and quotas
 //!   unlinked_devices, secret_generations, passkeys    what a device's revocation ends or rotates
 //!   stored_messages               saved messages, notices and announcements
+//!   mailbox, push_subscriptions   encrypted entries for absent devices, and the browsers to wake for them
 //!   pinned_authorities            which devices have followed a rotation of the cluster's CA
 //!   broadcasts                    the lease on a pool's broadcast
 //!   restore, recovery_wait        the mark that a restore leaves; a pool's wait for its devices after one
@@ -37,6 +38,7 @@ pub mod invites;
 pub mod leases;
 pub mod ledgers;
 pub(crate) mod links;
+pub(crate) mod mailbox;
 pub mod membership;
 pub mod model;
 pub(crate) mod passkeys;
@@ -44,6 +46,7 @@ pub(crate) mod passwords;
 pub mod pinned_authorities;
 pub mod pools;
 pub mod presence;
+pub(crate) mod push_subscriptions;
 pub(crate) mod recovery_wait;
 pub mod reports;
 pub mod restore;

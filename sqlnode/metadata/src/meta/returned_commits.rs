@@ -70,6 +70,7 @@ pub(crate) fn apply(
         pools::change_settings(tx, pool, to)?;
         invites::revoke_unauthorized(tx, pool)?;
     }
+    super::mailbox::prune(tx, pool, after)?;
     accounts::touch_pool(tx, pool)?;
     effects.changed_pools.push(pool);
     revoke_devices(tx, commits, effects)?;

@@ -430,6 +430,8 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::restore::TABLES,
     super::pinned_authorities::TABLES,
     super::audit::AUDIT_TABLES,
+    super::mailbox::TABLES,
+    super::push_subscriptions::TABLES,
 ];
 
 /// The metadata schema version that this program creates. It refuses a data folder with a higher one.

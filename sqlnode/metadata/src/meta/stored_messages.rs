@@ -206,11 +206,12 @@ pub fn follow_ledger(tx: &mut Tx<'_>, pool: PoolId, epoch: Epoch, change: Ledger
 
 // ---- Retractions ----------------------------------------------------------------------------------------------------
 
-/// Deletes all stored copies of a message, saved or deposited, with its notices and read marks, and records a
+/// Deletes all stored copies of a message, saved, deposited or in the mailbox, with its notices and read marks, and records a
 /// tombstone.
 pub fn retract(tx: &mut Tx<'_>, id: MessageId) -> Result<(), DbError> {
     tx.execute(of_message!("DELETE FROM meta.saved WHERE"), &id.to_params_with([]))?;
     tx.execute(of_message!("DELETE FROM meta.deposits WHERE"), &id.to_params_with([]))?;
+    super::mailbox::retract(tx, id.pool, id.device, id.counter)?;
     let row = id.to_params_with([time(tx.now_us())]);
     let sql = "INSERT INTO meta.retractions (pool_id, device_id, counter, retracted_at) VALUES ($1, $2, $3, $4) \
                ON CONFLICT DO NOTHING";

@@ -88,7 +88,7 @@ pub async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
     for expiring in &EXPIRY_RULES {
         while delete_expired_batch(database, expiring).await? > 0 {}
     }
-    Ok(())
+    super::mailbox::sweep(database).await
 }
 
 async fn delete_expired_batch(database: &dyn Backend, expiring: &ExpiryRule) -> Result<usize, DbError> {

@@ -64,6 +64,7 @@ impl Devices for Services {
 /// Revokes a device, ending its sessions, its presence and the passkeys that it registered.
 pub(super) fn revoke_device(tx: &mut Tx<'_>, id: DeviceId) -> Result<Option<presence::EndedPresence>, DbError> {
     tx.execute("UPDATE meta.devices SET revoked_at = $2 WHERE device_id = $1", &[uuid(&id.0), time(tx.now_us())])?;
+    crate::meta::push_subscriptions::forget_device(tx, id)?;
     passkeys::delete_registered_by(tx, id)?;
     sessions::end_all(tx, id, "revoked")?;
     presence::withdraw(tx, id, |_| true)

@@ -18,7 +18,7 @@ use crate::meta::model::{AccountKind, Caller};
 use crate::meta::pools::{former_members, members, must_belong, role_of};
 use crate::meta::presence::EndedPresence;
 use crate::meta::{
-    accounts, ledgers, membership, recovery_wait, restrictions, stored_messages, unlinked_devices, validate,
+    accounts, ledgers, mailbox, membership, recovery_wait, restrictions, stored_messages, unlinked_devices, validate,
 };
 use crate::rate_limits::CallKind;
 
@@ -48,6 +48,9 @@ impl Ledgers for Services {
                 ledgers::append(tx, pool, &ordered, &request.group_info)?;
                 epoch = ordered.epoch();
                 changes.iter().try_for_each(|change| stored_messages::follow_ledger(tx, pool, epoch, *change))?;
+                if commit.act().mailbox_setting().is_some() || !changes.is_empty() {
+                    mailbox::prune(tx, pool, &ledger)?;
+                }
             }
             let reply = LedgerReply {
                 commits: ledgers::page(tx, pool, request.after, epoch)?,
@@ -57,10 +60,14 @@ impl Ledgers for Services {
                 sequencer_key: sequencer.key(),
             };
             // Apply the commit's membership changes last, because removing the last member deletes the pool.
-            Ok(Ok((reply, !changes.is_empty(), apply_changes(tx, pool, &changes)?)))
+            let withdrawn = apply_changes(tx, pool, &changes)?;
+            Ok(Ok((reply, changes, withdrawn)))
         });
-        let (reply, has_changed, withdrawn) = exchanged.await??;
-        if has_changed {
+        let (reply, changes, withdrawn) = exchanged.await??;
+        if changes.iter().any(|change| matches!(change, LedgerChange::Announced(_))) {
+            self.push_to(pool, move |account, _| account != caller.account);
+        }
+        if !changes.is_empty() {
             self.evict_and_refresh(pool, withdrawn);
         }
         Ok(Response::new(reply.to_wire()))

@@ -3,6 +3,7 @@
 //! ```text
 //!   accounts, auth, devices, pools, info    one file each: validate, one or two transactions, reply
 //!   links, recovery, passkeys, profiles     logins without a password; `passwordless` has their shared code
+//!   mailbox, push                           entries for absent devices, and Web Push to wake them
 //!   resync                                  takes back from devices what a restore has lost
 //!   login_throttle, sign_ups                rate limits on password guesses and on new accounts
 //! ```
@@ -20,10 +21,12 @@ mod info;
 mod ledgers;
 mod links;
 mod login_throttle;
+mod mailbox;
 mod passkeys;
 mod passwordless;
 mod pools;
 mod profiles;
+mod push;
 mod recovery;
 mod reports;
 mod resync;
@@ -43,10 +46,12 @@ use rockpool_proto::meta::v1::devices_server::DevicesServer;
 use rockpool_proto::meta::v1::kept_server::KeptServer;
 use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::meta::v1::links_server::LinksServer;
+use rockpool_proto::meta::v1::mailbox_server::MailboxServer;
 use rockpool_proto::meta::v1::passkeys_server::PasskeysServer;
 use rockpool_proto::meta::v1::pinned_authority_server::PinnedAuthorityServer;
 use rockpool_proto::meta::v1::pools_server::PoolsServer;
 use rockpool_proto::meta::v1::profiles_server::ProfilesServer;
+use rockpool_proto::meta::v1::push_server::PushServer;
 use rockpool_proto::meta::v1::recovery_server::RecoveryServer;
 use rockpool_proto::meta::v1::reports_server::ReportsServer;
 use rockpool_proto::meta::v1::resync_server::ResyncServer;
@@ -76,6 +81,7 @@ pub use crate::aliases::services::*;
 pub struct Services {
     shared: Arc<Shared>,
     passwordless: Arc<PasswordlessSettings>,
+    pusher: Option<Arc<push::Pusher>>,
 }
 
 struct Shared {
@@ -107,6 +113,7 @@ impl Services {
         let sign_ups = SignUps::new(sign_ups, sign_ups_per_hour);
         Ok(Self {
             passwordless: Arc::default(),
+            pusher: None,
             shared: Arc::new(Shared {
                 database: Box::new(database),
                 challenger,
@@ -141,6 +148,8 @@ impl Services {
             .add_service(RevocationsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(DevicesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(KeptServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(MailboxServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(PushServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(LedgersServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ResyncServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PinnedAuthorityServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

@@ -20,7 +20,7 @@ use crate::meta::model::{Pool, Role};
 use crate::meta::pools::{change_settings, member_count, members, must_belong, pool_of, role_of, settings};
 use crate::meta::presence::EndedPresence;
 use crate::meta::restrictions::{self, Quota, Subject};
-use crate::meta::{guests, membership, rights, validate};
+use crate::meta::{guests, mailbox, membership, rights, validate};
 use crate::rate_limits::CallKind;
 
 /// Default lifetime of an invite.
@@ -200,6 +200,10 @@ impl Pools for Services {
             rights::change_settings(must_belong(tx, pool, caller.account)?)?;
             let to = settings(tx, pool)?.changed(&wanted, tx.now_us());
             change_settings(tx, pool, to)?;
+            if mailbox::has_records(tx, pool)? {
+                let ledger = self.load_ledger(tx, pool)?;
+                mailbox::prune(tx, pool, &ledger)?;
+            }
             invites::revoke_unauthorized(tx, pool)?;
             pool_of(tx, pool, caller.account)
         });

@@ -72,7 +72,7 @@ impl Kept for Services {
             &EntryRef { device_id: header.device_id, counter: header.counter },
         )?;
         let entry = entry.encode_to_vec();
-        self.run_as_member(id.pool, account, |tx| {
+        let deposited = self.run_as_member(id.pool, account, |tx| {
             accounts::own_device(tx, account, id.device)?;
             restrictions::must_be_unrestricted(tx, Subject::Pool(id.pool))?;
             stored_messages::deposit(tx, account, id, &entry)?;
@@ -80,8 +80,12 @@ impl Kept for Services {
                 stored_messages::notify(tx, id, AccountId(validate::bytes("account's id", tagged)?))?;
             }
             Ok(wire::KeptDone {})
-        })
-        .await
+        });
+        let reply = deposited.await?;
+        if !notify_account_ids.is_empty() {
+            self.push_to(id.pool, move |member, _| notify_account_ids.iter().any(|tagged| *tagged == member.0[..]));
+        }
+        Ok(reply)
     }
 
     async fn collect(&self, request: Request<wire::CollectRequest>) -> ReplyResult<wire::CollectReply> {

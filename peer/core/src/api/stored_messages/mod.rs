@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rockpool_proto::AccountId;
+use rockpool_proto::meta::v1::{MailboxReply, MailboxRequest};
 
 pub use self::saved::SavedMessage;
 use crate::entry::{EntryId, StoredEntry, Text};
@@ -74,6 +75,8 @@ pub enum StoredMessageCall {
     Mute(bool),
     /// Delete everything that the cluster stores of one of our messages.
     Retract(EntryId),
+    /// Exchange entries and keys with the pool's mailbox. Made only while the ledger has the mailbox switched on.
+    Mailbox(Box<MailboxRequest>),
 }
 
 /// The cluster's reply to a [`StoredMessageCall`].
@@ -90,7 +93,9 @@ pub enum StoredMessageReply {
         /// Whether the account has muted notices.
         muted: bool,
     },
-    /// Answers every call other than `Save` and `Collect`.
+    /// Answers [`StoredMessageCall::Mailbox`].
+    Mailbox(Box<MailboxReply>),
+    /// Answers every other call.
     Done,
 }
 

@@ -106,6 +106,11 @@ impl MissedMessages {
         self.flags.flag_devices(now, others.filter(|other| *other != me && !sync.has_received_heads(*other)));
     }
 
+    /// Clears the "may have missed" flag of a device whose entries have come through the mailbox.
+    pub(crate) fn clear_flag(&mut self, device: DeviceId) {
+        self.flags.clear_flags(|flagged| flagged == device);
+    }
+
     /// Clears the "may have missed" flags of removed and revoked devices, which will never send their chain heads.
     pub(super) fn clear_flags_of_removed(&mut self, directory: &Directory) {
         self.flags.clear_flags(|device| directory.invalid_since_ms(device).is_some());

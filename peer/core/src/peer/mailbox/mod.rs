@@ -1,0 +1,368 @@
+//! The device's side of the pool's mailbox: leaves our entries in the cluster, and fetches those of others.
+//!
+//! ```text
+//!   request   our chain heads; our next entries; keys that others need; the epochs whose keys we need
+//!   reply     entries and keys for us; what is held of our chain; what others need
+//! ```
+//!
+//! One call is in flight at a time. The cluster's reply is the only state, so nothing is persisted, and a lost call or a
+//! restored cluster only causes entries to be sent again. The cluster deletes what we report, so heads are reported only
+//! while the whole log is durable.
+
+mod context;
+mod entries;
+mod keys;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use rockpool_proto::limits::{MAILBOX_DEVICES_MAX, MAILBOX_KEYS_MAX};
+use rockpool_proto::meta::v1::{MailboxEntry, MailboxKey, MailboxReply, MailboxRequest, MailboxStatus};
+use rockpool_proto::peer::v1::EntryRef;
+use rockpool_proto::{DeviceId, Epoch};
+use rockpool_trust::Ledger;
+
+pub(super) use self::context::MailboxContext;
+use self::context::device_id;
+use super::membership::Membership;
+use crate::api::call::{Call, CallError, CallId, CallReply};
+use crate::api::event::{MailboxNotice, Warning};
+use crate::api::stored_messages::{StoredMessageCall, StoredMessageReply};
+use crate::common::local_device::LocalDevice;
+use crate::common::rng::Rng;
+use crate::common::time::Time;
+use crate::entry::{EntryId, StoredEntry};
+
+/// The interval between polls. Entries of present devices arrive over links; a poll finds those that did not.
+const POLL_INTERVAL: Duration = Duration::from_secs(30);
+/// How long after a device came or left the mailbox is polled, for what it wrote without a link to this one.
+const ROSTER_POLL_DELAY: Duration = Duration::from_secs(2);
+const BACKOFF_MIN: Duration = Duration::from_secs(1);
+
+/// What the cluster holds of our chain, and what it wants of it.
+#[derive(Debug)]
+struct HeldRange {
+    first: u64,
+    last: u64,
+    last_hash: Bytes,
+    wanted_from: u64,
+    wants_bodies: bool,
+}
+
+#[derive(Debug)]
+struct PendingCall {
+    id: CallId,
+    has_entries: bool,
+}
+
+/// The state of this device's exchange with the mailbox.
+#[derive(Debug)]
+pub(super) struct Mailbox {
+    rng: Rng,
+    is_on: bool,
+    call: Option<PendingCall>,
+    poll_at: Time,
+    /// No call is made before this time, because the last one failed or achieved nothing.
+    backoff_until: Option<Time>,
+    pause: Duration,
+    /// When `advance` can next make a call; `None` while it waits for another input.
+    wake_at: Option<Time>,
+    /// Whether a call is in flight, or is due and only waits for the disk, the ledger or a key.
+    is_busy: bool,
+    /// `None` until the cluster has replied.
+    held: Option<HeldRange>,
+    delivered_counter: u64,
+    wanted_keys: Vec<MailboxKey>,
+    received_epochs: Vec<u64>,
+    missing_outer_keys: BTreeSet<Epoch>,
+    /// The chains that could not be extended since the last timed poll, so that they do not fill every reply.
+    skipped: BTreeSet<DeviceId>,
+    /// The last problem that the user was told of.
+    problem: Option<MailboxNotice>,
+}
+
+impl Mailbox {
+    pub(super) fn new(local: &LocalDevice, membership: &Membership) -> Mailbox {
+        Mailbox::with_rng(local.seed.derive_rng("mailbox"), is_on(membership))
+    }
+
+    fn with_rng(rng: Rng, is_on: bool) -> Mailbox {
+        Mailbox {
+            rng,
+            is_on,
+            call: None,
+            poll_at: Time::default(),
+            backoff_until: None,
+            pause: BACKOFF_MIN,
+            wake_at: None,
+            is_busy: false,
+            held: None,
+            delivered_counter: 0,
+            wanted_keys: Vec::new(),
+            received_epochs: Vec::new(),
+            missing_outer_keys: BTreeSet::new(),
+            skipped: BTreeSet::new(),
+            problem: None,
+        }
+    }
+
+    pub(super) fn poll_timeout(&self) -> Option<Time> {
+        self.wake_at
+    }
+
+    pub(super) fn counter(&self) -> u64 {
+        self.delivered_counter
+    }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.is_busy
+    }
+
+    /// Polls at once, because the cluster is back or the ledger or the keys have changed.
+    pub(super) fn poll_now(&mut self, now: Time) {
+        (self.poll_at, self.backoff_until) = (now, None);
+        self.skipped.clear();
+    }
+
+    pub(super) fn handle_roster_change(&mut self, now: Time) {
+        self.poll_at = self.poll_at.min(now.after(ROSTER_POLL_DELAY));
+    }
+
+    /// Handles the removal of our entries from `first` on.
+    pub(super) fn handle_rewind(&mut self, first: EntryId) {
+        self.delivered_counter = self.delivered_counter.min(first.counter - 1);
+    }
+
+    // ---- Requests ----------------------------------------------------------------------------------------------------
+
+    /// Makes the next call, if one is due.
+    pub(super) fn advance(&mut self, ctx: &mut MailboxContext<'_>) {
+        self.follow_setting(ctx);
+        let (now, authority) = (ctx.now.time, ctx.membership.authority());
+        self.backoff_until.take_if(|until| *until <= now);
+        (self.wake_at, self.is_busy) = (None, self.call.is_some());
+        let is_usable = self.is_on && ctx.membership.is_online() && !authority.is_forked();
+        if !is_usable || self.call.is_some() {
+            return;
+        }
+        if self.backoff_until.is_some() {
+            self.wake_at = self.backoff_until;
+            return;
+        }
+        let (is_ready, is_poll_due) = (authority.is_current() && ctx.is_durable, self.poll_at <= now);
+        let (upload, restart) = (self.pending_upload(ctx), self.must_restart(ctx));
+        self.is_busy = is_poll_due || restart || upload.is_some();
+        self.wake_at = Some(self.poll_at).filter(|_| !is_poll_due);
+        if !self.is_busy || !is_ready {
+            return;
+        }
+        let entries = match upload {
+            Some(upload) if has_safe_key(ctx) => self.pack(ctx, upload),
+            _ => Vec::new(),
+        };
+        if entries.is_empty() && !is_poll_due && !restart {
+            return;
+        }
+        let request = MailboxRequest { entries, restart, ..self.request(ctx) };
+        let id = CallId(self.rng.random_bytes());
+        self.call = Some(PendingCall { id, has_entries: restart || !request.entries.is_empty() });
+        (self.poll_at, self.wake_at) = (now.after(POLL_INTERVAL), None);
+        ctx.outbox.call(id, Call::Kept(StoredMessageCall::Mailbox(Box::new(request))));
+    }
+
+    fn follow_setting(&mut self, ctx: &mut MailboxContext<'_>) {
+        if is_on(ctx.membership) != self.is_on {
+            let rng = ctx.local.seed.derive_rng(&format!("mailbox {:?}", self.rng.random_bytes::<16>()));
+            *self = Mailbox::with_rng(rng, !self.is_on);
+            ctx.outbox.warn(Warning::Mailbox(if self.is_on { MailboxNotice::On } else { MailboxNotice::Off }));
+        }
+    }
+
+    /// Returns whether the cluster's range ends with an entry that is not in our chain, as after a rollback of our store.
+    fn has_diverged(&self, ctx: &MailboxContext<'_>) -> bool {
+        self.held.as_ref().is_some_and(|held| {
+            let hash = ctx.log.hash_at(EntryId { device: ctx.local.id, counter: held.last });
+            held.last >= ctx.log.first_sendable_counter() && hash.is_none_or(|hash| held.last_hash != hash.0[..])
+        })
+    }
+
+    /// Returns whether the held range must be replaced. Readers may have a diverged range, so that waits until a linked
+    /// device has returned what it has of our chain.
+    fn must_restart(&self, ctx: &MailboxContext<'_>) -> bool {
+        let is_cut_off = |held: &HeldRange| held.last > 0 && held.last + 1 < ctx.log.first_sendable_counter();
+        let is_resolved = ctx.replication.sync().has_verified_own_chain(ctx.log) && !ctx.log.has_displaced();
+        self.held.as_ref().is_some_and(is_cut_off) || (self.has_diverged(ctx) && is_resolved)
+    }
+
+    /// Returns the entries to send next: new ones first, then earlier ones that a device lacks.
+    fn pending_upload(&self, ctx: &MailboxContext<'_>) -> Option<Upload> {
+        let held = self.held.as_ref().filter(|_| !self.has_diverged(ctx) && !self.must_restart(ctx))?;
+        let (own, floor) = (ctx.own_counter(), ctx.log.first_sendable_counter());
+        if held.last < own && floor <= own {
+            return Some(Upload::New { first: if held.last == 0 { own } else { held.last + 1 } });
+        }
+        let (first, end) = (held.wanted_from.max(floor), held.first);
+        (held.wanted_from > 0 && first < end).then_some(Upload::Earlier { first, end, bodies: held.wants_bodies })
+    }
+
+    fn pack(&mut self, ctx: &MailboxContext<'_>, upload: Upload) -> Vec<MailboxEntry> {
+        match upload {
+            Upload::New { first } => entries::pack(ctx, first..=ctx.own_counter(), true, &mut self.rng),
+            Upload::Earlier { first, end, bodies } => entries::pack(ctx, (first..end).rev(), bodies, &mut self.rng),
+        }
+    }
+
+    fn request(&mut self, ctx: &MailboxContext<'_>) -> MailboxRequest {
+        let id = |device: DeviceId| Bytes::copy_from_slice(&device.0);
+        let mut heads = Vec::from_iter(ctx.log.have());
+        // Former members' chains go last, in case a long-lived pool has too many.
+        heads.sort_by_key(|(device, _)| !ctx.membership.authority().admits(*device));
+        heads.truncate(4 * MAILBOX_DEVICES_MAX);
+        let may_read = |epoch: &&Epoch| {
+            !ctx.log.epoch_keys().contains_key(epoch)
+                && ctx.membership.authority().ledger().is_some_and(|ledger| ledger.may_read(ctx.local.id, **epoch))
+        };
+        let mut wanted = ctx.log.missing_key_epochs();
+        wanted.extend(&self.missing_outer_keys);
+        MailboxRequest {
+            pool_id: Bytes::copy_from_slice(&ctx.local.pool.0),
+            heads: heads.into_iter().map(|(device, counter)| EntryRef { device_id: id(device), counter }).collect(),
+            skipped_device_ids: self.skipped.iter().copied().map(id).collect(),
+            wanted_epochs: wanted.iter().rev().filter(may_read).take(MAILBOX_KEYS_MAX).map(|epoch| epoch.0).collect(),
+            received_epochs: std::mem::take(&mut self.received_epochs),
+            keys: std::mem::take(&mut self.wanted_keys),
+            ..MailboxRequest::default()
+        }
+    }
+
+    // ---- Replies -----------------------------------------------------------------------------------------------------
+
+    /// Begins to handle a call's result, if it is the mailbox's: adds the reply's keys to the ledger's pending effects.
+    /// The caller applies those, then calls [`Mailbox::finish_call`].
+    pub(super) fn accept_reply<'a>(
+        &mut self,
+        ctx: &mut MailboxContext<'_>,
+        id: CallId,
+        result: &'a Result<CallReply, CallError>,
+    ) -> Option<&'a MailboxReply> {
+        self.call.as_ref().filter(|call| call.id == id)?;
+        match result {
+            Ok(CallReply::Kept(StoredMessageReply::Mailbox(reply))) => {
+                self.received_epochs = keys::unwrap(ctx, &reply.keys);
+                return Some(reply);
+            }
+            Err(CallError::Refused(why)) => self.report(ctx, Some(MailboxNotice::Refused(why.clone()))),
+            _ => {}
+        }
+        (self.call, self.poll_at) = (None, ctx.now.time);
+        self.back_off(ctx.now.time);
+        None
+    }
+
+    /// Adds a reply's entries to the log and returns them, and schedules the next call.
+    pub(super) fn finish_call(&mut self, ctx: &mut MailboxContext<'_>, reply: &MailboxReply) -> Vec<Arc<StoredEntry>> {
+        let (now, had_entries) = (ctx.now.time, self.call.take().is_some_and(|call| call.has_entries));
+        if ctx.membership.authority().ledger().is_some_and(|ledger| ledger.epoch().0 < reply.ledger_epoch) {
+            ctx.membership.authority_mut().update(|ledger| ledger.fetch_commits(now));
+        }
+        if !matches!(reply.status(), MailboxStatus::Open | MailboxStatus::Full) {
+            (self.held, self.delivered_counter) = (None, 0);
+            let is_too_large = reply.status() == MailboxStatus::TooManyDevices;
+            self.report(ctx, is_too_large.then_some(MailboxNotice::TooManyDevices));
+            return Vec::new();
+        }
+        let inserted = entries::insert(ctx, &reply.entries);
+        inserted.replaced.iter().for_each(|first| ctx.outbox.warn(Warning::Equivocation(*first)));
+        ctx.replication.sync.announce_entries(now, &inserted.entries);
+        if !reply.more {
+            clear_missed_flags(ctx, &reply.reported_heads);
+        }
+        let has_stalled = !inserted.stalled.is_subset(&self.skipped);
+        self.skipped.extend(inserted.stalled);
+        self.missing_outer_keys.extend(inserted.missing_keys);
+        self.missing_outer_keys.retain(|epoch| !ctx.log.epoch_keys().contains_key(epoch));
+        self.wanted_keys = keys::wrap(ctx, &reply.wanted_keys, &mut self.rng);
+        let has_moved = self.update_held_range(ctx, reply);
+
+        let has_fetched = has_stalled || !inserted.entries.is_empty();
+        if has_fetched || !self.wanted_keys.is_empty() || !self.received_epochs.is_empty() {
+            self.poll_at = now;
+        } else if !reply.more {
+            self.skipped.clear();
+        }
+        if had_entries && !has_moved && !has_fetched {
+            self.back_off(now);
+        } else {
+            self.pause = BACKOFF_MIN;
+        }
+        inserted.entries
+    }
+
+    /// Records what the cluster holds of our chain, and returns whether that has changed.
+    fn update_held_range(&mut self, ctx: &mut MailboxContext<'_>, reply: &MailboxReply) -> bool {
+        let &MailboxReply { first, last, wanted_from, wants_bodies, .. } = reply;
+        // No counter reaches this bound, and the arithmetic on a larger claim would overflow.
+        let last = last.min(1 << 62);
+        let held = HeldRange { first, last, last_hash: reply.last_hash.clone(), wanted_from, wants_bodies };
+        let has_moved = self.held.replace(held).is_none_or(|before| (before.first, before.last) != (first, last));
+        let has_diverged = self.has_diverged(ctx);
+        // Entries beyond a gap are of no use to the device that lacks the gap.
+        self.delivered_counter = match wanted_from {
+            _ if has_diverged => 0,
+            0 => last.min(ctx.own_counter()),
+            _ => self.delivered_counter.min(last),
+        };
+        if has_diverged {
+            self.report(ctx, Some(MailboxNotice::Diverged));
+        } else if reply.status() == MailboxStatus::Full {
+            self.report(ctx, Some(MailboxNotice::Full));
+        } else if has_moved {
+            self.report(ctx, None);
+        }
+        has_moved
+    }
+
+    fn back_off(&mut self, now: Time) {
+        (self.backoff_until, self.pause) = (Some(now.after(self.pause)), (self.pause * 2).min(POLL_INTERVAL));
+    }
+
+    fn report(&mut self, ctx: &mut MailboxContext<'_>, problem: Option<MailboxNotice>) {
+        if std::mem::replace(&mut self.problem, problem.clone()) != problem
+            && let Some(problem) = problem
+        {
+            ctx.outbox.warn(Warning::Mailbox(problem));
+        }
+    }
+}
+
+/// A run of our entries that the cluster should have.
+#[derive(Clone, Copy)]
+enum Upload {
+    New { first: u64 },
+    Earlier { first: u64, end: u64, bodies: bool },
+}
+
+fn is_on(membership: &Membership) -> bool {
+    membership.authority().ledger().and_then(Ledger::mailbox_since).is_some()
+}
+
+/// Returns whether no former member knows the newest key, and starts a rotation otherwise.
+fn has_safe_key(ctx: &mut MailboxContext<'_>) -> bool {
+    let (authority, ledger_ctx) = ctx.membership.authority_in_context(ctx.now.time, ctx.local, ctx.log);
+    // Unlike a message, an upload never falls back on the old key.
+    authority.update(|state| state.may_seal(ledger_ctx) == Ok(true) && state.has_safe_key(ledger_ctx))
+}
+
+/// Clears the "may have missed" flags of absent devices whose entries have all arrived.
+fn clear_missed_flags(ctx: &mut MailboxContext<'_>, reported: &[EntryRef]) {
+    for head in reported {
+        if let Some(device) = device_id(&head.device_id)
+            && !ctx.membership.is_in_roster(device)
+            && ctx.log.chain_length(device) >= head.counter
+        {
+            ctx.replication.missed.clear_flag(device);
+        }
+    }
+}

@@ -1,0 +1,305 @@
+//! A device's exchange with the mailbox, and the deletion of what the mailbox may no longer hold.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_proto::limits::{
+    ENTRY_BODY_BYTES_MAX, ENTRY_HEADER_BYTES_MAX, MAILBOX_BYTES_PER_DEVICE_MAX, MAILBOX_BYTES_PER_POOL_MAX,
+    MAILBOX_DEVICES_MAX, MAILBOX_ENTRIES_PER_CALL_MAX, MAILBOX_KEYS_MAX, MAILBOX_LIFE_MS,
+};
+use rockpool_proto::meta::v1::{MailboxChain, MailboxDeviceRecord, MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus};
+use rockpool_proto::peer::v1::{EntryKind, EntryRef, Retract};
+use rockpool_proto::{DeviceId, Epoch, PoolId};
+
+use super::chain::{Chain, HeldEntry};
+use super::keys::{self, Records};
+use super::store::{MailboxError, MailboxStore, Outcome, decode, encode};
+use crate::account::has_ledger;
+use crate::identity::SigningContext;
+use crate::ledger::Ledger;
+
+/// The size at which the entries of a reply are cut off.
+const REPLY_BYTES: usize = 512 * 1024;
+/// Earlier entries for a newcomer leave room for new ones: their bodies stop at the first size, their headers at the
+/// second.
+const BACKFILL_BODIES_BYTES: u64 = MAILBOX_BYTES_PER_DEVICE_MAX / 2;
+const BACKFILL_BYTES: u64 = MAILBOX_BYTES_PER_DEVICE_MAX / 4 * 3;
+/// The bytes that an entry may have besides its header and body: signature, outer encryption and whisper tags.
+const ENTRY_OVERHEAD_BYTES_MAX: usize = 4 * 1024;
+/// The bytes of salt in front of a control entry's body.
+const SALT_BYTES: usize = 16;
+/// The precision of a device's `seen_ms`, so that an idle poll writes nothing.
+const SEEN_PRECISION_MS: u64 = 24 * 60 * 60 * 1_000;
+
+/// The result of [`PoolMailbox::exchange`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ExchangeOutcome {
+    pub reply: MailboxReply,
+    /// The devices of other accounts for which a message, whisper or file offer was just stored.
+    pub recipients: Vec<DeviceId>,
+}
+
+/// One pool's mailbox, for one operation in one transaction.
+pub struct PoolMailbox<'a, S> {
+    pub(super) store: &'a mut S,
+    pool: PoolId,
+    pub(super) ledger: &'a Ledger,
+    now_ms: u64,
+    keep_ms: Option<u64>,
+    pub(super) records: Records,
+    /// The records as they are in the store.
+    stored: Records,
+    admitted: Vec<DeviceId>,
+}
+
+impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
+    /// Reads the devices' records. `keep_ms` is the pool's retention period.
+    pub fn open(store: &'a mut S, ledger: &'a Ledger, now_ms: u64, keep_ms: Option<u64>) -> Outcome<Self, S> {
+        let mut records = Records::new();
+        for (device, record) in store.devices()? {
+            records.insert(device, decode::<_, S::Error>(&record)?);
+        }
+        let (pool, admitted, stored) = (ledger.pool(), ledger.admitted_devices().collect(), records.clone());
+        Ok(PoolMailbox { store, pool, ledger, now_ms, keep_ms, records, stored, admitted })
+    }
+
+    /// Stores what `caller` sends, deletes what every device has, and returns what the caller lacks.
+    pub fn exchange(mut self, caller: DeviceId, request: &MailboxRequest) -> Outcome<ExchangeOutcome, S> {
+        let mut reply = MailboxReply { ledger_epoch: self.ledger.epoch().0, ..MailboxReply::default() };
+        let is_on = self.ledger.mailbox_since().is_some() && self.ledger.admits(caller);
+        if !is_on || self.admitted.len() > MAILBOX_DEVICES_MAX {
+            reply.set_status(if is_on { MailboxStatus::TooManyDevices } else { MailboxStatus::Off });
+            return Ok(ExchangeOutcome { reply, recipients: Vec::new() });
+        }
+        let lists = [request.wanted_epochs.len(), request.received_epochs.len(), request.keys.len()];
+        if lists.into_iter().any(|count| count > MAILBOX_KEYS_MAX) {
+            return Err(MailboxError::Invalid("it names too many keys"));
+        }
+        if request.entries.len() > MAILBOX_ENTRIES_PER_CALL_MAX {
+            return Err(MailboxError::Invalid("it has too many entries"));
+        }
+        let heads_before = self.record_request(caller, request);
+        if request.restart {
+            self.chain(caller).clear()?;
+        }
+        reply.set_status(MailboxStatus::Open);
+        let newest_message = self.store_entries(caller, &request.entries, &mut reply)?;
+        request.keys.iter().for_each(|key| keys::store(&mut self.records, self.ledger, key, self.now_ms));
+        for author in self.authors() {
+            let (head, last) = (self.head(caller, author), self.range(author).last);
+            if author == caller || head < last || head != head_in(&heads_before, author) {
+                self.prune_chain(author)?;
+            }
+            if author != caller && !reply.more && !request.skipped_device_ids.iter().any(|id| *id == author.0[..]) {
+                self.deliver(caller, author, &mut reply)?;
+            }
+        }
+        self.describe(caller, &mut reply);
+        let own = self.ledger.owner_of(caller).map_or(&[][..], |person| &person.devices);
+        let lacks_message = |device: &DeviceId| {
+            self.head(*device, caller) < newest_message && own.iter().all(|key| key.device_id() != *device)
+        };
+        let recipients = self.admitted.iter().copied().filter(lacks_message).collect();
+        self.save()?;
+        Ok(ExchangeOutcome { reply, recipients })
+    }
+
+    /// Deletes whatever has expired or is no longer needed, and everything if the mailbox is off.
+    pub fn prune(mut self) -> Outcome<(), S> {
+        for device in Vec::from_iter(self.records.keys().copied()) {
+            let is_on = self.ledger.mailbox_since().is_some();
+            if is_on { self.prune_chain(device)? } else { self.chain(device).clear()? }
+            let record = self.records.entry(device).or_default();
+            keys::delete_expired(record, self.now_ms);
+            if !is_on || !self.ledger.admits(device) {
+                // A former member's last messages are still delivered.
+                record.keys.clear();
+                if record.chain.as_ref().is_none_or(|chain| chain.bytes == 0) {
+                    self.records.remove(&device);
+                }
+            }
+        }
+        self.save()
+    }
+
+    fn drop_content(&mut self, author: DeviceId, counter: u64) -> Outcome<(), S> {
+        if self.range(author).last == 0 { Ok(()) } else { self.chain(author).drop_content_at(counter) }
+    }
+
+    fn save(self) -> Outcome<(), S> {
+        for device in self.stored.keys().filter(|device| !self.records.contains_key(device)) {
+            self.store.put_device(*device, None)?;
+        }
+        for (device, record) in self.records.iter().filter(|(device, it)| self.stored.get(device) != Some(it)) {
+            self.store.put_device(*device, Some(&encode(record)))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn chain(&mut self, author: DeviceId) -> Chain<'_, S> {
+        Chain { store: self.store, author, range: self.records.entry(author).or_default().chain.get_or_insert_default() }
+    }
+
+    fn range(&self, author: DeviceId) -> MailboxChain {
+        self.records.get(&author).and_then(|record| record.chain.clone()).unwrap_or_default()
+    }
+
+    /// Returns the devices of which entries are held.
+    pub(super) fn authors(&self) -> Vec<DeviceId> {
+        self.records.keys().copied().filter(|author| self.range(*author).bytes > 0).collect()
+    }
+
+    /// Returns the counter up to which `reader` has reported `author`'s entries.
+    pub(super) fn head(&self, reader: DeviceId, author: DeviceId) -> u64 {
+        self.records.get(&reader).map_or(0, |record| head_in(&record.heads, author))
+    }
+
+    /// Updates the caller's record, and returns its previous heads.
+    fn record_request(&mut self, caller: DeviceId, request: &MailboxRequest) -> Vec<EntryRef> {
+        let authors: BTreeSet<DeviceId> = self.admitted.iter().copied().chain(self.authors()).collect();
+        let heads = authors.into_iter().map(|author| entry_ref(author, head_in(&request.heads, author)));
+        let record = self.records.entry(caller).or_default();
+        if record.seen_ms.abs_diff(self.now_ms) >= SEEN_PRECISION_MS {
+            record.seen_ms = self.now_ms;
+        }
+        record.wanted_epochs.clone_from(&request.wanted_epochs);
+        record.keys.retain(|key| !request.received_epochs.contains(&key.epoch));
+        keys::delete_expired(record, self.now_ms);
+        std::mem::replace(&mut record.heads, heads.filter(|head| head.counter > 0).collect())
+    }
+
+    /// Stores the entries that extend the caller's range. Returns the counter of the newest message among them, or 0.
+    fn store_entries(&mut self, caller: DeviceId, items: &[MailboxEntry], reply: &mut MailboxReply) -> Outcome<u64, S> {
+        let mut pool_bytes: u64 = self.records.values().filter_map(|it| Some(it.chain.as_ref()?.bytes)).sum();
+        let mut newest_message = 0;
+        for item in items {
+            let mut entry = self.parse_entry(caller, item).map_err(MailboxError::<S::Error>::Invalid)?;
+            let (counter, range) = (entry.header.counter, self.range(caller));
+            let is_backfill = counter < range.first;
+            let is_voted_out = self.ledger.retracted().iter().any(|pin| (pin.device, pin.counter) == (caller, counter));
+            let has_no_room = is_backfill && range.bytes >= BACKFILL_BODIES_BYTES;
+            if is_voted_out || has_no_room || self.store.is_retracted(caller, counter)? {
+                entry.drop_content();
+            }
+            // The caller may not know of a removal yet. It sends the entry again, under a newer key.
+            let epoch = Epoch(entry.header.group_epoch.max(entry.item.outer_epoch));
+            let is_unsafe = entry.has_content() && !self.ledger.is_message_key_safe_since(epoch);
+            if is_unsafe || (is_backfill && range.bytes >= BACKFILL_BYTES) {
+                break;
+            }
+            pool_bytes += entry.quota_bytes();
+            if pool_bytes > MAILBOX_BYTES_PER_POOL_MAX {
+                reply.set_status(MailboxStatus::Full);
+                break;
+            }
+            if !self.chain(caller).insert(&mut entry)? {
+                continue;
+            }
+            match entry.header.kind() {
+                EntryKind::Text | EntryKind::Whisper | EntryKind::FileOffer if entry.has_content() => {
+                    newest_message = newest_message.max(counter);
+                }
+                EntryKind::Retract => self.apply_retraction(caller, entry.body())?,
+                _ => {}
+            }
+        }
+        Ok(newest_message)
+    }
+
+    fn parse_entry(&self, caller: DeviceId, item: &MailboxEntry) -> Result<HeldEntry, &'static str> {
+        if item.encoded_len() > ENTRY_HEADER_BYTES_MAX + ENTRY_BODY_BYTES_MAX + ENTRY_OVERHEAD_BYTES_MAX {
+            return Err("an entry is too long");
+        }
+        let entry = HeldEntry::new(item.clone(), self.now_ms).ok_or("an entry's header does not decode")?;
+        let (header, signed) = (&entry.header, item.entry.clone().unwrap_or_default());
+        let mut keys = self.ledger.owner_of(caller).into_iter().flat_map(|person| &person.devices);
+        let is_signed = keys.any(|key| {
+            key.device_id() == caller && key.verify(SigningContext::LogEntry, &[&signed.header], &signed.signature).is_ok()
+        });
+        if !is_signed || header.device_id != caller.0[..] || header.pool_id != self.pool.0[..] {
+            return Err("an entry is not the caller's own in this pool");
+        }
+        if !(1..1 << 62).contains(&header.counter) {
+            return Err("no entry has such a counter");
+        }
+        // A header of format 1 has no body hash, because it contains the text.
+        let is_sealed = item.outer_epoch > 0 || (header.group_epoch > 0 && (has_ledger(self.pool) || header.sealed));
+        if header.body_hash.is_empty() || (entry.has_content() && !is_sealed) {
+            return Err("an entry is not encrypted");
+        }
+        Ok(entry)
+    }
+
+    /// Deletes the body that a `Retract` entry names. The separate call for it may be late, or lost in a restore.
+    fn apply_retraction(&mut self, by: DeviceId, body: &[u8]) -> Outcome<(), S> {
+        let Some(target) = body.get(SALT_BYTES..).and_then(|it| Retract::decode(it).ok()) else { return Ok(()) };
+        let own = self.ledger.owner_of(by).into_iter().flat_map(|person| &person.devices);
+        let author = own.map(|key| key.device_id()).find(|device| target.device_id == device.0[..]);
+        author.map_or(Ok(()), |author| self.drop_content(author, target.counter))
+    }
+
+    fn prune_chain(&mut self, author: DeviceId) -> Outcome<(), S> {
+        let readers = self.admitted.iter().filter(|reader| **reader != author);
+        let fetched = readers.map(|reader| self.head(*reader, author)).min().unwrap_or(u64::MAX);
+        let (now_ms, keep_ms) = (self.now_ms, self.keep_ms);
+        self.chain(author).prune(fetched, now_ms, keep_ms)
+    }
+
+    /// Adds the entries that continue the reader's copy of a chain, without the bodies that it may not read.
+    fn deliver(&mut self, reader: DeviceId, author: DeviceId, reply: &mut MailboxReply) -> Outcome<(), S> {
+        let (ledger, first) = (self.ledger, self.head(reader, author).saturating_add(1));
+        let mut bytes: usize = reply.entries.iter().map(MailboxEntry::encoded_len).sum();
+        let is_complete = self.chain(author).scan(first, |mut entry| {
+            if !ledger.may_read(reader, Epoch(entry.header.group_epoch)) {
+                entry.drop_content();
+            }
+            bytes += entry.item.encoded_len();
+            reply.entries.push(entry.item);
+            bytes < REPLY_BYTES
+        })?;
+        reply.more = !is_complete;
+        Ok(())
+    }
+
+    /// Tells the caller what is held of its chain, and what others need from it.
+    fn describe(&self, caller: DeviceId, reply: &mut MailboxReply) {
+        let MailboxChain { first, last, last_hash, bytes, .. } = self.range(caller);
+        let readers = self.admitted.iter().filter(|reader| **reader != caller && self.is_active(**reader));
+        let lacked = readers.map(|reader| self.head(*reader, caller).saturating_add(1)).min();
+        reply.wanted_from = lacked.filter(|lacked| *lacked < first && bytes < BACKFILL_BYTES).unwrap_or(0);
+        (reply.first, reply.last, reply.last_hash) = (first, last, last_hash);
+        reply.wants_bodies = bytes < BACKFILL_BODIES_BYTES;
+        reply.keys = self.records.get(&caller).map(|record| keys::stored_for(caller, record)).unwrap_or_default();
+        let active = Vec::from_iter(self.admitted.iter().copied().filter(|device| self.is_active(*device)));
+        reply.wanted_keys = keys::wanted(&self.records, self.ledger, caller, &active);
+        let reporters = self.records.iter().filter(|(_, record)| record.seen_ms > 0).map(|(device, _)| *device);
+        reply.reported_heads = reporters.map(|device| entry_ref(device, self.head(device, device))).collect();
+    }
+
+    /// Returns whether a device may still come. What expired is not stored again for one that stays away.
+    fn is_active(&self, device: DeviceId) -> bool {
+        let seen_ms = self.records.get(&device).map(|record| record.seen_ms);
+        let joined_ms = self.ledger.owner_of(device).map(|person| person.joined.ms);
+        let latest_ms = seen_ms.max(joined_ms).max(self.ledger.mailbox_since().map(|since| since.ms));
+        latest_ms.is_some_and(|at_ms| self.now_ms < at_ms.saturating_add(MAILBOX_LIFE_MS))
+    }
+}
+
+/// Deletes the encrypted body of a retracted entry, if the mailbox holds it.
+pub fn retract<S: MailboxStore>(store: &mut S, author: DeviceId, counter: u64) -> Outcome<(), S> {
+    let Some((_, stored)) = store.devices()?.into_iter().find(|(device, _)| *device == author) else { return Ok(()) };
+    let mut record: MailboxDeviceRecord = decode::<_, S::Error>(&stored)?;
+    let Some(range) = &mut record.chain else { return Ok(()) };
+    Chain { store, author, range }.drop_content_at(counter)?;
+    Ok(store.put_device(author, Some(&encode(&record)))?)
+}
+
+fn head_in(heads: &[EntryRef], author: DeviceId) -> u64 {
+    heads.iter().find(|head| head.device_id == author.0[..]).map_or(0, |head| head.counter)
+}
+
+pub(super) fn entry_ref(device: DeviceId, counter: u64) -> EntryRef {
+    EntryRef { device_id: Bytes::copy_from_slice(&device.0), counter }
+}

@@ -1,0 +1,158 @@
+//! The tables of pools' mailboxes. The rules and the format of their records are in [`rockpool_trust::mailbox`].
+
+use rockpool_proto::{AccountId, DeviceId, PoolId};
+use rockpool_trust::Ledger;
+use rockpool_trust::mailbox::{MailboxError, MailboxStore, PoolMailbox};
+use rockpool_types::Value;
+
+use super::ledgers::LedgerCache;
+use crate::database::{Backend, DbError, Refusal, RefusalKind, Tx, count, uuid};
+
+pub(super) const TABLES: &[&str] = &[
+    "CREATE TABLE IF NOT EXISTS meta.mailbox_devices (
+        pool_id uuid NOT NULL REFERENCES meta.pools (pool_id) ON DELETE CASCADE,
+        device_id uuid NOT NULL,
+        record bytea NOT NULL,
+        PRIMARY KEY (pool_id, device_id)
+    )",
+    "CREATE INDEX IF NOT EXISTS mailbox_devices_by_device ON meta.mailbox_devices (device_id)",
+    "CREATE TABLE IF NOT EXISTS meta.mailbox_entries (
+        pool_id uuid NOT NULL REFERENCES meta.pools (pool_id) ON DELETE CASCADE,
+        device_id uuid NOT NULL,
+        counter bigint NOT NULL,
+        record bytea NOT NULL,
+        PRIMARY KEY (pool_id, device_id, counter)
+    )",
+];
+
+/// One pool's rows.
+pub(crate) struct MailboxRows<'a, 'tx> {
+    tx: &'a mut Tx<'tx>,
+    pool: PoolId,
+}
+
+impl MailboxRows<'_, '_> {
+    /// Returns SQL parameters: the pool and a device as `$1` and `$2`, followed by `more`.
+    fn params<const N: usize>(&self, device: DeviceId, more: [Value; N]) -> Vec<Value> {
+        [uuid(&self.pool.0), uuid(&device.0)].into_iter().chain(more).collect()
+    }
+}
+
+impl MailboxStore for MailboxRows<'_, '_> {
+    type Error = DbError;
+
+    fn devices(&mut self) -> Result<Vec<(DeviceId, Vec<u8>)>, DbError> {
+        let sql = "SELECT device_id, record FROM meta.mailbox_devices WHERE pool_id = $1";
+        let rows = self.tx.query(sql, &[uuid(&self.pool.0)])?;
+        rows.iter().map(|row| Ok((DeviceId(row.uuid(0)?), row.bytes(1)?.to_vec()))).collect()
+    }
+
+    fn put_device(&mut self, device: DeviceId, record: Option<&[u8]>) -> Result<(), DbError> {
+        let (sql, params) = match record {
+            Some(record) => (
+                "INSERT INTO meta.mailbox_devices (pool_id, device_id, record) VALUES ($1, $2, $3) \
+                 ON CONFLICT (pool_id, device_id) DO UPDATE SET record = excluded.record",
+                self.params(device, [Value::bytes(record)]),
+            ),
+            None => ("DELETE FROM meta.mailbox_devices WHERE pool_id = $1 AND device_id = $2", self.params(device, [])),
+        };
+        self.tx.execute(sql, &params).map(drop)
+    }
+
+    fn entries(&mut self, author: DeviceId, first: u64, last: u64) -> Result<Vec<Vec<u8>>, DbError> {
+        let sql = "SELECT record FROM meta.mailbox_entries \
+                   WHERE pool_id = $1 AND device_id = $2 AND counter >= $3 AND counter <= $4 ORDER BY counter";
+        let params = self.params(author, [count(first), count(last)]);
+        self.tx.query(sql, &params)?.iter().map(|row| Ok(row.bytes(0)?.to_vec())).collect()
+    }
+
+    fn put_entry(&mut self, author: DeviceId, counter: u64, record: &[u8]) -> Result<(), DbError> {
+        let sql = "INSERT INTO meta.mailbox_entries (pool_id, device_id, counter, record) VALUES ($1, $2, $3, $4) \
+                   ON CONFLICT (pool_id, device_id, counter) DO UPDATE SET record = excluded.record";
+        let params = self.params(author, [count(counter), Value::bytes(record)]);
+        self.tx.execute(sql, &params).map(drop)
+    }
+
+    fn delete_entries(&mut self, author: DeviceId, first: u64, last: u64) -> Result<(), DbError> {
+        let sql = "DELETE FROM meta.mailbox_entries \
+                   WHERE pool_id = $1 AND device_id = $2 AND counter >= $3 AND counter <= $4";
+        let params = self.params(author, [count(first), count(last)]);
+        self.tx.execute(sql, &params).map(drop)
+    }
+
+    fn is_retracted(&mut self, author: DeviceId, counter: u64) -> Result<bool, DbError> {
+        let sql = "SELECT counter FROM meta.retractions WHERE pool_id = $1 AND device_id = $2 AND counter = $3";
+        let params = self.params(author, [count(counter)]);
+        Ok(self.tx.query_opt(sql, &params)?.is_some())
+    }
+}
+
+/// Runs one operation on a pool's mailbox.
+pub(crate) fn with_mailbox<'tx, T>(
+    tx: &mut Tx<'tx>,
+    pool: PoolId,
+    ledger: &Ledger,
+    operation: impl FnOnce(PoolMailbox<'_, MailboxRows<'_, 'tx>>) -> Result<T, MailboxError<DbError>>,
+) -> Result<T, DbError> {
+    let keep_ms = super::pools::settings(tx, pool)?.retention.map(|rule| rule.keep_seconds.saturating_mul(1_000));
+    let now_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
+    let mut rows = MailboxRows { tx, pool };
+    PoolMailbox::open(&mut rows, ledger, now_ms, keep_ms).and_then(operation).map_err(to_db_error)
+}
+
+fn to_db_error(error: MailboxError<DbError>) -> DbError {
+    match error {
+        MailboxError::Invalid(why) => {
+            Refusal::new(RefusalKind::Invalid, format!("The mailbox refuses the request: {why}.")).into()
+        }
+        MailboxError::Unreadable => DbError::Fatal("a mailbox record is missing or of an unknown format".into()),
+        MailboxError::Store(error) => error,
+    }
+}
+
+/// Returns whether the cluster stores anything for a pool's mailbox.
+pub(crate) fn has_records(tx: &mut Tx<'_>, pool: PoolId) -> Result<bool, DbError> {
+    let sql = "SELECT device_id FROM meta.mailbox_devices WHERE pool_id = $1 LIMIT 1";
+    Ok(tx.query_opt(sql, &[uuid(&pool.0)])?.is_some())
+}
+
+/// Deletes what a pool's mailbox may no longer hold, after a change of its ledger or its retention.
+pub(crate) fn prune(tx: &mut Tx<'_>, pool: PoolId, ledger: &Ledger) -> Result<(), DbError> {
+    if has_records(tx, pool)? { with_mailbox(tx, pool, ledger, |mailbox| mailbox.prune()) } else { Ok(()) }
+}
+
+/// Deletes the encrypted body of a retracted entry.
+pub(crate) fn retract(tx: &mut Tx<'_>, pool: PoolId, author: DeviceId, counter: u64) -> Result<(), DbError> {
+    rockpool_trust::mailbox::retract(&mut MailboxRows { tx, pool }, author, counter).map_err(to_db_error)
+}
+
+/// Deletes the entries, keys and positions of a closed account's devices, in every pool.
+pub(crate) fn forget_account(tx: &mut Tx<'_>, account: AccountId) -> Result<(), DbError> {
+    for device in tx.query("SELECT device_id FROM meta.devices WHERE account_id = $1", &[uuid(&account.0)])? {
+        let device = DeviceId(device.uuid(0)?);
+        for pool in tx.query("SELECT pool_id FROM meta.mailbox_devices WHERE device_id = $1", &[uuid(&device.0)])? {
+            let mut rows = MailboxRows { tx, pool: PoolId(pool.uuid(0)?) };
+            rows.delete_entries(device, 0, u64::MAX)?;
+            rows.put_device(device, None)?;
+        }
+    }
+    Ok(())
+}
+
+/// Prunes every mailbox, each in a transaction of its own. A failure in one does not keep the others from expiring.
+pub(super) async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
+    let (ledgers, mut after, mut outcome) = (LedgerCache::default(), PoolId([0; 16]), Ok(()));
+    loop {
+        let next = database.transaction(|tx| {
+            let sql = "SELECT pool_id FROM meta.mailbox_devices WHERE pool_id > $1 ORDER BY pool_id LIMIT 1";
+            tx.query_opt(sql, &[uuid(&after.0)])?.map(|row| row.uuid(0)).transpose()
+        });
+        let Some(pool) = next.await?.map(PoolId) else { return outcome };
+        let pruned = database.transaction(|tx| {
+            let ledger = ledgers.of(tx, pool)?;
+            prune(tx, pool, &ledger)
+        });
+        outcome = outcome.and(pruned.await);
+        after = pool;
+    }
+}

@@ -1,0 +1,64 @@
+//! The `Mailbox` service: exchanges with a pool's mailbox, and the unread counts of an account's pools.
+
+use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::{self as wire, mailbox_server::Mailbox};
+use tonic::{Request, Response, Status};
+
+use super::Services;
+use crate::database::{DbError, Tx};
+use crate::meta::model::Caller;
+use crate::meta::restrictions::{self, Subject};
+use crate::meta::{accounts, convert, mailbox, pools, stored_messages, validate};
+use crate::rate_limits::CallKind;
+
+#[tonic::async_trait]
+impl Mailbox for Services {
+    async fn exchange(&self, request: Request<wire::MailboxRequest>) -> Result<Response<wire::MailboxReply>, Status> {
+        let caller = self.authenticate_for(CallKind::Mailbox, request.metadata()).await?;
+        let request = request.into_inner();
+        let pool = PoolId(validate::bytes("pool's id", &request.pool_id).map_err(DbError::from)?);
+        let exchanged = self.database().transaction(|tx| {
+            pools::must_belong(tx, pool, caller.account)?;
+            restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
+            let ledger = self.load_ledger(tx, pool)?;
+            mailbox::with_mailbox(tx, pool, &ledger, |mailbox| mailbox.exchange(caller.device, &request))
+        });
+        let outcome = exchanged.await?;
+        let recipients = outcome.recipients;
+        if !recipients.is_empty() {
+            self.push_to(pool, move |_, device| recipients.contains(&device));
+        }
+        Ok(Response::new(outcome.reply))
+    }
+
+    async fn unread(&self, request: Request<wire::UnreadRequest>) -> Result<Response<wire::UnreadReply>, Status> {
+        let caller = self.authenticate_for(CallKind::Unread, request.metadata()).await?;
+        let mut pools = Vec::new();
+        for pool in self.database().transaction(|tx| accounts::list_account_pools(tx, caller.account)).await? {
+            let unread = self.database().transaction(|tx| self.count_unread(tx, &caller, pool)).await?;
+            if unread != wire::PoolUnread::default() {
+                pools.push(wire::PoolUnread { pool_id: convert::id(&pool.0), ..unread });
+            }
+        }
+        Ok(Response::new(wire::UnreadReply { pools }))
+    }
+}
+
+impl Services {
+    fn count_unread(&self, tx: &mut Tx<'_>, caller: &Caller, pool: PoolId) -> Result<wire::PoolUnread, DbError> {
+        let mut unread = wire::PoolUnread::default();
+        if mailbox::has_records(tx, pool)? {
+            let ledger = self.load_ledger(tx, pool)?;
+            unread = mailbox::with_mailbox(tx, pool, &ledger, |mailbox| mailbox.unread(caller.device))?;
+        }
+        for id in stored_messages::notices(tx, pool, caller.account)? {
+            unread.mentions += u32::from(!stored_messages::has_read(tx, id, caller.account)?);
+        }
+        for id in stored_messages::announcements(tx, pool)? {
+            let is_read = stored_messages::has_read(tx, id, caller.account)?
+                || accounts::device(tx, id.device)?.is_some_and(|author| author.account == caller.account);
+            unread.announcements += u32::from(!is_read);
+        }
+        Ok(unread)
+    }
+}
