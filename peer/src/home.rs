@@ -19,6 +19,7 @@
 //!     store.redb             message log, offers, downloads
 //!     outboards/             hash trees of offered files
 //!     spool/POOL/            copies of files dropped on the web page, while they are offered
+//!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files
 //!     daemon.lock            held by the process that has a pool open
 //!     daemon.sock            that process's local API (see `api`)
 //!     daemon.log             the log of `open --detach`
@@ -113,6 +114,11 @@ impl HomeFolder {
     /// Returns the folder that caches the hash trees of offered files.
     pub fn outboards_path(&self) -> PathBuf {
         self.root.join("outboards")
+    }
+
+    /// Returns the folder for the offers that this device mirrors for a pool.
+    pub(crate) fn mirror_path(&self, pool: &str) -> PathBuf {
+        FolderFileStore { root: self.root.clone() }.mirror_path(pool)
     }
 
     /// Returns the folder for a pool's spooled copies of files dropped on the web page.

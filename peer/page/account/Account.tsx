@@ -9,6 +9,7 @@ import { Opens, Panel, Sheet } from "../ui/Sheet";
 import { Anew } from "./Anew";
 import { Devices } from "./Devices";
 import { KEYS_IN_BROWSER, NewPassword, Password } from "./fields";
+import { Push } from "./Push";
 import { RecoveryKey } from "./RecoveryKey";
 import { SignUp } from "./SignUp";
 
@@ -77,6 +78,7 @@ export function Account() {
           <Field label="Display name" name="name" value={account().display_name} dir="auto" />
         </Form>
       </Panel>
+      <Push />
       <Show when={!account().guest}>
         <Devices />
         <Panel title="Password" about="It logs you in. By itself it opens no pool." action={password} />

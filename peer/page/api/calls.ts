@@ -35,6 +35,7 @@ interface Replies extends Record<WithoutResult, void> {
   limit_rates: Payload<"transfer_settings">;
   accept_offers: Payload<"transfer_settings">;
   stop_accepting: Payload<"transfer_settings">;
+  mirror: Payload<"mirror">;
   downloads: Payload<"downloads">;
   delete_download: Payload<"deleted">;
   preferred: Payload<"preferred">;
@@ -62,6 +63,9 @@ interface Replies extends Record<WithoutResult, void> {
   members: Rust.MemberView[];
   words: Rust.SafetyNumbers;
   settings: Rust.Settings;
+  set_mailbox: Rust.Settings;
+  unread: Rust.UnreadCounts[];
+  push_key: string;
   saved: Rust.SavedList;
   reports: Rust.ReportView[];
 }
@@ -94,6 +98,8 @@ type WithoutResult =
   | "set_role"
   | "remove_member"
   | "verify"
+  | "subscribe_push"
+  | "unsubscribe_push"
   | "delete_saved"
   | "report"
   | "dismiss_reports";

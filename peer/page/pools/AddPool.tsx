@@ -6,20 +6,24 @@ import type { KnownPool } from "../api";
 import { useApp } from "../context";
 import { holdInvite, invite } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
-import { Field, Form } from "../ui/Form";
+import { type Entered, Field, Form, Tick } from "../ui/Form";
 
 type Props = { onPool(pool: KnownPool): unknown };
 
 export function AddPool(props: Props) {
-  const { device, home } = useApp();
+  const { device, home, attempt } = useApp();
+  async function create({ name, mailbox }: Entered) {
+    const pool = await device.ask("create_pool", { name: name.trim() });
+    // The pool exists either way, and its settings offer the mailbox again.
+    if (mailbox) await attempt(device.ask("set_mailbox", { pool: pool.pool_id, on: true }));
+    await props.onPool(pool);
+  }
   return (
     <>
       <Show when={!home().account?.guest}>
-        <Form
-          deed="Create pool"
-          onSubmit={({ name }) => device.ask("create_pool", { name: name.trim() }).then(props.onPool)}
-        >
+        <Form deed="Create pool" onSubmit={create}>
           <Field label="Pool name" name="name" autocomplete="off" dir="auto" placeholder="Family, Band, Summer trip…" />
+          <Tick name="mailbox">Let the server hold messages, encrypted, for members who are offline</Tick>
         </Form>
         <p class="shell-or muted small">or</p>
       </Show>

@@ -8,6 +8,7 @@ import { go } from "../shell/route";
 import { Choice, type Entered, Form } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
 import { Panel, Sheet } from "../ui/Sheet";
+import { Mirror } from "./Mirror";
 import { DAY, HOUR, span, spans } from "./spans";
 
 const WHO = { everybody: "Every member", admins: "Admins and owners", owner: "Owners alone" };
@@ -26,14 +27,19 @@ const choices = (now: Rules): { name: keyof Rules; label: string; among: Record<
     label: "How long messages are kept",
     among: { ...spans(HOUR, DAY, 7 * DAY, 30 * DAY, 365 * DAY, now.keep_seconds ?? DAY), null: "Forever" },
   },
+  {
+    name: "mailbox",
+    label: "Mailbox for members who are offline",
+    among: { false: "Off: the server holds no messages", true: "On: the server holds them, encrypted" },
+  },
 ];
 
 export function Settings() {
-  const { device, refresh, notify, attempt, confirm } = useApp();
+  const { device, home, refresh, notify, attempt, confirm } = useApp();
   const [pool, rank] = [usePool(), useRank()];
   const [rules, { refetch, mutate }] = createResource(() => device.ask("settings", { pool: pool.id }));
 
-  async function save(before: Rules, entered: Entered) {
+  async function save(before: Rules, { mailbox, ...entered }: Entered) {
     const wanted = {
       ...entered,
       guests: entered.guests === "true",
@@ -50,6 +56,11 @@ export function Settings() {
         return;
     }
     if (change.history === "all" && !(await confirm("All who are here now can read the past too.", "Share it"))) return;
+    const on = mailbox === "true";
+    if (on !== before.mailbox) {
+      if (!on && !(await confirm("The server will delete the messages that it holds.", "Turn it off"))) return;
+      await device.ask("set_mailbox", { pool: pool.id, on });
+    }
     mutate(await device.ask("settings", { pool: pool.id, change }));
     notify("The settings are saved.");
   }
@@ -85,6 +96,9 @@ export function Settings() {
           )}
         </Loaded>
       </Panel>
+      <Show when={!home().tab}>
+        <Mirror />
+      </Show>
       <Panel
         title="Leaving"
         about="What you wrote stays with the others. Coming back takes a new invite."

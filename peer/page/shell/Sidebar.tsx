@@ -2,6 +2,7 @@
 
 import { For, Index, Show } from "solid-js";
 import { useApp } from "../context";
+import { createUnreadBadges } from "../pools/unread";
 import { Brand } from "../ui/Cover";
 import { Icon } from "../ui/Icon";
 import { route } from "./route";
@@ -17,6 +18,7 @@ export function Sidebar(props: {
   onClose(): void;
 }) {
   const { home } = useApp();
+  const badgeOf = createUnreadBadges(() => props.session.shown()?.id);
   const link = (section: Section) => (
     <a
       class="shell-item"
@@ -53,6 +55,14 @@ export function Sidebar(props: {
               >
                 <span class="shell-initial" aria-hidden="true" data-initial={[...pool().name][0]} />
                 <bdi class="shell-cut">{pool().name}</bdi>
+                <Show when={badgeOf(pool().pool_id)}>
+                  {(badge) => (
+                    <span class="badge shell-count" title={badge().details}>
+                      {badge().text}
+                      <span class="spoken"> unread: {badge().details}</span>
+                    </span>
+                  )}
+                </Show>
               </button>
             )}
           </Index>

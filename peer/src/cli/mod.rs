@@ -55,8 +55,10 @@ mod known_pools;
 mod line_mode;
 mod line_wrap;
 mod live;
+mod mailbox;
 mod manual;
 mod members;
+mod mirror;
 mod offer_history;
 mod open;
 mod output_redirect;
@@ -261,6 +263,11 @@ enum Command {
     /// It applies to the open pool's future offers. Hidden top-level names are escaped, and nothing is executable. A new
     /// version of an offer replaces the files that you have not edited.
     Accept(transfer_settings::AcceptArgs),
+    /// Be a pool's always-on member: download its offers and serve them for the others
+    ///
+    /// With --disk it opens the pool in the background, unless a pool is open. An open pool passes on messages anyway.
+    /// Whispered files are not mirrored.
+    Mirror(mirror::MirrorArgs),
     /// Download an offer; run it again to resume
     ///
     /// It lists the contents first and, on a terminal, asks for confirmation. With --json it does not list them; use `offers
@@ -398,6 +405,7 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Uploads => uploads::list(&context).await,
         Command::Limit(args) => transfer_settings::limit(&context, args).await,
         Command::Accept(args) => transfer_settings::accept(&context, args).await,
+        Command::Mirror(args) => mirror::run(&context, args).await,
         Command::Withdraw(args) => daemon_commands::withdraw_offer(&context, args).await,
         Command::Get(args) => get::download_offer(&context, args).await,
         Command::Downloads(args) => downloads::run(&context, args).await,

@@ -8,7 +8,7 @@ use super::chat_input::close_reason_to_result;
 use super::local_client::{LocalClient, ReplyReader};
 use super::signals::Signals;
 use super::{Context, known_pools, line_mode, print, screen};
-use crate::api::{ApiError, ErrorCode, Event, Reply, ReplyBody, Request};
+use crate::api::{ApiError, ErrorCode, Event, Reply, ReplyBody, Request, StatusView};
 use crate::client::cluster_of;
 use crate::daemon::{Daemon, DaemonOptions};
 use crate::home::{HomeFolder, KnownPool};
@@ -101,7 +101,9 @@ pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiErro
         return run_chat_or_print_events(context, &pool, full_screen, None).await;
     }
     if args.detach {
-        return spawn_background_daemon(context, &pool, args.weak).await;
+        let status = spawn_background_daemon(context, &pool, args.weak).await?;
+        context.print(&status, |status| say!("{} is open (pid {})", print::sanitize_line(&status.pool), status.pid));
+        return Ok(());
     }
     let options = DaemonOptions {
         home: context.home.clone(),
@@ -137,7 +139,11 @@ pub(super) async fn wait_until_closed(home: &HomeFolder) {
     let _ = tokio::time::timeout(DAEMON_WAIT_TIMEOUT, free).await;
 }
 
-async fn spawn_background_daemon(context: &Context, pool: &KnownPool, weak: Option<bool>) -> Result<(), ApiError> {
+pub(super) async fn spawn_background_daemon(
+    context: &Context,
+    pool: &KnownPool,
+    weak: Option<bool>,
+) -> Result<StatusView, ApiError> {
     let program = std::env::current_exe().map_err(|error| {
         ApiError::new(ErrorCode::Internal, format!("cannot find this program's executable: {error}"))
     })?;
@@ -190,11 +196,9 @@ async fn spawn_background_daemon(context: &Context, pool: &KnownPool, weak: Opti
             tokio::time::sleep(DAEMON_POLL_INTERVAL).await;
         }
     };
-    let status = tokio::time::timeout(DAEMON_WAIT_TIMEOUT, opened).await.map_err(|_| {
+    tokio::time::timeout(DAEMON_WAIT_TIMEOUT, opened).await.map_err(|_| {
         ApiError::new(ErrorCode::Unavailable, format!("the pool is not open yet. See {}", log_path.display()))
-    })??;
-    context.print(&status, |status| say!("{} is open (pid {})", print::sanitize_line(&status.pool), status.pid));
-    Ok(())
+    })?
 }
 
 /// Runs the chat or prints events until the user leaves or the pool is closed.

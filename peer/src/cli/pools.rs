@@ -2,7 +2,7 @@
 
 use super::durations::{RetentionPeriod, parse_duration};
 use super::known_pools::{find_pool, id_bytes};
-use super::{Context, confirm, local_client, members, print, secret, settings, stored_pools};
+use super::{Context, confirm, local_client, mailbox, members, print, secret, settings, stored_pools};
 use crate::api::ApiError;
 use crate::client::cluster_of;
 use crate::compat::AnyInvite;
@@ -23,8 +23,11 @@ pub(super) enum PoolCommand {
     Create {
         /// The pool's name
         name: String,
+        /// Whether the cluster holds messages, encrypted, for devices that are offline [default: ask on a terminal, else off]
+        #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+        mailbox: Option<bool>,
     },
-    /// List your pools
+    /// List your pools, with what waits unread in each
     ///
     /// While the cluster is unreachable it shows the last known list, and says so.
     Ls {
@@ -177,24 +180,14 @@ async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(),
     context.home.check_device_key()?;
     match command {
         PoolCommand::Erase { .. } => unreachable!("it needs no cluster"),
-        PoolCommand::Create { name } => {
+        PoolCommand::Create { name, mailbox: wanted } => {
             let pool = pools::remember(&context.home, &cluster.create_pool(&name).await?, &print::warn);
+            mailbox::offer(context, &cluster, &pool, wanted).await?;
             context.print(&pool, |pool| say!("Made {} ({})", print::sanitize_line(&pool.name), pool.pool_id));
         }
         PoolCommand::Ls { .. } => {
             let (pools, fresh) = pools::list(&cluster, &print::warn).await?;
-            context.print(&pools, |pools| {
-                for pool in pools {
-                    let members = print::plural(pool.members as usize, "member", "members");
-                    say!(
-                        "{}  {}  {}, {} {members}",
-                        &pool.pool_id[..12],
-                        print::sanitize_line(&pool.name),
-                        pool.role,
-                        pool.members
-                    );
-                }
-            });
+            mailbox::print_pools(context, &cluster, &pools, fresh).await;
             if !fresh {
                 note!("(the cluster is unreachable: this is the cached list)");
             }

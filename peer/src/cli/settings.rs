@@ -15,7 +15,7 @@ use crate::client::Cluster;
 
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Examples:\n  rockpool pool settings reef\n  rockpool pool settings reef --inviters admins --guests yes\n  rockpool pool settings reef --history since-joining --keep 30d"
+    after_help = "Examples:\n  rockpool pool settings reef\n  rockpool pool settings reef --inviters admins --guests yes\n  rockpool pool settings reef --history since-joining --keep 30d\n  rockpool pool settings reef --mailbox on"
 )]
 pub(super) struct SettingsArgs {
     /// The pool's name, id or unique id prefix
@@ -36,6 +36,9 @@ pub(super) struct SettingsArgs {
     /// stay
     #[arg(long, value_name = "AGE")]
     keep: Option<RetentionPeriod>,
+    /// Whether the cluster holds messages, encrypted, for devices that are offline; "off" deletes what it holds
+    #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    mailbox: Option<bool>,
     /// Do not ask for confirmation when a shorter --keep deletes messages
     #[arg(long, short)]
     yes: bool,
@@ -60,10 +63,11 @@ pub(super) fn print_settings(settings: &Settings) {
     say!("guests    {}", if settings.guests { "yes" } else { "no" });
     say!("history   {}. {}", cli_value_name(settings.history), describe_history_access(settings.history.into()));
     say!("kept      {}", RetentionPeriod(settings.keep_seconds));
+    say!("mailbox   {}", super::mailbox::describe(settings.mailbox));
 }
 
 pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs) -> Result<(), ApiError> {
-    let SettingsArgs { pool, inviters, announcers, guests, history, keep, yes } = args;
+    let SettingsArgs { pool, inviters, announcers, guests, history, keep, mailbox, yes } = args;
     let known = find_pool(cluster, &pool).await?;
     let id = PoolId(id_bytes(&known)?);
     if let Some(keep @ RetentionPeriod(Some(seconds))) = keep
@@ -79,6 +83,9 @@ pub(super) async fn run(context: &Context, cluster: &Cluster, args: SettingsArgs
     SettingsChange { inviters, announcers, guests, history, keep_seconds: keep.map(|keep| keep.0) }
         .make(cluster, id)
         .await?;
+    if let Some(on) = mailbox {
+        rockpool_device::operations::mailbox::switch(cluster, id, on).await?;
+    }
     let settings = Settings::of(cluster, id).await?;
     context.print(&json!(settings), |_| print_settings(&settings));
     Ok(())

@@ -82,7 +82,7 @@ fn parse_rate(text: &str) -> Result<u64, String> {
     }
 }
 
-fn parse_size(text: &str) -> Result<u64, String> {
+pub(super) fn parse_size(text: &str) -> Result<u64, String> {
     let advice = || "write a number and a unit, such as 500kB, 2MiB or 20Mbit".to_owned();
     let (number, typed_unit) = text.trim().split_at(text.trim().find(char::is_alphabetic).unwrap_or(text.trim().len()));
     if ["Kb", "Mb", "Gb", "MBps", "KBps", "kBps"].contains(&typed_unit) {

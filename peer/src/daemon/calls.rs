@@ -22,6 +22,9 @@ impl PoolDaemon {
             let text = format!("cannot make {}: {error}", to.display());
             return call.caller.answer(Err(ApiError::new(ErrorCode::Disk, text)));
         }
+        if let Request::Mirror { disk_bytes: None } = call.request {
+            self.update_mirror();
+        }
         let Some((request, caller)) = self.open.handle_call(call, self.downloads.manager().running()) else { return };
         let (open, downloads) = (&self.open, &mut self.downloads);
         match request {

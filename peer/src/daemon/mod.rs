@@ -31,6 +31,7 @@ mod disk;
 mod file_jobs;
 mod links;
 mod local_files;
+mod mirror;
 mod offer_updates;
 mod offers;
 mod pool_daemon;

@@ -70,6 +70,8 @@ impl PoolDaemon {
                     self.storage.follow_replaced_offers(self.open.peer());
                     self.storage.is_check_due = true;
                     self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
+                    self.remove_unused_mirror_folders();
+                    self.update_mirror();
                     self.storage.remove_unused_spools();
                     self.downloads.drop_gone_callers(&self.open);
                 }
@@ -119,6 +121,7 @@ impl PoolDaemon {
                     return;
                 }
                 self.downloads.start_automatic(&mut self.open, std::path::Path::is_dir);
+                self.update_mirror();
                 continue;
             };
             match work {

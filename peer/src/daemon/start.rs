@@ -99,6 +99,9 @@ pub(super) async fn start(
     };
     daemon.record_opening();
     daemon.open.enable_range_jobs();
+    if let Err(error) = daemon.open.enable_mirror(daemon.home.mirror_path(&pool.to_string())) {
+        daemon.open.warn(format!("the pool's files are not mirrored: {error}"));
+    }
     served.iter().for_each(|(root, source)| daemon.share_file_times(*root, source));
     daemon.downloads.resume(&daemon.open);
     if is_store_lost {

@@ -21,6 +21,10 @@ impl FolderFileStore {
     pub(super) fn spools_path(&self, pool: &str) -> PathBuf {
         self.root.join("spool").join(pool)
     }
+
+    pub(super) fn mirror_path(&self, pool: &str) -> PathBuf {
+        self.root.join("mirror").join(pool)
+    }
 }
 
 #[async_trait::async_trait]
@@ -69,6 +73,7 @@ impl FileStore for FolderFileStore {
 
     fn remove_files_of(&self, pool: PoolId) {
         Spool::sweep(&self.spools_path(&pool.to_string()), &[]);
+        let _ = fs::remove_dir_all(self.mirror_path(&pool.to_string()));
     }
 
     fn place(&self, name: &str) -> String {

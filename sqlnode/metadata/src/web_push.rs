@@ -9,6 +9,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
 use rockpool_proto::limits::PUSH_ENDPOINT_BYTES_MAX;
+use tokio::sync::Semaphore;
 
 /// The hosts of the push services of Chrome and Firefox.
 const KNOWN_HOSTS: [&str; 2] = ["fcm.googleapis.com", "updates.push.services.mozilla.com"];
@@ -40,6 +41,13 @@ impl PushSettings {
     pub fn new(transport: Arc<dyn PushTransport>) -> PushSettings {
         PushSettings { transport, more_origins: Vec::new(), contact: None }
     }
+}
+
+/// A node's means to send pushes.
+pub(crate) struct Pusher {
+    pub(crate) settings: PushSettings,
+    /// Limits the events whose pushes are in flight.
+    pub(crate) events: Arc<Semaphore>,
 }
 
 /// Returns an endpoint's origin, if it is a known push service or one of `more_origins`.
@@ -121,7 +129,8 @@ mod tests {
     #[test]
     fn token_names_the_service_and_verifies_with_the_public_key() {
         let key = VapidKey::parse(&VapidKey::generate().unwrap()).unwrap();
-        let header = key.authorization("https://push.example.org", Some("https://chat.example.org/"), 7_000_000).unwrap();
+        let header =
+            key.authorization("https://push.example.org", Some("https://chat.example.org/"), 7_000_000).unwrap();
         let (token, public_key) = header.strip_prefix("vapid t=").unwrap().split_once(", k=").unwrap();
         let (signed, signature) = token.rsplit_once('.').unwrap();
         let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).unwrap();

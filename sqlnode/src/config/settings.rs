@@ -9,7 +9,7 @@ use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_proto::limits::ICE_SERVER_URLS_MAX;
 use rockpool_session::duration;
 
-use super::web::{WebAddress, acme_directory_url};
+use super::web::{WebAddress, WebUrl, acme_directory_url};
 use super::{Config, PlaintextPolicy, TokenSource};
 use crate::address::{host_and_port, parse_host};
 use crate::identity::TokenError;
@@ -383,7 +383,7 @@ pub const SETTINGS: &[Setting] = &[
         secret: false,
         set: |config, value| {
             let urls = value.split(',').map(str::trim).filter(|url| !url.is_empty());
-            config.push_services = urls.map(str::parse).collect::<Result<_, _>>()?;
+            config.push_services = urls.map(str::parse::<WebUrl>).collect::<Result<_, _>>()?;
             Ok(())
         },
     },

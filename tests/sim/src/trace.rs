@@ -145,6 +145,7 @@ marks! {
     COORDINATOR_LEASE_LOST: "a coordinator found that it had lost its lease",
     COORDINATOR_TAKEN_OVER: "a coordinator was taken over",
     MESSAGE_ACKNOWLEDGED: "a message was acknowledged",
+    MAILBOX_CONVERSATION: "devices that were never online together read each other's messages",
     SAVED: "a saved message was opened",
     SNAPSHOT_GIVEN_UP: "a snapshot was given up",
     SNAPSHOT_INSTALLED: "a snapshot was installed",

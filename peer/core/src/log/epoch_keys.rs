@@ -3,7 +3,7 @@
 //! Entries are stored and forwarded as their authors encrypted them, so a device can relay what it cannot read. Our own
 //! entries are encrypted with the newest key available.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use rockpool_proto::Epoch;
@@ -35,11 +35,6 @@ impl MessageLog {
 
     pub(crate) fn epoch_keys(&self) -> &BTreeMap<Epoch, Key> {
         &self.keys
-    }
-
-    /// Returns the epochs for whose keys entries wait.
-    pub(crate) fn missing_key_epochs(&self) -> BTreeSet<Epoch> {
-        self.sealed.values().copied().collect()
     }
 
     /// Stores verified keys. Returns the entries that have become readable, in order.

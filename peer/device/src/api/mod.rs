@@ -22,6 +22,7 @@ mod files;
 mod live;
 mod map;
 mod members;
+mod mirror;
 mod problem;
 mod remedy;
 mod stored;
@@ -39,6 +40,7 @@ pub use files::{
 pub use live::{FrameView, LiveRequest, LiveView};
 pub use map::{MapView, MappedDevice, OwnLink, PlaceView};
 pub use members::{KeyTrust, MemberDeviceView, MemberView};
+pub use mirror::MirrorView;
 pub use problem::{PoolProblem, ProblemKind};
 pub use remedy::Remedy;
 pub use stored::{NoticeView, QuotaView, StoredMessageRequest, StoredMessageView};
@@ -237,6 +239,14 @@ pub enum Request {
     },
     /// Undoes [`Request::AcceptOffers`]. Replies with [`Reply::TransferSettings`].
     StopAccepting { from: String },
+    /// Shows or sets whether this device downloads all of the pool's offers and serves them. Replies with
+    /// [`Reply::Mirror`]. A tab cannot.
+    Mirror {
+        /// The disk limit. 0 stops the mirror and deletes its files, and an absent one stays.
+        #[serde(default)]
+        #[cfg_attr(test, ts(optional = nullable))]
+        disk_bytes: Option<u64>,
+    },
     /// Withdraws an offer of this account. Replies with [`Reply::Done`].
     Withdraw {
         /// An offer's id or a unique prefix of it.
@@ -420,6 +430,7 @@ pub enum Reply {
     PastOffers(Vec<PastOffer>),
     Uploads(Vec<UploadView>),
     TransferSettings(TransferSettingsView),
+    Mirror(MirrorView),
     Map(MapView),
     /// The reply to [`Request::Get`].
     Downloaded(DownloadView),

@@ -9,7 +9,10 @@ use super::transport::REPLY_BYTES_MAX;
 use crate::api::ApiError;
 
 impl Cluster {
-    pub(crate) async fn exchange_mailbox(&self, message: &meta::MailboxRequest) -> Result<meta::MailboxReply, ApiError> {
+    pub(crate) async fn exchange_mailbox(
+        &self,
+        message: &meta::MailboxRequest,
+    ) -> Result<meta::MailboxReply, ApiError> {
         let reply = self.call_idempotent(|channel, request| async move {
             let mut client = MailboxClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
             client.exchange(request.wrap_request(message.clone())).await.map_err(explain_unimplemented("mailboxes"))

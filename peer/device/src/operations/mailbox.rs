@@ -68,8 +68,8 @@ pub async fn unread(cluster: &Cluster) -> Result<Vec<UnreadCounts>, ApiError> {
 }
 
 fn is_own_whisper(pool: PoolId, secret: &ExchangeSecret, WhisperTags { id, tags }: &WhisperTags) -> bool {
-    let id = id.as_ref().and_then(|id| {
-        Some(EntryId { device: DeviceId::try_from(&id.device_id[..]).ok()?, counter: id.counter })
-    });
+    let id = id
+        .as_ref()
+        .and_then(|id| Some(EntryId { device: DeviceId::try_from(&id.device_id[..]).ok()?, counter: id.counter }));
     id.is_some_and(|id| Whisper::is_addressed_to(pool, id, secret, tags))
 }

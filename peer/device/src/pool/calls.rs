@@ -112,6 +112,7 @@ impl OpenPool {
             Request::LimitRates { upload, download } => caller.answer(self.limit_rates(upload, download)),
             Request::AcceptOffers { from, to, max_bytes } => caller.answer(self.accept_offers(&from, &to, max_bytes)),
             Request::StopAccepting { from } => caller.answer(self.stop_accepting(&from)),
+            Request::Mirror { disk_bytes } => caller.answer(self.handle_mirror_request(disk_bytes)),
             Request::Withdraw { offer } => self.withdraw_offer(&offer, caller),
             Request::Contents { offer } => return Some((FileRequest::Contents { offer }, caller)),
             Request::Get { offer, to, allow } => return Some((FileRequest::Get { offer, to, allow }, caller)),

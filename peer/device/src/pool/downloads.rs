@@ -15,6 +15,7 @@ use rockpool_peer_core::{
 };
 
 use super::caller::Caller;
+use super::mirror::Mirror;
 use super::offer_versions::{self, EarlierDownload};
 use super::open::OpenPool;
 use super::transfers::{self, DownloadUpdate, ProgressTracker};
@@ -163,8 +164,24 @@ impl Downloads {
         }
     }
 
+    /// Starts and evicts the downloads of the pool's mirror. Call it when offers change, and every few seconds.
+    pub fn update_mirror(&mut self, open: &mut OpenPool) {
+        let Some(mirror) = &mut open.mirror else { return };
+        for request in mirror.update(open.machine.time(), &open.machine.peer, &self.manager) {
+            self.request(open, Ok(request), Caller::nobody());
+        }
+    }
+
+    /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.
+    pub fn uses_mirror_folder(&self, open: &OpenPool, root: Root) -> bool {
+        let is_mirrored = |mirror: &Mirror| self.manager.record(root).is_some_and(|record| mirror.contains(record));
+        open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
+    }
+
     fn current_version<'a>(&self, open: &'a OpenPool, record: &DownloadRecord) -> Option<(EntryId, &'a FileOffer)> {
-        (self.follows_versions && record.is_unfinished())
+        // The mirror fetches a new version into a folder of its own.
+        let is_mirrored = open.mirror.as_ref().is_some_and(|mirror| mirror.contains(record));
+        (self.follows_versions && record.is_unfinished() && !is_mirrored)
             .then(|| offer_versions::current_version(open.peer(), record))?
     }
 

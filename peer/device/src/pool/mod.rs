@@ -24,6 +24,7 @@
 //! | `downloads`, `download_views` | the download manager's callers, list and errors |
 //! | `file_lists`, `offer_versions` | an offer's files; past offers and their versions |
 //! | `uploads`, `transfer_settings` | who fetches from this device; rate limits and accepted devices |
+//! | `mirror`, `mirror_plan` | downloads all offers within a disk limit, to serve them |
 //! | `board`, `board_watchers`, `svg` | the board: requests, long polling, export |
 
 mod api_clients;
@@ -43,6 +44,8 @@ pub mod lines;
 mod live;
 mod machine;
 mod map;
+mod mirror;
+mod mirror_plan;
 mod naming;
 mod offer_versions;
 mod open;

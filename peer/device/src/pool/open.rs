@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use n0_future::time::{Interval, Instant, MissedTickBehavior, interval, sleep_until};
+use n0_future::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use rockpool_peer_core::{
     ChannelId, Command, CommandId, Config, ConnectionId, DeviceKeys, DownloadId, EntryId, FileCommand, Input,
     LinkCommand, Output, Peer, RangeJob, Record, Refusal, Reply as CoreReply, RestoredState, Root, Secrets, Seed,
@@ -17,6 +17,7 @@ use rockpool_trust::RuleViolation;
 use super::api_clients::ApiClients;
 use super::caller::{Caller, Subscriber};
 use super::machine::{Machine, Pending};
+use super::mirror::Mirror;
 use super::paths::Paths;
 use super::port::{ClusterConnection, Uplink};
 use super::recovery_watch::RecoveryWatch;
@@ -101,6 +102,8 @@ pub struct OpenPool {
     pub(super) upgrade: UpgradeWatch,
     pub(super) recovery: RecoveryWatch,
     pub(super) transfer_settings: TransferSettings,
+    /// `None` if the driver cannot run a mirror.
+    pub(super) mirror: Option<Mirror>,
     /// The reason for each of this device's offers that it cannot serve at present.
     pub(super) paused_offers: BTreeMap<Root, String>,
     pub(super) has_new_offers: bool,
@@ -141,6 +144,7 @@ impl OpenPool {
             upgrade,
             recovery,
             transfer_settings,
+            mirror: None,
             paused_offers: BTreeMap::new(),
             has_new_offers: false,
             offer_roots: BTreeMap::new(),

@@ -1,12 +1,13 @@
-//! Handlers for the requests that set rate limits, and that choose the devices whose offers are accepted unasked.
+//! Handlers for the requests that set rate limits, and that choose which offers are downloaded unasked.
 
 use std::num::NonZeroU64;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rockpool_peer_core::{Command, Recipient, TransferCommand};
 use rockpool_proto::DeviceId;
 
 use super::caller::Caller;
+use super::mirror::Mirror;
 use super::naming::find_recipient;
 use super::open::OpenPool;
 use super::view;
@@ -79,6 +80,24 @@ impl OpenPool {
         }
         self.change_transfer_settings(|it| it.accept.retain(|rule| !rules.contains(rule)))?;
         Ok(self.transfer_settings_reply())
+    }
+
+    /// Lets the pool be mirrored into `folder`, because the driver calls [`Downloads::update_mirror`].
+    ///
+    /// [`Downloads::update_mirror`]: super::Downloads::update_mirror
+    pub fn enable_mirror(&mut self, folder: PathBuf) -> Result<(), ApiError> {
+        self.mirror = Some(Mirror::new(folder, self.home.mirror_limit(self.pool)?));
+        Ok(())
+    }
+
+    pub(super) fn handle_mirror_request(&mut self, disk_bytes: Option<u64>) -> Result<Reply, ApiError> {
+        let text = "a browser tab cannot keep files for the others. Use the rockpool program";
+        let mirror = self.mirror.as_mut().ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))?;
+        if let Some(limit) = disk_bytes.map(NonZeroU64::new) {
+            self.home.save_mirror_limit(self.pool, limit)?;
+            (mirror.limit, self.has_new_offers) = (limit, true);
+        }
+        Ok(Reply::Mirror(mirror.view()))
     }
 
     /// Returns this pool's rules.

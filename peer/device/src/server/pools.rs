@@ -202,7 +202,9 @@ pub(super) async fn answer(context: &RequestContext, request: Request) -> Result
             return Ok(ServerValue::Settings(Settings::of(&cluster()?, pool.0).await?).into());
         }
         Request::Unread => return Ok(ServerValue::Unread(mailbox::unread(&cluster()?).await?).into()),
-        Request::PushKey => return Ok(ServerValue::PushKey(URL_SAFE_NO_PAD.encode(cluster()?.push_key().await?)).into()),
+        Request::PushKey => {
+            return Ok(ServerValue::PushKey(URL_SAFE_NO_PAD.encode(cluster()?.push_key().await?)).into());
+        }
         Request::SubscribePush { endpoint } => cluster()?.set_push_subscription(&endpoint, true).await?,
         Request::UnsubscribePush { endpoint } => cluster()?.set_push_subscription(&endpoint, false).await?,
         Request::Saved => return Ok(ServerValue::Saved(saved::list(&cluster()?).await?).into()),

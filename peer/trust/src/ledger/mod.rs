@@ -331,11 +331,6 @@ impl Ledger {
         self.pool
     }
 
-    /// Returns the devices that belong to current members and are not revoked.
-    pub fn admitted_devices(&self) -> impl Iterator<Item = DeviceId> {
-        self.owners.keys().copied().filter(|device| self.admits(*device))
-    }
-
     /// Returns the current and former members.
     pub fn people(&self) -> &BTreeMap<AccountId, Person> {
         &self.people

@@ -27,7 +27,7 @@ impl HeldEntry {
     }
 
     pub(super) fn hash(&self) -> Bytes {
-        Bytes::copy_from_slice(&header_hash(self.item.entry.as_ref().map_or(&[], |entry| &entry.header)))
+        Bytes::copy_from_slice(&header_hash(self.item.entry.as_ref().map_or(&[][..], |entry| &entry.header[..])))
     }
 
     pub(super) fn body(&self) -> &[u8] {
@@ -185,7 +185,8 @@ impl<S: MailboxStore> Chain<'_, S> {
             is_deleted
         })?;
         self.store.delete_entries(self.author, self.range.first, first - 1)?;
-        (self.range.first, self.range.bytes, self.range.bodies_from) = (first, bytes, self.range.bodies_from.max(first));
+        (self.range.first, self.range.bytes, self.range.bodies_from) =
+            (first, bytes, self.range.bodies_from.max(first));
         if self.is_empty() {
             self.range.oldest_epoch = 0;
         }

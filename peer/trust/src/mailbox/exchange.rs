@@ -8,7 +8,9 @@ use rockpool_proto::limits::{
     ENTRY_BODY_BYTES_MAX, ENTRY_HEADER_BYTES_MAX, MAILBOX_BYTES_PER_DEVICE_MAX, MAILBOX_BYTES_PER_POOL_MAX,
     MAILBOX_DEVICES_MAX, MAILBOX_ENTRIES_PER_CALL_MAX, MAILBOX_KEYS_MAX, MAILBOX_LIFE_MS,
 };
-use rockpool_proto::meta::v1::{MailboxChain, MailboxDeviceRecord, MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus};
+use rockpool_proto::meta::v1::{
+    MailboxChain, MailboxDeviceRecord, MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus,
+};
 use rockpool_proto::peer::v1::{EntryKind, EntryRef, Retract};
 use rockpool_proto::{DeviceId, Epoch, PoolId};
 
@@ -110,7 +112,11 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
     pub fn prune(mut self) -> Outcome<(), S> {
         for device in Vec::from_iter(self.records.keys().copied()) {
             let is_on = self.ledger.mailbox_since().is_some();
-            if is_on { self.prune_chain(device)? } else { self.chain(device).clear()? }
+            if is_on {
+                self.prune_chain(device)?
+            } else {
+                self.chain(device).clear()?
+            }
             let record = self.records.entry(device).or_default();
             keys::delete_expired(record, self.now_ms);
             if !is_on || !self.ledger.admits(device) {
@@ -132,14 +138,18 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         for device in self.stored.keys().filter(|device| !self.records.contains_key(device)) {
             self.store.put_device(*device, None)?;
         }
-        for (device, record) in self.records.iter().filter(|(device, it)| self.stored.get(device) != Some(it)) {
+        for (device, record) in self.records.iter().filter(|(device, it)| self.stored.get(device) != Some(*it)) {
             self.store.put_device(*device, Some(&encode(record)))?;
         }
         Ok(())
     }
 
     pub(super) fn chain(&mut self, author: DeviceId) -> Chain<'_, S> {
-        Chain { store: self.store, author, range: self.records.entry(author).or_default().chain.get_or_insert_default() }
+        Chain {
+            store: self.store,
+            author,
+            range: self.records.entry(author).or_default().chain.get_or_insert_default(),
+        }
     }
 
     fn range(&self, author: DeviceId) -> MailboxChain {
@@ -216,7 +226,8 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         let (header, signed) = (&entry.header, item.entry.clone().unwrap_or_default());
         let mut keys = self.ledger.owner_of(caller).into_iter().flat_map(|person| &person.devices);
         let is_signed = keys.any(|key| {
-            key.device_id() == caller && key.verify(SigningContext::LogEntry, &[&signed.header], &signed.signature).is_ok()
+            key.device_id() == caller
+                && key.verify(SigningContext::LogEntry, &[&signed.header], &signed.signature).is_ok()
         });
         if !is_signed || header.device_id != caller.0[..] || header.pool_id != self.pool.0[..] {
             return Err("an entry is not the caller's own in this pool");

@@ -94,7 +94,9 @@ pub(crate) fn with_mailbox<'tx, T>(
     ledger: &Ledger,
     operation: impl FnOnce(PoolMailbox<'_, MailboxRows<'_, 'tx>>) -> Result<T, MailboxError<DbError>>,
 ) -> Result<T, DbError> {
-    let keep_ms = super::pools::settings(tx, pool)?.retention.map(|rule| rule.keep_seconds.saturating_mul(1_000));
+    let sql = "SELECT keep_seconds FROM meta.pools WHERE pool_id = $1 AND keep_seconds IS NOT NULL";
+    let keep_seconds = tx.query_opt(sql, &[uuid(&pool.0)])?.map(|row| row.count(0)).transpose()?;
+    let keep_ms = keep_seconds.map(|seconds| seconds.saturating_mul(1_000));
     let now_ms = u64::try_from(tx.now_us() / 1_000).unwrap_or_default();
     let mut rows = MailboxRows { tx, pool };
     PoolMailbox::open(&mut rows, ledger, now_ms, keep_ms).and_then(operation).map_err(to_db_error)

@@ -70,6 +70,7 @@ use crate::meta::schema;
 use crate::meta::secrets::Challenger;
 use crate::meta::session_tickets::TicketCipher;
 use crate::rate_limits::CallKind;
+use crate::web_push::Pusher;
 pub use passwordless::PasswordlessSettings;
 use sign_ups::SignUps;
 
@@ -81,7 +82,7 @@ pub use crate::aliases::services::*;
 pub struct Services {
     shared: Arc<Shared>,
     passwordless: Arc<PasswordlessSettings>,
-    pusher: Option<Arc<push::Pusher>>,
+    pusher: Option<Arc<Pusher>>,
 }
 
 struct Shared {

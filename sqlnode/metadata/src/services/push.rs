@@ -14,7 +14,7 @@ use crate::database::{DbError, Refusal, RefusalKind, Tx, time};
 use crate::log_targets;
 use crate::meta::push_subscriptions::{self, Subscription};
 use crate::rate_limits::CallKind;
-use crate::web_push::{PushSettings, VapidKey, allowed_origin};
+use crate::web_push::{PushSettings, Pusher, VapidKey, allowed_origin};
 
 /// The number of events for which a node sends pushes at once. Those of further events are dropped.
 const EVENTS_IN_FLIGHT_MAX: usize = 256;
@@ -22,12 +22,6 @@ const EVENTS_IN_FLIGHT_MAX: usize = 256;
 const REQUESTS_PER_EVENT_MAX: usize = 4;
 /// How long a push service holds a push for a browser that is offline: a day.
 const TTL_SECONDS: u32 = 24 * 60 * 60;
-
-/// A node's means to send pushes.
-pub(super) struct Pusher {
-    settings: PushSettings,
-    events: Arc<Semaphore>,
-}
 
 #[tonic::async_trait]
 impl Push for Services {
@@ -99,7 +93,12 @@ impl Services {
         });
     }
 
-    async fn send_push(&self, settings: &PushSettings, key: &VapidKey, Subscription { device, endpoint }: Subscription) {
+    async fn send_push(
+        &self,
+        settings: &PushSettings,
+        key: &VapidKey,
+        Subscription { device, endpoint }: Subscription,
+    ) {
         // The list may have changed since the subscription, or be another node's.
         let Some(origin) = allowed_origin(&endpoint, &settings.more_origins) else { return };
         let now_us = self.database().environment().now_us();

@@ -45,10 +45,11 @@ async fn service_statements_never_do_a_full_table_scan() {
     let wanted = Targets::new().with_target("rockpool_sqlnode::database", Level::DEBUG);
     let log = tracing_subscriber::registry().with(planned.clone()).with(wanted);
     tracing::subscriber::set_global_default(log).unwrap();
-    let (_cluster, node) = Cluster::with_single_node().await;
+    let (cluster, node) = Cluster::with_single_node().await;
     let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
     let pool = node.create_pool(&ann, &[&bob]).await;
     super::stored_messages::save_and_retract(&node, &ann, &bob).await;
+    super::mailbox::use_and_switch_off(&cluster, &node, &ann, &bob).await;
     let mut stream = ann.open_stream(&node, &pool).await.unwrap();
     let _other = ann.open_stream(&node, &node.create_pool(&ann, &[]).await).await.unwrap();
     assert_eq!(stream.until_ended().await, wire::ended::Reason::Fenced);

@@ -25,7 +25,7 @@ fn saved_copy(pool: &Bytes, author: &Login, counter: u64) -> wire::SavedCopy {
     }
 }
 
-fn deposit_request(pool: &Bytes, author: &Login, counter: u64, tagged: &[&Login]) -> wire::DepositRequest {
+pub(super) fn deposit_request(pool: &Bytes, author: &Login, counter: u64, tagged: &[&Login]) -> wire::DepositRequest {
     let header = EntryHeader { device_id: author.device_id().into(), counter, group_epoch: 1, ..Default::default() };
     wire::DepositRequest {
         pool_id: pool.clone(),

@@ -13,6 +13,7 @@ use rockpool_metadata::coordinators::{Coordinators, Nodes};
 use rockpool_metadata::ice::IceServers;
 use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_metadata::services::{PasswordlessSettings, Services};
+use rockpool_metadata::web_push::PushSettings;
 use rockpool_proto::NodeId;
 use rockpool_proto::limits::SIGN_UPS_PER_HOUR_MAX;
 use rockpool_proto::meta::v1::accounts_client::AccountsClient;
@@ -32,6 +33,7 @@ use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Status, Streaming};
 
+use super::push_recorder::PushRecorder;
 use crate::store::Store;
 
 /// Timeout that is generous enough for a busy machine.
@@ -39,6 +41,8 @@ pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 pub(super) const PASSWORD: &str = "correct horse battery";
 /// The web origin for which passkeys are registered.
 pub(super) const PASSKEY_ORIGIN: &str = "https://pools.example.org";
+/// The push service that nodes allow. No request is sent to it.
+pub(super) const PUSH_ORIGIN: &str = "https://push.invalid";
 
 /// The system clock plus an offset that tests can change while nodes run.
 #[derive(Debug, Default)]
@@ -72,6 +76,7 @@ pub(super) struct Cluster {
     pub ice: IceServers,
     /// Sign-up policy of nodes that are started later.
     pub sign_ups: SignUpRule,
+    pub pushes: Arc<PushRecorder>,
     directory: Arc<Mutex<HashMap<NodeId, SocketAddr>>>,
     /// Address overrides, by calling and called node.
     redirects: Arc<Mutex<HashMap<(NodeId, NodeId), SocketAddr>>>,
@@ -89,6 +94,7 @@ impl Cluster {
             clock: Arc::default(),
             ice: IceServers::default(),
             sign_ups: SignUpRule::Open,
+            pushes: Arc::new(PushRecorder::new()),
             directory: Arc::default(),
             redirects: Arc::default(),
         }
@@ -127,6 +133,8 @@ impl Cluster {
         };
         let database = self.database();
         let (ice, sign_ups) = (self.ice.clone(), self.sign_ups);
+        let mut push = PushSettings::new(Arc::clone(&self.pushes) as _);
+        push.more_origins.push(PUSH_ORIGIN.to_owned());
         let (ready, started) = oneshot::channel();
         runtime.spawn(async move {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -136,7 +144,7 @@ impl Cluster {
             let services = services.await.unwrap();
             let entrances =
                 PasswordlessSettings { passkey_origin: PASSKEY_ORIGIN.parse().ok(), ..PasswordlessSettings::default() };
-            let routes = services.with_passwordless(entrances).routes();
+            let routes = services.with_passwordless(entrances).with_push(push).routes();
             ready.send((address, rooms, database)).ok().unwrap();
             Server::builder().add_routes(routes).serve_with_incoming(TcpListenerStream::new(listener)).await.unwrap();
         });

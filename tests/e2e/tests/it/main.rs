@@ -16,6 +16,7 @@ mod killed_transfers;
 mod large_transactions;
 mod ledgers;
 mod live;
+mod mailbox;
 mod nat;
 mod node_failures;
 mod operations;

@@ -256,11 +256,21 @@ fn retraction_deletes_cluster_copies_despite_crash_and_keeps_local_files() -> Re
 
 #[test]
 fn cluster_disk_and_traffic_contain_no_plaintext_content() -> Result<()> {
+    search_cluster_for_plaintext(false)
+}
+
+#[test]
+fn cluster_disk_and_traffic_contain_no_plaintext_content_with_a_mailbox() -> Result<()> {
+    search_cluster_for_plaintext(true)
+}
+
+fn search_cluster_for_plaintext(has_mailbox: bool) -> Result<()> {
     const SECRET_CANARY: &str = "q7Zk2vXw9Lp4Tn8R";
     // Positive control: this text is in a device's name, which the cluster is meant to know.
     const POSITIVE_CONTROL_TEXT: &str = "c3Hb6mYd1Gs5Jf0W";
     let marked = |what: &str| format!("{what} {SECRET_CANARY}");
     let (mut fixture, tap) = Fixture::with_node_starter(Tap::start)?;
+    fixture.ann.must(&["pool", "settings", POOL, "--mailbox", if has_mailbox { "on" } else { "off" }])?;
     let cat = fixture.add_offline_member("cat")?;
     let (ann, _at_ann) = (&fixture.ann, open_and_join_group(&fixture.ann)?);
     let (bob, mut at_bob) = fixture.add_online_member("bob")?;
@@ -282,11 +292,20 @@ fn cluster_disk_and_traffic_contain_no_plaintext_content() -> Result<()> {
     ann.must(&["close"])?;
     bob.must(&["close"])?;
 
+    let held = tokio::runtime::Runtime::new()?.block_on(async {
+        anyhow::Ok(sql::connect(&fixture.node).await?.query("SELECT record FROM meta.mailbox_entries", &[]).await?)
+    })?;
+    // Ann's greeting and the six entries above, and Bob's greeting.
+    assert_eq!(held.len(), if has_mailbox { 8 } else { 0 });
+
     // With the other devices offline, Cat's notice and announcement can come only from the cluster.
     let mut at_cat = cat.open(POOL)?;
     assert_eq!(wait_for_event(&mut at_cat, "notice", &notice)?["text"], marked("@cat"));
     assert_eq!(wait_for_event(&mut at_cat, "announcement", &announcement)?["text"], marked("announced"));
     assert_eq!(texts(&bob.must(&["saved"])?["saved"])[1], marked("whispered"));
+    if has_mailbox {
+        wait_for_event(&mut at_cat, "offer", &offer)?;
+    }
     let sealed = tokio::runtime::Runtime::new()?.block_on(async {
         let all = "SELECT sealed FROM meta.saved UNION ALL SELECT entry FROM meta.deposits";
         anyhow::Ok(sql::connect(&fixture.node).await?.query(all, &[]).await?)
@@ -306,6 +325,8 @@ fn cluster_disk_and_traffic_contain_no_plaintext_content() -> Result<()> {
         // row anywhere.
         let is_seen = |row: &[u8]| row.rchunks_exact(16).take(2).any(has);
         assert!(sealed.iter().all(|row| is_seen(row.get(0))), "stored ciphertext was not found in the {place}");
+        let is_held_seen = |record: &[u8]| record.chunks_exact(16).any(has);
+        assert!(held.iter().all(|row| is_held_seen(row.get(0))), "the mailbox's entries were not found in the {place}");
         for marker in [&SECRET_CANARY[..8], &SECRET_CANARY[8..], &in_hex] {
             assert!(!has(marker.as_bytes()), "{marker} is in the cluster's {place}");
         }

@@ -66,7 +66,12 @@ impl PoolRows<'_> {
     }
 
     /// Creates the initial pool: founded by account 0, and joined by the accounts below `members`.
-    pub(super) fn create_initial_pool(&mut self, members: u64, rules: Rules) -> Result<TxnResult, TransactionError> {
+    pub(super) fn create_initial_pool(
+        &mut self,
+        members: u64,
+        rules: Rules,
+        mailbox: bool,
+    ) -> Result<TxnResult, TransactionError> {
         if self.epoch()? > 0 {
             return Ok(TxnResult::Done);
         }
@@ -75,6 +80,7 @@ impl PoolRows<'_> {
         let mut actions = vec![(0, found), (0, invite(0).offer(members as u32, u64::MAX))];
         actions.extend((1..members).map(|account| (account, join_action(pool, account, &invite(0)))));
         actions.extend((rules != Rules::default()).then_some((0, Action::SetRules(rules))));
+        actions.extend(mailbox.then(|| (0, Action::set_mailbox(true))));
         let mut ledger = Ledger::new(pool_id(pool));
         for (account, act) in actions {
             self.commit_as_account(&mut ledger, account, act)?.expect("the initial commits are valid");

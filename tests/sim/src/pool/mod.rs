@@ -28,6 +28,7 @@
 //! | `misbehaviour` | a malicious device and the reports against it |
 //! | `rollback` | a device whose store is restored from an old copy |
 //! | `conversation`, `stored` | whispers, edits, reactions; saved messages, announcements |
+//! | `mailbox` | entries that the cluster holds, and devices that are never online together |
 //! | `mutant` | wrappers that inject bugs |
 //!
 //! Not simulated: the wire protocol between devices and nodes (`sqlnode/tests` covers it), guests, expiring accounts,
@@ -46,6 +47,7 @@ mod final_checks;
 mod ledger_model;
 mod ledgers;
 mod links;
+mod mailbox;
 mod members;
 mod misbehaviour;
 mod mutant;
@@ -104,6 +106,7 @@ fn run_phases(world: &mut World) -> Result<(), Failure> {
     if let Some(unsettled) = world.describe_unconverged() {
         return Err(format!("{CONVERGENCE_TIMEOUT_US} us after everything was healed, {unsettled}"));
     }
+    world.run_mailbox_test()?;
     world.run_final_checks()?;
     crate::sql::run_final_checks(&mut world.sessions.with_cluster(&mut world.cluster))?;
     world.run_misbehaviour_test()?;

@@ -28,10 +28,10 @@ use rockpool_proto::peer::v1::Entry;
 impl PoolRows<'_> {
     pub(super) fn handle_stored_call(
         &mut self,
-        account: u64,
+        device: usize,
         call: &StoredMessageCall,
     ) -> Result<TxnResult, TransactionError> {
-        let (pool, rows) = (self.pool, &mut self.rows);
+        let (pool, account, rows) = (self.pool, self.people.person(device).account, &mut self.rows);
         let is_retracted = |id| rows.get::<1>(&format!("retracted/{pool}/{id}")).map(|row| row.is_some());
         let mut reply = StoredMessageReply::Done;
         match call {
@@ -54,6 +54,7 @@ impl PoolRows<'_> {
                 let deposits = lacking.iter().map(deposit).collect::<Result<_, TransactionError>>()?;
                 reply = StoredMessageReply::Collected { deposits, muted: false };
             }
+            StoredMessageCall::Mailbox(request) => return self.exchange_mailbox(device, request),
             StoredMessageCall::Retract(id) => self.delete_stored_copies(*id)?,
             StoredMessageCall::MarkRead(_) | StoredMessageCall::Mute(_) => return Ok(TxnResult::Forbidden),
         }
@@ -62,6 +63,7 @@ impl PoolRows<'_> {
 
     /// Deletes all stored copies of a message that was retracted by its author or by vote.
     pub(super) fn delete_stored_copies(&mut self, id: EntryId) -> Result<(), TransactionError> {
+        self.retract_from_mailbox(id)?;
         let (pool, rows) = (self.pool, &mut self.rows);
         rows.put(&format!("retracted/{pool}/{id}"), [self.now_ms])?;
         rows.delete(&format!("deposit/{pool}/{id}"))?;

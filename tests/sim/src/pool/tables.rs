@@ -39,7 +39,7 @@ pub(super) enum Statement {
     /// Removes an account from a pool.
     Remove { pool: u64, account: u64 },
     /// Creates a pool with a ledger and the given number of members.
-    Found { pool: u64, members: u64, rules: Rules },
+    Found { pool: u64, members: u64, rules: Rules, mailbox: bool },
     /// Revokes a device's access to a pool.
     Revoke { pool: u64, device: usize },
     /// Sets a pool's ledger back to epoch `to`, unless it has commits after `held`.
@@ -183,8 +183,8 @@ impl Statement {
         match *self {
             Statement::Join { pool, account } => rows.admit_member(pool, account).map(|()| TxnResult::Done),
             Statement::Remove { pool, account } => rows.remove_member(pool, account, now_ms).map(|()| TxnResult::Done),
-            Statement::Found { pool, members, rules } => {
-                PoolRows { rows, people, pool, now_ms }.create_initial_pool(members, rules)
+            Statement::Found { pool, members, rules, mailbox } => {
+                PoolRows { rows, people, pool, now_ms }.create_initial_pool(members, rules, mailbox)
             }
             Statement::Revoke { pool, device } => {
                 rows.compare_and_set(pool, &format!("revoked/{pool}/{device}"), None, now_ms).map(|()| TxnResult::Done)
@@ -205,9 +205,7 @@ impl Statement {
                 Call::Ledger(request) => {
                     PoolRows { rows, people, pool, now_ms }.submit_and_fetch_commits(request, mutant)
                 }
-                Call::Kept(call) => {
-                    PoolRows { rows, people, pool, now_ms }.handle_stored_call(people.person(device).account, call)
-                }
+                Call::Kept(call) => PoolRows { rows, people, pool, now_ms }.handle_stored_call(device, call),
                 Call::Members => {
                     let PoolSnapshot { members, former, .. } = read_pool_snapshot(&rows, people, pool)?;
                     let cards = members.into_values().map(|member| member.card).chain(former.into_values());

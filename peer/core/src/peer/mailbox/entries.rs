@@ -69,8 +69,6 @@ pub(super) struct Inserted {
     pub(super) entries: Vec<Arc<StoredEntry>>,
     /// The authors with an entry that could not be added.
     pub(super) stalled: BTreeSet<DeviceId>,
-    /// The epochs of the outer keys that are missing.
-    pub(super) missing_keys: BTreeSet<Epoch>,
     /// The first id of each branch that was discarded because its author replaced it.
     pub(super) replaced: Vec<EntryId>,
 }
@@ -88,7 +86,6 @@ pub(super) fn insert(ctx: &mut MailboxContext<'_>, items: &[MailboxEntry]) -> In
         }
         if epoch.0 > 0 {
             let Some(key) = ctx.log.epoch_keys().get(&epoch) else {
-                inserted.missing_keys.insert(epoch);
                 inserted.stalled.insert(author);
                 continue;
             };

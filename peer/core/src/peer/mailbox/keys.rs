@@ -8,6 +8,14 @@ use rockpool_proto::{DeviceId, Epoch, PoolId};
 use super::context::{MailboxContext, device_id};
 use crate::common::rng::Rng;
 
+/// Returns the newest epochs whose keys this device lacks and may have.
+pub(super) fn missing_epochs(ctx: &MailboxContext<'_>) -> Vec<u64> {
+    let Some(ledger) = ctx.membership.authority().ledger() else { return Vec::new() };
+    let is_missing = |epoch: &Epoch| !ctx.log.epoch_keys().contains_key(epoch) && ledger.may_read(ctx.local.id, *epoch);
+    let missing = ledger.key_checks().keys().rev().copied().filter(is_missing);
+    missing.take(MAILBOX_KEYS_MAX).map(|epoch| epoch.0).collect()
+}
+
 /// Wraps the wanted keys that this device has. The cluster's list is only a hint: the ledger decides who gets a key, and
 /// each device has signed its exchange key.
 pub(super) fn wrap(ctx: &MailboxContext<'_>, wanted: &[MailboxKey], rng: &mut Rng) -> Vec<MailboxKey> {
@@ -33,7 +41,8 @@ pub(super) fn unwrap(ctx: &mut MailboxContext<'_>, keys: &[MailboxKey]) -> Vec<u
         let Some(check) = state.ledger().key_checks().get(&epoch).copied() else { continue };
         examined.push(epoch.0);
         let context = wrap_context(ctx.local.pool, ctx.local.id, epoch);
-        let key = wrapped[..].try_into().ok().and_then(|wrapped| state.secrets().exchange.unwrap_key(&context, wrapped));
+        let key =
+            wrapped[..].try_into().ok().and_then(|wrapped| state.secrets().exchange.unwrap_key(&context, wrapped));
         if let Some(key) = key.filter(|key| key.check() == check && !ctx.log.epoch_keys().contains_key(&epoch)) {
             state.group_mut().add_key(epoch, key);
         }

@@ -18,10 +18,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rockpool_proto::limits::{MAILBOX_DEVICES_MAX, MAILBOX_KEYS_MAX};
+use rockpool_proto::DeviceId;
+use rockpool_proto::limits::MAILBOX_DEVICES_MAX;
 use rockpool_proto::meta::v1::{MailboxEntry, MailboxKey, MailboxReply, MailboxRequest, MailboxStatus};
 use rockpool_proto::peer::v1::EntryRef;
-use rockpool_proto::{DeviceId, Epoch};
 use rockpool_trust::Ledger;
 
 pub(super) use self::context::MailboxContext;
@@ -74,9 +74,9 @@ pub(super) struct Mailbox {
     /// `None` until the cluster has replied.
     held: Option<HeldRange>,
     delivered_counter: u64,
-    wanted_keys: Vec<MailboxKey>,
+    /// The keys that other devices wanted, wrapped for the next request.
+    wrapped_keys: Vec<MailboxKey>,
     received_epochs: Vec<u64>,
-    missing_outer_keys: BTreeSet<Epoch>,
     /// The chains that could not be extended since the last timed poll, so that they do not fill every reply.
     skipped: BTreeSet<DeviceId>,
     /// The last problem that the user was told of.
@@ -100,9 +100,8 @@ impl Mailbox {
             is_busy: false,
             held: None,
             delivered_counter: 0,
-            wanted_keys: Vec::new(),
+            wrapped_keys: Vec::new(),
             received_epochs: Vec::new(),
-            missing_outer_keys: BTreeSet::new(),
             skipped: BTreeSet::new(),
             problem: None,
         }
@@ -220,19 +219,13 @@ impl Mailbox {
         // Former members' chains go last, in case a long-lived pool has too many.
         heads.sort_by_key(|(device, _)| !ctx.membership.authority().admits(*device));
         heads.truncate(4 * MAILBOX_DEVICES_MAX);
-        let may_read = |epoch: &&Epoch| {
-            !ctx.log.epoch_keys().contains_key(epoch)
-                && ctx.membership.authority().ledger().is_some_and(|ledger| ledger.may_read(ctx.local.id, **epoch))
-        };
-        let mut wanted = ctx.log.missing_key_epochs();
-        wanted.extend(&self.missing_outer_keys);
         MailboxRequest {
             pool_id: Bytes::copy_from_slice(&ctx.local.pool.0),
             heads: heads.into_iter().map(|(device, counter)| EntryRef { device_id: id(device), counter }).collect(),
             skipped_device_ids: self.skipped.iter().copied().map(id).collect(),
-            wanted_epochs: wanted.iter().rev().filter(may_read).take(MAILBOX_KEYS_MAX).map(|epoch| epoch.0).collect(),
+            wanted_epochs: keys::missing_epochs(ctx),
             received_epochs: std::mem::take(&mut self.received_epochs),
-            keys: std::mem::take(&mut self.wanted_keys),
+            keys: std::mem::take(&mut self.wrapped_keys),
             ..MailboxRequest::default()
         }
     }
@@ -281,13 +274,11 @@ impl Mailbox {
         }
         let has_stalled = !inserted.stalled.is_subset(&self.skipped);
         self.skipped.extend(inserted.stalled);
-        self.missing_outer_keys.extend(inserted.missing_keys);
-        self.missing_outer_keys.retain(|epoch| !ctx.log.epoch_keys().contains_key(epoch));
-        self.wanted_keys = keys::wrap(ctx, &reply.wanted_keys, &mut self.rng);
+        self.wrapped_keys = keys::wrap(ctx, &reply.wanted_keys, &mut self.rng);
         let has_moved = self.update_held_range(ctx, reply);
 
         let has_fetched = has_stalled || !inserted.entries.is_empty();
-        if has_fetched || !self.wanted_keys.is_empty() || !self.received_epochs.is_empty() {
+        if has_fetched || !self.wrapped_keys.is_empty() || !self.received_epochs.is_empty() {
             self.poll_at = now;
         } else if !reply.more {
             self.skipped.clear();

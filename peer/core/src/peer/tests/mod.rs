@@ -9,6 +9,7 @@ mod history;
 mod hostile;
 mod large_pool;
 mod live;
+mod mailbox;
 mod membership;
 mod messaging;
 mod misbehaviour;

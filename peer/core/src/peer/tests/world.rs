@@ -6,6 +6,7 @@
 
 mod files;
 mod live;
+mod mailbox;
 mod sequencing;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -104,6 +105,7 @@ pub(super) struct World {
     /// The calls about stored messages that the cluster received. `deposits` is what it returns for `Collect`.
     pub(super) stored_message_calls: Vec<StoredMessageCall>,
     pub(super) deposits: Vec<StoredNotice>,
+    pub(super) mailbox: mailbox::MockMailbox,
     /// Every signal that was sent: sender, receiver and payload.
     pub(super) signals: Vec<(usize, usize, Bytes)>,
     /// The pool's broadcast lease, and its expiry.
@@ -146,6 +148,7 @@ impl World {
             ignores_requests: None,
             stored_message_calls: Vec::new(),
             deposits: Vec::new(),
+            mailbox: mailbox::MockMailbox::default(),
             signals: Vec::new(),
             lease: None,
             media: Vec::new(),
@@ -444,6 +447,11 @@ impl World {
                         let from = self.nodes[node].id;
                         self.schedule_input(delay, other, Input::Signal { from, payload });
                     }
+                }
+                Output::Call(id, Call::Kept(StoredMessageCall::Mailbox(request))) => {
+                    let reply = self.cluster_up.then(|| Box::new(self.exchange_mailbox(node, &request).unwrap()));
+                    let answer = reply.map(|reply| CallReply::Kept(StoredMessageReply::Mailbox(reply)));
+                    self.schedule_input(20_000, node, Input::Called(id, answer.ok_or(CallError::Unavailable)));
                 }
                 Output::Call(id, Call::Kept(call)) => {
                     let reply = match call {

@@ -1,10 +1,13 @@
 //! Test setup for a pool with a ledger, and the mock cluster that orders its commits.
 
 use std::collections::BTreeSet;
+use std::convert::Infallible;
 
 use bytes::Bytes;
 use rockpool_proto::PoolId;
+use rockpool_proto::meta::v1::{MailboxReply, MailboxRequest};
 use rockpool_seal::ExchangeSecret;
+use rockpool_trust::mailbox::{MailboxError, PoolMailbox};
 use rockpool_trust::{
     AccountKeys, Action, Author, Commit, InviteId, InviteKey, Ledger, LedgerReply, LedgerRequest, Sequencer,
 };
@@ -52,6 +55,46 @@ impl World {
         world
     }
 
+    fn sequencer(&self) -> &MockSequencer {
+        self.sequencing.as_ref().expect("the pool has a ledger")
+    }
+
+    pub(crate) fn pool(&self) -> PoolId {
+        self.sequencer().pool
+    }
+
+    pub(crate) fn cluster_ledger(&self) -> &Ledger {
+        &self.sequencer().ledger
+    }
+
+    /// Commits a device's use of an invite, as `pool join` does without opening the pool.
+    pub(crate) fn join(&mut self, node: usize, invite: &InviteKey) {
+        let (device, account) = (DeviceKeys::from_secret(&self.nodes[node].keys), self.nodes[node].secrets().account);
+        let act = invite.accept(self.pool(), &account, Some(format!("user{}", account.id().0[0])));
+        let commit = self.cluster_ledger().draft(Author { device: &device, account: &account }, self.wall_ms(), act);
+        self.sequence_ledger_request(&LedgerRequest { commit: Some(commit.unwrap()), ..LedgerRequest::default() });
+    }
+
+    pub(crate) fn exchange_mailbox(
+        &mut self,
+        node: usize,
+        request: &MailboxRequest,
+    ) -> Result<MailboxReply, MailboxError<Infallible>> {
+        let (ledger, now_ms, keep_ms) = (self.cluster_ledger().clone(), self.wall_ms(), self.mailbox.keep_ms);
+        self.mailbox.calls += 1;
+        let mailbox = PoolMailbox::open(&mut self.mailbox, &ledger, now_ms, keep_ms)?;
+        let mut reply = mailbox.exchange(self.nodes[node].id, request)?.reply;
+        if let Some(tamper) = self.mailbox.tamper {
+            tamper(&mut reply);
+        }
+        Ok(reply)
+    }
+
+    pub(crate) fn prune_mailbox(&mut self) {
+        let (ledger, now_ms, keep_ms) = (self.cluster_ledger().clone(), self.wall_ms(), self.mailbox.keep_ms);
+        PoolMailbox::open(&mut self.mailbox, &ledger, now_ms, keep_ms).unwrap().prune().unwrap();
+    }
+
     pub(super) fn sequence_ledger_request(&mut self, request: &LedgerRequest) -> LedgerReply {
         let now_ms = self.wall_ms();
         let it = self.sequencing.as_mut().expect("the pool has a ledger");
@@ -69,6 +112,7 @@ impl World {
             sequencer_key: it.sequencer.key(),
         };
         if let Some(commit) = taken {
+            self.prune_mailbox();
             for node in self.running_nodes() {
                 self.schedule_input(30_000, node, Input::Commits(vec![commit.clone()]));
             }

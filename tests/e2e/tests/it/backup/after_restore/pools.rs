@@ -157,3 +157,17 @@ fn wait_for_a_device_that_never_returns_times_out_or_is_ended_by_the_operator() 
     }
     Ok(())
 }
+
+#[test]
+fn mailbox_of_the_backup_is_delivered_after_a_restore() -> Result<()> {
+    let mut scene = Scene::new()?;
+    let [ann, bob] = scene.pool_of(["ann", "bob"])?;
+    ann.must(&["pool", "settings", "reef", "--mailbox", "on"])?;
+    let mut at_ann = ann.open("reef")?;
+    ann.must(&["say", "in the backup"])?;
+    ann.must(&["close"])?;
+    at_ann.process.wait(DEADLINE)?;
+    scene.back_up()?;
+    scene.restore()?;
+    bob.open("reef")?.wait_message("in the backup").map(drop)
+}

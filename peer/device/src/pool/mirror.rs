@@ -1,0 +1,106 @@
+//! A mirror: downloads the pool's offers unasked, so that this device serves them while their authors are away.
+//!
+//! Each offer gets a subfolder of the mirror's folder, and a download belongs to the mirror if its destination is that
+//! subfolder. So the download records are the only state besides the limit, and the user's own downloads are never evicted.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use rockpool_peer_core::downloads::{Destination, DownloadManager, DownloadRecord, Offer, RecordState, Request};
+use rockpool_peer_core::{Peer, Root, Time};
+
+use super::mirror_plan::{Candidate, plan};
+use crate::api::{ApiError, MirrorView};
+
+/// The space counted for each file besides its content: a block of the file system.
+const FILE_OVERHEAD_BYTES: u64 = 4_096;
+/// The number of the mirror's downloads with a seeder at which further ones wait.
+const DOWNLOADS_MAX: usize = 4;
+/// How often failed downloads are tried again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(10 * 60);
+
+#[derive(Debug)]
+pub(super) struct Mirror {
+    folder: PathBuf,
+    pub(super) limit: Option<NonZeroU64>,
+    retry_at: Time,
+    /// The numbers as of the last update.
+    usage: MirrorView,
+}
+
+impl Mirror {
+    pub(super) fn new(folder: PathBuf, limit: Option<NonZeroU64>) -> Mirror {
+        Mirror { folder, limit, retry_at: Time::default(), usage: MirrorView::default() }
+    }
+
+    pub(super) fn view(&self) -> MirrorView {
+        MirrorView { disk_bytes: self.limit.map(NonZeroU64::get), folder: self.folder.clone(), ..self.usage.clone() }
+    }
+
+    fn folder_of(&self, root: Root) -> PathBuf {
+        self.folder.join(root.to_string())
+    }
+
+    pub(super) fn contains(&self, record: &DownloadRecord) -> bool {
+        record.destination.folder.parent() == Some(self.folder.as_path())
+    }
+
+    /// Returns the requests that bring the downloads in line with the open offers and the limit.
+    pub(super) fn update(&mut self, now: Time, peer: &Peer, manager: &DownloadManager<ApiError>) -> Vec<Request> {
+        let records = Vec::from_iter(manager.records().filter(|(_, record)| self.contains(record)));
+        let offers = if self.limit.is_some() { peer.offers() } else { Vec::new() };
+        let (mut candidates, mut by_root) = (Vec::new(), BTreeMap::new());
+        let is_own = |root| offers.iter().any(|(id, it)| id.device == peer.device_id() && it.manifest_root == root);
+        for &(id, offer) in offers.iter().rev() {
+            let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
+            let is_users = record.is_some_and(|it| !self.contains(it) && it.state != RecordState::Gone);
+            if !is_users && !is_own(root) && peer.log().whisper_info(id).is_none() {
+                let bytes = disk_bytes(offer.size_bytes, offer.file_count);
+                let is_available = peer.present().contains(&id.device) || peer.seeders_in_reach(root) > 0;
+                candidates.push(Candidate { root, bytes, is_available });
+                by_root.entry(root).or_insert((id, offer));
+            }
+        }
+        let size = |root, record: &DownloadRecord| {
+            let offered = by_root.get(&root).map(|(_, offer)| offer.file_count);
+            disk_bytes(
+                record.total_bytes(),
+                record.manifest.as_ref().map(|it| it.file_count()).or(offered).unwrap_or(0),
+            )
+        };
+        let held: BTreeMap<Root, u64> = records.iter().map(|&(root, record)| (root, size(root, record))).collect();
+        let mut plan = plan(self.limit.map_or(0, NonZeroU64::get), &candidates, &held);
+
+        let is_retry_due = self.retry_at <= now;
+        if is_retry_due {
+            self.retry_at = now.after(RETRY_INTERVAL);
+        }
+        let must_restart = |&(root, record): &(Root, &DownloadRecord)| {
+            let is_stopped = record.state == RecordState::Gone || (is_retry_due && record.failure.is_some());
+            is_stopped && manager.is_idle(root) && !plan.evict.contains(&root)
+        };
+        let restarts = Vec::from_iter(records.iter().copied().filter(must_restart).map(|(root, _)| root));
+        let running = Vec::from_iter(manager.running().filter(|root| held.contains_key(root)));
+        let busy = running.iter().filter(|root| peer.seeders_in_reach(**root) > 0).count();
+        plan.fetch.truncate(DOWNLOADS_MAX.saturating_sub(busy));
+        // A download that is neither idle nor running is being deleted already, or is about to start or end.
+        plan.evict.retain(|root| manager.is_idle(*root) || running.contains(root));
+
+        let finished = records.iter().filter(|(_, record)| record.state == RecordState::Finished).count();
+        self.usage.used_bytes = held.values().fold(0, |sum, bytes| sum.saturating_add(*bytes));
+        (self.usage.offers, self.usage.fetching) = (finished as u64, (records.len() - finished) as u64);
+        let get = |root: Root| {
+            let &(id, offer) = by_root.get(&root)?;
+            let destination = Destination { folder: self.folder_of(root), ..Destination::default() };
+            Some(Request::Get { offer: Offer::new(peer, id, offer), destination })
+        };
+        let gets = plan.fetch.into_iter().chain(restarts).filter_map(get);
+        plan.evict.into_iter().map(Request::Delete).chain(gets).collect()
+    }
+}
+
+fn disk_bytes(size_bytes: u64, files: u32) -> u64 {
+    size_bytes.saturating_add(u64::from(files.max(1)) * FILE_OVERHEAD_BYTES)
+}

@@ -1,0 +1,84 @@
+//! The `mirror` command: makes this device an always-on member that serves a pool's files.
+
+use std::io::ErrorKind;
+use std::num::NonZeroU64;
+
+use clap::Args;
+use rockpool_device::operations::pools::ensure_trusted;
+use rockpool_proto::PoolId;
+use serde_json::json;
+
+use super::daemon_commands::unexpected_reply_error;
+use super::known_pools::{find_pool, id_bytes};
+use super::local_client::LocalClient;
+use super::transfer_settings::parse_size;
+use super::{Context, open, print};
+use crate::api::{ApiError, ErrorCode, Reply, Request};
+use crate::client::cluster_of;
+
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  rockpool mirror reef --disk 20GB\n  rockpool mirror reef\n  rockpool mirror reef --off\n\nTo have the pool open from login on, run first: rockpool service install reef"
+)]
+pub(super) struct MirrorArgs {
+    /// The pool's name, id or unique id prefix
+    pool: String,
+    /// The most disk space to use, such as 500MB or 20GB; beyond it, the oldest offers are deleted
+    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    disk: Option<u64>,
+    /// Stop, and delete the mirrored files
+    #[arg(long, conflicts_with = "disk")]
+    off: bool,
+}
+
+pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiError> {
+    let (home, cluster) = (&context.home, cluster_of(&context.home)?);
+    let pool = find_pool(&cluster, &args.pool).await?;
+    let (id, name) = (PoolId(id_bytes(&pool)?), print::sanitize_line(&pool.name));
+    let change = if args.off { Some(0) } else { args.disk };
+    if let Some(disk_bytes) = change {
+        home.save_mirror_limit(id, NonZeroU64::new(disk_bytes))?;
+    }
+    if args.disk.is_some() && LocalClient::try_connect(home).await?.is_none() {
+        ensure_trusted(&cluster, &pool, false).await?;
+        open::spawn_background_daemon(context, &pool, None).await?;
+    }
+    let Some(mut local) = connect_if_open(context, &pool.pool_id).await? else {
+        let folder = home.mirror_path(&pool.pool_id);
+        if args.off
+            && let Err(error) = std::fs::remove_dir_all(&folder)
+            && error.kind() != ErrorKind::NotFound
+        {
+            let text = format!("cannot delete {}: {error}", print::format_path(&folder));
+            return Err(ApiError::new(ErrorCode::Disk, text));
+        }
+        let limit = home.mirror_limit(id)?.map(NonZeroU64::get);
+        context.print(&json!({ "open": false, "disk_bytes": limit }), |_| match limit {
+            Some(limit) => {
+                say!("{name} is mirrored within {} while it is open, which it is not", print::format_bytes(limit))
+            }
+            None => say!("{name} is not mirrored"),
+        });
+        return Ok(());
+    };
+    let mirror = match local.request_and_wait(Request::Mirror { disk_bytes: change }, drop).await? {
+        Reply::Mirror(mirror) => mirror,
+        other => return Err(unexpected_reply_error(&other)),
+    };
+    let mut value = json!(mirror);
+    value["open"] = true.into();
+    context.print(&value, |_| {
+        let Some(limit) = mirror.disk_bytes else { return say!("{name} is not mirrored") };
+        say!("{name} is open, and mirrored in {}", print::format_path(&mirror.folder));
+        let (used, limit) = (print::format_bytes(mirror.used_bytes), print::format_bytes(limit));
+        say!("offers  {} served, {} being fetched\ndisk    {used} of {limit}", mirror.offers, mirror.fetching);
+    });
+    Ok(())
+}
+
+/// Connects to the daemon if it has this pool open.
+async fn connect_if_open(context: &Context, pool_id: &str) -> Result<Option<LocalClient>, ApiError> {
+    let Some(mut local) = LocalClient::try_connect(&context.home).await? else { return Ok(None) };
+    let status = local.request_and_wait(Request::Status, drop).await?;
+    Ok(matches!(status, Reply::Status(status) if status.pool_id == pool_id).then_some(local))
+}

@@ -1,0 +1,234 @@
+//! Expiry and deletion of a mailbox's rows, and the subscriptions and sending of Web Push.
+
+use bytes::Bytes;
+use prost::Message as _;
+use rockpool_metadata::meta::sweep::sweep;
+use rockpool_proto::limits::{MAILBOX_LIFE_MS, PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX};
+use rockpool_proto::meta::v1::{self as wire, ledgers_client::LedgersClient};
+use rockpool_proto::meta::v1::{mailbox_client::MailboxClient, push_client::PushClient};
+use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryKind, EntryRef};
+use rockpool_proto::{AccountId, PoolId};
+use rockpool_trust::identity::SigningContext;
+use rockpool_trust::{
+    AccountKeys, Action, Author, DeviceKeys, InviteId, InviteKey, Ledger, LedgerReply, LedgerRequest, Rekey,
+    header_hash,
+};
+use tonic::Code;
+
+use super::support::{Cluster, Login, Node, PASSWORD, PUSH_ORIGIN};
+
+const BODY: &[u8] = b"a sealed body";
+
+/// A pool with a ledger and a mailbox, and Ann's chain in it.
+struct Pool<'a> {
+    node: &'a Node,
+    ann: &'a Login,
+    id: PoolId,
+    ledger: Ledger,
+    counter: u64,
+    previous_hash: Bytes,
+}
+
+fn keys_of(login: &Login) -> (DeviceKeys, AccountKeys) {
+    let (secret, account) = (login.keys.key.to_bytes(), AccountId::try_from(&login.account.account_id[..]).unwrap());
+    (DeviceKeys::from_secret(&secret), AccountKeys::new(account, &secret))
+}
+
+impl<'a> Pool<'a> {
+    async fn create(node: &'a Node, ann: &'a Login, bob: &Login) -> Pool<'a> {
+        let key = keys_of(ann).1.public();
+        let (id, invite) = (key.pool_id([0; 3]), InviteKey::new(InviteId([1; 16]), &[1; 16]));
+        let mut pool = Pool { node, ann, id, ledger: Ledger::new(id), counter: 0, previous_hash: Bytes::new() };
+        let create = wire::CreatePoolRequest { name: "reef".into(), pool_id: pool.id() };
+        node.pools().create(ann.authorized(create)).await.unwrap();
+        let ticket = ann.authorized(wire::InviteRequest { pool_id: pool.id(), uses: 1, ttl_seconds: 60 });
+        let ticket = node.pools().invite(ticket).await.unwrap().into_inner().invite;
+        node.pools().join(bob.authorized(wire::JoinRequest { invite: ticket })).await.unwrap();
+
+        let sequencer_key = pool.exchange_commits(ann, LedgerRequest::default()).await.sequencer_key;
+        let rekey = Rekey {
+            mls_commit: None,
+            dropped: Vec::new(),
+            group_info_hash: *blake3::hash(b"info").as_bytes(),
+            key_check: [1; 32],
+        };
+        for (author, action) in [
+            (ann, Action::Found { pool_name: "reef".into(), sequencer_key, key, login_name: "ann".into() }),
+            (ann, invite.offer(1, u64::MAX)),
+            (bob, invite.accept(id, &keys_of(bob).1, Some("bob".into()))),
+            (ann, Action::set_mailbox(true)),
+            (ann, Action::Rekey(rekey)),
+        ] {
+            pool.commit(author, action).await;
+        }
+        pool
+    }
+
+    fn id(&self) -> Bytes {
+        Bytes::copy_from_slice(&self.id.0)
+    }
+
+    async fn exchange_commits(&self, caller: &Login, request: LedgerRequest) -> LedgerReply {
+        let request = LedgerRequest { after: self.ledger.epoch(), ..request }.to_wire(self.id);
+        let reply = LedgersClient::new(self.node.channel.clone()).exchange(caller.authorized(request)).await;
+        LedgerReply::from_wire(reply.unwrap().into_inner()).unwrap()
+    }
+
+    async fn commit(&mut self, author: &Login, action: Action) {
+        let ((device, account), now_ms) =
+            (keys_of(author), self.exchange_commits(author, LedgerRequest::default()).await.now_ms);
+        let group_info = if matches!(action, Action::Rekey(_)) { Bytes::from("info") } else { Bytes::new() };
+        let commit = self.ledger.draft(Author { device: &device, account: &account }, now_ms, action).ok();
+        let reply =
+            self.exchange_commits(author, LedgerRequest { commit, group_info, ..LedgerRequest::default() }).await;
+        self.ledger.append(&reply.commits[0]).unwrap();
+    }
+
+    async fn exchange(&self, caller: &Login, entries: Vec<wire::MailboxEntry>) -> tonic::Result<wire::MailboxReply> {
+        let request = caller.authorized(wire::MailboxRequest { pool_id: self.id(), entries, ..Default::default() });
+        Ok(MailboxClient::new(self.node.channel.clone()).exchange(request).await?.into_inner())
+    }
+
+    /// Stores Ann's next message.
+    async fn say(&mut self) {
+        self.counter += 1;
+        let header = EntryHeader {
+            pool_id: self.id(),
+            device_id: self.ann.device_id().into(),
+            counter: self.counter,
+            previous_hash: self.previous_hash.clone(),
+            clock_ms: self.ledger.at_ms(),
+            kind: EntryKind::Text.into(),
+            body_hash: vec![1; 32].into(),
+            group_epoch: self.ledger.last_rekey().epoch.0,
+            ..Default::default()
+        };
+        let header = header.encode_to_vec();
+        self.previous_hash = header_hash(&header).to_vec().into();
+        let signature = keys_of(self.ann).0.sign(SigningContext::LogEntry, &[&header]).to_vec().into();
+        let entry = Some(Entry { header: header.into(), signature, body: BODY.into() });
+        let reply = self.exchange(self.ann, vec![wire::MailboxEntry { entry, ..Default::default() }]).await;
+        assert_eq!(reply.unwrap().last, self.counter);
+    }
+
+    /// Returns for each stored entry whether it has its body.
+    async fn bodies(&self) -> Vec<bool> {
+        let sql = "SELECT record FROM meta.mailbox_entries ORDER BY counter";
+        let rows = self.node.database.transaction(|tx| tx.query(sql, &[])).await.unwrap();
+        rows.iter().map(|row| row.bytes(0).unwrap().windows(BODY.len()).any(|bytes| bytes == BODY)).collect()
+    }
+}
+
+async fn subscribe(node: &Node, who: &Login, endpoint: String) -> tonic::Result<()> {
+    PushClient::new(node.channel.clone()).subscribe(who.authorized(wire::PushSubscription { endpoint })).await.map(drop)
+}
+
+async fn count_rows(node: &Node, sql: &'static str) -> usize {
+    node.database.transaction(|tx| tx.query(sql, &[])).await.unwrap().len()
+}
+
+/// Runs every statement of the `Mailbox` and `Push` services. Returns with two entries in the mailbox.
+async fn store_push_and_retract<'a>(cluster: &Cluster, node: &'a Node, ann: &'a Login, bob: &Login) -> Pool<'a> {
+    let mut pool = Pool::create(node, ann, bob).await;
+    subscribe(node, bob, format!("{PUSH_ORIGIN}/bob")).await.unwrap();
+    pool.say().await;
+    assert_eq!(cluster.pushes.next().await, format!("{PUSH_ORIGIN}/bob"));
+    pool.say().await;
+    let entry = Some(EntryRef { device_id: ann.device_id().into(), counter: 1 });
+    let retracted = ann.authorized(wire::KeptMessage { pool_id: pool.id(), entry });
+    node.stored_messages_client().retract(retracted).await.unwrap();
+    assert_eq!(pool.bodies().await, [false, true]);
+    let unread = MailboxClient::new(node.channel.clone()).unread(bob.authorized(wire::UnreadRequest {})).await;
+    assert_eq!(unread.unwrap().into_inner().pools[0].messages, 1);
+    assert_eq!(pool.exchange(bob, Vec::new()).await.unwrap().entries.len(), 2);
+    pool
+}
+
+/// Uses a mailbox and switches it off.
+pub(super) async fn use_and_switch_off(cluster: &Cluster, node: &Node, ann: &Login, bob: &Login) {
+    let mut pool = store_push_and_retract(cluster, node, ann, bob).await;
+    pool.commit(ann, Action::set_mailbox(false)).await;
+    assert!(pool.bodies().await.is_empty());
+    assert_eq!(pool.exchange(bob, Vec::new()).await.unwrap().status(), wire::MailboxStatus::Off);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sweep_applies_retention_and_expiry() {
+    let (cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let pool = store_push_and_retract(&cluster, &node, &ann, &bob).await;
+    let stranger = pool.exchange(&node.sign_up("eve").await, Vec::new()).await;
+    assert_eq!(stranger.unwrap_err().code(), Code::PermissionDenied);
+
+    let retention = Some(wire::Retention { keep_seconds: 3_600, since_us: 0 });
+    let settings = Some(wire::PoolSettings { retention, ..Default::default() });
+    let change = ann.authorized(wire::ChangePoolSettingsRequest { pool_id: pool.id(), settings });
+    node.pools().change_settings(change).await.unwrap();
+    assert_eq!(pool.bodies().await, [false, true]);
+    for (wait_ms, left) in [(3_600_000, &[false, false][..]), (MAILBOX_LIFE_MS, &[])] {
+        cluster.clock.shift_by_us(wait_ms as i64 * 1_000);
+        sweep(&node.database).await.unwrap();
+        assert_eq!(pool.bodies().await, left);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deleting_accounts_deletes_their_entries_and_subscriptions() {
+    let (cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let mut pool = store_push_and_retract(&cluster, &node, &ann, &bob).await;
+    let delete = |who: &Login| who.authorized(wire::DeleteAccountRequest { password: PASSWORD.into() });
+    pool.commit(&ann, Action::SetRole(keys_of(&bob).1.id(), rockpool_trust::Role::Owner)).await;
+    node.accounts().delete(delete(&ann)).await.unwrap();
+    assert!(pool.bodies().await.is_empty());
+    node.accounts().delete(delete(&bob)).await.unwrap();
+    let rest = "SELECT 1 FROM meta.mailbox_devices UNION ALL SELECT 1 FROM meta.push_subscriptions";
+    assert_eq!(count_rows(&node, rest).await, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn subscriptions_are_bounded_and_only_at_listed_services() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, mut push) = (node.sign_up("ann").await, PushClient::new(node.channel.clone()));
+    let key = push.key(ann.authorized(wire::PushKeyRequest {})).await.unwrap().into_inner();
+    assert_eq!(push.key(ann.authorized(wire::PushKeyRequest {})).await.unwrap().into_inner(), key);
+    assert_eq!(key.public_key.len(), 65);
+
+    let refused = subscribe(&node, &ann, "https://other.invalid/x".into()).await;
+    assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
+    for number in 0..=PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX {
+        subscribe(&node, &ann, format!("{PUSH_ORIGIN}/{number}")).await.unwrap();
+    }
+    push.unsubscribe(ann.authorized(wire::PushSubscription { endpoint: format!("{PUSH_ORIGIN}/1") })).await.unwrap();
+    assert_eq!(count_rows(&node, "SELECT 1 FROM meta.push_subscriptions").await, PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX - 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pushes_are_coalesced_and_skip_present_devices() {
+    let (cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let mut pool = store_push_and_retract(&cluster, &node, &ann, &bob).await;
+    subscribe(&node, &ann, format!("{PUSH_ORIGIN}/author")).await.unwrap();
+    // The push to a new subscription shows that the node has handled the message.
+    subscribe(&node, &bob, format!("{PUSH_ORIGIN}/new")).await.unwrap();
+    pool.say().await;
+    assert_eq!(cluster.pushes.next().await, format!("{PUSH_ORIGIN}/new"));
+
+    // Bob's device has opened another pool since, so both of its subscriptions are due again.
+    let _other = bob.open_stream(&node, &node.create_pool(&bob, &[]).await).await.unwrap();
+    pool.say().await;
+    let mut woken = [cluster.pushes.next().await, cluster.pushes.next().await];
+    woken.sort();
+    assert_eq!(woken, ["bob", "new"].map(|path| format!("{PUSH_ORIGIN}/{path}")));
+
+    // A second device of Bob's is absent, and is woken for a mention.
+    let _present = bob.open_stream(&node, &pool.id.0).await.unwrap();
+    let phone = node.login("bob", PASSWORD, &super::support::TestDevice::new("phone")).await.unwrap();
+    subscribe(&node, &phone, format!("{PUSH_ORIGIN}/phone")).await.unwrap();
+    let mention = super::stored_messages::deposit_request(&pool.id(), &ann, 9, &[&bob]);
+    node.stored_messages_client().deposit(ann.authorized(mention)).await.unwrap();
+    assert_eq!(cluster.pushes.next().await, format!("{PUSH_ORIGIN}/phone"));
+    let pushed_last =
+        "SELECT 1 FROM meta.push_subscriptions WHERE pushed_at = (SELECT max(pushed_at) FROM meta.push_subscriptions)";
+    assert_eq!(count_rows(&node, pushed_last).await, 1);
+}

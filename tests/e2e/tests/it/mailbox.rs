@@ -1,0 +1,190 @@
+//! End-to-end tests for members who are never online together: the mailbox, unread counts, Web Push and mirrors.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use rockpool_e2e::process::TIMEOUT_FACTOR;
+use rockpool_e2e::{Device, Node, files, sql, wait_until};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const PASSWORD: &str = "correct horse battery";
+const POOL: &str = "reef";
+const DEADLINE: Duration = Duration::from_secs(30);
+
+/// One node, and a pool of Ann, Bob and Cat that none of them has opened.
+struct Fixture {
+    node: Node,
+    people: [Device; 3],
+    folder: TempDir,
+}
+
+impl Fixture {
+    fn new(mailbox: &str, node_settings: &str) -> Result<Fixture> {
+        let folder = tempfile::tempdir()?;
+        let mut node = Node::new(&folder.path().join("node"))?;
+        std::fs::create_dir(&node.data)?;
+        std::fs::write(node.data.join("rockpool.toml"), node_settings)?;
+        node.start(None)?;
+        node.wait_ready()?;
+        let person = |name| {
+            let device = Device::new(folder.path(), name, &node.address()?)?;
+            device.sign_up(name, name, PASSWORD).map(|_| device)
+        };
+        let people = [person("ann")?, person("bob")?, person("cat")?];
+        people[0].must(&["pool", "create", POOL, "--mailbox", mailbox])?;
+        let invite = text(&people[0].must(&["pool", "invite", POOL, "--uses", "2"])?["invite"])?;
+        people[1..].iter().try_for_each(|it| it.must_with(&["pool", "join", "-"], &invite).map(drop))?;
+        Ok(Fixture { node, people, folder })
+    }
+
+    /// Runs a SQL statement as root, and returns the number of rows returned or changed.
+    fn sql(&self, statement: &str) -> Result<u64> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(async { Ok(sql::connect(&self.node).await?.execute(statement, &[]).await?) })
+    }
+
+    fn wait_for_rows(&self, from: &str, count: u64) -> Result<()> {
+        let has_count = || (self.sql(&format!("SELECT 1 FROM {from}")).ok()? == count).then_some(());
+        wait_until(&format!("{count} rows in {from}"), DEADLINE, has_count)
+    }
+
+    /// Opens the pool, waits for the `expected` texts, runs `commands` and closes the pool at once.
+    fn visit(&self, device: &Device, expected: &[&str], commands: &[&[&str]]) -> Result<Vec<Value>> {
+        let mut open = device.open(POOL)?;
+        wait_until(&format!("{expected:?} at {}", device.name), DEADLINE, || {
+            let history = device.must(&["history"]).ok()?;
+            let texts = history.as_array()?.iter().filter(|it| it["retracted"] == false).map(|it| &it["text"]);
+            (texts.eq(expected) && device.must(&["status"]).ok()?["cluster_connected"] == true).then_some(())
+        })?;
+        let replies = commands.iter().map(|words| device.must(words)).collect();
+        device.must(&["close"])?;
+        open.process.wait(DEADLINE * TIMEOUT_FACTOR)?;
+        self.wait_for_rows("meta.presence WHERE pool_id IS NOT NULL", 0)?;
+        replies
+    }
+}
+
+fn text(value: &Value) -> Result<String> {
+    Ok(value.as_str().with_context(|| format!("{value} is no text"))?.to_owned())
+}
+
+/// Returns the counts of messages, whispers, mentions and announcements that `pool ls` shows.
+fn unread(device: &Device) -> Result<Value> {
+    let counts = &device.must(&["pool", "ls"])?[0]["unread"];
+    Ok(["messages", "whispers", "mentions", "announcements"].map(|kind| counts[kind].as_u64().unwrap_or(0)).into())
+}
+
+#[test]
+fn members_who_are_never_online_together_hold_a_conversation() -> Result<()> {
+    let fixture = Fixture::new("on", "")?;
+    let [ann, bob, cat] = &fixture.people;
+    assert_eq!(bob.must(&["pool", "settings", POOL])?["mailbox"], true);
+    let refused = bob.run(&["pool", "settings", POOL, "--mailbox", "off"])?;
+    assert!(refused.code == Some(4) && refused.stdout.contains("only an owner"), "{refused:?}");
+
+    let first = [&["say", "oops"][..], &["say", "hello @cat"], &["whisper", "bob", "psst"], &["announce", "tide"]];
+    let oops = text(&fixture.visit(ann, &[], &first)?[0]["id"])?;
+    fixture.visit(ann, &["oops", "hello @cat", "psst", "tide"], &[&["retract", &oops]])?;
+    assert_eq!(
+        [unread(ann)?, unread(bob)?, unread(cat)?],
+        [json!([0, 0, 0, 0]), json!([2, 1, 0, 1]), json!([2, 0, 1, 1])]
+    );
+
+    fixture.visit(bob, &["hello @cat", "psst", "tide"], &[&["say", "hi"]])?;
+    assert_eq!([unread(ann)?, unread(bob)?], [json!([1, 0, 0, 0]), json!([0, 0, 0, 0])]);
+    fixture.visit(ann, &["hello @cat", "psst", "tide", "hi"], &[])?;
+    fixture.visit(cat, &["hello @cat", "tide", "hi"], &[])?;
+    fixture.wait_for_rows("meta.mailbox_entries", 0)?;
+
+    fixture.visit(cat, &["hello @cat", "tide", "hi"], &[&["say", "held"]])?;
+    fixture.wait_for_rows("meta.mailbox_entries", 1)?;
+    ann.must(&["pool", "settings", POOL, "--mailbox", "off"])?;
+    fixture.visit(cat, &["hello @cat", "tide", "hi", "held"], &[&["say", "not held"]])?;
+    assert_eq!(fixture.sql("SELECT 1 FROM meta.mailbox_entries UNION ALL SELECT 1 FROM meta.mailbox_devices")?, 0);
+    Ok(())
+}
+
+/// Starts a push service on loopback. Returns its origin and the head of each request, in lower case.
+fn start_push_service() -> Result<(String, Receiver<String>)> {
+    let (listener, (sender, requests)) = (TcpListener::bind("127.0.0.1:0")?, channel());
+    let origin = format!("http://{}", listener.local_addr()?);
+    let location = format!("{origin}/redirected");
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map_while(Result::ok) {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+            let head = Vec::from_iter(lines).join("\n").to_lowercase();
+            let status = if head.starts_with("post /moved ") { "307 Temporary Redirect" } else { "410 Gone" };
+            let _ = write!(stream, "HTTP/1.1 {status}\r\nlocation: {location}\r\nconnection: close\r\n\r\n");
+            if sender.send(head).is_err() {
+                return;
+            }
+        }
+    });
+    Ok((origin, requests))
+}
+
+#[test]
+fn node_sends_an_empty_push_to_a_listed_service_and_follows_no_redirect() -> Result<()> {
+    let ((origin, requests), (unlisted, unlisted_requests)) = (start_push_service()?, start_push_service()?);
+    let fixture = Fixture::new("on", &format!("push_services = \"{origin}\"\n"))?;
+    for endpoint in [format!("{origin}/moved"), format!("{unlisted}/x"), format!("{origin}/gone")] {
+        fixture.sql(&format!(
+            "INSERT INTO meta.push_subscriptions (device_id, endpoint, account_id, created_at) \
+             SELECT device_id, '{endpoint}', account_id, now() FROM meta.devices WHERE name = 'bob'"
+        ))?;
+    }
+    fixture.visit(&fixture.people[0], &[], &[&["say", "wake up"]])?;
+    let mut heads = [(); 2].map(|()| requests.recv_timeout(DEADLINE * TIMEOUT_FACTOR).unwrap());
+    heads.sort();
+    for (head, start) in heads.iter().zip(["post /gone ", "post /moved "]) {
+        let headers = ["\ncontent-length: 0", "\nttl: ", "\nauthorization: vapid t="];
+        assert!(head.starts_with(start) && headers.iter().all(|header| head.contains(header)), "{head}");
+    }
+    fixture.wait_for_rows("meta.push_subscriptions", 2)?;
+    let log = || std::fs::read_to_string(&fixture.node.log).ok().filter(|log| log.contains("status 307"));
+    assert!(!wait_until("the failure's warning", DEADLINE, log)?.contains("/moved"), "the endpoint is a secret");
+    assert!(requests.try_recv().is_err() && unlisted_requests.try_recv().is_err());
+    Ok(())
+}
+
+#[test]
+fn mirror_serves_the_newest_offers_within_its_limit_while_their_author_is_away() -> Result<()> {
+    let fixture = Fixture::new("off", "")?;
+    let [ann, bob, cat] = &fixture.people;
+    let (mut at_ann, _at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    at_ann.wait_linked("bob")?;
+    let folder = std::path::PathBuf::from(text(&bob.must(&["mirror", POOL, "--disk", "250kB"])?["folder"])?);
+    let wait_for_mirror = |names: &[&str]| {
+        wait_until(&format!("{names:?} in the mirror"), DEADLINE, || {
+            let (mirror, paths) = (bob.must(&["mirror", POOL]).ok()?, files::fingerprints(&folder).ok()?);
+            let mut held = Vec::from_iter(paths.keys().filter_map(|path| path.file_name()?.to_str()));
+            held.sort_unstable();
+            (mirror["offers"] == names.len() && mirror["fetching"] == 0 && held == names).then_some(())
+        })
+    };
+    let offer = |name: &str, bytes: u64, command: &[&str]| {
+        let path = fixture.folder.path().join(name);
+        files::generate(&path, bytes, bytes)?;
+        text(&ann.must(&[command, &[&path.to_string_lossy()]].concat())?["id"])
+    };
+    offer("a", 100_001, &["send"])?;
+    let second = offer("b", 100_002, &["send"])?;
+    wait_for_mirror(&["a", "b"])?;
+    offer("too large", 300_000, &["send"])?;
+    let third = offer("c", 100_003, &["send"])?;
+    wait_for_mirror(&["b", "c"])?;
+    ann.must(&["withdraw", &second])?;
+    wait_for_mirror(&["a", "c"])?;
+    ann.must(&["close"])?;
+
+    let (mut at_cat, to) = (cat.open(POOL)?, fixture.folder.path().join("downloads"));
+    at_cat.wait_for("the offer", DEADLINE, |event| event["event"] == "offer" && event["id"] == *third)?;
+    cat.must(&["get", &third, "--to", &to.to_string_lossy()])?;
+    assert_eq!(files::hash(&to.join("c"))?, files::hash(&fixture.folder.path().join("c"))?);
+    assert!(bob.must(&["mirror", POOL, "--off"])?["disk_bytes"].is_null());
+    wait_for_mirror(&[])
+}
