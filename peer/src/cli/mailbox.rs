@@ -1,13 +1,11 @@
-//! The terminal's side of a pool's mailbox: the question when a pool is made, and unread counts in the list of pools.
-
-use std::io::IsTerminal;
+//! The terminal's side of a pool's mailbox: the offer when a pool is made, and unread counts in the list of pools.
 
 use rockpool_device::operations::mailbox::{self, UnreadCounts};
 use rockpool_proto::PoolId;
 use serde_json::json;
 
 use super::known_pools::id_bytes;
-use super::{Context, confirm, print};
+use super::{Context, print};
 use crate::api::ApiError;
 use crate::client::Cluster;
 use crate::home::KnownPool;
@@ -19,22 +17,21 @@ pub(super) fn describe(on: bool) -> &'static str {
     }
 }
 
-/// Switches a new pool's mailbox on if `wanted` says so. Without it, asks a user at a terminal.
+/// Switches a new pool's mailbox on if `wanted` says so, and without it tells the user how to. It does not prompt, since
+/// scripts create pools from terminals too.
 pub(super) async fn offer(
     context: &Context,
     cluster: &Cluster,
     pool: &KnownPool,
     wanted: Option<bool>,
 ) -> Result<(), ApiError> {
-    let question = "Let the cluster hold messages, encrypted, for devices that are offline?";
-    let can_ask = !context.json && std::io::stdin().is_terminal();
-    if wanted.unwrap_or_else(|| can_ask && confirm::confirm(context, question, false).is_ok()) {
-        mailbox::switch(cluster, PoolId(id_bytes(pool)?), true).await.inspect_err(|_| {
-            note!(
-                "The pool was made, but its mailbox is off. Try: rockpool pool settings {:.12} --mailbox on",
-                pool.pool_id
-            )
-        })?;
+    let command = format!("rockpool pool settings {:.12} --mailbox on", pool.pool_id);
+    match wanted {
+        Some(true) => mailbox::switch(cluster, PoolId(id_bytes(pool)?), true)
+            .await
+            .inspect_err(|_| note!("The pool was made, but its mailbox is off. Try: {command}"))?,
+        None if !context.json => note!("To let the cluster hold messages, encrypted, for offline members: {command}"),
+        _ => {}
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ pub(super) enum PoolCommand {
     Create {
         /// The pool's name
         name: String,
-        /// Whether the cluster holds messages, encrypted, for devices that are offline [default: ask on a terminal, else off]
+        /// Whether the cluster holds messages, encrypted, for devices that are offline [default: off]
         #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
         mailbox: Option<bool>,
     },

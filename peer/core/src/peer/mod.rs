@@ -599,7 +599,7 @@ impl Peer {
     }
 
     fn handle_roster_change(&mut self) {
-        self.mailbox.handle_roster_change(self.now.time);
+        self.mailbox.poll_soon(self.now.time);
         self.presence.invalidate();
         self.membership.check_for_unadmitted(self.now.time);
         self.with_connections(Connections::handle_roster_change);
@@ -942,6 +942,7 @@ impl Peer {
         let accepted =
             self.with_replication(|replication, ctx| replication.accept_entries(ctx, from, answers, entries));
         accepted.entries.iter().for_each(|entry| self.handle_readable_entry(entry));
+        self.mailbox.poll_soon(self.now.time);
         self.with_replication(|replication, ctx| replication.finish_entries(ctx, &accepted));
         self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &accepted.entries));
     }

@@ -466,6 +466,10 @@ impl Downloads {
     /// Passes the state machine's outputs to the pool and to callers, up to the next one that needs the disk.
     pub fn poll_disk(&mut self, open: &mut OpenPool) -> Option<DiskAction> {
         while let Some(output) = self.next_output(open) {
+            // A download that has ended or was deleted makes room for the mirror's next one.
+            let has_room =
+                matches!(output, ManagerOutput::Ended(_) | ManagerOutput::Answer(_, Ok(Answer::Deleted { .. })));
+            open.has_new_offers |= has_room && open.mirror.as_ref().is_some_and(|mirror| mirror.limit.is_some());
             match output {
                 ManagerOutput::Disk(action) => return Some(action),
                 ManagerOutput::Command(Some(token), command) => _ = self.commands.insert(open.ask(command), token),

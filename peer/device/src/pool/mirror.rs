@@ -78,8 +78,7 @@ impl Mirror {
             self.retry_at = now.after(RETRY_INTERVAL);
         }
         let must_restart = |&(root, record): &(Root, &DownloadRecord)| {
-            let is_stopped = record.state == RecordState::Gone || (is_retry_due && record.failure.is_some());
-            is_stopped && manager.is_idle(root) && !plan.evict.contains(&root)
+            is_retry_due && record.failure.is_some() && manager.is_idle(root) && !plan.evict.contains(&root)
         };
         let restarts = Vec::from_iter(records.iter().copied().filter(must_restart).map(|(root, _)| root));
         let running = Vec::from_iter(manager.running().filter(|root| held.contains_key(root)));

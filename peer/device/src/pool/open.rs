@@ -262,7 +262,7 @@ impl OpenPool {
         self.clients.warn_or_buffer(text.into());
     }
 
-    /// Returns whether an offer has arrived since the last call.
+    /// Returns whether an automatic download may have become due since the last call, as by a new offer.
     pub fn take_has_new_offers(&mut self) -> bool {
         std::mem::take(&mut self.has_new_offers)
     }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use rockpool_e2e::process::TIMEOUT_FACTOR;
+use rockpool_e2e::process::{Process, TIMEOUT_FACTOR};
 use rockpool_e2e::{Device, Node, files, sql, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -23,12 +23,12 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn new(mailbox: &str, node_settings: &str) -> Result<Fixture> {
+    fn new(mailbox: &str, node_flags: &[&str]) -> Result<Fixture> {
         let folder = tempfile::tempdir()?;
         let mut node = Node::new(&folder.path().join("node"))?;
-        std::fs::create_dir(&node.data)?;
-        std::fs::write(node.data.join("rockpool.toml"), node_settings)?;
-        node.start(None)?;
+        let mut start = node.start_command()?;
+        start.args(node_flags);
+        node.process = Some(Process::start("node", start, &node.log, false)?);
         node.wait_ready()?;
         let person = |name| {
             let device = Device::new(folder.path(), name, &node.address()?)?;
@@ -75,12 +75,13 @@ fn text(value: &Value) -> Result<String> {
 /// Returns the counts of messages, whispers, mentions and announcements that `pool ls` shows.
 fn unread(device: &Device) -> Result<Value> {
     let counts = &device.must(&["pool", "ls"])?[0]["unread"];
-    Ok(["messages", "whispers", "mentions", "announcements"].map(|kind| counts[kind].as_u64().unwrap_or(0)).into())
+    let kinds = ["messages", "whispers", "mentions", "announcements"];
+    Ok(kinds.into_iter().map(|kind| counts[kind].as_u64().unwrap_or(0)).collect())
 }
 
 #[test]
 fn members_who_are_never_online_together_hold_a_conversation() -> Result<()> {
-    let fixture = Fixture::new("on", "")?;
+    let fixture = Fixture::new("on", &[])?;
     let [ann, bob, cat] = &fixture.people;
     assert_eq!(bob.must(&["pool", "settings", POOL])?["mailbox"], true);
     let refused = bob.run(&["pool", "settings", POOL, "--mailbox", "off"])?;
@@ -130,7 +131,7 @@ fn start_push_service() -> Result<(String, Receiver<String>)> {
 #[test]
 fn node_sends_an_empty_push_to_a_listed_service_and_follows_no_redirect() -> Result<()> {
     let ((origin, requests), (unlisted, unlisted_requests)) = (start_push_service()?, start_push_service()?);
-    let fixture = Fixture::new("on", &format!("push_services = \"{origin}\"\n"))?;
+    let fixture = Fixture::new("on", &["--push-services", &origin])?;
     for endpoint in [format!("{origin}/moved"), format!("{unlisted}/x"), format!("{origin}/gone")] {
         fixture.sql(&format!(
             "INSERT INTO meta.push_subscriptions (device_id, endpoint, account_id, created_at) \
@@ -153,7 +154,7 @@ fn node_sends_an_empty_push_to_a_listed_service_and_follows_no_redirect() -> Res
 
 #[test]
 fn mirror_serves_the_newest_offers_within_its_limit_while_their_author_is_away() -> Result<()> {
-    let fixture = Fixture::new("off", "")?;
+    let fixture = Fixture::new("off", &[])?;
     let [ann, bob, cat] = &fixture.people;
     let (mut at_ann, _at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
     at_ann.wait_linked("bob")?;
@@ -166,16 +167,16 @@ fn mirror_serves_the_newest_offers_within_its_limit_while_their_author_is_away()
             (mirror["offers"] == names.len() && mirror["fetching"] == 0 && held == names).then_some(())
         })
     };
-    let offer = |name: &str, bytes: u64, command: &[&str]| {
+    let offer = |name: &str, bytes: u64| {
         let path = fixture.folder.path().join(name);
         files::generate(&path, bytes, bytes)?;
-        text(&ann.must(&[command, &[&path.to_string_lossy()]].concat())?["id"])
+        text(&ann.must(&["send", &path.to_string_lossy()])?["id"])
     };
-    offer("a", 100_001, &["send"])?;
-    let second = offer("b", 100_002, &["send"])?;
+    offer("a", 100_001)?;
+    let second = offer("b", 100_002)?;
     wait_for_mirror(&["a", "b"])?;
-    offer("too large", 300_000, &["send"])?;
-    let third = offer("c", 100_003, &["send"])?;
+    offer("too large", 300_000)?;
+    let third = offer("c", 100_003)?;
     wait_for_mirror(&["b", "c"])?;
     ann.must(&["withdraw", &second])?;
     wait_for_mirror(&["a", "c"])?;

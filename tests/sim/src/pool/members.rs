@@ -36,7 +36,8 @@ impl World {
         let members = accounts - u64::from(accounts > 2 && self.user_rng.permille(700));
         for pool in 0..self.pools {
             let rules = Rules { shares_history: self.user_rng.permille(500), ..Rules::default() };
-            let mailbox = (self.cluster.plan.seed + pool) % 2 == 1;
+            // A second route for entries would hide the mutants that lose them.
+            let mailbox = self.mutant.is_none() && (self.cluster.plan.seed + pool) % 2 == 1;
             self.schedule_operator_request(delay_us, Statement::Found { pool, members, rules, mailbox });
             for account in members..accounts {
                 let (invite, late_us) = (invite(account), self.user_rng.between(delay_us, INVITED_BY_US));

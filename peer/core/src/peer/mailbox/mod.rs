@@ -37,8 +37,8 @@ use crate::entry::{EntryId, StoredEntry};
 
 /// The interval between polls. Entries of present devices arrive over links; a poll finds those that did not.
 const POLL_INTERVAL: Duration = Duration::from_secs(30);
-/// How long after a device came or left the mailbox is polled, for what it wrote without a link to this one.
-const ROSTER_POLL_DELAY: Duration = Duration::from_secs(2);
+/// The delay that gathers several changes of the roster or the log into one poll.
+const COALESCE_DELAY: Duration = Duration::from_secs(2);
 const BACKOFF_MIN: Duration = Duration::from_secs(1);
 
 /// What the cluster holds of our chain, and what it wants of it.
@@ -125,8 +125,9 @@ impl Mailbox {
         self.skipped.clear();
     }
 
-    pub(super) fn handle_roster_change(&mut self, now: Time) {
-        self.poll_at = self.poll_at.min(now.after(ROSTER_POLL_DELAY));
+    /// Polls shortly: to fetch what a device wrote before it had a link to this one, or to report what came over a link.
+    pub(super) fn poll_soon(&mut self, now: Time) {
+        self.poll_at = self.poll_at.min(now.after(COALESCE_DELAY));
     }
 
     /// Handles the removal of our entries from `first` on.
