@@ -163,6 +163,8 @@ export type MessageRef = { id: string, short_id: string };
 
 export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView> };
 
+export type MirrorView = { disk_bytes: number | null, used_bytes: number, offers: number, fetching: number, folder: string };
+
 export type MotionText =
   | { "ban": { person: string } }
   | { "pardon": { person: string } }
@@ -220,6 +222,11 @@ export type PoolsRequest =
   | { "kind": "words", pool: string, account: string }
   | { "kind": "verify", pool: string, account: string, key: string }
   | { "kind": "settings", pool: string, change?: SettingsChange }
+  | { "kind": "set_mailbox", pool: string, on: boolean }
+  | { "kind": "unread" }
+  | { "kind": "push_key" }
+  | { "kind": "subscribe_push", endpoint: string }
+  | { "kind": "unsubscribe_push", endpoint: string }
   | { "kind": "saved" }
   | { "kind": "delete_saved", pool: string, message: string }
   | { "kind": "report", pool: string, device: string, cheat: "flood" | "wrong-bytes" | "bad-signature" | "swallowed" }
@@ -309,6 +316,7 @@ export type Reply =
   | { "past_offers": Array<PastOffer> }
   | { "uploads": Array<UploadView> }
   | { "transfer_settings": TransferSettingsView }
+  | { "mirror": MirrorView }
   | { "map": MapView }
   | { "downloaded": DownloadView };
 
@@ -346,6 +354,7 @@ export type Request =
   | { "kind": "limit_rates", upload?: number | null, download?: number | null }
   | { "kind": "accept_offers", from: string, to: string, max_bytes: number }
   | { "kind": "stop_accepting", from: string }
+  | { "kind": "mirror", disk_bytes?: number | null }
   | { "kind": "withdraw", offer: string }
   | { "kind": "get", offer: string, to: string, allow?: Allowed }
   | { "kind": "downloads", after?: string | null }
@@ -408,9 +417,11 @@ export type ServerValue =
   | SafetyNumbers
   | Settings
   | SavedList
-  | Array<ReportView>;
+  | Array<ReportView>
+  | Array<UnreadCounts>
+  | string;
 
-export type Settings = { inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null };
+export type Settings = { inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null, mailbox: boolean };
 
 export type SettingsChange = { inviters?: AllowedRoles, announcers?: AllowedRoles, guests?: boolean, history?: HistoryAccess, keep_seconds?: number | null };
 
@@ -443,6 +454,8 @@ export type SvgCursor = { layer: string, bounds: [number, number, number, number
 export type TabMeasurements = { servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
 export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, accepted: Array<AcceptedDevice> };
+
+export type UnreadCounts = { pool_id: string, messages: number, whispers: number, mentions: number, announcements: number, more: boolean };
 
 export type UploadEvent = { "event": "copying", done_bytes: number, total_bytes: number, done_files: number, total_files: number };
 
