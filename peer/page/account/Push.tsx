@@ -1,6 +1,6 @@
 // The switch for Web Push, which notifies while the app is closed. A push has no content.
 
-import { Show, createSignal, onMount } from "solid-js";
+import { type JSX, Show, createSignal, onMount } from "solid-js";
 import { useApp } from "../context";
 import { Panel } from "../ui/Sheet";
 
@@ -16,7 +16,7 @@ async function findPushManager(): Promise<PushManager | undefined> {
   return (await navigator.serviceWorker.ready).pushManager;
 }
 
-export function Push() {
+export function Push(): JSX.Element {
   const { device, attempt, notify } = useApp();
   const [manager, setManager] = createSignal<PushManager>();
   const [subscription, setSubscription] = createSignal<PushSubscription | null>(null);

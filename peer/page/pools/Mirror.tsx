@@ -1,6 +1,6 @@
 // The switch that makes this device download the pool's offers and serve them for the others.
 
-import { Show, createSignal, onCleanup, onMount } from "solid-js";
+import { type JSX, Show, createSignal, onCleanup, onMount } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import type { MirrorView } from "../api";
 import { useApp } from "../context";
@@ -13,7 +13,7 @@ const ABOUT =
   "While the pool is open here, this device can download every shared file and pass it on when its sender is away. " +
   "The oldest files make room for new ones.";
 
-export function Mirror() {
+export function Mirror(): JSX.Element {
   const { device, attempt } = useApp();
   const [mirror, setMirror] = createSignal<MirrorView>();
   const setLimit = (disk_bytes: number) => device.ask("mirror", { disk_bytes }).then(setMirror);
