@@ -39,6 +39,7 @@ interface Replies extends Record<WithoutResult, void> {
   relay_files: Payload<"transfer_settings">;
   accept_offers: Payload<"transfer_settings">;
   stop_accepting: Payload<"transfer_settings">;
+  mirror: Payload<"mirror">;
   downloads: Payload<"downloads">;
   delete_download: Payload<"deleted">;
   preferred: Payload<"preferred">;
@@ -66,6 +67,9 @@ interface Replies extends Record<WithoutResult, void> {
   members: Rust.MemberView[];
   words: Rust.SafetyNumbers;
   settings: Rust.Settings;
+  set_mailbox: Rust.Settings;
+  unread: Rust.UnreadCounts[];
+  push_key: string;
   saved: Rust.SavedList;
   reports: Rust.ReportView[];
 }
@@ -101,6 +105,8 @@ type WithoutResult =
   | "set_role"
   | "remove_member"
   | "verify"
+  | "subscribe_push"
+  | "unsubscribe_push"
   | "delete_saved"
   | "report"
   | "dismiss_reports";

@@ -175,6 +175,8 @@ export type MessageRef = { id: string, short_id: string };
 
 export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, unmatched_mentions?: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, delivery?: DeliveryView, edited_since_announced?: boolean };
 
+export type MirrorView = { disk_bytes: number | null, used_bytes: number, offers: number, fetching: number, folder: string };
+
 export type MotionText =
   | { "ban": { person: string } }
   | { "pardon": { person: string } }
@@ -232,6 +234,11 @@ export type PoolsRequest =
   | { "kind": "words", pool: string, account: string }
   | { "kind": "verify", pool: string, account: string, key: string }
   | { "kind": "settings", pool: string, change?: SettingsChange }
+  | { "kind": "set_mailbox", pool: string, on: boolean }
+  | { "kind": "unread" }
+  | { "kind": "push_key" }
+  | { "kind": "subscribe_push", endpoint: string }
+  | { "kind": "unsubscribe_push", endpoint: string }
   | { "kind": "saved" }
   | { "kind": "delete_saved", pool: string, message: string }
   | { "kind": "report", pool: string, device: string, cheat: "flood" | "wrong-bytes" | "bad-signature" | "swallowed" }
@@ -328,6 +335,7 @@ export type Reply =
   | { "past_offers": Array<PastOffer> }
   | { "uploads": Array<UploadView> }
   | { "transfer_settings": TransferSettingsView }
+  | { "mirror": MirrorView }
   | { "map": MapView }
   | { "downloaded": DownloadView };
 
@@ -372,6 +380,7 @@ export type Request =
   | { "kind": "relay_files", enabled: boolean }
   | { "kind": "accept_offers", from: string, to: string, max_bytes: number }
   | { "kind": "stop_accepting", from: string }
+  | { "kind": "mirror", disk_bytes?: number | null }
   | { "kind": "withdraw", offer: string }
   | { "kind": "get", offer: string, to: string, allow?: Allowed }
   | { "kind": "downloads", after?: string | null }
@@ -434,9 +443,11 @@ export type ServerValue =
   | SafetyNumbers
   | Settings
   | SavedList
-  | Array<ReportView>;
+  | Array<ReportView>
+  | Array<UnreadCounts>
+  | string;
 
-export type Settings = { inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null };
+export type Settings = { inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null, mailbox: boolean };
 
 export type SettingsChange = { inviters?: AllowedRoles, announcers?: AllowedRoles, guests?: boolean, history?: HistoryAccess, keep_seconds?: number | null };
 
@@ -469,6 +480,8 @@ export type SvgCursor = { layer: string, bounds: [number, number, number, number
 export type TabMeasurements = { servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
 export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, relays_files: boolean, accepted: Array<AcceptedDevice> };
+
+export type UnreadCounts = { pool_id: string, messages: number, whispers: number, mentions: number, announcements: number, more: boolean };
 
 export type UploadEvent = { "event": "copying", done_bytes: number, total_bytes: number, done_files: number, total_files: number };
 

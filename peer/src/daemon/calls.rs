@@ -25,6 +25,9 @@ impl PoolDaemon {
         if matches!(call.request, Request::Reload) {
             self.lan.apply_setting(&mut self.open);
         }
+        if let Request::Mirror { disk_bytes: None } = call.request {
+            self.update_mirror();
+        }
         let Some((request, caller)) = self.open.handle_call(call, self.downloads.manager().running()) else { return };
         let (open, downloads) = (&self.open, &mut self.downloads);
         match request {

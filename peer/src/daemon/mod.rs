@@ -33,6 +33,7 @@ mod file_jobs;
 mod lan;
 mod links;
 mod local_files;
+mod mirror;
 mod offer_updates;
 mod offers;
 mod pool_daemon;

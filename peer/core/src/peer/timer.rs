@@ -43,6 +43,8 @@ pub(super) enum Timer {
     BoardCompaction,
     /// A call about stored messages is retried.
     StoredMessages,
+    /// The mailbox is polled, or a call to it is retried.
+    Mailbox,
     /// An unanswered request is probed, or a report of misbehaviour is sent.
     Reports,
     /// Expired messages are deleted.
@@ -50,7 +52,7 @@ pub(super) enum Timer {
 }
 
 impl Timer {
-    pub(super) const ALL: [Timer; 22] = [
+    pub(super) const ALL: [Timer; 23] = [
         Timer::Negotiation,
         Timer::Channels,
         Timer::Topology,
@@ -71,6 +73,7 @@ impl Timer {
         Timer::Broadcast,
         Timer::BoardCompaction,
         Timer::StoredMessages,
+        Timer::Mailbox,
         Timer::Reports,
         Timer::Retention,
     ];

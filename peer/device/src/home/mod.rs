@@ -8,6 +8,7 @@ mod compat;
 pub mod contacts;
 mod damage;
 mod lan;
+mod mirrors;
 pub(crate) mod password_form;
 mod privacy;
 pub(crate) mod resync;

@@ -124,6 +124,7 @@ impl OpenPool {
             Request::RelayFiles { enabled } => caller.answer(self.set_relaying(enabled)),
             Request::AcceptOffers { from, to, max_bytes } => caller.answer(self.accept_offers(&from, &to, max_bytes)),
             Request::StopAccepting { from } => caller.answer(self.stop_accepting(&from)),
+            Request::Mirror { disk_bytes } => caller.answer(self.handle_mirror_request(disk_bytes)),
             Request::Withdraw { offer } => self.withdraw_offer(&offer, caller),
             Request::Contents { offer } => return Some((FileRequest::Contents { offer }, caller)),
             Request::Get { offer, to, allow } => return Some((FileRequest::Get { offer, to, allow }, caller)),

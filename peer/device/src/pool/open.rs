@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use n0_future::time::{Interval, MissedTickBehavior, interval, sleep_until};
+use n0_future::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use rockpool_peer_core::{
     ChannelId, Command, CommandId, Config, ConnectionId, DeviceKeys, DownloadId, EntryId, FileCommand, Input,
     LinkCommand, Output, Peer, RangeJob, Record, Refusal, Reply as CoreReply, RestoredState, Root, Secrets, Seed,
@@ -17,6 +17,7 @@ use rockpool_trust::RuleViolation;
 use super::api_clients::ApiClients;
 use super::caller::{Caller, Subscriber};
 use super::machine::{Machine, Pending};
+use super::mirror::Mirror;
 use super::paths::Paths;
 use super::port::{ClusterConnection, Uplink};
 use super::recovery_watch::RecoveryWatch;
@@ -30,6 +31,8 @@ use crate::home::{Home, random};
 
 /// How often slow subscribers are told how many events they missed.
 const SKIPPED_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a requested close waits for the mailbox to take the last entries.
+const MAILBOX_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parameters for opening a pool.
 pub struct OpenOptions {
@@ -99,6 +102,8 @@ pub struct OpenPool {
     pub(super) upgrade: UpgradeWatch,
     pub(super) recovery: RecoveryWatch,
     pub(super) transfer_settings: TransferSettings,
+    /// `None` if the driver cannot run a mirror.
+    pub(super) mirror: Option<Mirror>,
     /// The reason for each of this device's offers that it cannot serve at present.
     pub(super) paused_offers: BTreeMap<Root, String>,
     pub(super) has_new_offers: bool,
@@ -106,6 +111,8 @@ pub struct OpenPool {
     pub(super) offer_roots: BTreeMap<EntryId, Root>,
     catch_up: Interval,
     ending: Option<CloseReason>,
+    /// Until when a requested close waits for the mailbox.
+    flush_until: Option<Instant>,
 }
 
 impl OpenPool {
@@ -137,11 +144,13 @@ impl OpenPool {
             upgrade,
             recovery,
             transfer_settings,
+            mirror: None,
             paused_offers: BTreeMap::new(),
             has_new_offers: false,
             offer_roots: BTreeMap::new(),
             catch_up,
             ending: None,
+            flush_until: None,
         };
         open.input(Input::Commits(commits));
         open.submit(Command::Keep(keep), Caller::nobody());
@@ -180,7 +189,7 @@ impl OpenPool {
 
     /// Waits for one cluster event or timer, and handles it. Cancel-safe.
     pub async fn wait(&mut self) {
-        let timeout = self.machine.poll_timeout();
+        let timeout = self.machine.poll_timeout().into_iter().chain(self.flush_until).min();
         let timer = async {
             match timeout {
                 Some(at) => sleep_until(at).await,
@@ -257,7 +266,7 @@ impl OpenPool {
         self.clients.warn_or_buffer(text.into());
     }
 
-    /// Returns whether an offer has arrived since the last call.
+    /// Returns whether an automatic download may have become due since the last call, as by a new offer.
     pub fn take_has_new_offers(&mut self) -> bool {
         std::mem::take(&mut self.has_new_offers)
     }
@@ -272,6 +281,12 @@ impl OpenPool {
     /// then calls [`OpenPool::close`].
     pub fn poll_ending(&mut self) -> Option<CloseReason> {
         self.store_unread_warnings();
+        if self.ending.as_ref()?.outcome.is_ok() && self.machine.peer.is_mailbox_busy() {
+            let until = *self.flush_until.get_or_insert_with(|| Instant::now() + MAILBOX_FLUSH_TIMEOUT);
+            if Instant::now() < until && !self.uplink.events.is_closed() {
+                return None;
+            }
+        }
         let ending = self.ending.take()?;
         self.submit(Command::Leave, Caller::nobody());
         Some(ending)

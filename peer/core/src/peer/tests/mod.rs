@@ -12,6 +12,7 @@ mod hostile;
 mod lan;
 mod large_pool;
 mod live;
+mod mailbox;
 mod membership;
 mod messaging;
 mod misbehaviour;
