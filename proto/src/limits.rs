@@ -175,6 +175,12 @@ pub const FILES_PER_OFFER_MAX: usize = 100_000;
 pub const MANIFEST_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// The maximum number of characters in the display name of a file offer: a file or folder name, with escapes.
 pub const FILE_OFFER_NAME_CHARS_MAX: usize = 2_000;
+/// The length of a file offer's caption.
+pub const CAPTION_CHARS_MAX: usize = 1_000;
+/// Thumbnails in one file offer.
+pub const THUMBNAILS_MAX: usize = 4;
+/// All thumbnails of one file offer with their names. With the longest caption and name, a whisper still pads to 32 KiB.
+pub const THUMBNAIL_BYTES_MAX: usize = 20_000;
 /// The maximum number of open file offers of one device in one pool.
 pub const OFFERS_PER_DEVICE_MAX: usize = 256;
 /// The maximum number of a pool's devices that take part in a full mesh at once.

@@ -50,9 +50,11 @@ export type BoardView =
 
 export type BrowserIceServer = { urls: Array<string>, username: string, credential: string };
 
+export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview: Preview, portable?: boolean, exclude?: Array<string>, gitignore?: boolean };
+
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 
-export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean };
+export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
 export type ControlLine = { "kind": "abort", id: number };
 
@@ -161,7 +163,15 @@ export type MemberView = { account_id: string, login_name: string, display_name:
 
 export type MessageRef = { id: string, short_id: string };
 
-export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView> };
+export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, muted: boolean };
+
+export type ModerationRequest =
+  | { "what": "show" }
+  | { "what": "block", person: string, on: boolean }
+  | { "what": "mute", person: string, on: boolean }
+  | { "what": "admins_delete", on: boolean };
+
+export type ModerationView = { blocked: Array<string>, muted: Array<string>, admins_delete: boolean };
 
 export type MotionText =
   | { "ban": { person: string } }
@@ -184,7 +194,7 @@ export type NewInvite = { link: string, web_link: string | null, expires_ms: num
 
 export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
-export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean };
+export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
 
@@ -225,6 +235,8 @@ export type PoolsRequest =
   | { "kind": "report", pool: string, device: string, cheat: "flood" | "wrong-bytes" | "bad-signature" | "swallowed" }
   | { "kind": "reports", pool: string }
   | { "kind": "dismiss_reports", pool: string, device: string };
+
+export type Preview = { caption: string, thumbnails: Array<Thumbnail> };
 
 export type ProblemKind =
   | "forked"
@@ -296,6 +308,9 @@ export type Reply =
   | { "message": MessageView }
   | { "history": Array<MessageView> }
   | { "found": { messages: Array<MessageView>, before: string | null } }
+  | { "whisper_threads": Array<WhisperThread> }
+  | { "moderation": ModerationView }
+  | { "thumbnails": Array<Thumbnail> }
   | { "offers": Array<OfferView> }
   | { "contents": ContentsView }
   | { "kept": StoredMessageView }
@@ -334,6 +349,11 @@ export type Request =
   | { "kind": "search" } & Search
   | { "kind": "retract", message: string }
   | { "kind": "history", limit: number, before?: string | null }
+  | { "kind": "whispers", with: string, limit: number, before?: string | null }
+  | { "kind": "whisper_threads" }
+  | { "kind": "moderation" } & ModerationRequest
+  | { "kind": "send_captioned" } & CaptionedOffer
+  | { "kind": "thumbnails", message: string }
   | { "kind": "offers" }
   | { "kind": "contents", offer: string }
   | { "kind": "send", paths: Array<string>, portable?: boolean }
@@ -442,6 +462,8 @@ export type SvgCursor = { layer: string, bounds: [number, number, number, number
 
 export type TabMeasurements = { servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
+export type Thumbnail = { name: string, jpeg: string };
+
 export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, accepted: Array<AcceptedDevice> };
 
 export type UploadEvent = { "event": "copying", done_bytes: number, total_bytes: number, done_files: number, total_files: number };
@@ -453,7 +475,7 @@ export type UploadLine =
   | { event: UploadEvent }
   | ReplyBody;
 
-export type UploadRequest = { pool: string, to?: string, items: Array<UploadItem> };
+export type UploadRequest = { pool: string, to?: string, items: Array<UploadItem>, preview?: Preview };
 
 export type UploadView = { offer: string, name: string, bytes: number, paused: string | null, receivers: Array<ReceiverView> };
 
@@ -464,3 +486,5 @@ export type Verdict =
   | "unknown";
 
 export type WarningView = { text: string, cause?: string | null, remedy?: Remedy | null };
+
+export type WhisperThread = { with: string, received_ms: number | null };

@@ -8,7 +8,7 @@ use super::daemon_commands::{absolute_path, message_text, unexpected_reply_error
 use super::local_client::LocalClient;
 use super::progress::Progress;
 use super::{Context, paths, print};
-use crate::api::{ApiError, Reply, Request};
+use crate::api::{ApiError, CaptionedOffer, Preview, Reply, Request};
 
 #[derive(Subcommand, Debug)]
 pub(super) enum ConversationCommand {
@@ -26,6 +26,9 @@ pub(super) enum ConversationCommand {
         /// Offer these files and folders instead
         #[arg(long, short, num_args = 1.., value_name = "PATH", value_parser = paths::value_parser())]
         file: Vec<PathBuf>,
+        /// Text to show with the files
+        #[arg(long, value_name = "TEXT", requires = "file", conflicts_with = "text")]
+        caption: Option<String>,
     },
     /// Reply to a message; a reply to a whisper is whispered
     #[command(after_help = "Example:\n  rockpool reply 3f9:12 good idea, @bob should come too")]
@@ -77,12 +80,15 @@ device until the message is retracted or expires.";
 impl ConversationCommand {
     pub(super) fn into_request(self) -> Result<Request, ApiError> {
         Ok(match self {
-            Self::Whisper { who, text, file } if file.is_empty() => {
+            Self::Whisper { who, text, file, .. } if file.is_empty() => {
                 Request::Whisper { to: who, text: message_text(&text)? }
             }
-            Self::Whisper { who, file, .. } => {
+            Self::Whisper { who, file, caption, .. } => {
                 let paths = file.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
-                Request::WhisperFiles { to: who, paths }
+                match caption.map(|caption| Preview { caption, ..Preview::default() }) {
+                    Some(preview) => Request::SendCaptioned(CaptionedOffer::new(paths, Some(who), preview)),
+                    None => Request::WhisperFiles { to: who, paths },
+                }
             }
             Self::Reply { message, text } => Request::Reply { message, text: message_text(&text)? },
             Self::Edit { message, text } => Request::Edit { message, text: message_text(&text)? },

@@ -44,6 +44,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("server.json, authorities.json", "The cluster's addresses and CA certificate, and the CAs that it had before"),
     ("pools.json, POOL.commits", "The last known list of pools, and each pool's signed membership log"),
     ("contacts.json, retention.json", "Contacts' keys, and the limits set with `pool keep`"),
+    ("blocked.json", "The people whom you have blocked or muted"),
     (
         "store.redb",
         "Messages, offers and downloads. Retracted and expired messages leave the file when the pool is closed; the file \

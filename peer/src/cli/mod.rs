@@ -19,6 +19,7 @@
 //!   live      live, live listen|stop                                                     local socket
 //!   get       offers get                                                                 local socket
 //!   send, pipes, uploads   send, send -, get --to -, uploads                             local socket
+//!   moderation             block mute moderation                                         local socket
 //!   transfer_settings      limit accept                                                  local socket
 //!   stored_pools      history|search|export --pool, pool ls --local, pool erase          store
 //!   backup    backup restore                                                             store
@@ -57,6 +58,7 @@ mod line_wrap;
 mod live;
 mod manual;
 mod members;
+mod moderation;
 mod offer_history;
 mod open;
 mod output_redirect;
@@ -228,8 +230,10 @@ enum Command {
     Export(search::ExportArgs),
     /// Show, export, draw on or clear the open pool's whiteboard
     Board(board::BoardArgs),
-    /// Delete one of your messages for everyone
+    /// Delete one of your messages for everyone, or somebody else's as a moderator
     Retract(daemon_commands::RetractArgs),
+    #[command(flatten)]
+    Moderation(moderation::ModerationCommand),
     /// Print a pool's latest messages
     ///
     /// A line marks each place where messages are known to exist but have not arrived yet. Times come from the author's
@@ -390,6 +394,7 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Search(args) => search::search(&context, args).await,
         Command::Export(args) => search::export_history(&context, args).await,
         Command::Board(args) => board::run(&context, args).await,
+        Command::Moderation(command) => moderation::run(&context, command).await,
         Command::Retract(args) => daemon_commands::retract_message(&context, args).await,
         Command::History(args) => daemon_commands::print_history(&context, args).await,
         Command::Kept(command) => stored::run(&context, command).await,

@@ -27,13 +27,14 @@ impl HistoryLine {
         };
         let to = offer.whispered_to.as_ref().map(|to| format!(" (whispered to {})", print::sanitize_line(to)));
         wrap_to_terminal(format!(
-            "{} * offer {:.12}{state}{} <{}> {}, {}",
+            "{} * offer {:.12}{state}{} <{}> {}, {}{}",
             print::format_local_time(offer.at_ms),
             offer.id,
             to.unwrap_or_default(),
             print::format_device(&offer.from),
             print::sanitize_line(&offer.name),
             print::format_size(offer.bytes, offer.files),
+            print::format_offer_metadata(&offer.marks),
         ))
     }
 }

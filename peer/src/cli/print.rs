@@ -182,10 +182,17 @@ pub(super) fn format_quota(quota: QuotaView) -> String {
     format!("{} of {} messages and {used} of {max} are in use", quota.messages, quota.messages_max)
 }
 
-/// Formats a file offer on one line.
+/// Formats an offer's caption and reactions as further lines, with the message id by which to reply or react.
+pub(super) fn format_offer_metadata(marks: &crate::api::OfferMetadata) -> String {
+    let caption = (!marks.caption.is_empty())
+        .then(|| format!("\n{CONTINUATION_INDENT}{} {}", marks.short_id, sanitize_multiline(&marks.caption)));
+    caption.into_iter().chain(marks.reactions.iter().map(|sign| format!("\n    {}", format_reaction(sign)))).collect()
+}
+
+/// Formats a file offer on one line, followed by its caption and reactions.
 pub(super) fn format_offer(offer: &OfferView) -> String {
     wrap_to_terminal(format!(
-        "{}  {}  {}  from {}{}{}",
+        "{}  {}  {}  from {}{}{}{}",
         &offer.id[..offer.id.len().min(12)],
         sanitize_line(&offer.name),
         format_size(offer.bytes, offer.files),
@@ -195,7 +202,8 @@ pub(super) fn format_offer(offer: &OfferView) -> String {
             0 => "  (no reachable device has it)".to_string(),
             1 => String::new(),
             seeders => format!("  ({seeders} devices have it)"),
-        }
+        },
+        format_offer_metadata(&offer.marks),
     ))
 }
 

@@ -8,7 +8,7 @@ use super::daemon_commands::{absolute_path, unexpected_reply_error};
 use super::local_client::LocalClient;
 use super::progress::Progress;
 use super::{Context, paths, pipes, print};
-use crate::api::{ApiError, ErrorCode, Reply, Request};
+use crate::api::{ApiError, CaptionedOffer, ErrorCode, Preview, Reply, Request};
 
 #[derive(Args, Debug)]
 #[command(
@@ -30,10 +30,13 @@ pub(super) struct SendArgs {
     /// The file name for standard input [default: stdin]
     #[arg(long)]
     name: Option<String>,
+    /// Text to show with the files. An offer with a caption expires like a message
+    #[arg(long, value_name = "TEXT")]
+    caption: Option<String>,
 }
 
 pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiError> {
-    let SendArgs { paths, portable, exclude, gitignore, name } = args;
+    let SendArgs { paths, portable, exclude, gitignore, name, caption } = args;
     let invalid = |text| Err(ApiError::new(ErrorCode::Invalid, text));
     let mut local = LocalClient::connect(&context.home).await?;
     let (spool, paths) = match (paths.iter().any(|path| path == Path::new("-")), name) {
@@ -47,9 +50,14 @@ pub(super) async fn run(context: &Context, args: SendArgs) -> Result<(), ApiErro
     };
     let paths = paths.iter().map(|path| absolute_path(path)).collect::<Result<_, _>>()?;
     // Prefer the request that the daemon of an earlier release knows too.
-    let request = match exclude.is_empty() && !gitignore {
-        true => Request::Send { paths, portable },
-        false => Request::SendFiltered { paths, portable, exclude, gitignore },
+    let request = match caption {
+        Some(caption) => {
+            let mut offer = CaptionedOffer::new(paths, None, Preview { caption, ..Preview::default() });
+            (offer.portable, offer.exclude, offer.gitignore) = (portable, exclude, gitignore);
+            Request::SendCaptioned(offer)
+        }
+        None if exclude.is_empty() && !gitignore => Request::Send { paths, portable },
+        None => Request::SendFiltered { paths, portable, exclude, gitignore },
     };
     let mut bar = Progress::new(context.json);
     let reply = local.request_and_wait(request, |event| bar.show_event(&event)).await;

@@ -90,7 +90,7 @@ impl PoolDaemon {
             caller.event(Event::Warning { text });
         }
         let root = content.manifest.root();
-        if let Some(id) = transfers::offered_already(self.open.peer(), root, to) {
+        if let Some(id) = self.open.offered_already(&caller, root, to) {
             if content.is_relocated {
                 self.update_source(id, content.source);
             }

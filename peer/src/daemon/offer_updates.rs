@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use rockpool_device::pool::{Caller, transfers};
+use rockpool_device::pool::Caller;
 use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{Command, EntryId, Input, Manifest, ReadFailure, Root, Ticket, TransferCommand};
 use rockpool_proto::limits;
@@ -152,7 +152,7 @@ impl PoolDaemon {
     ) {
         // Register the source before announcing the offer, since a request may arrive immediately.
         self.storage.sources.share(own.root, own.source.clone());
-        let command = self.open.ask(transfers::offer_command(Manifest::clone(&own.manifest), to));
+        let command = self.open.ask(self.open.offer_command(&caller, Manifest::clone(&own.manifest), to));
         self.pending_offers.insert(command, PendingOffer { caller, own, replaces });
         replaces.into_iter().for_each(|old| self.open.submit(Command::Withdraw(old), Caller::nobody()));
     }

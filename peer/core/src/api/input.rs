@@ -48,10 +48,22 @@ pub enum Command {
         /// The offer's display name: the name of the file or folder, or of the first if there are several.
         name: String,
     },
+    /// Like [`Command::Offer`], or a whisper of files, with a caption and thumbnails.
+    OfferWithPreview {
+        manifest: Manifest,
+        name: String,
+        /// The recipient, if the offer is whispered.
+        to: Option<Recipient>,
+        preview: Box<crate::entry::OfferPreview>,
+    },
     /// Withdraw one of this device's file offers, at the user's request or because its source is missing or changed.
     Withdraw(EntryId),
-    /// Retract one of this account's messages.
+    /// Retract one of this account's messages or, as a moderator, one of a lower role.
     Retract(EntryId),
+    /// Allow or forbid that owners and admins retract messages of lower roles. For owners. Answered with `Appended`.
+    SetModeration(bool),
+    /// Set the people whom this device has blocked or muted. The peer does not store them.
+    Ignore(std::collections::BTreeMap<AccountId, crate::log::Ignore>),
     /// Remove a member by writing an entry to the pool's log, for use while the cluster is unreachable. The cluster is
     /// notified when it is back.
     Remove(AccountId),

@@ -8,7 +8,7 @@ use prost::Message as _;
 use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{AccountId, DeviceId, limits};
 
-use super::{Edit, EntryHash, EntryId, Reaction, Snapshot, Span, Stroke};
+use super::{Edit, EntryHash, EntryId, OfferPreview, Reaction, Snapshot, Span, Stroke};
 use crate::common::content::Root;
 
 /// The kind of an entry's body. It is part of the signed header, so it is known after the body is deleted.
@@ -38,6 +38,8 @@ pub enum Kind {
     Erasure,
     /// Many of the author's strokes, compacted into one body.
     Snapshot,
+    /// An owner turns moderation on or off. The value is part of the kind, so members who may not read the body know it.
+    Moderation(bool),
     /// A kind that only later versions know.
     Later,
 }
@@ -57,6 +59,8 @@ impl Kind {
             Ok(wire::EntryKind::Stroke) => Kind::Stroke,
             Ok(wire::EntryKind::Erasure) => Kind::Erasure,
             Ok(wire::EntryKind::Snapshot) => Kind::Snapshot,
+            Ok(wire::EntryKind::ModerationOn) => Kind::Moderation(true),
+            Ok(wire::EntryKind::ModerationOff) => Kind::Moderation(false),
             Ok(wire::EntryKind::Unspecified) | Err(_) => Kind::Later,
         }
     }
@@ -75,6 +79,8 @@ impl Kind {
             Kind::Stroke => wire::EntryKind::Stroke,
             Kind::Erasure => wire::EntryKind::Erasure,
             Kind::Snapshot => wire::EntryKind::Snapshot,
+            Kind::Moderation(true) => wire::EntryKind::ModerationOn,
+            Kind::Moderation(false) => wire::EntryKind::ModerationOff,
             Kind::Later => wire::EntryKind::Unspecified,
         }
     }
@@ -128,6 +134,8 @@ pub enum Body {
     Erasure(Vec<Span>),
     /// A compacted copy of earlier whiteboard strokes, which replaces their original bodies.
     Snapshot(Snapshot),
+    /// Allows or forbids that owners and admins retract messages of lower roles.
+    Moderation(bool),
     /// A body whose kind or audience only later versions know. It is stored and forwarded, but not shown.
     Later,
     /// A body of a known kind that violates the named limit. It is stored and forwarded, but not shown.
@@ -154,6 +162,7 @@ impl Body {
             Body::Stroke(_) => Some(Kind::Stroke),
             Body::Erasure(_) => Some(Kind::Erasure),
             Body::Snapshot(_) => Some(Kind::Snapshot),
+            Body::Moderation(on) => Some(Kind::Moderation(*on)),
             Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => None,
         }
     }
@@ -163,7 +172,7 @@ impl Body {
         match self {
             Body::Text(text) => text.to_wire().encode_to_vec(),
             Body::Envelope(sealed) => sealed.to_vec(),
-            Body::Whisper(_) | Body::Erasure(_) => Vec::new(),
+            Body::Whisper(_) | Body::Erasure(_) | Body::Moderation(_) => Vec::new(),
             Body::Stroke(stroke) => stroke.encode(),
             Body::Snapshot(snapshot) => snapshot.encode(),
             Body::Edit(edit) => edit.encode(),
@@ -216,6 +225,7 @@ impl Body {
             Kind::Stroke => Stroke::decode(message).map(Body::Stroke),
             Kind::Erasure => Ok(Body::Erasure(Vec::new())),
             Kind::Snapshot => Snapshot::decode(message).map(Body::Snapshot),
+            Kind::Moderation(on) => Ok(Body::Moderation(on)),
             Kind::Later => Ok(Body::Later),
         };
         read.unwrap_or_else(Body::Unfit)
@@ -347,6 +357,8 @@ pub struct FileOffer {
     /// The total size of all files.
     pub size_bytes: u64,
     pub file_count: u32,
+    /// The caption and thumbnails. The offers that the log keeps in memory lack them: see `MessageLog::offer_preview`.
+    pub preview: Option<Box<OfferPreview>>,
 }
 
 impl FileOffer {
@@ -357,6 +369,7 @@ impl FileOffer {
             name: self.name.clone(),
             size_bytes: self.size_bytes,
             file_count: self.file_count,
+            preview: self.preview.as_deref().map(OfferPreview::to_wire),
         }
     }
 
@@ -373,6 +386,7 @@ impl FileOffer {
             name: offer.name,
             size_bytes: offer.size_bytes,
             file_count: offer.file_count,
+            preview: offer.preview.map(|preview| Box::new(OfferPreview::from_wire(preview))),
         })
     }
 }

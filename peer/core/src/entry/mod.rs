@@ -17,6 +17,7 @@ mod body;
 pub(crate) mod clock;
 mod error;
 mod id;
+mod preview;
 mod replaced;
 mod stroke;
 mod whisper;
@@ -37,6 +38,7 @@ pub use self::clock::HybridTime;
 use self::clock::{SignedTimes, display_time_ms, sort_time};
 pub use self::error::EntryError;
 pub use self::id::{EntryHash, EntryId};
+pub use self::preview::{OfferPreview, PreviewError};
 pub(crate) use self::replaced::{Lineage, REPLACED_MAX, Replaced};
 pub use self::stroke::{EntryRange, Snapshot, Span, Stroke};
 use crate::compat::format_1;
@@ -357,6 +359,14 @@ impl StoredEntry {
     #[must_use]
     pub fn without_body(&self) -> StoredEntry {
         StoredEntry { body: Body::Dropped, body_bytes: Bytes::new(), ..self.clone() }
+    }
+
+    /// Returns whether the body is, or may be, user content. Of file offers, only those without a preview are not.
+    pub(crate) fn may_hold_user_content(&self) -> bool {
+        match &self.body {
+            Body::FileOffer(offer) => offer.preview.is_some(),
+            _ => self.kind.is_user_content() || self.kind == Kind::FileOffer,
+        }
     }
 
     /// Returns the time to display as of `now_ms`: the author's wall clock, if plausible. The sort time may be ahead of

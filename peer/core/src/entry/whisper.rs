@@ -92,7 +92,7 @@ mod tests {
     use super::*;
     use crate::common::content::Root;
     use crate::common::rng::Seed;
-    use crate::entry::{FileOffer, Text};
+    use crate::entry::{FileOffer, OfferPreview, Text};
     use rockpool_proto::{AccountId, DeviceId, limits};
 
     const POOL: PoolId = PoolId([1; 16]);
@@ -128,7 +128,8 @@ mod tests {
     #[test]
     fn whisper_size_hides_kind_and_recipient_count() {
         let (manifest_root, name) = (Root([5; 32]), "n".repeat(255));
-        let files = FileOffer { manifest_root, manifest_bytes: 9, name, size_bytes: 1 << 40, file_count: 3 };
+        let files =
+            FileOffer { manifest_root, manifest_bytes: 9, name, size_bytes: 1 << 40, file_count: 3, preview: None };
         let size = |said, devices| encrypted_whisper(said, devices).1.len();
         let smallest = size(Body::Text("a".into()), 1);
         assert_eq!([size(Body::Text("a".repeat(900).into()), 8), size(Body::FileOffer(files), 3)], [smallest; 2]);
@@ -137,5 +138,24 @@ mod tests {
         let longest = Text { tagged, ..Text::from("🐚".repeat(limits::MESSAGE_TEXT_CHARS_MAX)) };
         let largest = size(Body::Text(longest), 2 * limits::DEVICES_PER_ACCOUNT_MAX as u8);
         assert!(largest + 1024 < limits::ENTRY_BODY_BYTES_MAX);
+    }
+
+    #[test]
+    fn largest_offer_with_a_preview_fits_in_a_whisper() {
+        let jpeg =
+            [0xff, 0xd8, 0xff].into_iter().cycle().take(limits::THUMBNAIL_BYTES_MAX / limits::THUMBNAILS_MAX - 1);
+        let thumbnails = vec![("a".to_owned(), jpeg.collect()); limits::THUMBNAILS_MAX];
+        let preview = OfferPreview::new("🐚".repeat(limits::CAPTION_CHARS_MAX), thumbnails).unwrap();
+        let offer = FileOffer {
+            manifest_root: Root([5; 32]),
+            manifest_bytes: limits::MANIFEST_BYTES_MAX as u64,
+            name: "🐚".repeat(limits::FILE_OFFER_NAME_CHARS_MAX),
+            size_bytes: u64::MAX,
+            file_count: u32::MAX,
+            preview: Some(Box::new(preview)),
+        };
+        let (whisper, envelope) = encrypted_whisper(Body::FileOffer(offer), 2 * limits::DEVICES_PER_ACCOUNT_MAX as u8);
+        assert!(envelope.len() + 1024 < limits::ENTRY_BODY_BYTES_MAX);
+        assert_eq!(Whisper::open(POOL, ID, &secret(1), &envelope), Some(whisper));
     }
 }

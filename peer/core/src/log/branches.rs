@@ -211,6 +211,7 @@ impl MessageLog {
         let entry = &original.entry;
         match (entry.kind, &entry.body) {
             (Kind::Erasure, _) => Some(Body::Erasure(entry.header.spans.clone())),
+            (Kind::Moderation(on), _) => Some(Body::Moderation(on)),
             (Kind::Stroke, Body::Dropped) => {
                 strokes.get(&(original.branch, entry.id.counter)).cloned().map(Body::Stroke)
             }

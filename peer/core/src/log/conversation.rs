@@ -10,9 +10,9 @@ use rockpool_proto::limits::{AMENDMENTS_PER_MESSAGE_MAX, REACTION_SIGNS_MAX};
 use rockpool_proto::{AccountId, DeviceId};
 use rockpool_seal::ExchangeSecret;
 
-use super::MessageLog;
 use super::conversation_index::WhisperInfo;
-use crate::entry::{Body, EntryId, Kind, Recipient, StoredEntry, Text, Whisper};
+use super::{Ignore, MessageLog};
+use crate::entry::{Body, EntryId, Kind, OfferPreview, Recipient, StoredEntry, Text, Whisper};
 use crate::roster::Directory;
 
 /// A text message with its edits and reactions applied.
@@ -95,11 +95,29 @@ impl MessageLog {
     /// Returns the current state of a text message, if this device can read it.
     pub fn message(&self, directory: &Directory, entry: &StoredEntry) -> Option<Message> {
         let (Body::Text(text), to) = self.plaintext(directory, entry)? else { return None };
-        let mut message = Message { text, to, ..Message::default() };
+        Some(self.amended(directory, entry.id, Message { text, to, ..Message::default() }))
+    }
+
+    /// Returns a file offer as a message whose text is its caption, if this device can read it.
+    pub fn offer_as_message(&self, directory: &Directory, entry: &StoredEntry) -> Option<Message> {
+        let (Body::FileOffer(offer), to) = self.plaintext(directory, entry)? else { return None };
+        let text = offer.preview.map(|preview| preview.caption().into()).unwrap_or_default();
+        Some(self.amended(directory, entry.id, Message { text, to, ..Message::default() }))
+    }
+
+    /// Reads the caption and thumbnails of a file offer from disk.
+    pub fn offer_preview(&self, directory: &Directory, id: EntryId) -> Option<OfferPreview> {
+        let (Body::FileOffer(offer), _) = self.plaintext(directory, &*self.entry(id)?)? else { return None };
+        offer.preview.map(|preview| *preview)
+    }
+
+    /// Applies the edits and reactions of entry `target` to its message.
+    fn amended(&self, directory: &Directory, target: EntryId, mut message: Message) -> Message {
         let mut signs: BTreeMap<String, BTreeSet<AccountId>> = BTreeMap::new();
         let amendments =
-            self.newest_amendments(entry.id, Kind::Edit).chain(self.newest_amendments(entry.id, Kind::Reaction));
-        let amendments = amendments.filter(|id| self.amends(directory, *id) == Some(entry.id));
+            self.newest_amendments(target, Kind::Edit).chain(self.newest_amendments(target, Kind::Reaction));
+        let amendments = amendments.filter(|id| self.amends(directory, *id) == Some(target));
+        let amendments = amendments.filter(|id| self.ignores(directory, id.device) != Some(Ignore::Blocked));
         let mut amendments: Vec<_> = amendments.filter_map(|id| self.entry(id)).collect();
         amendments.sort_by_key(|amendment| (amendment.header.time, amendment.id));
         for amendment in amendments {
@@ -118,19 +136,22 @@ impl MessageLog {
         message.reactions = signs.into_iter().filter(|(_, people)| !people.is_empty()).collect();
         message.reactions.sort_by_key(|(_, people)| std::cmp::Reverse(people.len()));
         message.reactions.truncate(REACTION_SIGNS_MAX);
-        Some(message)
+        message
     }
 
     /// Returns the message that an edit or reaction changes, if that message is here and the change is permitted. A
-    /// whisper can be amended only in whispers from its participants, and a public message only publicly.
+    /// whisper can be amended only in whispers from its participants, and a public message only publicly. A file
+    /// offer takes reactions, but no edits.
     pub fn amends(&self, directory: &Directory, id: EntryId) -> Option<EntryId> {
         let target = *self.conversation.targets.get(&id)?;
         let is_in_place = match self.kind(id)? {
             Kind::Whisper => self.is_whispered_to(directory, target, id.device),
-            _ => self.kind(target)? == Kind::Text,
+            _ => matches!(self.kind(target)?, Kind::Text | Kind::FileOffer),
         };
         let is_edit = *self.conversation.amendments.get(&target)?.get(&id)? == Kind::Edit;
-        (is_in_place && (!is_edit || directory.same_account(id.device, target.device))).then_some(target)
+        let is_offer =
+            self.kind(target)? == Kind::FileOffer || self.whisper_info(target).is_some_and(|it| it.files.is_some());
+        (is_in_place && (!is_edit || (!is_offer && directory.same_account(id.device, target.device)))).then_some(target)
     }
 
     /// Returns a message's amendments of one kind, valid or not, by device and counter.
@@ -149,7 +170,7 @@ impl MessageLog {
     }
 
     /// Deletes the bodies of an entry and of its edits.
-    pub(super) fn delete_body_and_edits(&mut self, id: EntryId) {
+    pub(crate) fn delete_body_and_edits(&mut self, id: EntryId) {
         self.strokes.mark_entry_changed(id);
         for id in self.amendments(id, Kind::Edit).chain([id]).collect::<Vec<_>>() {
             self.drop_body(id);

@@ -108,7 +108,7 @@ impl LogStorage {
     pub(super) fn put_entry(&mut self, entry: Arc<StoredEntry>) {
         let key = entry_key(entry.id);
         let mut wire = entry.to_wire();
-        let is_separate = (entry.kind.is_user_content() || entry.kind == Kind::Later) && entry.format != Format::One;
+        let is_separate = (entry.may_hold_user_content() || entry.kind == Kind::Later) && entry.format != Format::One;
         let place = match (entry.is_dropped(), is_separate) {
             (true, _) => BodyLocation::Dropped,
             (false, true) => BodyLocation::Separate(wire.body.len() as u32),

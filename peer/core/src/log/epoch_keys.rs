@@ -57,7 +57,10 @@ impl MessageLog {
                 && let Some(entry) = self.entry(*id)
                 && let Body::FileOffer(offer) = &entry.body
             {
-                self.cache_offer(*id, offer);
+                match offer.preview.is_some() && self.is_past_retention(*id) {
+                    true => self.drop_body(*id),
+                    false => self.cache_offer(*id, offer),
+                }
             }
         }
         opened

@@ -33,6 +33,7 @@ mod displaced;
 mod epoch_keys;
 mod fork;
 mod late_entries;
+mod moderation;
 mod own_chain;
 mod queries;
 mod quota;
@@ -58,6 +59,8 @@ pub use self::conversation_index::WhisperInfo;
 use self::disk::{BodyLocation, LogStorage};
 use self::displaced::DisplacedQueue;
 pub use self::fork::Fork;
+pub use self::moderation::Ignore;
+use self::moderation::Moderation;
 use self::rules::RetentionSweep;
 pub(crate) use self::rules::{LogQuota, RetentionScope};
 use self::stroke_index::StrokeIndex;
@@ -116,6 +119,7 @@ pub struct MessageLog {
     vouched: BTreeMap<DeviceId, BTreeMap<DeviceId, LastEntry>>,
     offers: BTreeMap<EntryId, FileOffer>,
     conversation: ConversationIndex,
+    moderation: Moderation,
     strokes: StrokeIndex,
     /// Member removals stated in entries. Whether one is valid depends on its author.
     removal_claims: BTreeMap<EntryId, RemovalClaim>,
@@ -169,6 +173,7 @@ impl MessageLog {
             vouched: BTreeMap::new(),
             offers: BTreeMap::new(),
             conversation: ConversationIndex::default(),
+            moderation: Moderation::default(),
             strokes: StrokeIndex::default(),
             removal_claims: BTreeMap::new(),
             missing_bodies: BTreeSet::new(),
@@ -389,7 +394,8 @@ impl MessageLog {
     }
 
     fn push(&mut self, directory: &Directory, mut entry: StoredEntry, wall_ms: u64) -> Arc<StoredEntry> {
-        let is_retracted = self.is_retracted(directory, entry.id) && !entry.kind.is_control_entry();
+        let is_retracted = (self.is_retracted(directory, entry.id) && !entry.kind.is_control_entry())
+            || self.is_moderated(directory, entry.id, entry.kind);
         let is_unwanted = is_retracted || self.is_expired(&entry, wall_ms);
         if is_unwanted {
             entry = entry.without_body();
@@ -403,7 +409,7 @@ impl MessageLog {
         self.disk.put_entry(entry.clone());
         self.drop_obsolete_bodies();
         if let Body::Retract(target) = entry.body
-            && directory.same_account(target.device, entry.id.device)
+            && self.may_retract(directory, entry.id.device, target)
         {
             self.delete_body_and_edits(target);
         }
@@ -439,13 +445,17 @@ impl MessageLog {
             }
             // Whiteboard entries are indexed from their headers alone, so their bodies are not needed here.
             Body::Stroke(_) | Body::Erasure(_) | Body::Snapshot(_) => {}
-            Body::Text(_) | Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => {}
+            Body::Text(_) | Body::Moderation(_) | Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => {}
         }
         self.strokes.index_header(id, entry.kind, &entry.header.spans);
+        self.moderation.index_header(id, entry.kind);
         if has_body {
             self.track_if_key_missing(entry);
         }
-        if !has_body && entry.kind != Kind::Erasure && entry.header.time.ms >= self.reads_from_ms {
+        if !has_body
+            && !matches!(entry.kind, Kind::Erasure | Kind::Moderation(_))
+            && entry.header.time.ms >= self.reads_from_ms
+        {
             self.missing_bodies.insert(id);
         }
         self.order.insert(OrderKey { time: place, id });
@@ -459,7 +469,7 @@ impl MessageLog {
 
     /// Caches a file offer in memory. If its device has too many, evicts a withdrawn one or else the oldest.
     fn cache_offer(&mut self, id: EntryId, offer: &FileOffer) {
-        self.offers.insert(id, offer.clone());
+        self.offers.insert(id, FileOffer { preview: None, ..offer.clone() });
         let of_device = EntryId { counter: 0, ..id }..=EntryId { counter: u64::MAX, ..id };
         if self.offers.range(of_device.clone()).count() > 2 * limits::OFFERS_PER_DEVICE_MAX {
             let mut known = self.offers.range(of_device).map(|(id, _)| *id);

@@ -114,17 +114,22 @@ impl MessageLog {
         self.chains.values().map(|chain| chain.count_of_kind(kind)).sum()
     }
 
-    /// Returns whether an entry was validly retracted: by its author's account, or by a vote.
+    /// Returns whether an entry was validly retracted: by its author's account, by a vote, or by a moderator.
     pub fn is_retracted(&self, directory: &Directory, id: EntryId) -> bool {
         let by = self.retractions.get(&id);
         self.retracted_by_vote.contains(&id)
             || by.is_some_and(|devices| devices.iter().any(|device| directory.same_account(*device, id.device)))
+            || self.is_deleted_by_moderator(directory, id)
     }
 
-    /// Returns whether a file offer is no longer open: withdrawn, retracted, or removed from the log by a checkpoint or
-    /// as written too late.
+    /// Returns whether a file offer is no longer open: withdrawn, retracted, expired, or removed from the log by a
+    /// checkpoint or as written too late.
     pub fn is_withdrawn(&self, directory: &Directory, id: EntryId) -> bool {
-        let is_gone = self.kind(id).is_none_or(|kind| kind == Kind::Whisper && !self.offers.contains_key(&id));
+        let is_gone = match self.chains.get(&id.device).and_then(|chain| chain.summary_at(id.counter)) {
+            Some(known) if known.kind == Kind::Whisper => !self.offers.contains_key(&id),
+            Some(known) => known.kind == Kind::FileOffer && !known.has_body && !self.missing_bodies.contains(&id),
+            None => true,
+        };
         is_gone || self.withdrawn.contains(&id) || self.is_retracted(directory, id)
     }
 

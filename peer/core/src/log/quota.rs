@@ -95,6 +95,7 @@ impl MessageLog {
         acts.map(|entry| entry.body.clone())
             .filter(holds_on)
             .chain(self.erasures_to_rewrite(directory, self.keep_from))
+            .chain(self.switch_to_rewrite(directory, self.keep_from))
             .collect()
     }
 }

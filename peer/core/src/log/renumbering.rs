@@ -46,7 +46,7 @@ impl Renumbering {
                     *body = Body::Later;
                 }
             }
-            Body::FileOffer(_) | Body::Stroke(_) | Body::Vouch(_) | Body::RemoveMember(_) => {}
+            Body::FileOffer(_) | Body::Stroke(_) | Body::Vouch(_) | Body::RemoveMember(_) | Body::Moderation(_) => {}
             Body::Envelope(_) | Body::Later | Body::Unfit(_) | Body::Dropped | Body::Sealed => {}
         }
     }

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! A message's age comes from its sort time, so a clock set to the future cannot extend its life. The header stays, so
-//! the chain still verifies and can be forwarded. File offers last until they are withdrawn, except whispered ones,
-//! because a relay cannot tell what a whisper contains.
+//! the chain still verifies and can be forwarded. File offers last until they are withdrawn, except those with a
+//! caption or thumbnails, and whispered ones, because a relay cannot tell what a whisper contains.
 
 use std::ops::Bound;
 
@@ -15,11 +15,16 @@ use rockpool_proto::DeviceId;
 
 use super::MessageLog;
 use super::rules::{RetentionScope, RetentionSweep};
-use crate::entry::{EntryId, HybridTime, Kind, OrderKey, StoredEntry};
+use crate::entry::{Body, EntryId, HybridTime, Kind, OrderKey, StoredEntry};
 use crate::roster::Retention;
 
 /// The most entries that one retention rule examines per call.
 const ENTRIES_PER_CALL: usize = 1_000;
+
+/// Returns whether retention applies to an entry. An offer that is still encrypted is checked when its key arrives.
+fn can_expire(entry: &StoredEntry) -> bool {
+    entry.may_hold_user_content() && (entry.kind, &entry.body) != (Kind::FileOffer, &Body::Sealed)
+}
 
 impl MessageLog {
     /// Sets or removes a retention rule. Returns whether the rule changed.
@@ -42,7 +47,7 @@ impl MessageLog {
     }
 
     /// Returns whether retention has already expired an entry. A snapshot may still hold its stroke.
-    pub(super) fn is_past_retention(&self, id: EntryId) -> bool {
+    pub(crate) fn is_past_retention(&self, id: EntryId) -> bool {
         let covers = |sweep: &RetentionSweep| {
             self.place(id).is_some_and(|at| sweep.rule.since_ms <= at.time.ms && at <= sweep.done)
         };
@@ -55,7 +60,7 @@ impl MessageLog {
             let said_ms = entry.sort_time(wall_ms).0.ms;
             rule.since_ms <= said_ms && said_ms.saturating_add(rule.keep_ms) <= wall_ms
         };
-        entry.kind.is_user_content() && self.sweeps.values().any(covers)
+        can_expire(entry) && self.sweeps.values().any(covers)
     }
 
     /// Deletes expired bodies. Returns the wall-clock time at which there is more to do.
@@ -75,7 +80,11 @@ impl MessageLog {
                 return Some(due_ms);
             }
             sweep.done = next;
-            if self.kind(next.id).is_some_and(Kind::is_user_content) {
+            let expires = match self.kind(next.id) {
+                Some(Kind::FileOffer) => self.entry(next.id).is_some_and(|entry| can_expire(&entry)),
+                kind => kind.is_some_and(Kind::is_user_content),
+            };
+            if expires {
                 self.delete_body_and_edits(next.id);
             }
         }

@@ -535,6 +535,7 @@ fn offer(n: u64) -> FileOffer {
         name: n.to_string(),
         size_bytes: 1,
         file_count: 1,
+        preview: None,
     }
 }
 

@@ -9,7 +9,7 @@ use rockpool_proto::limits::{
     AMENDMENTS_PER_MESSAGE_MAX, DEVICES_PER_ACCOUNT_MAX, MESSAGE_TAGS_MAX, MESSAGE_TEXT_CHARS_MAX, REACTION_CHARS_MAX,
 };
 use rockpool_proto::{AccountId, DeviceId};
-use rockpool_trust::Ledger;
+use rockpool_trust::{Ledger, RuleViolation};
 
 use super::membership::Membership;
 use crate::api::event::Event;
@@ -35,6 +35,11 @@ impl Conversation<'_> {
     pub(super) fn message(self, id: EntryId) -> Option<Message> {
         let entry = self.log.entry(id).filter(|_| !self.is_retracted(id))?;
         self.log.message(self.membership.directory(), &entry)
+    }
+
+    pub(super) fn offer_as_message(self, id: EntryId) -> Option<Message> {
+        let entry = self.log.entry(id).filter(|_| !self.is_retracted(id))?;
+        self.log.offer_as_message(self.membership.directory(), &entry)
     }
 
     pub(super) fn history(self, before: Option<OrderKey>, limit: usize) -> Vec<Arc<StoredEntry>> {
@@ -90,6 +95,7 @@ impl Conversation<'_> {
 
     pub(super) fn edit_body(self, edit: Edit) -> Result<Body, Refusal> {
         check_text_length(&edit.text)?;
+        self.message(edit.target).ok_or(Refusal::NotFound("message"))?;
         let to = self.reply_recipient(edit.target)?;
         if !self.membership.is_own_account(edit.target.device) {
             return Err(Refusal::NotYours);
@@ -111,7 +117,13 @@ impl Conversation<'_> {
     pub(super) fn retraction_body(self, target: EntryId) -> Result<Body, Refusal> {
         // A control entry cannot be retracted, or retracted content could be brought back.
         self.log.kind(target).filter(|kind| !kind.is_control_entry()).ok_or(Refusal::NotFound("message"))?;
-        self.membership.is_own_account(target.device).then_some(Body::Retract(target)).ok_or(Refusal::NotYours)
+        let is_allowed = self.log.may_retract(self.membership.directory(), self.membership.me(), target);
+        is_allowed.then_some(Body::Retract(target)).ok_or(Refusal::NotYours)
+    }
+
+    pub(super) fn moderation_body(self, on: bool) -> Result<Body, Refusal> {
+        let is_allowed = self.log.may_set_moderation(self.membership.directory(), self.membership.me());
+        is_allowed.then_some(Body::Moderation(on)).ok_or(RuleViolation::RoleTooLow.into())
     }
 
     /// Encrypts a whisper for this device's next entry. Other bodies are returned unchanged.
@@ -134,7 +146,7 @@ impl Conversation<'_> {
 
     /// Returns the recipient for a reply or amendment to a message; `None` means the whole pool.
     fn reply_recipient(self, target: EntryId) -> Result<Option<Recipient>, Refusal> {
-        match self.message(target).ok_or(Refusal::NotFound("message"))?.to {
+        match self.message(target).or_else(|| self.offer_as_message(target)).ok_or(Refusal::NotFound("message"))?.to {
             Some(_) if !self.membership.is_own_account(target.device) => {
                 Ok(Some(Recipient::Person(self.account_of_reader(target.device)?)))
             }

@@ -77,7 +77,7 @@ use crate::api::output::{Output, Refusal, Reply};
 use crate::api::range_job::RangeJob;
 use crate::common::local_device::LocalDevice;
 use crate::common::time::{Now, Time};
-use crate::entry::{Body, EntryId, StoredEntry};
+use crate::entry::{Body, EntryId, Kind, StoredEntry};
 use crate::ledger::{CommitEffects, LedgerContext, LedgerState, Secrets};
 use crate::live::EndReason;
 use crate::log::MessageLog;
@@ -510,6 +510,11 @@ impl Peer {
                 self.end_offer(target);
                 Ok(None)
             }
+            Command::SetModeration(on) => queue.push(Some(id), conversation.moderation_body(on)?).map(later),
+            Command::Ignore(people) => {
+                self.log.set_ignored(people);
+                Ok(Some(Reply::Done))
+            }
             Command::Keep(age) => {
                 retention::set_device_rule(&mut self.log, age);
                 Ok(Some(Reply::Done))
@@ -524,11 +529,14 @@ impl Peer {
             }
 
             Command::Offer { manifest, name } => {
-                self.with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, None)).map(later)
+                self.with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, None, None)).map(later)
             }
-            Command::Whisper { to, what: WhisperContent::Files { manifest, name } } => {
-                self.with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, Some(to))).map(later)
-            }
+            Command::Whisper { to, what: WhisperContent::Files { manifest, name } } => self
+                .with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, Some(to), None))
+                .map(later),
+            Command::OfferWithPreview { manifest, name, to, preview } => self
+                .with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, to, Some(preview)))
+                .map(later),
             Command::Withdraw(offer) => {
                 self.with_transfers(|transfers, ctx| transfers.withdraw(ctx, id, offer)).map(later)
             }
@@ -602,6 +610,7 @@ impl Peer {
     fn handle_member_change(&mut self) {
         self.apply_removals();
         self.connections.drop_excluded(&self.membership, &self.links);
+        self.apply_moderation();
         retention::apply_pool_rules(&self.membership, &mut self.log, &mut self.outbox);
         self.write_queue.handle_member_change();
         self.witness.handle_member_change();
@@ -948,9 +957,10 @@ impl Peer {
         let conversation = Conversation { membership: &self.membership, log: &self.log };
         self.stored_messages.handle_readable_entry(conversation, entry);
         match &entry.body {
-            Body::Retract(target) if directory.same_account(target.device, id.device) => {
+            Body::Retract(target) if self.log.may_retract(directory, id.device, *target) => {
                 self.handle_retraction(*target)
             }
+            _ if matches!(entry.kind, Kind::Moderation(_)) => self.apply_moderation(),
             Body::FileWithdraw { counter } => {
                 self.outbox.event(Event::OfferWithdrawn(EntryId { counter: *counter, ..id }))
             }
@@ -984,6 +994,14 @@ impl Peer {
             self.end_offer(target);
         }
         self.outbox.event(event);
+    }
+
+    /// Applies the moderators' retractions that arrived before the switch or the role that permits them.
+    fn apply_moderation(&mut self) {
+        for target in self.log.moderated_with_bodies(self.membership.directory()) {
+            self.log.delete_body_and_edits(target);
+            self.handle_retraction(target);
+        }
     }
 
     fn end_offer(&mut self, offer: EntryId) {

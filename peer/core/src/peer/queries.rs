@@ -11,7 +11,7 @@ use crate::api::stored_messages::{Notice, NoticeReason};
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::live::Broadcast;
-use crate::log::{Board, Message, MessageLog};
+use crate::log::{Board, Ignore, Message, MessageLog};
 use crate::network::capabilities::Capabilities;
 use crate::roster::{Directory, Roster};
 use crate::transfer::manifest::Manifest;
@@ -86,6 +86,16 @@ impl Peer {
     /// Returns a text message that this device can read, whispered or not, with its edits and reactions.
     pub fn message(&self, id: EntryId) -> Option<Message> {
         self.conversation().message(id)
+    }
+
+    /// Returns a file offer that this device can read as a message: its caption, recipient and reactions.
+    pub fn offer_as_message(&self, id: EntryId) -> Option<Message> {
+        self.conversation().offer_as_message(id)
+    }
+
+    /// Returns whether this device has blocked or muted the owner of `device`.
+    pub fn ignores(&self, device: DeviceId) -> Option<Ignore> {
+        self.log.ignores(self.directory(), device)
     }
 
     /// Counts the entries that are known to exist but have not arrived yet.

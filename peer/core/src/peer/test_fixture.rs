@@ -193,5 +193,8 @@ pub(super) fn offered_folder(name: &str) -> (FileOffer, Arc<Manifest>) {
     let manifest =
         Manifest::new(vec![Item { path: vec![name.into()], kind: ItemKind::Folder { mode: 0o755 } }]).unwrap();
     let (manifest_root, manifest_bytes) = (manifest.root(), manifest.encoded().len() as u64);
-    (FileOffer { manifest_root, manifest_bytes, name: name.into(), size_bytes: 0, file_count: 0 }, Arc::new(manifest))
+    (
+        FileOffer { manifest_root, manifest_bytes, name: name.into(), size_bytes: 0, file_count: 0, preview: None },
+        Arc::new(manifest),
+    )
 }

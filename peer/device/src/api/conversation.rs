@@ -21,6 +21,19 @@ pub struct MessageMetadata {
     pub edited: bool,
     /// Reactions, most frequent first.
     pub reactions: Vec<ReactionView>,
+    /// Whether this device has muted the author, so that the message must cause no notification.
+    pub muted: bool,
+}
+
+/// A person with whom this account has exchanged whispers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[non_exhaustive]
+pub struct WhisperThread {
+    /// The other person's login name.
+    pub with: String,
+    /// The time of the newest whisper that the person has sent, if any, in milliseconds since 1970 UTC.
+    pub received_ms: Option<u64>,
 }
 
 /// A reference to another message.

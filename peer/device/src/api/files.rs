@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
+use super::previews::OfferMetadata;
 use super::{Allowed, DeviceView};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +26,9 @@ pub struct OfferView {
     pub seeders: usize,
     /// The time of the offer, in milliseconds since 1970 UTC.
     pub at_ms: u64,
+    /// The caption, reactions and message id.
+    #[serde(flatten)]
+    pub marks: Box<OfferMetadata>,
 }
 
 /// A summary of an offer's contents.

@@ -22,6 +22,8 @@ mod files;
 mod live;
 mod map;
 mod members;
+mod moderation;
+mod previews;
 mod problem;
 mod remedy;
 mod stored;
@@ -30,7 +32,7 @@ mod votes;
 mod warning;
 
 pub use board::{BoardRequest, BoardView, Ink, StretchView, StrokeView, SvgCursor};
-pub use conversation::{MessageMetadata, MessageRef, ReactionView, Search};
+pub use conversation::{MessageMetadata, MessageRef, ReactionView, Search, WhisperThread};
 pub use downloads::{DeletionSummary, DownloadState, HeldFile, ListedDownload};
 pub use error::{ApiError, ErrorCode};
 pub use files::{
@@ -39,6 +41,8 @@ pub use files::{
 pub use live::{FrameView, LiveRequest, LiveView};
 pub use map::{MapView, MappedDevice, OwnLink, PlaceView};
 pub use members::{KeyTrust, MemberDeviceView, MemberView};
+pub use moderation::{ModerationRequest, ModerationView};
+pub use previews::{CaptionedOffer, OfferMetadata, Preview, Thumbnail};
 pub use problem::{PoolProblem, ProblemKind};
 pub use remedy::Remedy;
 pub use stored::{NoticeView, QuotaView, StoredMessageRequest, StoredMessageView};
@@ -127,7 +131,7 @@ pub enum Request {
     },
     /// Searches one batch of the history, newest first. Replies with [`Reply::Found`].
     Search(Search),
-    /// Retracts an own message. Replies with [`Reply::Done`].
+    /// Retracts an own message or, where the pool allows it, one of a lower role. Replies with [`Reply::Done`].
     Retract {
         /// The message's id ([`MessageView::id`]).
         message: String,
@@ -140,6 +144,26 @@ pub enum Request {
         /// Returns only messages before the one with this [`MessageView::id`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         before: Option<String>,
+    },
+    /// Like [`Request::History`], but returns only the whispers between this account and one person.
+    Whispers {
+        /// The person's login name.
+        with: String,
+        limit: usize,
+        #[serde(default)]
+        #[cfg_attr(test, ts(optional = nullable))]
+        before: Option<String>,
+    },
+    /// Lists the people with whom this account has whispered, the most recent first, as [`Reply::WhisperThreads`].
+    WhisperThreads,
+    /// Blocks or mutes a person, or sets the pool's moderation. Replies with [`Reply::Moderation`].
+    Moderation(ModerationRequest),
+    /// Offers files with a caption or thumbnails, like [`Request::Send`]. Such an offer expires like a message.
+    SendCaptioned(CaptionedOffer),
+    /// Returns an offer's thumbnails as [`Reply::Thumbnails`].
+    Thumbnails {
+        /// The offer's [`OfferMetadata::message`].
+        message: String,
     },
     /// Lists the pool's open offers as [`Reply::Offers`].
     Offers,
@@ -187,7 +211,7 @@ pub enum Request {
     },
     /// Returns the newest matching offers, including ended ones, oldest first, as [`Reply::PastOffers`].
     PastOffers {
-        /// Words that must all occur in the offer's name; case is ignored.
+        /// Words that must all occur in the offer's name or caption; case is ignored.
         #[serde(default)]
         #[cfg_attr(test, ts(as = "Option<_>", optional))]
         words: Vec<String>,
@@ -404,6 +428,9 @@ pub enum Reply {
         /// The cursor for the next request, or `None` at the end of the history.
         before: Option<String>,
     },
+    WhisperThreads(Vec<WhisperThread>),
+    Moderation(ModerationView),
+    Thumbnails(Vec<Thumbnail>),
     Offers(Vec<OfferView>),
     Contents(ContentsView),
     Kept(StoredMessageView),

@@ -7,13 +7,14 @@ use super::{DeviceSecret, Home};
 use crate::api::{ApiError, ErrorCode};
 
 /// What follows from moving a file away, by the end of its name.
-const WITHOUT_FILE: [(&str, &str); 9] = [
+const WITHOUT_FILE: [(&str, &str); 10] = [
     ("device.key", "and log in as a new device: rockpool login NAME"),
     ("account.key", "and fetch the key: rockpool device link   (or, with no other device left: rockpool recover)"),
     ("session.json", "and log in again: rockpool login NAME"),
     ("server.json", "and add the cluster again: rockpool server add ADDRESS"),
     ("contacts.json", "and verify your contacts again"),
     ("retention.json", "and set your limits again: rockpool pool keep"),
+    ("blocked.json", "and set again: rockpool block, rockpool mute"),
     ("transfers.json", "and set again: rockpool limit, rockpool accept"),
     ("/pools.json", "to fetch it from the cluster again"),
     (".commits", "to fetch it from the cluster again"),

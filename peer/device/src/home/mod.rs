@@ -7,6 +7,7 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod damage;
+pub(crate) mod ignored;
 pub(crate) mod resync;
 mod revoked;
 pub(crate) mod transfers;

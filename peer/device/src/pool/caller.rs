@@ -163,6 +163,10 @@ impl RequestHandle {
         self.0.strong_count() == 0
     }
 
+    pub(super) fn belongs_to(&self, caller: &Caller) -> bool {
+        self.0.as_ptr() == Arc::as_ptr(&caller.channel)
+    }
+
     /// Marks the caller as gone and releases its permit, even if clones of it remain.
     pub(super) fn abort(self) {
         if let Some(ReplyChannel::Line { permit, .. }) = self.0.upgrade().as_deref() {

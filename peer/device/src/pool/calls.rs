@@ -10,8 +10,8 @@ use super::caller::{Call, Caller, Subscriber};
 use super::machine::Pending;
 use super::naming::{find_message, find_recipient};
 use super::open::OpenPool;
-use super::{conversation, map, offer_versions, view, votes};
-use crate::api::{Allowed, ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
+use super::{conversation, map, offer_versions, previews, view, votes, whisper_threads};
+use crate::api::{Allowed, ApiError, CaptionedOffer, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
 
 /// The maximum number of messages per reply.
 const HISTORY_MESSAGES_MAX: usize = 1_000;
@@ -81,6 +81,26 @@ impl OpenPool {
                     let messages = view::messages_before(&self.machine.peer, before, self.machine.now_ms())
                         .take(limit.min(HISTORY_MESSAGES_MAX));
                     caller.answer(Ok(Reply::History(newest_that_fit(messages))));
+                }
+            },
+            Request::Whispers { with, limit, before } => {
+                let found = whisper_threads::whispers_with(peer, &with, before.as_deref(), self.machine.now_ms());
+                caller
+                    .answer(found.map(|it| Reply::History(newest_that_fit(it.take(limit.min(HISTORY_MESSAGES_MAX))))));
+            }
+            Request::WhisperThreads => {
+                caller.answer(Ok(Reply::WhisperThreads(whisper_threads::threads(peer, self.machine.now_ms()))))
+            }
+            Request::Moderation(request) => self.handle_moderation_request(request, caller),
+            Request::Thumbnails { message } => caller.answer(previews::thumbnails(peer, &message)),
+            Request::SendCaptioned(offer) => match (self.hold_preview(&offer, &caller), offer) {
+                (Err(error), _) => refused(error),
+                (Ok(to), CaptionedOffer { paths, portable, exclude, gitignore, .. }) => {
+                    let request = match gitignore || !exclude.is_empty() {
+                        true => FileRequest::SendFiltered { paths, portable, exclude, gitignore },
+                        false => FileRequest::Send { paths, portable, to },
+                    };
+                    return Some((request, caller));
                 }
             },
             Request::Offers => {

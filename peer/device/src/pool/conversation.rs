@@ -33,7 +33,7 @@ pub(super) fn reply_command(peer: &Peer, message: &str, typed: &str) -> Result<C
     let target = find_message(peer, message)?;
     // Refuse to reply to an unknown message: it may be a private whisper, and the reply would then go to the whole
     // pool.
-    if peer.message(target).is_none() {
+    if peer.message(target).or_else(|| peer.offer_as_message(target)).is_none() {
         return Err(ApiError::new(ErrorCode::NotFound, format!("there is no message {message} to reply to")));
     }
     Ok(Command::Say(Text { reply_to: Some(target), ..build_text_message(peer, typed)? }))
@@ -49,13 +49,16 @@ pub(super) fn reaction_command(peer: &Peer, message: &str, sign: String, removed
 
 /// Converts a new entry to the event that subscribers receive.
 pub(super) fn entry_event(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Option<Event> {
+    if view::is_blocked(peer, entry.id) {
+        return None;
+    }
     let said = if let Body::Whisper(whisper) = &entry.body { &whisper.said } else { &entry.body };
     match said {
         Body::Text(_) => view::message_view(peer, entry, now_ms).map(Event::Message),
         Body::FileOffer(offer) => Some(Event::Offer(view::offer_view(peer, entry.id, offer, now_ms))),
         Body::Edit(edit) => view::message_by_id(peer, edit.target, now_ms).map(Event::Edited),
         Body::Reaction(reaction) => Some(Event::Reacted {
-            message: Box::new(view::message_by_id(peer, reaction.target, now_ms)?),
+            message: Box::new(view::message_or_offer(peer, reaction.target, now_ms)?),
             by: view::device_view(peer, entry.id.device),
             sign: reaction.sign.clone(),
             removed: reaction.removed,

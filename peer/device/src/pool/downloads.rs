@@ -134,6 +134,7 @@ impl Downloads {
             let handled_before = rule.handled_counter;
             let new =
                 open.peer().offers().into_iter().filter(|(id, _)| id.device == device && id.counter > handled_before);
+            let new = new.filter(|(id, _)| !view::is_blocked(open.peer(), *id));
             for offer in Vec::from_iter(new.map(|(id, offer)| Offer::new(open.peer(), id, offer))) {
                 // A download of an earlier version must end first, so that this one can build on it.
                 let is_blocked = self.manager.records().any(|(root, old)| {

@@ -32,10 +32,16 @@ impl OpenPool {
                 let root = self.offer_roots.remove(&id).or(root);
                 let offer = root.map(|root| root.to_string()).unwrap_or_default();
                 self.work.push_back(Work::Withdrawn(id));
+                if view::is_blocked(&self.machine.peer, id) {
+                    return;
+                }
                 let by = view::device_view(&self.machine.peer, id.device);
                 let next = self.machine.peer.next_version(id).and_then(|next| log.offer(next));
                 let reason = match next.map(|next| next.manifest_root.to_string()) {
                     Some(next) => format!("its files changed; the new version is {next:.12}"),
+                    None if log.is_deleted_by_moderator(self.machine.peer.directory(), id) => {
+                        "an admin deleted it".into()
+                    }
                     None => format!("{} on {} withdrew it", by.author, by.device),
                 };
                 Some(Event::Withdrawn { offer, reason })
@@ -143,7 +149,8 @@ impl OpenPool {
     /// the pool.
     fn publish_tab_offers(&mut self, tab: DeviceId) {
         let peer = &self.machine.peer;
-        for (id, offer) in peer.offers().into_iter().filter(|(id, _)| id.device == tab) {
+        for (id, offer) in peer.offers().into_iter().filter(|(id, _)| id.device == tab && !view::is_blocked(peer, *id))
+        {
             let offer = view::offer_view(peer, id, offer, self.machine.now_ms());
             if !peer.has_lapsed(id) {
                 self.clients.publish(Event::Offer(offer));

@@ -81,6 +81,8 @@ pub(super) enum Pending {
     /// Replies when the broadcast started by the command has ended.
     Speaker(Caller),
     Kept(Caller),
+    /// Replies with the moderation settings.
+    Moderation(Caller),
     /// Passes the reply to the I/O driver as `Work::Reply`.
     Driver,
 }
@@ -93,6 +95,7 @@ impl Pending {
             | Pending::Plain(caller)
             | Pending::Speaker(caller)
             | Pending::Draw(caller)
+            | Pending::Moderation(caller)
             | Pending::Kept(caller) => {
                 caller.answer(Err(error.clone()));
             }

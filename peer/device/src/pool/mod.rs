@@ -16,6 +16,7 @@
 //! | `upgrade` | follows a `pool upgrade` |
 //! | `recovery`, `recovery_watch` | the wait or the fork after a restore of the cluster |
 //! | `calls`, `conversation`, `stored`, `live`, `votes`, `naming` | request handlers |
+//! | `previews`, `whisper_threads`, `moderation` | captions and thumbnails; whispers by person; blocking and muting |
 //! | `warnings` | stores the warnings that no subscriber has received |
 //! | `stored_pool` | reads a pool that is not open |
 //! | `refusal` | the state machine's refusals as API errors |
@@ -43,12 +44,14 @@ pub mod lines;
 mod live;
 mod machine;
 mod map;
+mod moderation;
 mod naming;
 mod offer_versions;
 mod open;
 mod own_devices;
 mod paths;
 mod port;
+mod previews;
 mod recovery;
 mod recovery_watch;
 mod refusal;
@@ -62,6 +65,7 @@ mod uploads;
 pub mod view;
 mod votes;
 mod warnings;
+mod whisper_threads;
 
 pub use caller::{Call, Caller, SendStatus};
 pub use calls::FileRequest;

@@ -78,7 +78,7 @@ pub(super) fn earlier_downloads(
     related.into_iter().take(EARLIER_DOWNLOADS_MAX).map(describe).collect()
 }
 
-/// Returns the offers whose names contain all `words`, newest first.
+/// Returns the offers whose names or captions contain all `words`, newest first.
 pub(super) fn past_offers(
     peer: &Peer,
     words: &[String],
@@ -89,7 +89,8 @@ pub(super) fn past_offers(
     let matches = move |(id, offer): &(EntryId, &FileOffer)| {
         let author = peer.directory().member_of(id.device).map(|member| member.login_name.to_lowercase());
         let name = offer.name.to_lowercase();
-        (from.is_none() || from == author) && words.iter().all(|word| name.contains(word))
+        let caption = || peer.offer_as_message(*id).unwrap_or_default().text.text.to_lowercase();
+        (from.is_none() || from == author) && words.iter().all(|word| name.contains(word) || caption().contains(word))
     };
     all_offers(peer).filter(matches).map(move |(id, offer)| {
         let next = peer.next_version(id).and_then(|next| peer.log().offer(next));
@@ -102,7 +103,7 @@ pub(super) fn past_offers(
 /// Returns the offers that the log still has, newest first.
 pub(super) fn all_offers(peer: &Peer) -> impl Iterator<Item = (EntryId, &FileOffer)> {
     let all = peer.log().before(None).filter_map(|id| Some((id, peer.log().offer(id)?)));
-    all.filter(|(id, _)| !peer.log().is_retracted(peer.directory(), *id))
+    all.filter(|(id, _)| !peer.log().is_retracted(peer.directory(), *id) && !view::is_blocked(peer, *id))
 }
 
 fn is_open(peer: &Peer, offer: EntryId) -> bool {

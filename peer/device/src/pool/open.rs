@@ -7,7 +7,8 @@ use bytes::Bytes;
 use n0_future::time::{Interval, MissedTickBehavior, interval, sleep_until};
 use rockpool_peer_core::{
     ChannelId, Command, CommandId, Config, ConnectionId, DeviceKeys, DownloadId, EntryId, FileCommand, Input,
-    LinkCommand, Output, Peer, RangeJob, Record, Refusal, Reply as CoreReply, RestoredState, Root, Secrets, Seed,
+    LinkCommand, OfferPreview, Output, Peer, RangeJob, Record, Refusal, Reply as CoreReply, RestoredState, Root,
+    Secrets, Seed,
 };
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
@@ -15,7 +16,7 @@ use rockpool_seal::ExchangeSecret;
 use rockpool_trust::RuleViolation;
 
 use super::api_clients::ApiClients;
-use super::caller::{Caller, Subscriber};
+use super::caller::{Caller, RequestHandle, Subscriber};
 use super::machine::{Machine, Pending};
 use super::paths::Paths;
 use super::port::{ClusterConnection, Uplink};
@@ -101,6 +102,8 @@ pub struct OpenPool {
     pub(super) transfer_settings: TransferSettings,
     /// The reason for each of this device's offers that it cannot serve at present.
     pub(super) paused_offers: BTreeMap<Root, String>,
+    /// The previews of the offers whose files are being hashed.
+    pub(super) held_previews: Vec<(RequestHandle, OfferPreview)>,
     pub(super) has_new_offers: bool,
     /// The roots of the open offers, since the log drops a retracted offer before its event is reported.
     pub(super) offer_roots: BTreeMap<EntryId, Root>,
@@ -120,6 +123,7 @@ impl OpenPool {
         let mut machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
         let recovery = RecoveryWatch::open(&home, pool, &mut machine.peer, &commits);
         let transfer_settings = home.transfer_settings()?;
+        let ignored = home.ignored_people()?.by_account();
         let uplink = Uplink::new(connect(machine.peer.device_id())?);
         let mut catch_up = interval(SKIPPED_REPORT_INTERVAL);
         catch_up.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -138,6 +142,7 @@ impl OpenPool {
             recovery,
             transfer_settings,
             paused_offers: BTreeMap::new(),
+            held_previews: Vec::new(),
             has_new_offers: false,
             offer_roots: BTreeMap::new(),
             catch_up,
@@ -145,6 +150,7 @@ impl OpenPool {
         };
         open.input(Input::Commits(commits));
         open.submit(Command::Keep(keep), Caller::nobody());
+        open.submit(Command::Ignore(ignored), Caller::nobody());
         open.apply_rate_limits();
         open.remember_offer_roots();
         Ok(open)
@@ -323,7 +329,7 @@ impl OpenPool {
             (Pending::Say(caller), Ok(CoreReply::Appended(id))) => {
                 let peer = &self.machine.peer;
                 let shown = peer.log().amends(peer.directory(), id).unwrap_or(id);
-                let message = view::message_by_id(peer, shown, self.machine.now_ms());
+                let message = view::message_or_offer(peer, shown, self.machine.now_ms());
                 let missing = || ApiError::new(ErrorCode::Internal, "the message is not in the log");
                 caller.answer(message.map(Reply::Message).ok_or_else(missing));
             }
@@ -341,6 +347,7 @@ impl OpenPool {
                 caller.answer(Ok(Reply::Board(BoardView::Drawn { stroke: view::message_id(id) })));
             }
             (Pending::Plain(caller), Ok(_)) => caller.answer(Ok(Reply::Done)),
+            (Pending::Moderation(caller), Ok(_)) => caller.answer(self.moderation_reply()),
             (Pending::Kept(caller), Ok(reply)) => self.handle_stored_reply(&caller, reply),
             (Pending::Driver, reply) => self.work.push_back(Work::Reply(id, reply.map_err(|it| refusal_to_error(&it)))),
             (pending, Err(refusal)) => pending.reply_with_error(&refusal_to_error(&refusal)),

@@ -55,6 +55,7 @@ impl OpenPool {
         let handed = peer
             .notices(reason)
             .into_iter()
+            .filter(|it| reason == NoticeReason::Announced || !view::is_blocked(peer, it.id))
             .filter(|it| caller.event(notice_event(peer, reason, it)) == SendStatus::Yes);
         let read = StoredMessageCommand::Read(handed.map(|notice| (reason, notice.id)).collect());
         caller.answer(Ok(Reply::Kept(StoredMessageView::Listed { muted: peer.is_muted() })));
@@ -70,7 +71,9 @@ impl OpenPool {
         let mut shown = Vec::new();
         for reason in [NoticeReason::Announced, NoticeReason::Tagged] {
             for notice in self.machine.peer.unread(reason) {
-                self.clients.publish(notice_event(&self.machine.peer, reason, &notice));
+                if reason == NoticeReason::Announced || self.machine.peer.ignores(notice.id.device).is_none() {
+                    self.clients.publish(notice_event(&self.machine.peer, reason, &notice));
+                }
                 shown.push((reason, notice.id));
             }
         }

@@ -43,7 +43,9 @@ impl StoredPool {
         let reader = revoked.map_or(config.keys.device_id(), |revoked| revoked.device);
         let mut machine = Machine::reading_as(reader, config, restored);
         let keep = Input::Command(machine.register_command(Pending::Driver), Command::Keep(home.retention(pool)?));
-        let mut inputs = VecDeque::from([Input::Commits(home.commits(pool)?), keep]);
+        let ignore = Command::Ignore(home.ignored_people()?.by_account());
+        let ignore = Input::Command(machine.register_command(Pending::Driver), ignore);
+        let mut inputs = VecDeque::from([Input::Commits(home.commits(pool)?), keep, ignore]);
         while let Some(input) = inputs.pop_front().or_else(|| machine.is_due().then_some(Input::Timeout)) {
             machine.handle_input(input);
             while let Some(output) = machine.peer.poll_output() {

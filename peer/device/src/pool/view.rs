@@ -1,12 +1,12 @@
 //! Converts devices, messages and offers to their local API views.
 
 use rockpool_peer_core::names::{sanitize_file_name, sanitize_for_display};
-use rockpool_peer_core::{EntryId, FileOffer, Kind, Message, Peer, Recipient, Root, StoredEntry};
+use rockpool_peer_core::{EntryId, FileOffer, Ignore, Kind, Message, Peer, Recipient, Root, StoredEntry};
 use rockpool_proto::{AccountId, DeviceId};
 
 use super::naming::short_message_id;
 use crate::api::{ApiError, DeviceView, ErrorCode, MessageView, OfferView, PersonView};
-use crate::api::{MessageMetadata, MessageRef, ReactionView};
+use crate::api::{MessageMetadata, MessageRef, OfferMetadata, ReactionView};
 
 /// The maximum number of members named per reaction.
 const REACTORS_NAMED_MAX: usize = 5;
@@ -47,8 +47,22 @@ pub(super) fn find_member(peer: &Peer, name: &str) -> Result<AccountId, ApiError
     })
 }
 
-/// Returns a chat message's view, or `None` for other entry kinds and for a message whose text has not arrived.
+/// Finds a member by login name, or else a former member.
+pub(super) fn find_present_or_former_member(peer: &Peer, name: &str) -> Result<AccountId, ApiError> {
+    let former = || peer.directory().members().find(|member| member.login_name.to_lowercase() == name.to_lowercase());
+    find_member(peer, name).or_else(|error| former().map(|member| member.account).ok_or(error))
+}
+
+/// Returns whether this device has blocked an entry's author.
+pub(super) fn is_blocked(peer: &Peer, id: EntryId) -> bool {
+    peer.ignores(id.device) == Some(Ignore::Blocked)
+}
+
+/// Returns a chat message's view, or `None` for other entry kinds, a blocked author, and a text that has not arrived.
 pub(super) fn message_view(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Option<MessageView> {
+    if is_blocked(peer, entry.id) {
+        return None;
+    }
     let retracted = peer.log().is_retracted(peer.directory(), entry.id);
     let said = match retracted {
         true => (entry.kind == Kind::Text).then(Message::default)?,
@@ -70,6 +84,29 @@ pub(super) fn message_by_id(peer: &Peer, id: EntryId, now_ms: u64) -> Option<Mes
     message_view(peer, &*peer.log().entry(id)?, now_ms)
 }
 
+/// Like [`message_by_id`], but also returns a file offer, as a message whose text is the offer's name.
+pub(super) fn message_or_offer(peer: &Peer, id: EntryId, now_ms: u64) -> Option<MessageView> {
+    message_by_id(peer, id, now_ms).or_else(|| {
+        let said = peer.offer_as_message(id).filter(|_| !is_blocked(peer, id))?;
+        Some(MessageView {
+            id: message_id(id),
+            from: device_view(peer, id.device),
+            at_ms: peer.log().entry(id)?.shown_ms(now_ms),
+            retracted: false,
+            marks: Box::new(message_metadata(peer, id, &said)),
+            text: sanitize_file_name(peer.log().offer(id)?.name.as_bytes()),
+            gap_before: false,
+        })
+    })
+}
+
+fn offer_metadata(peer: &Peer, id: EntryId) -> OfferMetadata {
+    let said = peer.offer_as_message(id).unwrap_or_default();
+    let MessageMetadata { short_id, reactions, muted, .. } = message_metadata(peer, id, &said);
+    let thumbnails = peer.log().offer_preview(peer.directory(), id).map_or(0, |preview| preview.thumbnails().len());
+    OfferMetadata { message: message_id(id), short_id, caption: said.text.text, thumbnails, reactions, muted }
+}
+
 fn message_metadata(peer: &Peer, id: EntryId, message: &Message) -> MessageMetadata {
     let login = |account: &AccountId| person_view(peer, *account).login_name;
     let me = peer.directory().member_of(peer.device_id());
@@ -89,6 +126,7 @@ fn message_metadata(peer: &Peer, id: EntryId, message: &Message) -> MessageMetad
         mentions_me: me.is_some_and(|me| message.text.tagged.contains(&me.account)),
         edited: message.edited,
         reactions: reactions.collect(),
+        muted: peer.ignores(id.device).is_some(),
     }
 }
 
@@ -122,6 +160,7 @@ pub(super) fn offer_view(peer: &Peer, id: EntryId, offer: &FileOffer, now_ms: u6
         whispered_to: peer.log().whisper_info(id).map(|heard| format_recipient(peer, heard.to)),
         seeders: peer.seeders_in_reach(offer.manifest_root),
         at_ms: peer.log().entry(id).map_or(0, |entry| entry.shown_ms(now_ms)),
+        marks: Box::new(offer_metadata(peer, id)),
     }
 }
 
@@ -140,8 +179,11 @@ pub fn find_offer_to_get<'a>(peer: &'a Peer, id: &str) -> Result<(EntryId, &'a F
 
 fn offers_matching(peer: &Peer, counts: impl Fn(EntryId) -> bool) -> Vec<(EntryId, &FileOffer)> {
     let mut offers: Vec<(EntryId, &FileOffer)> = Vec::new();
-    for (id, offer) in peer.offers().into_iter().filter(|(id, _)| counts(*id)) {
+    let recipient = |id| peer.log().whisper_info(id).map(|whisper| whisper.to);
+    for (id, offer) in peer.offers().into_iter().filter(|(id, _)| counts(*id) && !is_blocked(peer, *id)) {
         match offers.iter_mut().find(|(_, known)| known.manifest_root == offer.manifest_root) {
+            // Offering the same files to the same people again replaces the caption.
+            Some(known) if known.0.device == id.device && recipient(known.0) == recipient(id) => *known = (id, offer),
             Some(known) if known.0.device == peer.device_id() => {}
             // A pool-wide offer must not replace a private (whispered) offer of the same content, because files fetched
             // through a pool-wide offer are seeded to others.

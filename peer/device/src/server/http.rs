@@ -23,6 +23,8 @@ pub struct UploadRequest {
     /// The recipient, if the offer is whispered.
     pub to: Option<String>,
     pub items: Vec<UploadItem>,
+    /// The offer's caption and thumbnails.
+    pub preview: Option<crate::api::Preview>,
 }
 
 #[derive(Debug, Deserialize)]

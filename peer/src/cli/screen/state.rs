@@ -256,7 +256,7 @@ impl State {
                 self.transcript.first_unread = Some(message.id.clone());
             }
             self.unread += 1;
-            if message.marks.mentions_me || message.marks.whispered_to.is_some() {
+            if !message.marks.muted && (message.marks.mentions_me || message.marks.whispered_to.is_some()) {
                 self.effects.extend((self.unread_for_me == 0).then_some(Effect::Bell));
                 self.unread_for_me += 1;
             }

@@ -26,7 +26,7 @@ use tokio::task::spawn_blocking;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::HttpError;
-use crate::api::{ApiError, ErrorCode, Remedy, Reply, ReplyBody, Request};
+use crate::api::{ApiError, CaptionedOffer, ErrorCode, Remedy, Reply, ReplyBody, Request};
 use crate::files::Spool;
 use crate::home::{HomeFolder, random};
 use crate::local_client::LocalClient;
@@ -102,7 +102,7 @@ async fn receive_upload_data(
 async fn spool_and_offer(
     home: &HomeFolder,
     ticket: &str,
-    UploadRequest { pool, to, items }: UploadRequest,
+    UploadRequest { pool, to, items, preview }: UploadRequest,
     chunks: mpsc::Receiver<Bytes>,
     page: &mpsc::Sender<UploadLine>,
 ) -> Result<Reply, ApiError> {
@@ -117,9 +117,10 @@ async fn spool_and_offer(
     };
     let copied = unless_disconnected(page, copying).await?.unwrap_or_else(|lost| Err(lost.into()));
     let (spool, paths) = copied.map_err(copy_error)?;
-    let request = match to {
-        Some(to) => Request::WhisperFiles { to, paths },
-        None => Request::Send { paths, portable: false },
+    let request = match (to, preview) {
+        (to, Some(preview)) => Request::SendCaptioned(CaptionedOffer::new(paths, to, preview)),
+        (Some(to), None) => Request::WhisperFiles { to, paths },
+        (None, None) => Request::Send { paths, portable: false },
     };
     let asked = local.request_and_wait(request, |event| drop(page.try_send(ReplyBody::Event(event).into())));
     let offered = unless_disconnected(page, asked).await.and_then(|answer| answer);

@@ -56,11 +56,11 @@ impl Files {
                 (self.hashing.remove(&number).expect("a job ends once"), source, to)
             }
         };
-        match source.map(|source| (transfers::offered_already(open.peer(), source.manifest.root(), to), source)) {
+        match source.map(|source| (open.offered_already(&caller, source.manifest.root(), to), source)) {
             Err(error) => caller.answer(Err(error)),
             Ok((Some(id), source)) => self.on_offered(open, id, source, &caller),
             Ok((None, source)) => {
-                let id = open.ask(transfers::offer_command(Manifest::clone(&source.manifest), to));
+                let id = open.ask(open.offer_command(&caller, Manifest::clone(&source.manifest), to));
                 self.pending_offers.insert(id, (source, caller));
             }
         }

@@ -155,7 +155,14 @@ pub(crate) fn entry_seeds() -> Vec<Vec<u8>> {
     };
     let text = Body::Text(Text { text: "hello".into(), reply_to: Some(first), tagged: vec![account] });
     let (manifest_root, name) = (Root::of(b"x"), "file".into());
-    let offer = Body::FileOffer(FileOffer { manifest_root, manifest_bytes: 50, name, size_bytes: 9, file_count: 1 });
+    let offer = Body::FileOffer(FileOffer {
+        manifest_root,
+        manifest_bytes: 50,
+        name,
+        size_bytes: 9,
+        file_count: 1,
+        preview: None,
+    });
     let vouch =
         Body::Vouch(vec![LastEntry { device: first.device, counter: 1, hash: Some(PREVIOUS_HASH_PLACEHOLDER) }]);
     let stroke = Stroke::new(0x1d_5fd1, 12, vec![0, 0, 128, 40, -9, 200]).expect("the stroke is within the limits");

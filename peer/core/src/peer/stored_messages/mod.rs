@@ -284,7 +284,10 @@ impl StoredMessages {
         if !ctx.conversation.membership.authority().allows_stored_messages() {
             return command;
         }
-        if let Body::Retract(target) = entry.body {
+        // The cluster takes a retraction only from the author's account, not from a moderator.
+        if let Body::Retract(target) = entry.body
+            && ctx.conversation.membership.is_own_account(target.device)
+        {
             self.records.add_request(PendingRequest::Retract(target), entry.id.counter, Vec::new());
             // The cluster stores an announcement that was written again under the id that the ledger pins.
             let Conversation { membership, log } = ctx.conversation;

@@ -320,7 +320,8 @@ fn offer_with_wrong_size_is_refused_before_anything_is_written() {
     let mut world = World::new(15, &[1, 2]);
     let keys = DeviceKeys::from_secret(&world.nodes[0].keys);
     let (manifest_root, manifest_bytes) = (source.manifest.root(), source.manifest.encoded().len() as u64);
-    let offer = FileOffer { manifest_root, manifest_bytes, name: "tiny".into(), size_bytes: 10, file_count: 1 };
+    let offer =
+        FileOffer { manifest_root, manifest_bytes, name: "tiny".into(), size_bytes: 10, file_count: 1, preview: None };
     let time = entry::HybridTime { ms: 1_800_000_000_000, counter: 0 };
     let header = entry::Header { time, ..Default::default() };
     let entry = StoredEntry::write(&keys, POOL, 1, header, Body::FileOffer(offer));

@@ -13,6 +13,8 @@ mod membership;
 mod messaging;
 mod misbehaviour;
 mod missed_messages;
+mod moderation;
+mod previews;
 mod priority;
 mod rate_limits;
 mod recorded;

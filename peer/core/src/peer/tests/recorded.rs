@@ -49,6 +49,7 @@ fn sample_entries() -> Vec<StoredEntry> {
         name: "photos".into(),
         size_bytes: 1 << 33,
         file_count: 12,
+        preview: None,
     };
     let offer = write(&ann, 2, 0, Body::FileOffer(offer));
     let withdraw = write(&ann, 3, 0, Body::FileWithdraw { counter: 2 });

@@ -134,6 +134,7 @@ impl Transfers {
         manifest: Manifest,
         name: &str,
         to: Option<Recipient>,
+        preview: Option<Box<crate::entry::OfferPreview>>,
     ) -> Result<(), Refusal> {
         if ctx.open_offers().iter().filter(|(offer, _)| offer.device == ctx.me()).count() >= OFFERS_PER_DEVICE_MAX {
             return Err(Refusal::TooMany { what: "open file offers", max: OFFERS_PER_DEVICE_MAX });
@@ -144,6 +145,7 @@ impl Transfers {
             name: name.chars().take(FILE_OFFER_NAME_CHARS_MAX).collect(),
             size_bytes: manifest.size_bytes(),
             file_count: manifest.file_count(),
+            preview,
         };
         let body = wrap_for_recipient(Body::FileOffer(offer), to);
         ctx.write_queue.push_draft(Draft { command: Some(command), body, manifest: Some(Arc::new(manifest)) })
@@ -174,7 +176,9 @@ impl Transfers {
 
     /// Stops serving whispered offers that retention has erased.
     pub(super) fn end_expired_offers(&mut self, ctx: &mut TransferContext<'_>) {
-        let is_erased = |id: &EntryId| ctx.log.whisper_info(*id).is_some() && ctx.log.offer(*id).is_none();
+        let is_erased = |id: &EntryId| {
+            ctx.log.offer(*id).is_none() && (ctx.log.whisper_info(*id).is_some() || ctx.log.is_past_retention(*id))
+        };
         for id in Vec::from_iter(self.seeding.offers().filter(is_erased)) {
             self.end_offer(ctx, id);
             ctx.sender.outbox.event(Event::OfferWithdrawn(id));
