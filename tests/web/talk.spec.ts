@@ -90,7 +90,8 @@ test("every kind of talk goes both ways between the page and a command line", as
     await expect(button(page, "🦀 1")).toBeVisible();
     await message(page, "Which ones").getByText("Which ones").tap();
     await button(message(page, "Which ones"), "React").tap();
-    await button(page, "🦀").tap();
+    await page.getByRole("searchbox", { name: "Search emoji" }).fill("crab");
+    await button(page, "crab").tap();
     await expect(button(page, "🦀 2")).toHaveAttribute("aria-pressed", "true");
     await button(page, "🦀 2").click();
     await heard(bob, "reacted", '"removed":true');

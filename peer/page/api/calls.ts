@@ -21,6 +21,11 @@ interface Replies extends Record<WithoutResult, void> {
   react: Payload<"message">;
   search: Payload<"found">;
   history: Payload<"history">;
+  whispers: Payload<"history">;
+  whisper_threads: Payload<"whisper_threads">;
+  moderation: Payload<"moderation">;
+  send_captioned: Payload<"offered">;
+  thumbnails: Payload<"thumbnails">;
   offers: Payload<"offers">;
   contents: Payload<"contents">;
   send: Payload<"offered">;

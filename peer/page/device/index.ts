@@ -1,6 +1,6 @@
 // The device behind the page: the program `rockpool` on this machine, or one that runs in this very tab.
 
-import type { Calls, Event, OfferView } from "../api";
+import type { Calls, Event, OfferView, Preview } from "../api";
 
 export type Options = { onEvent?: (event: Event) => void; signal?: AbortSignal };
 
@@ -21,7 +21,7 @@ export interface Device {
   /** Rejects with an `ApiError`. */
   ask<Kind extends keyof Calls>(kind: Kind, fields: Calls[Kind][0], options?: Options): Promise<Calls[Kind][1]>;
   /** Offers to the open pool, or whispers `to` somebody. Says `hashing` meanwhile; aborted, it leaves nothing behind. */
-  offer(picked: Picked[], options?: Options & { to?: string }): Promise<OfferView>;
+  offer(picked: Picked[], options?: Options & { to?: string; preview?: Preview }): Promise<OfferView>;
   files(offer: string): Promise<HeldFile[]>;
   /** Of a tab: erases all that it keeps, and loads the page again. */
   erase?(): Promise<void>;

@@ -33,13 +33,18 @@ export function fileWays(
   }
 
   return {
-    async offer(picked, { to, onEvent, signal: cancelled } = {}) {
+    async offer(picked, { to, preview, onEvent, signal: cancelled } = {}) {
       const ended = new AbortController();
       const signal = cancelled ? AbortSignal.any([cancelled, ended.signal]) : ended.signal;
       const items = picked.map(({ path, file }) => ({ path, bytes: file?.size }));
       const files = picked.flatMap(({ file }) => (file?.size ? [file] : []));
       try {
-        const body = JSON.stringify({ pool: (await ask("status", {})).pool_id, to, items } satisfies UploadRequest);
+        const body = JSON.stringify({
+          pool: (await ask("status", {})).pool_id,
+          to,
+          items,
+          preview,
+        } satisfies UploadRequest);
         for await (const line of lines(await post("/files/drops", { body, signal }))) {
           // Why the program refuses bytes, a later line says.
           if ("ticket" in line)

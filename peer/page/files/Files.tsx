@@ -86,7 +86,7 @@ export function Files() {
             checked={previews.enabled()}
             onChange={(event) => previews.enable(event.target.checked)}
           />{" "}
-          Show pictures (fetches those up to {bytes(PREVIEW_BYTES_MAX)})
+          Show pictures and players (fetches pictures up to {bytes(PREVIEW_BYTES_MAX)})
         </label>
       </div>
       <TransferSettings />

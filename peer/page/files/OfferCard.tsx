@@ -2,10 +2,13 @@ import { Match, Show, Switch, createSignal, onCleanup } from "solid-js";
 import { bytes, counted, moment } from "../../../proto/pages/format";
 import type { Allowed, ContentsView, OfferView } from "../api";
 import { useApp } from "../context";
+import { Words } from "../talk/Words";
 import { Icon } from "../ui/Icon";
 import { Contents } from "./Contents";
 import { Download } from "./Download";
+import { playableType } from "./media";
 import { ICONS, Name, keepFocus, plain } from "./parts";
+import { Player } from "./Player";
 import { Preview } from "./Preview";
 import { isPicture, usePreviews } from "./previews";
 import { Receivers } from "./Receivers";
@@ -22,6 +25,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean }) {
   const [asked, setAsked] = createSignal(false);
   const offer = () => transfers.offer(props.offer.id) ?? props.offer;
   const name = () => plain(offer().name);
+  const hasPictures = () => offer().thumbnails > 0 || isPicture(offer());
   const download = () => transfers.download(offer().id);
   const isGone = () => transfers.loaded() && !transfers.offer(offer().id);
   const isAway = () => !offer().this_device && offer().seeders === 0 && !transfers.isOffererHere(offer());
@@ -69,7 +73,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean }) {
     >
       <div class="files-head">
         <span class="files-icon">
-          <Icon path={isPicture(offer()) ? ICONS.picture : offer().files === 1 ? ICONS.file : ICONS.folder} />
+          <Icon path={hasPictures() ? ICONS.picture : offer().files === 1 ? ICONS.file : ICONS.folder} />
         </span>
         <div class="grow">
           <strong>
@@ -92,8 +96,14 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean }) {
           </p>
         </div>
       </div>
-      <Show when={previews.enabled() && isPicture(offer()) && !isGone() && offer().id} keyed>
+      <Show when={previews.enabled() && hasPictures() && !isGone() && (offer().message ?? offer().id)} keyed>
         {(_) => <Preview offer={offer()} asked={asked()} />}
+      </Show>
+      <Show when={previews.enabled() && !isGone() && offer().files === 1 && playableType(offer().name)}>
+        {(type) => <Player offer={offer()} type={type()} />}
+      </Show>
+      <Show when={!isGone() && offer().caption}>
+        <Words text={offer().caption} />
       </Show>
       <Show when={offer().this_device && !isGone() && transfers.upload(offer().id)}>
         {(upload) => <Receivers of={upload()} />}

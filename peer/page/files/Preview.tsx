@@ -1,24 +1,28 @@
-import { Show, createEffect, createMemo, createSignal, on, onCleanup, onMount } from "solid-js";
+// The pictures on an offer's card: the thumbnails in the offer, or else the one picture that it is.
+
+import { For, type JSX, Show, createEffect, createMemo, createSignal, on, onCleanup, onMount } from "solid-js";
 import type { OfferView } from "../api";
 import { useApp } from "../context";
-import { Dialog } from "../ui/Dialog";
+import { createObjectUrls } from "./objectUrls";
 import { plain } from "./parts";
 import { PREVIEW_BYTES_MAX, usePreviews } from "./previews";
+import { fitsPixels, thumbnailBlob } from "./thumbnails";
 import { useTransfers } from "./transfers";
+import { PIXELS_MAX, type Picture, Viewer } from "./Viewer";
 
-/** Of a picture that is drawn. A small file can unfold to gigabytes. */
-const PIXELS_MAX = 64e6;
+const THUMBNAIL_PIXELS_MAX = 2e6;
 const SHOWN_BYTES_MAX = 64 << 20;
 
-/** The picture that an offer is, once it has come into view and is on this device. */
-export function Preview(props: { offer: OfferView; asked: boolean }) {
+export function Preview(props: { offer: OfferView; asked: boolean }): JSX.Element {
   const { device } = useApp();
   const transfers = useTransfers();
   const previews = usePreviews();
+  const objectUrl = createObjectUrls();
   const [inView, setInView] = createSignal(false);
-  const [url, setUrl] = createSignal<string>();
-  const [enlarged, setEnlarged] = createSignal(false);
+  const [pictures, setPictures] = createSignal<Picture[]>([]);
+  const [opened, setOpened] = createSignal<Picture>();
   const isHere = () => props.offer.this_device || transfers.isComplete(props.offer.id);
+  const needsFile = () => inView() && !props.offer.thumbnails && !pictures().length;
 
   let box!: HTMLDivElement;
   const observer = new IntersectionObserver((seen) => setInView(seen.at(-1)!.isIntersecting));
@@ -27,34 +31,57 @@ export function Preview(props: { offer: OfferView; asked: boolean }) {
 
   const isWanted = createMemo(() => {
     const { offer } = props;
-    const isMissing = transfers.loaded() && !url() && !isHere() && !props.asked && !transfers.download(offer.id);
+    const isMissing = transfers.loaded() && !isHere() && !props.asked && !transfers.download(offer.id);
     const isInReach = offer.seeders > 0 || transfers.isOffererHere(offer);
-    return inView() && isMissing && isInReach && offer.bytes <= PREVIEW_BYTES_MAX;
+    return needsFile() && isMissing && isInReach && offer.bytes <= PREVIEW_BYTES_MAX;
   });
   createEffect(on(isWanted, (is) => is && previews.fetch(props.offer.id, () => box.isConnected && isWanted())));
 
-  async function show() {
-    const [file] = await device.files(props.offer.id);
-    // Loading reads its size; only drawing decodes it.
-    const probe = new Image();
-    probe.onload = () => probe.naturalWidth * probe.naturalHeight <= PIXELS_MAX && setUrl(probe.src);
-    probe.src = await file.url();
+  async function show(candidates: Picture[], pixelsMax: number) {
+    const fits = await Promise.all(candidates.map((it) => fitsPixels(it.url, pixelsMax)));
+    setPictures(candidates.filter((_, index) => fits[index]));
   }
-  const canShow = createMemo(() => inView() && !url() && isHere() && props.offer.bytes <= SHOWN_BYTES_MAX);
-  createEffect(on(canShow, (can) => can && show().catch(() => {})));
+  async function showFile() {
+    const [file] = await device.files(props.offer.id);
+    await show([{ name: props.offer.name, url: await file.url() }], PIXELS_MAX);
+  }
+  async function showThumbnails() {
+    const thumbnails = await device.ask("thumbnails", { message: props.offer.message });
+    await show(
+      thumbnails.map((it) => ({ name: it.name, url: objectUrl(thumbnailBlob(it)) })),
+      THUMBNAIL_PIXELS_MAX,
+    );
+  }
+  // A preview that fails leaves a card without a picture.
+  const canShow = createMemo(() => needsFile() && isHere() && props.offer.bytes <= SHOWN_BYTES_MAX);
+  createEffect(on(canShow, (can) => can && showFile().catch(() => {})));
+  const [loading, setLoading] = createSignal(props.offer.thumbnails > 0);
+  if (loading())
+    void showThumbnails()
+      .catch(() => {})
+      .finally(() => setLoading(false));
 
-  const name = () => plain(props.offer.name);
+  const more = () => props.offer.files - pictures().length;
   return (
-    <div ref={box} hidden={!url()}>
-      <Show when={url()}>
-        <button class="files-preview" aria-label={`Enlarge ${name()}`} onClick={() => setEnlarged(true)}>
-          <img src={url()} alt={name()} decoding="async" draggable={false} />
-        </button>
-      </Show>
-      <Show when={enlarged()}>
-        <Dialog title={name()} onClose={() => setEnlarged(false)}>
-          <img class="files-enlarged" src={url()} alt={`Shared by ${props.offer.author}`} draggable={false} />
-        </Dialog>
+    <div ref={box} hidden={!pictures().length && !loading()}>
+      <div class="files-album">
+        <For each={pictures()}>
+          {(picture) => (
+            <button
+              class="files-preview"
+              aria-label={`Enlarge ${plain(picture.name)}`}
+              onClick={() => setOpened(picture)}
+            >
+              <img src={picture.url} alt={plain(picture.name)} decoding="async" draggable={false} />
+            </button>
+          )}
+        </For>
+        <Show when={pictures().length && more() > 0}>
+          <span class="badge">+{more()}</span>
+        </Show>
+      </div>
+      <Show when={opened()} keyed>
+        {({ name }) => <Viewer offer={props.offer} small={pictures()} first={name} onClose={() => setOpened()} />}
       </Show>
     </div>
   );

@@ -15,17 +15,24 @@ import type { Event, Events } from "../api";
 import { useApp, usePool } from "../context";
 import type { Picked } from "../device";
 import { Icon } from "../ui/Icon";
+import { playableType } from "./media";
 import { ICONS, Name } from "./parts";
 import { type Selection, chosen, dropped, listed } from "./picking";
 import { PreviewsContext, createPreviews } from "./previews";
+import { SendDialog, cameraFiles } from "./SendDialog";
+import { makeThumbnails } from "./thumbnails";
 import { TransfersContext, createTransfers } from "./transfers";
 import "./files.css";
+import "./media.css";
 
 /** `to` is a login name or `name/device`, for a whisper. */
 export interface Shares {
   pick(to?: string): void;
   pickFolder(to?: string): void;
+  /** Asks for a caption first if there are photos or videos. */
   share(picked: Picked[], to?: string): void;
+  /** Asks for a caption first, whatever the files are. */
+  review(files: File[], to?: string): void;
   /** Says whom dropped files are for, until the calling component goes. The last to call has the word. */
   aim(to: Accessor<string | undefined>): void;
 }
@@ -95,7 +102,13 @@ export function Sharing(props: ParentProps) {
   let queue: Promise<unknown> = Promise.resolve();
   onCleanup(() => jobs().forEach((job) => job.cancel()));
 
-  function offer({ name, list }: Selection, to?: string) {
+  /** Selections that wait for the dialog, which shows the first. */
+  const [waiting, setWaiting] = createSignal<{ picked: Picked[]; to?: string }[]>([]);
+  const review = (picked: Picked[], to?: string) => setWaiting((all) => [...all, { picked, to }]);
+  const reviewNext = () => setWaiting((all) => all.slice(1));
+
+  /** `caption` is given once the dialog has shown the files. */
+  function offer({ name, list }: Selection, to?: string, caption?: string) {
     const [step, setStep] = createSignal<Step>({ doing: "Waiting for its turn" });
     const stop = new AbortController();
     const forget = () => setJobs((all) => all.filter((it) => it !== job));
@@ -108,7 +121,12 @@ export function Sharing(props: ParentProps) {
     async function run() {
       if (stop.signal.aborted) return;
       setStep({ doing: "Looking for files" });
-      await device.offer(await list(stop.signal), { to, onEvent, signal: stop.signal });
+      const picked = await list(stop.signal);
+      const photos = cameraFiles(picked);
+      if (photos.length && caption === undefined) return void review(picked, to);
+      const thumbnails = await makeThumbnails(photos.filter((it) => !playableType(it.name)));
+      const preview = caption || thumbnails.length ? { caption: caption ?? "", thumbnails } : undefined;
+      await device.offer(picked, { to, preview, onEvent, signal: stop.signal });
       notify(to ? `On offer to ${to}: ${name}.` : `On offer: ${name}.`);
     }
     setJobs((all) => [...all, job]);
@@ -126,7 +144,9 @@ export function Sharing(props: ParentProps) {
   const shares: Shares = {
     pick: (to) => ((pickedFor = to), files.click()),
     pickFolder: (to) => ((pickedFor = to), folder.click()),
-    share: (picked, to) => picked.length > 0 && offer(listed(picked), to),
+    share: (picked, to) =>
+      picked.length > 0 && (cameraFiles(picked).length ? review(picked, to) : offer(listed(picked), to)),
+    review: (files, to) => review(chosen(files), to),
     aim(to) {
       setAims((all) => [...all, to]);
       onCleanup(() => setAims((all) => all.filter((it) => it !== to)));
@@ -154,6 +174,16 @@ export function Sharing(props: ParentProps) {
         <section class="files-jobs stack" aria-label="Being shared">
           <For each={jobs()}>{(job) => <JobCard job={job} />}</For>
         </section>
+      </Show>
+      <Show when={waiting()[0]} keyed>
+        {({ picked, to }) => (
+          <SendDialog
+            picked={picked}
+            to={to}
+            onSend={(it) => (reviewNext(), offer(listed(it.picked), to, it.caption))}
+            onClose={reviewNext}
+          />
+        )}
       </Show>
       <Show when={isDragging()}>
         <div class="files-drop" classList={{ "files-whispered": !!aimed() }} aria-hidden="true">

@@ -4,6 +4,7 @@ export const ICONS = {
   file: "M14 3H6v18h12V7zM14 3v4h4",
   folder: "M3 6v13h18V8h-9l-2-3H3z",
   picture: "M4 5h16v14H4zM4 16l5-5 5 5 2-2 4 4M15.5 9h.01",
+  play: "M7 4l13 8-13 8z",
   down: "M12 4v11M7 11l5 5 5-5M5 20h14",
   up: "M12 16V5M7 9l5-5 5 5M5 20h14",
 };

@@ -3,18 +3,20 @@
 import { createContext, createEffect, createSignal, onCleanup, useContext } from "solid-js";
 import type { OfferView } from "../api";
 import { useApp } from "../context";
+import { isPictureName } from "./media";
 import type { Transfers } from "./transfers";
 
-export const PREVIEW_BYTES_MAX = 4 << 20;
+export const PREVIEW_BYTES_MAX = 16 << 20;
+/** Of an offer that is fetched because somebody opens or plays it. A larger one must be downloaded. */
+export const OPENED_BYTES_MAX = 128 << 20;
 /** Of all previews in a pool. The oldest make room. */
-const KEPT_BYTES_MAX = 64 << 20;
+const KEPT_BYTES_MAX = 256 << 20;
 const KEPT_MAX = 64;
 /** How long one picture may hold up the next. */
 const PATIENCE_MS = 60_000;
 const SETTING = "rockpool.previews";
 
-/** Never SVG, which is a document. */
-export const isPicture = (offer: OfferView) => offer.files === 1 && /\.(png|jpe?g|gif|webp|avif)$/i.test(offer.name);
+export const isPicture = (offer: OfferView) => offer.files === 1 && isPictureName(offer.name);
 
 export function createPreviews(transfers: Transfers) {
   const { device, home } = useApp();
@@ -48,6 +50,16 @@ export function createPreviews(transfers: Transfers) {
     enable(on: boolean) {
       localStorage.setItem(SETTING, on ? "on" : "off");
       setEnabled(on);
+    },
+    /** Fetches an offer that somebody has opened, until `stop` aborts. Rejects with the reason if it cannot. */
+    open(offer: OfferView, stop: AbortSignal) {
+      const signal = AbortSignal.any([closed.signal, stop]);
+      const fetched = queue.then(async () => {
+        if (transfers.isComplete(offer.id) || signal.aborted) return;
+        await device.ask("get", { offer: offer.id, to: home().previews_folder }, { signal }).finally(prune);
+      });
+      void inTurn(() => fetched);
+      return fetched;
     },
     /** Unless it has scrolled out of view before its turn. */
     fetch: (offer: string, isWanted: () => boolean) =>

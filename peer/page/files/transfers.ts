@@ -7,6 +7,8 @@ import { useApp, usePool } from "../context";
 
 /** No event says that a download has ended which a command or another page began. */
 const LOOK_EVERY_MS = 2000;
+/** No event says that another device's offer has expired. */
+const EXPIRY_CHECK_MS = 15_000;
 
 /** The files to download (all if `only` is empty), and whether they update an earlier download. */
 export type Selection = { only: string[]; replace: boolean };
@@ -52,7 +54,9 @@ export function createTransfers() {
   const change = <T>(work: Promise<T>) => attempt(work).finally(refresh);
 
   pool.on("offer", (offer) => (setOffers(offer.id, { ...offer }), refresh()));
-  for (const name of ["withdrawn", "linked", "unlinked", "left", "skipped"] as const) pool.on(name, refresh);
+  for (const name of ["withdrawn", "linked", "unlinked", "left", "skipped", "retention"] as const)
+    pool.on(name, refresh);
+  pool.on("reacted", ({ message }) => Object.values(offers).some((it) => it.message === message.id) && refresh());
   pool.on("progress", ({ offer, done_bytes, total_bytes, bytes_per_second, waiting }) => {
     if (fetched[offer]?.state !== "running" || waiting || done_bytes === total_bytes) refresh();
     else setFetched(offer, { done_bytes, bytes_per_second });
@@ -61,7 +65,12 @@ export function createTransfers() {
     if (newestFirst().some(isUnderWay)) refresh();
     if (Object.values(offers).some((offer) => offer.this_device)) refreshUploads();
   }, LOOK_EVERY_MS);
-  onCleanup(() => ((open = false), clearInterval(timer)));
+  const canExpire = (it: OfferView) => it.caption || it.thumbnails || it.whispered_to;
+  const expiry = setInterval(
+    () => !document.hidden && Object.values(offers).some(canExpire) && refresh(),
+    EXPIRY_CHECK_MS,
+  );
+  onCleanup(() => ((open = false), clearInterval(timer), clearInterval(expiry)));
   refresh();
 
   return {

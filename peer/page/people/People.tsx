@@ -8,6 +8,7 @@ import { OpenInvites } from "../pools/Invites";
 import { MEMBERS_UNSEARCHED_MAX } from "../shell/limits";
 import { Loaded } from "../ui/Loaded";
 import { Panel, Sheet } from "../ui/Sheet";
+import { IgnoredPeople } from "./Ignoring";
 import { Person } from "./Person";
 import { devicesHere } from "./presence";
 import { Reports } from "./Reports";
@@ -64,6 +65,7 @@ export function People() {
       <Show when={rank() >= RANK.member}>
         <OpenInvites />
       </Show>
+      <IgnoredPeople />
       <Reports reports={reports} refetch={askReports} />
     </Sheet>
   );

@@ -7,6 +7,7 @@ import { Avatar } from "../ui/Avatar";
 import { Choice, Form } from "../ui/Form";
 import { Icon } from "../ui/Icon";
 import { Opens } from "../ui/Sheet";
+import { PersonalActions } from "./Ignoring";
 import { reach } from "./presence";
 import { ReportForm } from "./Reports";
 import { RANK, useRank } from "./roles";
@@ -72,6 +73,9 @@ export function Person(props: { member: MemberView; here: boolean; onReport(): v
               </div>
             )}
           </Index>
+          <Show when={!props.member.me && RANK[props.member.role] > 0}>
+            <PersonalActions login={props.member.login_name} />
+          </Show>
           <Deeds member={props.member} />
         </div>
       </Show>

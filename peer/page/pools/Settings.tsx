@@ -3,6 +3,7 @@
 import { For, Show, createResource } from "solid-js";
 import type { Settings as Rules } from "../api";
 import { useApp, usePool } from "../context";
+import { ModerationSetting } from "../people/Ignoring";
 import { RANK, useRank } from "../people/roles";
 import { go } from "../shell/route";
 import { Choice, type Entered, Form } from "../ui/Form";
@@ -85,6 +86,7 @@ export function Settings() {
           )}
         </Loaded>
       </Panel>
+      <ModerationSetting />
       <Panel
         title="Leaving"
         about="What you wrote stays with the others. Coming back takes a new invite."

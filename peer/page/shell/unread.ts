@@ -15,8 +15,8 @@ export function createUnread(pool: Accessor<Pool | undefined>, talking: Accessor
     const open = pool();
     setCount(0);
     if (!open) return;
-    const heard = (from: DeviceView) => {
-      if (!reading() && !from.this_device && !ownerOf(open, from.device_id)?.me) setCount(count() + 1);
+    const heard = (from: DeviceView & { muted: boolean }) => {
+      if (!reading() && !from.muted && !from.this_device && !ownerOf(open, from.device_id)?.me) setCount(count() + 1);
     };
     open.on("message", heard);
     open.on("offer", heard);

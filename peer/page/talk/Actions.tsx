@@ -4,12 +4,12 @@ import { For, Show, createSignal } from "solid-js";
 import type { Cheat, MotionText } from "../api";
 import { useApp, usePool } from "../context";
 import { Dialog } from "../ui/Dialog";
+import { Emoji } from "./Emoji";
 import { Item, Menu } from "./Menu";
 import { ICONS } from "./parts";
-import { type Opened, useTalk } from "./state";
+import { type Opened, showWhispers, useTalk } from "./state";
 
 const QUICK_SIGNS = ["👍", "❤️", "😂", "🎉", "👀", "🙏"];
-const SIGNS = [...QUICK_SIGNS, ..."👎😀😊😍😉😅🤔😮😢😡😴🤯👏🙌👋💪🤝👌✅❌❓💯🔥⭐💡🚀☕🌊🦀🐙"];
 const CHEATS: [Cheat, string][] = [
   ["flood", "It floods the pool"],
   ["wrong-bytes", "It sends wrong bytes for files"],
@@ -24,10 +24,19 @@ function MessageMenu(props: Props) {
   const { view, id: message } = props.message;
   const mine = talk.people.isMine(view());
   const login = talk.people.login(view());
+  const isText = props.message.kind === "message";
+  const { moderation } = talk;
+  // No event reports that an owner has changed the switch.
+  void moderation.refresh();
+  const mayDelete = () => moderation.view()?.admins_delete && !view().whispered_to && talk.people.outranks(view());
   const tell = (work: Promise<unknown>, done: string) => app.attempt(work.then(() => app.notify(done)));
 
   async function retract() {
     if (await app.confirm("Take this message back? It goes from every device, and saved copies go too.", "Take back"))
+      await app.attempt(app.device.ask("retract", { message }));
+  }
+  async function moderate() {
+    if (await app.confirm(`Delete this message of ${view().author} for everybody, without a vote?`, "Delete"))
       await app.attempt(app.device.ask("retract", { message }));
   }
   async function propose(motion: MotionText, question: string) {
@@ -49,26 +58,30 @@ function MessageMenu(props: Props) {
       <Item icon={ICONS.reply} act={() => talk.draft.reply(view())}>
         {view().whispered_to ? "Reply in a whisper" : "Reply"}
       </Item>
-      {mine && (
+      {mine && isText && (
         <Item icon={ICONS.edit} act={() => talk.draft.edit(view())}>
           Edit
         </Item>
       )}
-      {!mine && login && (
-        <Item icon={ICONS.whisper} act={() => talk.draft.whisper(login)}>
+      {!mine && login && !talk.partner && (
+        <Item icon={ICONS.whisper} act={() => showWhispers(login)}>
           Whisper to <bdi>{login}</bdi>
         </Item>
       )}
-      <Item icon={ICONS.copy} act={() => tell(navigator.clipboard.writeText(view().text), "Copied.")}>
-        Copy text
-      </Item>
-      <Item
-        icon={ICONS.save}
-        act={() => tell(app.device.ask("kept", { what: "save", message }), "Saved for all your devices.")}
-      >
-        Save
-      </Item>
-      <Show when={!view().whispered_to}>
+      <Show when={view().text}>
+        <Item icon={ICONS.copy} act={() => tell(navigator.clipboard.writeText(view().text), "Copied.")}>
+          Copy text
+        </Item>
+      </Show>
+      <Show when={isText}>
+        <Item
+          icon={ICONS.save}
+          act={() => tell(app.device.ask("kept", { what: "save", message }), "Saved for all your devices.")}
+        >
+          Save
+        </Item>
+      </Show>
+      <Show when={isText && !view().whispered_to}>
         <Show when={view().this_device && view().mentions.length}>
           <Item icon={ICONS.bell} act={enclose}>
             Leave a copy for who is away
@@ -85,6 +98,21 @@ function MessageMenu(props: Props) {
           </Item>
         )}
       </Show>
+      <Show when={mayDelete()}>
+        <Item icon={ICONS.retract} danger act={moderate}>
+          Delete for everybody
+        </Item>
+      </Show>
+      {!mine && login && (
+        <>
+          <Item icon={ICONS.mute} act={() => moderation.toggleMute(login)}>
+            {moderation.isMuted(login) ? "Unmute" : "Mute"} <bdi>{login}</bdi>
+          </Item>
+          <Item icon={ICONS.block} danger act={() => moderation.toggleBlock(login)}>
+            Block <bdi>{login}</bdi>
+          </Item>
+        </>
+      )}
       {mine ? (
         <Item icon={ICONS.retract} danger act={retract}>
           Take back
@@ -105,24 +133,17 @@ function ReactDialog(props: Props) {
   const react = (sign: string) => (talk.toggleReaction(view(), sign), props.onClose());
   return (
     <Dialog title="React" onClose={props.onClose}>
-      <div class="talk-signs">
-        <For each={SIGNS}>
-          {(sign) => (
-            <button class="quiet" aria-pressed={talk.hasReacted(view(), sign)} onClick={() => react(sign)}>
-              {sign}
-            </button>
-          )}
-        </For>
-      </div>
+      <Emoji onPick={react} />
       <form class="row" onSubmit={(event) => (event.preventDefault(), react(word().trim()))}>
         <input
           class="grow"
-          required
-          aria-label="Any emoji or a short word"
-          placeholder="Any emoji or a short word"
+          aria-label="Or a short word"
+          placeholder="Or a short word"
           onInput={(event) => setWord(event.target.value)}
         />
-        <button class="primary">Add</button>
+        <button class="primary" disabled={!word().trim()}>
+          Add
+        </button>
       </form>
     </Dialog>
   );

@@ -2,12 +2,15 @@
 
 import { For, Show, createEffect, createMemo, createSignal, on } from "solid-js";
 import { counted } from "../../../proto/pages/format";
-import { useApp, usePool } from "../context";
+import { usePool } from "../context";
 import { useSharing } from "../files/Sharing";
+import { VoiceNote } from "../files/VoiceNote";
+import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
 import { sentence } from "../ui/sentence";
 import { createCompletion } from "./completion";
 import type { Letter, Mode } from "./draft";
+import { Emoji } from "./Emoji";
 import { TEXT_CHARS_MAX } from "./limits";
 import { Item, Menu } from "./Menu";
 import { Quote } from "./Message";
@@ -74,10 +77,15 @@ function ModeBar(props: { mode: Mode }) {
 }
 
 export function Composer() {
-  const [app, pool, talk, sharing] = [useApp(), usePool(), useTalk(), useSharing()];
+  const [pool, talk, sharing] = [usePool(), useTalk(), useSharing()];
   const { draft, people } = talk;
   let box!: HTMLTextAreaElement;
   const [whisperButton, setWhisperButton] = createSignal<HTMLElement>();
+  const [picking, setPicking] = createSignal(false);
+  const [recording, setRecording] = createSignal(false);
+  /** In a conversation with one person, whispering needs no notice and cannot be left. */
+  const isUsualMode = () =>
+    draft.mode().kind === "say" || (draft.mode().kind === "whisper" && hush()?.to === talk.partner);
   const names = createCompletion(() => box, people.others, typed);
   const hush = () => draft.mode().hush;
   const excess = createMemo(() => [...draft.text()].length - TEXT_CHARS_MAX);
@@ -115,25 +123,26 @@ export function Composer() {
     if (event.isComposing || event.keyCode === COMPOSING_KEY_CODE) return;
     if (names.pressed(event)) return event.preventDefault();
     if (event.key === "Enter" && !event.shiftKey) send();
-    else if (event.key === "Escape") draft.mode().kind === "say" ? talk.unread.dismiss() : draft.leave();
+    else if (event.key === "Escape") isUsualMode() ? talk.unread.dismiss() : draft.leave();
     else if (event.key === "ArrowUp" && !draft.text()) editLast();
     else return;
     event.preventDefault();
   }
 
-  async function pasted(event: ClipboardEvent) {
+  function pasted(event: ClipboardEvent) {
     const files = [...(event.clipboardData?.files ?? [])];
     // Office programs put a picture of the text beside it.
     const isText = ["text/plain", "text/html"].every((type) => event.clipboardData?.getData(type));
     if (!files.length || isText || !mayAttach()) return;
     event.preventDefault();
-    const to = hush()?.to;
-    const what = files.length === 1 ? files[0].name : counted(files.length, "file");
-    if (await app.confirm(`Share ${what} with ${to ? `${to} alone` : "everybody in the pool"}?`, "Share"))
-      sharing.share(
-        files.map((file) => ({ path: [file.name], file })),
-        to,
-      );
+    sharing.review(files, hush()?.to);
+  }
+
+  function insert(emoji: string) {
+    setPicking(false);
+    box.setRangeText(emoji, box.selectionStart, box.selectionEnd, "end");
+    typed();
+    box.focus();
   }
 
   return (
@@ -158,7 +167,7 @@ export function Composer() {
             </For>
           </ul>
         </Show>
-        <Show when={draft.mode().kind !== "say"}>
+        <Show when={!isUsualMode()}>
           <ModeBar mode={draft.mode()} />
         </Show>
         <div class="talk-box" data-text={draft.text()}>
@@ -171,7 +180,7 @@ export function Composer() {
             aria-autocomplete="list"
             aria-controls={names.chosen() && "talk-names"}
             aria-activedescendant={names.chosen() && `talk-name-${names.index()}`}
-            aria-describedby={draft.mode().kind === "say" ? undefined : "talk-mode"}
+            aria-describedby={isUsualMode() ? undefined : "talk-mode"}
             aria-invalid={excess() > 0}
             placeholder={hush() ? `Whisper to ${hush()?.name}` : `Write to everybody in ${pool.status().pool}`}
             onInput={typed}
@@ -188,14 +197,23 @@ export function Composer() {
             disabled={!mayAttach()}
             onClick={() => sharing.pick(hush()?.to)}
           />
+          <Tool icon={ICONS.react} label="Emoji" aria-haspopup="dialog" onClick={() => setPicking(true)} />
           <Tool
-            icon={ICONS.whisper}
-            label="Whisper"
-            aria-haspopup="menu"
-            disabled={!people.others().length}
-            onClick={(event) => setWhisperButton(event.currentTarget)}
+            icon={ICONS.microphone}
+            label="Record a voice note"
+            disabled={!mayAttach()}
+            onClick={() => setRecording(true)}
           />
-          <Tool icon={ICONS.announce} label="Announce" onClick={() => draft.announce(!people.isAdmin())} />
+          <Show when={!talk.partner}>
+            <Tool
+              icon={ICONS.whisper}
+              label="Whisper"
+              aria-haspopup="menu"
+              disabled={!people.others().length}
+              onClick={(event) => setWhisperButton(event.currentTarget)}
+            />
+            <Tool icon={ICONS.announce} label="Announce" onClick={() => draft.announce(!people.isAdmin())} />
+          </Show>
           <span class="grow small bad" aria-live="polite">
             {excess() > 0 && `${counted(excess(), "character")} too many`}
           </span>
@@ -208,6 +226,14 @@ export function Composer() {
           />
         </div>
       </div>
+      <Show when={picking()}>
+        <Dialog title="Emoji" onClose={() => setPicking(false)}>
+          <Emoji onPick={insert} />
+        </Dialog>
+      </Show>
+      <Show when={recording()}>
+        <VoiceNote to={hush()?.to} onClose={() => setRecording(false)} />
+      </Show>
       <Show when={whisperButton()} keyed>
         {(anchor) => (
           <Menu label="Whisper to" anchor={anchor} onClose={() => setWhisperButton()}>

@@ -1,16 +1,19 @@
 // The pool's conversation: the list, the composer, and a panel beside them.
 
-import { For, Index, Show, createSignal } from "solid-js";
+import { For, Index, Show, createSignal, onCleanup } from "solid-js";
 import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
 import { Icon } from "../ui/Icon";
 import { Actions } from "./Actions";
 import { Composer } from "./Composer";
+import { createDraft } from "./draft";
 import { List } from "./List";
 import { Announcements, Notices } from "./Notices";
 import { Failure, ICONS, Tool } from "./parts";
+import { createPeople } from "./people";
 import { Search } from "./Search";
-import { TalkContext, createTalk } from "./state";
+import { TalkContext, createTalk, partner, setPartner, setSought } from "./state";
+import { Threads } from "./Threads";
 import { excerpt } from "./Words";
 
 const PINNED = { name: "Announcements", icon: ICONS.pin, Content: Announcements };
@@ -43,7 +46,25 @@ function Missed() {
 }
 
 export function Conversation() {
-  const talk = createTalk();
+  const people = createPeople();
+  const draft = createDraft(people, partner);
+  const [shown, setShown] = createSignal<ReturnType<typeof createTalk>>();
+  onCleanup(() => (setSought(), setPartner()));
+  return (
+    <div class="talk">
+      <Threads isRead={!!shown()?.following() && !!shown()?.visible()} />
+      <For each={[partner()]}>
+        {(login) => {
+          const talk = setShown(createTalk(people, draft, login));
+          return <Thread talk={talk} />;
+        }}
+      </For>
+    </div>
+  );
+}
+
+function Thread(props: { talk: ReturnType<typeof createTalk> }) {
+  const { talk } = props;
   const [panel, setPanel] = createSignal<typeof PINNED>();
   const [noticed, setNoticed] = createSignal(false);
   const [app, pool] = [useApp(), usePool()];
@@ -61,7 +82,7 @@ export function Conversation() {
 
   return (
     <TalkContext.Provider value={talk}>
-      <div class="talk">
+      <div class="talk" classList={{ "talk-private": !!talk.partner }}>
         <div class="talk-bar">
           <h2 class="spoken">Conversation</h2>
           <div class="grow">

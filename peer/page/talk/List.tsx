@@ -4,15 +4,15 @@ import { Show, createEffect, createMemo, createSelector, createSignal, on, onCle
 import { Virtualizer, type VirtualizerHandle } from "virtua/solid";
 import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
-import { OfferCard } from "../files/OfferCard";
 import { Icon } from "../ui/Icon";
 import { controlsOf, focusNext, guardFocus, tabStopOf } from "./focus";
 import { CHECK_INTERVAL_MS, READ_AHEAD_ROWS } from "./limits";
-import { Heading, Message } from "./Message";
+import { Message } from "./Message";
+import { OfferRow } from "./OfferRow";
 import { ICONS } from "./parts";
 import { Proposal } from "./Proposal";
 import { type Row, continues, createRows } from "./rows";
-import { jumpTo, setSought, sought, useTalk } from "./state";
+import { setSought, sought, useTalk } from "./state";
 import { day, sameDay } from "./time";
 
 /** The height of `.talk-start`. */
@@ -46,7 +46,7 @@ export function List() {
 
   // Whatever comes or goes above the reader, the row at the top of the screen stays there.
   const shown = createMemo(
-    on(createRows(history), (rows, old) => {
+    on(createRows(history, talk.people, talk.partner), (rows, old) => {
       if (!old?.length || !list) return { rows, shift: false };
       const was = indexAt(0);
       const index = rows.lastIndexOf(old[was]);
@@ -114,7 +114,8 @@ export function List() {
     on([sought, talk.visible], async ([id, visible]) => {
       if (!id || !visible) return;
       setFollowing(false);
-      const row = await history.reach(id, () => sought() === id);
+      const offerRow = () => rows().find((it) => it.kind === "offer" && it.id === id);
+      const row = (await history.reach(id, () => sought() === id && !offerRow())) ?? offerRow();
       // The list first makes up for the rows that it has gained.
       await new Promise(requestAnimationFrame);
       if (sought() !== id) return;
@@ -180,18 +181,7 @@ export function List() {
             tabindex={tabindex()}
           />
         ) : row.kind === "offer" ? (
-          <div
-            class="talk-item"
-            classList={{ "talk-whispered": !!row.view().whispered_to }}
-            role="group"
-            aria-label={`Offer of ${row.view().author}`}
-            tabindex={tabindex()}
-          >
-            <Heading of={row.view()} />
-            <div class="talk-card">
-              <OfferCard offer={row.view()} />
-            </div>
-          </div>
+          <OfferRow offer={row.view()} tabindex={tabindex()} />
         ) : (
           <div class="talk-item" role="group" aria-label={`Proposal ${row.id}`} tabindex={tabindex()}>
             <div class="talk-card">
@@ -219,7 +209,11 @@ export function List() {
         <div class="talk-void">
           <Show when={history.complete() && !rows().length}>
             <h3>Nothing has been said yet</h3>
-            <p class="muted">Say hello, or drop a file here. It goes straight to the members' devices.</p>
+            <p class="muted">
+              {talk.partner
+                ? `Only you and @${talk.partner} can read what you write here.`
+                : "Say hello, or drop a file here. It goes straight to the members' devices."}
+            </p>
           </Show>
         </div>
         <p class="talk-start">
@@ -250,7 +244,7 @@ export function List() {
         </button>
       </Show>
       <Show when={!sought() && firstUnread() >= 0 && firstUnread() < top() && unreadSeen() !== unread.first()}>
-        <button class="talk-pill talk-above" onClick={() => jumpTo(unread.first()!)}>
+        <button class="talk-pill talk-above" onClick={() => setSought(unread.first())}>
           <Icon path={ICONS.up} /> First unread
         </button>
       </Show>

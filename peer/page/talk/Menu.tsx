@@ -1,4 +1,4 @@
-import { type ParentProps, onMount } from "solid-js";
+import { type ParentProps, onCleanup, onMount } from "solid-js";
 import { Icon } from "../ui/Icon";
 import { focusNext } from "./focus";
 
@@ -11,13 +11,20 @@ export function Menu(props: ParentProps<{ label: string; anchor: HTMLElement; on
   let menu!: HTMLDivElement;
   const items = () => [...menu.querySelectorAll("button")];
   const giveBack = () => anchor.focus({ preventScroll: true });
-  onMount(() => {
-    menu.showPopover();
+  function place() {
     const [at, own] = [anchor.getBoundingClientRect(), menu.getBoundingClientRect()];
     const top =
       at.bottom + own.height + MARGIN_PX < innerHeight ? at.bottom : Math.min(at.top, innerHeight) - own.height;
     menu.style.top = `${Math.max(top, MARGIN_PX)}px`;
     menu.style.left = `${Math.max(at.left < innerWidth / 2 ? at.left : at.right - own.width, MARGIN_PX)}px`;
+  }
+  // An item can appear after the menu has opened.
+  const sized = new ResizeObserver(place);
+  onCleanup(() => sized.disconnect());
+  onMount(() => {
+    menu.showPopover();
+    place();
+    sized.observe(menu);
     items()[0]?.focus();
   });
 

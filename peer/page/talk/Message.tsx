@@ -3,11 +3,13 @@
 import { For, Show, createEffect, createMemo, createSignal, createUniqueId } from "solid-js";
 import { moment } from "../../../proto/pages/format";
 import type { DeviceView } from "../api";
+import { plain } from "../files/parts";
+import { useTransfers } from "../files/transfers";
 import { Avatar } from "../ui/Avatar";
 import { Icon } from "../ui/Icon";
 import type { Held } from "./history";
 import { ICONS, Tool } from "./parts";
-import { type Opened, jumpTo, useTalk } from "./state";
+import { type Opened, type Subject, setSought, useTalk } from "./state";
 import { hour } from "./time";
 import { Words, excerpt } from "./Words";
 
@@ -16,12 +18,17 @@ export function Quote(props: { id: string }) {
   const { history } = useTalk();
   const [peeked, setPeeked] = createSignal<Held>();
   const quoted = createMemo(() => (peeked(), history.get(props.id)));
-  createEffect(() => quoted() || history.complete() || history.peek(props.id).then(setPeeked));
+  const { offers } = useTransfers();
+  const offer = createMemo(() => {
+    const found = offers().find((it) => it.message === props.id);
+    return found && { author: found.author, text: found.caption || plain(found.name), retracted: false };
+  });
+  createEffect(() => quoted() || offer() || history.complete() || history.peek(props.id).then(setPeeked));
   return (
-    <button type="button" class="talk-quote" onClick={() => jumpTo(props.id)}>
+    <button type="button" class="talk-quote" onClick={() => setSought(props.id)}>
       <span class="spoken">In reply to </span>
       <Show
-        when={quoted()?.view()}
+        when={quoted()?.view() ?? offer()}
         fallback={<i>{history.complete() ? "A message that is not on this device" : "An earlier message"}</i>}
       >
         {(it) => (
@@ -63,7 +70,7 @@ export function Heading(props: {
   );
 }
 
-function Reaction(props: { message: Held; sign: string }) {
+function Reaction(props: { message: Subject; sign: string }) {
   const talk = useTalk();
   const reaction = () => props.message.view().reactions.find((it) => it.sign === props.sign) ?? { by: [], count: 0 };
   const unnamed = () => reaction().count - reaction().by.length;
@@ -77,6 +84,16 @@ function Reaction(props: { message: Held; sign: string }) {
     </button>
   );
 }
+
+export const Reactions = (props: { message: Subject }) => (
+  <Show when={props.message.view().reactions.length}>
+    <div class="talk-reactions">
+      <For each={props.message.view().reactions.map((it) => it.sign)}>
+        {(sign) => <Reaction message={props.message} sign={sign} />}
+      </For>
+    </div>
+  </Show>
+);
 
 export function Message(props: { message: Held; continued: boolean; tabindex: number; place?: number; among: number }) {
   const talk = useTalk();
@@ -136,13 +153,7 @@ export function Message(props: { message: Held; continued: boolean; tabindex: nu
             <span class="badge">{view().edited ? "Announced as first written" : "Announced"}</span>
           </Show>
         </div>
-        <Show when={view().reactions.length}>
-          <div class="talk-reactions">
-            <For each={view().reactions.map((it) => it.sign)}>
-              {(sign) => <Reaction message={props.message} sign={sign} />}
-            </For>
-          </div>
-        </Show>
+        <Reactions message={props.message} />
         <div class="talk-tools">
           <Show when={approached()}>
             <Tool icon={ICONS.react} label="React" onClick={open("react")} />

@@ -6,16 +6,18 @@ import type { MessageView } from "../api";
 import { useApp, usePool } from "../context";
 import { FoundOffers } from "../files/FoundOffers";
 import { EXCERPT_CHARS_MAX, SEARCH_PAUSE_MS, SEARCH_RESULTS } from "./limits";
+import { plainText } from "./markdown";
 import { Byline, Failure } from "./parts";
 import { jumpTo } from "./state";
-import { excerpt } from "./Words";
+import { shortened } from "./Words";
 
 /** The text around the first of the words, with all of them marked. */
-function marked(text: string, words: string[]) {
-  if (!words.length) return excerpt(text);
+function marked(source: string, words: string[]) {
+  const text = plainText(source);
+  if (!words.length) return shortened(text);
   const any = new RegExp(`(${words.map((word) => word.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|")})`, "i");
   const from = Math.max(text.search(any) - EXCERPT_CHARS_MAX / 4, 0);
-  const pieces = excerpt((from ? "…" : "") + text.slice(from)).split(any);
+  const pieces = shortened((from ? "…" : "") + text.slice(from)).split(any);
   return pieces.map((piece, index) => (index % 2 ? <mark>{piece}</mark> : piece));
 }
 

@@ -1,63 +1,106 @@
-// Somebody's text with its links, mentions, `code` and **stress**. It becomes text nodes, never markup.
+// Renders a message's Markdown. Users' text becomes text nodes, never markup.
 
-import { type JSX, Show, createMemo, createSignal } from "solid-js";
-import { EXCERPT_CHARS_MAX, UNFOLDED_LINES_MAX } from "./limits";
+import { type JSX, type ParentProps, Show, createMemo, createSignal } from "solid-js";
+import { Dynamic } from "solid-js/web";
+import { useApp } from "../context";
+import { EXCERPT_CHARS_MAX, UNFOLDED_CHARS_MAX, UNFOLDED_LINES_MAX } from "./limits";
+import { type Leaf, type Piece, parse, plainText, safeUrl } from "./markdown";
+import "./words.css";
 
-const PIECE =
-  /```\n?([^]+?)\n?```\n?|`([^`\n]+)`|(?<!\S)\*\*(\S[^*\n]*)\*\*|\b(https?:\/\/[^\s<>"`\p{C}]+)|(?<![\p{L}\p{N}])@([\p{L}\p{N}._-]*[\p{L}\p{N}])/giu;
+export const shortened = (text: string): string =>
+  text.length > EXCERPT_CHARS_MAX ? `${text.slice(0, EXCERPT_CHARS_MAX)}…` : text;
 
-/** Overrides show letters in another order than they have. No script needs them; its marks and isolates stay. */
-const inOrder = (text: string) => text.replace(/[\u202d\u202e]/g, "");
+export const excerpt = (source: string): string => shortened(plainText(source));
 
-export const excerpt = (text: string) =>
-  inOrder(text.length > EXCERPT_CHARS_MAX ? `${text.slice(0, EXCERPT_CHARS_MAX)}…` : text);
-
-/** A link shows where it leads: a host in look-alike letters is spelled out, and `https://bank@thief` is none. */
-function link(found: string): JSX.Element {
-  const punctuation = found.includes("(") ? ".,;:!?'" : ".,;:!?')]";
-  let end = found.length;
-  while (punctuation.includes(found[end - 1])) end--;
-  const typed = found.slice(0, end);
-  const url = URL.canParse(typed) && new URL(typed);
-  if (!url || url.username || url.password) return found;
-  const anchor = (
+/** A link shows where it leads: a host in look-alike letters is spelled out. */
+function link(typed: string): JSX.Element {
+  const url = safeUrl(typed);
+  if (!url) return typed;
+  const isAsTyped = [url.origin, url.host].some((start) => `${typed}/`.startsWith(`${start}/`));
+  return (
     <a href={url.href} dir="ltr" target="_blank" rel="noopener noreferrer">
-      {`${typed}/`.startsWith(`${url.origin}/`) ? typed : url.href}
+      {isAsTyped ? typed : url.href}
     </a>
   );
-  return [anchor, found.slice(end)];
 }
 
-function pieces(text: string, mentions: string[]): JSX.Element {
-  const all: JSX.Element[] = [];
-  let done = 0;
-  for (const { 0: whole, 1: block, 2: code, 3: stressed, 4: address, 5: name, index } of text.matchAll(PIECE)) {
-    all.push(text.slice(done, index));
-    done = index + whole.length;
-    if (block) all.push(<code class="talk-block">{block}</code>);
-    else if (code) all.push(<code>{code}</code>);
-    else if (stressed) all.push(<strong>{pieces(stressed, mentions)}</strong>);
-    else if (address) all.push(link(address));
-    else if (mentions.some((it) => it.toLowerCase() === name.toLowerCase()))
-      all.push(<bdi class="talk-mention">{whole}</bdi>);
-    else all.push(whole);
-  }
-  return [...all, text.slice(done)];
-}
-
-export function Words(props: { text: string; mentions?: string[] }) {
-  const [unfolded, setUnfolded] = createSignal(false);
-  const lines = createMemo(() => props.text.split("\n"));
-  const text = createMemo(() => (unfolded() ? props.text : lines().slice(0, UNFOLDED_LINES_MAX).join("\n")));
-  const mentions = createMemo(() => props.mentions ?? [], [], { equals: (a, b) => a.join() === b.join() });
+function Spoiler(props: ParentProps) {
+  const [shown, setShown] = createSignal(false);
+  let revealed!: HTMLSpanElement;
   return (
     <>
-      <p class="talk-words" dir="auto">
-        {pieces(inOrder(text()), mentions())}
-      </p>
-      <Show when={lines().length > UNFOLDED_LINES_MAX}>
+      <Show when={!shown()}>
+        <button class="talk-spoiler" onClick={() => (setShown(true), revealed.focus())}>
+          Show spoiler
+        </button>
+      </Show>
+      <span ref={revealed} class="talk-revealed" tabindex="-1" hidden={!shown()}>
+        {shown() && props.children}
+      </span>
+    </>
+  );
+}
+
+function Fence(props: { of: Leaf }) {
+  const { attempt, notify } = useApp();
+  const copy = async () => {
+    await navigator.clipboard.writeText(props.of.text);
+    notify("Copied.");
+  };
+  return (
+    <div class="talk-fence" dir="ltr">
+      <div class="talk-fence-bar">
+        <span>{props.of.language}</span>
+        <button class="talk-link" onClick={() => attempt(copy())}>
+          Copy code
+        </button>
+      </div>
+      <pre>
+        <code>{props.of.text}</code>
+      </pre>
+    </div>
+  );
+}
+
+function render(piece: Piece, mentions: string[]): JSX.Element {
+  if (typeof piece === "string") return piece;
+  if ("leaf" in piece) {
+    if (piece.leaf === "fence") return <Fence of={piece} />;
+    if (piece.leaf === "code") return <code>{piece.text}</code>;
+    if (piece.leaf === "url") return link(piece.text);
+    const isMember = mentions.some((login) => `@${login}`.toLowerCase() === piece.text.toLowerCase());
+    return isMember ? <bdi class="talk-mention">{piece.text}</bdi> : piece.text;
+  }
+  const children = () => piece.children.map((child) => render(child, mentions));
+  if (piece.tag === "spoiler") return <Spoiler>{children()}</Spoiler>;
+  // A label could name another site than the link's, so the address stands beside it.
+  if (piece.href) return [children(), " (", link(piece.href), ")"];
+  return (
+    <Dynamic component={piece.tag} start={piece.start} dir={piece.tag === "p" ? "auto" : undefined}>
+      {children()}
+    </Dynamic>
+  );
+}
+
+export function Words(props: { text: string; mentions?: string[] }): JSX.Element {
+  const [unfolded, setUnfolded] = createSignal(false);
+  const text = createMemo(() => props.text);
+  const mentions = createMemo(() => props.mentions ?? [], [], { equals: (a, b) => a.join() === b.join() });
+  const isLong = createMemo(() => text().length > UNFOLDED_CHARS_MAX || text().split("\n").length > UNFOLDED_LINES_MAX);
+  // Folding clips the whole message. Cutting its source could open a spoiler.
+  return (
+    <>
+      <div
+        class="talk-words"
+        classList={{ "talk-folded": isLong() && !unfolded() }}
+        dir="auto"
+        onFocusIn={(event) => event.target.matches(":focus-visible") && setUnfolded(true)}
+      >
+        {parse(text()).map((piece) => render(piece, mentions()))}
+      </div>
+      <Show when={isLong()}>
         <button class="talk-link" aria-expanded={unfolded()} onClick={() => setUnfolded(!unfolded())}>
-          {unfolded() ? "Show less" : `Show all ${lines().length} lines`}
+          {unfolded() ? "Show less" : "Show more"}
         </button>
       </Show>
     </>

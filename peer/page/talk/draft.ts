@@ -2,7 +2,7 @@
 //
 // Every audience has a text of its own: words typed as a whisper never turn up in a message to everybody.
 
-import { batch } from "solid-js";
+import { batch, createComputed, on } from "solid-js";
 import type { MessageView } from "../api";
 import { useApp } from "../context";
 import type { People } from "./people";
@@ -24,7 +24,8 @@ const SAY: Mode = { kind: "say" };
 const whisperTo = (to: string): Mode => ({ kind: "whisper", hush: { name: to, to } });
 const audience = (mode: Mode) => (mode.kind === "edit" ? "edit" : mode.hush ? `to ${mode.hush.name}` : "all");
 
-export function createDraft(people: People) {
+/** While `partner` names somebody, leaving a mode leads back to a whisper, never to the whole pool. */
+export function createDraft(people: People, partner: () => string | undefined) {
   const { device } = useApp();
   const [mode, setMode] = createStored<Mode>("sessionStorage", "mode", SAY);
   const [texts, setTexts] = createStored<Record<string, string | undefined>>("sessionStorage", "texts", {});
@@ -58,11 +59,14 @@ export function createDraft(people: People) {
     if (letter.mode.kind !== "announce") queue = sent;
   }
 
+  const base = () => (partner() ? whisperTo(partner()!) : SAY);
   function leave() {
     const now = mode();
     if (now.kind === "edit") setText("");
-    setMode(now.kind === "edit" ? now.back : SAY);
+    setMode(now.kind === "edit" ? now.back : base());
   }
+
+  createComputed(on(partner, () => setMode(base()), { defer: true }));
 
   return {
     mode,

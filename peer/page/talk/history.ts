@@ -37,7 +37,8 @@ export interface Reader {
 const equals = (old: MessageView, now: MessageView) =>
   (old.retracted && !now.retracted) || JSON.stringify(old) === JSON.stringify(now);
 
-export function createHistory(reader: Reader) {
+/** With `partner`, it holds only the whispers between this account and that person. */
+export function createHistory(reader: Reader, partner?: string) {
   const { device } = useApp();
   const pool = usePool();
   const [messages, setMessages] = createSignal<Held[]>([]);
@@ -62,7 +63,9 @@ export function createHistory(reader: Reader) {
   }
 
   const ask = (limit: number, before?: string) =>
-    device.ask("history", { limit: Math.min(limit, PAGE_MESSAGES_MAX), before });
+    partner
+      ? device.ask("whispers", { with: partner, limit: Math.min(limit, PAGE_MESSAGES_MAX), before })
+      : device.ask("history", { limit: Math.min(limit, PAGE_MESSAGES_MAX), before });
   const read = async (limit: number, before?: string) => (await ask(limit, before)).map(hold);
 
   function replace(all: Held[], isComplete: boolean) {
@@ -155,8 +158,8 @@ export function createHistory(reader: Reader) {
 
   const find = (id: string) => [held.get(id)].find((one) => one && listed.has(one));
 
-  pool.on("message", ({ id }) => {
-    if (find(id)) return;
+  pool.on("message", ({ id, whispered_to }) => {
+    if (find(id) || (partner && !whispered_to)) return;
     if (unplaced.size < FLOOD_MESSAGES_MAX) unplaced.add(id);
     else doubted = true;
     void catchUp();

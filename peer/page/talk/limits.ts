@@ -22,7 +22,8 @@ export const LISTS_INTERVAL_MS = 30_000;
 export const GROUP_MS = 5 * 60_000;
 /** A heading comes again after about so many, so that one is always near. */
 export const GROUP_MESSAGES = 16;
-/** A message with more lines is folded. */
+/** A message with more lines or characters is folded. */
+export const UNFOLDED_CHARS_MAX = 1_500;
 export const UNFOLDED_LINES_MAX = 20;
 export const EXCERPT_CHARS_MAX = 200;
 /** More messages at once are spoken as their number. */

@@ -6,6 +6,7 @@ import { useTransfers } from "../files/transfers";
 import type { Held, History } from "./history";
 import { GROUP_MESSAGES, GROUP_MS, PROPOSAL_LIFE_MS } from "./limits";
 import { createProposals } from "./lists";
+import type { People } from "./people";
 import { sameDay } from "./time";
 
 type Card<Kind, View> = { kind: Kind; id: string; at_ms: number; view: Accessor<View> };
@@ -34,14 +35,17 @@ export const proposalCards = (list: Accessor<ProposalView[] | undefined>) =>
     (it) => it.closes_at_ms - PROPOSAL_LIFE_MS,
   );
 
-export function createRows(history: History): Accessor<Row[]> {
+/** With `partner`, it has only the offers that were whispered to or by that person, and no proposals. */
+export function createRows(history: History, people: People, partner?: string): Accessor<Row[]> {
+  const all = useTransfers().offers;
   const offers = cards(
     "offer",
-    useTransfers().offers,
-    (it) => it.id,
+    () => all().filter((it) => !partner || people.isBetween(it, partner)),
+    // A daemon of an earlier release gives no message id.
+    (it) => it.message ?? it.id,
     (it) => it.at_ms,
   );
-  const proposals = proposalCards(createProposals().value);
+  const proposals = partner ? () => [] : proposalCards(createProposals().value);
   return createMemo(() => {
     const others = [...offers(), ...proposals()].sort((a, b) => a.at_ms - b.at_ms);
     const messages: Row[] = history.messages();

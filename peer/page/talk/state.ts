@@ -1,41 +1,51 @@
 // What the parts of the conversation share.
 
-import { createContext, createEffect, createSignal, onCleanup, useContext } from "solid-js";
+import { createContext, createEffect, createSignal, useContext } from "solid-js";
 import type { MessageView } from "../api";
 import { useApp } from "../context";
+import { createModeration } from "../people/moderation";
 import { go } from "../shell/route";
-import { createDraft } from "./draft";
+import type { Draft } from "./draft";
 import { type Held, createHistory } from "./history";
 import { createNotices } from "./lists";
-import { createPeople } from "./people";
+import type { People } from "./people";
 import { createUnread } from "./unread";
 
 /** The message that the list is to go to. */
 export const [sought, setSought] = createSignal<string>();
 
+/** The login name of the person whose whispers are shown instead of the whole conversation. */
+export const [partner, setPartner] = createSignal<string>();
+
+/** Shows the whispers with one person, or without `login` the whole conversation, from any section. */
+export function showWhispers(login?: string) {
+  go("talk");
+  setPartner(login);
+}
+
 /** Shows a message in its place, from any section. */
 export function jumpTo(id: string) {
-  go("talk");
+  showWhispers();
   setSought(id);
 }
 
 /** What is open about one message. It lives outside of the list, whose rows come and go. */
-export type Opened = { what: "menu" | "react" | "report"; message: Held; anchor: HTMLElement };
+export type Opened = { what: "menu" | "react" | "report"; message: Subject; anchor: HTMLElement };
+/** A message, or a file offer in the shape of one. */
+export type Subject = Pick<Held, "id" | "view"> & { kind: "message" | "offer" };
 
-export function createTalk() {
+export function createTalk(people: People, draft: Draft, partner?: string) {
   const app = useApp();
-  const people = createPeople();
   /** The list is at its end, and stays there as more comes. */
   const [following, setFollowing] = createSignal(true);
   const [visible, setVisible] = createSignal(false);
   const [opened, open] = createSignal<Opened>();
   const watching = () => following() && visible();
-  const unread = createUnread(people, watching);
-  const history = createHistory({ following, opened: unread.opened, arrived: unread.arrived });
+  const unread = createUnread(people, watching, partner);
+  const history = createHistory({ following, opened: unread.opened, arrived: unread.arrived }, partner);
   createEffect(
     () => watching() && history.ready() && unread.readUpTo(history.messages().at(-1) ?? { id: "", at_ms: 0 }),
   );
-  onCleanup(() => setSought());
 
   // The device names only the first few who have reacted.
   const [ownSigns, setOwnSigns] = createSignal<Record<string, boolean>>({});
@@ -49,9 +59,11 @@ export function createTalk() {
     if (done) setOwnSigns({ ...ownSigns(), [`${message.id} ${sign}`]: !remove });
   }
 
-  const [draft, pinned] = [createDraft(people), createNotices("announcement")];
+  const pinned = createNotices("announcement");
   const isPinned = (id: string) => !!pinned.value()?.list.some((it) => it.id === id);
   return {
+    partner,
+    moderation: createModeration(),
     people,
     history,
     unread,

@@ -13,8 +13,8 @@ type Place = { id: string; at_ms: number };
 
 const sentence = (it: MessageView) => `${it.author}${it.whispered_to ? " whispers" : ""}: ${excerpt(it.text)}`;
 
-export function createUnread(people: People, watching: () => boolean) {
-  const [last, setLast] = createStored<Place | null>("localStorage", "read", null);
+export function createUnread(people: People, watching: () => boolean, partner?: string) {
+  const [last, setLast] = createStored<Place | null>("localStorage", partner ? `read/${partner}` : "read", null);
   const [count, setCount] = createSignal(0);
   /** The message above which the line stands. It stays after reading, until the reader writes or more is missed. */
   const [first, setFirst] = createSignal<string>();
@@ -43,8 +43,9 @@ export function createUnread(people: People, watching: () => boolean) {
     },
 
     arrived(messages: MessageView[]) {
-      const news = ofOthers(messages);
+      let news = ofOthers(messages);
       if (!watching()) add(news);
+      news = news.filter((it) => !it.muted);
       if (!news.length || spoken().length > 2 * SPOKEN_MESSAGES_MAX) return;
       const text =
         news.length > SPOKEN_MESSAGES_MAX ? counted(news.length, "new message") : news.map(sentence).join("\n");

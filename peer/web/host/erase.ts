@@ -17,6 +17,8 @@ export async function eraseStorage() {
       request.onsuccess = erased;
       request.onerror = () => failed(request.error);
     });
+    // It holds the favourite emoji.
+    indexedDB.deleteDatabase("emoji-picker-element-en");
     localStorage.clear();
     sessionStorage.clear();
   });

@@ -78,6 +78,8 @@ async function connect(): Promise<Device> {
     offer(picked, options) {
       const name = crypto.randomUUID();
       post({ type: "picked", name, picked: picked.map(({ path, file }) => ({ path: [...path], file })) });
+      if (options?.preview)
+        return lines.ask("send_captioned", { paths: [name], to: options.to, preview: options.preview }, options);
       return lines.ask(options?.to ? "whisper_files" : "send", { paths: [name], to: options?.to }, options);
     },
     files: (offer) =>

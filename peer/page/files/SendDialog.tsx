@@ -1,0 +1,141 @@
+// Shows files before they are sent: their pictures, a caption, and what happens to their location data.
+
+import { For, type JSX, Show, createResource, createSignal, onCleanup } from "solid-js";
+import { bytes, counted } from "../../../proto/pages/format";
+import { usePool } from "../context";
+import type { Picked } from "../device";
+import { Dialog } from "../ui/Dialog";
+import { Icon } from "../ui/Icon";
+import { isFromCamera, isPictureName } from "./media";
+import { withoutMetadata } from "./metadata";
+import { createObjectUrls } from "./objectUrls";
+import { ICONS, Name, plain } from "./parts";
+
+/** As in proto/src/limits.rs. */
+const CAPTION_CHARS_MAX = 1_000;
+/** Each picture that is shown is decoded at its full size. */
+const SHOWN_MAX = 12;
+const NAMED_MAX = 3;
+
+export type Reviewed = { picked: Picked[]; caption: string };
+
+/** Returns the photos and videos among the picked files. Those inside folders are sent as they are. */
+export const cameraFiles = (picked: Picked[]): File[] =>
+  picked.flatMap(({ path, file }) => (path.length === 1 && file && isFromCamera(file) ? [file] : []));
+
+type Props = { picked: Picked[]; to?: string; onSend(reviewed: Reviewed): void; onClose(): void };
+
+export function SendDialog(props: Props): JSX.Element {
+  const pool = usePool();
+  const objectUrl = createObjectUrls();
+  const [picked, setPicked] = createSignal(props.picked);
+  const [caption, setCaption] = createSignal("");
+  const [strips, setStrips] = createSignal(true);
+  const tops = () => picked().filter((it) => it.path.length === 1);
+  const excess = () => [...caption()].length - CAPTION_CHARS_MAX;
+  let isOpen = true;
+  onCleanup(() => (isOpen = false));
+
+  const [cleaned] = createResource(async () => {
+    const all = new Map<File | undefined, File>();
+    for (const file of cameraFiles(props.picked)) {
+      const clean = isOpen && (await withoutMetadata(file).catch(() => undefined));
+      if (clean) all.set(file, new File([clean], file.name, { type: file.type }));
+    }
+    return all;
+  });
+  const unchanged = () => cameraFiles(picked()).filter((file) => cleaned() && !cleaned()!.has(file));
+  const maySend = () => excess() <= 0 && !(strips() && cleaned.loading);
+
+  function remove({ path: [top] }: Picked) {
+    if (!setPicked(picked().filter((it) => it.path[0] !== top)).length) props.onClose();
+  }
+
+  function send(event: Event) {
+    event.preventDefault();
+    if (!maySend()) return;
+    const clean = (it: Picked) => ({ ...it, file: cleaned()!.get(it.file) ?? it.file });
+    props.onSend({ picked: strips() ? picked().map(clean) : picked(), caption: caption().trim() });
+  }
+
+  function pressed(event: KeyboardEvent) {
+    const hasKeyboard = matchMedia("(pointer: fine)").matches;
+    if (event.key === "Enter" && hasKeyboard && !event.shiftKey && !event.isComposing) send(event);
+  }
+
+  function tile(item: Picked) {
+    const name = item.path[0];
+    const [url, setUrl] = createSignal(item.file && isPictureName(name) ? objectUrl(item.file) : undefined);
+    return (
+      <li>
+        <Show when={url()} fallback={<Icon path={item.file ? ICONS.file : ICONS.folder} />}>
+          <img src={url()} alt="" decoding="async" onError={() => setUrl()} />
+        </Show>
+        <span class="small">
+          <Name of={name} />
+        </span>
+        <button type="button" aria-label={`Remove ${plain(name)}`} onClick={() => remove(item)}>
+          ✕
+        </button>
+      </li>
+    );
+  }
+
+  return (
+    <Dialog
+      title={props.to ? `Share with ${props.to} alone` : `Share with ${pool.status().pool}`}
+      onClose={props.onClose}
+    >
+      <form class="stack" classList={{ "files-whispered": !!props.to }} onSubmit={send}>
+        <ul class="plain files-picked">
+          <For each={tops().slice(0, SHOWN_MAX)}>{tile}</For>
+        </ul>
+        <Show when={tops().length > SHOWN_MAX}>
+          <p class="muted small">And {tops().length - SHOWN_MAX} more</p>
+        </Show>
+        <textarea
+          autofocus={matchMedia("(pointer: fine)").matches}
+          rows="2"
+          dir="auto"
+          aria-label="Caption"
+          aria-invalid={excess() > 0}
+          placeholder="Add a caption"
+          onInput={(event) => setCaption(event.target.value)}
+          onKeyDown={pressed}
+        />
+        <Show when={cameraFiles(picked()).length > unchanged().length}>
+          <label class="ui-tick">
+            <input type="checkbox" checked={strips()} onChange={(event) => setStrips(event.target.checked)} />
+            Remove location and camera data
+          </label>
+        </Show>
+        <Show when={unchanged().length}>
+          <p class="note warn small" role="status">
+            Sent unchanged, with any location data:{" "}
+            <bdi>
+              {unchanged()
+                .slice(0, NAMED_MAX)
+                .map((it) => plain(it.name))
+                .join(", ")}
+            </bdi>
+            {unchanged().length > NAMED_MAX && ` and ${unchanged().length - NAMED_MAX} more`}. It can be removed only
+            from intact JPEG, PNG and WebP pictures.
+          </p>
+        </Show>
+        <Show when={tops().some((it) => !it.file)}>
+          <p class="note warn small">Files inside folders are sent unchanged, with any location data.</p>
+        </Show>
+        <div class="row">
+          <span class="grow small" classList={{ bad: excess() > 0, muted: excess() <= 0 }} aria-live="polite">
+            {excess() > 0
+              ? `${counted(excess(), "character")} too many`
+              : bytes(picked().reduce((sum, it) => sum + (it.file?.size ?? 0), 0))}
+          </span>
+          <button class="primary" disabled={!maySend()}>
+            Share
+          </button>
+        </div>
+      </form>
+    </Dialog>
+  );
+}

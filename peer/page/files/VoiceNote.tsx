@@ -1,0 +1,107 @@
+// Records a voice note, plays it back, and shares it as a sound file.
+
+import { type JSX, Match, Switch, createSignal, onCleanup } from "solid-js";
+import { Dialog } from "../ui/Dialog";
+import { sentence } from "../ui/sentence";
+import { createObjectUrls } from "./objectUrls";
+import { useSharing } from "./Sharing";
+
+const SECONDS_MAX = 600;
+const BITS_PER_SECOND = 32_000;
+/** Media types with their extensions, the preferred first. */
+const FORMATS = [
+  ["audio/webm;codecs=opus", "weba"],
+  ["audio/ogg;codecs=opus", "ogg"],
+  ["audio/mp4", "m4a"],
+];
+
+const twoDigits = (value: number) => `${value}`.padStart(2, "0");
+
+function fileName(extension: string) {
+  const now = new Date();
+  const day = [now.getFullYear(), now.getMonth() + 1, now.getDate()].map(twoDigits).join("-");
+  return `Voice note ${day} ${[now.getHours(), now.getMinutes(), now.getSeconds()].map(twoDigits).join(".")}.${extension}`;
+}
+
+function explain(error: Error) {
+  if (error.name === "NotAllowedError") return "Allow the microphone for this site in the browser, and try again.";
+  return error.name === "NotFoundError" ? "This device has no microphone." : sentence(error);
+}
+
+export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element {
+  const [sharing, objectUrl] = [useSharing(), createObjectUrls()];
+  const [seconds, setSeconds] = createSignal<number>();
+  const [note, setNote] = createSignal<File>();
+  const [failure, setFailure] = createSignal<string>();
+  const stopped = new AbortController();
+  onCleanup(() => stopped.abort());
+
+  async function record() {
+    const format = FORMATS.find(([type]) => window.MediaRecorder?.isTypeSupported(type));
+    if (!format || !navigator.mediaDevices) throw new Error("this browser cannot record sound");
+    const stream = await navigator.mediaDevices.getUserMedia({ audio: true });
+    let timer: ReturnType<typeof setInterval> | undefined;
+    try {
+      // The dialog may have closed while the browser asked for permission.
+      if (stopped.signal.aborted) return;
+      const recorder = new MediaRecorder(stream, { mimeType: format[0], audioBitsPerSecond: BITS_PER_SECOND });
+      const recorded = new Promise<BlobEvent>((resolve) => (recorder.ondataavailable = resolve));
+      stopped.signal.onabort = () => recorder.stop();
+      recorder.start();
+      const began = performance.now();
+      setSeconds(0);
+      timer = setInterval(
+        () => setSeconds(Math.floor((performance.now() - began) / 1000)) >= SECONDS_MAX && stopped.abort(),
+        250,
+      );
+      const { data } = await recorded;
+      if (!data.size) throw new Error("nothing was recorded");
+      setNote(new File([data], fileName(format[1]), { type: format[0] }));
+    } finally {
+      clearInterval(timer);
+      stream.getTracks().forEach((track) => track.stop());
+    }
+  }
+  record().catch((error) => setFailure(explain(error)));
+
+  function send(file: File) {
+    sharing.share([{ path: [file.name], file }], props.to);
+    props.onClose();
+  }
+  const focus = (button: HTMLElement) => queueMicrotask(() => button.focus());
+
+  return (
+    <Dialog title={props.to ? `Voice note to ${props.to} alone` : "Voice note"} onClose={props.onClose}>
+      <Switch fallback={<p role="status">Waiting for the microphone…</p>}>
+        <Match when={failure()}>
+          <p class="note bad" role="alert">
+            {failure()}
+          </p>
+        </Match>
+        <Match when={note()} keyed>
+          {(file) => (
+            <div class="files-player stack">
+              <audio controls src={objectUrl(file)} aria-label="Your recording" />
+              <div class="row">
+                <button ref={focus} class="primary" onClick={() => send(file)}>
+                  Send voice note
+                </button>
+                <button onClick={() => props.onClose()}>Discard</button>
+              </div>
+            </div>
+          )}
+        </Match>
+        <Match when={seconds() !== undefined}>
+          <div class="row">
+            <p class="grow files-recording" role="timer">
+              Recording {Math.floor(seconds()! / 60)}:{twoDigits(seconds()! % 60)}
+            </p>
+            <button ref={focus} class="primary" onClick={() => stopped.abort()}>
+              Stop
+            </button>
+          </div>
+        </Match>
+      </Switch>
+    </Dialog>
+  );
+}

@@ -1,0 +1,33 @@
+// Recognizes pictures, sound and video by their file names.
+
+const PLAYABLE = new Map(
+  Object.entries({
+    aac: "audio/aac",
+    flac: "audio/flac",
+    m4a: "audio/mp4",
+    mp3: "audio/mpeg",
+    oga: "audio/ogg",
+    ogg: "audio/ogg",
+    opus: "audio/ogg",
+    wav: "audio/wav",
+    weba: "audio/webm",
+    m4v: "video/mp4",
+    mov: "video/mp4",
+    mp4: "video/mp4",
+    ogv: "video/ogg",
+    webm: "video/webm",
+  }),
+);
+
+/** Never SVG, which is a document. */
+export const isPictureName = (name: string): boolean => /\.(png|jpe?g|jfif|gif|webp|avif)$/i.test(name);
+
+/** Returns the media type of a sound or video file. */
+export const playableType = (name: string): string | undefined =>
+  PLAYABLE.get(/\.(\w+)$/.exec(name)?.[1].toLowerCase() ?? "");
+
+/** Returns whether cameras make such files, which may then say where they were taken. */
+export const isFromCamera = ({ name, type }: File): boolean =>
+  isPictureName(name) ||
+  /\.(hei[cf]|jxl|tiff?|dng|cr[23]|nef|arw|orf|raf|rw2|3gp|avi|mkv)$/i.test(name) ||
+  /^(image\/(?!svg)|video\/(?!mp2t))/.test(playableType(name) ?? type);

@@ -1,0 +1,25 @@
+// Gets the files of an offer that somebody wants to see or hear now.
+
+import { onCleanup } from "solid-js";
+import { bytes } from "../../../proto/pages/format";
+import type { OfferView } from "../api";
+import { useApp } from "../context";
+import type { HeldFile } from "../device";
+import { OPENED_BYTES_MAX, usePreviews } from "./previews";
+import { useTransfers } from "./transfers";
+
+/** Returns a function that fetches an offer unless it is here. The fetch stops when the calling component goes. */
+export function createOpener(): (offer: OfferView) => Promise<HeldFile[]> {
+  const [{ device }, transfers, previews] = [useApp(), useTransfers(), usePreviews()];
+  const gone = new AbortController();
+  onCleanup(() => gone.abort());
+  return async (offer) => {
+    if (!offer.this_device && !transfers.isComplete(offer.id)) {
+      if (transfers.download(offer.id)) throw new Error("its download has not finished");
+      if (offer.bytes > OPENED_BYTES_MAX) throw new Error(`it is over ${bytes(OPENED_BYTES_MAX)}: download it first`);
+      if (!offer.seeders && !transfers.isOffererHere(offer)) throw new Error("nobody who has it is here");
+      await previews.open(offer, gone.signal);
+    }
+    return device.files(offer.id);
+  };
+}
