@@ -11,6 +11,7 @@
 //!     session.lock           held while refreshing tokens, since a refresh token is single-use
 //!     pools.json             the cached pool list, for when the cluster is unreachable
 //!     contacts.json, .lock   the keys of other pool members, and which are verified
+//!     blocked.json           the people whom this device has blocked or muted
 //!     retention.json         this device's message retention in seconds, by pool
 //!     POOL.commits           the cached copy of a pool's ledger
 //!     resync.json, POOL.fork the session ticket, and a pool's fork, for a restore of the cluster

@@ -88,6 +88,8 @@ export function Composer() {
     draft.mode().kind === "say" || (draft.mode().kind === "whisper" && hush()?.to === talk.partner);
   const names = createCompletion(() => box, people.others, typed);
   const hush = () => draft.mode().hush;
+  const outbox = () =>
+    draft.outbox().filter(({ mode }) => !talk.partner || mode.hush?.to?.split("/")[0] === talk.partner);
   const excess = createMemo(() => [...draft.text()].length - TEXT_CHARS_MAX);
   const maySend = () => !!draft.text().trim() && excess() <= 0;
   const mayAttach = () => !hush() || !!hush()?.to;
@@ -148,7 +150,7 @@ export function Composer() {
   return (
     <div class="talk-foot">
       <div class="talk-outbox">
-        <For each={draft.outbox()}>{(letter) => <Unsent letter={letter} />}</For>
+        <For each={outbox()}>{(letter) => <Unsent letter={letter} />}</For>
       </div>
       <div class="talk-composer" classList={{ "talk-hushed": !!hush() }}>
         <Show when={names.choices().length}>
