@@ -91,7 +91,8 @@ pub(super) async fn list_offers(context: &Context, args: OffersArgs) -> Result<(
         match local.request_and_wait(Request::Offers, drop).await? {
             Reply::Offers(offers) => context.print(&offers, |offers| {
                 for offer in offers {
-                    say!("{}  {}", print::format_offer(offer), print::format_local_time(offer.at_ms));
+                    let time = format!("  {}", print::format_local_time(offer.at_ms));
+                    say!("{}", print::format_offer_with(offer, &time));
                 }
             }),
             other => return Err(unexpected_reply_error(&other)),

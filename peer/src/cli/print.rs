@@ -191,8 +191,13 @@ pub(super) fn format_offer_metadata(marks: &crate::api::OfferMetadata) -> String
 
 /// Formats a file offer on one line, followed by its caption and reactions.
 pub(super) fn format_offer(offer: &OfferView) -> String {
+    format_offer_with(offer, "")
+}
+
+/// Like [`format_offer`], with `suffix` at the end of the first line.
+pub(super) fn format_offer_with(offer: &OfferView, suffix: &str) -> String {
     wrap_to_terminal(format!(
-        "{}  {}  {}  from {}{}{}{}",
+        "{}  {}  {}  from {}{}{}{suffix}{}",
         &offer.id[..offer.id.len().min(12)],
         sanitize_line(&offer.name),
         format_size(offer.bytes, offer.files),
