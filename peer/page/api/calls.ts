@@ -24,6 +24,11 @@ interface Replies extends Record<WithoutResult, void> {
   receipts: Payload<"receipts">;
   undelivered: Payload<"undelivered">;
   privacy: Payload<"privacy">;
+  whispers: Payload<"history">;
+  whisper_threads: Payload<"whisper_threads">;
+  moderation: Payload<"moderation">;
+  send_captioned: Payload<"offered">;
+  thumbnails: Payload<"thumbnails">;
   offers: Payload<"offers">;
   contents: Payload<"contents">;
   send: Payload<"offered">;

@@ -50,9 +50,11 @@ export type BoardView =
 
 export type BrowserIceServer = { urls: Array<string>, username: string, credential: string };
 
+export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview: Preview, portable?: boolean, exclude?: Array<string>, gitignore?: boolean };
+
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 
-export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean };
+export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
 export type ControlLine = { "kind": "abort", id: number };
 
@@ -173,9 +175,17 @@ export type MemberView = { account_id: string, login_name: string, display_name:
 
 export type MessageRef = { id: string, short_id: string };
 
-export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, unmatched_mentions?: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, delivery?: DeliveryView, edited_since_announced?: boolean };
+export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, unmatched_mentions?: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, delivery?: DeliveryView, edited_since_announced?: boolean, muted: boolean };
 
 export type MirrorView = { disk_bytes: number | null, used_bytes: number, offers: number, fetching: number, folder: string };
+
+export type ModerationRequest =
+  | { "what": "show" }
+  | { "what": "block", person: string, on: boolean }
+  | { "what": "mute", person: string, on: boolean }
+  | { "what": "admins_delete", on: boolean };
+
+export type ModerationView = { blocked: Array<string>, muted: Array<string>, admins_delete: boolean };
 
 export type MotionText =
   | { "ban": { person: string } }
@@ -198,7 +208,7 @@ export type NewInvite = { link: string, web_link: string | null, expires_ms: num
 
 export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, edited_since_announced: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
-export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean };
+export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
 
@@ -244,6 +254,8 @@ export type PoolsRequest =
   | { "kind": "report", pool: string, device: string, cheat: "flood" | "wrong-bytes" | "bad-signature" | "swallowed" }
   | { "kind": "reports", pool: string }
   | { "kind": "dismiss_reports", pool: string, device: string };
+
+export type Preview = { caption: string, thumbnails: Array<Thumbnail> };
 
 export type PrivacySettings = { read_marks: boolean, typing: boolean };
 
@@ -322,6 +334,9 @@ export type Reply =
   | { "undelivered": number }
   | { "privacy": PrivacySettings }
   | { "found": { messages: Array<MessageView>, before: string | null } }
+  | { "whisper_threads": Array<WhisperThread> }
+  | { "moderation": ModerationView }
+  | { "thumbnails": Array<Thumbnail> }
   | { "offers": Array<OfferView> }
   | { "contents": ContentsView }
   | { "kept": StoredMessageView }
@@ -367,6 +382,11 @@ export type Request =
   | { "kind": "typing", active: boolean }
   | { "kind": "activity" }
   | { "kind": "privacy", read_marks?: boolean | null, typing?: boolean | null }
+  | { "kind": "whispers", with: string, limit: number, before?: string | null }
+  | { "kind": "whisper_threads" }
+  | { "kind": "moderation" } & ModerationRequest
+  | { "kind": "send_captioned" } & CaptionedOffer
+  | { "kind": "thumbnails", message: string }
   | { "kind": "offers" }
   | { "kind": "contents", offer: string }
   | { "kind": "send", paths: Array<string>, portable?: boolean }
@@ -479,6 +499,8 @@ export type SvgCursor = { layer: string, bounds: [number, number, number, number
 
 export type TabMeasurements = { servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
+export type Thumbnail = { name: string, jpeg: string };
+
 export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, relays_files: boolean, accepted: Array<AcceptedDevice> };
 
 export type UnreadCounts = { pool_id: string, messages: number, whispers: number, mentions: number, announcements: number, more: boolean };
@@ -492,7 +514,7 @@ export type UploadLine =
   | { event: UploadEvent }
   | ReplyBody;
 
-export type UploadRequest = { pool: string, to?: string, items: Array<UploadItem> };
+export type UploadRequest = { pool: string, to?: string, items: Array<UploadItem>, preview?: Preview };
 
 export type UploadView = { offer: string, name: string, bytes: number, paused: string | null, receivers: Array<ReceiverView> };
 
@@ -503,3 +525,5 @@ export type Verdict =
   | "unknown";
 
 export type WarningView = { text: string, cause?: string | null, remedy?: Remedy | null };
+
+export type WhisperThread = { with: string, received_ms: number | null };

@@ -8,8 +8,7 @@ import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
 import { Loaded } from "../ui/Loaded";
 import "./delivery.css";
-import type { Held } from "./history";
-import { useTalk } from "./state";
+import { type Subject, useTalk } from "./state";
 
 /** Each state has its own shape, so that colour is not the only cue. */
 export const MARKS: Record<DeliveryState, string> = {
@@ -52,7 +51,7 @@ export const Mark = (props: {
   </span>
 );
 
-export function DeliveryDialog(props: { message: Held; onClose: () => void }): JSX.Element {
+export function DeliveryDialog(props: { message: Subject; onClose: () => void }): JSX.Element {
   const { device } = useApp();
   const [receipts, { refetch }] = createResource(
     () => props.message.view(),

@@ -15,6 +15,7 @@ const WITHOUT_FILE: [(&str, &str); 10] = [
     ("contacts.json", "and verify your contacts again"),
     ("retention.json", "and set your limits again: rockpool pool keep"),
     ("privacy.json", "and set again: rockpool privacy"),
+    ("blocked.json", "and set again: rockpool block, rockpool mute"),
     ("transfers.json", "and set again: rockpool limit, rockpool accept"),
     ("lan.json", "and set it again: rockpool lan off"),
     ("/pools.json", "to fetch it from the cluster again"),

@@ -7,6 +7,7 @@ mod commits;
 mod compat;
 pub mod contacts;
 mod damage;
+pub(crate) mod ignored;
 mod lan;
 mod mirrors;
 pub(crate) mod password_form;

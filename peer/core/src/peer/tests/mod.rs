@@ -17,6 +17,8 @@ mod membership;
 mod messaging;
 mod misbehaviour;
 mod missed_messages;
+mod moderation;
+mod previews;
 mod priority;
 mod rate_limits;
 mod recorded;
