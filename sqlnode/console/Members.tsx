@@ -6,20 +6,35 @@ import { type Cluster, type Member, type Overview, ask, createAction } from "./a
 import { type Format, duration, ofMember, short, shown } from "./figures";
 import { type Column, Confirm, Copyable, Dialog, Panel, Problem, Table, Tile } from "./parts";
 import { type Chart, Plots } from "./Plots";
+import { UserAddresses } from "./UserAddresses";
+
+const cores: Format = (used) => `${Number((used * 100).toFixed(used < 0.1 ? 1 : 0))} %`;
 
 const CHARTS: Chart[] = [
   {
     title: "Statements a second",
-    lines: { statements: "done", failures: "failed", retries: "retried" },
+    lines: { statements: "of clients", failures: "failed", retries: "retried", service: "of the node" },
     format: short,
+    idle: "no statement ran",
   },
-  { title: "Statement latency", lines: { median: "median", p99: "99th percentile" }, format: duration },
-  { title: "Log sync latency", lines: { sync: "mean" }, format: duration },
-  { title: "Connections and locks", lines: { connections: "connections", waits: "locks awaited" } },
-  { title: "Members", lines: { members: "answering" } },
-  { title: "Elections", lines: { term: "term" } },
-  { title: "Greatest lag", lines: { lag: "entries" } },
-  { title: "Disk", lines: { disk: "data" }, format: bytes },
+  {
+    title: "Statement latency",
+    lines: { median: "clients’ median", p99: "their 99th percentile", service_mean: "the node’s mean" },
+    format: duration,
+    idle: "no statement ran",
+  },
+  { title: "CPU, 100 % a core", lines: { cpu: "busiest member" }, format: cores, idle: "no member reported it" },
+  { title: "Memory", lines: { memory: "largest member" }, format: bytes, idle: "no member reported it" },
+  { title: "Log sync latency", lines: { sync: "mean" }, format: duration, idle: "nothing was written" },
+  {
+    title: "Connections and locks",
+    lines: { connections: "connections", waits: "locks awaited" },
+    idle: "no sample saw a SQL client",
+  },
+  { title: "Members", lines: { members: "answering" }, idle: "no member answered" },
+  { title: "Elections", lines: { term: "term" }, idle: "this node knew of no election" },
+  { title: "Greatest lag", lines: { lag: "entries" }, idle: "no sample saw a member behind" },
+  { title: "Disk", lines: { disk: "data" }, format: bytes, idle: "the store was not measured" },
 ];
 const TONES: Record<string, string> = { leader: "leads", follower: "", unreachable: "bad" };
 
@@ -38,6 +53,16 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
     class: "number",
     cell: (member) => shown(figure(member, metric), format),
   });
+  const usage = (name: string, used: string, limit: string, format: Format): Column<Member> => ({
+    name,
+    class: "number",
+    cell: (member) => (
+      <Show when={figure(member, used) !== undefined} fallback={member.error ? "–" : "not reported"}>
+        {shown(figure(member, used), format)}
+        <div class="muted small">of {shown(figure(member, limit), format)}</div>
+      </Show>
+    ),
+  });
   const columns: Column<Member>[] = [
     {
       name: "Node",
@@ -52,6 +77,8 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
     number("Term", "rockpool_member_term"),
     number("Lag", "rockpool_member_lag_entries"),
     number("Sync", "rockpool_member_log_sync_seconds", duration),
+    usage("CPU", "rockpool_member_cpu_used_cores", "rockpool_member_cpu_limit_cores", cores),
+    usage("Memory", "rockpool_member_memory_bytes", "rockpool_member_memory_limit_bytes", bytes),
     number("Data", "rockpool_member_disk_bytes", bytes),
     number("Free", "rockpool_member_disk_free_bytes", bytes),
     number("SQL", "rockpool_member_sql_connections"),
@@ -109,6 +136,7 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
       >
         <Table name="Members" rows={members()} columns={columns} empty="This node knows no members yet." />
       </Panel>
+      <UserAddresses access={props.cluster.user_access} />
       <Plots charts={CHARTS} />
       <Show when={joining() && own()}>
         {(own) => <Join through={own().grpc} members={members()} close={() => setJoining(false)} />}

@@ -1,21 +1,29 @@
 // The last hours, as the node has kept them.
 
-import { For, createEffect, createSignal, onCleanup, onMount } from "solid-js";
+import { For, Show, createEffect, createSignal, onCleanup, onMount } from "solid-js";
 import uPlot from "uplot";
 import { bytes } from "../../proto/pages/format";
 import { poll } from "./api";
 import { type Format, short, shown } from "./figures";
 import { Choice, Loaded, Panel } from "./parts";
 
-/** `lines` gives names to those of sqlnode/src/console/history.rs. Without a `format` they count things. */
-export type Chart = { title: string; lines: Record<string, string>; format?: Format };
+/**
+ * `lines` gives names to those of sqlnode/src/console/history.rs. Without a `format` they count things.
+ * `idle` replaces a plot in which every value is zero or unknown.
+ */
+export type Chart = { title: string; lines: Record<string, string>; format?: Format; idle: string };
 type History = { times: number[]; lines: Record<string, (number | null)[]> };
 
 const REACHES = { "15 min": 900, "1 h": 3600, "6 h": 21_600, "24 h": 86_400 };
 const EVERY_MS = 5000;
 const HEIGHT = 140;
 /** Lines differ by more than their colour. */
-const PENS = [{ colour: "accent" }, { colour: "bad", dash: [6, 3] }, { colour: "warn", dash: [2, 3] }];
+const PENS = [
+  { colour: "accent" },
+  { colour: "bad", dash: [6, 3] },
+  { colour: "warn", dash: [2, 3] },
+  { colour: "ink", dash: [10, 2, 2, 2] },
+];
 const WHOLE_STEPS = Array.from({ length: 12 }, (_, power) => [1, 2, 5].map((step) => step * 10 ** power)).flat();
 const BYTE_STEPS = Array.from({ length: 50 }, (_, power) => 2 ** power);
 const clock = (seconds: number, timeStyle: "short" | "medium") =>
@@ -25,6 +33,7 @@ const [reach, setReach] = createSignal<keyof typeof REACHES>("15 min");
 
 export function Plots(props: { charts: Chart[] }) {
   const history = poll<History>(() => `history?seconds=${REACHES[reach()]}`, EVERY_MS);
+  const hasData = (chart: Chart) => Object.keys(chart.lines).some((line) => history.answer?.lines[line].some(Boolean));
   return (
     <Panel
       title="History"
@@ -33,9 +42,23 @@ export function Plots(props: { charts: Chart[] }) {
     >
       <Loaded from={history}>
         {(history) => (
-          <div class="plots">
-            <For each={props.charts}>{(chart) => <Plot chart={chart} history={history()} />}</For>
-          </div>
+          <Show
+            when={history().lines.statements.some((value) => value !== null)}
+            fallback={<p class="empty">The node has just started. Its first samples come within 20 seconds.</p>}
+          >
+            <div class="plots">
+              <For each={props.charts.filter(hasData)}>{(chart) => <Plot chart={chart} history={history()} />}</For>
+            </div>
+            <ul class="plain muted small" aria-label="Nothing to plot">
+              <For each={props.charts.filter((chart) => !hasData(chart))}>
+                {(chart) => (
+                  <li>
+                    <b>{chart.title}:</b> {chart.idle} in this period.
+                  </li>
+                )}
+              </For>
+            </ul>
+          </Show>
         )}
       </Loaded>
     </Panel>

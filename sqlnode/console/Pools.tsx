@@ -2,13 +2,24 @@
 
 import { Administration } from "./Administration";
 import type { Cluster } from "./api";
-import { short, shown } from "./figures";
+import { duration, short, shown } from "./figures";
 import { Tile } from "./parts";
 import { type Chart, Plots } from "./Plots";
 
 const CHARTS: Chart[] = [
-  { title: "Presence", lines: { present: "devices", pools: "open pools" } },
-  { title: "Calls of devices a second", lines: { calls: "at this node" }, format: short },
+  { title: "Presence", lines: { present: "devices", pools: "open pools" }, idle: "no device had a pool open" },
+  {
+    title: "Calls of devices a second",
+    lines: { calls: "at this node" },
+    format: short,
+    idle: "no device called this node",
+  },
+  {
+    title: "Latency of those calls",
+    lines: { call_median: "median", call_p99: "99th percentile" },
+    format: duration,
+    idle: "no device called this node",
+  },
 ];
 
 export function Pools(props: { cluster: Cluster }) {

@@ -11,12 +11,14 @@ import { Loaded } from "./parts";
 import { Pools } from "./Pools";
 import { Sessions } from "./Sessions";
 import { Statements } from "./Statements";
+import { Tables } from "./Tables";
 import { troubles } from "./troubles";
 
 const SECTIONS = [
   { name: "Cluster", hash: "#/cluster", part: Members },
   { name: "Statements", hash: "#/statements", part: Statements, forAll: true },
   { name: "Sessions", hash: "#/sessions", part: Sessions, forAll: true },
+  { name: "Tables", hash: "#/tables", part: Tables },
   { name: "Accounts", hash: "#/accounts", part: Accounts },
   { name: "Pools", hash: "#/pools", part: Pools },
   { name: "Backups", hash: "#/backups", part: Backups },

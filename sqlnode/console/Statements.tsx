@@ -1,6 +1,6 @@
 // Where the time of SQL goes.
 
-import { createMemo, createSignal } from "solid-js";
+import { For, createMemo, createSignal } from "solid-js";
 import { type Listed, poll } from "./api";
 import { micros, whole } from "./figures";
 import { Choice, type Column, Loaded, Panel, Table } from "./parts";
@@ -15,6 +15,13 @@ type Statement = {
   longest_us: number;
 };
 
+type Missing = { id: number; reason: keyof typeof REASONS };
+
+const REASONS = { unreachable: "does not answer", earlier_release: "runs an earlier release" };
+const SCOPES = { "All nodes": "cluster", "This node": "node" };
+/** The node's own statements have no role. */
+const roleOf = (it: Statement) => it.role || "(the node)";
+
 const ORDERS = {
   Total: (it: Statement) => it.total_us,
   Mean: (it: Statement) => it.total_us / it.calls,
@@ -24,14 +31,15 @@ const ORDERS = {
 };
 
 export function Statements() {
-  const statements = poll<Listed<Statement>>(() => "statements");
+  const [scope, setScope] = createSignal<keyof typeof SCOPES>("All nodes");
+  const statements = poll<Listed<Statement> & { missing: Missing[] }>(() => `statements?scope=${SCOPES[scope()]}`);
   const [order, setOrder] = createSignal<keyof typeof ORDERS>("Total");
   const [sought, setSought] = createSignal("");
   const all = () => statements.answer?.rows ?? [];
   const total = createMemo(() => all().reduce((sum, it) => sum + it.total_us, 0) || 1);
   const rows = createMemo(() =>
     all()
-      .filter((it) => `${it.text} ${it.role}`.toLowerCase().includes(sought()))
+      .filter((it) => `${it.text} ${roleOf(it)}`.toLowerCase().includes(sought()))
       .sort((one, other) => ORDERS[order()](other) - ORDERS[order()](one)),
   );
   const columns: Column<Statement>[] = [
@@ -50,14 +58,26 @@ export function Statements() {
       cell: (it) => <span classList={{ bad: it.failures > 0 }}>{whole(it.failures)}</span>,
     },
     { name: "Rows", class: "number", cell: (it) => whole(it.rows) },
-    { name: "Role", cell: (it) => <bdi>{it.role}</bdi> },
+    { name: "Role", cell: (it) => <bdi classList={{ muted: !it.role }}>{roleOf(it)}</bdi> },
   ];
   return (
     <Panel
       title="Statements"
-      hint="At this node since it started, without their values. Waiting counts."
-      tools={<Choice name="Order" among={ORDERS} chosen={order()} choose={setOrder} />}
+      hint="Since each node started, without their values. Waiting counts."
+      tools={
+        <>
+          <Choice name="Nodes" among={SCOPES} chosen={scope()} choose={setScope} />
+          <Choice name="Order" among={ORDERS} chosen={order()} choose={setOrder} />
+        </>
+      }
     >
+      <For each={statements.answer?.missing}>
+        {(node) => (
+          <p class="note warn">
+            n{node.id} {REASONS[node.reason]}, so its statements are not counted.
+          </p>
+        )}
+      </For>
       <input
         type="search"
         aria-label="Filter"
@@ -71,7 +91,7 @@ export function Statements() {
             rows={rows()}
             count={listed().count}
             columns={columns}
-            empty={sought() ? "No statement matches." : "No statement has run at this node yet."}
+            empty={sought() ? "No statement matches." : "No statement has run yet."}
           />
         )}
       </Loaded>

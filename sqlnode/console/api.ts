@@ -27,12 +27,14 @@ export type Member = {
   error: string | null;
   backups: Backup[];
 };
+export type UserAccess = { address: string; web_url: string | null; stun: boolean; turn: boolean };
 /** `figures` has the series of /metrics. */
 export type Cluster = {
   id: string;
   members: Member[];
   figures: Record<string, number | undefined>;
   backup_schedule: BackupSchedule | null;
+  user_access: UserAccess;
 };
 /** Only superusers are told of the cluster. */
 export type Overview = {

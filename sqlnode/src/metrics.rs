@@ -136,6 +136,8 @@ pub struct Metrics {
     statements: LatencyFamily,
     failures: Family<StateLabel, Counter<u64, AtomicU64>>,
     retries: Counter<u64, AtomicU64>,
+    service_statements: Counter<u64, AtomicU64>,
+    service_statement_seconds: Counter<f64, AtomicU64>,
     connections: Gauge<i64, AtomicI64>,
     is_leader: IntFamily<GroupLabel>,
     term: IntFamily<GroupLabel>,
@@ -199,6 +201,8 @@ impl Metrics {
             statements: Family::new_with_constructor(latency_histogram),
             failures: Family::default(),
             retries: Counter::default(),
+            service_statements: Counter::default(),
+            service_statement_seconds: Counter::default(),
             connections: Gauge::default(),
             is_leader: Family::default(),
             term: Family::default(),
@@ -244,6 +248,9 @@ impl Metrics {
         );
         registry.register("sql_statement_failures", "Statements that failed, by SQLSTATE", self.failures.clone());
         registry.register("sql_statement_retries", "Statements run again inside the node", self.retries.clone());
+        registry.register("sql_service_statements", "Statements of the node itself", self.service_statements.clone());
+        let (help, seconds) = ("Time spent in statements of the node itself", self.service_statement_seconds.clone());
+        registry.register_with_unit("sql_service_statement", help, Unit::Seconds, seconds);
         registry.register("sql_connections", "PostgreSQL connections being served", self.connections.clone());
         registry.register("raft_is_leader", "1 where this node leads the group", self.is_leader.clone());
         registry.register("raft_term", "Raft term", self.term.clone());
@@ -280,6 +287,13 @@ impl Metrics {
     pub(crate) fn record_call(&self, code: tonic::Code, took: Duration) {
         self.calls.get_or_create(&CodeLabel { code: format!("{code:?}") }).inc();
         self.call_seconds.observe(took.as_secs_f64());
+    }
+
+    /// Copies the totals of the statements that the node runs itself.
+    pub(crate) fn set_service_statements(&self, (count, took): (u64, Duration)) {
+        self.service_statements.inner().fetch_max(count, Ordering::Relaxed);
+        // The bit patterns of positive floats sort in numeric order.
+        self.service_statement_seconds.inner().fetch_max(took.as_secs_f64().to_bits(), Ordering::Relaxed);
     }
 
     /// Replaces all sampled gauges.

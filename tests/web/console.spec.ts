@@ -64,7 +64,7 @@ test("an operator grows a cluster, frees a lock, and sees it through the loss of
   await holder.says(/UPDATE 2/);
   const waiter = await psql(nodes[1], "BEGIN; DELETE FROM tides WHERE id = 1");
   await go(page, "Statements");
-  await expect(rows(page, "Statements", "INSERT")).toContainText("INSERT INTO tides VALUES (?, ...)");
+  await expect(rows(page, "Statements", "INSERT INTO tides")).toContainText("INSERT INTO tides VALUES (?, ...)");
   await expect(rows(page, "Statements", "<b>bold</b>")).toBeVisible();
   await expect(page.getByRole("main")).not.toContainText("hush");
   await inspect(page, "statements");
@@ -75,6 +75,10 @@ test("an operator grows a cluster, frees a lock, and sees it through the loss of
   await rows(page, "Sessions", "idle in transaction").getByRole("button").click();
   await press(page, "End the session");
   await waiter.says(/DELETE 1/);
+  await go(page, "Statements");
+  await expect(rows(page, "Statements", "DELETE FROM tides")).toBeVisible();
+  await press(page, "This node");
+  await expect(rows(page, "Statements", "DELETE FROM tides")).toHaveCount(0);
 
   await go(page, "Backups");
   await expect(page.getByText("No backup is known")).toBeVisible();
@@ -88,6 +92,8 @@ test("an operator grows a cluster, frees a lock, and sees it through the loss of
   await expect(rows(page, "Backups", "sent whole")).toContainText(await backup.says(/fingerprint +(\w+)\n/));
   await nodes[2].kill();
   await inspect(page, "backups");
+  await go(page, "Statements");
+  await expect(page.getByText("n3 does not answer, so its statements are not counted.")).toBeVisible();
   await go(page, "Pools");
   await expect(page.getByText("1 open now")).toBeVisible();
   await expect(rows(page, "Pools", "reef")).toContainText("active");
@@ -118,6 +124,32 @@ test("an operator grows a cluster, frees a lock, and sees it through the loss of
   await nodes[1].kill();
   await expect(page.getByRole("status")).toContainText("No majority");
   await shot(page, "no-majority");
+});
+
+test("a node without SQL clients shows its addresses, its own work and its tables", async ({ world }) => {
+  const node = world.node();
+  await world.pool("ann");
+  const page = await world.visit(await addressOf(node));
+  await logIn(page, "root", passwordOf(node));
+  await expect(page.getByRole("group", { name: "Address for the program" })).toContainText(await node.address());
+  await expect(page.getByText("neither a STUN nor a TURN server")).toBeVisible();
+  await expect(rows(page, "Members", "n1")).toContainText(/[\d.]+ %of \d+ %[\d.,]+\s\w+of /);
+  for (const name of [/^Statements a second.*of the node from/, /^Statement latency.*mean from/, /^CPU/, /^Memory/])
+    await expect(page.getByRole("img", { name })).toBeVisible();
+  await expect(page.getByRole("list", { name: "Nothing to plot" })).toContainText("no sample saw a SQL client");
+  await expect(page.getByRole("img", { name: /^Connections/ })).toHaveCount(0);
+  await inspect(page, "own-work");
+  await go(page, "Statements");
+  await expect(rows(page, "Statements", "INSERT INTO meta.accounts").first()).toContainText("(the node)");
+
+  await (await psql(node, `CREATE TABLE "<i>kelp</i>" (id int PRIMARY KEY)`)).says(/CREATE TABLE/);
+  await go(page, "Tables");
+  await expect(rows(page, "Tables", "<i>kelp</i>")).toContainText("public");
+  await page.getByLabel("Filter").fill("META.accounts");
+  await expect(rows(page, "Tables", "kelp")).toHaveCount(0);
+  await expect(rows(page, "Tables", "accounts").first()).toContainText(/[1-9]/);
+  await page.getByLabel("Filter").fill("");
+  await inspect(page, "tables");
 });
 
 test("a role that is no superuser sees its own, until its password changes @firefox", async ({ world }) => {

@@ -79,6 +79,6 @@ pub(crate) fn hides_deleted_data(db: &DB, swept: &SweptRange) -> bool {
     disk_bytes(db, &swept.start, &swept.end) > 2 * swept.bytes as u64 + UNEXPLAINED_BYTES_MAX
 }
 
-fn disk_bytes(db: &DB, start: &[u8], end: &[u8]) -> u64 {
+pub(crate) fn disk_bytes(db: &DB, start: &[u8], end: &[u8]) -> u64 {
     db.get_approximate_sizes(&[Range::new(start, end)]).into_iter().sum()
 }

@@ -141,6 +141,10 @@ impl<V> CachedView<V> {
 }
 
 impl<V: View> View for CachedView<V> {
+    fn file_bytes(&self, start: &[u8], end: &[u8]) -> u64 {
+        self.view.file_bytes(start, end)
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         if stem(key).len() < key.len() {
             return self.view.get(key);

@@ -1,6 +1,7 @@
 //! Read snapshots of the RocksDB state store.
 
 use crate::compaction_filter::GarbageRules;
+use crate::deleted_ranges::disk_bytes;
 use crate::edition::Edition;
 use rockpool_engine::kv::{Direction, Pair, Scan, StoreError, View, after_stem};
 use rocksdb::{IteratorMode, ReadOptions, ReadTier, Snapshot};
@@ -59,6 +60,10 @@ impl RocksView {
 }
 
 impl View for RocksView {
+    fn file_bytes(&self, start: &[u8], end: &[u8]) -> u64 {
+        if start < end { disk_bytes(&self.cell.borrow_owner().db, start, end) } else { 0 }
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.cell.borrow_dependent().get_opt(key, self.read_options()).map_err(|error| self.convert_error(error))
     }

@@ -60,7 +60,7 @@ mod session;
 mod system;
 
 pub use aliases::*;
-pub use catalog::{is_table_busy, table_of_key};
+pub use catalog::{is_table_busy, table_key_range, table_of_key};
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
 pub use copy::{CopyFormat, CopyReader, CopyRow, CopyStatement};
 pub use env::row_bytes;

@@ -18,6 +18,9 @@ use tonic::{Code, Status};
 use super::access::{Access, check_access};
 use super::administration::{self, Action, Kind, ListQuery};
 use super::login::{AccessKind, Operator};
+use super::statements::sum_statements;
+use super::statistics::Replies;
+use super::tables::estimate_table_sizes;
 use super::{Console, LIST_ROWS_MAX};
 use crate::administration::Actor;
 use crate::audit::{Category, Outcome, Record};
@@ -63,6 +66,7 @@ impl Console {
             .route("/api/overview", get(get_overview))
             .route("/api/history", get(get_metric_history))
             .route("/api/statements", get(list_statements))
+            .route("/api/tables", get(list_tables))
             .route("/api/sessions", get(list_sessions_and_locks))
             .route("/api/sessions/{pid}", delete(end_session))
             .route("/api/administration/{kind}", get(list_accounts_or_pools))
@@ -160,7 +164,13 @@ async fn get_overview(State(console): Shared, Extension(operator): Extension<Ope
         let members: Vec<_> = snapshot.status.nodes.iter().map(member_json).collect();
         let backup_schedule = snapshot.backup_schedule.as_ref().map(ScheduleState::to_console_json);
         let id = snapshot.status.cluster_id.to_string();
-        json!({ "id": id, "members": members, "figures": metric_values, "backup_schedule": backup_schedule })
+        json!({
+            "id": id,
+            "members": members,
+            "figures": metric_values,
+            "backup_schedule": backup_schedule,
+            "user_access": console.node.user_access.to_json(&console.node.members),
+        })
     });
     Json(json!({
         "role": operator.role,
@@ -205,8 +215,52 @@ fn truncated_list<T: serde::Serialize>(rows: &[T]) -> Value {
     json!({ "count": rows.len(), "rows": rows[..rows.len().min(LIST_ROWS_MAX)] })
 }
 
-async fn list_statements(State(console): Shared, Extension(operator): Extension<Operator>) -> Json<Value> {
-    Json(truncated_list(&console.node.pg.statement_stats(operator.visible_role_filter())))
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Scope {
+    #[default]
+    Node,
+    Cluster,
+}
+
+#[derive(Deserialize)]
+struct StatementsQuery {
+    #[serde(default)]
+    scope: Scope,
+}
+
+/// Lists the statements that the operator may see, and the nodes whose statements are missing.
+async fn list_statements(
+    State(console): Shared,
+    Extension(operator): Extension<Operator>,
+    Query(query): Query<StatementsQuery>,
+) -> Json<Value> {
+    let statistics = &console.node.statistics;
+    let others = match query.scope {
+        Scope::Node => Arc::new(Replies::new()),
+        Scope::Cluster => console.statements_of_others.get_or_refresh(statistics.statements_of_others()).await,
+    };
+    let local = statistics.local_statements();
+    let all = local.iter().chain(others.values().filter_map(|reply| reply.as_ref().ok()).flatten());
+    let mut list = truncated_list(&sum_statements(all, operator.visible_role_filter()));
+    let missing = others.iter().filter_map(|(node, reply)| Some((node.0, reply.as_ref().err()?)));
+    list["missing"] = missing.map(|(id, reason)| json!({ "id": id, "reason": reason })).collect();
+    Json(list)
+}
+
+async fn list_tables(State(console): Shared, Extension(operator): Extension<Operator>) -> ApiResult {
+    operator.must_be_superuser()?;
+    let estimate = async {
+        tokio::task::block_in_place(|| estimate_table_sizes(&console.node.database)).map_err(|error| error.to_string())
+    };
+    match &*console.table_sizes.get_or_refresh(estimate).await {
+        Ok(sizes) => {
+            let mut list = truncated_list(&sizes.largest_first);
+            list["count"] = sizes.count.into();
+            Ok(Json(list))
+        }
+        Err(why) => Err(Status::unavailable(format!("the tables can't be listed: {why}")).into()),
+    }
 }
 
 /// Lists the sessions that the operator may see, and all locks, which `pg_locks` also shows to every role.

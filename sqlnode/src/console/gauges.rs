@@ -1,6 +1,7 @@
 //! Converts the console's cluster snapshot and usage counts into gauges. Labels are node ids or fixed words. A value
 //! that could not be determined is omitted rather than left stale.
 
+use rockpool_proto::cluster::v1::ResourceUsageReply;
 use rockpool_runtime::Timestamp;
 
 use super::DataSources;
@@ -28,6 +29,7 @@ pub(super) fn collect_gauges(
     let all = [ready]
         .into_iter()
         .chain(member_gauges(snapshot))
+        .chain(resource_gauges(snapshot))
         .chain(session_gauges(node))
         .chain(lock_gauges(snapshot, node.now_us()));
     all.chain(backup_gauges(snapshot)).chain(counts).collect()
@@ -68,6 +70,19 @@ fn member_gauges(snapshot: &ClusterSnapshot) -> Vec<GaugeSample> {
         reported("member_start_time_seconds", "When a member started, since 1970", |it| {
             micros_to_seconds(it.started_at_us)
         }),
+    ]
+}
+
+fn resource_gauges(snapshot: &ClusterSnapshot) -> [GaugeSample; 4] {
+    let each = |name, help, value: fn(&ResourceUsageReply) -> Option<f64>| {
+        let values = snapshot.resources.iter().filter_map(|(node, usage)| Some((node.0, value(usage)?)));
+        GaugeSample::labelled(name, help, "node", values)
+    };
+    [
+        each("member_cpu_used_cores", "Cores that a member has used lately", |it| Some(it.cpu_used_cores)),
+        each("member_cpu_limit_cores", "Cores that a member may use", |it| Some(it.cpu_limit_cores? as f64)),
+        each("member_memory_bytes", "A member's resident memory", |it| Some(it.memory_bytes? as f64)),
+        each("member_memory_limit_bytes", "Memory that a member may use", |it| Some(it.memory_limit_bytes? as f64)),
     ]
 }
 

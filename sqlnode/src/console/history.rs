@@ -3,6 +3,7 @@
 //!
 //! A sample's time determines its slot, so there is no head pointer, and downtime shows as a gap. Each record's
 //! checksum also covers the series names, so a torn record, or one from a release with different series, is a gap too.
+//! Records with only the first series, as earlier releases wrote them, are converted.
 //! Nothing is synced, and if the file cannot be opened the history is held in memory only.
 
 use std::collections::BTreeMap;
@@ -24,7 +25,13 @@ const SAMPLES_RETAINED: i64 = 24 * 60 * 60 / SAMPLE_INTERVAL_SECONDS;
 /// Maximum points in a plot. Over longer periods each point aggregates several samples.
 const PLOT_POINTS_MAX: i64 = 360;
 const CHECKSUM_BYTES: usize = 8;
-const RECORD_BYTES: usize = CHECKSUM_BYTES + 8 + 4 * SERIES.len();
+const RECORD_BYTES: usize = record_bytes(SERIES.len());
+/// The number of series in the records of earlier releases. New series go at the end.
+const EARLIER_SERIES: usize = 15;
+
+const fn record_bytes(series: usize) -> usize {
+    CHECKSUM_BYTES + 8 + 4 * series
+}
 
 /// How a plotted series is computed from the metrics. When a plot point covers several samples, it shows their mean for
 /// rates, and their worst value otherwise.
@@ -40,7 +47,7 @@ enum Series {
     Highest(&'static str),
 }
 
-const SERIES: [(&str, Series); 15] = [
+const SERIES: [(&str, Series); 21] = [
     ("statements", Series::Rate("rockpool_sql_statement_duration_seconds_count")),
     ("failures", Series::Rate("rockpool_sql_statement_failures_total")),
     ("retries", Series::Rate("rockpool_sql_statement_retries_total")),
@@ -56,6 +63,15 @@ const SERIES: [(&str, Series); 15] = [
     ("calls", Series::Rate("rockpool_device_calls_total")),
     ("present", Series::Sum("rockpool_devices_present")),
     ("pools", Series::Sum("rockpool_pools_open")),
+    ("service", Series::Rate("rockpool_sql_service_statements_total")),
+    (
+        "service_mean",
+        Series::Mean("rockpool_sql_service_statement_seconds_total", "rockpool_sql_service_statements_total"),
+    ),
+    ("call_median", Series::Quantile("rockpool_device_call_duration_seconds_bucket", 0.5)),
+    ("call_p99", Series::Quantile("rockpool_device_call_duration_seconds_bucket", 0.99)),
+    ("cpu", Series::Highest("rockpool_member_cpu_used_cores")),
+    ("memory", Series::Highest("rockpool_member_memory_bytes")),
 ];
 
 impl Series {
@@ -104,14 +120,15 @@ impl Sample {
     fn decode(record: &[u8]) -> Option<Sample> {
         let (sum, body) = record.split_first_chunk()?;
         let (step, values) = body.split_first_chunk().filter(|_| *sum == checksum(body))?;
-        let values: [[u8; 4]; SERIES.len()] = values.as_chunks().0.try_into().ok()?;
-        Some(Sample { step: i64::from_le_bytes(*step), values: values.map(f32::from_le_bytes) })
+        let stored = values.as_chunks::<4>().0;
+        let values = std::array::from_fn(|at| stored.get(at).copied().map_or(f32::NAN, f32::from_le_bytes));
+        Some(Sample { step: i64::from_le_bytes(*step), values })
     }
 }
 
 fn checksum(body: &[u8]) -> [u8; CHECKSUM_BYTES] {
     let (mut hasher, mut sum) = (blake3::Hasher::new(), [0; CHECKSUM_BYTES]);
-    for (name, _) in SERIES {
+    for (name, _) in SERIES.iter().take(body.len().saturating_sub(8) / 4) {
         hasher.update(name.as_bytes());
     }
     hasher.update(body).finalize_xof().fill(&mut sum);
@@ -145,7 +162,13 @@ impl History {
             .inspect_err(|error| tracing::warn!(%error, ?path, "the console's history can't be saved to disk"));
         let mut ring: Vec<_> = bytes.chunks(RECORD_BYTES).map(Sample::decode).collect();
         ring.resize(SAMPLES_RETAINED as usize, None);
-        History { ring: Mutex::new(ring), file: file.ok() }
+        let mut earlier: Vec<_> = bytes.chunks(record_bytes(EARLIER_SERIES)).filter_map(Sample::decode).collect();
+        earlier.retain(|sample| ring[ring_index(sample.step)].is_none_or(|known| known.step < sample.step));
+        let history = History { ring: Mutex::new(ring), file: file.ok() };
+        for sample in earlier {
+            history.add_sample(sample);
+        }
+        history
     }
 
     /// Stores a sample. May block on disk I/O.
@@ -202,6 +225,23 @@ mod tests {
         let day = history.plots(last * SAMPLE_INTERVAL_SECONDS, u32::MAX);
         assert_eq!(day.times.len(), PLOT_POINTS_MAX as usize);
         assert_eq!(["statements", "p99", "members"].map(|line| day.lines[line][0]), [11.5, 23.0, 0.0].map(Some));
+    }
+
+    #[test]
+    fn history_of_an_earlier_release_is_converted() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("history");
+        let names = "statementsfailuresretriesmedianp99synclagtermmembersdiskconnectionswaitscallspresentpools";
+        let record = |step: i64| {
+            let body = [step.to_le_bytes().to_vec(), (step as f32).to_le_bytes().repeat(15)].concat();
+            [&blake3::hash(&[names.as_bytes(), &body[..]].concat()).as_bytes()[..8], &body[..]].concat()
+        };
+        std::fs::write(&path, (0..4).flat_map(record).collect::<Vec<u8>>()).unwrap();
+        for _ in 0..2 {
+            let plots = History::open(&path).plots(30, 30);
+            assert_eq!(plots.lines["pools"], [Some(1.0), Some(2.0), Some(3.0)]);
+            assert_eq!(plots.lines["cpu"], [None; 3]);
+        }
     }
 
     #[test]

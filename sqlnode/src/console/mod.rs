@@ -7,19 +7,26 @@
 //! ```
 //!
 //! The console has no metrics of its own: it parses the text of `/metrics`. It also shows lists (statements, sessions,
-//! locks, backups), whose totals are in `/metrics`.
+//! locks, tables, backups), whose totals are in `/metrics`. `statistics` fetches the statements and the resource use of
+//! the other nodes.
 
 mod access;
 mod administration;
 mod api;
+mod cache;
 mod gauges;
 mod history;
 mod locks;
 mod login;
 mod metric_values;
+mod resources;
 mod snapshot;
+mod statements;
+mod statistics;
+mod tables;
 mod tickets;
 mod usage;
+mod user_access;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -29,16 +36,24 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::administration::AdministrationService;
-use crate::cluster::AdminService;
+use crate::cluster::{AdminService, MemberTable};
 use crate::database::Database;
+use crate::database::statement_stats::StatementRow;
 use crate::listen::Probe;
 use crate::metrics::Metrics;
 use crate::pg::PgServer;
+use cache::Cached;
 use history::{History, SAMPLE_INTERVAL_SECONDS, Sample};
 use metric_values::MetricValues;
+pub(crate) use statistics::StatisticsService;
+pub(crate) use user_access::UserAccess;
 
 /// Maximum rows of a list sent to the page.
 const LIST_ROWS_MAX: usize = 500;
+/// How long the statement statistics of the other nodes are served from the cache.
+const STATEMENTS_CACHE_TTL: Duration = Duration::from_secs(2);
+/// How long table sizes are served from the cache.
+const TABLES_CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// The components of a node from which the console reads its data.
 pub(crate) struct DataSources {
@@ -48,6 +63,9 @@ pub(crate) struct DataSources {
     pub(crate) database: Database,
     pub(crate) pg: Arc<PgServer>,
     pub(crate) metrics: Arc<Metrics>,
+    pub(crate) members: Arc<MemberTable>,
+    pub(crate) statistics: StatisticsService,
+    pub(crate) user_access: UserAccess,
 }
 
 impl DataSources {
@@ -62,6 +80,8 @@ pub(crate) struct Console {
     snapshots: snapshot::SnapshotCache,
     usage_counts: Mutex<Option<usage::UsageCounts>>,
     history: Arc<History>,
+    statements_of_others: Cached<statistics::Replies<Vec<StatementRow>>>,
+    table_sizes: Cached<Result<tables::TableSizes, String>>,
 }
 
 impl Console {
@@ -74,6 +94,8 @@ impl Console {
             snapshots: Default::default(),
             usage_counts: Mutex::default(),
             history,
+            statements_of_others: Cached::new(STATEMENTS_CACHE_TTL),
+            table_sizes: Cached::new(TABLES_CACHE_TTL),
         })
     }
 
@@ -91,6 +113,7 @@ impl Console {
     async fn refresh_gauges(&self) -> (Arc<snapshot::ClusterSnapshot>, MetricValues) {
         let snapshot = self.snapshots.get_or_refresh(&self.node).await;
         let usage_counts = self.usage_counts.lock().clone();
+        self.node.metrics.set_service_statements(self.node.database.service_statements().totals());
         self.node.metrics.set_gauges(gauges::collect_gauges(&snapshot, usage_counts.as_ref(), &self.node));
         (snapshot, MetricValues::parse(&self.node.probe.metrics()))
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use rockpool_proto::NodeId;
+use rockpool_proto::cluster::v1::ResourceUsageReply;
 
 use super::DataSources;
 use super::locks::{self, LockGroup};
@@ -30,6 +31,8 @@ pub(super) struct ClusterSnapshot {
     pub(super) backup_schedule: Option<ScheduleState>,
     /// Each member's mean duration of a Raft log sync, over the latest interval between snapshots in which it synced.
     pub(super) sync_seconds: BTreeMap<NodeId, f64>,
+    /// The CPU and memory use of each member that reports it.
+    pub(super) resources: BTreeMap<NodeId, ResourceUsageReply>,
 }
 
 impl ClusterSnapshot {
@@ -49,7 +52,8 @@ impl SnapshotCache {
             return Arc::clone(last);
         }
         let locks = tokio::time::timeout(LOCKS_TIMEOUT, locks::list_lock_groups(node));
-        let (status, ready, locks) = tokio::join!(node.admin.collect_status(), node.probe.ready(), locks);
+        let (status, ready, locks, resources) =
+            tokio::join!(node.admin.collect_status(), node.probe.ready(), locks, node.statistics.resources_of_all());
         let not_ready = match ready {
             ReadyState::Ready => None,
             ReadyState::NotReady(why) => Some(why),
@@ -63,6 +67,7 @@ impl SnapshotCache {
             locks,
             backup_schedule,
             sync_seconds: BTreeMap::new(),
+            resources,
         };
         let mean = |report: &NodeReport| Some((report.addresses.node_id, mean_fsync_time(report, last.as_deref())?));
         snapshot.sync_seconds = snapshot.reports().filter_map(mean).collect();

@@ -55,6 +55,11 @@ impl Transaction {
     }
 }
 
+pub(super) fn estimate_bytes(engine: &Engine, start: &[u8], end: &[u8]) -> Result<u64, DbError> {
+    let view = engine.begin_stale().map_err(begin_error)?;
+    view.estimate_bytes(start, end).map_err(|error| DbError::Fatal(error.to_string()))
+}
+
 /// Converts an error from beginning a transaction. A snapshot that was garbage-collected is a conflict; other retryable
 /// errors mean that the cluster is unavailable.
 fn begin_error(error: EngineError) -> DbError {

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use parking_lot::Mutex;
 use rockpool_metadata::database::Executor;
@@ -10,6 +11,7 @@ use rockpool_sql::{
     SqlError, Statement, Store, Value,
 };
 
+use super::statement_stats::{StatementStats, StatsTable};
 use super::{DbError, Tx};
 
 /// The SQL role as which the services run.
@@ -88,10 +90,13 @@ impl<'a> EngineExecutor<'a> {
 
 impl Executor for EngineExecutor<'_> {
     fn execute(&mut self, sql: &'static str, params: &[Value], rows: &mut Vec<Vec<Value>>) -> Result<u64, DbError> {
-        let prepared = self.plans.get(sql, self.store, &self.session)?;
-        let tag = rockpool_sql::execute(&prepared, params, self.store, &self.session, rows)?;
+        let (prepared, stats) = self.plans.get(sql, self.store, &self.session)?;
+        let began = Instant::now();
+        let executed = rockpool_sql::execute(&prepared, params, self.store, &self.session, rows).map(|tag| tag.rows());
+        stats.record_execution(began.elapsed(), executed.as_ref().ok().copied());
+        let count = executed?;
         self.reseed();
-        Ok(tag.rows())
+        Ok(count)
     }
 
     fn execute_script(&mut self, sql: &str) -> Result<(), DbError> {
@@ -118,26 +123,33 @@ impl Executor for EngineExecutor<'_> {
     }
 }
 
-/// A parsed statement and its plan.
-type CachedPlan = (Arc<Statement>, Arc<Prepared>);
+/// A parsed statement, its plan and its statistics.
+type CachedPlan = (Arc<Statement>, Arc<Prepared>, Arc<StatementStats>);
 
 /// Cache of prepared statements, by SQL text. It stays small, because all texts are string literals in this program.
 #[derive(Default)]
 pub(super) struct PlanCache {
     caches: Caches,
     prepared: Mutex<HashMap<&'static str, CachedPlan>>,
+    /// The statistics of these statements, under the empty role name, which no role can have.
+    pub(super) stats: StatsTable,
 }
 
 impl PlanCache {
     pub(super) fn new(caches: Caches) -> Self {
-        Self { caches, prepared: Mutex::default() }
+        Self { caches, prepared: Mutex::default(), stats: StatsTable::default() }
     }
 
-    fn get(&self, sql: &'static str, store: &dyn Store, session: &SessionInfo) -> Result<Arc<Prepared>, SqlError> {
+    fn get(
+        &self,
+        sql: &'static str,
+        store: &dyn Store,
+        session: &SessionInfo,
+    ) -> Result<(Arc<Prepared>, Arc<StatementStats>), SqlError> {
         let known = self.prepared.lock().get(sql).cloned();
         let statement = match known {
-            Some((_, prepared)) if !prepared.is_stale(store)? => return Ok(prepared),
-            Some((statement, _)) => statement,
+            Some((_, prepared, stats)) if !prepared.is_stale(store)? => return Ok((prepared, stats)),
+            Some((statement, ..)) => statement,
             None => match <[Statement; 1]>::try_from(rockpool_sql::parse(sql)?) {
                 Ok([statement]) => Arc::new(statement),
                 Err(_) => return Err(SqlError::internal(format!("the services run one statement at a time: {sql}"))),
@@ -145,7 +157,8 @@ impl PlanCache {
         };
         let prepared = rockpool_sql::prepare(&statement, store, session, &self.caches, &[])?;
         tracing::debug!(target: LOG_TARGET, sql, "a statement of this node was planned");
-        self.prepared.lock().insert(sql, (statement, Arc::clone(&prepared)));
-        Ok(prepared)
+        let stats = self.stats.get_or_insert(&Arc::from(""), &statement);
+        self.prepared.lock().insert(sql, (statement, Arc::clone(&prepared), Arc::clone(&stats)));
+        Ok((prepared, stats))
     }
 }

@@ -18,6 +18,7 @@ mod executor;
 mod schema_jobs;
 mod sequences;
 mod sqlstate;
+pub(crate) mod statement_stats;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -87,6 +88,16 @@ impl Database {
     /// Begins a possibly stale read of this node's replica, which needs no majority. See [`Engine::begin_stale`].
     pub(crate) fn begin_stale(&self) -> Result<Transaction, DbError> {
         Transaction::from_begin_result(self.shared.engine.begin_stale())
+    }
+
+    /// Estimates how much of this node's store a key range takes. May block on disk I/O.
+    pub(crate) fn estimate_bytes(&self, keys: &std::ops::Range<Vec<u8>>) -> Result<u64, DbError> {
+        engine::estimate_bytes(&self.shared.engine, &keys.start, &keys.end)
+    }
+
+    /// Returns the statistics of the statements that the node runs itself.
+    pub(crate) fn service_statements(&self) -> &statement_stats::StatsTable {
+        &self.shared.plans.stats
     }
 
     /// Commits a transaction from [`Database::begin`]. [`DbError::Conflict`], [`DbError::Unavailable`] and

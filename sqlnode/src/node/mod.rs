@@ -39,7 +39,7 @@ use crate::admission::DescriptorBudget;
 use crate::backup::{BackupHistory, BackupNode, BackupService, run_schedule};
 use crate::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
 use crate::config::{Config, WebUrl};
-use crate::console::{Console, DataSources};
+use crate::console::{Console, DataSources, StatisticsService, UserAccess};
 use crate::database::{Database, SystemEnvironment};
 use crate::error::{ConfigError, StartError};
 use crate::identity::{DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState};
@@ -248,7 +248,11 @@ impl Node {
                 .with_audit_log(pg.audit_log().clone());
         let administration =
             AdministrationService::new(Arc::clone(&probe) as _, database.clone(), pg.audit_log().clone());
+        let statistics = StatisticsService::new(probe.clone(), Arc::clone(&table), pg.clone(), database.clone());
         let sources = DataSources {
+            members: Arc::clone(&table),
+            statistics: statistics.clone(),
+            user_access: UserAccess { web_url: web_url.as_ref().map(WebUrl::to_string), ice_servers },
             probe: probe.clone(),
             admin: admin.clone(),
             administration: administration.clone(),
@@ -263,6 +267,7 @@ impl Node {
             .add_service(administration.server())
             .add_service(AuditService::server(probe.clone(), pg.audit_log().clone()))
             .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
+            .add_service(statistics.server())
             .add_service(rotation.server())
             .add_service(backups);
         let grpc =

@@ -14,7 +14,7 @@ use rockpool_sql::{Statement, StatementKind};
 use rockpool_types::BackendInfo;
 use serde::Serialize;
 
-use super::statement_stats::{StatementStats, StatsTable};
+use crate::database::statement_stats::{StatementStats, StatsTable};
 use crate::traces::{Span, Tracer};
 
 /// Maximum statement statistics entries that a session caches.

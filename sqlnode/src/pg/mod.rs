@@ -6,7 +6,7 @@
 //!                |-- rockpool_session::SqlSession   the state machine that decides what to do
 //!                |-- run, copy                      executes it in the store's transaction
 //!                |-- respond, encoding              encodes replies and rows
-//!                |-- activity, statement_stats      session state and statistics, for monitoring
+//!                |-- activity                       session state, for monitoring
 //!                |-- backends, session_service      lists and signals the sessions of all nodes
 //!                |-- streamed                       runs the queries of large cursors and portals
 //!                |-- client_stream                  notices a disconnect during a statement
@@ -31,7 +31,6 @@ mod scram;
 mod session_service;
 mod sessions;
 mod startup;
-mod statement_stats;
 mod streamed;
 
 use std::net::{IpAddr, SocketAddr};
@@ -52,7 +51,7 @@ use crate::audit::AuditLog;
 use crate::cancel::{CancelRegistry, is_pid_of};
 use crate::cluster::{LocalNode, MemberTable};
 use crate::config::PlaintextPolicy;
-use crate::database::{Database, DbError, sql_error};
+use crate::database::{Database, DbError, sql_error, statement_stats};
 use crate::identity::RootPassword;
 use crate::locks::{LockTimes, Locks};
 use crate::metrics::Metrics;

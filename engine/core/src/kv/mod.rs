@@ -124,6 +124,12 @@ pub trait View: Send + Sync {
         self.scan(start, end, Direction::Forward)
     }
 
+    /// Estimates from file indexes how much of the store's files the pairs with `start <= key < end` take. Pairs that
+    /// are only in memory do not count, so the default is 0.
+    fn file_bytes(&self, _start: &[u8], _end: &[u8]) -> u64 {
+        0
+    }
+
     /// Returns the first pair at or after `version` with the same [`stem`], that is, the key's newest version that is
     /// not newer than `version`. A store with Bloom filters over stems can rule out a missing key cheaply.
     fn version_from(&self, version: &[u8]) -> Result<Option<Pair>, StoreError> {

@@ -21,6 +21,8 @@ use std::sync::Arc;
 
 /// How many versions of one key a scan steps over before it seeks instead.
 const VERSIONS_WALKED_MAX: usize = if cfg!(test) { 2 } else { 16 };
+/// How much of a range a size estimate reads if the store's files hold less than this of it.
+const ESTIMATE_READ_BYTES_MAX: u64 = 64 << 10;
 
 /// A read-only view of a group's keys as of a timestamp.
 #[derive(Clone)]
@@ -42,6 +44,25 @@ impl MvccView {
         let Some(value_bytes) = decode_version_value(&full, &stored)?.map(<[u8]>::len) else { return Ok(None) };
         stored.drain(..stored.len() - value_bytes);
         Ok(Some(stored))
+    }
+
+    /// Estimates the stored size of all versions with `start <= key < end`, at a cost that does not depend on it.
+    pub(crate) fn estimate_bytes(&self, start: &[u8], end: &[u8]) -> Result<u64, StoreError> {
+        let (from, to) = (self.keys.versions_start(start), self.keys.versions_start(end));
+        let in_files = self.view.file_bytes(&from, &to);
+        if in_files >= ESTIMATE_READ_BYTES_MAX {
+            return Ok(in_files);
+        }
+        // File indexes know nothing of unflushed pairs, and are too coarse for a small range.
+        let mut read = 0;
+        for pair in self.view.scan_once(&from, &to) {
+            let (key, value) = pair?;
+            read += (key.len() + value.len()) as u64;
+            if read >= ESTIMATE_READ_BYTES_MAX {
+                break;
+            }
+        }
+        Ok(read)
     }
 
     /// Returns the underlying store view.

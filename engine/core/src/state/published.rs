@@ -97,6 +97,10 @@ impl PublishedView {
 }
 
 impl View for PublishedView {
+    fn file_bytes(&self, start: &[u8], end: &[u8]) -> u64 {
+        self.stored.file_bytes(start, end)
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         if decode_version_key(self.keys, key).is_err() {
             return self.stored.get(key);

@@ -98,6 +98,12 @@ impl Transaction {
         self.read_timestamp
     }
 
+    /// Estimates the stored size of the keys with `start <= key < end`, including old versions. It reads at most
+    /// 64 KiB, adds nothing to the read set, and may miss recent writes beyond that size.
+    pub fn estimate_bytes(&self, start: &[u8], end: &[u8]) -> Result<u64, crate::kv::StoreError> {
+        self.snapshot.estimate_bytes(start, end)
+    }
+
     pub(crate) fn group(&self) -> GroupId {
         self.group
     }

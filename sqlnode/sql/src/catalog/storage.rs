@@ -364,6 +364,13 @@ pub(crate) fn index_prefix(table: u32, index: u32) -> Vec<u8> {
     key
 }
 
+/// Returns the key range of a table's rows and index entries.
+pub fn table_key_range(table: u32) -> std::ops::Range<Vec<u8>> {
+    let mut end = index_prefix(table, u32::MAX);
+    end.push(u8::MAX);
+    index_prefix(table, 0)..end
+}
+
 /// Returns the table OID in a row or index key, which starts with an `index_prefix`.
 pub fn table_of_key(key: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(*key.get(1..)?.first_chunk()?))

@@ -6,8 +6,13 @@ use serde_json::json;
 use super::{api_request, connect_sql, http_request, log_in, root_password, start};
 
 const ROUTES_FOR_ALL_ROLES: [&str; 3] = ["GET /api/overview", "GET /api/statements", "GET /api/sessions"];
-const SUPERUSER_ROUTES: [&str; 4] =
-    ["GET /api/history?seconds=60", "POST /api/tokens", "DELETE /api/members/1", "DELETE /api/sessions/1000001"];
+const SUPERUSER_ROUTES: [&str; 5] = [
+    "GET /api/history?seconds=60",
+    "GET /api/tables",
+    "POST /api/tokens",
+    "DELETE /api/members/1",
+    "DELETE /api/sessions/1000001",
+];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_session_follows_current_role_privileges() {

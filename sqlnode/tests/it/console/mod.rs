@@ -6,6 +6,7 @@ mod audit;
 mod login;
 mod metric_names;
 mod sessions;
+mod statistics;
 mod traces;
 
 use std::path::Path;

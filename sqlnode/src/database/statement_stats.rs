@@ -19,8 +19,8 @@ const TRACKED_STATEMENTS_MAX: usize = 2_000;
 
 /// The totals for one role's statements of one shape.
 #[derive(Default)]
-pub(super) struct StatementStats {
-    pub(super) text: String,
+pub(crate) struct StatementStats {
+    pub(crate) text: String,
     calls: AtomicU64,
     failures: AtomicU64,
     rows: AtomicU64,
@@ -31,7 +31,7 @@ pub(super) struct StatementStats {
 
 impl StatementStats {
     /// Records one execution, with its row count, or `None` if it failed.
-    pub(super) fn record_execution(&self, took: Duration, rows: Option<u64>) {
+    pub(crate) fn record_execution(&self, took: Duration, rows: Option<u64>) {
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.calls.fetch_add(1, Relaxed);
         self.total_us.fetch_add(took_us, Relaxed);
@@ -45,22 +45,23 @@ impl StatementStats {
     }
 
     /// Returns whether this entry is still in the table, and has not been evicted.
-    pub(super) fn is_tracked(&self) -> bool {
+    pub(crate) fn is_tracked(&self) -> bool {
         !self.evicted.load(Relaxed)
     }
 }
 
 /// A snapshot of one statement shape's statistics.
-#[derive(Debug, Serialize)]
+#[derive(Clone, Debug, Serialize)]
 pub(crate) struct StatementRow {
-    id: String,
-    role: String,
-    text: String,
-    calls: u64,
-    failures: u64,
-    rows: u64,
-    total_us: u64,
-    longest_us: u64,
+    pub(crate) id: String,
+    /// Empty for the node's own statements.
+    pub(crate) role: String,
+    pub(crate) text: String,
+    pub(crate) calls: u64,
+    pub(crate) failures: u64,
+    pub(crate) rows: u64,
+    pub(crate) total_us: u64,
+    pub(crate) longest_us: u64,
 }
 
 /// A role name and the hash of a statement shape.
@@ -68,7 +69,7 @@ type Key = (Arc<str>, u64);
 
 /// The table of all statement statistics at a node.
 #[derive(Default)]
-pub(super) struct StatsTable(Mutex<HashMap<Key, Arc<StatementStats>>>);
+pub(crate) struct StatsTable(Mutex<HashMap<Key, Arc<StatementStats>>>);
 
 /// Returns an entry's total time, for choosing evictions. An entry still in its first execution counts as the most
 /// expensive, since the slowest statements report last.
@@ -78,7 +79,7 @@ fn eviction_weight(stats: &Arc<StatementStats>) -> u64 {
 }
 
 impl StatsTable {
-    pub(super) fn get_or_insert(&self, role: &Arc<str>, statement: &Statement) -> Arc<StatementStats> {
+    pub(crate) fn get_or_insert(&self, role: &Arc<str>, statement: &Statement) -> Arc<StatementStats> {
         let key = (Arc::clone(role), statement.fingerprint());
         if let Some(known) = self.0.lock().get(&key) {
             return Arc::clone(known);
@@ -95,8 +96,15 @@ impl StatsTable {
         Arc::clone(table.entry(key).or_insert(fresh))
     }
 
+    /// Returns the number of executions of all tracked statements, and their total time.
+    pub(crate) fn totals(&self) -> (u64, Duration) {
+        let table = self.0.lock();
+        let calls = table.values().map(|stats| stats.calls.load(Relaxed)).sum();
+        (calls, Duration::from_micros(table.values().map(|stats| stats.total_us.load(Relaxed)).sum()))
+    }
+
     /// Lists the statistics of one role or of all, most expensive first.
-    pub(super) fn list_statements(&self, only: Option<&str>) -> Vec<StatementRow> {
+    pub(crate) fn list_statements(&self, only: Option<&str>) -> Vec<StatementRow> {
         let table = self.0.lock().clone();
         let shown = table.iter().filter(|((role, _), _)| only.is_none_or(|only| only == &**role));
         let mut rows: Vec<_> = shown
