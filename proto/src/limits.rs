@@ -118,10 +118,14 @@ pub const NOTICE_LIFE_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 pub const MAILBOX_LIFE_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 /// The maximum bytes of one device's entries in a pool's mailbox. Beyond this, its oldest are dropped.
 pub const MAILBOX_BYTES_PER_DEVICE_MAX: u64 = 16 * 1024 * 1024;
+/// The maximum bytes of one account's entries in a pool's mailbox. Beyond this, its new ones are refused.
+pub const MAILBOX_BYTES_PER_ACCOUNT_MAX: u64 = 24 * 1024 * 1024;
 /// The maximum bytes of all entries in a pool's mailbox. Beyond this, new ones are refused.
 pub const MAILBOX_BYTES_PER_POOL_MAX: u64 = 64 * 1024 * 1024;
 /// The maximum number of devices in a pool whose mailbox works. The cluster tracks each one's position in each chain.
 pub const MAILBOX_DEVICES_MAX: usize = 256;
+/// The maximum number of chains that one call to a mailbox names. Former members have chains too.
+pub const MAILBOX_CHAINS_PER_CALL_MAX: usize = 4 * MAILBOX_DEVICES_MAX;
 /// The maximum number of entries that one call stores in a mailbox.
 pub const MAILBOX_ENTRIES_PER_CALL_MAX: usize = 128;
 /// The maximum number of epoch keys that a mailbox holds for one device, and that one call names.

@@ -23,6 +23,7 @@ interface Replies extends Record<WithoutResult, void> {
   history: Payload<"history">;
   receipts: Payload<"receipts">;
   undelivered: Payload<"undelivered">;
+  mailbox_busy: Payload<"mailbox_busy">;
   privacy: Payload<"privacy">;
   whispers: Payload<"history">;
   whisper_threads: Payload<"whisper_threads">;
@@ -82,6 +83,7 @@ interface Replies extends Record<WithoutResult, void> {
 type WithoutResult =
   | "retract"
   | "mark_read"
+  | "mark_whispers_read"
   | "typing"
   | "activity"
   | "withdraw"

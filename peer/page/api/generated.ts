@@ -68,7 +68,7 @@ export type DeliveryState =
   | "read"
   | "sent";
 
-export type DeliveryView = { state: DeliveryState, delivered: number, read: number, delivered_to: Array<string>, read_by: Array<string> };
+export type DeliveryView = { state: DeliveryState, in_mailbox: boolean, delivered: number, read: number, delivered_to: Array<string>, read_by: Array<string> };
 
 export type DeviceView = { device_id: string, device: string, author: string, this_device: boolean };
 
@@ -206,7 +206,7 @@ export type Nat =
 
 export type NewInvite = { link: string, web_link: string | null, expires_ms: number };
 
-export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, edited_since_announced: boolean, device_id: string, device: string, author: string, this_device: boolean };
+export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, edited_since_announced: boolean, muted: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
 export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
@@ -332,6 +332,7 @@ export type Reply =
   | { "history": Array<MessageView> }
   | { "receipts": Array<ReceiptView> }
   | { "undelivered": number }
+  | { "mailbox_busy": boolean }
   | { "privacy": PrivacySettings }
   | { "found": { messages: Array<MessageView>, before: string | null } }
   | { "whisper_threads": Array<WhisperThread> }
@@ -378,7 +379,9 @@ export type Request =
   | { "kind": "history", limit: number, before?: string | null }
   | { "kind": "receipts", message: string }
   | { "kind": "undelivered" }
+  | { "kind": "mailbox_busy" }
   | { "kind": "mark_read", message: string }
+  | { "kind": "mark_whispers_read", with: string, message: string }
   | { "kind": "typing", active: boolean }
   | { "kind": "activity" }
   | { "kind": "privacy", read_marks?: boolean | null, typing?: boolean | null }

@@ -17,6 +17,8 @@ use crate::home::HomeFolder;
 
 /// How long to wait for a linked device's receipt before calling a message undelivered.
 const RECEIPT_WAIT: Duration = Duration::from_millis(1_500);
+/// How long to wait for the mailbox to take a message.
+const MAILBOX_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Args, Debug)]
@@ -90,21 +92,28 @@ async fn has_links(home: &HomeFolder) -> bool {
     matches!(ask(home, Request::Status).await, Some(Reply::Status(status)) if !status.linked.is_empty())
 }
 
-/// Counts the undelivered messages, after giving linked devices a moment to confirm them.
+async fn is_mailbox_busy(home: &HomeFolder) -> bool {
+    matches!(ask(home, Request::MailboxBusy).await, Some(Reply::MailboxBusy(true)))
+}
+
+/// Counts the undelivered messages, after giving linked devices and the mailbox a moment to confirm them.
 async fn undelivered_after_wait(home: &HomeFolder) -> usize {
-    let deadline = Instant::now() + RECEIPT_WAIT;
+    let began = Instant::now();
     loop {
+        // The count comes last, so that it includes an exchange that has just ended.
+        let may_fall = (began.elapsed() < MAILBOX_WAIT && is_mailbox_busy(home).await)
+            || (began.elapsed() < RECEIPT_WAIT && has_links(home).await);
         let count = undelivered(home).await;
-        if count == 0 || Instant::now() >= deadline || !has_links(home).await {
+        if count == 0 || !may_fall {
             return count;
         }
         sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Says so if a message that was just written has no linked device to go to.
+/// Says so if a message that was just written has no linked device or mailbox to go to.
 pub(super) async fn note_if_alone(context: &Context) {
-    if !context.json && !has_links(&context.home).await && undelivered(&context.home).await > 0 {
+    if !context.json && !has_links(&context.home).await && undelivered_after_wait(&context.home).await > 0 {
         note!("No other device has this yet. It is delivered when one is online while this pool is open here.");
     }
 }

@@ -23,6 +23,7 @@ pub(super) fn describe(delivery: &DeliveryView) -> String {
         DeliveryState::Delivered => delivered,
         DeliveryState::Read if unread == 0 => read,
         DeliveryState::Read => format!("{read}; {delivered}"),
+        _ if delivery.in_mailbox => "in the mailbox".into(),
         _ => "passed on".into(),
     }
 }

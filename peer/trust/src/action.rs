@@ -154,7 +154,7 @@ pub enum Action {
 }
 
 /// The invite id that marks a commit as a change of the mailbox setting. Real ids are random.
-const MAILBOX_SETTING: InviteId = InviteId(*b"setting: mailbox");
+pub(crate) const MAILBOX_SETTING: InviteId = InviteId(*b"setting: mailbox");
 
 impl Action {
     /// Returns the action that switches the pool's mailbox on or off. It has an effect only if an owner commits it.

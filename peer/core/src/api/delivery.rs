@@ -8,9 +8,11 @@ use rockpool_proto::DeviceId;
 pub enum DeliveryState {
     /// No other device is known to have the message.
     Local,
+    /// The pool's mailbox holds the message, and no other device is known to have fetched it.
+    InMailbox,
     /// Another device has the message and can pass it on, but has not confirmed it as a recipient. It may be unable to
     /// decrypt it, belong to the author's account, or run a release that sends no receipts. An announcement is also
-    /// in this state once the cluster holds it.
+    /// in this state once the cluster holds it, and a message once it was fetched from the mailbox.
     Sent,
     /// A recipient's device has stored the message durably, and can decrypt it.
     Delivered,

@@ -230,7 +230,9 @@ pub enum MailboxNotice {
     On,
     #[error("this pool's mailbox is off: messages reach a device only while another that has them is online")]
     Off,
-    #[error("this pool's mailbox is full. New messages go into it once the absent devices have fetched theirs")]
+    #[error(
+        "this pool's mailbox, or your share of it, is full. New messages go into it once the absent devices have fetched theirs"
+    )]
     Full,
     #[error(
         "this pool has more than {} devices, so its mailbox is not used. Keep one device online instead",

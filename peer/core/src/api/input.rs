@@ -40,6 +40,8 @@ pub enum Command {
     React(Reaction),
     /// Tell the authors that the user has read this message and all that sort before it.
     MarkRead(EntryId),
+    /// Like [`Command::MarkRead`], for a view that shows only the whispers with one person.
+    MarkWhispersRead { with: AccountId, last: EntryId },
     /// Tell the present devices that the user is writing to the pool, or has stopped. Repeat it while the user types.
     Typing(bool),
     /// Change the pool's drawing board. Answered with `Appended`, or with `Done` if an erase finds no strokes.

@@ -52,6 +52,12 @@ impl MessageLog {
         self.deciding_switch(directory).is_some_and(|id| self.kind(id) == Some(Kind::Moderation(true)))
     }
 
+    /// Returns the switch and its sort time in milliseconds, if an owner has set it.
+    pub(crate) fn moderation_switch(&self, directory: &Directory) -> Option<(bool, u64)> {
+        let id = self.deciding_switch(directory)?;
+        Some((self.kind(id) == Some(Kind::Moderation(true)), self.place(id)?.time.ms))
+    }
+
     /// Returns the switch to write again if our checkpoint at `keep_from` deletes the entry that decides it.
     pub(super) fn switch_to_rewrite(&self, directory: &Directory, keep_from: u64) -> Option<Body> {
         let deleted = self.deciding_switch(directory).filter(|id| id.device == self.me && id.counter < keep_from);

@@ -8,7 +8,7 @@ use rockpool_proto::{DeviceId, limits};
 use super::chain::Chain;
 use super::{Fork, MessageLog};
 use crate::common::record::View;
-use crate::entry::{Body, EntryHash, EntryId, FileOffer, Kind, OrderKey, StoredEntry};
+use crate::entry::{Body, EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::roster::{Directory, RemovalClaim};
 
 impl MessageLog {
@@ -65,11 +65,6 @@ impl MessageLog {
     /// Returns the counter from which our own entries exist in format 2, whose headers hold no text.
     pub(crate) fn first_sendable_counter(&self) -> u64 {
         self.chains.get(&self.me).map_or(0, |chain| chain.deleted_up_to().max(chain.legacy_format_end())) + 1
-    }
-
-    /// Returns the hash of an entry's header.
-    pub(crate) fn hash_at(&self, id: EntryId) -> Option<EntryHash> {
-        Some(self.chains.get(&id.device)?.summary_at(id.counter)?.hash)
     }
 
     /// Returns about one frame of a chain's entries to send. If a checkpoint deleted the start of the range, the

@@ -539,7 +539,10 @@ impl Peer {
             }
             Command::Edit(edit) => queue.push(Some(id), conversation.edit_body(edit)?).map(later),
             Command::React(reaction) => queue.push(Some(id), conversation.reaction_body(reaction)?).map(later),
-            Command::MarkRead(message) => self.delivery.mark_read(&self.log, message).map(done),
+            Command::MarkRead(message) => self.delivery.mark_read(conversation, message, None).map(done),
+            Command::MarkWhispersRead { with, last } => {
+                self.delivery.mark_read(conversation, last, Some(with)).map(done)
+            }
             Command::Typing(active) => {
                 let ctx = &mut ConnectionContext { local: &self.local, sender: sender!(self) };
                 self.typing.announce(&mut self.connections, ctx, active);
@@ -685,6 +688,9 @@ impl Peer {
         if let Some(reply) = self.with_mailbox(|mailbox, ctx| mailbox.accept_reply(ctx, id, result)) {
             self.apply_commit_effects();
             let entries = self.with_mailbox(|mailbox, ctx| mailbox.finish_call(ctx, reply));
+            if let Some(progress) = self.mailbox.take_progress() {
+                self.delivery.handle_mailbox(progress);
+            }
             entries.iter().for_each(|entry| self.handle_readable_entry(entry));
             self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &entries));
         }

@@ -95,7 +95,7 @@ impl Peer {
         self.delivery.delivery(self.conversation(), id)
     }
 
-    /// Returns this device's messages that no other device is known to have, oldest first.
+    /// Returns this device's messages that neither another device nor the mailbox is known to have, oldest first.
     pub fn undelivered(&self) -> Vec<EntryId> {
         self.delivery.undelivered(self.conversation())
     }

@@ -25,6 +25,9 @@ pub enum DeliveryState {
 #[non_exhaustive]
 pub struct DeliveryView {
     pub state: DeliveryState,
+    /// Whether only the pool's mailbox is known to have the message. `state` is then [`DeliveryState::Sent`].
+    #[serde(default)]
+    pub in_mailbox: bool,
     /// The number of people who have the message, including those who have read it.
     pub delivered: usize,
     /// The number of people who have read the message.

@@ -156,10 +156,19 @@ pub enum Request {
     },
     /// Counts the messages that would wait if the pool closed now, as [`Reply::Undelivered`].
     Undelivered,
+    /// Tells whether an exchange with the pool's mailbox is under way, as [`Reply::MailboxBusy`]. The count of
+    /// [`Request::Undelivered`] may fall when it ends.
+    MailboxBusy,
     /// Tells the authors that the user has seen a message and all before it, unless read marks are off. Replies with
     /// [`Reply::Done`].
     MarkRead {
         /// The message's [`MessageView::id`] or [`MessageMetadata::short_id`].
+        message: String,
+    },
+    /// Like [`Request::MarkRead`], but only for the whispers of one person, as [`Request::Whispers`] lists them.
+    MarkWhispersRead {
+        /// The person's login name.
+        with: String,
         message: String,
     },
     /// Tells the others that the user is writing to the pool or has stopped, unless typing indicators are off. Repeat
@@ -465,6 +474,8 @@ pub enum Reply {
     Receipts(Vec<ReceiptView>),
     /// The number of this device's messages that no other device has. 0 if there is nobody else to get them.
     Undelivered(usize),
+    /// Whether an exchange with the mailbox is under way.
+    MailboxBusy(bool),
     Privacy(PrivacySettings),
     /// The reply to [`Request::Search`].
     Found {

@@ -84,6 +84,9 @@ pub struct NoticeView {
     /// Whether this is an announcement whose message was edited. `text` is what was announced.
     #[serde(default)]
     pub edited_since_announced: bool,
+    /// Whether this device has muted or blocked the author, so that this must cause no notification.
+    #[serde(default)]
+    pub muted: bool,
 }
 
 /// An account's usage and limits for saved messages.

@@ -50,6 +50,9 @@ pub async fn switch(cluster: &Cluster, pool: PoolId, on: bool) -> Result<(), Api
         // A node of an earlier release would order the commit, and hold nothing. While off, the mailbox ignores this.
         cluster.exchange_mailbox(&MailboxRequest { pool_id: pool.0.to_vec().into(), ..Default::default() }).await?;
     }
+    if ledger.unblock_mailbox_setting().is_some() {
+        cluster.act_by(pool, &|ledger, _| ledger.unblock_mailbox_setting()).await?;
+    }
     let action = || Action::set_mailbox(on);
     cluster.act_by(pool, &|ledger, _| (ledger.mailbox_since().is_some() != on).then(action)).await.map(drop)
 }

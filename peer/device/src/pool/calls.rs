@@ -88,7 +88,9 @@ impl OpenPool {
             },
             Request::Receipts { message } => caller.answer(delivery::receipts(peer, &message)),
             Request::Undelivered => caller.answer(Ok(Reply::Undelivered(delivery::undelivered_count(peer)))),
-            Request::MarkRead { message } => self.mark_read(&message, caller),
+            Request::MailboxBusy => caller.answer(Ok(Reply::MailboxBusy(peer.is_mailbox_busy()))),
+            Request::MarkRead { message } => self.mark_read(&message, None, caller),
+            Request::MarkWhispersRead { with, message } => self.mark_read(&message, Some(&with), caller),
             Request::Typing { active } => self.announce_typing(active, caller),
             Request::Activity => self.watch_activity(caller),
             Request::Privacy { read_marks, typing } => {

@@ -19,9 +19,13 @@ use crate::api::{ApiError, DeliveryChange, DeviceView, ErrorCode, Event, Receipt
 const RECEIPTS_PER_REPLY_MAX: usize = 1_000;
 
 impl OpenPool {
-    pub(super) fn mark_read(&mut self, message: &str, caller: Caller) {
-        match self.home.privacy().and_then(|settings| Ok((settings, find_message(self.peer(), message)?))) {
-            Ok((settings, id)) if settings.read_marks => self.submit(Command::MarkRead(id), caller),
+    pub(super) fn mark_read(&mut self, message: &str, whispers_with: Option<&str>, caller: Caller) {
+        match self
+            .home
+            .privacy()
+            .and_then(|settings| Ok((settings, read_command(self.peer(), message, whispers_with)?)))
+        {
+            Ok((settings, command)) if settings.read_marks => self.submit(command, caller),
             other => caller.answer(other.map(|_| Reply::Done)),
         }
     }
@@ -61,8 +65,15 @@ impl OpenPool {
     }
 }
 
+fn read_command(peer: &Peer, message: &str, whispers_with: Option<&str>) -> Result<Command, ApiError> {
+    let last = find_message(peer, message)?;
+    let with = whispers_with.map(|person| view::find_present_or_former_member(peer, person)).transpose()?;
+    Ok(with.map_or(Command::MarkRead(last), |with| Command::MarkWhispersRead { with, last }))
+}
+
 fn typing_event(peer: &Peer) -> Event {
     let others = peer.typists().filter(|device| !peer.directory().same_account(*device, peer.device_id()));
+    let others = others.filter(|device| peer.ignores(*device) != Some(core::Ignore::Blocked));
     Event::Typing { devices: others.map(|device| view::device_view(peer, device)).collect() }
 }
 

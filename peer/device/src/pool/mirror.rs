@@ -12,6 +12,7 @@ use rockpool_peer_core::downloads::{Destination, DownloadManager, DownloadRecord
 use rockpool_peer_core::{Peer, Root, Time};
 
 use super::mirror_plan::{Candidate, plan};
+use super::view;
 use crate::api::{ApiError, MirrorView};
 
 /// The space counted for each file besides its content: a block of the file system.
@@ -56,7 +57,7 @@ impl Mirror {
         for &(id, offer) in offers.iter().rev() {
             let (root, record) = (offer.manifest_root, manager.record(offer.manifest_root));
             let is_users = record.is_some_and(|it| !self.contains(it) && it.state != RecordState::Gone);
-            if !is_users && !is_own(root) && peer.log().whisper_info(id).is_none() {
+            if !is_users && !is_own(root) && !view::is_blocked(peer, id) && peer.log().whisper_info(id).is_none() {
                 let bytes = disk_bytes(offer.size_bytes, offer.file_count);
                 let is_available = peer.present().contains(&id.device) || peer.seeders_in_reach(root) > 0;
                 candidates.push(Candidate { root, bytes, is_available });

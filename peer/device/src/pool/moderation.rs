@@ -59,7 +59,7 @@ impl OpenPool {
 fn change_list(peer: &Peer, list: &mut People, person: &str, on: bool) -> Result<(), ApiError> {
     let before = list.len();
     // The person may have left, or be in another pool.
-    list.retain(|_, name| on || name.to_lowercase() != person.to_lowercase());
+    list.retain(|_, name| on || rockpool_text::caseless(name) != rockpool_text::caseless(person));
     if list.len() < before {
         return Ok(());
     }

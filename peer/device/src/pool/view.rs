@@ -52,8 +52,7 @@ pub(super) fn find_member(peer: &Peer, name: &str) -> Result<AccountId, ApiError
 
 /// Finds a member by login name, or else a former member.
 pub(super) fn find_present_or_former_member(peer: &Peer, name: &str) -> Result<AccountId, ApiError> {
-    let former = || peer.directory().members().find(|member| member.login_name.to_lowercase() == name.to_lowercase());
-    find_member(peer, name).or_else(|error| former().map(|member| member.account).ok_or(error))
+    super::naming::member_called(peer, name).map_or_else(|| find_member(peer, name), |member| Ok(member.account))
 }
 
 /// Returns whether this device has blocked an entry's author.
@@ -146,7 +145,8 @@ pub(super) fn delivery_view(peer: &Peer, id: EntryId) -> Option<DeliveryView> {
     };
     let ((delivered, delivered_to), (read, read_by)) =
         (people(core::DeliveryState::Delivered), people(core::DeliveryState::Read));
-    Some(DeliveryView { state: delivery_state(delivery.state), delivered, read, delivered_to, read_by })
+    let (state, in_mailbox) = (delivery_state(delivery.state), delivery.state == core::DeliveryState::InMailbox);
+    Some(DeliveryView { state, in_mailbox, delivered, read, delivered_to, read_by })
 }
 
 pub(super) fn delivery_state(state: core::DeliveryState) -> DeliveryState {

@@ -96,6 +96,7 @@ fn delivery_mark(view: &MessageView) -> Span<'static> {
         Some(DeliveryState::Local) => " ○".yellow().bold(),
         Some(DeliveryState::Delivered) => " ✓".dim(),
         Some(DeliveryState::Read) => " ✓✓".green(),
+        Some(_) if view.marks.delivery.as_ref().is_some_and(|delivery| delivery.in_mailbox) => " ◇".dim(),
         Some(_) => " →".dim(),
     }
 }

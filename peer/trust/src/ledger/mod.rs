@@ -21,7 +21,7 @@ use rockpool_proto::{AccountId, DeviceId, Epoch, PoolId};
 
 pub use self::votes::{Outcome, Proposal};
 use crate::account::AccountKey;
-use crate::action::{Action, EntryPin, InviteId, Role, Rules};
+use crate::action::{Action, EntryPin, InviteId, MAILBOX_SETTING, Role, Rules};
 use crate::commit::{Author, Commit, Head};
 use crate::identity::{DevicePublicKey, SigningContext};
 use crate::violation::RuleViolation;
@@ -325,6 +325,12 @@ impl Ledger {
     /// Returns when the mailbox was switched on, or `None` while it is off.
     pub fn mailbox_since(&self) -> Option<LedgerTime> {
         self.mailbox_since
+    }
+
+    /// Returns the action that must precede [`Action::set_mailbox`] while an invite has the setting's id. Only a modified
+    /// program makes such an invite, but earlier releases accept it, so the ledger cannot reject it.
+    pub fn unblock_mailbox_setting(&self) -> Option<Action> {
+        self.invites.contains_key(&MAILBOX_SETTING).then_some(Action::EndInvite(MAILBOX_SETTING))
     }
 
     pub(crate) fn pool(&self) -> PoolId {

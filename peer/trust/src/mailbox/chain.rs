@@ -108,7 +108,7 @@ impl<S: MailboxStore> Chain<'_, S> {
     pub(super) fn insert(&mut self, entry: &mut HeldEntry) -> Outcome<bool, S> {
         let counter = entry.header.counter;
         if self.range.last == 0 {
-            *self.range = MailboxChain { first: counter, bodies_from: counter, ..MailboxChain::default() };
+            *self.range = MailboxChain { first: counter, bodies_from: counter + 1, ..MailboxChain::default() };
         }
         let is_next = counter == self.range.last + 1 && entry.header.previous_hash == self.range.last_hash;
         if self.range.last == 0 || is_next {
@@ -137,6 +137,12 @@ impl<S: MailboxStore> Chain<'_, S> {
     /// Deletes an entry's encrypted body, if it is held.
     pub(super) fn drop_content_at(&mut self, counter: u64) -> Outcome<(), S> {
         self.get(counter)?.map_or(Ok(()), |entry| self.drop_content(entry))
+    }
+
+    /// Deletes the encrypted body of a message or offer to the whole pool, if it is held.
+    pub(super) fn drop_public_content_at(&mut self, counter: u64) -> Outcome<(), S> {
+        let is_public = |entry: &HeldEntry| matches!(entry.header.kind(), EntryKind::Text | EntryKind::FileOffer);
+        self.get(counter)?.filter(is_public).map_or(Ok(()), |entry| self.drop_content(entry))
     }
 
     fn drop_content(&mut self, mut entry: HeldEntry) -> Outcome<(), S> {

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use prost::Message as _;
 use rockpool_proto::limits::{
-    ENTRY_BODY_BYTES_MAX, ENTRY_HEADER_BYTES_MAX, MAILBOX_BYTES_PER_DEVICE_MAX, MAILBOX_BYTES_PER_POOL_MAX,
-    MAILBOX_DEVICES_MAX, MAILBOX_ENTRIES_PER_CALL_MAX, MAILBOX_KEYS_MAX, MAILBOX_LIFE_MS,
+    ENTRY_BODY_BYTES_MAX, ENTRY_HEADER_BYTES_MAX, MAILBOX_BYTES_PER_ACCOUNT_MAX, MAILBOX_BYTES_PER_DEVICE_MAX,
+    MAILBOX_BYTES_PER_POOL_MAX, MAILBOX_CHAINS_PER_CALL_MAX, MAILBOX_DEVICES_MAX, MAILBOX_ENTRIES_PER_CALL_MAX,
+    MAILBOX_KEYS_MAX, MAILBOX_LIFE_MS,
 };
 use rockpool_proto::meta::v1::{
     MailboxChain, MailboxDeviceRecord, MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus,
@@ -16,6 +17,7 @@ use rockpool_proto::{DeviceId, Epoch, PoolId};
 
 use super::chain::{Chain, HeldEntry};
 use super::keys::{self, Records};
+use super::moderation;
 use super::store::{MailboxError, MailboxStore, Outcome, decode, encode};
 use crate::account::has_ledger;
 use crate::identity::SigningContext;
@@ -82,13 +84,16 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         if request.entries.len() > MAILBOX_ENTRIES_PER_CALL_MAX {
             return Err(MailboxError::Invalid("it has too many entries"));
         }
+        if request.heads.len().max(request.skipped_device_ids.len()) > MAILBOX_CHAINS_PER_CALL_MAX {
+            return Err(MailboxError::Invalid("it names too many chains"));
+        }
         let heads_before = self.record_request(caller, request);
         if request.restart {
             self.chain(caller).clear()?;
         }
         reply.set_status(MailboxStatus::Open);
         let newest_message = self.store_entries(caller, &request.entries, &mut reply)?;
-        request.keys.iter().for_each(|key| keys::store(&mut self.records, self.ledger, key, self.now_ms));
+        request.keys.iter().for_each(|key| keys::store(&mut self.records, self.ledger, caller, key, self.now_ms));
         for author in self.authors() {
             let (head, last) = (self.head(caller, author), self.range(author).last);
             if author == caller || head < last || head != head_in(&heads_before, author) {
@@ -128,10 +133,6 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             }
         }
         self.save()
-    }
-
-    fn drop_content(&mut self, author: DeviceId, counter: u64) -> Outcome<(), S> {
-        if self.range(author).last == 0 { Ok(()) } else { self.chain(author).drop_content_at(counter) }
     }
 
     fn save(self) -> Outcome<(), S> {
@@ -174,6 +175,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         if record.seen_ms.abs_diff(self.now_ms) >= SEEN_PRECISION_MS {
             record.seen_ms = self.now_ms;
         }
+        record.moderation = moderation::accept(self.ledger, caller, request.moderation);
         record.wanted_epochs.clone_from(&request.wanted_epochs);
         record.keys.retain(|key| !request.received_epochs.contains(&key.epoch));
         keys::delete_expired(record, self.now_ms);
@@ -182,7 +184,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
 
     /// Stores the entries that extend the caller's range. Returns the counter of the newest message among them, or 0.
     fn store_entries(&mut self, caller: DeviceId, items: &[MailboxEntry], reply: &mut MailboxReply) -> Outcome<u64, S> {
-        let mut pool_bytes: u64 = self.records.values().filter_map(|it| Some(it.chain.as_ref()?.bytes)).sum();
+        let mut room = self.room_for(caller);
         let mut newest_message = 0;
         for item in items {
             let mut entry = self.parse_entry(caller, item).map_err(MailboxError::<S::Error>::Invalid)?;
@@ -199,23 +201,33 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             if is_unsafe || (is_backfill && range.bytes >= BACKFILL_BYTES) {
                 break;
             }
-            pool_bytes += entry.quota_bytes();
-            if pool_bytes > MAILBOX_BYTES_PER_POOL_MAX {
+            // This comes before the quota, so that a moderator can delete what has filled the mailbox.
+            if entry.header.kind() == EntryKind::Retract {
+                self.apply_retraction(caller, entry.body())?;
+                room = self.room_for(caller);
+            }
+            if entry.quota_bytes() > room {
                 reply.set_status(MailboxStatus::Full);
                 break;
             }
-            if !self.chain(caller).insert(&mut entry)? {
-                continue;
-            }
-            match entry.header.kind() {
-                EntryKind::Text | EntryKind::Whisper | EntryKind::FileOffer if entry.has_content() => {
-                    newest_message = newest_message.max(counter);
-                }
-                EntryKind::Retract => self.apply_retraction(caller, entry.body())?,
-                _ => {}
+            room -= entry.quota_bytes();
+            let is_message = matches!(entry.header.kind(), EntryKind::Text | EntryKind::Whisper | EntryKind::FileOffer);
+            if self.chain(caller).insert(&mut entry)? && is_message && entry.has_content() {
+                newest_message = newest_message.max(counter);
             }
         }
         Ok(newest_message)
+    }
+
+    /// Returns the bytes that the quotas of the pool and of the caller's account leave.
+    fn room_for(&self, caller: DeviceId) -> u64 {
+        let held = |device: DeviceId| self.range(device).bytes;
+        let own = self.ledger.owner_of(caller).into_iter().flat_map(|person| &person.devices);
+        let account_bytes: u64 = own.map(|key| held(key.device_id())).sum();
+        let pool_bytes: u64 = self.records.keys().map(|device| held(*device)).sum();
+        MAILBOX_BYTES_PER_POOL_MAX
+            .saturating_sub(pool_bytes)
+            .min(MAILBOX_BYTES_PER_ACCOUNT_MAX.saturating_sub(account_bytes))
     }
 
     fn parse_entry(&self, caller: DeviceId, item: &MailboxEntry) -> Result<HeldEntry, &'static str> {
@@ -243,12 +255,20 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         Ok(entry)
     }
 
-    /// Deletes the body that a `Retract` entry names. The separate call for it may be late, or lost in a restore.
+    /// Deletes the body that a `Retract` entry names. An author's separate call for it may be late, or lost in a restore,
+    /// and a moderator makes none.
     fn apply_retraction(&mut self, by: DeviceId, body: &[u8]) -> Outcome<(), S> {
         let Some(target) = body.get(SALT_BYTES..).and_then(|it| Retract::decode(it).ok()) else { return Ok(()) };
-        let own = self.ledger.owner_of(by).into_iter().flat_map(|person| &person.devices);
-        let author = own.map(|key| key.device_id()).find(|device| target.device_id == device.0[..]);
-        author.map_or(Ok(()), |author| self.drop_content(author, target.counter))
+        let author = DeviceId::try_from(&target.device_id[..]).ok().filter(|author| self.range(*author).last > 0);
+        let Some(author) = author else { return Ok(()) };
+        let own = self.ledger.owner_of(by).map_or(&[][..], |person| &person.devices);
+        if own.iter().any(|key| key.device_id() == author) {
+            self.chain(author).drop_content_at(target.counter)
+        } else if moderation::may_moderate(&self.records, self.ledger, by, author) {
+            self.chain(author).drop_public_content_at(target.counter)
+        } else {
+            Ok(())
+        }
     }
 
     fn prune_chain(&mut self, author: DeviceId) -> Outcome<(), S> {
@@ -276,11 +296,14 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
 
     /// Tells the caller what is held of its chain, and what others need from it.
     fn describe(&self, caller: DeviceId, reply: &mut MailboxReply) {
-        let MailboxChain { first, last, last_hash, bytes, .. } = self.range(caller);
+        let MailboxChain { first, last, last_hash, bytes, bodies_from, .. } = self.range(caller);
         let readers = self.admitted.iter().filter(|reader| **reader != caller && self.is_active(**reader));
         let lacked = readers.map(|reader| self.head(*reader, caller).saturating_add(1)).min();
         reply.wanted_from = lacked.filter(|lacked| *lacked < first && bytes < BACKFILL_BYTES).unwrap_or(0);
         (reply.first, reply.last, reply.last_hash) = (first, last, last_hash);
+        reply.bodies_from = bodies_from;
+        let others = self.admitted.iter().filter(|reader| **reader != caller);
+        reply.fetched_counter = others.map(|reader| self.head(*reader, caller)).max().unwrap_or(0);
         reply.wants_bodies = bytes < BACKFILL_BODIES_BYTES;
         reply.keys = self.records.get(&caller).map(|record| keys::stored_for(caller, record)).unwrap_or_default();
         let active = Vec::from_iter(self.admitted.iter().copied().filter(|device| self.is_active(*device)));

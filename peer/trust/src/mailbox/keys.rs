@@ -14,11 +14,11 @@ const WRAPPED_BYTES_MAX: usize = 128;
 
 pub(super) type Records = BTreeMap<DeviceId, MailboxDeviceRecord>;
 
-/// Stores a key for a device that may have it. The first copy stays until the device has fetched it.
-pub(super) fn store(records: &mut Records, ledger: &Ledger, key: &MailboxKey, now_ms: u64) {
+/// Stores a key that both the caller and its recipient may have. The first copy stays until the recipient has fetched it.
+pub(super) fn store(records: &mut Records, ledger: &Ledger, caller: DeviceId, key: &MailboxKey, now_ms: u64) {
     let Ok(device) = DeviceId::try_from(&key.device_id[..]) else { return };
     let is_key = ledger.key_checks().contains_key(&Epoch(key.epoch)) && key.wrapped.len() <= WRAPPED_BYTES_MAX;
-    if is_key && ledger.may_read(device, Epoch(key.epoch)) {
+    if is_key && ledger.may_read(caller, Epoch(key.epoch)) && ledger.may_read(device, Epoch(key.epoch)) {
         let keys = &mut records.entry(device).or_default().keys;
         if keys.len() < MAILBOX_KEYS_MAX && keys.iter().all(|stored| stored.epoch != key.epoch) {
             keys.push(MailboxKeyRecord { epoch: key.epoch, wrapped: key.wrapped.clone(), stored_ms: now_ms });

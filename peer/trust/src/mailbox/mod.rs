@@ -12,6 +12,7 @@
 mod chain;
 mod exchange;
 mod keys;
+mod moderation;
 mod store;
 mod unread;
 

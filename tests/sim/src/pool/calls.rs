@@ -7,7 +7,7 @@ use super::world::{PoolEvent, World};
 use crate::trace::mark;
 use crate::world::Failure;
 use rockpool_engine::Time;
-use rockpool_peer_core::{Call, CallError, CallId, CallReply, Input};
+use rockpool_peer_core::{Call, CallError, CallId, CallReply, Input, StoredMessageReply};
 use std::collections::BTreeMap;
 
 /// The timeout of a device's RPC.
@@ -66,6 +66,7 @@ impl World {
     }
 
     pub(super) fn run_rpc_on_node(&mut self, number: u64, statement: Statement) {
+        self.checks.marks.note_request(&statement);
         let running: Vec<_> = self.processes.keys().copied().collect();
         match self.rng.pick(&running).copied() {
             Some(node) => self.start_transaction(node, statement, ResultRecipient::Caller(number)),
@@ -85,6 +86,9 @@ impl World {
             Some(TxnResult::Forbidden) => Err(CallError::Refused("no member".into())),
             _ => Err(CallError::Unavailable),
         };
+        if let Ok(CallReply::Kept(StoredMessageReply::Mailbox(reply))) = &result {
+            self.checks.marks.note_mailbox_reply(statement, reply);
+        }
         if let (Statement::Call { pool, call: Call::Ledger(request), .. }, Ok(CallReply::Ledger(reply))) =
             (statement, &result)
         {

@@ -16,7 +16,7 @@ use crate::trace::mark;
 use crate::world::Failure;
 use rockpool_engine::TransactionError;
 use rockpool_engine::kv::Direction;
-use rockpool_peer_core::{CallReply, Command, EntryId, Peer, StoredMessageReply};
+use rockpool_peer_core::{CallReply, Command, DeliveryState, EntryId, Peer, StoredMessageReply};
 use rockpool_proto::DeviceId;
 use rockpool_proto::meta::v1::MailboxRequest;
 use rockpool_trust::mailbox::{MailboxError, MailboxStore, PoolMailbox, retract};
@@ -117,6 +117,11 @@ impl World {
                 peer.log().before(None).find(is_it).filter(|id| id.counter <= peer.mailbox_counter())
             };
             self.wait_for_peer(device, "has not left its message in the mailbox", |peer| find(peer).is_some())?;
+            let is_marked = |peer: &Peer| {
+                let state = find(peer).and_then(|id| peer.delivery(id)).map(|delivery| delivery.state);
+                state >= Some(DeliveryState::InMailbox)
+            };
+            self.wait_for_peer(device, "has not marked its message as in the mailbox", is_marked)?;
             written.extend(self.devices[device].real_peer().and_then(find));
             self.stop_until_started(device);
         }

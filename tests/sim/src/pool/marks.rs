@@ -3,16 +3,21 @@
 //! * **A mark never claims a delivery that did not happen.** Whenever a mark changes, and when its device starts, the
 //!   named device's disk must hold the entry, its body and its key, and a whisper must decrypt there.
 //! * **A read mark** is only for a message that its device had when its user read that far.
+//! * **"In the mailbox"** is only for an entry whose body reached a node, and that a committed reply listed as held.
+//!   "Passed on" needs another device with the entry on its disk.
 //! * **Marks catch up**: at the end, each message is marked as delivered to every present recipient that shows it.
 
 use super::disk::Disk;
 use super::people::pool_id;
+use super::tables::Statement;
 use super::world::World;
 use crate::trace::mark;
 use crate::world::Failure;
 use rockpool_peer_core::{
-    Body, Command, DeliveryState, EntryId, Kind, Peer, Recipient, StoredEntry, Table, View, Whisper,
+    Body, Call, Command, DeliveryState, EntryId, Kind, Peer, Recipient, StoredEntry, StoredMessageCall, Table, View,
+    Whisper,
 };
+use rockpool_proto::meta::v1::MailboxReply;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The facts that marks are checked against, besides the devices' disks.
@@ -22,6 +27,27 @@ pub(super) struct MarkFacts {
     read: BTreeSet<(usize, [u8; 32])>,
     /// The disk that a device had before it was rolled back. What it held was delivered.
     pub(super) former_disks: BTreeMap<usize, Disk>,
+    /// The signatures of the entries that were sent to a mailbox with their bodies.
+    uploaded: BTreeSet<bytes::Bytes>,
+    /// By pool and device, the counters that a mailbox has held.
+    mailed: BTreeSet<(u64, usize, u64)>,
+}
+
+impl MarkFacts {
+    /// Records a request that has reached a node.
+    pub(super) fn note_request(&mut self, statement: &Statement) {
+        if let Statement::Call { call: Call::Kept(StoredMessageCall::Mailbox(request)), .. } = statement {
+            let entries = request.entries.iter().filter_map(|item| item.entry.as_ref());
+            self.uploaded.extend(entries.filter(|entry| !entry.body.is_empty()).map(|entry| entry.signature.clone()));
+        }
+    }
+
+    /// Records the reply of a committed exchange with a mailbox.
+    pub(super) fn note_mailbox_reply(&mut self, statement: &Statement, reply: &MailboxReply) {
+        if let Statement::Call { pool, device, .. } = statement {
+            self.mailed.extend((reply.first..=reply.last).map(|counter| (*pool, *device, counter)));
+        }
+    }
 }
 
 impl World {
@@ -49,6 +75,13 @@ impl World {
         let mut highest = DeliveryState::Local;
         for (entry, delivery) in messages.iter().filter_map(|id| peer.log().entry(*id).zip(peer.delivery(*id))) {
             highest = highest.max(delivery.state);
+            let state = delivery.state;
+            if delivery.devices.is_empty()
+                && !peer.is_announced(entry.id)
+                && !self.is_mailbox_mark_true(pool, author, &entry, state)
+            {
+                return Err(format!("d{author} marks {entry:?} as {state:?} by the mailbox, which did not happen"));
+            }
             for (device, state) in delivery.devices {
                 let reader = self.people.device_index(device).ok_or("a mark names an unknown device")?;
                 if !self.is_mark_true(pool, &entry, reader, state) {
@@ -62,6 +95,23 @@ impl World {
             _ => {}
         }
         Ok(())
+    }
+
+    /// Checks a mark that names no device.
+    fn is_mailbox_mark_true(&self, pool: u64, author: usize, entry: &StoredEntry, state: DeliveryState) -> bool {
+        let (facts, signature) = (&self.checks.marks, entry.to_wire().signature);
+        let has_entry = |reader: usize| {
+            let present = self.devices[reader].pool_states.get(&pool).map(|stored| &stored.disk);
+            present.into_iter().chain(facts.former_disks.get(&reader)).any(|disk| disk.contains_entry(&signature))
+        };
+        match state {
+            DeliveryState::Local => true,
+            DeliveryState::InMailbox => {
+                facts.uploaded.contains(&signature) && facts.mailed.contains(&(pool, author, entry.id.counter))
+            }
+            DeliveryState::Sent => (0..self.people.device_count()).filter(|it| *it != author).any(has_entry),
+            _ => false,
+        }
     }
 
     fn is_mark_true(&self, pool: u64, entry: &StoredEntry, reader: usize, state: DeliveryState) -> bool {

@@ -46,20 +46,34 @@ impl Issuer {
         *first = id.counter.min(*first);
     }
 
-    /// Marks the readable messages up to `place` as read, and returns the records to store.
-    pub(super) fn mark_read(&mut self, log: &MessageLog, place: OrderKey) -> Vec<Record> {
+    /// Marks the readable messages of the shown authors up to `place` as read, and returns the records to store.
+    pub(super) fn mark_read(
+        &mut self,
+        log: &MessageLog,
+        place: OrderKey,
+        is_shown: impl Fn(DeviceId) -> bool,
+        only_whispers: bool,
+    ) -> Vec<Record> {
         let mut changed = Vec::new();
         for (&author, &first) in &self.stale {
             scan(self.receipts.entry(author).or_default(), log, author, first);
         }
-        for (&device, receipt) in &mut self.receipts {
+        for (&device, receipt) in self.receipts.iter_mut().filter(|(device, _)| is_shown(**device)) {
             let is_read_message = |counter: &u64| {
                 let id = EntryId { device, counter: *counter };
                 log.may_hold_text(id) && log.place(id).is_some_and(|at| at <= place)
             };
-            let Some(last) = receipt.stored.without(&receipt.read).counters().rfind(is_read_message) else { continue };
+            let unread = receipt.stored.without(&receipt.read);
+            let Some(last) = unread.counters().rfind(is_read_message) else { continue };
             let before = receipt.read.clone();
-            receipt.read.add(&receipt.stored.up_to(last));
+            if only_whispers {
+                let is_whisper = |counter: &u64| log.is_opened_whisper(EntryId { device, counter: *counter });
+                for counter in unread.up_to(last).counters().filter(is_whisper) {
+                    receipt.read.insert(counter, counter);
+                }
+            } else {
+                receipt.read.add(&receipt.stored.up_to(last));
+            }
             receipt.read.trim();
             if receipt.read != before {
                 self.stale.entry(device).or_insert(u64::MAX);

@@ -7,6 +7,7 @@
 
 mod carried;
 mod issuer;
+mod mailed;
 mod outgoing;
 mod ranges;
 mod receipt;
@@ -15,12 +16,14 @@ mod tracker;
 
 use prost::Message as _;
 use rockpool_base::{Rate, RateLimiter};
-use rockpool_proto::DeviceId;
 use rockpool_proto::limits::RECEIPTS_CARRIED_MAX;
 use rockpool_proto::peer::v1 as wire;
+use rockpool_proto::{AccountId, DeviceId};
+use rockpool_trust::Ledger;
 
 use self::carried::Carried;
 use self::issuer::Issuer;
+pub(super) use self::mailed::MailboxProgress;
 use self::outgoing::Outgoing;
 use self::receipt::{RECEIPT_BYTES_MAX, Receipt, parties, send_receipts};
 use self::tracker::Tracker;
@@ -33,7 +36,7 @@ use crate::common::local_device::LocalDevice;
 use crate::common::record::Record;
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, Kind, StoredEntry};
-use crate::log::MessageLog;
+use crate::log::{Ignore, MessageLog};
 use crate::network::frame::Frame;
 
 /// The limit on receipts accepted from one device. The burst covers all that a new neighbour may have.
@@ -106,9 +109,24 @@ impl DeliveryMarks {
         self.tracker.handle_rewind(first.counter);
     }
 
-    pub(super) fn mark_read(&mut self, log: &MessageLog, message: EntryId) -> Result<(), Refusal> {
-        let place = log.place(message).ok_or(Refusal::NotFound("message"))?;
-        self.writes.extend(self.issuer.mark_read(log, place));
+    /// Handles a reply of the pool's mailbox.
+    pub(super) fn handle_mailbox(&mut self, progress: MailboxProgress) {
+        self.tracker.handle_mailbox(progress);
+    }
+
+    /// Marks the messages up to `last` as read, or only the whispers of the account `whispers_of`.
+    pub(super) fn mark_read(
+        &mut self,
+        Conversation { membership, log }: Conversation<'_>,
+        last: EntryId,
+        whispers_of: Option<AccountId>,
+    ) -> Result<(), Refusal> {
+        let (directory, place) = (membership.directory(), log.place(last).ok_or(Refusal::NotFound("message"))?);
+        let is_shown = |author: DeviceId| {
+            log.ignores(directory, author) != Some(Ignore::Blocked)
+                && whispers_of.is_none_or(|account| directory.member_of(author).is_some_and(|it| it.account == account))
+        };
+        self.writes.extend(self.issuer.mark_read(log, place, is_shown, whispers_of.is_some()));
         Ok(())
     }
 
@@ -170,6 +188,10 @@ impl DeliveryMarks {
         }
         if let Some((author, sealed)) = self.outgoing.send(&mut ctx.connection, ctx.log) {
             ctx.connections.send_routed(&mut ctx.connection, author, Frame::Receipts(vec![sealed]));
+        }
+        // The commit that switches the mailbox off also empties it.
+        if ctx.connection.sender.membership.authority().ledger().and_then(Ledger::mailbox_since).is_none() {
+            self.tracker.handle_mailbox_off();
         }
         let changed = self.tracker.take_changed_messages(ctx.log);
         if !changed.is_empty() {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `delivery/since` | the length of our chain before marks were first tracked |
 //! | `delivery/c`, reader | `DeliveryRecord`: what the reader has confirmed of our chain |
+//! | `delivery/m` | `MailboxDeliveryRecord`: what the mailbox has done with our chain |
 //! | `delivery/r`, author | `ReceiptContent`: what our user has read of the author's chain |
 //! | `delivery/h`, author, reader | `DeliveryReceipt`: a receipt that we carry |
 
@@ -14,6 +15,7 @@ use crate::common::record::{Record, Table, View};
 
 pub(super) const TRACKED_SINCE: &[u8] = b"delivery/since";
 pub(super) const CONFIRMED: &[u8] = b"delivery/c";
+pub(super) const MAILED: &[u8] = b"delivery/m";
 pub(super) const READ: &[u8] = b"delivery/r";
 pub(super) const CARRIED: &[u8] = b"delivery/h";
 

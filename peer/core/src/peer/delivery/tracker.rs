@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rockpool_proto::DeviceId;
 use rockpool_proto::peer::v1 as wire;
 
+use super::mailed::{MailboxProgress, Mailed};
 use super::ranges::Ranges;
 use super::receipt::Receipt;
 use super::records;
@@ -70,6 +71,8 @@ pub(super) struct Tracker {
     /// Our entries up to this counter were written by a release without marks, so no receipt means nothing.
     untracked: u64,
     is_untracked_stored: bool,
+    mailed: Mailed,
+    is_mailed_unwritten: bool,
     unwritten: BTreeSet<DeviceId>,
     unreported: Ranges,
 }
@@ -83,7 +86,10 @@ impl Tracker {
         // An earlier release may have rewritten the chain since a record was stored.
         let readers = readers.filter(|(_, reader)| reader.confirmed.matches(log, me)).collect();
         let untracked = since.unwrap_or(log.chain_length(me));
-        Tracker { readers, untracked, is_untracked_stored: since.is_some(), ..Tracker::default() }
+        let mailed = records::load::<wire::MailboxDeliveryRecord>(&*view, records::MAILED).pop();
+        let mut mailed = mailed.and_then(|(_, record)| Mailed::from_wire(&record)).unwrap_or_default();
+        mailed.truncate(log.chain_length(me));
+        Tracker { readers, untracked, is_untracked_stored: since.is_some(), mailed, ..Tracker::default() }
     }
 
     // ---- Evidence ----------------------------------------------------------------------------------------------------
@@ -107,6 +113,16 @@ impl Tracker {
     pub(super) fn handle_claim(&mut self, log: &MessageLog, reader: DeviceId, counter: u64) {
         if counter <= log.have_of(log.local_device_id()) && !log.has_abandoned_own_counter(counter) {
             self.change(reader, |known| known.claimed = known.claimed.max(counter));
+        }
+    }
+
+    pub(super) fn handle_mailbox(&mut self, progress: MailboxProgress) {
+        self.change_mailed(|mailed| mailed.update(progress));
+    }
+
+    pub(super) fn handle_mailbox_off(&mut self) {
+        if self.mailed.holds_any() {
+            self.handle_mailbox(MailboxProgress::default());
         }
     }
 
@@ -140,6 +156,7 @@ impl Tracker {
             *claimed = last.min(*claimed);
         }
         self.unwritten.extend(self.readers.keys());
+        self.change_mailed(|mailed| mailed.truncate(last));
         (self.untracked, self.is_untracked_stored) = (self.untracked.min(last), false);
     }
 
@@ -155,7 +172,17 @@ impl Tracker {
         }
     }
 
+    fn change_mailed(&mut self, change: impl FnOnce(&mut Mailed)) {
+        let before = self.mailed.clone();
+        change(&mut self.mailed);
+        self.is_mailed_unwritten |= self.mailed != before;
+        self.unreported.add(&self.mailed.changes_since(&before));
+    }
+
     pub(super) fn take_records(&mut self, log: &MessageLog, writes: &mut Vec<Record>) {
+        if std::mem::take(&mut self.is_mailed_unwritten) {
+            writes.push(records::record(records::MAILED, &[], Some(&self.mailed.to_wire())));
+        }
         let me = log.local_device_id();
         if log.chain_length(me) > self.untracked && !std::mem::replace(&mut self.is_untracked_stored, true) {
             writes.push(records::record(records::TRACKED_SINCE, &[], Some(&self.untracked)));
@@ -204,17 +231,18 @@ impl Tracker {
             Some(state) => state,
             // The cluster holds an announcement, but not its edits.
             None if edit.is_none() && conversation.is_announced(id) => DeliveryState::Sent,
-            None => DeliveryState::Local,
+            None => self.mailed.state_of(id.counter).min(self.mailed.state_of(latest)),
         };
         (state > DeliveryState::Local || latest > self.untracked).then_some(Delivery { state, devices })
     }
 
-    /// Returns the own messages that no other device is known to have, oldest first.
+    /// Returns the own messages that neither another device nor the mailbox is known to have, oldest first.
     pub(super) fn undelivered(&self, conversation: Conversation<'_>) -> Vec<EntryId> {
         let log = conversation.log;
         let retained = log.retained_counters(log.local_device_id());
         let tracked = Ranges::span(self.untracked.saturating_add(1).max(*retained.start()), *retained.end());
-        let unheld = self.readers.values().fold(tracked, |unheld, reader| unheld.without(&reader.held()));
+        let unheld =
+            self.readers.values().fold(self.mailed.unmailed(&tracked), |unheld, reader| unheld.without(&reader.held()));
         let is_local = |id: &EntryId| {
             self.delivery(conversation, *id).is_some_and(|delivery| delivery.state == DeliveryState::Local)
         };

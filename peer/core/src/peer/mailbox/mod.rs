@@ -19,13 +19,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rockpool_proto::DeviceId;
-use rockpool_proto::limits::MAILBOX_DEVICES_MAX;
-use rockpool_proto::meta::v1::{MailboxEntry, MailboxKey, MailboxReply, MailboxRequest, MailboxStatus};
+use rockpool_proto::limits::MAILBOX_CHAINS_PER_CALL_MAX;
+use rockpool_proto::meta::v1::{
+    MailboxEntry, MailboxKey, MailboxReply, MailboxRequest, MailboxStatus, ModerationSwitch,
+};
 use rockpool_proto::peer::v1::EntryRef;
 use rockpool_trust::Ledger;
 
 pub(super) use self::context::MailboxContext;
 use self::context::device_id;
+use super::delivery::MailboxProgress;
 use super::membership::Membership;
 use crate::api::call::{Call, CallError, CallId, CallReply};
 use crate::api::event::{MailboxNotice, Warning};
@@ -74,6 +77,8 @@ pub(super) struct Mailbox {
     /// `None` until the cluster has replied.
     held: Option<HeldRange>,
     delivered_counter: u64,
+    /// What the last reply said, until the delivery marks take it.
+    progress: Option<MailboxProgress>,
     /// The keys that other devices wanted, wrapped for the next request.
     wrapped_keys: Vec<MailboxKey>,
     received_epochs: Vec<u64>,
@@ -100,6 +105,7 @@ impl Mailbox {
             is_busy: false,
             held: None,
             delivered_counter: 0,
+            progress: None,
             wrapped_keys: Vec::new(),
             received_epochs: Vec::new(),
             skipped: BTreeSet::new(),
@@ -113,6 +119,10 @@ impl Mailbox {
 
     pub(super) fn counter(&self) -> u64 {
         self.delivered_counter
+    }
+
+    pub(super) fn take_progress(&mut self) -> Option<MailboxProgress> {
+        self.progress.take()
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -183,7 +193,7 @@ impl Mailbox {
     /// Returns whether the cluster's range ends with an entry that is not in our chain, as after a rollback of our store.
     fn has_diverged(&self, ctx: &MailboxContext<'_>) -> bool {
         self.held.as_ref().is_some_and(|held| {
-            let hash = ctx.log.hash_at(EntryId { device: ctx.local.id, counter: held.last });
+            let hash = ctx.log.hash_of(EntryId { device: ctx.local.id, counter: held.last });
             held.last >= ctx.log.first_sendable_counter() && hash.is_none_or(|hash| held.last_hash != hash.0[..])
         })
     }
@@ -219,11 +229,13 @@ impl Mailbox {
         let mut heads = Vec::from_iter(ctx.log.have());
         // Former members' chains go last, in case a long-lived pool has too many.
         heads.sort_by_key(|(device, _)| !ctx.membership.authority().admits(*device));
-        heads.truncate(4 * MAILBOX_DEVICES_MAX);
+        heads.truncate(MAILBOX_CHAINS_PER_CALL_MAX);
+        let moderation = ctx.log.moderation_switch(ctx.membership.directory());
         MailboxRequest {
+            moderation: moderation.map(|(on, at_ms)| ModerationSwitch { on, at_ms }),
             pool_id: Bytes::copy_from_slice(&ctx.local.pool.0),
             heads: heads.into_iter().map(|(device, counter)| EntryRef { device_id: id(device), counter }).collect(),
-            skipped_device_ids: self.skipped.iter().copied().map(id).collect(),
+            skipped_device_ids: self.skipped.iter().take(MAILBOX_CHAINS_PER_CALL_MAX).copied().map(id).collect(),
             wanted_epochs: keys::missing_epochs(ctx),
             received_epochs: std::mem::take(&mut self.received_epochs),
             keys: std::mem::take(&mut self.wrapped_keys),
@@ -262,7 +274,7 @@ impl Mailbox {
             ctx.membership.authority_mut().update(|ledger| ledger.fetch_commits(now));
         }
         if !matches!(reply.status(), MailboxStatus::Open | MailboxStatus::Full) {
-            (self.held, self.delivered_counter) = (None, 0);
+            (self.held, self.delivered_counter, self.progress) = (None, 0, Some(MailboxProgress::default()));
             let is_too_large = reply.status() == MailboxStatus::TooManyDevices;
             self.report(ctx, is_too_large.then_some(MailboxNotice::TooManyDevices));
             return Vec::new();
@@ -306,6 +318,11 @@ impl Mailbox {
             0 => last.min(ctx.own_counter()),
             _ => self.delivered_counter.min(last),
         };
+        self.progress = Some(MailboxProgress {
+            first: first.max(reply.bodies_from),
+            last: self.delivered_counter,
+            fetched_counter: if has_diverged { 0 } else { reply.fetched_counter },
+        });
         if has_diverged {
             self.report(ctx, Some(MailboxNotice::Diverged));
         } else if reply.status() == MailboxStatus::Full {

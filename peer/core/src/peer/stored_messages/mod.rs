@@ -289,7 +289,7 @@ impl StoredMessages {
         if !ctx.conversation.membership.authority().allows_stored_messages() {
             return command;
         }
-        // The cluster takes a retraction only from the author's account, not from a moderator.
+        // This call is for the author's account. A moderator's retraction reaches the mailbox as an entry.
         if let Body::Retract(target) = entry.body
             && ctx.conversation.membership.is_own_account(target.device)
         {

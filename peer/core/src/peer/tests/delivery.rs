@@ -285,3 +285,21 @@ fn announcement_whose_key_has_not_arrived_is_listed_without_its_text() {
     assert_eq!(world.peer(BOB).pending_announcements(), []);
     assert_eq!(world.peer(BOB).notices(NoticeReason::Announced)[0].text.as_deref(), Some("Dues are 10"));
 }
+
+#[test]
+fn read_marks_cover_only_what_was_shown() {
+    let mut world = pool(&[1, 2, 3], &[ANN, BOB, CAT]);
+    let public = say(&mut world, "to all");
+    let whisper = whisper_to_bob(&mut world);
+    let (ann, cat) = (world.nodes[ANN].account, world.nodes[CAT].account);
+    world.submit_command(BOB, Command::MarkWhispersRead { with: cat, last: whisper });
+    world.run_for(5 * SECOND_US);
+    assert_eq!(states(&world, whisper)[0], Delivered);
+
+    world.submit_command(BOB, Command::MarkWhispersRead { with: ann, last: whisper });
+    world.submit_command(CAT, Command::Ignore([(ann, Ignore::Blocked)].into()));
+    world.submit_command(CAT, Command::MarkRead(whisper));
+    world.run_for(5 * SECOND_US);
+    assert_eq!(states(&world, whisper)[0], Read);
+    assert_eq!(states(&world, public), [Delivered, Delivered]);
+}

@@ -1,11 +1,15 @@
 //! Tests of the mailbox, with devices that are online one at a time.
 
-use rockpool_proto::limits::{MAILBOX_BYTES_PER_DEVICE_MAX, MAILBOX_LIFE_MS};
-use rockpool_proto::meta::v1::{MailboxEntry, MailboxReply, MailboxRequest};
+use rockpool_proto::limits::{
+    CAPTION_CHARS_MAX, MAILBOX_BYTES_PER_ACCOUNT_MAX, MAILBOX_BYTES_PER_DEVICE_MAX, MAILBOX_CHAINS_PER_CALL_MAX,
+    MAILBOX_LIFE_MS, THUMBNAIL_BYTES_MAX,
+};
+use rockpool_proto::meta::v1::{MailboxEntry, MailboxReply, MailboxRequest, MailboxStatus, ModerationSwitch};
 use rockpool_trust::mailbox::MailboxError;
 use rockpool_trust::{Action, InviteId, InviteKey, Rules};
 
-use super::world::World;
+use super::world::{Source, World};
+use crate::DeliveryState::{InMailbox, Local, Sent};
 use crate::entry::Header;
 use crate::*;
 
@@ -244,9 +248,9 @@ fn cluster_cannot_forge_alter_or_reorder_entries_or_keys() {
     }
 }
 
-/// Returns a chain of Ann's as a modified program would upload it, with opaque bodies of a given size.
-fn uploads(world: &World, count: u64, body_bytes: usize, group_epoch: u64) -> Vec<MailboxEntry> {
-    let (keys, mut previous) = (DeviceKeys::from_secret(&world.nodes[ANN].keys), None);
+/// Returns a device's chain as a modified program would upload it, with opaque bodies of a given size.
+fn uploads(world: &World, node: usize, count: u64, body_bytes: usize, group_epoch: u64) -> Vec<MailboxEntry> {
+    let (keys, mut previous) = (DeviceKeys::from_secret(&world.nodes[node].keys), None);
     let upload = |counter| {
         let header = Header { previous, group_epoch, ..Header::default() };
         let entry = StoredEntry::write(&keys, world.pool(), counter, header, Body::Text("x".into()));
@@ -262,14 +266,14 @@ fn cluster_refuses_plaintext_foreign_entries_and_stale_keys() {
     let mut world = pool_with_mailbox(&[1, 2]);
     let epoch = world.cluster_ledger().last_rekey().epoch.0;
     let mut upload = |node, group_epoch| {
-        let request = MailboxRequest { entries: uploads(&world, 1, 40, group_epoch), ..MailboxRequest::default() };
+        let request = MailboxRequest { entries: uploads(&world, ANN, 1, 40, group_epoch), ..MailboxRequest::default() };
         world.exchange_mailbox(node, &request).map(|reply| reply.last)
     };
     assert_eq!(upload(ANN, 0), Err(MailboxError::Invalid("an entry is not encrypted")));
     assert_eq!(upload(BOB, epoch), Err(MailboxError::Invalid("an entry is not the caller's own in this pool")));
     let account = world.nodes[BOB].account;
     visit(&mut world, ANN, [Command::Act(Action::Remove { account, since_ms: None })]);
-    let request = MailboxRequest { entries: uploads(&world, 1, 40, epoch), ..MailboxRequest::default() };
+    let request = MailboxRequest { entries: uploads(&world, ANN, 1, 40, epoch), ..MailboxRequest::default() };
     assert_eq!(world.exchange_mailbox(ANN, &request).unwrap().last, 0);
 }
 
@@ -277,10 +281,157 @@ fn cluster_refuses_plaintext_foreign_entries_and_stale_keys() {
 fn over_the_quota_the_oldest_bodies_are_dropped_and_their_headers_stay() {
     let mut world = pool_with_mailbox(&[1, 2]);
     let epoch = world.cluster_ledger().last_rekey().epoch.0;
-    for page in uploads(&world, 400, 50_000, epoch).chunks(4) {
+    for page in uploads(&world, ANN, 400, 50_000, epoch).chunks(4) {
         world.exchange_mailbox(ANN, &MailboxRequest { entries: page.to_vec(), ..MailboxRequest::default() }).unwrap();
     }
     let sizes = Vec::from_iter(world.mailbox.entries.values().map(Vec::len));
     assert!(sizes.len() == 400 && sizes[0] < 1_000 && sizes[100..].iter().all(|size| *size > 50_000));
     assert!(sizes.iter().sum::<usize>() as u64 <= MAILBOX_BYTES_PER_DEVICE_MAX);
+}
+
+#[test]
+fn one_account_cannot_fill_the_mailbox_or_name_any_number_of_chains() {
+    let mut world = pool_with_mailbox(&[1, 2, 2]);
+    for node in [BOB, CAT] {
+        visit(&mut world, node, []);
+    }
+    let epoch = world.cluster_ledger().last_rekey().epoch.0;
+    let mut upload = |node, count| {
+        let all = uploads(&world, node, count, 50_000, epoch);
+        let send = |page: &[MailboxEntry]| {
+            let request = MailboxRequest { entries: page.to_vec(), ..MailboxRequest::default() };
+            world.exchange_mailbox(node, &request).unwrap().status()
+        };
+        all.chunks(100).map(send).any(|status| status == MailboxStatus::Full)
+    };
+    assert_eq!([upload(BOB, 300), upload(CAT, 300), upload(ANN, 10)], [false, true, false]);
+    let bobs = world.mailbox.entries.iter().filter(|((device, _), _)| *device != world.nodes[ANN].id);
+    assert!(bobs.map(|(_, record)| record.len() as u64).sum::<u64>() <= MAILBOX_BYTES_PER_ACCOUNT_MAX);
+
+    let heads = vec![Default::default(); MAILBOX_CHAINS_PER_CALL_MAX + 1];
+    let refused = world.exchange_mailbox(BOB, &MailboxRequest { heads, ..MailboxRequest::default() });
+    assert_eq!(refused.err(), Some(MailboxError::Invalid("it names too many chains")));
+}
+
+#[test]
+fn invite_with_the_id_of_the_setting_does_not_keep_the_mailbox_on() {
+    let mut world = pool_with_mailbox(&[1, 2]);
+    let invite = InviteKey::new(InviteId(*b"setting: mailbox"), &[2; 16]);
+    visit(&mut world, BOB, [Command::Act(invite.offer(1, u64::MAX))]);
+    let unblock = world.cluster_ledger().unblock_mailbox_setting().unwrap();
+    visit(&mut world, ANN, [unblock, Action::set_mailbox(false)].map(Command::Act));
+    assert_eq!(world.cluster_ledger().mailbox_since(), None);
+}
+
+/// Returns the mark of one of Ann's messages, and whether leaving would warn of it.
+fn mark(world: &World, counter: u64) -> (DeliveryState, bool) {
+    let id = entry_of(world, ANN, counter);
+    (world.peer(ANN).delivery(id).unwrap().state, world.peer(ANN).undelivered().contains(&id))
+}
+
+#[test]
+fn mark_follows_a_message_through_the_mailbox_and_survives_a_start_without_the_cluster() {
+    let mut world = pool_with_mailbox(&[1, 2]);
+    start(&mut world, ANN);
+    run(&mut world, ANN, [say("one")]);
+    assert_eq!(mark(&world, 1), (InMailbox, false));
+    let first = entry_of(&world, ANN, 1);
+    assert!(world.nodes[ANN].events.iter().any(|event| matches!(event, Event::Delivery(ids) if ids.contains(&first))));
+    world.stop_cluster();
+    world.kill(ANN);
+    start(&mut world, ANN);
+    assert_eq!(mark(&world, 1), (InMailbox, false));
+    run(&mut world, ANN, [Command::Edit(Edit { target: first, text: "won".into() })]);
+    assert_eq!(mark(&world, 1), (Local, true), "the mailbox lacks the edit");
+    world.start_cluster();
+    world.run_for(SETTLE_US);
+    assert_eq!(mark(&world, 1), (InMailbox, false));
+
+    world.kill(ANN);
+    visit(&mut world, BOB, []);
+    start(&mut world, ANN);
+    assert_eq!(mark(&world, 1), (Sent, false));
+}
+
+#[test]
+fn mark_falls_back_when_the_mailbox_expires_a_message_or_is_switched_off() {
+    let mut world = pool_with_mailbox(&[1, 2]);
+    visit(&mut world, ANN, [say("one")]);
+    world.run_for(MAILBOX_LIFE_MS * 1_000);
+    start(&mut world, ANN);
+    run(&mut world, ANN, [say("two")]);
+    assert_eq!([mark(&world, 1), mark(&world, 2)], [(Local, true), (InMailbox, false)]);
+    run(&mut world, ANN, [Command::Act(Action::set_mailbox(false))]);
+    assert_eq!(mark(&world, 2), (Local, true));
+}
+
+/// Creates a pool in which Bob is an admin, and the mailbox holds a message and a whisper of Cat's for a fourth member.
+fn pool_with_spam() -> World {
+    let mut world = pool_with_mailbox(&[1, 2, 3, 4]);
+    let promotion = Action::SetRole(world.nodes[BOB].account, Role::Admin);
+    let to = Recipient::Person(world.nodes[ANN].account);
+    visit(&mut world, ANN, [Command::Act(promotion)]);
+    visit(&mut world, CAT, [say("spam"), Command::Whisper { to, what: WhisperContent::Text("psst".into()) }]);
+    world
+}
+
+fn holds_body(world: &World, id: EntryId) -> bool {
+    let is_it = |item: &MailboxEntry| {
+        StoredEntry::from_wire(world.pool(), item.entry.clone().unwrap()).is_ok_and(|entry| entry.id == id)
+    };
+    world.mailbox.bodies().iter().any(is_it)
+}
+
+#[test]
+fn moderator_deletes_a_message_from_the_mailbox() {
+    let mut world = pool_with_spam();
+    let spam = entry_of(&world, CAT, 1);
+    visit(&mut world, ANN, [Command::SetModeration(true)]);
+    assert!(holds_body(&world, spam));
+    visit(&mut world, BOB, [Command::Retract(spam)]);
+    assert!(!holds_body(&world, spam));
+    assert_eq!(visit(&mut world, 3, []), [""; 0]);
+    assert_eq!(visit(&mut world, CAT, []), ["psst"]);
+}
+
+#[test]
+fn mailbox_deletes_for_no_moderator_without_an_owners_switch_and_never_a_whisper() {
+    let mut world = pool_with_spam();
+    let (spam, whisper) = (entry_of(&world, CAT, 1), entry_of(&world, CAT, 2));
+    let (keys, mut previous) = (DeviceKeys::from_secret(&world.nodes[BOB].keys), None);
+    let moderation = Some(ModerationSwitch { on: true, at_ms: u64::MAX });
+    let mut retract = |world: &mut World, counter, target| {
+        let header = Header { previous, ..Header::default() };
+        let entry = StoredEntry::write(&keys, world.pool(), counter, header, Body::Retract(target));
+        previous = Some(entry.hash());
+        let entries = vec![MailboxEntry { entry: Some(entry.to_wire()), ..MailboxEntry::default() }];
+        world.exchange_mailbox(BOB, &MailboxRequest { entries, moderation, ..MailboxRequest::default() }).unwrap();
+        holds_body(world, target)
+    };
+    assert!(retract(&mut world, 1, spam));
+    world.exchange_mailbox(ANN, &MailboxRequest { moderation, ..MailboxRequest::default() }).unwrap();
+    assert!(retract(&mut world, 2, whisper));
+    assert!(!retract(&mut world, 3, spam));
+}
+
+#[test]
+fn largest_caption_and_thumbnail_arrive_in_an_offer_and_in_a_whisper() {
+    let mut world = pool_with_mailbox(&[1, 2]);
+    let jpeg = [0xff, 0xd8, 0xff].into_iter().cycle().take(THUMBNAIL_BYTES_MAX - 1).collect();
+    let preview = OfferPreview::new("🐚".repeat(CAPTION_CHARS_MAX), vec![("a".into(), jpeg)]).unwrap();
+    let source = Source::new(&[("a", vec![7; 100])]);
+    let manifest = (*source.manifest).clone();
+    world.nodes[ANN].sources.insert(manifest.root(), source);
+    let offers = [None, Some(Recipient::Person(world.nodes[BOB].account))].map(|to| Command::OfferWithPreview {
+        manifest: manifest.clone(),
+        name: "a".into(),
+        to,
+        preview: Box::new(preview.clone()),
+    });
+    visit(&mut world, ANN, offers);
+    start(&mut world, BOB);
+    for counter in [1, 2] {
+        let bob = world.peer(BOB);
+        assert_eq!(bob.log().offer_preview(bob.directory(), entry_of(&world, ANN, counter)).as_ref(), Some(&preview));
+    }
 }
