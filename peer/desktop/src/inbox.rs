@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use crate::notification::{Notification, single_line};
+use crate::notification::{Notification, single_line, without_spoilers};
 use crate::pool_event::{PoolEvent, Post};
 use crate::settings::{NotifyLevel, Settings};
 
@@ -124,7 +124,12 @@ impl Inbox {
     }
 
     fn add(&mut self, now: Instant, post: &Post, kind: Kind) {
-        if self.focused || post.this_device || post.retracted || self.own_devices.contains(&post.device_id) {
+        if self.focused
+            || post.this_device
+            || post.retracted
+            || post.muted
+            || self.own_devices.contains(&post.device_id)
+        {
             return;
         }
         if let Some(known) = self.unread.iter_mut().find(|unread| unread.id == post.id) {
@@ -154,7 +159,7 @@ impl Inbox {
 
 fn preview(post: &Post) -> String {
     match (&post.text, &post.name) {
-        (Some(text), _) => single_line(text, TEXT_CHARS_MAX),
+        (Some(text), _) => single_line(&without_spoilers(text), TEXT_CHARS_MAX),
         (None, Some(name)) => format!("📎 {}", single_line(name, TEXT_CHARS_MAX)),
         (None, None) => String::new(),
     }
@@ -289,6 +294,16 @@ mod tests {
         f.inbox.handle_own_devices(BTreeSet::from(["b".to_owned()]));
         assert_eq!(f.outputs([message("late")]), NONE);
         assert_eq!(f.inbox.badge(), None);
+    }
+
+    #[test]
+    fn muted_authors_and_spoilers_are_not_shown() {
+        let mut f = Fixture::new(NotifyLevel::Everything);
+        let muted = Post { muted: true, ..post("hi") };
+        assert_eq!(f.outputs([PoolEvent::Message(muted.clone()), PoolEvent::Announcement(muted)]), NONE);
+        assert_eq!(f.inbox.badge(), None);
+        let long = format!("it was ||the butler{}||", "!".repeat(TEXT_CHARS_MAX));
+        assert_eq!(f.outputs([message(&long)]), ["Bob in reef | it was (spoiler)"]);
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub(crate) struct Post {
     /// An offer's name.
     pub name: Option<String>,
     pub retracted: bool,
+    /// Whether the user has muted the author.
+    pub muted: bool,
     pub whispered_to: Option<String>,
 }
 
