@@ -1,6 +1,7 @@
 // Delivery marks, read marks and typing indicators on the page.
 
 import type { Page } from "@playwright/test";
+import { isIn } from "./steps";
 import { expect, inspect, message, say, test } from "./world";
 
 const mark = (page: Page, words: string) => message(page, words).getByRole("img");
@@ -68,4 +69,19 @@ test("an announcement says that its text is still to come, or was edited since",
   await expect(pinned).toContainText("text has not arrived yet");
   await ann.open();
   await expect(pinned).toContainText(/Friday\s*\(edited since\)/);
+});
+
+test("a message in the mailbox says so, and leaving does not ask", async ({ world }) => {
+  const [ann, bob] = await world.pool("ann", "bob");
+  await bob.run("close");
+  await bob.daemon!.ended;
+  await ann.run("pool", "settings", "reef", "--mailbox", "on");
+  await ann.run("pool", "create", "cove");
+  const page = await world.pageOf(ann);
+  await say(page, "Ferry cancelled");
+  await expect(mark(page, "Ferry")).toHaveAccessibleName("In the pool's mailbox");
+  await expect(page.getByText("1 message is only on this device")).toBeHidden();
+  await inspect(page, "mailbox");
+  await page.getByRole("group", { name: "Your pools" }).getByRole("button", { name: "cove" }).click();
+  await isIn(page, "cove");
 });

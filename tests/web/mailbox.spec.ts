@@ -53,12 +53,13 @@ function mockPushManager() {
       return Promise.resolve(subscription());
     },
   };
-  const registration = Promise.resolve({ pushManager });
+  const registration = Promise.resolve({ pushManager, getNotifications: () => Promise.resolve([]) });
   Object.defineProperties(navigator.serviceWorker, {
     ready: { value: registration },
     getRegistration: { value: () => registration },
   });
   Notification.requestPermission = () => Promise.resolve("granted");
+  Object.defineProperty(Notification, "permission", { value: "granted" });
 }
 
 test("push is turned on with the cluster's key, only for a listed service", async ({ world }) => {
@@ -68,7 +69,7 @@ test("push is turned on with the cluster's key, only for a listed service", asyn
   await page.addInitScript(mockPushManager);
   await page.reload();
   await steps.createPool(page);
-  await own(page, "Account");
+  await own(page, "Preferences");
   const key = () => page.evaluate(() => sessionStorage.getItem("key"));
 
   await page.evaluate(() => sessionStorage.setItem("endpoint", "https://other.invalid/1"));

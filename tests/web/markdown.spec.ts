@@ -1,6 +1,8 @@
 // Markdown and emoji in messages.
 
 import { type Piece, parse, plainText } from "../../peer/page/talk/markdown";
+import { withoutSpoilers } from "../../peer/page/talk/safeText";
+import { fold } from "../../peer/page/text/fold";
 import { button, press } from "./steps";
 import { expect, inspect, message, test } from "./world";
 
@@ -35,6 +37,22 @@ test("markup is parsed, and what only looks like it stays text", () => {
     expect.soft(parse(source).map(show).join(""), source).toBe(parsed);
   }
   expect(plainText("It was ||the butler||, **really**")).toBe("It was (spoiler), really");
+});
+
+test("a mention covers the name as it was typed", () => {
+  const names = ["ann", "José", "Gus Gill", "小明"].map(fold);
+  for (const [source, parsed] of [
+    ["@JOSE\u0301! @gus  gill, hi", "mention{@JOSE\u0301}! mention{@gus  gill}, hi"],
+    ["请@ann看 ＠ａｎｎさん @小明ok", "请mention{@ann}看 mention{＠ａｎｎ}さん mention{@小明}ok"],
+    ["@anna bob@ann `@ann`", "mention{@anna} bob@ann code{@ann}"],
+  ]) {
+    expect.soft(parse(source, names).map(show).join(""), source).toBe(parsed);
+  }
+});
+
+test("spoilers stay hidden while the parser is not loaded", () => {
+  expect(withoutSpoilers("`a || b` ||c\nd|| e")).toBe("`a (spoiler) e");
+  expect(withoutSpoilers("a || b")).toBe("a || b");
 });
 
 test("hostile text parses to a shallow tree", () => {

@@ -248,8 +248,8 @@ test("mentions, whispers and pushes notify, as plain text", async ({ world }) =>
   await ann.run("say", "nothing special");
   await ann.run("say", "@bob <b>look</b> \u202ehere");
   await expect.poll(shown).toEqual([["Ann mentioned you in reef", expect.stringMatching(/^@bob <b>look<\/b> +here$/)]]);
-  const whisper = await ann.run("whisper", "bob", "a secret");
-  await expect.poll(shown).toEqual([["Ann whispered to you in reef", "a secret\n+1 more"]]);
+  const whisper = await ann.run("whisper", "bob", "a **secret**: ||the butler||");
+  await expect.poll(shown).toEqual([["Ann whispered to you in reef", "a secret: (spoiler)\n+1 more"]]);
   await badge(2);
   await ann.run("retract", whisper.id);
   await expect.poll(async () => (await shown())[0]?.[0]).toBe("Ann mentioned you in reef");

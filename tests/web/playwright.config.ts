@@ -1,4 +1,4 @@
-// The system's own Chromium and Firefox ESR. Firefox runs the tests that are tagged `@firefox`.
+// The system's own Chromium and Firefox ESR. Firefox runs the tests that are tagged `@firefox` or `@firefox-only`.
 
 import { existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
@@ -20,6 +20,7 @@ export default defineConfig({
   projects: [
     {
       name: "chromium",
+      grepInvert: /@firefox-only/,
       use: {
         launchOptions: {
           executablePath: onPath("chromium", "chromium-browser"),

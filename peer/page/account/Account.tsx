@@ -12,7 +12,6 @@ import { Anew } from "./Anew";
 import { Devices } from "./Devices";
 import { KEYS_IN_BROWSER, NewPassword, Password } from "./fields";
 import { Privacy } from "./Privacy";
-import { Push } from "./Push";
 import { RecoveryKey } from "./RecoveryKey";
 import { SignUp } from "./SignUp";
 
@@ -82,7 +81,6 @@ export function Account() {
           <Field label="Display name" name="name" value={account().display_name} dir="auto" />
         </Form>
       </Panel>
-      <Push />
       <Show when={pool}>
         <Privacy />
       </Show>

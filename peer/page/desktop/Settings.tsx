@@ -1,7 +1,8 @@
 // The desktop app's settings, on the account's page.
 
-import { For, type JSX, Show, createSignal, createUniqueId, onCleanup } from "solid-js";
-import { useApp } from "../context";
+import { For, type JSX, Show, createSignal, createUniqueId, onCleanup, useContext } from "solid-js";
+import { PoolContext, useApp } from "../context";
+import { MirrorSwitch } from "../pools/Mirror";
 import { Panel } from "../ui/Sheet";
 import { type DesktopSettings, type NotifyLevel, askShell, isDesktop, onShellEvent } from "./shell";
 
@@ -13,6 +14,7 @@ const LEVELS: [NotifyLevel, string][] = [
 
 export function DesktopPanel(): JSX.Element {
   const { attempt } = useApp();
+  const pool = useContext(PoolContext);
   const group = createUniqueId();
   const [settings, setSettings] = createSignal<DesktopSettings>();
   async function change(to: Partial<DesktopSettings>) {
@@ -42,6 +44,9 @@ export function DesktopPanel(): JSX.Element {
         action={<button onClick={() => void attempt(askShell("quit", {}))}>Quit Rockpool</button>}
       >
         <Toggle name="autostart" label="Start at login, without a window" />
+        <Show when={pool}>
+          <MirrorSwitch />
+        </Show>
         <div class="stack" role="radiogroup" aria-labelledby={group}>
           <strong id={group}>Notify me of</strong>
           <For each={LEVELS}>

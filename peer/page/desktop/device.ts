@@ -48,9 +48,10 @@ export function withDesktop(device: Device): Device {
   return {
     ...device,
     ask: (kind, fields, options) => device.ask(kind, fields, kind === "subscribe" ? withForwarded(options) : options),
-    offer(picked, { to, ...options } = {}) {
+    offer(picked, { to, preview, ...options } = {}) {
       const paths = picked.flatMap(({ place }) => place ?? []);
-      if (paths.length === 0) return device.offer(picked, { to, ...options });
+      if (paths.length === 0) return device.offer(picked, { to, preview, ...options });
+      if (preview) return device.ask("send_captioned", { paths, to, preview }, options);
       return to ? device.ask("whisper_files", { to, paths }, options) : device.ask("send", { paths }, options);
     },
   };

@@ -3,12 +3,15 @@
 import { For, type JSX, Show, createEffect, createMemo, createSignal, on, onCleanup, onMount } from "solid-js";
 import type { OfferView } from "../api";
 import { useApp } from "../context";
+import { lazyDialog } from "../ui/lazyDialog";
 import { createObjectUrls } from "./objectUrls";
 import { plain } from "./parts";
 import { PREVIEW_BYTES_MAX, usePreviews } from "./previews";
-import { fitsPixels, thumbnailBlob } from "./thumbnails";
+import { PIXELS_MAX, fitsPixels, thumbnailBlob } from "./thumbnails";
 import { useTransfers } from "./transfers";
-import { PIXELS_MAX, type Picture, Viewer } from "./Viewer";
+import type { Picture } from "./Viewer";
+
+const Viewer = lazyDialog(async () => (await import("./Viewer")).Viewer);
 
 const THUMBNAIL_PIXELS_MAX = 2e6;
 const SHOWN_BYTES_MAX = 64 << 20;

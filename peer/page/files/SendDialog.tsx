@@ -6,7 +6,7 @@ import { usePool } from "../context";
 import type { Picked } from "../device";
 import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
-import { isFromCamera, isPictureName } from "./media";
+import { cameraFiles, hasCameraPaths, isPictureName } from "./media";
 import { withoutMetadata } from "./metadata";
 import { createObjectUrls } from "./objectUrls";
 import { ICONS, Name, plain } from "./parts";
@@ -19,11 +19,7 @@ const NAMED_MAX = 3;
 
 export type Reviewed = { picked: Picked[]; caption: string };
 
-/** Returns the photos and videos among the picked files. Those inside folders are sent as they are. */
-export const cameraFiles = (picked: Picked[]): File[] =>
-  picked.flatMap(({ path, file }) => (path.length === 1 && file && isFromCamera(file) ? [file] : []));
-
-type Props = { picked: Picked[]; to?: string; onSend(reviewed: Reviewed): void; onClose(): void };
+type Props = { picked: Picked[]; to?: string; onSend(reviewed: Reviewed): void; onPickCopies(): void; onClose(): void };
 
 export function SendDialog(props: Props): JSX.Element {
   const pool = usePool();
@@ -32,6 +28,8 @@ export function SendDialog(props: Props): JSX.Element {
   const [caption, setCaption] = createSignal("");
   const [strips, setStrips] = createSignal(true);
   const tops = () => picked().filter((it) => it.path.length === 1);
+  const isInPlace = () => picked().some((it) => it.place);
+  const size = () => (isInPlace() ? "" : bytes(picked().reduce((sum, it) => sum + (it.file?.size ?? 0), 0)));
   const excess = () => [...caption()].length - CAPTION_CHARS_MAX;
   let isOpen = true;
   onCleanup(() => (isOpen = false));
@@ -68,7 +66,7 @@ export function SendDialog(props: Props): JSX.Element {
     const [url, setUrl] = createSignal(item.file && isPictureName(name) ? objectUrl(item.file) : undefined);
     return (
       <li>
-        <Show when={url()} fallback={<Icon path={item.file ? ICONS.file : ICONS.folder} />}>
+        <Show when={url()} fallback={<Icon path={item.file || hasCameraPaths([item]) ? ICONS.file : ICONS.folder} />}>
           <img src={url()} alt="" decoding="async" onError={() => setUrl()} />
         </Show>
         <span class="small">
@@ -122,14 +120,20 @@ export function SendDialog(props: Props): JSX.Element {
             from intact JPEG, PNG and WebP pictures.
           </p>
         </Show>
-        <Show when={tops().some((it) => !it.file)}>
+        <Show when={isInPlace()}>
+          <div class="note warn small stack" role="status">
+            <p>These files are offered where they are: unchanged, with any location data, and without thumbnails.</p>
+            <button type="button" onClick={() => props.onPickCopies()}>
+              Pick them again, to send cleaned copies
+            </button>
+          </div>
+        </Show>
+        <Show when={!isInPlace() && tops().some((it) => !it.file)}>
           <p class="note warn small">Files inside folders are sent unchanged, with any location data.</p>
         </Show>
         <div class="row">
           <span class="grow small" classList={{ bad: excess() > 0, muted: excess() <= 0 }} aria-live="polite">
-            {excess() > 0
-              ? `${counted(excess(), "character")} too many`
-              : bytes(picked().reduce((sum, it) => sum + (it.file?.size ?? 0), 0))}
+            {excess() > 0 ? `${counted(excess(), "character")} too many` : size()}
           </span>
           <button class="primary" disabled={!maySend()}>
             Share

@@ -17,15 +17,17 @@ import { createPathPicker } from "../desktop/files";
 import { isDraggingPaths } from "../desktop/shell";
 import type { Picked } from "../device";
 import { Icon } from "../ui/Icon";
-import { playableType } from "./media";
+import { lazyDialog } from "../ui/lazyDialog";
+import { cameraFiles, hasCameraPaths, playableType } from "./media";
 import { ICONS, Name } from "./parts";
 import { type Selection, chosen, dropped, listed } from "./picking";
 import { PreviewsContext, createPreviews } from "./previews";
-import { SendDialog, cameraFiles } from "./SendDialog";
 import { makeThumbnails } from "./thumbnails";
 import { TransfersContext, createTransfers } from "./transfers";
 import "./files.css";
 import "./media.css";
+
+const SendDialog = lazyDialog(async () => (await import("./SendDialog")).SendDialog);
 
 /** `to` is a login name or `name/device`, for a whisper. */
 export interface Shares {
@@ -148,7 +150,8 @@ export function Sharing(props: ParentProps) {
     pick: (to) => (pickPaths ? void pickPaths(false, to) : ((pickedFor = to), files.click())),
     pickFolder: (to) => (pickPaths ? void pickPaths(true, to) : ((pickedFor = to), folder.click())),
     share: (picked, to) =>
-      picked.length > 0 && (cameraFiles(picked).length ? review(picked, to) : offer(listed(picked), to)),
+      picked.length > 0 &&
+      (cameraFiles(picked).length || hasCameraPaths(picked) ? review(picked, to) : offer(listed(picked), to)),
     review: (files, to) => review(chosen(files), to),
     aim(to) {
       setAims((all) => [...all, to]);
@@ -184,6 +187,7 @@ export function Sharing(props: ParentProps) {
             picked={picked}
             to={to}
             onSend={(it) => (reviewNext(), offer(listed(it.picked), to, it.caption))}
+            onPickCopies={() => (reviewNext(), (pickedFor = to), files.click())}
             onClose={reviewNext}
           />
         )}

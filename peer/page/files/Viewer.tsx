@@ -9,9 +9,8 @@ import { sentence } from "../ui/sentence";
 import { isPictureName } from "./media";
 import { createOpener } from "./opening";
 import { plain } from "./parts";
-import { fitsPixels } from "./thumbnails";
+import { PIXELS_MAX, fitsPixels } from "./thumbnails";
 
-export const PIXELS_MAX = 64e6;
 const SWIPE_PX = 60;
 
 export type Picture = { name: string; url: string };

@@ -23,7 +23,7 @@ export function createOfferHistory(): OfferHistory {
   const [all, setAll] = createSignal<OfferView[]>([], unlessSame);
   let past: PastOffer[] = [];
   let readAt = -Infinity;
-  for (const name of ["withdrawn", "retracted", "retention", "skipped", "unlinked", "left"] as const)
+  for (const name of ["withdrawn", "retracted", "reacted", "retention", "skipped", "unlinked", "left"] as const)
     pool.on(name, () => (readAt = -Infinity));
   const isStale = () => performance.now() - readAt > REREAD_MS;
   const isTab = (id: string) => ownerOf(pool, id)?.devices.some((it) => it.device_id === id && it.kind === "browser");

@@ -1,5 +1,7 @@
 // Recognizes pictures, sound and video by their file names.
 
+import type { Picked } from "../device";
+
 const PLAYABLE = new Map(
   Object.entries({
     aac: "audio/aac",
@@ -27,7 +29,15 @@ export const playableType = (name: string): string | undefined =>
   PLAYABLE.get(/\.(\w+)$/.exec(name)?.[1].toLowerCase() ?? "");
 
 /** Returns whether cameras make such files, which may then say where they were taken. */
-export const isFromCamera = ({ name, type }: File): boolean =>
+const isFromCamera = ({ name, type }: Pick<File, "name" | "type">): boolean =>
   isPictureName(name) ||
   /\.(hei[cf]|jxl|tiff?|dng|cr[23]|nef|arw|orf|raf|rw2|3gp|avi|mkv)$/i.test(name) ||
   /^(image\/(?!svg)|video\/(?!mp2t))/.test(playableType(name) ?? type);
+
+/** Returns the photos and videos among the picked files. Those inside folders are sent as they are. */
+export const cameraFiles = (picked: Picked[]): File[] =>
+  picked.flatMap(({ path, file }) => (path.length === 1 && file && isFromCamera(file) ? [file] : []));
+
+/** Returns whether photos or videos are among the files that the desktop app offers by path. The page cannot read those. */
+export const hasCameraPaths = (picked: Picked[]): boolean =>
+  picked.some(({ path, place }) => !!place && isFromCamera({ name: path[0], type: "" }));

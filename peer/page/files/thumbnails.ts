@@ -5,6 +5,8 @@ import type { Thumbnail } from "../api";
 /** As in proto/src/limits.rs. */
 export const THUMBNAILS_MAX = 4;
 const THUMBNAIL_BYTES_MAX = 20_000;
+/** The largest picture that is shown. */
+export const PIXELS_MAX = 64e6;
 /** The longer side in pixels and the JPEG quality, tried in order until the image fits. */
 const ATTEMPTS = [
   [640, 0.6],

@@ -35,6 +35,11 @@ export function createTransfers() {
   const isPreview = (download?: ListedDownload) => download?.to === home().previews_folder;
   const newestFirst = createMemo(() => Object.values(fetched).sort((one, other) => other.began_ms - one.began_ms));
   const history = createOfferHistory();
+  // One card for each content: its open offer, or else the newest that has ended.
+  const cards = createMemo(() => {
+    const all = [...history.all()].reverse().concat(Object.values(offers));
+    return [...new Map(all.map((it) => [it.id, it])).values()];
+  });
   let open = true;
 
   const refresh = coalesced(async () => {
@@ -60,7 +65,7 @@ export function createTransfers() {
   pool.on("offer", (offer) => (setOffers(offer.id, { ...offer }), refresh()));
   for (const name of ["withdrawn", "retracted", "linked", "unlinked", "left", "skipped", "retention"] as const)
     pool.on(name, refresh);
-  pool.on("reacted", ({ message }) => Object.values(offers).some((it) => it.message === message.id) && refresh());
+  pool.on("reacted", ({ message }) => cards().some((it) => it.message === message.id) && refresh());
   pool.on("progress", ({ offer, done_bytes, total_bytes, bytes_per_second, waiting }) => {
     if (fetched[offer]?.state !== "running" || waiting || done_bytes === total_bytes) refresh();
     else setFetched(offer, { done_bytes, bytes_per_second });
@@ -83,7 +88,7 @@ export function createTransfers() {
     refresh,
     offers: createMemo(() => Object.values(offers).sort((one, other) => other.at_ms - one.at_ms)),
     /** The offers in the conversation, where a card stays after its offer has ended. */
-    cards: createMemo(() => [...history.all(), ...Object.values(offers)]),
+    cards,
     offer: (id: string): OfferView | undefined => offers[id],
     /** What somebody has asked for. */
     downloads: createMemo(() => newestFirst().filter((it) => !isPreview(it))),

@@ -4,6 +4,7 @@ import { type Accessor, createComputed, createEffect, onCleanup } from "solid-js
 import type { DeviceView } from "../api";
 import type { Pool } from "../context";
 import { ownerOf } from "../shell/follow";
+import { plainText } from "../talk/lazyMarkdown";
 import { hasTouchKeyboard } from "../ui/screen";
 import { watched } from "../ui/watched";
 import { isDesktopApp, level, noteMissedNotification, permission, playsSound, showsText } from "./settings";
@@ -24,19 +25,24 @@ const VERBS = {
   announcement: "made an announcement",
   file: "shared a file",
 };
-type Unread = { kind: keyof typeof VERBS; author: string; text: string };
+type Sender = DeviceView & { muted: boolean };
+type Unread = { kind: keyof typeof VERBS; author: string; text: string; isFileName: boolean };
 
 /** Removes control characters and direction overrides, which would reorder the rest of a notification. */
-function plainText(text: string) {
+function singleLine(text: string) {
   const characters = [...text.slice(0, 4 * BODY_CHARS_MAX).replace(/[\p{Cc}\u202a-\u202e\u2066-\u2069]+/gu, " ")];
   return characters.slice(0, BODY_CHARS_MAX).join("") + (characters.length > BODY_CHARS_MAX ? "…" : "");
 }
 
 function describe(all: Unread[], poolName: string) {
   if (!showsText()) return { title: "Rockpool", body: "You have new messages." };
-  const { kind, author, text } = all.findLast((it) => it.kind !== "message" && it.kind !== "file") ?? all.at(-1)!;
+  const { kind, author, text, isFileName } =
+    all.findLast((it) => it.kind !== "message" && it.kind !== "file") ?? all.at(-1)!;
   const more = all.length > 1 ? `\n+${all.length - 1} more` : "";
-  return { title: plainText(`${author} ${VERBS[kind]} in ${poolName}`), body: plainText(text) + more };
+  return {
+    title: singleLine(`${author} ${VERBS[kind]} in ${poolName}`),
+    body: singleLine(isFileName ? text : plainText(text)) + more,
+  };
 }
 
 /** `isTalking` is whether the conversation is the section that is shown. */
@@ -77,12 +83,12 @@ export function createNotifier(pool: Accessor<Pool | undefined>, isTalking: Acce
     const openedAt = Date.now();
     const seenOffers = new Set<string>();
 
-    function add(id: string, from: DeviceView, kind: Unread["kind"], text: string | null) {
+    function add(id: string, from: Sender, kind: Unread["kind"], text: string | null, isFileName = false) {
       const isWanted = level() === "all" || (level() === "important" && kind !== "message" && kind !== "file");
-      if (!isWanted || isReading() || from.this_device || ownerOf(open, from.device_id)?.me) return;
+      if (!isWanted || isReading() || from.muted || from.this_device || ownerOf(open, from.device_id)?.me) return;
       // A mention arrives as a message and as a notice, in either order.
       if (unread.has(id) && (kind === "message" || unread.get(id)?.kind === "whisper")) return;
-      unread.set(id, { kind, author: from.author, text: text ?? "" });
+      unread.set(id, { kind, author: from.author, text: text ?? "", isFileName });
       if (unread.size > UNREAD_MAX) unread.delete(unread.keys().next().value!);
       timer ??= setTimeout(() => ((timer = undefined), show(true)), BATCH_MS);
     }
@@ -100,7 +106,7 @@ export function createNotifier(pool: Accessor<Pool | undefined>, isTalking: Acce
       if (it.at_ms < openedAt || seenOffers.has(it.id)) return;
       if (seenOffers.size >= UNREAD_MAX) seenOffers.delete(seenOffers.values().next().value!);
       seenOffers.add(it.id);
-      add(it.id, it, it.whispered_to === null ? "file" : "whisper", it.name);
+      add(it.id, it, it.whispered_to === null ? "file" : "whisper", it.name, true);
     });
     open.on("edited", ({ id, text }) => {
       const known = unread.get(id);

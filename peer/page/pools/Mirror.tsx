@@ -3,11 +3,12 @@
 import { type JSX, Show, createSignal, onCleanup, onMount } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import type { MirrorView } from "../api";
-import { useApp } from "../context";
+import { useApp, usePool } from "../context";
 import { type Entered, Field, Form } from "../ui/Form";
 import { Panel } from "../ui/Sheet";
 
 const GB = 1e9;
+const DEFAULT_BYTES = 20 * GB;
 const POLL_MS = 5_000;
 const ABOUT =
   "While the pool is open here, this device can download every shared file and pass it on when its sender is away. " +
@@ -26,7 +27,7 @@ export function Mirror(): JSX.Element {
     <Show when={mirror()}>
       {(now) => {
         // Read once, so that a poll does not overwrite what is being typed.
-        const initial = (now().disk_bytes ?? 20 * GB) / GB;
+        const initial = (now().disk_bytes ?? DEFAULT_BYTES) / GB;
         return (
           <Panel
             title="Keep files for the others"
@@ -53,6 +54,34 @@ export function Mirror(): JSX.Element {
           </Panel>
         );
       }}
+    </Show>
+  );
+}
+
+/** The same setting as one switch. It needs an open pool. */
+export function MirrorSwitch(): JSX.Element {
+  const [{ device, attempt, confirm }, pool] = [useApp(), usePool()];
+  const [mirror, setMirror] = createSignal<MirrorView>();
+  onMount(() => void device.ask("mirror", {}).then(setMirror, () => undefined));
+
+  async function change(box: HTMLInputElement) {
+    const disk_bytes = box.checked ? DEFAULT_BYTES : 0;
+    if (disk_bytes || (await confirm("Delete the files that this device keeps for the others?", "Delete them")))
+      await attempt(device.ask("mirror", { disk_bytes }).then(setMirror));
+    box.checked = !!mirror()?.disk_bytes;
+  }
+
+  return (
+    <Show when={mirror()}>
+      {(now) => (
+        <label class="ui-tick">
+          <input type="checkbox" checked={!!now().disk_bytes} onChange={(event) => void change(event.target)} />
+          <span>
+            Keep the files of <bdi>{pool.status().pool}</bdi> for the others, up to{" "}
+            {bytes(now().disk_bytes ?? DEFAULT_BYTES)}
+          </span>
+        </label>
+      )}
     </Show>
   );
 }

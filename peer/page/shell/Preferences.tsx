@@ -3,12 +3,14 @@
 import { type JSX, Show, onMount } from "solid-js";
 import { useApp } from "../context";
 import { NotificationSettings } from "../notifications/NotificationSettings";
+import { Push } from "../notifications/Push";
 import { Panel, Sheet } from "../ui/Sheet";
 import { STORAGE_WARNING, canInstall, install, isInstalled, isPersistent, requestPersistence } from "./install";
 
 export const Preferences = (): JSX.Element => (
   <Sheet>
     <NotificationSettings />
+    <Push />
     <Show when={useApp().home().tab}>
       <Installation />
       <Storage />

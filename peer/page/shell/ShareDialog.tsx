@@ -20,7 +20,8 @@ function withDistinctNames(files: File[]): Picked[] {
     let name = file.name;
     for (let number = 2; taken.has(name); number++) name = file.name.replace(/(\.[^.]*)?$/, ` (${number})$1`);
     taken.add(name);
-    return { path: [name], file };
+    // A thumbnail takes its name from the file.
+    return { path: [name], file: new File([file], name, { type: file.type, lastModified: file.lastModified }) };
   });
 }
 

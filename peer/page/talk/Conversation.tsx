@@ -9,6 +9,7 @@ import { Actions } from "./Actions";
 import { Composer } from "./Composer";
 import { ActivityLine } from "./Delivery";
 import { createDraft } from "./draft";
+import { loadMarkdown } from "./lazyMarkdown";
 import { List } from "./List";
 import { Announcements, Notices } from "./Notices";
 import { Failure, ICONS, Tool } from "./parts";
@@ -48,6 +49,7 @@ function Missed() {
 }
 
 export function Conversation() {
+  loadMarkdown();
   const people = createPeople();
   const draft = createDraft(people, partner);
   const [shown, setShown] = createSignal<ReturnType<typeof createTalk>>();

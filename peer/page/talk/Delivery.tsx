@@ -18,6 +18,8 @@ export const MARKS: Record<DeliveryState, string> = {
   read: "M2 13l4 4L16 7M12 16l1 1L23 7",
 };
 
+const IN_MAILBOX = "M4 13l3-8h10l3 8v6H4zM4 13h5l1 2h4l1-2h5";
+
 const ON_DEVICE: Record<DeliveryState, string> = {
   local: "Not yet",
   sent: "Passed on",
@@ -25,12 +27,13 @@ const ON_DEVICE: Record<DeliveryState, string> = {
   read: "Read",
 };
 
-function describe({ state, delivered, delivered_to, read, read_by }: DeliveryView) {
+function describe({ state, in_mailbox, delivered, delivered_to, read, read_by }: DeliveryView) {
   const names = (named: string[], count: number) =>
     named.join(", ") + (count > named.length ? ` and ${count - named.length} more` : "");
   if (state === "local") return "Only on this device";
   if (state === "delivered") return `Delivered to ${names(delivered_to, delivered)}`;
   if (state === "read") return `Read by ${names(read_by, read)}`;
+  if (in_mailbox) return "In the pool's mailbox";
   return "Passed on, not yet confirmed by a recipient";
 }
 
@@ -47,7 +50,7 @@ export const Mark = (props: {
     title={describe(props.delivery)}
     onClick={(event) => props.onClick(event)}
   >
-    <Icon path={MARKS[props.delivery.state]} />
+    <Icon path={props.delivery.in_mailbox ? IN_MAILBOX : MARKS[props.delivery.state]} />
   </span>
 );
 
@@ -76,6 +79,9 @@ export function DeliveryDialog(props: { message: Subject; onClose: () => void })
                 )}
               </For>
             </ul>
+            <Show when={props.message.view().delivery?.in_mailbox}>
+              <p class="muted small">The pool's mailbox holds it, encrypted, for the devices that are away.</p>
+            </Show>
             <Show when={all().some((it) => it.state === "sent")}>
               <p class="muted small">
                 “Passed on” means that a device has the message but has not confirmed it as a recipient: it is your own,

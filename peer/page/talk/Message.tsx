@@ -19,9 +19,9 @@ export function Quote(props: { id: string }) {
   const { history } = useTalk();
   const [peeked, setPeeked] = createSignal<Held>();
   const quoted = createMemo(() => (peeked(), history.get(props.id)));
-  const { offers } = useTransfers();
+  const { cards } = useTransfers();
   const offer = createMemo(() => {
-    const found = offers().find((it) => it.message === props.id);
+    const found = cards().find((it) => it.message === props.id);
     return found && { author: found.author, text: found.caption || plain(found.name), retracted: false };
   });
   createEffect(() => quoted() || offer() || history.complete() || history.peek(props.id).then(setPeeked));
@@ -146,7 +146,7 @@ export function Message(props: { message: Held; continued: boolean; tabindex: nu
           {(id) => <Quote id={id} />}
         </Show>
         <div id={body} class="talk-body">
-          <Words text={view().text} mentions={view().mentions} />
+          <Words text={view().text} mentions={talk.people.mentionNames(view().mentions)} />
           <Show when={view().edited}>
             <span class="talk-aside">(edited)</span>
           </Show>

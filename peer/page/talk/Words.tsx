@@ -3,8 +3,11 @@
 import { type JSX, type ParentProps, Show, createMemo, createSignal } from "solid-js";
 import { Dynamic } from "solid-js/web";
 import { useApp } from "../context";
+import { fold } from "../text/fold";
+import { parse, plainText } from "./lazyMarkdown";
 import { EXCERPT_CHARS_MAX, UNFOLDED_CHARS_MAX, UNFOLDED_LINES_MAX } from "./limits";
-import { type Leaf, type Piece, parse, plainText, safeUrl } from "./markdown";
+import type { Leaf, Piece } from "./markdown";
+import { safeUrl } from "./safeText";
 import "./words.css";
 
 export const shortened = (text: string): string =>
@@ -68,7 +71,7 @@ function render(piece: Piece, mentions: string[]): JSX.Element {
     if (piece.leaf === "fence") return <Fence of={piece} />;
     if (piece.leaf === "code") return <code>{piece.text}</code>;
     if (piece.leaf === "url") return link(piece.text);
-    const isMember = mentions.some((login) => `@${login}`.toLowerCase() === piece.text.toLowerCase());
+    const isMember = mentions.includes(fold(piece.text.slice(1)));
     return isMember ? <bdi class="talk-mention">{piece.text}</bdi> : piece.text;
   }
   const children = () => piece.children.map((child) => render(child, mentions));
@@ -82,10 +85,11 @@ function render(piece: Piece, mentions: string[]): JSX.Element {
   );
 }
 
+/** `mentions` are the names that are highlighted after an `@`. */
 export function Words(props: { text: string; mentions?: string[] }): JSX.Element {
   const [unfolded, setUnfolded] = createSignal(false);
   const text = createMemo(() => props.text);
-  const mentions = createMemo(() => props.mentions ?? [], [], { equals: (a, b) => a.join() === b.join() });
+  const mentions = createMemo(() => props.mentions?.map(fold) ?? [], [], { equals: (a, b) => a.join() === b.join() });
   const isLong = createMemo(() => text().length > UNFOLDED_CHARS_MAX || text().split("\n").length > UNFOLDED_LINES_MAX);
   // Folding clips the whole message. Cutting its source could open a spoiler.
   return (
@@ -96,7 +100,7 @@ export function Words(props: { text: string; mentions?: string[] }): JSX.Element
         dir="auto"
         onFocusIn={(event) => event.target.matches(":focus-visible") && setUnfolded(true)}
       >
-        {parse(text()).map((piece) => render(piece, mentions()))}
+        {parse(text(), mentions()).map((piece) => render(piece, mentions()))}
       </div>
       <Show when={isLong()}>
         <button class="talk-link" aria-expanded={unfolded()} onClick={() => setUnfolded(!unfolded())}>

@@ -16,8 +16,8 @@ export interface Activity {
   reportTyping(active: boolean): void;
 }
 
-/** `watching` says whether the end of the conversation is on the screen. */
-export function createActivity(history: History, watching: () => boolean): Activity {
+/** `watching` says whether the end of the conversation is on the screen. With `partner`, it has only their whispers. */
+export function createActivity(history: History, watching: () => boolean, partner?: string): Activity {
   const { device, home } = useApp();
   const [typists, setTypists] = createSignal<DeviceView[]>([]);
   const undelivered = createFollowed(() => device.ask("undelivered", {}), "message", "edited", "retracted");
@@ -25,7 +25,8 @@ export function createActivity(history: History, watching: () => boolean): Activ
   const quietly = (request: Promise<void>) => void request.catch(() => {});
 
   function onEvent(event: Event) {
-    if (event.event === "typing") return void setTypists(event.devices);
+    // Indicators are about messages to the whole pool.
+    if (event.event === "typing") return void setTypists(partner ? [] : event.devices);
     if (event.event === "delivery")
       for (const { id, delivery } of event.messages) history.get(id)?.set((old) => ({ ...old, delivery }));
     void undelivered.refresh();
@@ -41,7 +42,11 @@ export function createActivity(history: History, watching: () => boolean): Activ
 
   createEffect(() => {
     const newest = watching() && history.messages().at(-1);
-    if (newest) quietly(device.ask("mark_read", { message: newest.id }));
+    if (!newest) return;
+    const message = newest.id;
+    quietly(
+      partner ? device.ask("mark_whispers_read", { with: partner, message }) : device.ask("mark_read", { message }),
+    );
   });
 
   let reportedAt: number | undefined;

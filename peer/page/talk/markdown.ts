@@ -4,6 +4,8 @@ import MarkdownIt from "markdown-it";
 import { full as shortcodes } from "markdown-it-emoji";
 import type StateInline from "markdown-it/lib/rules_inline/state_inline.mjs";
 import type Token from "markdown-it/lib/token.mjs";
+import { UNSPACED_SCRIPTS, fold } from "../text/fold";
+import { inOrder, safeUrl } from "./safeText";
 
 export type Branch = {
   /** `a`, `spoiler`, or the HTML element of a paragraph, list, quote or emphasis. */
@@ -18,25 +20,37 @@ export type Piece = string | Leaf | Branch;
 /** Bounds the parser's recursion and the depth of the elements. */
 const NESTING_MAX = 12;
 const URL_AT = /(?:https?:\/\/|www\.(?=[\p{L}\p{N}]))(?:[^\s<>"`|\p{C}]|\|(?!\|))+/iuy;
+// The rules for mentions are those of peer/device/src/pool/mentions.rs.
+const SPACED_LETTER = String.raw`(?![${UNSPACED_SCRIPTS}])[\p{L}\p{N}]`;
+const SIGN_AT = new RegExp(`(?<!${SPACED_LETTER})[@＠]`, "uy");
+const NAME_GOES_ON = new RegExp(`^[._-]*${SPACED_LETTER}`, "u");
+const ENDS_UNSPACED = new RegExp(`[${UNSPACED_SCRIPTS}]$`, "u");
+const NAME_CHARS_MAX = 256;
+/** Any other name, which is kept from emphasis too. */
 const MENTION_AT = /(?<![\p{L}\p{N}])@[\p{L}\p{N}._-]*[\p{L}\p{N}]/uy;
 const WORD_AT = /[\p{L}\p{N}]+/uy;
 const SPOILER_MARK = "||";
-
-/** Removes bidirectional overrides, which show letters in another order than they have. No script needs them. */
-const inOrder = (text: string) => text.replace(/[\u202d\u202e]/g, "");
-
-/** Returns the address of a web link. `https://bank@thief` is none. */
-export function safeUrl(typed: string): URL | undefined {
-  const whole = /^www\./i.test(typed) ? `https://${typed}` : typed;
-  const url = URL.canParse(whole) ? new URL(whole) : undefined;
-  return url && /^https?:$/.test(url.protocol) && !url.username && !url.password ? url : undefined;
-}
 
 function withoutTrailingPunctuation(url: string) {
   const punctuation = url.includes("(") ? ".,;:!?'*_~" : ".,;:!?'*_~)]";
   let end = url.length;
   while (punctuation.includes(url[end - 1])) end--;
   return url.slice(0, end);
+}
+
+/** Returns the longest of the folded `names` that a text starts with, as the text spells it. */
+function spelledName(text: string, names: string[]): string | undefined {
+  const folded = fold(text);
+  const fits = (name: string) =>
+    !!name && folded.startsWith(name) && (ENDS_UNSPACED.test(name) || !NAME_GOES_ON.test(folded.slice(name.length)));
+  const name = names.filter(fits).sort((a, b) => b.length - a.length)[0];
+  let spelled: string | undefined;
+  // The spelling includes the accents after the last letter.
+  for (let end = 1; name && end <= text.length; end++) {
+    if (fold(text.slice(0, end)) === name) spelled = text.slice(0, end);
+    else if (spelled) break;
+  }
+  return spelled;
 }
 
 /** Replaces the library's rule for plain text, so that no `_` or `*` within a URL or a name counts as emphasis. */
@@ -54,9 +68,13 @@ function words(state: StateInline, silent: boolean): boolean {
   };
   // The library scans a link's label silently, and a URL there would swallow the closing bracket.
   const url = silent ? undefined : match(URL_AT);
+  const { names } = state.env as { names: string[] };
+  const sign = silent || !names.length ? undefined : match(SIGN_AT);
+  const name =
+    sign && spelledName(state.src.slice(state.pos + 1, Math.min(state.posMax, state.pos + NAME_CHARS_MAX)), names);
   return (
     take("url", url && withoutTrailingPunctuation(url)) ||
-    take("mention", match(MENTION_AT)) ||
+    take("mention", sign && name ? sign + name : match(MENTION_AT)) ||
     take("spoiler_mark", state.src.startsWith(SPOILER_MARK, state.pos) ? SPOILER_MARK : undefined) ||
     take("text", match(WORD_AT))
   );
@@ -121,9 +139,10 @@ function flatten(piece: Piece): string {
   return BLOCK.test(piece.tag) ? `${text.trimEnd()}\n` : text;
 }
 
-export function parse(source: string): Piece[] {
+/** `names` are the folded names that the message mentions. */
+export function parse(source: string, names: string[] = []): Piece[] {
   const text = inOrder(source);
-  const tokens = parser.parse(text, {});
+  const tokens = parser.parse(text, { names });
   const pieces = branches(tokens.values(), 0);
   // A lone `+` would be an empty list, and the library drops the blocks beyond its nesting limit.
   const losesText = tokens.some((it) => it.level >= NESTING_MAX - 1) || !pieces.some((it) => flatten(it).trim());

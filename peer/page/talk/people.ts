@@ -17,6 +17,12 @@ export function createPeople() {
     isAdmin: () => pool.members().some((it) => it.me && ["owner", "admin"].includes(it.role)),
     others: () => pool.members().filter((it) => !it.me && !["banned", "unsigned"].includes(it.role)),
     login: (from: DeviceView) => owners().get(from.device_id)?.login_name,
+    /** Returns the names by which these people can be mentioned. A guest goes by the display name too. */
+    mentionNames: (logins: string[]) =>
+      logins.flatMap((login) => {
+        const member = pool.members().find((it) => it.login_name === login);
+        return member?.role === "guest" ? [login, member.display_name] : [login];
+      }),
     /** Whether this account's role is that of a moderator, and above the author's. A former member has none. */
     outranks(from: DeviceView) {
       const [mine, theirs] = [pool.members().find((it) => it.me), owners().get(from.device_id)];

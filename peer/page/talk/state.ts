@@ -72,7 +72,7 @@ export function createTalk(people: People, draft: Draft, partner?: string) {
     people,
     history,
     unread,
-    activity: createActivity(history, watching),
+    activity: createActivity(history, watching, partner),
     draft,
     pinned,
     isPinned,

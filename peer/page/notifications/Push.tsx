@@ -3,16 +3,15 @@
 import { type JSX, Show, createSignal, onMount } from "solid-js";
 import { useApp } from "../context";
 import { Panel } from "../ui/Sheet";
+import { enableNotifications, permission } from "./settings";
 
 const ABOUT =
   "While the app is closed, the server can tell this browser that something waits. " +
   "Your browser's push service learns when, but not what or from whom.";
 
-/** Returns the push manager, unless the browser has none or the page has no service worker. */
+/** Returns the browser's push manager, if it has one. It waits for a service worker, which only a tab installs. */
 async function findPushManager(): Promise<PushManager | undefined> {
   if (!("serviceWorker" in navigator && "PushManager" in window)) return undefined;
-  // Without a registration, `ready` never settles.
-  if (!(await navigator.serviceWorker.getRegistration())) return undefined;
   return (await navigator.serviceWorker.ready).pushManager;
 }
 
@@ -34,7 +33,8 @@ export function Push(): JSX.Element {
 
   async function turnOn(manager: PushManager) {
     // Safari asks only within the click, so this comes before any request.
-    if ((await Notification.requestPermission()) !== "granted") {
+    await enableNotifications();
+    if (permission() !== "granted") {
       notify("Notifications are blocked. Allow them in this site's settings, and try again.");
       return;
     }
