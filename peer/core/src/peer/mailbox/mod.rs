@@ -5,7 +5,7 @@
 //!   reply     entries and keys for us; what is held of our chain; what others need
 //! ```
 //!
-//! One call is in flight at a time. The cluster's reply is the only state, so nothing is persisted, and a lost call or a
+//! One call is in flight at a time. The cluster's reply is the only state, so nothing is persisted here, and a lost call or a
 //! restored cluster only causes entries to be sent again. The cluster deletes what we report, so heads are reported only
 //! while the whole log is durable.
 
