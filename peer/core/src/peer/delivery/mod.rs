@@ -19,7 +19,6 @@ use rockpool_base::{Rate, RateLimiter};
 use rockpool_proto::limits::RECEIPTS_CARRIED_MAX;
 use rockpool_proto::peer::v1 as wire;
 use rockpool_proto::{AccountId, DeviceId};
-use rockpool_trust::Ledger;
 
 use self::carried::Carried;
 use self::issuer::Issuer;
@@ -190,7 +189,7 @@ impl DeliveryMarks {
             ctx.connections.send_routed(&mut ctx.connection, author, Frame::Receipts(vec![sealed]));
         }
         // The commit that switches the mailbox off also empties it.
-        if ctx.connection.sender.membership.authority().ledger().and_then(Ledger::mailbox_since).is_none() {
+        if ctx.connection.sender.membership.authority().ledger().is_some_and(|it| it.mailbox_since().is_none()) {
             self.tracker.handle_mailbox_off();
         }
         let changed = self.tracker.take_changed_messages(ctx.log);
