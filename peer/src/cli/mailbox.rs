@@ -29,7 +29,7 @@ pub(super) async fn offer(
     match wanted {
         Some(true) => mailbox::switch(cluster, PoolId(id_bytes(pool)?), true)
             .await
-            .inspect_err(|_| note!("The pool was made, but its mailbox is off. Try: {command}"))?,
+            .inspect_err(|_| note!("The pool was created, but its mailbox is off. Try: {command}"))?,
         None if !context.json => note!("To let the cluster hold messages, encrypted, for offline members: {command}"),
         _ => {}
     }

@@ -7,7 +7,7 @@ use super::{DeviceSecret, Home};
 use crate::api::{ApiError, ErrorCode};
 
 /// What follows from moving a file away, by the end of its name.
-const WITHOUT_FILE: [(&str, &str); 11] = [
+const WITHOUT_FILE: [(&str, &str); 13] = [
     ("device.key", "and log in as a new device: rockpool login NAME"),
     ("account.key", "and fetch the key: rockpool device link   (or, with no other device left: rockpool recover)"),
     ("session.json", "and log in again: rockpool login NAME"),
@@ -18,6 +18,7 @@ const WITHOUT_FILE: [(&str, &str); 11] = [
     ("blocked.json", "and set again: rockpool block, rockpool mute"),
     ("transfers.json", "and set again: rockpool limit, rockpool accept"),
     ("lan.json", "and set it again: rockpool lan off"),
+    ("mirrors.json", "and set it again: rockpool mirror"),
     ("/pools.json", "to fetch it from the cluster again"),
     (".commits", "to fetch it from the cluster again"),
 ];
