@@ -1,6 +1,6 @@
 // This device's rate limits, what it leaves out of folders, and the devices whose offers it downloads without asking.
 
-import { For, Show, createSignal } from "solid-js";
+import { type JSX, For, Show, createSignal } from "solid-js";
 import { bytes } from "../../../proto/pages/format";
 import type { TransferSettingsView } from "../api";
 import { useApp, usePool } from "../context";
@@ -12,7 +12,7 @@ const toBytes = (megabytes: string) => Math.round(Number(megabytes) * 1e6);
 const toMegabytes = (count: number | null) => (count ? count / 1e6 : "");
 const NUMBER = { type: "number", min: "0", step: "any" } as const;
 
-export function TransferSettings() {
+export function TransferSettings(): JSX.Element {
   const { device, home, attempt, notify } = useApp();
   const pool = usePool();
   const [settings, setSettings] = createSignal<TransferSettingsView>();
@@ -64,7 +64,7 @@ export function TransferSettings() {
               </Show>
             </Form>
             <ExclusionSettings />
-            <Form deed="Accept its offers" onSubmit={accept}>
+            <div class="stack">
               <For each={current().accepted}>
                 {(it) => (
                   <p class="row small">
@@ -78,9 +78,16 @@ export function TransferSettings() {
                   </p>
                 )}
               </For>
-              <Choice label="Download without asking from" name="from" among={Object.fromEntries(otherDevices())} />
-              <Field label="Largest offer, MB" name="size" value="10000" {...NUMBER} />
-            </Form>
+              <Show
+                when={otherDevices().length > 0}
+                fallback={<p class="muted small">There is no other device to accept offers from.</p>}
+              >
+                <Form deed="Accept its offers" onSubmit={accept}>
+                  <Choice label="Download without asking from" name="from" among={Object.fromEntries(otherDevices())} />
+                  <Field label="Largest offer, MB" name="size" value="10000" {...NUMBER} />
+                </Form>
+              </Show>
+            </div>
           </div>
         )}
       </Show>

@@ -54,7 +54,8 @@ pub(super) fn run(
                     old.placement.created_folders.iter().filter_map(|at| old_manifest.items().get(*at as usize));
                 let kept =
                     created.filter_map(|item| manifest.items().binary_search_by(|it| it.path.cmp(&item.path)).ok());
-                files.remember_made(kept.map(|position| position as u32));
+                let folders = kept.filter(|position| !manifest.items()[*position].is_file());
+                files.remember_made(folders.map(|position| position as u32));
             }
             Outcome::Allocated(files.made())
         }
@@ -104,6 +105,9 @@ fn open(
 
 /// Checks every item against the disk, hashing each file that could be complete.
 fn audit(files: Download, earlier: &[EarlierDownload]) -> Result<JobOutput, DiskError> {
+    for (old, manifest) in replaced(earlier) {
+        files.make_room_among(&open(manifest.clone(), old)?, |position| old.placement.may_delete(position))?;
+    }
     let states = (0..).zip(files.manifest().items()).map(|(position, _)| {
         Ok(match files.audit(position)? {
             ItemDiskState::Finished => FileState::Complete,

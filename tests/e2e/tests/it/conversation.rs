@@ -147,7 +147,7 @@ fn interactive_chat_runs_commands_and_their_prompts() -> Result<()> {
     types("/whisper bob it's \"so\"\r", &["(whispered to bob) <ann, ann> it's \"so\"", "> "])?;
     types("/search HELLO\r", &["<ann, ann> hello", "> "])?;
     types("/pool members\r", &["owner", "> "])?;
-    types("/wisper\r", &["'whisper'", "--help", "> "])?;
+    types("/wisper\r", &["/help", "'whisper'", "> "])?;
     types("/pool remove bob\r", &["[y/N]"])?;
     types("n\r", &["nothing was changed", "> "])?;
     assert_eq!(message_texts(&ann, &["history"])?, ["hello", "it's \"so\""]);
