@@ -11,6 +11,7 @@
 //!     session.lock           held while refreshing tokens, since a refresh token is single-use
 //!     pools.json             the cached pool list, for when the cluster is unreachable
 //!     contacts.json, .lock   the keys of other pool members, and which are verified
+//!     blocked.json           the people whom this device has blocked or muted
 //!     retention.json         this device's message retention in seconds, by pool
 //!     POOL.commits           the cached copy of a pool's ledger
 //!     resync.json, POOL.fork the session ticket, and a pool's fork, for a restore of the cluster
@@ -19,6 +20,7 @@
 //!     store.redb             message log, offers, downloads
 //!     outboards/             hash trees of offered files
 //!     spool/POOL/            copies of files dropped on the web page, while they are offered
+//!     mirrors.json, mirror/  the disk limits of mirrored pools, and their offers' files
 //!     daemon.lock            held by the process that has a pool open
 //!     daemon.sock            that process's local API (see `api`)
 //!     daemon.log             the log of `open --detach`
@@ -113,6 +115,11 @@ impl HomeFolder {
     /// Returns the folder that caches the hash trees of offered files.
     pub fn outboards_path(&self) -> PathBuf {
         self.root.join("outboards")
+    }
+
+    /// Returns the folder for the offers that this device mirrors for a pool.
+    pub(crate) fn mirror_path(&self, pool: &str) -> PathBuf {
+        FolderFileStore { root: self.root.clone() }.mirror_path(pool)
     }
 
     /// Returns the folder for a pool's spooled copies of files dropped on the web page.

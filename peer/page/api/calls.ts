@@ -23,7 +23,13 @@ interface Replies extends Record<WithoutResult, void> {
   history: Payload<"history">;
   receipts: Payload<"receipts">;
   undelivered: Payload<"undelivered">;
+  mailbox_busy: Payload<"mailbox_busy">;
   privacy: Payload<"privacy">;
+  whispers: Payload<"history">;
+  whisper_threads: Payload<"whisper_threads">;
+  moderation: Payload<"moderation">;
+  send_captioned: Payload<"offered">;
+  thumbnails: Payload<"thumbnails">;
   offers: Payload<"offers">;
   contents: Payload<"contents">;
   send: Payload<"offered">;
@@ -39,6 +45,7 @@ interface Replies extends Record<WithoutResult, void> {
   relay_files: Payload<"transfer_settings">;
   accept_offers: Payload<"transfer_settings">;
   stop_accepting: Payload<"transfer_settings">;
+  mirror: Payload<"mirror">;
   downloads: Payload<"downloads">;
   delete_download: Payload<"deleted">;
   preferred: Payload<"preferred">;
@@ -66,6 +73,9 @@ interface Replies extends Record<WithoutResult, void> {
   members: Rust.MemberView[];
   words: Rust.SafetyNumbers;
   settings: Rust.Settings;
+  set_mailbox: Rust.Settings;
+  unread: Rust.UnreadCounts[];
+  push_key: string;
   saved: Rust.SavedList;
   reports: Rust.ReportView[];
 }
@@ -73,6 +83,7 @@ interface Replies extends Record<WithoutResult, void> {
 type WithoutResult =
   | "retract"
   | "mark_read"
+  | "mark_whispers_read"
   | "typing"
   | "activity"
   | "withdraw"
@@ -101,6 +112,8 @@ type WithoutResult =
   | "set_role"
   | "remove_member"
   | "verify"
+  | "subscribe_push"
+  | "unsubscribe_push"
   | "delete_saved"
   | "report"
   | "dismiss_reports";

@@ -50,9 +50,11 @@ export type BoardView =
 
 export type BrowserIceServer = { urls: Array<string>, username: string, credential: string };
 
+export type CaptionedOffer = { paths: Array<string>, to?: string | null, preview: Preview, portable?: boolean, exclude?: Array<string>, gitignore?: boolean };
+
 export type Check = { name: string, verdict: Verdict, found: string, value: number | null, means: string, advice: string | null };
 
-export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean };
+export type ContentsView = { top: ListView, hidden: ListView, executable: ListView, begun: PartialDownloadView | null, id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
 export type ControlLine = { "kind": "abort", id: number };
 
@@ -66,7 +68,7 @@ export type DeliveryState =
   | "read"
   | "sent";
 
-export type DeliveryView = { state: DeliveryState, delivered: number, read: number, delivered_to: Array<string>, read_by: Array<string> };
+export type DeliveryView = { state: DeliveryState, in_mailbox: boolean, delivered: number, read: number, delivered_to: Array<string>, read_by: Array<string> };
 
 export type DeviceView = { device_id: string, device: string, author: string, this_device: boolean };
 
@@ -173,7 +175,17 @@ export type MemberView = { account_id: string, login_name: string, display_name:
 
 export type MessageRef = { id: string, short_id: string };
 
-export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, unmatched_mentions?: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, delivery?: DeliveryView, edited_since_announced?: boolean };
+export type MessageView = { id: string, at_ms: number, text: string, retracted: boolean, gap_before: boolean, device_id: string, device: string, author: string, this_device: boolean, short_id: string, whispered_to: string | null, reply_to: MessageRef | null, mentions: Array<string>, unmatched_mentions?: Array<string>, mentions_me: boolean, edited: boolean, reactions: Array<ReactionView>, delivery?: DeliveryView, edited_since_announced?: boolean, muted: boolean };
+
+export type MirrorView = { disk_bytes: number | null, used_bytes: number, offers: number, fetching: number, folder: string };
+
+export type ModerationRequest =
+  | { "what": "show" }
+  | { "what": "block", person: string, on: boolean }
+  | { "what": "mute", person: string, on: boolean }
+  | { "what": "admins_delete", on: boolean };
+
+export type ModerationView = { blocked: Array<string>, muted: Array<string>, admins_delete: boolean };
 
 export type MotionText =
   | { "ban": { person: string } }
@@ -194,9 +206,9 @@ export type Nat =
 
 export type NewInvite = { link: string, web_link: string | null, expires_ms: number };
 
-export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, edited_since_announced: boolean, device_id: string, device: string, author: string, this_device: boolean };
+export type NoticeView = { id: string, at_ms: number, text: string | null, read: boolean, edited_since_announced: boolean, muted: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
-export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean };
+export type OfferView = { id: string, name: string, files: number, bytes: number, whispered_to: string | null, seeders: number, at_ms: number, device_id: string, device: string, author: string, this_device: boolean, message: string, short_id: string, caption: string, thumbnails: number, reactions: Array<ReactionView>, muted: boolean };
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
 
@@ -232,11 +244,18 @@ export type PoolsRequest =
   | { "kind": "words", pool: string, account: string }
   | { "kind": "verify", pool: string, account: string, key: string }
   | { "kind": "settings", pool: string, change?: SettingsChange }
+  | { "kind": "set_mailbox", pool: string, on: boolean }
+  | { "kind": "unread" }
+  | { "kind": "push_key" }
+  | { "kind": "subscribe_push", endpoint: string }
+  | { "kind": "unsubscribe_push", endpoint: string }
   | { "kind": "saved" }
   | { "kind": "delete_saved", pool: string, message: string }
   | { "kind": "report", pool: string, device: string, cheat: "flood" | "wrong-bytes" | "bad-signature" | "swallowed" }
   | { "kind": "reports", pool: string }
   | { "kind": "dismiss_reports", pool: string, device: string };
+
+export type Preview = { caption: string, thumbnails: Array<Thumbnail> };
 
 export type PrivacySettings = { read_marks: boolean, typing: boolean };
 
@@ -313,8 +332,12 @@ export type Reply =
   | { "history": Array<MessageView> }
   | { "receipts": Array<ReceiptView> }
   | { "undelivered": number }
+  | { "mailbox_busy": boolean }
   | { "privacy": PrivacySettings }
   | { "found": { messages: Array<MessageView>, before: string | null } }
+  | { "whisper_threads": Array<WhisperThread> }
+  | { "moderation": ModerationView }
+  | { "thumbnails": Array<Thumbnail> }
   | { "offers": Array<OfferView> }
   | { "contents": ContentsView }
   | { "kept": StoredMessageView }
@@ -328,6 +351,7 @@ export type Reply =
   | { "past_offers": Array<PastOffer> }
   | { "uploads": Array<UploadView> }
   | { "transfer_settings": TransferSettingsView }
+  | { "mirror": MirrorView }
   | { "map": MapView }
   | { "downloaded": DownloadView };
 
@@ -355,10 +379,17 @@ export type Request =
   | { "kind": "history", limit: number, before?: string | null }
   | { "kind": "receipts", message: string }
   | { "kind": "undelivered" }
+  | { "kind": "mailbox_busy" }
   | { "kind": "mark_read", message: string }
+  | { "kind": "mark_whispers_read", with: string, message: string }
   | { "kind": "typing", active: boolean }
   | { "kind": "activity" }
   | { "kind": "privacy", read_marks?: boolean | null, typing?: boolean | null }
+  | { "kind": "whispers", with: string, limit: number, before?: string | null }
+  | { "kind": "whisper_threads" }
+  | { "kind": "moderation" } & ModerationRequest
+  | { "kind": "send_captioned" } & CaptionedOffer
+  | { "kind": "thumbnails", message: string }
   | { "kind": "offers" }
   | { "kind": "contents", offer: string }
   | { "kind": "send", paths: Array<string>, portable?: boolean }
@@ -372,6 +403,7 @@ export type Request =
   | { "kind": "relay_files", enabled: boolean }
   | { "kind": "accept_offers", from: string, to: string, max_bytes: number }
   | { "kind": "stop_accepting", from: string }
+  | { "kind": "mirror", disk_bytes?: number | null }
   | { "kind": "withdraw", offer: string }
   | { "kind": "get", offer: string, to: string, allow?: Allowed }
   | { "kind": "downloads", after?: string | null }
@@ -434,9 +466,11 @@ export type ServerValue =
   | SafetyNumbers
   | Settings
   | SavedList
-  | Array<ReportView>;
+  | Array<ReportView>
+  | Array<UnreadCounts>
+  | string;
 
-export type Settings = { inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null };
+export type Settings = { inviters: AllowedRoles, announcers: AllowedRoles, guests: boolean, history: HistoryAccess, keep_seconds: number | null, mailbox: boolean };
 
 export type SettingsChange = { inviters?: AllowedRoles, announcers?: AllowedRoles, guests?: boolean, history?: HistoryAccess, keep_seconds?: number | null };
 
@@ -468,7 +502,11 @@ export type SvgCursor = { layer: string, bounds: [number, number, number, number
 
 export type TabMeasurements = { servers: Array<BrowserIceServer>, round_trip_ms: number, ahead_ms: number };
 
+export type Thumbnail = { name: string, jpeg: string };
+
 export type TransferSettingsView = { upload_bytes_per_second: number | null, download_bytes_per_second: number | null, relays_files: boolean, accepted: Array<AcceptedDevice> };
+
+export type UnreadCounts = { pool_id: string, messages: number, whispers: number, mentions: number, announcements: number, more: boolean };
 
 export type UploadEvent = { "event": "copying", done_bytes: number, total_bytes: number, done_files: number, total_files: number };
 
@@ -479,7 +517,7 @@ export type UploadLine =
   | { event: UploadEvent }
   | ReplyBody;
 
-export type UploadRequest = { pool: string, to?: string, items: Array<UploadItem> };
+export type UploadRequest = { pool: string, to?: string, items: Array<UploadItem>, preview?: Preview };
 
 export type UploadView = { offer: string, name: string, bytes: number, paused: string | null, receivers: Array<ReceiverView> };
 
@@ -490,3 +528,5 @@ export type Verdict =
   | "unknown";
 
 export type WarningView = { text: string, cause?: string | null, remedy?: Remedy | null };
+
+export type WhisperThread = { with: string, received_ms: number | null };

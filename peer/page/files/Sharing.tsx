@@ -17,17 +17,26 @@ import { createPathPicker } from "../desktop/files";
 import { isDraggingPaths } from "../desktop/shell";
 import type { Picked } from "../device";
 import { Icon } from "../ui/Icon";
+import { lazyDialog } from "../ui/lazyDialog";
+import { cameraFiles, hasCameraPaths, playableType } from "./media";
 import { ICONS, Name } from "./parts";
 import { type Selection, chosen, dropped, listed } from "./picking";
 import { PreviewsContext, createPreviews } from "./previews";
+import { makeThumbnails } from "./thumbnails";
 import { TransfersContext, createTransfers } from "./transfers";
 import "./files.css";
+import "./media.css";
+
+const SendDialog = lazyDialog(async () => (await import("./SendDialog")).SendDialog);
 
 /** `to` is a login name or `name/device`, for a whisper. */
 export interface Shares {
   pick(to?: string): void;
   pickFolder(to?: string): void;
+  /** Asks for a caption first if there are photos or videos. */
   share(picked: Picked[], to?: string): void;
+  /** Asks for a caption first, whatever the files are. */
+  review(files: File[], to?: string): void;
   /** Says whom dropped files are for, until the calling component goes. The last to call has the word. */
   aim(to: Accessor<string | undefined>): void;
 }
@@ -97,7 +106,13 @@ export function Sharing(props: ParentProps) {
   let queue: Promise<unknown> = Promise.resolve();
   onCleanup(() => jobs().forEach((job) => job.cancel()));
 
-  function offer({ name, list }: Selection, to?: string) {
+  /** Selections that wait for the dialog, which shows the first. */
+  const [waiting, setWaiting] = createSignal<{ picked: Picked[]; to?: string }[]>([]);
+  const review = (picked: Picked[], to?: string) => setWaiting((all) => [...all, { picked, to }]);
+  const reviewNext = () => setWaiting((all) => all.slice(1));
+
+  /** `caption` is given once the dialog has shown the files. */
+  function offer({ name, list }: Selection, to?: string, caption?: string) {
     const [step, setStep] = createSignal<Step>({ doing: "Waiting for its turn" });
     const stop = new AbortController();
     const forget = () => setJobs((all) => all.filter((it) => it !== job));
@@ -110,7 +125,12 @@ export function Sharing(props: ParentProps) {
     async function run() {
       if (stop.signal.aborted) return;
       setStep({ doing: "Looking for files" });
-      await device.offer(await list(stop.signal), { to, onEvent, signal: stop.signal });
+      const picked = await list(stop.signal);
+      const photos = cameraFiles(picked);
+      if (photos.length && caption === undefined) return void review(picked, to);
+      const thumbnails = await makeThumbnails(photos.filter((it) => !playableType(it.name)));
+      const preview = caption || thumbnails.length ? { caption: caption ?? "", thumbnails } : undefined;
+      await device.offer(picked, { to, preview, onEvent, signal: stop.signal });
       notify(to ? `On offer to ${to}: ${name}.` : `On offer: ${name}.`);
     }
     setJobs((all) => [...all, job]);
@@ -129,7 +149,10 @@ export function Sharing(props: ParentProps) {
   const shares: Shares = {
     pick: (to) => (pickPaths ? void pickPaths(false, to) : ((pickedFor = to), files.click())),
     pickFolder: (to) => (pickPaths ? void pickPaths(true, to) : ((pickedFor = to), folder.click())),
-    share: (picked, to) => picked.length > 0 && offer(listed(picked), to),
+    share: (picked, to) =>
+      picked.length > 0 &&
+      (cameraFiles(picked).length || hasCameraPaths(picked) ? review(picked, to) : offer(listed(picked), to)),
+    review: (files, to) => review(chosen(files), to),
     aim(to) {
       setAims((all) => [...all, to]);
       onCleanup(() => setAims((all) => all.filter((it) => it !== to)));
@@ -157,6 +180,17 @@ export function Sharing(props: ParentProps) {
         <section class="files-jobs stack" aria-label="Being shared">
           <For each={jobs()}>{(job) => <JobCard job={job} />}</For>
         </section>
+      </Show>
+      <Show when={waiting()[0]} keyed>
+        {({ picked, to }) => (
+          <SendDialog
+            picked={picked}
+            to={to}
+            onSend={(it) => (reviewNext(), offer(listed(it.picked), to, it.caption))}
+            onPickCopies={() => (reviewNext(), (pickedFor = to), files.click())}
+            onClose={reviewNext}
+          />
+        )}
       </Show>
       <Show when={isDragging() || isDraggingPaths()}>
         <div class="files-drop" classList={{ "files-whispered": !!aimed() }} aria-hidden="true">

@@ -8,6 +8,8 @@ import { createOfferHistory } from "./history";
 
 /** No event says that a download has ended which a command or another page began. */
 const LOOK_EVERY_MS = 2000;
+/** No event says that another device's offer has expired. */
+const EXPIRY_CHECK_MS = 15_000;
 
 /** The files to download (all if `only` is empty), and whether they update an earlier download. */
 export type Selection = { only: string[]; replace: boolean };
@@ -33,6 +35,11 @@ export function createTransfers() {
   const isPreview = (download?: ListedDownload) => download?.to === home().previews_folder;
   const newestFirst = createMemo(() => Object.values(fetched).sort((one, other) => other.began_ms - one.began_ms));
   const history = createOfferHistory();
+  // One card for each content: its open offer, or else the newest that has ended.
+  const cards = createMemo(() => {
+    const all = [...history.all()].reverse().concat(Object.values(offers));
+    return [...new Map(all.map((it) => [it.id, it])).values()];
+  });
   let open = true;
 
   const refresh = coalesced(async () => {
@@ -56,8 +63,9 @@ export function createTransfers() {
   const change = <T>(work: Promise<T>) => attempt(work).finally(refresh);
 
   pool.on("offer", (offer) => (setOffers(offer.id, { ...offer }), refresh()));
-  for (const name of ["withdrawn", "retracted", "linked", "unlinked", "left", "skipped"] as const)
+  for (const name of ["withdrawn", "retracted", "linked", "unlinked", "left", "skipped", "retention"] as const)
     pool.on(name, refresh);
+  pool.on("reacted", ({ message }) => cards().some((it) => it.message === message.id) && refresh());
   pool.on("progress", ({ offer, done_bytes, total_bytes, bytes_per_second, waiting }) => {
     if (fetched[offer]?.state !== "running" || waiting || done_bytes === total_bytes) refresh();
     else setFetched(offer, { done_bytes, bytes_per_second });
@@ -66,7 +74,12 @@ export function createTransfers() {
     if (newestFirst().some(isUnderWay) || (history.isStale() && !document.hidden)) refresh();
     if (Object.values(offers).some((offer) => offer.this_device)) refreshUploads();
   }, LOOK_EVERY_MS);
-  onCleanup(() => ((open = false), clearInterval(timer)));
+  const canExpire = (it: OfferView) => it.caption || it.thumbnails || it.whispered_to;
+  const expiry = setInterval(
+    () => !document.hidden && Object.values(offers).some(canExpire) && refresh(),
+    EXPIRY_CHECK_MS,
+  );
+  onCleanup(() => ((open = false), clearInterval(timer), clearInterval(expiry)));
   refresh();
 
   return {
@@ -75,7 +88,7 @@ export function createTransfers() {
     refresh,
     offers: createMemo(() => Object.values(offers).sort((one, other) => other.at_ms - one.at_ms)),
     /** The offers in the conversation, where a card stays after its offer has ended. */
-    cards: createMemo(() => [...history.all(), ...Object.values(offers)]),
+    cards,
     offer: (id: string): OfferView | undefined => offers[id],
     /** What somebody has asked for. */
     downloads: createMemo(() => newestFirst().filter((it) => !isPreview(it))),

@@ -46,6 +46,7 @@ const DOCUMENTED_FILES: &[(&str, &str)] = &[
     ("pools.json, POOL.commits", "The last known list of pools, and each pool's signed membership log"),
     ("contacts.json, retention.json", "Contacts' keys, and the limits set with `pool keep`"),
     ("transfers.json, lan.json", "The settings of `limit`, `accept` and `lan`"),
+    ("blocked.json", "The people whom you have blocked or muted"),
     (
         "store.redb",
         "Messages, offers and downloads. Retracted and expired messages leave the file when the pool is closed; the file \

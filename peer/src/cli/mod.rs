@@ -20,6 +20,7 @@
 //!   live      live, live listen|stop                                                     local socket
 //!   get       offers get                                                                 local socket
 //!   send, pipes, uploads   send, send -, get --to -, uploads                             local socket
+//!   moderation             block mute moderation                                         local socket
 //!   transfer_settings      limit accept                                                  local socket
 //!   stored_pools      history|search|export --pool, pool ls --local, pool erase          store
 //!   backup    backup restore                                                             store
@@ -59,8 +60,11 @@ mod lan;
 mod line_mode;
 mod line_wrap;
 mod live;
+mod mailbox;
 mod manual;
 mod members;
+mod mirror;
+mod moderation;
 mod offer_history;
 mod open;
 mod output_redirect;
@@ -234,8 +238,10 @@ enum Command {
     Export(search::ExportArgs),
     /// Show, export, draw on or clear the open pool's whiteboard
     Board(board::BoardArgs),
-    /// Delete one of your messages for everyone
+    /// Delete one of your messages for everyone, or somebody else's as a moderator
     Retract(daemon_commands::RetractArgs),
+    #[command(flatten)]
+    Moderation(moderation::ModerationCommand),
     /// Print a pool's latest messages
     ///
     /// A line marks each place where messages are known to exist but have not arrived yet. Times come from the author's
@@ -281,6 +287,11 @@ enum Command {
     /// It applies to the open pool's future offers. Hidden top-level names are escaped, and nothing is executable. A new
     /// version of an offer replaces the files that you have not edited.
     Accept(transfer_settings::AcceptArgs),
+    /// Be a pool's always-on member: download its offers and serve them for the others
+    ///
+    /// With --disk it opens the pool in the background, unless a pool is open. An open pool passes on messages anyway.
+    /// Whispered files are not mirrored.
+    Mirror(mirror::MirrorArgs),
     /// Download an offer; run it again to resume
     ///
     /// It lists the contents first and, on a terminal, asks for confirmation. With --json it does not list them; use `offers
@@ -413,6 +424,7 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Search(args) => search::search(&context, args).await,
         Command::Export(args) => search::export_history(&context, args).await,
         Command::Board(args) => board::run(&context, args).await,
+        Command::Moderation(command) => moderation::run(&context, command).await,
         Command::Retract(args) => daemon_commands::retract_message(&context, args).await,
         Command::History(args) => daemon_commands::print_history(&context, args).await,
         Command::Receipts(args) => delivery::receipts(&context, args).await,
@@ -424,6 +436,7 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Limit(args) => transfer_settings::limit(&context, args).await,
         Command::Lan(args) => lan::run(&context, args).await,
         Command::Accept(args) => transfer_settings::accept(&context, args).await,
+        Command::Mirror(args) => mirror::run(&context, args).await,
         Command::Withdraw(args) => daemon_commands::withdraw_offer(&context, args).await,
         Command::Get(args) => get::download_offer(&context, args).await,
         Command::Downloads(args) => downloads::run(&context, args).await,

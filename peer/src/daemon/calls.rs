@@ -25,6 +25,9 @@ impl PoolDaemon {
         if matches!(call.request, Request::Reload) {
             self.lan.apply_setting(&mut self.open);
         }
+        if let Request::Mirror { disk_bytes: None } = call.request {
+            self.update_mirror();
+        }
         let Some((request, caller)) = self.open.handle_call(call, self.downloads.manager().running()) else { return };
         let (open, downloads) = (&self.open, &mut self.downloads);
         match request {
@@ -97,7 +100,7 @@ impl PoolDaemon {
             caller.event(Event::Warning { text });
         }
         let root = content.manifest.root();
-        if let Some(id) = transfers::offered_already(self.open.peer(), root, to) {
+        if let Some(id) = self.open.offered_already(&caller, root, to) {
             if content.is_relocated {
                 self.update_source(id, content.source);
             }

@@ -19,6 +19,8 @@ export async function eraseStorage() {
       request.onsuccess = erased;
       request.onerror = () => failed(request.error);
     });
+    // It holds the favourite emoji.
+    indexedDB.deleteDatabase("emoji-picker-element-en");
     localStorage.clear();
     sessionStorage.clear();
     await discardShare();

@@ -9,7 +9,7 @@ use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_proto::limits::ICE_SERVER_URLS_MAX;
 use rockpool_session::duration;
 
-use super::web::{WebAddress, acme_directory_url};
+use super::web::{WebAddress, WebUrl, acme_directory_url};
 use super::{Config, PlaintextPolicy, TokenSource};
 use crate::address::{host_and_port, parse_host};
 use crate::identity::TokenError;
@@ -372,6 +372,18 @@ pub const SETTINGS: &[Setting] = &[
         secret: false,
         set: |config, value| {
             config.passkey_origin = Some(value.parse()?);
+            Ok(())
+        },
+    },
+    Setting {
+        key: "push_services",
+        value_name: "URLS",
+        help: "Web Push services to call besides those of Chrome, Edge, Firefox and Safari, as https://HOST, separated by \
+               commas; the same on all nodes [default: none]",
+        secret: false,
+        set: |config, value| {
+            let urls = value.split(',').map(str::trim).filter(|url| !url.is_empty());
+            config.push_services = urls.map(str::parse::<WebUrl>).collect::<Result<_, _>>()?;
             Ok(())
         },
     },

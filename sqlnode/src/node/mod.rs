@@ -14,6 +14,7 @@ mod folder_check;
 mod identify;
 mod maintenance;
 mod probe;
+mod push_client;
 mod root_password;
 
 use std::sync::Arc;
@@ -25,6 +26,7 @@ use rockpool_metadata::coordinators::Coordinators;
 use rockpool_metadata::ice::{CREDENTIAL_TTL, IceServers};
 use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_metadata::services::PasswordlessSettings;
+use rockpool_metadata::web_push::PushSettings;
 use rockpool_runtime::{Engine, EngineOptions};
 use rockpool_sql::Caches;
 use tokio::net::{TcpListener, UdpSocket};
@@ -39,7 +41,7 @@ use crate::admission::DescriptorBudget;
 use crate::backup::{BackupHistory, BackupNode, BackupService, run_schedule};
 use crate::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
 use crate::config::{Config, WebUrl};
-use crate::console::{Console, DataSources};
+use crate::console::{Console, DataSources, StatisticsService, UserAccess};
 use crate::database::{Database, SystemEnvironment};
 use crate::error::{ConfigError, StartError};
 use crate::identity::{DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState};
@@ -117,6 +119,7 @@ struct NodeContext {
     stopping: CancellationToken,
     root_password: Arc<RootPassword>,
     passwordless: PasswordlessSettings,
+    push: PushSettings,
     sign_ups: SignUpRule,
     sign_ups_per_hour: u32,
     ice: IceServers,
@@ -208,6 +211,7 @@ impl Node {
             ready: Arc::new(AtomicBool::new(false)),
             stopping: CancellationToken::new(),
             root_password,
+            push: push_client::push_settings(&config.push_services, web_url.as_ref()),
             passwordless: PasswordlessSettings {
                 guest_stay: config.guest_stay,
                 passkey_origin: config.passkey_origin.clone(),
@@ -248,7 +252,11 @@ impl Node {
                 .with_audit_log(pg.audit_log().clone());
         let administration =
             AdministrationService::new(Arc::clone(&probe) as _, database.clone(), pg.audit_log().clone());
+        let statistics = StatisticsService::new(probe.clone(), Arc::clone(&table), pg.clone(), database.clone());
         let sources = DataSources {
+            members: Arc::clone(&table),
+            statistics: statistics.clone(),
+            user_access: UserAccess { web_url: web_url.as_ref().map(WebUrl::to_string), ice_servers },
             probe: probe.clone(),
             admin: admin.clone(),
             administration: administration.clone(),
@@ -263,6 +271,7 @@ impl Node {
             .add_service(administration.server())
             .add_service(AuditService::server(probe.clone(), pg.audit_log().clone()))
             .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
+            .add_service(statistics.server())
             .add_service(rotation.server())
             .add_service(backups);
         let grpc =

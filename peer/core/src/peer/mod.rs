@@ -13,6 +13,7 @@
 //! | `broadcasting` | who may broadcast, and the lease |
 //! | `whiteboard` | drawing, erasing and compaction |
 //! | `stored_messages` | mentions, announcements and saved messages |
+//! | `mailbox` | which entries and keys to leave in the cluster for absent devices, and when to fetch ours |
 //! | `misbehaviour` | when to report a device to the cluster |
 //! | `presence` | which joins, leaves and new members the user is notified of |
 //!
@@ -30,6 +31,7 @@ mod delivery;
 mod extra_connections;
 mod lan_discovery;
 mod links;
+mod mailbox;
 mod membership;
 mod misbehaviour;
 mod presence;
@@ -64,6 +66,7 @@ use self::connections::{ConnectionChange, ConnectionContext, Connections, Signal
 use self::conversation::Conversation;
 use self::delivery::{DeliveryContext, DeliveryMarks};
 use self::links::{Incoming, Links, ReceiveContext};
+use self::mailbox::{Mailbox, MailboxContext};
 use self::membership::Membership;
 use self::misbehaviour::{MisbehaviourReports, ReportContext};
 use self::presence::Presence;
@@ -85,7 +88,7 @@ use crate::api::output::{Output, Refusal, Reply};
 use crate::api::range_job::RangeJob;
 use crate::common::local_device::LocalDevice;
 use crate::common::time::{Now, Time};
-use crate::entry::{Body, EntryId, StoredEntry};
+use crate::entry::{Body, EntryId, Kind, StoredEntry};
 use crate::ledger::{CommitEffects, LedgerContext, LedgerState, Secrets};
 use crate::live::EndReason;
 use crate::log::MessageLog;
@@ -119,6 +122,7 @@ pub struct Peer {
     broadcasting: Broadcasting,
     whiteboard: Whiteboard,
     stored_messages: StoredMessages,
+    mailbox: Mailbox,
     reports: MisbehaviourReports,
     presence: Presence,
 }
@@ -166,6 +170,7 @@ impl Peer {
             broadcasting: Broadcasting::new(&local),
             whiteboard: Whiteboard::default(),
             stored_messages: StoredMessages::open(&local, &*view),
+            mailbox: Mailbox::new(&local, &membership),
             reports: MisbehaviourReports::new(local.seed.derive_rng("reports")),
             presence: Presence::new(membership.directory()),
             membership,
@@ -354,6 +359,10 @@ impl Peer {
         // The records of all steps go into one atomic write, so that "may have missed" flags and pending cluster
         // requests are stored with their entries.
         self.write_queue.persist(&mut self.log, &mut self.outbox);
+        // The mailbox reports our chain heads only while no write is pending, so it comes after the write. It may ask
+        // the ledger for a new key.
+        self.with_mailbox(Mailbox::advance);
+        self.with_ledger(LedgerState::send_due_call);
         // Report presence last, because reporting resets the presence-changed flag, which the update of the "may have
         // missed" flags reads above.
         self.presence.report_devices(&self.membership, &self.links, &mut self.outbox);
@@ -426,6 +435,7 @@ impl Peer {
             self.write_queue.handle_rewind(first);
             self.delivery.handle_rewind(first);
             self.stored_messages.handle_rewind(first);
+            self.mailbox.handle_rewind(first);
             self.with_transfers(|transfers, ctx| transfers.handle_rewind(ctx, first));
         }
         if let Some(entry) = adopted {
@@ -482,6 +492,7 @@ impl Peer {
             Timer::Broadcast => self.broadcasting.poll_timeout(),
             Timer::BoardCompaction => self.whiteboard.poll_timeout(),
             Timer::StoredMessages => self.stored_messages.poll_timeout(),
+            Timer::Mailbox => self.mailbox.poll_timeout(),
             Timer::Reports => self.reports.poll_timeout(online),
             // Retention has no state besides its timer, which `advance` sets.
             Timer::Retention => self.timers.get(timer),
@@ -528,7 +539,10 @@ impl Peer {
             }
             Command::Edit(edit) => queue.push(Some(id), conversation.edit_body(edit)?).map(later),
             Command::React(reaction) => queue.push(Some(id), conversation.reaction_body(reaction)?).map(later),
-            Command::MarkRead(message) => self.delivery.mark_read(&self.log, message).map(done),
+            Command::MarkRead(message) => self.delivery.mark_read(conversation, message, None).map(done),
+            Command::MarkWhispersRead { with, last } => {
+                self.delivery.mark_read(conversation, last, Some(with)).map(done)
+            }
             Command::Typing(active) => {
                 let ctx = &mut ConnectionContext { local: &self.local, sender: sender!(self) };
                 self.typing.announce(&mut self.connections, ctx, active);
@@ -539,6 +553,11 @@ impl Peer {
                 queue.retract_edits(conversation.own_edits(target));
                 self.end_offer(target);
                 Ok(None)
+            }
+            Command::SetModeration(on) => queue.push(Some(id), conversation.moderation_body(on)?).map(later),
+            Command::Ignore(people) => {
+                self.log.set_ignored(people);
+                Ok(Some(Reply::Done))
             }
             Command::Keep(age) => {
                 retention::set_device_rule(&mut self.log, age);
@@ -554,11 +573,14 @@ impl Peer {
             }
 
             Command::Offer { manifest, name } => {
-                self.with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, None)).map(later)
+                self.with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, None, None)).map(later)
             }
-            Command::Whisper { to, what: WhisperContent::Files { manifest, name } } => {
-                self.with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, Some(to))).map(later)
-            }
+            Command::Whisper { to, what: WhisperContent::Files { manifest, name } } => self
+                .with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, Some(to), None))
+                .map(later),
+            Command::OfferWithPreview { manifest, name, to, preview } => self
+                .with_transfers(|transfers, ctx| transfers.offer(ctx, id, manifest, &name, to, Some(preview)))
+                .map(later),
             Command::Withdraw(offer) => {
                 self.with_transfers(|transfers, ctx| transfers.withdraw(ctx, id, offer)).map(later)
             }
@@ -603,6 +625,7 @@ impl Peer {
         let now = self.now.time;
         self.connections.signalling.handle_attached(epoch);
         self.stored_messages.handle_cluster_connected();
+        self.mailbox.poll_now(now);
         if self.membership.attach(now) {
             self.outbox.event(Event::ClusterReachable(true));
         }
@@ -618,6 +641,7 @@ impl Peer {
 
     fn handle_roster_change(&mut self) {
         self.delivery.handle_route_change();
+        self.mailbox.poll_soon(self.now.time);
         self.presence.invalidate();
         self.membership.check_for_unadmitted(self.now.time);
         self.with_connections(Connections::handle_roster_change);
@@ -633,6 +657,7 @@ impl Peer {
     fn handle_member_change(&mut self) {
         self.apply_removals();
         self.connections.drop_excluded(&self.membership, &self.links);
+        self.apply_moderation();
         retention::apply_pool_rules(&self.membership, &mut self.log, &mut self.outbox);
         self.write_queue.handle_member_change();
         self.witness.handle_member_change();
@@ -659,6 +684,15 @@ impl Peer {
         }
         if let Some((command, announcement)) = self.stored_messages.handle_reply(now, &mut self.outbox, id, result) {
             self.handle_command(command, Command::Act(announcement));
+        }
+        if let Some(reply) = self.with_mailbox(|mailbox, ctx| mailbox.accept_reply(ctx, id, result)) {
+            self.apply_commit_effects();
+            let entries = self.with_mailbox(|mailbox, ctx| mailbox.finish_call(ctx, reply));
+            if let Some(progress) = self.mailbox.take_progress() {
+                self.delivery.handle_mailbox(progress);
+            }
+            entries.iter().for_each(|entry| self.handle_readable_entry(entry));
+            self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &entries));
         }
         self.with_broadcasting(|broadcasting, ctx| broadcasting.handle_reply(ctx, id, result));
         self.membership.authority_mut().handle_removal_reply(now, id, result);
@@ -708,6 +742,7 @@ impl Peer {
             self.with_ledger(|ledger, _, _| ledger.take_effects());
         if !records.is_empty() || !keys.is_empty() {
             self.stored_messages.handle_ledger_change();
+            self.mailbox.poll_now(self.now.time);
         }
         if !records.is_empty() {
             records.into_iter().for_each(|record| self.log.put_record(record));
@@ -973,6 +1008,7 @@ impl Peer {
         let accepted =
             self.with_replication(|replication, ctx| replication.accept_entries(ctx, from, answers, entries));
         accepted.entries.iter().for_each(|entry| self.handle_readable_entry(entry));
+        self.mailbox.poll_soon(self.now.time);
         self.with_replication(|replication, ctx| replication.finish_entries(ctx, &accepted));
         self.with_transfers(|transfers, ctx| transfers.handle_entries(ctx, &accepted.entries));
     }
@@ -1000,9 +1036,10 @@ impl Peer {
         self.stored_messages.handle_readable_entry(conversation, entry);
         self.delivery.handle_readable_entry(&self.log, entry);
         match &entry.body {
-            Body::Retract(target) if directory.same_account(target.device, id.device) => {
+            Body::Retract(target) if self.log.may_retract(directory, id.device, *target) => {
                 self.handle_retraction(*target)
             }
+            _ if matches!(entry.kind, Kind::Moderation(_)) => self.apply_moderation(),
             Body::FileWithdraw { counter } => {
                 self.outbox.event(Event::OfferWithdrawn(EntryId { counter: *counter, ..id }))
             }
@@ -1036,6 +1073,14 @@ impl Peer {
             self.end_offer(target);
         }
         self.outbox.event(event);
+    }
+
+    /// Applies the moderators' retractions that arrived before the switch or the role that permits them.
+    fn apply_moderation(&mut self) {
+        for target in self.log.moderated_with_bodies(self.membership.directory()) {
+            self.log.delete_body_and_edits(target);
+            self.handle_retraction(target);
+        }
     }
 
     fn end_offer(&mut self, offer: EntryId) {
@@ -1118,6 +1163,12 @@ impl Peer {
     fn with_whiteboard<T>(&mut self, step: impl FnOnce(&mut Whiteboard, &mut BoardContext<'_>) -> T) -> T {
         let Peer { now, membership, log, write_queue, outbox, whiteboard, .. } = self;
         step(whiteboard, &mut BoardContext { now: now.time, membership, log, write_queue, outbox })
+    }
+
+    fn with_mailbox<T>(&mut self, step: impl FnOnce(&mut Mailbox, &mut MailboxContext<'_>) -> T) -> T {
+        let Peer { now, local, membership, log, replication, write_queue, outbox, mailbox, .. } = self;
+        let is_durable = write_queue.is_durable();
+        step(mailbox, &mut MailboxContext { now: *now, local, membership, log, replication, is_durable, outbox })
     }
 
     fn with_stored_messages<T>(

@@ -12,7 +12,7 @@ use crate::api::stored_messages::{Notice, NoticeReason};
 use crate::common::time::Time;
 use crate::entry::{Body, EntryId, FileOffer, Kind, OrderKey, StoredEntry};
 use crate::live::Broadcast;
-use crate::log::{Board, Message, MessageLog};
+use crate::log::{Board, Ignore, Message, MessageLog};
 use crate::network::capabilities::Capabilities;
 use crate::roster::{Directory, Roster};
 use crate::transfer::manifest::Manifest;
@@ -95,7 +95,7 @@ impl Peer {
         self.delivery.delivery(self.conversation(), id)
     }
 
-    /// Returns this device's messages that no other device is known to have, oldest first.
+    /// Returns this device's messages that neither another device nor the mailbox is known to have, oldest first.
     pub fn undelivered(&self) -> Vec<EntryId> {
         self.delivery.undelivered(self.conversation())
     }
@@ -103,6 +103,16 @@ impl Peer {
     /// Returns the devices whose users are typing.
     pub fn typists(&self) -> impl Iterator<Item = DeviceId> {
         self.typing.typists()
+    }
+
+    /// Returns a file offer that this device can read as a message: its caption, recipient and reactions.
+    pub fn offer_as_message(&self, id: EntryId) -> Option<Message> {
+        self.conversation().offer_as_message(id)
+    }
+
+    /// Returns whether this device has blocked or muted the owner of `device`.
+    pub fn ignores(&self, device: DeviceId) -> Option<Ignore> {
+        self.log.ignores(self.directory(), device)
     }
 
     /// Counts the entries that are known to exist but have not arrived yet.
@@ -152,6 +162,18 @@ impl Peer {
     /// Returns whether the user has muted notices in this pool.
     pub fn is_muted(&self) -> bool {
         self.stored_messages.is_muted()
+    }
+
+    /// Returns the counter up to which the pool's mailbox has taken this device's entries, by the cluster's last reply.
+    /// It holds each until all devices have fetched it or it expires. The counter is 0 while the mailbox is off, and
+    /// until the first reply after a start.
+    pub fn mailbox_counter(&self) -> u64 {
+        self.mailbox.counter()
+    }
+
+    /// Returns whether an exchange with the mailbox is under way. A driver should let it end before it closes the pool.
+    pub fn is_mailbox_busy(&self) -> bool {
+        self.mailbox.is_busy()
     }
 
     // ---- Files -------------------------------------------------------------------------------------------------------

@@ -23,6 +23,9 @@ mod files;
 mod live;
 mod map;
 mod members;
+mod mirror;
+mod moderation;
+mod previews;
 mod problem;
 mod remedy;
 mod stored;
@@ -31,7 +34,7 @@ mod votes;
 mod warning;
 
 pub use board::{BoardRequest, BoardView, Ink, StretchView, StrokeView, SvgCursor};
-pub use conversation::{MessageMetadata, MessageRef, ReactionView, Search};
+pub use conversation::{MessageMetadata, MessageRef, ReactionView, Search, WhisperThread};
 pub use delivery::{DeliveryChange, DeliveryState, DeliveryView, PrivacySettings, ReceiptView};
 pub use downloads::{DeletionSummary, DownloadState, HeldFile, ListedDownload};
 pub use error::{ApiError, ErrorCode};
@@ -41,6 +44,9 @@ pub use files::{
 pub use live::{FrameView, LiveRequest, LiveView};
 pub use map::{MapView, MappedDevice, OwnLink, PlaceView};
 pub use members::{KeyTrust, MemberDeviceView, MemberView};
+pub use mirror::MirrorView;
+pub use moderation::{ModerationRequest, ModerationView};
+pub use previews::{CaptionedOffer, OfferMetadata, Preview, Thumbnail};
 pub use problem::{PoolProblem, ProblemKind};
 pub use remedy::Remedy;
 pub use stored::{NoticeView, QuotaView, StoredMessageRequest, StoredMessageView};
@@ -129,7 +135,7 @@ pub enum Request {
     },
     /// Searches one batch of the history, newest first. Replies with [`Reply::Found`].
     Search(Search),
-    /// Retracts an own message. Replies with [`Reply::Done`].
+    /// Retracts an own message or, where the pool allows it, one of a lower role. Replies with [`Reply::Done`].
     Retract {
         /// The message's id ([`MessageView::id`]).
         message: String,
@@ -150,10 +156,19 @@ pub enum Request {
     },
     /// Counts the messages that would wait if the pool closed now, as [`Reply::Undelivered`].
     Undelivered,
+    /// Tells whether an exchange with the pool's mailbox is under way, as [`Reply::MailboxBusy`]. The count of
+    /// [`Request::Undelivered`] may fall when it ends.
+    MailboxBusy,
     /// Tells the authors that the user has seen a message and all before it, unless read marks are off. Replies with
     /// [`Reply::Done`].
     MarkRead {
         /// The message's [`MessageView::id`] or [`MessageMetadata::short_id`].
+        message: String,
+    },
+    /// Like [`Request::MarkRead`], but only for the whispers of one person, as [`Request::Whispers`] lists them.
+    MarkWhispersRead {
+        /// The person's login name.
+        with: String,
         message: String,
     },
     /// Tells the others that the user is writing to the pool or has stopped, unless typing indicators are off. Repeat
@@ -169,6 +184,26 @@ pub enum Request {
         #[serde(default)]
         #[cfg_attr(test, ts(optional = nullable))]
         typing: Option<bool>,
+    },
+    /// Like [`Request::History`], but returns only the whispers between this account and one person.
+    Whispers {
+        /// The person's login name.
+        with: String,
+        limit: usize,
+        #[serde(default)]
+        #[cfg_attr(test, ts(optional = nullable))]
+        before: Option<String>,
+    },
+    /// Lists the people with whom this account has whispered, the most recent first, as [`Reply::WhisperThreads`].
+    WhisperThreads,
+    /// Blocks or mutes a person, or sets the pool's moderation. Replies with [`Reply::Moderation`].
+    Moderation(ModerationRequest),
+    /// Offers files with a caption or thumbnails, like [`Request::Send`]. Such an offer expires like a message.
+    SendCaptioned(CaptionedOffer),
+    /// Returns an offer's thumbnails as [`Reply::Thumbnails`].
+    Thumbnails {
+        /// The offer's [`OfferMetadata::message`].
+        message: String,
     },
     /// Lists the pool's open offers as [`Reply::Offers`].
     Offers,
@@ -216,7 +251,7 @@ pub enum Request {
     },
     /// Returns the newest matching offers, including ended ones, oldest first, as [`Reply::PastOffers`].
     PastOffers {
-        /// Words that must all occur in the offer's name; case is ignored.
+        /// Words that must all occur in the offer's name or caption; case is ignored.
         #[serde(default)]
         #[cfg_attr(test, ts(as = "Option<_>", optional))]
         words: Vec<String>,
@@ -268,6 +303,14 @@ pub enum Request {
     },
     /// Undoes [`Request::AcceptOffers`]. Replies with [`Reply::TransferSettings`].
     StopAccepting { from: String },
+    /// Shows or sets whether this device downloads all of the pool's offers and serves them. Replies with
+    /// [`Reply::Mirror`]. A tab cannot.
+    Mirror {
+        /// The disk limit. 0 stops the mirror and deletes its files, and an absent one stays.
+        #[serde(default)]
+        #[cfg_attr(test, ts(optional = nullable))]
+        disk_bytes: Option<u64>,
+    },
     /// Withdraws an offer of this account. Replies with [`Reply::Done`].
     Withdraw {
         /// An offer's id or a unique prefix of it.
@@ -431,6 +474,8 @@ pub enum Reply {
     Receipts(Vec<ReceiptView>),
     /// The number of this device's messages that no other device has. 0 if there is nobody else to get them.
     Undelivered(usize),
+    /// Whether an exchange with the mailbox is under way.
+    MailboxBusy(bool),
     Privacy(PrivacySettings),
     /// The reply to [`Request::Search`].
     Found {
@@ -439,6 +484,9 @@ pub enum Reply {
         /// The cursor for the next request, or `None` at the end of the history.
         before: Option<String>,
     },
+    WhisperThreads(Vec<WhisperThread>),
+    Moderation(ModerationView),
+    Thumbnails(Vec<Thumbnail>),
     Offers(Vec<OfferView>),
     Contents(ContentsView),
     Kept(StoredMessageView),
@@ -455,6 +503,7 @@ pub enum Reply {
     PastOffers(Vec<PastOffer>),
     Uploads(Vec<UploadView>),
     TransferSettings(TransferSettingsView),
+    Mirror(MirrorView),
     Map(MapView),
     /// The reply to [`Request::Get`].
     Downloaded(DownloadView),

@@ -10,8 +10,8 @@ use super::caller::{Call, Caller, Subscriber};
 use super::machine::Pending;
 use super::naming::{find_message, find_recipient};
 use super::open::OpenPool;
-use super::{conversation, delivery, map, offer_versions, view, votes};
-use crate::api::{Allowed, ApiError, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
+use super::{conversation, delivery, map, offer_versions, previews, view, votes, whisper_threads};
+use crate::api::{Allowed, ApiError, CaptionedOffer, ErrorCode, Event, LINE_BYTES_MAX, Reply, Request};
 
 /// The maximum number of messages per reply.
 const HISTORY_MESSAGES_MAX: usize = 1_000;
@@ -88,12 +88,34 @@ impl OpenPool {
             },
             Request::Receipts { message } => caller.answer(delivery::receipts(peer, &message)),
             Request::Undelivered => caller.answer(Ok(Reply::Undelivered(delivery::undelivered_count(peer)))),
-            Request::MarkRead { message } => self.mark_read(&message, caller),
+            Request::MailboxBusy => caller.answer(Ok(Reply::MailboxBusy(peer.is_mailbox_busy()))),
+            Request::MarkRead { message } => self.mark_read(&message, None, caller),
+            Request::MarkWhispersRead { with, message } => self.mark_read(&message, Some(&with), caller),
             Request::Typing { active } => self.announce_typing(active, caller),
             Request::Activity => self.watch_activity(caller),
             Request::Privacy { read_marks, typing } => {
                 caller.answer(self.home.change_privacy(read_marks, typing).map(Reply::Privacy))
             }
+            Request::Whispers { with, limit, before } => {
+                let found = whisper_threads::whispers_with(peer, &with, before.as_deref(), self.machine.now_ms());
+                caller
+                    .answer(found.map(|it| Reply::History(newest_that_fit(it.take(limit.min(HISTORY_MESSAGES_MAX))))));
+            }
+            Request::WhisperThreads => {
+                caller.answer(Ok(Reply::WhisperThreads(whisper_threads::threads(peer, self.machine.now_ms()))))
+            }
+            Request::Moderation(request) => self.handle_moderation_request(request, caller),
+            Request::Thumbnails { message } => caller.answer(previews::thumbnails(peer, &message)),
+            Request::SendCaptioned(offer) => match (self.hold_preview(&offer, &caller), offer) {
+                (Err(error), _) => refused(error),
+                (Ok(to), CaptionedOffer { paths, portable, exclude, gitignore, .. }) => {
+                    let request = match gitignore || !exclude.is_empty() {
+                        true => FileRequest::SendFiltered { paths, portable, exclude, gitignore },
+                        false => FileRequest::Send { paths, portable, to },
+                    };
+                    return Some((request, caller));
+                }
+            },
             Request::Offers => {
                 let offers = view::open_offers(&self.machine.peer).into_iter().rev().take(OFFERS_PER_REPLY_MAX);
                 let offers =
@@ -124,6 +146,7 @@ impl OpenPool {
             Request::RelayFiles { enabled } => caller.answer(self.set_relaying(enabled)),
             Request::AcceptOffers { from, to, max_bytes } => caller.answer(self.accept_offers(&from, &to, max_bytes)),
             Request::StopAccepting { from } => caller.answer(self.stop_accepting(&from)),
+            Request::Mirror { disk_bytes } => caller.answer(self.handle_mirror_request(disk_bytes)),
             Request::Withdraw { offer } => self.withdraw_offer(&offer, caller),
             Request::Contents { offer } => return Some((FileRequest::Contents { offer }, caller)),
             Request::Get { offer, to, allow } => return Some((FileRequest::Get { offer, to, allow }, caller)),

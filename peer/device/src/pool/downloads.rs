@@ -15,6 +15,7 @@ use rockpool_peer_core::{
 };
 
 use super::caller::Caller;
+use super::mirror::Mirror;
 use super::offer_versions::{self, EarlierDownload};
 use super::open::OpenPool;
 use super::transfers::{self, DownloadUpdate, ProgressTracker};
@@ -134,6 +135,7 @@ impl Downloads {
             let handled_before = rule.handled_counter;
             let new =
                 open.peer().offers().into_iter().filter(|(id, _)| id.device == device && id.counter > handled_before);
+            let new = new.filter(|(id, _)| !view::is_blocked(open.peer(), *id));
             for offer in Vec::from_iter(new.map(|(id, offer)| Offer::new(open.peer(), id, offer))) {
                 // A download of an earlier version must end first, so that this one can build on it.
                 let is_blocked = self.manager.records().any(|(root, old)| {
@@ -163,8 +165,24 @@ impl Downloads {
         }
     }
 
+    /// Starts and evicts the downloads of the pool's mirror. Call it when offers change, and every few seconds.
+    pub fn update_mirror(&mut self, open: &mut OpenPool) {
+        let Some(mirror) = &mut open.mirror else { return };
+        for request in mirror.update(open.machine.time(), &open.machine.peer, &self.manager) {
+            self.request(open, Ok(request), Caller::nobody());
+        }
+    }
+
+    /// Returns whether the mirror's subfolder for an offer belongs to a download, or may be in use by one.
+    pub fn uses_mirror_folder(&self, open: &OpenPool, root: Root) -> bool {
+        let is_mirrored = |mirror: &Mirror| self.manager.record(root).is_some_and(|record| mirror.contains(record));
+        open.mirror.as_ref().is_none_or(is_mirrored) || !self.manager.is_idle(root)
+    }
+
     fn current_version<'a>(&self, open: &'a OpenPool, record: &DownloadRecord) -> Option<(EntryId, &'a FileOffer)> {
-        (self.follows_versions && record.is_unfinished())
+        // The mirror fetches a new version into a folder of its own.
+        let is_mirrored = open.mirror.as_ref().is_some_and(|mirror| mirror.contains(record));
+        (self.follows_versions && record.is_unfinished() && !is_mirrored)
             .then(|| offer_versions::current_version(open.peer(), record))?
     }
 
@@ -449,6 +467,10 @@ impl Downloads {
     /// Passes the state machine's outputs to the pool and to callers, up to the next one that needs the disk.
     pub fn poll_disk(&mut self, open: &mut OpenPool) -> Option<DiskAction> {
         while let Some(output) = self.next_output(open) {
+            // A download that has ended or was deleted makes room for the mirror's next one.
+            let has_room =
+                matches!(output, ManagerOutput::Ended(_) | ManagerOutput::Answer(_, Ok(Answer::Deleted { .. })));
+            open.has_new_offers |= has_room && open.mirror.as_ref().is_some_and(|mirror| mirror.limit.is_some());
             match output {
                 ManagerOutput::Disk(action) => return Some(action),
                 ManagerOutput::Command(Some(token), command) => _ = self.commands.insert(open.ask(command), token),

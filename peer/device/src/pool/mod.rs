@@ -17,6 +17,7 @@
 //! | `recovery`, `recovery_watch` | the wait or the fork after a restore of the cluster |
 //! | `calls`, `conversation`, `stored`, `live`, `votes`, `naming` | request handlers |
 //! | `delivery` | delivery marks, read marks and typing indicators |
+//! | `previews`, `whisper_threads`, `moderation` | captions and thumbnails; whispers by person; blocking and muting |
 //! | `warnings` | stores the warnings that no subscriber has received |
 //! | `stored_pool` | reads a pool that is not open |
 //! | `refusal` | the state machine's refusals as API errors |
@@ -25,6 +26,7 @@
 //! | `downloads`, `download_views` | the download manager's callers, list and errors |
 //! | `file_lists`, `offer_versions` | an offer's files; past offers and their versions |
 //! | `uploads`, `transfer_settings` | who fetches from this device; rate limits and accepted devices |
+//! | `mirror`, `mirror_plan` | downloads all offers within a disk limit, to serve them |
 //! | `board`, `board_watchers`, `svg` | the board: requests, long polling, export |
 
 mod api_clients;
@@ -46,6 +48,9 @@ mod live;
 mod machine;
 mod map;
 mod mentions;
+mod mirror;
+mod mirror_plan;
+mod moderation;
 mod naming;
 mod network;
 mod offer_versions;
@@ -53,6 +58,7 @@ mod open;
 mod own_devices;
 mod paths;
 mod port;
+mod previews;
 mod recovery;
 mod recovery_watch;
 mod refusal;
@@ -66,6 +72,7 @@ mod uploads;
 pub mod view;
 mod votes;
 mod warnings;
+mod whisper_threads;
 
 pub use caller::{Call, Caller, SendStatus};
 pub use calls::FileRequest;

@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use n0_future::time::{Interval, MissedTickBehavior, interval, sleep_until};
+use n0_future::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 use rockpool_peer_core::{
     ChannelId, Command, CommandId, Config, ConnectionId, DeviceKeys, DownloadId, EntryId, FileCommand, Input,
-    LinkCommand, Output, Peer, RangeJob, Record, Refusal, Reply as CoreReply, RestoredState, Root, Secrets, Seed,
+    LinkCommand, OfferPreview, Output, Peer, RangeJob, Record, Refusal, Reply as CoreReply, RestoredState, Root,
+    Secrets, Seed,
 };
 use rockpool_proto::meta::v1 as meta;
 use rockpool_proto::{DeviceId, PoolId};
@@ -15,8 +16,9 @@ use rockpool_seal::ExchangeSecret;
 use rockpool_trust::RuleViolation;
 
 use super::api_clients::ApiClients;
-use super::caller::{Caller, Subscriber};
+use super::caller::{Caller, RequestHandle, Subscriber};
 use super::machine::{Machine, Pending};
+use super::mirror::Mirror;
 use super::paths::Paths;
 use super::port::{ClusterConnection, Uplink};
 use super::recovery_watch::RecoveryWatch;
@@ -30,6 +32,8 @@ use crate::home::{Home, random};
 
 /// How often slow subscribers are told how many events they missed.
 const SKIPPED_REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// How long a requested close waits for the mailbox to take the last entries.
+const MAILBOX_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The parameters for opening a pool.
 pub struct OpenOptions {
@@ -99,13 +103,19 @@ pub struct OpenPool {
     pub(super) upgrade: UpgradeWatch,
     pub(super) recovery: RecoveryWatch,
     pub(super) transfer_settings: TransferSettings,
+    /// `None` if the driver cannot run a mirror.
+    pub(super) mirror: Option<Mirror>,
     /// The reason for each of this device's offers that it cannot serve at present.
     pub(super) paused_offers: BTreeMap<Root, String>,
+    /// The previews of the offers whose files are being hashed.
+    pub(super) held_previews: Vec<(RequestHandle, OfferPreview)>,
     pub(super) has_new_offers: bool,
     /// The roots of the open offers, since the log drops a retracted offer before its event is reported.
     pub(super) offer_roots: BTreeMap<EntryId, Root>,
     catch_up: Interval,
     ending: Option<CloseReason>,
+    /// Until when a requested close waits for the mailbox.
+    flush_until: Option<Instant>,
 }
 
 impl OpenPool {
@@ -120,6 +130,7 @@ impl OpenPool {
         let mut machine = Machine::new(Config { pool, keys, seed: Seed::new(random()?), secrets }, restored);
         let recovery = RecoveryWatch::open(&home, pool, &mut machine.peer, &commits);
         let transfer_settings = home.transfer_settings()?;
+        let ignored = home.ignored_people()?.by_account();
         let uplink = Uplink::new(connect(machine.peer.device_id())?);
         let mut catch_up = interval(SKIPPED_REPORT_INTERVAL);
         catch_up.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -137,14 +148,18 @@ impl OpenPool {
             upgrade,
             recovery,
             transfer_settings,
+            mirror: None,
             paused_offers: BTreeMap::new(),
+            held_previews: Vec::new(),
             has_new_offers: false,
             offer_roots: BTreeMap::new(),
             catch_up,
             ending: None,
+            flush_until: None,
         };
         open.input(Input::Commits(commits));
         open.submit(Command::Keep(keep), Caller::nobody());
+        open.submit(Command::Ignore(ignored), Caller::nobody());
         open.apply_rate_limits();
         open.remember_offer_roots();
         Ok(open)
@@ -180,7 +195,7 @@ impl OpenPool {
 
     /// Waits for one cluster event or timer, and handles it. Cancel-safe.
     pub async fn wait(&mut self) {
-        let timeout = self.machine.poll_timeout();
+        let timeout = self.machine.poll_timeout().into_iter().chain(self.flush_until).min();
         let timer = async {
             match timeout {
                 Some(at) => sleep_until(at).await,
@@ -257,7 +272,7 @@ impl OpenPool {
         self.clients.warn_or_buffer(text.into());
     }
 
-    /// Returns whether an offer has arrived since the last call.
+    /// Returns whether an automatic download may have become due since the last call, as by a new offer.
     pub fn take_has_new_offers(&mut self) -> bool {
         std::mem::take(&mut self.has_new_offers)
     }
@@ -272,6 +287,12 @@ impl OpenPool {
     /// then calls [`OpenPool::close`].
     pub fn poll_ending(&mut self) -> Option<CloseReason> {
         self.store_unread_warnings();
+        if self.ending.as_ref()?.outcome.is_ok() && self.machine.peer.is_mailbox_busy() {
+            let until = *self.flush_until.get_or_insert_with(|| Instant::now() + MAILBOX_FLUSH_TIMEOUT);
+            if Instant::now() < until && !self.uplink.events.is_closed() {
+                return None;
+            }
+        }
         let ending = self.ending.take()?;
         self.submit(Command::Leave, Caller::nobody());
         Some(ending)
@@ -328,7 +349,7 @@ impl OpenPool {
             (Pending::Say(caller) | Pending::React(caller), Ok(CoreReply::Appended(id))) => {
                 let peer = &self.machine.peer;
                 let shown = peer.log().amends(peer.directory(), id).unwrap_or(id);
-                let message = view::message_by_id(peer, shown, self.machine.now_ms());
+                let message = view::message_or_offer(peer, shown, self.machine.now_ms());
                 let message =
                     message.map(|it| if wrote_text { super::mentions::note_unmatched(peer, shown, it) } else { it });
                 let missing = || ApiError::new(ErrorCode::Internal, "the message is not in the log");
@@ -348,6 +369,7 @@ impl OpenPool {
                 caller.answer(Ok(Reply::Board(BoardView::Drawn { stroke: view::message_id(id) })));
             }
             (Pending::Plain(caller), Ok(_)) => caller.answer(Ok(Reply::Done)),
+            (Pending::Moderation(caller), Ok(_)) => caller.answer(self.moderation_reply()),
             (Pending::Kept(caller), Ok(reply)) => self.handle_stored_reply(&caller, reply),
             (Pending::Driver, reply) => self.work.push_back(Work::Reply(id, reply.map_err(|it| refusal_to_error(&it)))),
             (pending, Err(refusal)) => pending.reply_with_error(&refusal_to_error(&refusal)),

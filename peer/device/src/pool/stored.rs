@@ -57,6 +57,7 @@ impl OpenPool {
             notices.extend(peer.pending_announcements());
             notices.sort_by_key(|notice| notice.at_ms);
         }
+        notices.retain(|it| reason == NoticeReason::Announced || !view::is_blocked(peer, it.id));
         let handed = notices.into_iter().filter(|it| caller.event(notice_event(peer, reason, it)) == SendStatus::Yes);
         let read = StoredMessageCommand::Read(handed.map(|notice| (reason, notice.id)).collect());
         caller.answer(Ok(Reply::Kept(StoredMessageView::Listed { muted: peer.is_muted() })));
@@ -72,7 +73,9 @@ impl OpenPool {
         let mut shown = Vec::new();
         for reason in [NoticeReason::Announced, NoticeReason::Tagged] {
             for notice in self.machine.peer.unread(reason) {
-                self.clients.publish(notice_event(&self.machine.peer, reason, &notice));
+                if reason == NoticeReason::Announced || self.machine.peer.ignores(notice.id.device).is_none() {
+                    self.clients.publish(notice_event(&self.machine.peer, reason, &notice));
+                }
                 shown.push((reason, notice.id));
             }
         }
@@ -85,8 +88,8 @@ impl OpenPool {
 fn notice_event(peer: &Peer, reason: NoticeReason, notice: &Notice) -> Event {
     let Notice { id, at_ms, text, read } = notice.clone();
     let edited_since_announced = reason == NoticeReason::Announced && peer.message(id).is_some_and(|it| it.edited);
-    let from = view::device_view(peer, id.device);
-    let view = NoticeView { id: view::message_id(id), from, at_ms, text, read, edited_since_announced };
+    let (from, muted) = (view::device_view(peer, id.device), peer.ignores(id.device).is_some());
+    let view = NoticeView { id: view::message_id(id), from, at_ms, text, read, edited_since_announced, muted };
     match reason {
         NoticeReason::Tagged => Event::Notice(view),
         NoticeReason::Announced => Event::Announcement(view),

@@ -21,7 +21,7 @@ use rockpool_proto::{AccountId, DeviceId, Epoch, PoolId};
 
 pub use self::votes::{Outcome, Proposal};
 use crate::account::AccountKey;
-use crate::action::{Action, EntryPin, InviteId, Role, Rules};
+use crate::action::{Action, EntryPin, InviteId, MAILBOX_SETTING, Role, Rules};
 use crate::commit::{Author, Commit, Head};
 use crate::identity::{DevicePublicKey, SigningContext};
 use crate::violation::RuleViolation;
@@ -137,6 +137,7 @@ pub struct Ledger {
     at_ms: u64,
     bytes: u64,
     rules: Rules,
+    mailbox_since: Option<LedgerTime>,
     people: BTreeMap<AccountId, Person>,
     owners: BTreeMap<DeviceId, AccountId>,
     invites: BTreeMap<InviteId, Invite>,
@@ -168,6 +169,7 @@ impl Ledger {
             at_ms: 0,
             bytes: 0,
             rules: Rules::default(),
+            mailbox_since: None,
             people: BTreeMap::new(),
             owners: BTreeMap::new(),
             invites: BTreeMap::new(),
@@ -318,6 +320,21 @@ impl Ledger {
 
     pub fn rules(&self) -> Rules {
         self.rules
+    }
+
+    /// Returns when the mailbox was switched on, or `None` while it is off.
+    pub fn mailbox_since(&self) -> Option<LedgerTime> {
+        self.mailbox_since
+    }
+
+    /// Returns the action that must precede [`Action::set_mailbox`] while an invite has the setting's id. Only a modified
+    /// program makes such an invite, but earlier releases accept it, so the ledger cannot reject it.
+    pub fn unblock_mailbox_setting(&self) -> Option<Action> {
+        self.invites.contains_key(&MAILBOX_SETTING).then_some(Action::EndInvite(MAILBOX_SETTING))
+    }
+
+    pub(crate) fn pool(&self) -> PoolId {
+        self.pool
     }
 
     /// Returns the current and former members.

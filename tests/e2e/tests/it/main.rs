@@ -17,6 +17,7 @@ mod lan;
 mod large_transactions;
 mod ledgers;
 mod live;
+mod mailbox;
 mod nat;
 mod node_failures;
 mod operations;
