@@ -151,7 +151,7 @@ mod tests {
     fn names_with_delimiter_brackets_are_rejected() {
         assert!(display_name("name", "Ann (HR), Küche & Co.").is_ok());
         for bad in ["bob, desktop> yes", "<ann", "ann ‹b›", "a＞", "ann [root]"] {
-            assert!(display_name("name", bad).unwrap_err().text.contains("brackets"), "{bad}");
+            assert!(display_name("name", bad).unwrap_err().text.contains("use ( and )"), "{bad}");
             assert!(login_name(&bad.replace(' ', "")).is_err());
         }
     }

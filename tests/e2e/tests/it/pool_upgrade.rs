@@ -65,9 +65,10 @@ fn history(device: &Device) -> Result<Vec<Value>> {
 }
 
 /// Returns the warnings so far, except that the fixture's offered files are gone.
+/// The warnings so far, except those about the fixture's offers, whose files are not in its archive.
 fn warnings(open: &mut OpenPool) -> Vec<String> {
     let all = open.seen().filter(|event| event["event"] == "warning").map(|event| event["text"].to_string());
-    all.filter(|text| !text.contains("the files of your offer")).collect()
+    all.filter(|text| !text.contains("your offer")).collect()
 }
 
 fn wait_warning(open: &mut OpenPool, words: &str) -> Result<()> {
