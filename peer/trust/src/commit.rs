@@ -57,7 +57,16 @@ impl Commit {
             device_key: copy_to_bytes(author.device.public().as_bytes()),
             act: Some(action_to_wire(act)),
         };
-        let content = Bytes::from(content.encode_to_vec());
+        Commit::sign_content(content.encode_to_vec().into(), author, introduces)
+    }
+
+    /// Appends encoded fields to a drafted commit's content, and signs it again.
+    pub(crate) fn extended(&self, author: Author<'_>, fields: &[u8]) -> Result<Commit, RuleViolation> {
+        let content = [&self.wire.content[..], fields].concat();
+        Commit::sign_content(content.into(), author, !self.wire.introduction.is_empty())
+    }
+
+    fn sign_content(content: Bytes, author: Author<'_>, introduces: bool) -> Result<Commit, RuleViolation> {
         let hash = commit_hash(&content);
         let introduction =
             introduces.then(|| copy_to_bytes(&author.account.sign(SigningContext::Introduction, &[&hash])));

@@ -35,7 +35,7 @@ pub use fingerprint::Fingerprint;
 pub use handback::{Handback, handback_page};
 pub use identity::{DeviceKeys, DevicePublicKey};
 pub use invite::InviteKey;
-pub use ledger::{Announcement, Ledger, LedgerChange, LedgerTime, Outcome, Person, Proposal};
+pub use ledger::{Announcement, Ledger, LedgerChange, LedgerTime, Outcome, Person, Proposal, Rename};
 pub use report::{Misbehaviour, Report, ReportError, header_hash};
 pub use sequencer::{LedgerReply, LedgerRequest, Sequencer};
 pub use strikes::{FiledReport, Strikes};

@@ -9,6 +9,7 @@
 
 mod authorization;
 mod effects;
+mod renames;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
@@ -105,6 +106,15 @@ pub struct Announcement {
     pub at: LedgerTime,
 }
 
+/// A change of the pool's name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rename {
+    pub name: String,
+    pub by: AccountId,
+    pub at: LedgerTime,
+}
+
 /// A state change caused by a ledger commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LedgerChange {
@@ -131,6 +141,7 @@ pub enum LedgerChange {
 pub struct Ledger {
     pool: PoolId,
     name: String,
+    renames: Vec<Rename>,
     sequencer_key: [u8; 32],
     /// The cluster-signed epoch and hash of each commit, in order.
     heads: Vec<Head>,
@@ -163,6 +174,7 @@ impl Ledger {
         Ledger {
             pool,
             name: String::new(),
+            renames: Vec::new(),
             sequencer_key: [0; 32],
             heads: Vec::new(),
             at_ms: 0,
@@ -237,6 +249,7 @@ impl Ledger {
         self.check_authorization(commit)?;
         self.heads.push(head);
         self.at_ms = commit.at_ms;
+        self.record_rename(commit);
         Ok(self.apply_commit_effects(commit))
     }
 
@@ -311,7 +324,7 @@ impl Ledger {
 
     // ---- People ------------------------------------------------------------------------------------------------------
 
-    /// Returns the pool's name, as its founder set it.
+    /// Returns the pool's name, as its founder set it. See also [`Ledger::current_name`].
     pub fn name(&self) -> &str {
         &self.name
     }

@@ -273,3 +273,44 @@ fn full_ledger_accepts_a_removal_and_the_following_rekey() {
     pool.submit_action(2, rekey_action(&[3])).unwrap();
     assert!(pool.ledger.is_message_key_safe());
 }
+
+/// Signs a rename whose extension is `fields`, without the author's own checks, and submits it.
+fn submit_rename(pool: &mut Pool, who: u8, fields: &[u8]) {
+    let author = Author { device: &device(who), account: &account(who, who) };
+    let commit = pool.ledger.draft(author, pool.now_ms, renames::RENAME_ACTION).unwrap();
+    let commit = commit.extended(author, fields).unwrap();
+    pool.sequencer.order(&mut pool.ledger, &commit, &[], pool.now_ms).unwrap();
+}
+
+#[test]
+fn owner_renames_the_pool_with_an_action_that_earlier_releases_know() {
+    let mut pool = Pool::with_members(2);
+    let draft = |pool: &Pool, who: u8, name: &str| {
+        pool.ledger.draft_rename(Author { device: &device(who), account: &account(who, who) }, pool.now_ms, name)
+    };
+    assert_eq!(draft(&pool, 2, "mine"), Err(RuleViolation::RoleTooLow));
+    assert_eq!(draft(&pool, 1, "reef"), Err(RuleViolation::NothingToDo));
+    assert_eq!(draft(&pool, 1, ""), Err(RuleViolation::Malformed));
+    for name in ["lagoon", "bay"] {
+        let commit = draft(&pool, 1, name).unwrap();
+        assert!(matches!(commit.act(), Action::Invite { uses: 0, .. }));
+        pool.sequencer.order(&mut pool.ledger, &commit, &[], pool.now_ms).unwrap();
+        assert_eq!((pool.ledger.name(), pool.ledger.current_name()), ("reef", name));
+    }
+    assert_eq!(["reef", "lagoon", "bay", "mine"].map(|name| pool.ledger.has_had_name(name)), [true, true, true, false]);
+    assert!(pool.ledger.invites.is_empty());
+}
+
+#[test]
+fn invalid_rename_is_accepted_as_earlier_releases_do_and_ignored() {
+    let mut pool = Pool::with_members(2);
+    let named = |name: &[u8]| [&[0xc2, 0x07, name.len() as u8][..], name].concat();
+    submit_rename(&mut pool, 2, &named(b"mine"));
+    let as_number = vec![0xc0, 0x07, 1];
+    for fields in [named(b"\xff"), named(b"a\nb"), named(&[b'a'; 51]), named(b""), as_number] {
+        submit_rename(&mut pool, 1, &fields);
+    }
+    assert_eq!(pool.ledger.current_name(), "reef");
+    submit_rename(&mut pool, 1, &named(b"bay"));
+    assert_eq!(pool.ledger.current_name(), "bay");
+}
