@@ -33,6 +33,10 @@ pub const DEVICE_LINK_MESSAGE_BYTES_MAX: usize = 512;
 pub const GUEST_STAY_SECONDS: u64 = 24 * 60 * 60;
 /// The maximum number of passkeys of one account.
 pub const PASSKEYS_PER_ACCOUNT_MAX: usize = 16;
+/// The maximum size of an account's or a pool's picture.
+pub const PICTURE_BYTES_MAX: usize = 32 * 1024;
+/// The maximum width and height of an account's or a pool's picture, in pixels.
+pub const PICTURE_SIDE_MAX: u16 = 512;
 /// The maximum number of rotations of an account's secret. A rotation that follows a revocation is allowed beyond this.
 pub const SECRET_GENERATIONS_MAX: u32 = 256;
 /// The maximum number of characters in the reason that an operator gives for a suspension.

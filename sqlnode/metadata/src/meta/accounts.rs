@@ -8,6 +8,7 @@ use super::compat::unsigned_keys;
 use super::exchange_keys;
 use super::model::{Account, AccountKind, Device, DeviceKind, KeyRecord};
 use super::passwords::{PASSWORD_ALGORITHM, PasswordHash};
+use super::pictures::{self, PictureOf};
 use super::restrictions::{self, Quota, Subject};
 use super::secrets::DeviceProof;
 use super::validate::LoginName;
@@ -291,6 +292,7 @@ pub(crate) fn close_account(tx: &mut Tx<'_>, id: AccountId) -> Result<(), DbErro
         "UPDATE meta.accounts SET login_name = '(deleted)', login_key = $2, expires_at = $3 WHERE account_id = $1",
         &[account.clone(), Value::text(closed_account_login_key(login_key.text(0)?)), time(tx.now_us())],
     )?;
+    pictures::delete(tx, PictureOf::Account(id))?;
     tx.execute("DELETE FROM meta.account_keys WHERE account_id = $1", &key)?;
     tx.execute("DELETE FROM meta.passkeys WHERE account_id = $1", &key)?;
     tx.execute("DELETE FROM meta.credentials WHERE account_id = $1", &key)?;

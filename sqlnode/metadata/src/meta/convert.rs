@@ -195,6 +195,7 @@ impl From<Pool> for wire::Pool {
             member_count: pool.member_count,
             created_at_us: pool.created_at_us,
             settings: Some(pool.settings.into()),
+            renamed_to: String::new(),
         }
     }
 }

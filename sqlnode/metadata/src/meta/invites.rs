@@ -183,6 +183,11 @@ pub fn made_by(tx: &mut Tx<'_>, pool: PoolId, id: &[u8; 16]) -> Result<Option<Ac
     Ok((row.uuid(1)? == pool.0).then_some(AccountId(row.uuid(0)?)))
 }
 
+/// Returns the creator of a verified invite.
+pub(crate) fn creator(tx: &mut Tx<'_>, invite: &VerifiedInvite) -> Result<AccountId, DbError> {
+    made_by(tx, invite.pool, &invite.id)?.ok_or_else(unknown_invite_error)
+}
+
 /// Revokes an invite by setting its remaining uses to zero.
 pub fn end(tx: &mut Tx<'_>, id: &[u8; 16]) -> Result<(), DbError> {
     tx.execute("UPDATE meta.invites SET uses_left = 0 WHERE invite_id = $1", &[uuid(id)])?;

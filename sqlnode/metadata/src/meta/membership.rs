@@ -10,6 +10,7 @@ use rockpool_types::Value;
 use super::accounts::{devices, touch_pool};
 use super::invites;
 use super::model::{History, Role};
+use super::pictures::{self, PictureOf};
 use super::pools::settings;
 use super::presence::{self, EndedPresence};
 use crate::database::{DbError, Tx, count, time, uuid};
@@ -122,6 +123,7 @@ pub fn is_former(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<bo
 /// Deletes a pool that has no members.
 pub(crate) fn delete_pool(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
     super::restore::record_deletion(tx, pool)?;
+    pictures::delete(tx, PictureOf::Pool(pool))?;
     for sql in [
         "DELETE FROM meta.commits WHERE pool_id = $1",
         "DELETE FROM meta.group_infos WHERE pool_id = $1",

@@ -8,6 +8,7 @@
 //!   leases                        the owner of a pool's coordinator   sweep       deletes expired rows
 //!   ledgers                       the members' signed record of membership
 //!   guests, links, webauthn       temporary accounts; mailboxes for linking a device; passkey verification
+//!   pictures, pool_names          pictures of accounts and pools; the current names of renamed pools
 //!   reports                       abuse reports and suspensions
 //!   restrictions                  the operator's suspensions and quotas
 //!   unlinked_devices, secret_generations, passkeys    what a device's revocation ends or rotates
@@ -41,7 +42,9 @@ pub mod membership;
 pub mod model;
 pub(crate) mod passkeys;
 pub(crate) mod passwords;
+pub(crate) mod pictures;
 pub mod pinned_authorities;
+pub(crate) mod pool_names;
 pub mod pools;
 pub mod presence;
 pub(crate) mod recovery_wait;

@@ -427,6 +427,8 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::unlinked_devices::TABLES,
     super::secret_generations::TABLES,
     super::passkeys::TABLES,
+    super::pictures::TABLES,
+    super::pool_names::TABLES,
     super::restore::TABLES,
     super::pinned_authorities::TABLES,
     super::audit::AUDIT_TABLES,

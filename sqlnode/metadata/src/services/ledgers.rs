@@ -15,6 +15,7 @@ use super::Services;
 use crate::database::{DbError, Refusal, RefusalKind, Tx};
 use crate::meta::compat::ledgerless_pools;
 use crate::meta::model::{AccountKind, Caller};
+use crate::meta::pool_names;
 use crate::meta::pools::{former_members, members, must_belong, role_of};
 use crate::meta::presence::EndedPresence;
 use crate::meta::{
@@ -46,6 +47,7 @@ impl Ledgers for Services {
                 (ordered, changes) =
                     sequencer.order(&mut ledger, commit, &request.group_info, now_ms).map_err(rule_violation_error)?;
                 ledgers::append(tx, pool, &ordered, &request.group_info)?;
+                pool_names::follow_ledger(tx, pool, &ledger)?;
                 epoch = ordered.epoch();
                 changes.iter().try_for_each(|change| stored_messages::follow_ledger(tx, pool, epoch, *change))?;
             }

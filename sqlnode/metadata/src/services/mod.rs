@@ -17,11 +17,13 @@ mod broadcasts;
 mod checkup;
 mod devices;
 mod info;
+mod invite_previews;
 mod ledgers;
 mod links;
 mod login_throttle;
 mod passkeys;
 mod passwordless;
+mod pictures;
 mod pools;
 mod profiles;
 mod recovery;
@@ -40,10 +42,12 @@ use rockpool_proto::meta::v1::broadcasts_server::BroadcastsServer;
 use rockpool_proto::meta::v1::checkup_server::CheckupServer;
 use rockpool_proto::meta::v1::cluster_info_server::ClusterInfoServer;
 use rockpool_proto::meta::v1::devices_server::DevicesServer;
+use rockpool_proto::meta::v1::invite_previews_server::InvitePreviewsServer;
 use rockpool_proto::meta::v1::kept_server::KeptServer;
 use rockpool_proto::meta::v1::ledgers_server::LedgersServer;
 use rockpool_proto::meta::v1::links_server::LinksServer;
 use rockpool_proto::meta::v1::passkeys_server::PasskeysServer;
+use rockpool_proto::meta::v1::pictures_server::PicturesServer;
 use rockpool_proto::meta::v1::pinned_authority_server::PinnedAuthorityServer;
 use rockpool_proto::meta::v1::pools_server::PoolsServer;
 use rockpool_proto::meta::v1::profiles_server::ProfilesServer;
@@ -133,6 +137,8 @@ impl Services {
             .add_service(LinksServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(PasskeysServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(ProfilesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(PicturesServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
+            .add_service(InvitePreviewsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(RecoveryServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(AccountsServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(CheckupServer::new(this.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))

@@ -17,6 +17,7 @@ use crate::meta::accounts::touch_pool;
 use crate::meta::compat::ledgerless_pools;
 use crate::meta::invites::{self, NewInvite};
 use crate::meta::model::{Pool, Role};
+use crate::meta::pool_names;
 use crate::meta::pools::{change_settings, member_count, members, must_belong, pool_of, role_of, settings};
 use crate::meta::presence::EndedPresence;
 use crate::meta::restrictions::{self, Quota, Subject};
@@ -61,10 +62,15 @@ impl Pools for Services {
                 "SELECT m.pool_id FROM meta.members m WHERE m.account_id = $1 ORDER BY m.joined_at, m.pool_id",
                 &[uuid(caller.account.as_bytes())],
             )?;
-            rows.iter().map(|row| pool_of(tx, PoolId(row.uuid(0)?), caller.account)).collect::<Result<Vec<_>, _>>()
+            let mut pools = Vec::new();
+            for row in rows {
+                let pool = pool_of(tx, PoolId(row.uuid(0)?), caller.account)?;
+                let renamed_to = pool_names::renamed_to(tx, pool.id)?.unwrap_or_default();
+                pools.push(wire::Pool { renamed_to, ..pool.into() });
+            }
+            Ok(pools)
         });
-        let pools = listed.await?.into_iter().map(Into::into).collect();
-        Ok(Response::new(wire::ListPoolsReply { pools }))
+        Ok(Response::new(wire::ListPoolsReply { pools: listed.await? }))
     }
 
     async fn members(&self, request: Request<wire::MembersRequest>) -> Result<Response<wire::MembersReply>, Status> {

@@ -13,6 +13,7 @@ mod devices;
 mod linking_and_recovery;
 mod malformed_messages;
 mod passkeys;
+mod pictures;
 mod pools;
 mod query_plans;
 mod reports;
