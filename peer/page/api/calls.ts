@@ -9,7 +9,7 @@ type Fields<Union, Tag extends string, Name> = Union extends Record<Tag, Name> ?
 type Payload<Name extends VariantName<Rust.Reply>> = Extract<Rust.Reply, Record<Name, unknown>>[Name];
 type VariantName<Union> = Union extends object ? keyof Union : never;
 
-type Request = Rust.Request | Rust.AccountRequest | Rust.PoolsRequest;
+type Request = Rust.Request | Rust.AccountRequest | Rust.PoolsRequest | Rust.PeopleRequest | Rust.SecurityRequest;
 
 /** The reply by kind of request. A kind that is missing here fails to compile in `Calls`. */
 interface Replies extends Record<WithoutResult, void> {
@@ -58,6 +58,13 @@ interface Replies extends Record<WithoutResult, void> {
   visit: Rust.KnownPool;
   new_recovery_key: string;
   devices: Rust.OwnDevice[];
+  export_account: string;
+  passkey_options: Rust.PasskeyOptions;
+  passkeys: Rust.PasskeyView[];
+  preview_invite: Rust.InvitePreview | null;
+  pool_log: Rust.PoolLog;
+  pictures: Rust.PictureView[];
+  picture: string | null;
   pools: Rust.KnownPool[];
   create_pool: Rust.KnownPool;
   join_pool: Rust.KnownPool;
@@ -94,6 +101,13 @@ type WithoutResult =
   | "approve_link"
   | "rename_device"
   | "revoke_device"
+  | "delete_account"
+  | "add_passkey"
+  | "remove_passkey"
+  | "log_in_with_passkey"
+  | "rename_pool"
+  | "delete_pool"
+  | "set_picture"
   | "leave_pool"
   | "open_pool"
   | "resume_pool"

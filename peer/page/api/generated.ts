@@ -142,6 +142,8 @@ export type HomeView = { tab: boolean, server: string | null, account: AccountVi
 
 export type Ink = { colour: string, width: number, points: Array<number> };
 
+export type InvitePreview = { pool: string, members: number, inviter: PersonView | null, admits_guests: boolean };
+
 export type InviteView = { invite_id: string, by: string, uses_left: number, expires_ms: number };
 
 export type KeyTrust =
@@ -200,19 +202,45 @@ export type OfferView = { id: string, name: string, files: number, bytes: number
 
 export type OfferedFile = { path: string, pattern: string, bytes: number, executable: boolean, hash: string };
 
-export type OwnDevice = { device_id: string, name: string, kind: string, this_device: boolean, revoked: boolean };
+export type OwnDevice = { device_id: string, name: string, kind: string, this_device: boolean, revoked: boolean, last_seen_ms: number };
 
 export type OwnLink = { sent_bytes: number, received_bytes: number, to: DeviceView, files: boolean, way: "direct" | "reflexive" | "relayed", over: string, address: string, why: string | null };
 
 export type PartialDownloadView = { to: string, allow: Allowed };
 
+export type PasskeyOptions = { relying_party: string, challenge: string, login_challenge: string, algorithms: Array<number> };
+
+export type PasskeyView = { credential_id: string, name: string, created_ms: number, used_ms: number };
+
 export type PastOffer = { offer: OfferView, at_ms: number, open: boolean, replaced_by: string | null };
 
 export type PathView = { to: DeviceView, files: boolean, way: "direct" | "reflexive" | "relayed", over: string, address: string, why: string | null };
 
+export type PeopleRequest =
+  | { "kind": "preview_invite", invite: string }
+  | { "kind": "rename_pool", pool: string, name: string }
+  | { "kind": "delete_pool", pool: string }
+  | { "kind": "pool_log", pool: string }
+  | { "kind": "pictures", pool: string | null }
+  | { "kind": "picture", pool: string | null, account: string | null }
+  | { "kind": "set_picture", pool: string | null, jpeg: string | null };
+
 export type PersonView = { login_name: string, name: string };
 
+export type PictureView = { subject: string, is_pool: boolean, hash: string };
+
 export type PlaceView = { panel: Array<number>, seat: number };
+
+export type PoolChange = { at_ms: number, what: PoolChangeKind, account_id: string, login_name: string, pool: string };
+
+export type PoolChangeKind =
+  | "created"
+  | "joined"
+  | "left"
+  | "removed"
+  | "renamed";
+
+export type PoolLog = { changes: Array<PoolChange>, reads_from_ms: number };
 
 export type PoolProblem = { kind: ProblemKind, can_write: boolean, reason: WarningView };
 
@@ -406,6 +434,15 @@ export type SavedView = { id: string, pool_id: string, pool: string, author: str
 
 export type Search = { words: Array<string>, from?: string | null, mentions?: boolean, before?: string | null };
 
+export type SecurityRequest =
+  | { "kind": "export_account" }
+  | { "kind": "delete_account", password: string }
+  | { "kind": "passkey_options" }
+  | { "kind": "passkeys" }
+  | { "kind": "add_passkey", password: string, name: string, challenge: string, client_data: string, attestation: string }
+  | { "kind": "remove_passkey", credential_id: string }
+  | { "kind": "log_in_with_passkey", challenge: string, credential_id: string, client_data: string, authenticator_data: string, signature: string, user_handle: string };
+
 export type ServedFile = { path: Array<string>, bytes: number, url: string };
 
 export type ServerEvent =
@@ -426,6 +463,15 @@ export type ServerValue =
   | SignUpView
   | string
   | Array<OwnDevice>
+  | string
+  | PasskeyOptions
+  | Array<PasskeyView>
+  | InvitePreview
+  | null
+  | PoolLog
+  | Array<PictureView>
+  | string
+  | null
   | KnownPool
   | Array<KnownPool>
   | NewInvite

@@ -8,10 +8,12 @@ pub(super) mod revoke;
 use super::secret::PasswordArgs;
 use super::{Context, pasted, pools, print};
 use crate::api::{ApiError, ErrorCode};
-use crate::client::{DeviceIdentity, Invite, add_server, cluster_of, host_name};
+use crate::client::{Cluster, DeviceIdentity, Invite, add_server, cluster_of, host_name};
 use crate::home::{DeviceSecret, KnownPool, LoginSession};
 use clap::{Args, Subcommand, ValueEnum};
 use rockpool_device::operations::account::{self as operations, device_type};
+use rockpool_device::operations::device_names;
+use rockpool_device::operations::export::device_json;
 use rockpool_proto::meta::v1::{Device, DeviceType};
 use rockpool_seal::RecoveryKey;
 use serde_json::json;
@@ -114,6 +116,9 @@ pub(super) async fn signup(context: &Context, args: SignupArgs) -> Result<(), Ap
         Some(invite) => guests::cluster_of_invite(context, invite).await?,
         None => cluster_of(&context.home)?,
     };
+    if let Some(invite) = &invite {
+        guests::describe_before_prompting(context, &cluster, invite).await?;
+    }
     let password = args.password.read(true)?;
     let device = device_identity(&context.home.device_secret()?, args.device);
     let display = args.display.as_deref().unwrap_or(&args.name);
@@ -129,7 +134,7 @@ pub(super) async fn login(context: &Context, args: LoginArgs) -> Result<(), ApiE
     let password = args.password.read(false)?;
     let device = device_identity(&context.home.device_secret()?, args.device);
     let session = cluster.login(&args.name, &password, &device).await?;
-    print_login(context, &session, None, None);
+    print_new_login(context, &cluster, session).await;
     if let Err(lack) = context.home.must_account_keys() {
         note!("To open pools, {}", lack.message);
     }
@@ -187,9 +192,12 @@ pub(super) async fn run_device_command(context: &Context, command: DeviceCommand
                 for device in &devices {
                     let id = hex::encode(&device.device_id);
                     let state = match (device.revoked_at_us != 0, id == own) {
-                        (true, _) => "  revoked",
-                        (false, true) => "  this device",
-                        (false, false) => "",
+                        (true, _) => "  revoked".to_owned(),
+                        (false, true) => "  this device".to_owned(),
+                        (false, false) => match u64::try_from(device.last_seen_us / 1_000) {
+                            Ok(ms @ 1..) => format!("  last seen {}", print::format_local_time(ms)),
+                            _ => String::new(),
+                        },
                     };
                     say!("{}  {}  {}{state}", &id[..12], print::sanitize_line(&device.name), device_type(device));
                 }
@@ -229,6 +237,11 @@ pub(super) async fn run_server_command(context: &Context, command: ServerCommand
         say!("nodes     {}", print::sanitize_line(&server.addresses.join(", ")));
     });
     Ok(())
+}
+
+/// Prints a login to an existing account, after numbering a default device name that another of its devices has.
+async fn print_new_login(context: &Context, cluster: &Cluster, session: LoginSession) {
+    print_login(context, &device_names::make_distinct(cluster, session, &host_name()).await, None, None);
 }
 
 fn print_login(context: &Context, session: &LoginSession, pool: Option<&KnownPool>, key: Option<RecoveryKey>) {
@@ -285,17 +298,4 @@ fn find_device<'a>(devices: &'a [Device], text: &str) -> Result<&'a Device, ApiE
             format!("{text} matches several devices; give more of the id (rockpool device ls)"),
         )),
     }
-}
-
-pub(super) fn device_json(device: &Device, own: &str) -> serde_json::Value {
-    let id = hex::encode(&device.device_id);
-    json!({
-        "this_device": id == own,
-        "device_id": id,
-        "device": device.name,
-        "type": device_type(device),
-        "created_at_us": device.created_at_us,
-        "last_seen_us": device.last_seen_us,
-        "revoked": device.revoked_at_us != 0,
-    })
 }

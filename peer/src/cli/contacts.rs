@@ -167,7 +167,7 @@ async fn all_contacts(context: &Context, only: Option<&str>) -> Result<Vec<Known
         let id = PoolId(known_pools::id_bytes(&pool)?);
         let ledger = cluster.ledger(id).await?;
         for (person, contact, standing) in context.home.check_contacts(&ledger)? {
-            let (pool, fingerprint) = (ledger.name().to_owned(), Fingerprint::of(person.key));
+            let (pool, fingerprint) = (ledger.current_name().to_owned(), Fingerprint::of(person.key));
             match all_contacts.iter_mut().find(|entry| entry.contact == contact) {
                 Some(entry) => entry.pools.push(pool),
                 None => all_contacts.push(KnownContact { contact, fingerprint, standing, pools: vec![pool] }),

@@ -67,7 +67,9 @@ mod output_redirect;
 mod passkeys;
 mod pasted;
 mod paths;
+mod picture;
 mod pipes;
+mod pool_changes;
 mod pool_resume;
 mod pool_upgrade;
 mod pools;
@@ -166,6 +168,10 @@ enum Command {
     Recover(account::recovery::RecoverArgs),
     /// Show or change your display name
     Profile(profile::ProfileArgs),
+    /// Set or remove your picture, or a pool's
+    ///
+    /// The web app shows it. Like names, pictures are stored on the cluster, whose operator can see them.
+    Picture(picture::PictureArgs),
     /// List the people in your pools and verify their keys
     #[command(subcommand)]
     Contact(contacts::ContactCommand),
@@ -391,6 +397,7 @@ async fn dispatch(context: Context, command: Command) -> Result<(), ApiError> {
         Command::Join(args) => account::guests::join(&context, args).await,
         Command::Recover(args) => account::recovery::recover(&context, args).await,
         Command::Profile(args) => profile::run(&context, args).await,
+        Command::Picture(args) => picture::run(&context, args).await,
         Command::Contact(command) => contacts::run(&context, command).await,
         Command::Logout => account::logout(&context).await,
         Command::Whoami => account::whoami(&context).await,

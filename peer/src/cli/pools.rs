@@ -68,6 +68,30 @@ pub(super) enum PoolCommand {
         #[arg(long)]
         yes: bool,
     },
+    /// Rename a pool (owners)
+    ///
+    /// Devices of earlier releases go on showing its first name.
+    Rename {
+        /// The pool's name, id or unique id prefix
+        pool: String,
+        /// The new name
+        name: String,
+    },
+    /// Delete a pool for all its members (its only owner)
+    ///
+    /// It ends the invites and removes everybody. The history stays on each device until `pool erase` is run there.
+    Delete {
+        /// The pool's name, id or unique id prefix
+        pool: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+    /// Show who joined and left a pool, and who renamed it
+    Log {
+        /// The pool's name, id or unique id prefix
+        pool: String,
+    },
     /// Erase a pool's history from this device
     ///
     /// It needs no cluster or login, and does not change who is a member. Downloaded files stay.
@@ -252,6 +276,9 @@ async fn run_with_cluster(context: &Context, command: PoolCommand) -> Result<(),
                 say!("You left {name}. Its history stays on this device: rockpool history --pool {:.12}", pool.pool_id);
             });
         }
+        PoolCommand::Rename { pool, name } => super::pool_changes::rename(context, &cluster, &pool, &name).await?,
+        PoolCommand::Delete { pool, yes } => super::pool_changes::delete(context, &cluster, &pool, yes).await?,
+        PoolCommand::Log { pool } => super::pool_changes::print_log(context, &cluster, &pool).await?,
         PoolCommand::Upgrade { pool, yes } => super::pool_upgrade::run(context, &cluster, &pool, yes).await?,
         PoolCommand::Resume { pool, yes } => super::pool_resume::run(context, &cluster, &pool, yes).await?,
         PoolCommand::Show { pool } => members::show_pool(context, &cluster, &pool).await?,

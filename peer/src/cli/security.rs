@@ -6,6 +6,7 @@ use super::{Context, print, profile};
 use crate::api::ApiError;
 use crate::client::cluster_of;
 use clap::{Args, Subcommand};
+use rockpool_device::operations::account as operations;
 use rockpool_proto::meta::v1::{AccountLogin, Device};
 use serde_json::json;
 use std::path::PathBuf;
@@ -90,10 +91,7 @@ async fn delete(context: &Context, password: PasswordArgs) -> Result<(), ApiErro
         note!("This deletes the account {} for good.\n{DELETION_NOTICE}", print::sanitize_line(&session.login_name));
     }
     let password = password.read(false)?;
-    // Leaving pools is irreversible, so verify the password first.
-    cluster.change_password(&password, &password, false).await?;
-    cluster.leave_all_ledgers().await?;
-    cluster.delete_account(&password).await?;
+    operations::delete(&cluster, &password).await?;
     context.print(&json!({ "deleted": true }), |_| {
         say!("The account is deleted. This device's keys and history stay in {}", context.home.root().display());
     });

@@ -17,6 +17,9 @@ use crate::home::{UnsignedPool, random};
 /// How long to retry a commit while concurrent commits keep taking the next position in the ledger.
 const COMMIT_RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Drafts the next commit of a ledger, or returns `None` if there is nothing to do.
+type Draft<'a> = dyn Fn(&Ledger, Author<'_>, &LedgerReply) -> Option<Result<Commit, RuleViolation>> + Sync + 'a;
+
 /// This device's copy of a ledger.
 struct Replica {
     pool: PoolId,
@@ -75,6 +78,18 @@ impl Cluster {
         pool: PoolId,
         act: &(dyn Fn(&Ledger, &LedgerReply) -> Option<Action> + Sync),
     ) -> Result<bool, ApiError> {
+        let draft: &Draft<'_> =
+            &|ledger, author, reply| act(ledger, reply).map(|act| ledger.draft(author, reply.now_ms, act));
+        self.commit_drafted(pool, draft).await
+    }
+
+    /// Commits a new name to a pool's ledger, unless the pool has that name.
+    pub(crate) async fn commit_rename(&self, pool: PoolId, name: &str) -> Result<(), ApiError> {
+        let draft: &Draft<'_> = &|ledger, author, reply| Some(ledger.draft_rename(author, reply.now_ms, name));
+        self.commit_drafted(pool, draft).await.map(drop)
+    }
+
+    async fn commit_drafted(&self, pool: PoolId, draft: &Draft<'_>) -> Result<bool, ApiError> {
         if !self.has_ledger(pool).await? {
             return Ok(false);
         }
@@ -82,7 +97,7 @@ impl Cluster {
         let (mut replica, begun) = (self.load_ledger_replica(pool)?, Instant::now());
         while begun.elapsed() < COMMIT_RETRY_TIMEOUT {
             let reply = self.submit_and_fetch_commits(&mut replica, None).await?;
-            let commit = match act(&replica.ledger, &reply).map(|act| replica.ledger.draft(author, reply.now_ms, act)) {
+            let commit = match draft(&replica.ledger, author, &reply) {
                 None | Some(Err(RuleViolation::NothingToDo | RuleViolation::AlreadyMember)) => return Ok(false),
                 Some(commit) => commit?,
             };
@@ -215,7 +230,7 @@ impl Cluster {
         let (account, mut names) = (self.home().account_id()?, BTreeMap::new());
         for pool in self.home().pools_with_commits()? {
             let ledger = self.load_ledger_replica(pool)?.ledger;
-            names.extend(ledger.member(account).map(|_| (pool, ledger.name().to_owned())));
+            names.extend(ledger.member(account).map(|_| (pool, ledger.current_name().to_owned())));
         }
         for pool in self.pools().await? {
             names.insert(PoolId::try_from(&pool.pool_id[..]).map_err(untrusted_reply_error)?, pool.name);

@@ -107,6 +107,14 @@ async fn publish_login_name(cluster: &Cluster) -> Result<(), ApiError> {
     outcome
 }
 
+/// Leaves every pool and deletes the account for good.
+pub async fn delete(cluster: &Cluster, password: &str) -> Result<(), ApiError> {
+    // Leaving pools is irreversible, so verify the password first.
+    cluster.change_password(password, password, false).await?;
+    cluster.leave_all_ledgers().await?;
+    cluster.delete_account(password).await
+}
+
 /// Finds a recovery key in typed or pasted text.
 pub fn parse_recovery_key(typed: &str) -> Result<RecoveryKey, ApiError> {
     let text = "that is not a recovery key, or it has a typo: one has eight groups of four characters. Try again";

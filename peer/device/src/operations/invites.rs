@@ -1,10 +1,11 @@
-//! Creates invites with the link that works in browsers and in the program.
+//! Creates invites with the link that works in browsers and in the program, and describes one before it is used.
 
 use std::time::Duration;
 
 use rockpool_proto::PoolId;
+use serde::Serialize;
 
-use crate::api::ApiError;
+use crate::api::{ApiError, PersonView};
 use crate::client::{Cluster, Invite};
 
 /// An invite that was just created.
@@ -23,4 +24,33 @@ pub async fn create(cluster: &Cluster, pool: PoolId, uses: u32, ttl: Duration) -
     let (mut invite, expires_at_us) = cluster.make_invite(pool, uses, ttl).await?;
     invite.accounts_only = !cluster.stored_ledger(pool)?.rules().admits_guests;
     Ok(CreatedInvite { web_link: site.map(|url| invite.web_link(&url)), invite, expires_at_us })
+}
+
+/// What an invite is for. Only a member can verify it.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[non_exhaustive]
+pub struct InvitePreview {
+    /// The pool's name.
+    pub pool: String,
+    pub members: u32,
+    /// `None` if this account is in the pool already.
+    pub inviter: Option<PersonView>,
+    /// Whether the invite can be used without an account.
+    pub admits_guests: bool,
+}
+
+/// Describes an invite without using it, and fails if it no longer works. Returns `None` if the node is too old to say.
+pub async fn preview(cluster: &Cluster, invite: &Invite) -> Result<Option<InvitePreview>, ApiError> {
+    let known = if cluster.home().session()?.is_some() { cluster.home().known_pools()? } else { Vec::new() };
+    // A member may open a used-up invite again.
+    if let Some(pool) = known.into_iter().find(|known| known.pool_id == invite.pool.to_string()) {
+        return Ok(Some(InvitePreview { pool: pool.name, members: pool.members, inviter: None, admits_guests: false }));
+    }
+    Ok(cluster.preview_invite(&invite.ticket).await?.map(|reply| InvitePreview {
+        pool: reply.pool_name,
+        members: reply.member_count,
+        inviter: Some(PersonView { login_name: reply.inviter_login_name, name: reply.inviter_display_name }),
+        admits_guests: reply.admits_guests,
+    }))
 }

@@ -4,13 +4,22 @@
 //!   account   sign-up, guest upgrade, devices           settings   pool settings
 //!   pools     pool list, members, roles, invites        reports    filing and verifying reports
 //!   saved     the account's saved messages                resume     a pool after a restore of the cluster
+//!   pool_changes, pool_log   renaming and deleting a pool; who joined and left
+//!   pictures, jpeg           pictures of accounts and pools
+//!   export, device_names     an account's data as JSON; numbering equal device names
 //! ```
 //!
 //! Nothing here prompts or prints. After changing a ledger, the caller sends the open pool a
 //! [`Reload`](crate::api::Request::Reload).
 
 pub mod account;
+pub mod device_names;
+pub mod export;
 pub mod invites;
+mod jpeg;
+pub mod pictures;
+pub mod pool_changes;
+pub mod pool_log;
 pub mod pools;
 pub mod reports;
 pub mod resume;

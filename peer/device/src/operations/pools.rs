@@ -4,7 +4,7 @@ use rockpool_peer_core::Member;
 use rockpool_peer_core::names::sanitize_for_display;
 use rockpool_proto::meta::v1::{self as meta, Pool};
 use rockpool_proto::{AccountId, PoolId};
-use rockpool_trust::{Action, InviteId, Role};
+use rockpool_trust::{Action, InviteId, Ledger, Role};
 use serde::Deserialize;
 
 use super::{Warn, parse_id};
@@ -64,7 +64,7 @@ pub fn to_known_pool(pool: &Pool) -> KnownPool {
 pub async fn list(cluster: &Cluster, warn: Warn<'_>) -> Result<(Vec<KnownPool>, bool), ApiError> {
     match cluster.pools().await {
         Ok(pools) => {
-            let pools: Vec<_> = pools.iter().map(to_known_pool).collect();
+            let pools = with_current_names(cluster, &pools).await;
             cache_pool_list(cluster.home(), &pools, warn);
             Ok((pools, true))
         }
@@ -73,9 +73,48 @@ pub async fn list(cluster: &Cluster, warn: Warn<'_>) -> Result<(Vec<KnownPool>, 
     }
 }
 
+/// Converts the cluster's list of pools. A new name is taken only from the pool's ledger, which is fetched when the
+/// cluster's hint differs from the cached name.
+pub(super) async fn with_current_names(cluster: &Cluster, listed: &[Pool]) -> Vec<KnownPool> {
+    let (cached, mut pools) = (cluster.home().known_pools().unwrap_or_default(), Vec::new());
+    for listed in listed {
+        let mut pool = to_known_pool(listed);
+        let hint = if listed.renamed_to.is_empty() { &listed.name } else { &listed.renamed_to };
+        let cached =
+            cached.iter().find(|known| known.pool_id == pool.pool_id).map_or(&listed.name, |known| &known.name);
+        if cached == hint {
+            pool.name.clone_from(hint);
+        } else if let Ok(id) = PoolId::try_from(&listed.pool_id[..]) {
+            if let Err(error) = Box::pin(cluster.ledger(id)).await {
+                tracing::debug!(%error, "could not fetch the ledger for a pool's new name");
+            }
+            pool.name = stored_new_name(cluster.home(), id).unwrap_or(pool.name);
+        }
+        pools.push(pool);
+    }
+    pools
+}
+
+/// Returns a pool's name by its stored ledger, if it was renamed.
+fn stored_new_name(home: &Home, pool: PoolId) -> Option<String> {
+    let mut ledger = Ledger::new(pool);
+    home.commits(pool).ok()?.iter().try_for_each(|commit| ledger.restore(commit).map(drop)).ok()?;
+    ledger.renames().last().map(|rename| rename.name.clone())
+}
+
+/// Changes a pool's name in the cached list.
+pub(super) fn cache_name(home: &Home, pool: PoolId, name: &str, warn: Warn<'_>) {
+    let mut pools = home.known_pools().unwrap_or_default();
+    if let Some(known) = pools.iter_mut().find(|known| known.pool_id == pool.to_string()) {
+        name.clone_into(&mut known.name);
+        cache_pool_list(home, &pools, warn);
+    }
+}
+
 /// Adds a newly created or joined pool to the cached list.
 pub fn remember(home: &Home, pool: &Pool, warn: Warn<'_>) -> KnownPool {
-    let pool = to_known_pool(pool);
+    let new_name = PoolId::try_from(&pool.pool_id[..]).ok().and_then(|id| stored_new_name(home, id));
+    let pool = KnownPool { name: new_name.unwrap_or_else(|| pool.name.clone()), ..to_known_pool(pool) };
     let mut pools = known_pools_except(home, &pool.pool_id);
     pools.push(pool.clone());
     cache_pool_list(home, &pools, warn);
@@ -127,7 +166,7 @@ pub async fn ensure_trusted(cluster: &Cluster, pool: &KnownPool, unsigned: bool)
         return cluster.record_owners(id).await;
     }
     let ledger = cluster.stored_ledger(id)?;
-    if ledger.name() != pool.name {
+    if !ledger.has_had_name(&pool.name) {
         let text = format!("the cluster lists another pool under the name {name}. Ask its operator");
         return Err(ApiError::new(ErrorCode::Damaged, text));
     }

@@ -227,9 +227,10 @@ impl OpenPool {
     pub(super) fn status(&self, downloads: impl Iterator<Item = Root>) -> StatusView {
         let me = self.machine.peer.device_id();
         let present = self.machine.peer.present().iter().chain([&me]);
+        let renamed = self.machine.peer.ledger().and_then(|ledger| ledger.renames().last());
         StatusView {
             pool_id: self.pool.to_string(),
-            pool: self.pool_name.clone(),
+            pool: renamed.map_or(&self.pool_name, |rename| &rename.name).clone(),
             me: view::device_view(&self.machine.peer, me),
             cluster_connected: self.machine.peer.is_attached(),
             present: present.map(|device| view::device_view(&self.machine.peer, *device)).collect(),

@@ -58,7 +58,7 @@ impl StoredPool {
 
     /// Returns the name in the pool's ledger, if it has one.
     pub fn name(&self) -> Option<&str> {
-        self.peer().ledger().map(|ledger| ledger.name()).filter(|name| !name.is_empty())
+        self.peer().ledger().map(|ledger| ledger.current_name()).filter(|name| !name.is_empty())
     }
 
     /// Counts the messages to the whole pool, including retracted ones.

@@ -10,7 +10,7 @@ use super::reply::{AccountView, HomeView, OwnDevice, ServerEvent, ServerReply, S
 use super::request_context::RequestContext;
 use crate::api::{ApiError, ErrorCode};
 use crate::client::{DeviceIdentity, ServerAddress};
-use crate::operations::{account, parse_id, pools};
+use crate::operations::{account, device_names, micros_to_ms, parse_id, pools};
 
 /// An account request. Not `Debug`, because it holds passwords.
 #[derive(Deserialize)]
@@ -93,12 +93,12 @@ pub(super) async fn handle_request(context: &RequestContext, request: Request) -
         Request::SignUp(request) => return Ok(ServerValue::SignedUp(sign_up(context, request).await?).into()),
         Request::LogIn { login_name, password, device_name } => {
             host.cluster()?.login(&login_name, &password, &device_identity(context, device_name)?).await?;
-            refresh_pool_list(context).await?;
+            finish_login(context).await?;
         }
         Request::Recover { recovery_key, password, device_name } => {
             let key = account::parse_recovery_key(&recovery_key)?;
             host.cluster()?.recover(&key, &password, &device_identity(context, device_name)?).await?;
-            refresh_pool_list(context).await?;
+            finish_login(context).await?;
         }
         Request::Visit { invite, display_name, device_name } => {
             let (invite, cluster) = (context.parse_invite_and_add_cluster(&invite).await?, host.cluster()?);
@@ -177,15 +177,17 @@ async fn read_home_state(context: &RequestContext) -> Result<HomeView, ApiError>
     })
 }
 
-fn device_identity(context: &RequestContext, name: String) -> Result<DeviceIdentity, ApiError> {
+pub(super) fn device_identity(context: &RequestContext, name: String) -> Result<DeviceIdentity, ApiError> {
     let about = context.host.about();
     let name = if rockpool_text::trim(&name).is_empty() { about.device_name } else { name };
     Ok(account::identity(&context.host.home().device_secret()?, name, about.kind))
 }
 
-/// Caches the pool list after a login, so that the `home` request can return it.
-async fn refresh_pool_list(context: &RequestContext) -> Result<(), ApiError> {
-    pools::list(&context.host.cluster()?, &|text| context.warn(text)).await.map(drop)
+/// Gives the device a name of its own, and caches the pool list so that the `home` request can return it.
+pub(super) async fn finish_login(context: &RequestContext) -> Result<(), ApiError> {
+    let (cluster, suggested) = (context.host.cluster()?, context.host.about().device_name);
+    device_names::make_distinct(&cluster, cluster.home().must_session()?, &suggested).await;
+    pools::list(&cluster, &|text| context.warn(text)).await.map(drop)
 }
 
 async fn sign_up(context: &RequestContext, request: SignUpRequest) -> Result<SignUpView, ApiError> {
@@ -224,7 +226,7 @@ async fn link_this_device(context: &RequestContext, device_name: String) -> Resu
         }
     };
     context.host.cluster()?.link(&device_identity(context, device_name)?, show).await?;
-    refresh_pool_list(context).await
+    finish_login(context).await
 }
 
 /// Asks the page's user to confirm that the new device is theirs.
@@ -256,6 +258,7 @@ async fn list_devices(context: &RequestContext) -> Result<Vec<OwnDevice>, ApiErr
             name: device.name.clone(),
             kind: account::device_type(device),
             revoked: device.revoked_at_us != 0,
+            last_seen_ms: micros_to_ms(device.last_seen_us),
         }
     });
     Ok(views.collect())

@@ -6,7 +6,9 @@
 //!                  '--> pools          pools, members, invites, settings       /  own task
 //! ```
 //!
-//! The protocol is that of [`crate::api`], plus the requests in `account` and `pools`, whose replies are in `reply`.
+//! The protocol is that of [`crate::api`], plus the requests in `account`, `pools`, `people` and `security`, whose replies
+//! are in `reply`.
+//!
 //! [`Host`] abstracts the differences between the native program and a tab. The page's TypeScript types are generated
 //! from all of these by the test in `typescript`.
 //!
@@ -17,9 +19,11 @@
 mod account;
 pub mod diagnostics;
 pub mod http;
+mod people;
 mod pools;
 mod reply;
 mod request_context;
+mod security;
 #[cfg(test)]
 mod typescript;
 
@@ -81,6 +85,8 @@ pub trait Host: Send + Sync {
 enum ServerRequest {
     Account(account::Request),
     Pools(pools::Request),
+    People(people::Request),
+    Security(security::Request),
 }
 
 /// Serves the API requests of one web page until its request or reply channel closes.
@@ -130,6 +136,8 @@ async fn dispatch_request(context: RequestContext, request: ServerRequest) {
     let answer = match request {
         ServerRequest::Account(request) => Box::pin(account::handle_request(&context, request)).await,
         ServerRequest::Pools(request) => Box::pin(pools::answer(&context, request)).await,
+        ServerRequest::People(request) => Box::pin(people::handle_request(&context, request)).await,
+        ServerRequest::Security(request) => Box::pin(security::handle_request(&context, request)).await,
     };
     context.send_line(answer.map_or_else(ServerReplyBody::Error, ServerReplyBody::Ok)).await;
 }

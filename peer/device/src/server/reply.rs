@@ -4,6 +4,9 @@ use serde::Serialize;
 
 use crate::api::{ApiError, MemberView, WarningView};
 use crate::home::KnownPool;
+use crate::operations::invites::InvitePreview;
+use crate::operations::pictures::PictureView;
+use crate::operations::pool_log::PoolLog;
 use crate::operations::reports::ReportView;
 use crate::operations::saved::SavedList;
 use crate::operations::settings::Settings;
@@ -60,6 +63,14 @@ pub(super) enum ServerValue {
     SignedUp(SignUpView),
     RecoveryKey(String),
     Devices(Vec<OwnDevice>),
+    Export(String),
+    PasskeyOptions(PasskeyOptions),
+    Passkeys(Vec<PasskeyView>),
+    InvitePreview(Option<InvitePreview>),
+    PoolLog(PoolLog),
+    Pictures(Vec<PictureView>),
+    /// A JPEG in base64.
+    Picture(Option<String>),
     Pool(KnownPool),
     Pools(Vec<KnownPool>),
     Invite(NewInvite),
@@ -126,6 +137,30 @@ pub(super) struct OwnDevice {
     pub(super) kind: &'static str,
     pub(super) this_device: bool,
     pub(super) revoked: bool,
+    /// When the device last logged in, renewed its session or opened a pool; 0 if unknown.
+    pub(super) last_seen_ms: u64,
+}
+
+/// What the page passes to `navigator.credentials`. The challenges are in base64.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct PasskeyOptions {
+    pub(super) relying_party: String,
+    pub(super) challenge: String,
+    /// The authenticator's challenge for a login, which no other device can use.
+    pub(super) login_challenge: String,
+    pub(super) algorithms: Vec<i32>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct PasskeyView {
+    /// In base64.
+    pub(super) credential_id: String,
+    pub(super) name: String,
+    pub(super) created_ms: u64,
+    /// 0 if it was never used.
+    pub(super) used_ms: u64,
 }
 
 #[derive(Serialize)]

@@ -8,7 +8,7 @@ use ts_rs::{Config, TS, TypeVisitor};
 use super::diagnostics::{Report, TabMeasurements};
 use super::http::{EnterReply, ServedFile, UploadLine, UploadRequest};
 use super::reply::ServerReplyLine;
-use super::{account, pools};
+use super::{account, people, pools, security};
 use crate::api::{ControlLine, ReplyLine, Request};
 
 const HEADER: &str = "\
@@ -65,6 +65,8 @@ fn generated_file_is_current() {
     all.visit::<ReplyLine>();
     all.visit::<account::Request>();
     all.visit::<pools::Request>();
+    all.visit::<people::Request>();
+    all.visit::<security::Request>();
     all.visit::<ServerReplyLine>();
     all.visit::<Report>();
     all.visit::<TabMeasurements>();

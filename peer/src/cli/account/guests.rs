@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 
 use clap::Args;
 use rockpool_device::operations::account as operations;
+use rockpool_device::operations::invites::{self, InvitePreview};
 use rockpool_proto::meta::v1::{Account, AccountKind};
 
 use super::{DeviceArgs, SignupArgs, device_identity, print_login, recovery};
@@ -22,6 +23,9 @@ pub(in crate::cli) struct JoinArgs {
     /// Your display name as a guest [default: ask]
     #[arg(long = "as", value_name = "NAME")]
     name: Option<String>,
+    /// Only show the pool and who invites you, without joining or using the invite up
+    #[arg(long)]
+    preview: bool,
     #[command(flatten)]
     device: DeviceArgs,
 }
@@ -29,6 +33,13 @@ pub(in crate::cli) struct JoinArgs {
 pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<(), ApiError> {
     let invite = pasted::from_argument(args.invite.as_deref(), "the invite", Invite::parse)?;
     let cluster = cluster_of_invite(context, &invite).await?;
+    if args.preview {
+        let text = "this cluster cannot describe invites. Ask its operator to upgrade it";
+        let preview =
+            invites::preview(&cluster, &invite).await?.ok_or_else(|| ApiError::new(ErrorCode::Invalid, text))?;
+        context.print(&preview, |preview| say!("{}", format_preview(preview)));
+        return Ok(());
+    }
     let pool = match context.home.session()? {
         Some(session) => {
             if args.name.is_some_and(|name| name != session.display_name) {
@@ -48,6 +59,7 @@ pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<()
                     "nobody is logged in here. To join as a guest, add: --as NAME",
                 ));
             }
+            describe_before_prompting(context, &cluster, &invite).await?;
             let name = pasted::from_argument(args.name.as_deref(), "your name, as others will see it", |name| {
                 Ok(name.to_owned())
             })?;
@@ -62,6 +74,29 @@ pub(in crate::cli) async fn join(context: &Context, args: JoinArgs) -> Result<()
         print_guest_expiry(&account);
     });
     Ok(())
+}
+
+/// On a terminal, says what an invite is for, or fails if it no longer works.
+pub(super) async fn describe_before_prompting(
+    context: &Context,
+    cluster: &Cluster,
+    invite: &Invite,
+) -> Result<(), ApiError> {
+    if !context.json
+        && std::io::stdin().is_terminal()
+        && let Some(preview) = invites::preview(cluster, invite).await?
+    {
+        note!("{}", format_preview(&preview));
+    }
+    Ok(())
+}
+
+fn format_preview(preview: &InvitePreview) -> String {
+    let pool = print::sanitize_line(&preview.pool);
+    let Some(inviter) = &preview.inviter else { return format!("You are in {pool} already") };
+    let members = print::plural(preview.members as usize, "member", "members");
+    let inviter = print::format_person_name(&inviter.name, &inviter.login_name);
+    format!("{inviter} invites you to {pool}, which has {} {members}", preview.members)
 }
 
 /// Returns the client of an invite's cluster, and adds that cluster if this device has none.

@@ -5,7 +5,7 @@ use rockpool_proto::limits::DEVICE_LINK_SECONDS;
 use rockpool_seal::link::LinkCode;
 use serde_json::json;
 
-use super::{DeviceArgs, device_identity, print_login};
+use super::{DeviceArgs, device_identity, print_new_login};
 use crate::api::ApiError;
 use crate::cli::{Context, confirm, pasted, print};
 use crate::client::Cluster;
@@ -27,7 +27,7 @@ pub(super) async fn link_this_device(context: &Context, cluster: &Cluster, devic
         });
         std::future::pending()
     };
-    print_login(context, &cluster.link(&device, show).await?, None, None);
+    print_new_login(context, cluster, cluster.link(&device, show).await?).await;
     Ok(())
 }
 

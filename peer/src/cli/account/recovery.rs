@@ -7,7 +7,7 @@ use rockpool_device::operations::account::parse_recovery_key;
 use rockpool_seal::RecoveryKey;
 use serde_json::json;
 
-use super::{DeviceArgs, device_identity, print_login};
+use super::{DeviceArgs, device_identity, print_new_login};
 use crate::api::ApiError;
 use crate::cli::confirm::confirm;
 use crate::cli::secret::{self, PasswordArgs};
@@ -39,7 +39,7 @@ pub(in crate::cli) async fn recover(context: &Context, args: RecoverArgs) -> Res
     let [key, password] = secret::read_secret_and_new_password(args.secrets_file.as_deref(), "Recovery key: ")?;
     let key = parse_recovery_key(&key)?;
     let device = device_identity(&context.home.device_secret()?, args.device);
-    print_login(context, &cluster.recover(&key, &password, &device).await?, None, None);
+    print_new_login(context, &cluster, cluster.recover(&key, &password, &device).await?).await;
     note!(
         "The password is changed. Revoke any devices that you have lost: rockpool device ls, rockpool device revoke NAME"
     );

@@ -21,6 +21,7 @@ mod nat;
 mod node_failures;
 mod operations;
 mod operator_manual;
+mod people;
 mod pgbench;
 mod pool_upgrade;
 mod revocation;

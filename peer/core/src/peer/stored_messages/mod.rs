@@ -216,7 +216,7 @@ impl StoredMessages {
             (ctx.conversation.membership.authority().require()?, ctx.conversation.membership.directory());
         let entry = self.inbox.unretracted_entry(ctx.conversation, id).ok_or(Refusal::NotFound("message"))?;
         let saved = SavedMessage {
-            pool_name: state.ledger().name().to_owned(),
+            pool_name: state.ledger().current_name().to_owned(),
             author: directory.author_of(id.device).unwrap_or_default(),
             device_name: directory.name_of(id.device).unwrap_or_default(),
             at_ms: entry.shown_ms(ctx.now.wall_ms),
