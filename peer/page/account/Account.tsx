@@ -4,6 +4,7 @@ import { Show, createSignal } from "solid-js";
 import { useApp, usePool } from "../context";
 import { leavingWarning } from "../shell/leaving";
 import { DesktopPanel } from "../desktop/Settings";
+import { PictureField } from "../people/PictureField";
 import { go } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
 import { type Entered, Field, Form, Tick } from "../ui/Form";
@@ -11,9 +12,11 @@ import { Opens, Panel, Sheet } from "../ui/Sheet";
 import { Anew } from "./Anew";
 import { Devices } from "./Devices";
 import { KEYS_IN_BROWSER, NewPassword, Password } from "./fields";
+import { Passkeys } from "./Passkeys";
 import { Privacy } from "./Privacy";
 import { RecoveryKey } from "./RecoveryKey";
 import { SignUp } from "./SignUp";
+import { YourData } from "./YourData";
 
 export function Account() {
   const { device, home, refresh, notify, attempt, confirm } = useApp();
@@ -80,6 +83,9 @@ export function Account() {
         <Form deed="Save name" onSubmit={rename}>
           <Field label="Display name" name="name" value={account().display_name} dir="auto" />
         </Form>
+        <Show when={!account().guest}>
+          <PictureField of="account" id={account().account_id} name={account().display_name} />
+        </Show>
       </Panel>
       <Show when={pool}>
         <Privacy />
@@ -88,6 +94,7 @@ export function Account() {
       <Show when={!account().guest}>
         <Devices />
         <Panel title="Password" about="It logs you in. By itself it opens no pool." action={password} />
+        <Passkeys />
         <Panel title="Recovery key" about="It brings your account back when all else is lost." action={recovery} />
       </Show>
       <Panel
@@ -99,6 +106,7 @@ export function Account() {
           </button>
         }
       />
+      <YourData />
       <Show when={device.erase}>
         <Panel
           title="Erasing"

@@ -1,16 +1,24 @@
 // One's own devices, and the old device's half of linking a new one.
 
 import { Index, Show, createResource, onCleanup } from "solid-js";
+import { moment } from "../../../proto/pages/format";
 import type { Event, OwnDevice } from "../api";
-import { useApp } from "../context";
+import { useApp, usePool } from "../context";
 import { type Entered, Field, Form, VERBATIM } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
+import { ScanInto } from "../ui/Scanner";
 import { Opens, Panel } from "../ui/Sheet";
 import { tellingWarnings } from "./warnings";
 
 export function Devices() {
   const { device, refresh, notify, attempt, confirm } = useApp();
   const [devices, { refetch }] = createResource(() => device.ask("devices", {}));
+  const pool = usePool();
+  function seen({ device_id, this_device, last_seen_ms }: OwnDevice) {
+    // This section is also shown while no pool is open.
+    if (this_device || pool?.status().present.some((it) => it.device_id === device_id)) return "online now";
+    return last_seen_ms ? `last seen ${moment(last_seen_ms)}` : "never seen";
+  }
 
   async function rename(own: OwnDevice, name: string) {
     await device.ask("rename_device", { device: own.device_id, name: name.trim() });
@@ -33,7 +41,7 @@ export function Devices() {
           <span class="badge">this device</span>
         </Show>
         <p class="muted small">
-          {own().kind} · <code>{own().device_id.slice(0, 12)}</code>
+          {own().kind} · {seen(own())} · <code>{own().device_id.slice(0, 12)}</code>
         </p>
       </div>
       <Show when={!own().revoked} fallback={<span class="badge bad">revoked</span>}>
@@ -94,6 +102,7 @@ function ConfirmLink(props: { onDone(): void }) {
         <strong>Link this device</strong>.
       </p>
       <Field label="Code" name="code" {...VERBATIM} hint="Never enter a code that somebody has sent you." />
+      <ScanInto field="code" />
     </Form>
   );
 }

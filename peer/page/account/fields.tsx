@@ -3,6 +3,7 @@
 import { useApp } from "../context";
 import { PASSWORD_CHARS_MIN } from "../shell/limits";
 import { Field, VERBATIM } from "../ui/Form";
+import { ScanInto } from "../ui/Scanner";
 
 export const LoginName = (props: { hint?: string; value?: string }) => (
   <Field label="Login name" name="login_name" {...VERBATIM} autocomplete="username" {...props} />
@@ -31,7 +32,10 @@ export function DeviceName() {
 }
 
 export const InviteField = () => (
-  <Field label="Invite" name="invite" {...VERBATIM} hint="Paste the link that a member gave you." />
+  <>
+    <Field label="Invite" name="invite" {...VERBATIM} hint="Paste the link that a member gave you." />
+    <ScanInto field="invite" />
+  </>
 );
 
 /** What everybody should know who makes a tab their device. */

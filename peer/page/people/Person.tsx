@@ -3,10 +3,10 @@
 import { Index, Show, createSignal } from "solid-js";
 import type { MemberView, MotionText, RoleName } from "../api";
 import { useApp, usePool } from "../context";
-import { Avatar } from "../ui/Avatar";
 import { Choice, Form } from "../ui/Form";
 import { Icon } from "../ui/Icon";
 import { Opens } from "../ui/Sheet";
+import { AccountAvatar } from "./Avatars";
 import { reach } from "./presence";
 import { ReportForm } from "./Reports";
 import { RANK, useRank } from "./roles";
@@ -24,7 +24,7 @@ export function Person(props: { member: MemberView; here: boolean; onReport(): v
   return (
     <li>
       <button class="quiet people-line" aria-expanded={open()} onClick={() => setOpen(!open())}>
-        <Avatar name={props.member.display_name} />
+        <AccountAvatar name={props.member.display_name} account={props.member.account_id} />
         <span class="grow">
           <span class="row">
             <bdi class="people-name">{props.member.display_name}</bdi>

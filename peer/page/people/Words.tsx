@@ -4,10 +4,11 @@ import { useApp, usePool } from "../context";
 import { Form } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
 import { Qr } from "../ui/Qr";
+import { Scanner } from "../ui/Scanner";
 
 /** Two people's keys as words. What is verified is the key that was shown, whatever has come since. */
 export function Words(props: { member: MemberView; onDone(): void }) {
-  const [{ device }, pool] = [useApp(), usePool()];
+  const [{ device, attempt }, pool] = [useApp(), usePool()];
   const whom = { pool: pool.id, account: props.member.account_id };
   const [words, { refetch }] = createResource(() => device.ask("words", whom));
   const verify = (key: string) =>
@@ -15,6 +16,10 @@ export function Words(props: { member: MemberView; onDone(): void }) {
       .ask("verify", { ...whom, key })
       .then(pool.refreshMembers)
       .then(props.onDone);
+  async function compare(scanned: string, shown: { qr: string; key: string }) {
+    if (scanned !== shown.qr) throw new Error("That code differs from yours. Is it the one that they show for you?");
+    await verify(shown.key);
+  }
   const list = (title: string, all: string[]) => (
     <div class="field">
       <h3>{title}</h3>
@@ -34,6 +39,7 @@ export function Words(props: { member: MemberView; onDone(): void }) {
             <summary>As a QR code</summary>
             <Qr text={words().qr} label="Both keys as a QR code" />
           </details>
+          <Scanner onText={(text) => attempt(compare(text, words()))} />
           <p class="muted small">If they differ, this member is not who you think. Tell the pool's owner.</p>
         </Form>
       )}

@@ -7,6 +7,8 @@ import { useApp } from "../context";
 import { holdInvite, invite } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
 import { Field, Form } from "../ui/Form";
+import { Waiting } from "../ui/Loaded";
+import { Invitation, createInviteCheck } from "./Invitation";
 
 type Props = { onPool(pool: KnownPool): unknown };
 
@@ -36,6 +38,7 @@ export function AddPool(props: Props) {
 /** Any site can send a browser to an invite, and joining tells strangers who one is: so it is asked first. */
 export function HeldInvite(props: Props) {
   const { device, home } = useApp();
+  const check = createInviteCheck();
   async function join(invite: string) {
     const pool = await device.ask("join_pool", { invite });
     holdInvite(undefined);
@@ -45,12 +48,23 @@ export function HeldInvite(props: Props) {
     <Show when={invite()} keyed>
       {(code) => (
         <Dialog title="You are invited" onClose={() => holdInvite(undefined)}>
-          <Form deed="Join" onSubmit={() => join(code)}>
-            <p>
-              Join the pool as <bdi>{home().account?.display_name}</bdi>? Its members will see your name, your devices
-              and their network addresses.
+          <Show when={!check()}>
+            <Waiting>Checking the invite…</Waiting>
+          </Show>
+          <Show when={check()?.problem}>
+            <p class="note bad" role="alert">
+              {check()?.problem}
             </p>
-          </Form>
+          </Show>
+          <Show when={check() && !check()?.problem}>
+            <Form deed="Join" onSubmit={() => join(code)}>
+              <Invitation of={check()?.preview} />
+              <p>
+                Join the pool as <bdi>{home().account?.display_name}</bdi>? Its members will see your name, your devices
+                and their network addresses.
+              </p>
+            </Form>
+          </Show>
         </Dialog>
       )}
     </Show>

@@ -8,6 +8,7 @@ import { go } from "../shell/route";
 import { Choice, type Entered, Form } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
 import { Panel, Sheet } from "../ui/Sheet";
+import { PoolDeletion, PoolIdentity } from "./Identity";
 import { DAY, HOUR, span, spans } from "./spans";
 
 const WHO = { everybody: "Every member", admins: "Admins and owners", owner: "Owners alone" };
@@ -74,6 +75,7 @@ export function Settings() {
 
   return (
     <Sheet>
+      <PoolIdentity />
       <Panel title="Rules of this pool" about="Its owners decide them.">
         <Loaded from={rules} retry={refetch}>
           {(now) => (
@@ -94,6 +96,7 @@ export function Settings() {
           </button>
         }
       />
+      <PoolDeletion />
     </Sheet>
   );
 }

@@ -5,6 +5,7 @@ import { Dynamic } from "solid-js/web";
 import type { KnownPool } from "../api";
 import { PoolContext, useApp } from "../context";
 import { createNotifier } from "../notifications/notifier";
+import { followPictures } from "../people/pictures";
 import { AddPool, HeldInvite } from "../pools/AddPool";
 import { InviteButton } from "../pools/Invites";
 import { closeOnBack } from "../ui/back";
@@ -32,6 +33,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
   const inPool = () => POOL_SECTIONS.includes(section());
   const unread = createUnread(pool, () => section().name === "Talk");
   createNotifier(pool, () => section() === POOL_SECTIONS[0]);
+  followPictures(pool);
   const poolName = () => pool()?.status().pool ?? home().pools.find((it) => it.pool_id === session.shown()?.id)?.name;
   const title = () => (inPool() ? (poolName() ?? "Welcome") : section().name);
   createEffect(() => (document.title = `${unread() && `(${unread()}) `}${title()} · Rockpool`));

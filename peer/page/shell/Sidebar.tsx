@@ -2,6 +2,7 @@
 
 import { For, Index, Show } from "solid-js";
 import { useApp } from "../context";
+import { PoolPicture } from "../people/Avatars";
 import { Brand } from "../ui/Cover";
 import { Icon } from "../ui/Icon";
 import { route } from "./route";
@@ -51,7 +52,9 @@ export function Sidebar(props: {
                 aria-current={props.session.shown()?.id === pool().pool_id}
                 onClick={() => props.onPool(pool().pool_id)}
               >
-                <span class="shell-initial" aria-hidden="true" data-initial={[...pool().name][0]} />
+                <span class="shell-initial" aria-hidden="true" data-initial={[...pool().name][0]}>
+                  <PoolPicture pool={pool().pool_id} />
+                </span>
                 <bdi class="shell-cut">{pool().name}</bdi>
               </button>
             )}

@@ -19,3 +19,4 @@ export const CLUSTER_GRACE_MS = 3_000;
 
 export const PASSWORD_CHARS_MIN = 8;
 export const STRIKES_TO_SUSPEND = 3;
+export const PICTURE_BYTES_MAX = 32 * 1024;

@@ -5,6 +5,7 @@ import { Virtualizer, type VirtualizerHandle } from "virtua/solid";
 import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
 import { OfferCard } from "../files/OfferCard";
+import { EmptyHistory, PoolChanges, createPoolLog } from "../pools/PoolLog";
 import { Icon } from "../ui/Icon";
 import { controlsOf, focusNext, guardFocus, tabStopOf } from "./focus";
 import { CHECK_INTERVAL_MS, READ_AHEAD_ROWS } from "./limits";
@@ -35,6 +36,7 @@ const STEPS: Record<string, number> = {
 export function List() {
   const [app, pool, talk] = [useApp(), usePool(), useTalk()];
   const { history, unread, following, setFollowing } = talk;
+  const log = createPoolLog();
   let scroller!: HTMLDivElement;
   let list: VirtualizerHandle | undefined;
   const [now, setNow] = createSignal(Date.now());
@@ -162,6 +164,9 @@ export function List() {
         onFocusIn={() => setChosen(row)}
         onAnimationEnd={() => setFound()}
       >
+        <Show when={before() || history.complete()}>
+          <PoolChanges log={log()} after={before()?.at_ms ?? 0} until={row.at_ms} />
+        </Show>
         <Show when={!before() || !sameDay(before()!.at_ms, row.at_ms)}>
           <h3 class="talk-mark">{day(row.at_ms, now())}</h3>
         </Show>
@@ -199,6 +204,9 @@ export function List() {
             </div>
           </div>
         )}
+        <Show when={index() === rows().length - 1}>
+          <PoolChanges log={log()} after={row.at_ms} until={Infinity} />
+        </Show>
       </div>
     );
   }
@@ -218,7 +226,7 @@ export function List() {
       >
         <div class="talk-void">
           <Show when={history.complete() && !rows().length}>
-            <h3>Nothing has been said yet</h3>
+            <EmptyHistory log={log()} />
             <p class="muted">Say hello, or drop a file here. It goes straight to the members' devices.</p>
           </Show>
         </div>

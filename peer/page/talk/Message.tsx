@@ -3,7 +3,7 @@
 import { For, Show, createEffect, createMemo, createSignal, createUniqueId } from "solid-js";
 import { moment } from "../../../proto/pages/format";
 import type { DeviceView } from "../api";
-import { Avatar } from "../ui/Avatar";
+import { AuthorAvatar } from "../people/Avatars";
 import { Icon } from "../ui/Icon";
 import { Mark } from "./Delivery";
 import type { Held } from "./history";
@@ -49,7 +49,7 @@ export function Heading(props: {
       {props.continued ? (
         <span class="talk-hour" aria-hidden="true" data-hour={hour(props.of.at_ms)} />
       ) : (
-        <Avatar name={props.of.author} />
+        <AuthorAvatar of={props.of} />
       )}
       <div id={props.id} class={props.continued ? "spoken" : "talk-byline"}>
         <bdi class="talk-author">{props.of.author}</bdi> <bdi>{props.of.device}</bdi>{" "}

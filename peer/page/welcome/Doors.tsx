@@ -4,30 +4,48 @@ import { type JSX, type ParentProps, Show, createComputed, createMemo, createSig
 import { Dynamic } from "solid-js/web";
 import { Anew } from "../account/Anew";
 import { InviteField, KEYS_IN_BROWSER } from "../account/fields";
+import { PasskeyLogIn } from "../account/Passkeys";
 import { SignUp, type SignedUp } from "../account/SignUp";
 import type { KnownPool } from "../api";
 import { useApp } from "../context";
+import { Invitation, createInviteCheck } from "../pools/Invitation";
 import { needsAccount } from "../shell/inviteLinks";
 import { go, holdInvite, invite } from "../shell/route";
 import { type LoginEnd, rememberPool } from "../shell/session";
 import { LoadProgress } from "../shell/Starting";
 import { Cover } from "../ui/Cover";
 import { Form } from "../ui/Form";
+import { Waiting } from "../ui/Loaded";
 import { sentence } from "../ui/sentence";
 import { hasBeenHere } from "./returning";
 import { ClusterForm, GuestForm, LinkForm, LogInForm, RecoverForm } from "./forms";
 
 type Door =
-  "signUp" | "guest" | "paste" | "logIn" | "noKey" | "link" | "recover" | "cluster" | "anew" | "revoked" | "stayOver";
+  | "signUp"
+  | "guest"
+  | "paste"
+  | "logIn"
+  | "noKey"
+  | "link"
+  | "recover"
+  | "cluster"
+  | "anew"
+  | "revoked"
+  | "stayOver"
+  | "checking"
+  | "badInvite";
 
 export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Promise<void> }) {
   const { device, home, attempt } = useApp();
   const wasGuest = home().account?.guest;
+  const check = createInviteCheck();
   function first(): Door {
     if (props.ended && wasGuest) return "stayOver";
     if (props.ended) return props.ended.revoked ? "revoked" : "logIn";
     if (home().account) return "noKey";
-    if (invite() && !needsAccount(invite()!)) return "guest";
+    if (invite() && !check()) return "checking";
+    if (check()?.problem) return "badInvite";
+    if (invite() && (check()?.preview?.admits_guests ?? !needsAccount(invite()!))) return "guest";
     return hasBeenHere() ? "logIn" : "signUp";
   }
   const [door, setDoor] = createSignal(first());
@@ -52,6 +70,7 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
   const To = (to: ParentProps<{ door: Door }>) => <button onClick={() => setDoor(to.door)}>{to.children}</button>;
   const Screen = (screen: ParentProps<{ title: string; about?: string; others?: JSX.Element }>) => (
     <Cover title={screen.title}>
+      <Invitation of={check()?.preview} />
       <Show when={screen.about}>
         <p class="muted">{screen.about}</p>
       </Show>
@@ -108,15 +127,31 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
         <GuestForm invite={invite()!} onDone={joined} />
       </Screen>
     ),
+    checking: () => (
+      <Cover title="One moment">
+        <Waiting>Checking the invite…</Waiting>
+        <LoadProgress />
+      </Cover>
+    ),
+    badInvite: () => (
+      <Screen
+        title="This invite does not work"
+        others={
+          <>
+            <To door="paste">I have another invite</To>
+            <To door="logIn">I have an account</To>
+            <button onClick={() => holdInvite(undefined)}>Go on without it</button>
+          </>
+        }
+      >
+        <p class="note bad" role="alert">
+          {check()?.problem}
+        </p>
+      </Screen>
+    ),
     paste: () => (
       <Screen title="Use an invite">
-        <Form
-          deed="Continue"
-          onSubmit={(entered) => (
-            holdInvite(entered.invite.trim()),
-            setDoor(needsAccount(entered.invite) ? "signUp" : "guest")
-          )}
-        >
+        <Form deed="Continue" onSubmit={(entered) => (holdInvite(entered.invite.trim()), setDoor(first()))}>
           <InviteField />
         </Form>
       </Screen>
@@ -140,12 +175,13 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
           </p>
         </Show>
         <LogInForm onDone={done} />
+        <PasskeyLogIn onDone={done} />
       </Screen>
     ),
     noKey: () => (
       <Screen
         title="This device needs your key"
-        about="You are logged in, but your pools open only with your account's key. The cluster never has it, so a password can't bring it. One of your other devices can, or your recovery key."
+        about="You are logged in, but your pools open only with your account's key. The cluster never has it, so neither a password nor a passkey can bring it. One of your other devices can, or your recovery key."
         others={<button onClick={logOut}>Log out</button>}
       >
         <button class="primary" onClick={() => setDoor("link")}>

@@ -1,0 +1,62 @@
+// What owners decide about the pool itself: its name, its picture and its end.
+
+import { type JSX, Show } from "solid-js";
+import { useApp, usePool } from "../context";
+import { PictureField } from "../people/PictureField";
+import { RANK, useRank } from "../people/roles";
+import { go } from "../shell/route";
+import { fold } from "../text/fold";
+import { type Entered, Field, Form } from "../ui/Form";
+import { Opens, Panel } from "../ui/Sheet";
+
+export function PoolIdentity(): JSX.Element {
+  const [app, pool, rank] = [useApp(), usePool(), useRank()];
+  async function rename({ name }: Entered) {
+    await app.device.ask("rename_pool", { pool: pool.id, name });
+    await app.refresh();
+    app.notify("The pool is renamed.");
+  }
+  return (
+    <Show when={rank() === RANK.owner}>
+      <Panel title="Name and picture" about="Every member sees them.">
+        <Form deed="Rename pool" onSubmit={rename}>
+          <Field label="Name of this pool" name="name" value={pool.status().pool} autocomplete="off" dir="auto" />
+        </Form>
+        <PictureField of="pool" id={pool.id} name={pool.status().pool} />
+      </Panel>
+    </Show>
+  );
+}
+
+export function PoolDeletion(): JSX.Element {
+  const [app, pool, rank] = [useApp(), usePool(), useRank()];
+  async function remove({ name }: Entered) {
+    if (fold(name.trim()) !== fold(pool.status().pool)) throw new Error("That is not the name of this pool.");
+    await app.device.ask("delete_pool", { pool: pool.id });
+    go("talk");
+    await app.refresh();
+    app.notify("The pool is deleted.");
+  }
+  const form = () => (
+    <Form deed="Delete it for everybody" onSubmit={remove}>
+      <p>
+        This removes every member from <bdi>{pool.status().pool}</bdi> and ends its invites. It can't be undone. What
+        the members' devices hold is not erased.
+      </p>
+      <Field label="Type the pool's name" name="name" autocomplete="off" dir="auto" />
+    </Form>
+  );
+  return (
+    <Show when={rank() === RANK.owner}>
+      <Panel
+        title="Deleting"
+        about="The pool ends for all its members. You must be its only owner."
+        action={
+          <Opens button="Delete pool" class="danger">
+            {form}
+          </Opens>
+        }
+      />
+    </Show>
+  );
+}
