@@ -10,6 +10,7 @@ import { Choice, type Entered, Form } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
 import { Panel, Sheet } from "../ui/Sheet";
 import { Mirror } from "./Mirror";
+import { PoolDeletion, PoolIdentity } from "./Identity";
 import { DAY, HOUR, span, spans } from "./spans";
 
 const WHO = { everybody: "Every member", admins: "Admins and owners", owner: "Owners alone" };
@@ -86,6 +87,7 @@ export function Settings() {
 
   return (
     <Sheet>
+      <PoolIdentity />
       <Panel title="Rules of this pool" about="Its owners decide them.">
         <Loaded from={rules} retry={refetch}>
           {(now) => (
@@ -110,6 +112,7 @@ export function Settings() {
           </button>
         }
       />
+      <PoolDeletion />
     </Sheet>
   );
 }

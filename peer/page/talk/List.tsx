@@ -4,6 +4,7 @@ import { Show, createEffect, createMemo, createSelector, createSignal, on, onCle
 import { Virtualizer, type VirtualizerHandle } from "virtua/solid";
 import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
+import { EmptyHistory, PoolChanges, createPoolLog } from "../pools/PoolLog";
 import { Icon } from "../ui/Icon";
 import { controlsOf, focusNext, guardFocus, tabStopOf } from "./focus";
 import { CHECK_INTERVAL_MS, READ_AHEAD_ROWS } from "./limits";
@@ -35,6 +36,7 @@ const STEPS: Record<string, number> = {
 export function List() {
   const [app, pool, talk] = [useApp(), usePool(), useTalk()];
   const { history, unread, following, setFollowing } = talk;
+  const log = createPoolLog();
   let scroller!: HTMLDivElement;
   let list: VirtualizerHandle | undefined;
   const [now, setNow] = createSignal(Date.now());
@@ -163,6 +165,9 @@ export function List() {
         onFocusIn={() => setChosen(row)}
         onAnimationEnd={() => setFound()}
       >
+        <Show when={!talk.partner && (before() || history.complete())}>
+          <PoolChanges log={log()} after={before()?.at_ms ?? 0} until={row.at_ms} />
+        </Show>
         <Show when={!before() || !sameDay(before()!.at_ms, row.at_ms)}>
           <h3 class="talk-mark">{day(row.at_ms, now())}</h3>
         </Show>
@@ -189,6 +194,9 @@ export function List() {
             </div>
           </div>
         )}
+        <Show when={!talk.partner && index() === rows().length - 1}>
+          <PoolChanges log={log()} after={row.at_ms} until={Infinity} />
+        </Show>
       </div>
     );
   }
@@ -208,7 +216,9 @@ export function List() {
       >
         <div class="talk-void">
           <Show when={history.complete() && !rows().length}>
-            <h3>Nothing has been said yet</h3>
+            <Show when={!talk.partner}>
+              <EmptyHistory log={log()} />
+            </Show>
             <p class="muted">
               {talk.partner
                 ? `Only you and @${talk.partner} can read what you write here.`

@@ -14,6 +14,7 @@ mod linking_and_recovery;
 mod mailbox;
 mod malformed_messages;
 mod passkeys;
+mod pictures;
 mod pools;
 mod push_recorder;
 mod query_plans;
