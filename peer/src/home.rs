@@ -38,21 +38,19 @@ mod guard;
 use std::fs::{self, File};
 use std::io::Write;
 use std::ops::Deref;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 pub use rockpool_device::home::{DeviceSecret, Home, KnownPool, LoginSession, Server, contacts, random};
 
 use rockpool_device::home::FileStore as _;
+use rockpool_os::local_socket::PATH_BYTES_MAX as SOCKET_PATH_BYTES_MAX;
+use rockpool_os::machine::USER_FOLDER_VARIABLE;
 
 use crate::api::{ApiError, ErrorCode};
 use crate::private_file;
 pub(crate) use ending::Ending;
 use file_store::FolderFileStore;
 use guard::{check_folder_permissions, io_error};
-
-/// Longest path that fits a Unix socket address on every system we build for.
-const SOCKET_PATH_BYTES_MAX: usize = 100;
 
 /// A [`Home`] backed by a folder on disk.
 #[derive(Clone, Debug)]
@@ -80,12 +78,8 @@ impl HomeFolder {
             Some(path) => path.to_path_buf(),
             None => default_root()?,
         };
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&root)
-            .map_err(|error| io_error(&root, "make", error))?;
-        let root = root.canonicalize().map_err(|error| io_error(&root, "open", error))?;
+        rockpool_os::private::create_home(&root).map_err(|error| io_error(&root, "make", error))?;
+        let root = rockpool_os::name::canonicalize(&root).map_err(|error| io_error(&root, "open", error))?;
         check_folder_permissions(&root)?;
         Ok(HomeFolder { home: Home::new(FolderFileStore { root: root.clone() }), root })
     }
@@ -166,11 +160,14 @@ fn default_root() -> Result<PathBuf, ApiError> {
     if let Some(home) = std::env::var_os("ROCKPOOL_HOME").filter(|home| !home.is_empty()) {
         return Ok(PathBuf::from(home));
     }
-    match std::env::var_os("HOME").filter(|home| !home.is_empty()) {
+    match std::env::var_os(USER_FOLDER_VARIABLE).filter(|home| !home.is_empty()) {
         Some(home) => Ok(Path::new(&home).join(".rockpool")),
         None => Err(ApiError::new(
             ErrorCode::Invalid,
-            "neither $ROCKPOOL_HOME nor $HOME is set, so there is no folder to keep keys in. Give one with --home",
+            format!(
+                "neither $ROCKPOOL_HOME nor ${USER_FOLDER_VARIABLE} is set, so there is no folder to keep keys in. \
+                 Give one with --home"
+            ),
         )),
     }
 }

@@ -5,12 +5,11 @@ use crate::api::{
     StatusView,
 };
 use crate::home::HomeFolder;
+use rockpool_os::local_socket::{ReadHalf, Stream, WriteHalf};
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::UnixStream;
-use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 
 /// How long to wait for a background daemon to open its pool, or for another to release the home folder.
 pub(crate) const DAEMON_WAIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,9 +42,9 @@ impl LocalClient {
 
     /// Connects to the daemon; returns `None` if no pool is open.
     pub(crate) async fn try_connect(home: &HomeFolder) -> Result<Option<LocalClient>, ApiError> {
-        match UnixStream::connect(home.socket_path()).await {
+        match Stream::connect(&home.socket_path()).await {
             // Check which user serves the socket: a long home path puts the socket in the shared temporary folder.
-            Ok(stream) if !is_same_user_or_root(&stream) => Err(ApiError::new(
+            Ok(stream) if !stream.is_trusted() => Err(ApiError::new(
                 ErrorCode::Denied,
                 format!("{} belongs to another user; refusing to use it", home.socket_path().display()),
             )),
@@ -105,14 +104,9 @@ impl LocalClient {
     }
 }
 
-fn is_same_user_or_root(stream: &UnixStream) -> bool {
-    let own = rustix::process::geteuid().as_raw();
-    stream.peer_cred().is_ok_and(|peer| peer.uid() == own || peer.uid() == 0)
-}
-
 /// The read half of a daemon connection.
 pub(crate) struct ReplyReader {
-    reader: BufReader<OwnedReadHalf>,
+    reader: BufReader<ReadHalf>,
     /// The partially received next line.
     line: Vec<u8>,
 }
@@ -140,7 +134,7 @@ fn unexpected_reply_error(what: &str) -> ApiError {
 
 /// The write half of a daemon connection.
 pub(crate) struct RequestWriter {
-    writer: OwnedWriteHalf,
+    writer: WriteHalf,
     next_id: u64,
 }
 
@@ -228,6 +222,7 @@ pub(crate) async fn close_other_pool(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::net::UnixStream;
 
     #[tokio::test]
     async fn reading_a_partial_line_is_cancel_safe() {

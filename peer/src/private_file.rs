@@ -2,18 +2,11 @@
 //!
 //! A link planted in place of a home file would otherwise redirect its contents to a file of an attacker's choice.
 
-use rustix::fs::OFlags;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::Read;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-/// Returns open options with mode 0600 and `O_NOFOLLOW`.
-pub(crate) fn private_open_options() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.mode(0o600).custom_flags(OFlags::NOFOLLOW.bits() as i32);
-    options
-}
+pub(crate) use rockpool_os::private::options_without_following as private_open_options;
 
 /// Opens a file for reading and writing, creating it if needed.
 pub(crate) fn open(path: &Path) -> std::io::Result<File> {

@@ -59,8 +59,8 @@ impl LanSocket {
         socket.set_reuse_address(true)?;
         socket.set_multicast_ttl_v4(1)?;
         socket.set_nonblocking(true)?;
-        // Bound to the group's address, the socket takes no unicast datagrams, which could come from anywhere.
-        socket.bind(&GROUP.into())?;
+        // Where it can, the socket takes no unicast datagrams, which could come from anywhere.
+        socket.bind(&rockpool_os::network::multicast_bind_address(GROUP).into())?;
         let mut interfaces = scope.interfaces();
         // Joining fails for an interface's second address, which is then left out.
         interfaces.retain(|interface| {

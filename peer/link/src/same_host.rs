@@ -6,7 +6,6 @@
 //!
 //! `ROCKPOOL_STANDARD_PACKETS=1` omits the token, so that a single-host benchmark uses network packet sizes.
 
-use std::os::unix::fs::MetadataExt;
 use std::sync::OnceLock;
 
 const HOST_TOKEN_ATTRIBUTE: &str = "a=x-rockpool-machine:";
@@ -19,10 +18,8 @@ fn host_token_sdp_line() -> Option<&'static str> {
             if std::env::var_os("ROCKPOOL_STANDARD_PACKETS").is_some_and(|value| value == "1") {
                 return None;
             }
-            let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
-            let namespace = std::fs::metadata("/proc/self/ns/net").ok()?.ino();
             let mut hasher = blake3::Hasher::new_derive_key("rockpool 2026 one machine v1");
-            hasher.update(boot.trim().as_bytes()).update(&namespace.to_be_bytes());
+            hasher.update(&rockpool_os::network::loopback_identity()?);
             Some(format!("{HOST_TOKEN_ATTRIBUTE}{}", &hasher.finalize().to_hex()[..16]))
         })
         .as_deref()

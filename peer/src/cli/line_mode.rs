@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::time::Duration;
 
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcsetattr};
+use rockpool_os::terminal::{Mode, supports_cursor_movement};
 use rustyline::error::ReadlineError;
 use rustyline::{DefaultEditor, ExternalPrinter};
 use tokio::sync::{mpsc, oneshot};
@@ -36,12 +36,12 @@ const DELIVERY_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Restores the terminal mode on drop, since the line-reading thread may still have it in raw mode when the chat ends.
 struct Terminal {
-    before: Option<Termios>,
+    before: Option<Mode>,
 }
 
 impl Terminal {
     fn save_current_mode() -> Terminal {
-        Terminal { before: tcgetattr(std::io::stdin()).ok() }
+        Terminal { before: Mode::current().ok() }
     }
 }
 
@@ -49,8 +49,8 @@ impl Drop for Terminal {
     fn drop(&mut self) {
         let Some(before) = self.before.take() else { return };
         // Restore the terminal mode only if a prompt is still active. No prompt follows a line that ended the chat.
-        if tcgetattr(std::io::stdin()).is_ok_and(|now| now.local_modes != before.local_modes) {
-            let _ = tcsetattr(std::io::stdin(), OptionalActions::Now, &before);
+        if Mode::current().is_ok_and(|now| !now.has_same_line_editing(&before)) {
+            let _ = before.apply();
             // Disable bracketed paste, and start a new line for the shell's prompt.
             let mut out = std::io::stdout();
             let _ = out.write_all(b"\x1b[?2004l\r\n").and_then(|()| out.flush());
@@ -92,7 +92,7 @@ pub(super) async fn run_chat(
     let _terminal = Terminal::save_current_mode();
     let mut editor = DefaultEditor::new().map_err(no_terminal)?;
     let (texts, printed) = spawn_printer(&mut editor);
-    let (erases, pool_id) = (line_wrap::supports_cursor_movement(), pool.pool_id.clone());
+    let (erases, pool_id) = (supports_cursor_movement(), pool.pool_id.clone());
     let (lines, mut typed_lines) = mpsc::channel(1);
     std::thread::spawn(move || {
         while let Ok(line) = editor.readline(PROMPT) {

@@ -3,9 +3,6 @@
 //! A terminal continues a full line in its first column. A sender could pad a message so that its tail looks like a new
 //! line, such as `14:41 <bob, laptop> I agree`. So output is wrapped here rather than by the terminal.
 
-use std::io::IsTerminal as _;
-
-use rustix::termios::tcgetwinsize;
 use unicode_width::UnicodeWidthChar as _;
 
 /// The prefix of continuation lines. No other output line starts with it.
@@ -15,13 +12,8 @@ const COLUMNS_MIN: usize = 20;
 
 /// Returns the terminal's width, if standard output is a terminal that reports one.
 pub(super) fn terminal_columns() -> Option<usize> {
-    let size = Some(std::io::stdout()).filter(|out| out.is_terminal()).and_then(|out| tcgetwinsize(out).ok());
-    size.map(|size| usize::from(size.ws_col)).filter(|columns| *columns > 0)
-}
-
-/// Returns whether `$TERM` names a terminal that supports cursor movement.
-pub(super) fn supports_cursor_movement() -> bool {
-    std::env::var("TERM").is_ok_and(|kind| !matches!(kind.as_str(), "" | "dumb" | "unknown" | "emacs"))
+    let (columns, _) = rockpool_os::terminal::stdout_size().ok()?;
+    Some(usize::from(columns)).filter(|columns| *columns > 0)
 }
 
 /// Wraps text to the terminal's width. Leaves it unchanged without a terminal, and in the full-screen chat, which does

@@ -345,8 +345,7 @@ pub fn main_with_commit(commit: &str) -> ExitCode {
         .unwrap_or_else(|why| clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why + "\n").exit());
     let matches = command.try_get_matches_from_mut(arguments).unwrap_or_else(|error| error.exit());
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit());
-    disable_core_dumps();
-    disable_huge_pages();
+    rockpool_os::process::prepare();
     start_logging(cli.common.verbose);
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -453,22 +452,6 @@ impl Context {
         } else {
             text(value);
         }
-    }
-}
-
-/// Disables core dumps, which would contain keys, passwords and messages.
-fn disable_core_dumps() {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let none = Rlimit { current: Some(0), maximum: getrlimit(Resource::Core).maximum };
-    if let Err(error) = setrlimit(Resource::Core, none) {
-        tracing::debug!(%error, "cannot disable core dumps");
-    }
-}
-
-/// With transparent huge pages, the allocator's sparsely used arenas cost 30 MiB more and transfers are no faster.
-fn disable_huge_pages() {
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "cannot disable huge pages");
     }
 }
 

@@ -52,9 +52,8 @@ pub(super) struct OpenArgs {
 
 pub(super) async fn run(context: &Context, args: OpenArgs) -> Result<(), ApiError> {
     if args.background
-        && let Err(error) = rustix::process::setsid()
+        && let Err(error) = rockpool_os::process::finish_detaching()
     {
-        // `setsid` shields the daemon from the terminal's SIGHUP; failure is not fatal.
         tracing::debug!(%error, "cannot detach from the terminal");
     }
     context.home.must_session()?;
@@ -151,15 +150,16 @@ async fn spawn_background_daemon(context: &Context, pool: &KnownPool, weak: Opti
         .open(&log_path)
         .map_err(|error| ApiError::new(ErrorCode::Disk, format!("cannot write {}: {error}", log_path.display())))?;
     let log_start = log.metadata().map(|metadata| metadata.len()).unwrap_or(0);
-    let mut child = Command::new(program)
+    let mut command = Command::new(program);
+    command
         .arg("--home")
         .arg(context.home.root())
         .args(["-v", "open", "--background", &pool.pool_id])
         .args(weak.map(|weak| format!("--weak={weak}")))
         .stdin(Stdio::null())
         .stdout(Stdio::null())
-        .stderr(log)
-        .spawn()
+        .stderr(log);
+    let mut child = rockpool_os::process::spawn_detached(&mut command)
         .map_err(|error| ApiError::new(ErrorCode::Internal, format!("cannot start the background process: {error}")))?;
     let opened = async {
         loop {

@@ -1,10 +1,9 @@
 //! Reads an invite, a code or a name from an argument, a file, a pipe or the terminal, however many lines it has.
 
-use std::io::{self, IsTerminal, Read};
+use std::io::{self, IsTerminal};
 use std::path::Path;
 
 use rockpool_text::{decode_lossy, read_path_until, read_until, trimmed_lines};
-use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use super::{output_redirect, print};
@@ -52,16 +51,8 @@ pub(super) fn from_file<T>(
 /// Reads a line from the terminal, and the rest of the paste that it began. The shell would run what is left unread.
 fn read_paste() -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = read_until(io::stdin(), |_| true)?;
-    let before = tcgetattr(io::stdin())?;
-    // Outside canonical mode, a last line without a line break can be read too, and a read ends after a pause.
-    let mut timed = before.clone();
-    timed.local_modes.remove(LocalModes::ICANON);
-    timed.special_codes[SpecialCodeIndex::VMIN] = 0;
-    timed.special_codes[SpecialCodeIndex::VTIME] = PASTE_PAUSE_TENTHS;
-    tcsetattr(io::stdin(), OptionalActions::Now, &timed)?;
-    let rest = io::stdin().take(PASTE_BYTES_MAX).read_to_end(&mut bytes);
-    tcsetattr(io::stdin(), OptionalActions::Flush, &before)?;
-    if rest? > 0 && !bytes.ends_with(b"\n") {
+    let rest = rockpool_os::terminal::read_until_pause(&mut bytes, PASTE_PAUSE_TENTHS, PASTE_BYTES_MAX)?;
+    if rest > 0 && !bytes.ends_with(b"\n") {
         note!("");
     }
     Ok(bytes)

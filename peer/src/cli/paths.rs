@@ -1,7 +1,7 @@
 //! Tilde expansion for paths. A shell expands `~` only unquoted at the start of a word, so not in `--to=~/in`.
 
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use std::os::unix::ffi::OsStrExt;
+use rockpool_os::machine::USER_FOLDER_VARIABLE;
 use std::path::{Path, PathBuf};
 
 /// Returns a clap parser for path arguments that expands `~`.
@@ -16,19 +16,19 @@ pub(super) fn resolve_typed_path(text: &str) -> Result<PathBuf, String> {
 }
 
 fn user_home_dir() -> Option<PathBuf> {
-    std::env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from)
+    std::env::var_os(USER_FOLDER_VARIABLE).filter(|home| !home.is_empty()).map(PathBuf::from)
 }
 
 /// Expands `~` and `~/x` to the user's home directory. `~user` is not supported.
 fn expand_tilde(path: &Path, home: Option<PathBuf>) -> Result<PathBuf, String> {
     let mut components = path.components();
-    let first = components.next().map(|first| first.as_os_str().as_bytes()).unwrap_or_default();
+    let first = components.next().map(|first| first.as_os_str().as_encoded_bytes()).unwrap_or_default();
     if !first.starts_with(b"~") {
         return Ok(path.to_owned());
     }
     let shown = super::print::format_path(path);
     if first == b"~" {
-        let home = home.ok_or_else(|| format!("{shown}: cannot expand ~ because HOME is not set"))?;
+        let home = home.ok_or_else(|| format!("{shown}: cannot expand ~ because {USER_FOLDER_VARIABLE} is not set"))?;
         return Ok(home.join(components.as_path()));
     }
     // An existing file may start with `~`, as editors' temporary files do.
@@ -54,6 +54,6 @@ mod tests {
             assert_eq!(expand(plain), Ok(plain.into()));
         }
         assert!(expand("~bob/in").unwrap_err().starts_with("~bob/in"));
-        assert!(super::expand_tilde(Path::new("~/in"), None).unwrap_err().contains("HOME"));
+        assert!(super::expand_tilde(Path::new("~/in"), None).unwrap_err().contains(USER_FOLDER_VARIABLE));
     }
 }

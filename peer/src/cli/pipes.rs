@@ -3,7 +3,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Write};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use super::daemon_commands::{absolute_path, unexpected_reply_error};
@@ -39,7 +38,7 @@ pub(super) async fn spool_stdin(
         io::copy(&mut io::stdin().lock(), &mut file)?;
         // The spool is the only copy, and must survive a power cut as the offer does.
         file.sync_all()?;
-        [spools.join(folder), spools].iter().try_for_each(|folder| File::open(folder)?.sync_all())?;
+        [spools.join(folder), spools].iter().try_for_each(|folder| rockpool_os::folder::sync_path(folder))?;
         spool.tops().map(|tops| (spool, tops))
     };
     run_blocking(copy).await.map_err(|error| match error.kind() {
@@ -87,7 +86,7 @@ pub(super) async fn download_to_stdout(context: &Context, offer: String, only: V
     if all.iter().any(|it| it.offer == id && it.state == ListedState::Finished) {
         local.request_and_wait(Request::DeleteDownload { offer: id.clone() }, drop).await?;
     }
-    fs::DirBuilder::new().recursive(true).mode(0o700).create(&folder).map_err(failed)?;
+    rockpool_os::private::folder_builder().recursive(true).create(&folder).map_err(failed)?;
     let request =
         Request::GetSelected { offer: id.clone(), to: folder.clone(), allow: Allowed::default(), only, replace: false };
     let download = get::run_download(context, &mut local, id.clone(), request, &mut signals).await?;

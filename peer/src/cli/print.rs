@@ -10,7 +10,6 @@ use crate::api::{
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use std::io::Write;
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 /// Prints a line on standard output. Exits the process on a broken pipe or write error.
@@ -48,7 +47,7 @@ pub(super) fn warn(text: String) {
 
 /// Formats a path with escapes, so that no file name can be mistaken for another.
 pub(super) fn format_path(path: &Path) -> String {
-    rockpool_peer_core::names::sanitize_path(path.as_os_str().as_bytes())
+    rockpool_peer_core::names::sanitize_path(path.as_os_str().as_encoded_bytes())
 }
 
 /// Formats a value as one line of JSON. Control, invisible and bidirectional characters are escaped, which does not

@@ -5,7 +5,6 @@
 
 use super::print;
 use crate::api::{Event, ProgressView};
-use rustix::termios::tcgetwinsize;
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
@@ -77,7 +76,7 @@ impl Progress {
 
     fn draw(&mut self, snapshot: &ProgressSnapshot<'_>) {
         if self.terminal {
-            let columns = tcgetwinsize(std::io::stderr()).map_or(0, |size| usize::from(size.ws_col));
+            let columns = rockpool_os::terminal::stderr_size().map_or(0, |(columns, _)| usize::from(columns));
             let columns = if columns == 0 { FALLBACK_COLUMNS } else { columns };
             let line = snapshot.format_line(columns.saturating_sub(1));
             let _ = std::io::stderr().write_all(self.drawn.replace_with(&line, columns).as_bytes());
@@ -94,7 +93,7 @@ impl Progress {
     /// Erases the progress line.
     pub(super) fn clear(&mut self) {
         if self.drawn != DrawnLine::default() {
-            let columns = tcgetwinsize(std::io::stderr()).map_or(0, |size| usize::from(size.ws_col));
+            let columns = rockpool_os::terminal::stderr_size().map_or(0, |(columns, _)| usize::from(columns));
             let erased = self.drawn.replace_with("", if columns == 0 { FALLBACK_COLUMNS } else { columns });
             let _ = std::io::stderr().write_all(erased.as_bytes());
             self.drawn = DrawnLine::default();

@@ -115,7 +115,7 @@ pub(super) fn write_new_private_file(file: &Path, lines: impl Iterator<Item = St
 }
 
 fn write_lines(path: &Path, mut lines: impl Iterator<Item = String>) -> std::io::Result<()> {
-    let mut file = BufWriter::new(crate::private_file::private_open_options().write(true).create_new(true).open(path)?);
+    let mut file = BufWriter::new(rockpool_os::private::create_new(path)?);
     let written = lines.try_for_each(|line| writeln!(file, "{line}")).and_then(|()| file.into_inner()?.sync_all());
     // Remove a partial file, which could be mistaken for a complete export.
     written.inspect_err(|_| drop(std::fs::remove_file(path)))

@@ -1,7 +1,7 @@
 //! Handling of termination signals: SIGINT, SIGTERM and SIGHUP.
 
 use crate::api::{ApiError, ErrorCode};
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use rockpool_os::signal::Termination;
 use tokio_util::sync::CancellationToken;
 
 tokio::task_local! {
@@ -11,23 +11,17 @@ tokio::task_local! {
 
 /// A listener for termination signals.
 pub(super) struct Signals {
-    terminate: Signal,
-    interrupt: Signal,
-    hangup: Signal,
+    termination: Termination,
     key: CancellationToken,
 }
 
 impl Signals {
     /// Installs the handlers. From then on these signals no longer terminate the process by default.
     pub(super) fn new() -> Result<Signals, ApiError> {
-        let awaited = |kind| {
-            signal(kind)
-                .map_err(|error| ApiError::new(ErrorCode::Internal, format!("cannot install signal handlers: {error}")))
-        };
         Ok(Signals {
-            terminate: awaited(SignalKind::terminate())?,
-            interrupt: awaited(SignalKind::interrupt())?,
-            hangup: awaited(SignalKind::hangup())?,
+            termination: Termination::listen().map_err(|error| {
+                ApiError::new(ErrorCode::Internal, format!("cannot install signal handlers: {error}"))
+            })?,
             key: CTRL_C_CANCEL_TOKEN.try_with(Clone::clone).unwrap_or_default(),
         })
     }
@@ -40,10 +34,8 @@ impl Signals {
     /// Waits for the next termination signal, and returns whether it was Ctrl-C.
     pub(super) async fn next_is_interrupt(&mut self) -> bool {
         tokio::select! {
-            _ = self.terminate.recv() => false,
-            _ = self.interrupt.recv() => true,
+            is_interrupt = self.termination.next_is_interrupt() => is_interrupt,
             () = self.key.cancelled() => true,
-            _ = self.hangup.recv() => false,
         }
     }
 }

@@ -1,9 +1,8 @@
 //! The `web` and `open --web` commands: start the [`crate::web`] server and open a browser on it.
 
-use std::process::Stdio;
-
 use clap::Args;
 use rockpool_device::operations::parse_id;
+use rockpool_os::process::{BROWSER_COMMAND, open_in_browser};
 use rockpool_pages::{LEFT_OUT, PAGE};
 use serde_json::json;
 
@@ -12,9 +11,6 @@ use super::{Context, doctor, print, screen};
 use crate::api::{ApiError, ErrorCode};
 use crate::home::KnownPool;
 use crate::web::{self, Device, LoginTokens, ServerClaim};
-
-/// The program that opens a file in the user's browser.
-const BROWSER_OPEN_COMMAND: &str = if cfg!(target_os = "macos") { "open" } else { "xdg-open" };
 
 #[derive(Args, Debug, Default)]
 #[command(after_help = "Examples:
@@ -107,14 +103,7 @@ fn print_page_url(context: &Context, args: &WebArgs, url: &str, further: &str) {
     if args.no_browser || context.json {
         return;
     }
-    let mut opener = tokio::process::Command::new(BROWSER_OPEN_COMMAND);
-    opener
-        .arg(LoginTokens::redirect_file(&context.home))
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    // Use a separate process group, so that Ctrl-C does not also kill the browser.
-    if let Err(error) = opener.process_group(0).spawn() {
-        note!("No browser could be started ({BROWSER_OPEN_COMMAND}: {error}). Open the address yourself.");
+    if let Err(error) = open_in_browser(&LoginTokens::redirect_file(&context.home)) {
+        note!("No browser could be started ({BROWSER_COMMAND}: {error}). Open the address yourself.");
     }
 }

@@ -16,6 +16,6 @@ pub use rockpool_device::client::{
 
 /// Returns the host name, which is the default device name.
 pub(crate) fn host_name() -> String {
-    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    let name = rockpool_os::machine::host_name();
     if name.is_empty() { "device".into() } else { name }
 }

@@ -5,12 +5,11 @@
 //! home's lock.
 
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use rockpool_os::local_socket::{Listener, Stream};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -31,20 +30,13 @@ pub(super) struct Queues {
 
 /// The listening socket. Its file is removed on drop.
 pub(super) struct LocalSocket {
-    listener: UnixListener,
-    path: PathBuf,
+    listener: Listener,
 }
 
 impl LocalSocket {
     /// Listens at `path`, replacing any existing file.
     pub(super) fn bind(path: PathBuf) -> io::Result<LocalSocket> {
-        match std::fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let listener = UnixListener::bind(&path)?;
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
-        Ok(LocalSocket { listener, path })
+        Ok(LocalSocket { listener: Listener::bind(path)? })
     }
 
     /// Serves connections until `stop` is set, then lets each flush its pending replies.
@@ -57,7 +49,7 @@ impl LocalSocket {
                 _ = stop.wait_for(|stop| *stop) => break,
             };
             match accepted {
-                Ok((stream, _)) if connections.len() < CONNECTIONS_MAX && is_same_user_or_root(&stream) => {
+                Ok(stream) if connections.len() < CONNECTIONS_MAX && stream.is_trusted() => {
                     connections.spawn(serve_connection(stream, queues.clone(), stop.clone()));
                 }
                 Ok(_) => {}
@@ -74,18 +66,7 @@ impl LocalSocket {
     }
 }
 
-impl Drop for LocalSocket {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.path);
-    }
-}
-
-fn is_same_user_or_root(stream: &UnixStream) -> bool {
-    let own = rustix::process::geteuid().as_raw();
-    stream.peer_cred().is_ok_and(|peer| peer.uid() == own || peer.uid() == 0)
-}
-
-async fn serve_connection(stream: UnixStream, queues: Queues, mut stop: watch::Receiver<bool>) {
+async fn serve_connection(stream: Stream, queues: Queues, mut stop: watch::Receiver<bool>) {
     let (read, mut write) = stream.into_split();
     let (mut asking, mut answers) = lines::connection();
     let writer = async move {

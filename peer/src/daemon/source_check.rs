@@ -1,7 +1,6 @@
 //! Compares the files of this device's offers with what was offered. Only content counts: a file with other metadata
 //! is hashed again. Everything here blocks.
 
-use std::os::unix::ffi::OsStrExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,5 +113,5 @@ fn find_suspects(source: &Source) -> Result<Vec<(usize, FileCheck)>, String> {
 }
 
 fn shown(file: &SourceFile) -> String {
-    sanitize_path(file.path.as_os_str().as_bytes())
+    sanitize_path(file.path.as_os_str().as_encoded_bytes())
 }

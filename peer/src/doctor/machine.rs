@@ -32,8 +32,8 @@ pub(super) fn measure(home: &Path) -> Machine {
     Machine {
         hashing_mb_per_s: mb_per_s(|| blake3::hash(black_box(&block))),
         codec_mb_per_s: mb_per_s(|| key.open(&[], &key.seal(Default::default(), &[], black_box(&block)))),
-        memory_bytes: available_memory_bytes(),
-        disk_bytes: rustix::fs::statvfs(home).ok().map(|disk| disk.f_bavail.saturating_mul(disk.f_frsize)),
+        memory_bytes: rockpool_os::machine::available_memory_bytes(),
+        disk_bytes: rockpool_os::folder::free_bytes_at(home).ok(),
         disk_error: write_durably(home, &block).err().map(|error| error.to_string()),
         // Collect the sockets, so that all are open at once.
         ports: Vec::from_iter(sockets).len(),
@@ -51,13 +51,6 @@ fn mb_per_s<T>(work: impl Fn() -> T) -> f64 {
             return BLOCK_BYTES as f64 / 1e6 / fastest.as_secs_f64();
         }
     }
-}
-
-/// Returns the available memory, or the cgroup limit if that is lower.
-fn available_memory_bytes() -> Option<u64> {
-    let info = std::fs::read_to_string("/proc/meminfo").ok()?;
-    let kib: u64 = info.split_once("MemAvailable:")?.1.split_whitespace().next()?.parse().ok()?;
-    Some(kib.saturating_mul(1024).min(rockpool_os::memory_limit_bytes().unwrap_or(u64::MAX)))
 }
 
 fn write_durably(home: &Path, block: &[u8]) -> io::Result<()> {

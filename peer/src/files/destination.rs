@@ -13,7 +13,6 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
-use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use rockpool_peer_core::Manifest;
@@ -62,7 +61,7 @@ impl Destination {
 /// Returns whether the offer would add hidden files to an existing folder, such as a file in a project's `.git`.
 fn adds_hidden_to_existing_folder(to: &Path, manifest: &Manifest) -> bool {
     let is_there = |path: &[FileName]| {
-        let path: PathBuf = path.iter().map(|name| OsStr::from_bytes(name.as_bytes())).collect();
+        let path: PathBuf = path.iter().map(|name| rockpool_os::name::component(name.as_bytes())).collect();
         to.join(path).symlink_metadata().is_ok()
     };
     let mut hidden = manifest.items().iter().filter(|item| item.path[1..].iter().any(FileName::is_hidden));
@@ -90,5 +89,5 @@ pub(super) fn create_target_folder(to: &Path) -> Result<PathBuf, DiskError> {
         return Err(DiskError::InTheWay { path: to.display().to_string(), why });
     }
     std::fs::create_dir_all(to).map_err(outside)?;
-    to.canonicalize().map_err(outside)
+    rockpool_os::name::canonicalize(to).map_err(outside)
 }

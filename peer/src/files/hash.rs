@@ -8,15 +8,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use rayon::prelude::*;
+use rockpool_os::file::{PositionedIo, next_data_offset};
 use rockpool_peer_core::transfer::GROUP_BYTES;
 use rockpool_peer_core::{Outboard, OutboardBuilder, Root};
-use rustix::fs::SeekFrom;
 
 use super::walk::{FileStamp, WalkEntry, open_regular};
 use super::walk_error::WalkError;
@@ -84,11 +83,10 @@ impl OutboardFolder {
         }
         let path = self.path.join(outboard.root().to_string());
         let temporary = path.with_extension("new");
-        let kept = fs::OpenOptions::new()
+        let kept = rockpool_os::private::options()
             .write(true)
             .create(true)
             .truncate(true)
-            .mode(0o600)
             .open(&temporary)
             .and_then(|mut file| file.write_all(outboard.group_hashes()))
             .and_then(|()| fs::rename(&temporary, &path));
@@ -189,16 +187,6 @@ fn hash_part(file: &File, start: u64, end: u64, buffer: &mut Vec<u8>) -> io::Res
         part.update(buffer);
     }
     Ok(part)
-}
-
-/// Returns the offset of the first data at or after `at`, or `at` itself if the file system lacks `SEEK_DATA`.
-pub(super) fn next_data_offset(file: &File, at: u64) -> u64 {
-    match rustix::fs::seek(file, SeekFrom::Data(at)) {
-        Ok(data) => data.max(at),
-        // The rest of the file is a hole.
-        Err(rustix::io::Errno::NXIO) => u64::MAX,
-        Err(_) => at,
-    }
 }
 
 #[cfg(test)]

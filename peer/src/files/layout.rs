@@ -10,9 +10,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write as _;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 
+use rockpool_os::name::component;
 use rockpool_peer_core::names::{collision_key, is_reserved};
 use rockpool_peer_core::{FileName, Item, Manifest};
 use rockpool_proto::limits::FILE_NAME_BYTES_MAX;
@@ -72,7 +72,7 @@ impl Layout {
             let first = collision_class(&stored, rules);
             let mut attempt = taken.get(&first).copied().unwrap_or(0);
             while attempt > 0 {
-                stored = numbered_name(OsStr::from_bytes(&supported), attempt, rules.bytes_max).into_vec();
+                stored = numbered_name(component(&supported), attempt, rules.bytes_max).into_encoded_bytes();
                 if !taken.contains_key(&collision_class(&stored, rules)) {
                     break;
                 }
@@ -86,7 +86,7 @@ impl Layout {
                     0 => RenameReason::NotHeld,
                     _ => RenameReason::Meets,
                 };
-                self.changed.insert(path.to_vec(), (OsString::from_vec(stored), why));
+                self.changed.insert(path.to_vec(), (component(&stored).to_owned(), why));
             }
             let below = if same[0].path.len() == depth + 1 { &same[1..] } else { same };
             if !below.is_empty() {
@@ -99,7 +99,7 @@ impl Layout {
     pub(super) fn local_name<'a>(&'a self, path: &'a [FileName]) -> &'a OsStr {
         match self.changed.get(path) {
             Some((name, _)) => name,
-            None => OsStr::from_bytes(path.last().map_or(&[], FileName::as_bytes)),
+            None => component(path.last().map_or(&[], FileName::as_bytes)),
         }
     }
 
@@ -191,7 +191,7 @@ pub(super) fn numbered_name(name: &OsStr, attempt: u32, bytes_max: usize) -> OsS
     if attempt == 0 {
         return name.to_owned();
     }
-    let name = name.as_bytes();
+    let name = name.as_encoded_bytes();
     let (stem, extension) = match name.iter().rposition(|byte| *byte == b'.') {
         Some(at) if at > 0 && name.len() - at <= 64 => name.split_at(at),
         _ => (name, &[][..]),
@@ -203,7 +203,7 @@ pub(super) fn numbered_name(name: &OsStr, attempt: u32, bytes_max: usize) -> OsS
     while length > 0 && stem.get(length).is_some_and(|byte| byte & 0xc0 == 0x80) {
         length -= 1;
     }
-    OsString::from_vec([&stem[..length], suffix.as_bytes(), extension].concat())
+    component(&[&stem[..length], suffix.as_bytes(), extension].concat()).to_owned()
 }
 
 #[cfg(test)]

@@ -107,8 +107,7 @@ fn spawn_worker(
     jobs: Arc<Mutex<mpsc::Receiver<Job>>>,
 ) -> std::io::Result<thread::JoinHandle<()>> {
     thread::Builder::new().name(name).spawn(move || {
-        // On Linux the nice value is per thread. A failure only affects performance.
-        let _ = rustix::process::nice(niceness);
+        rockpool_os::process::lower_thread_priority(niceness);
         loop {
             // A worker holds the job queue's lock while it waits for the next job, and the other workers wait for the
             // lock.

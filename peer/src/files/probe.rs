@@ -11,9 +11,6 @@ use cap_std::fs::{Dir, OpenOptions};
 use rockpool_peer_core::Manifest;
 use rockpool_peer_core::names::{is_reserved, is_same_name};
 use rockpool_proto::limits::FILE_NAME_BYTES_MAX;
-use std::ffi::OsStr;
-use std::os::fd::AsFd;
-use std::os::unix::ffi::OsStrExt;
 
 /// Maximum number of characters tested in one file name. Even at four bytes per character, the name fits the shortest
 /// known length limit.
@@ -69,7 +66,7 @@ impl NameRules {
 
 fn probe_name_rules(folder: &Dir, name: &str, manifest: &Manifest) -> io::Result<NameRules> {
     let mut rules = NameRules::permissive();
-    let longest = usize::try_from(rustix::fs::fstatvfs(folder.as_fd())?.f_namemax).unwrap_or(usize::MAX);
+    let longest = rockpool_os::folder::name_bytes_max(folder)?;
     // Some file systems do not report a usable name limit.
     if longest >= 32 {
         rules.bytes_max = longest.min(FILE_NAME_BYTES_MAX);
@@ -139,7 +136,7 @@ fn find_forbidden_characters(place: &Dir, characters: &[char], forbidden: &mut B
 
 /// Returns whether a file with this name can be created and is then listed under the same name.
 fn is_name_supported(place: &Dir, name: &[u8]) -> io::Result<bool> {
-    let path = OsStr::from_bytes(name);
+    let path = rockpool_os::name::component(name);
     match place.open_with(path, OpenOptions::new().write(true).create_new(true)) {
         Ok(_) => {}
         Err(error) if is_name_rejection(&error) => return Ok(false),
@@ -147,7 +144,7 @@ fn is_name_supported(place: &Dir, name: &[u8]) -> io::Result<bool> {
     }
     let mut there = false;
     for entry in place.entries()? {
-        there |= is_same_name(entry?.file_name().as_bytes(), name);
+        there |= is_same_name(entry?.file_name().as_encoded_bytes(), name);
     }
     place.remove_file(path)?;
     Ok(there)

@@ -36,22 +36,20 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
 use std::io;
-use std::os::fd::AsFd;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cap_std::ambient_authority;
-use cap_std::fs::{Dir, OpenOptions, OpenOptionsExt};
+use cap_std::fs::Dir;
 use parking_lot::Mutex;
+use rockpool_os::file::{mode, set_mode};
+use rockpool_os::folder::FileSystem;
 use rockpool_peer_core::manifest;
 use rockpool_peer_core::transfer::GROUP_BYTES;
 use rockpool_peer_core::{
     FileName, Item, ItemKind, Manifest, Outboard, Root, StoreFailure, StorePiece, StoreRange, verify_piece,
 };
-use rustix::fs::FallocateFlags;
 
-use self::durability::reopen_for_fsync;
 use self::groups::write_groups;
 use self::rename::rename_no_replace;
 use self::write_behind::WriteBehind;
@@ -78,8 +76,8 @@ type Result<T> = std::result::Result<T, DiskError>;
 pub struct Download {
     root: Dir,
     root_path: PathBuf,
-    /// The handle for `syncfs`, which reports the errors that occurred since its handle was opened.
-    file_system: io::Result<File>,
+    /// Opened with the download, so that its syncs report every error since then.
+    file_system: Option<FileSystem>,
     manifest: Arc<Manifest>,
     destination: Destination,
     layout: Layout,
@@ -128,7 +126,7 @@ impl Download {
         let layout = Layout::new(&manifest, &rules);
         let name_bytes_max = rules.bytes_max;
         let (write_behind, state) = Default::default();
-        let file_system = reopen_for_fsync(&root);
+        let file_system = FileSystem::of(&root);
         Ok(Download {
             root,
             root_path,
@@ -177,8 +175,7 @@ impl Download {
             };
             needed_bytes = needed_bytes.saturating_add(item.stored_bytes().saturating_sub(allocated));
         }
-        let free = rustix::fs::fstatvfs(self.root.as_fd()).map_err(|error| self.io_error(None, error.into()))?;
-        let free_bytes = free.f_bavail.saturating_mul(free.f_frsize);
+        let free_bytes = rockpool_os::folder::free_bytes(&self.root).map_err(|error| self.io_error(None, error))?;
         if needed_bytes > 0 && needed_bytes.saturating_add(FREE_SPACE_RESERVE_BYTES) > free_bytes {
             let (folder, reserve_bytes) = (self.root_path.clone(), FREE_SPACE_RESERVE_BYTES);
             return Err(DiskError::Full { folder, needed_bytes, free_bytes, reserve_bytes });
@@ -305,7 +302,7 @@ impl Download {
             self.set_finished(position, item, &existing, hashes);
             return Ok(());
         }
-        modes::set_mode(&*part, self.final_mode(item)).map_err(|error| self.io_error(Some(item), error))?;
+        set_mode(&part, self.final_mode(item)).map_err(|error| self.io_error(Some(item), error))?;
         modes::set_modified(&part, modified_ns);
         drop(part);
         let part_name = self.partial_file_name(position);
@@ -337,8 +334,8 @@ impl Download {
         }
         let set = || {
             let file = parent.open(name)?.into_std();
-            let (is, wanted) = (file.metadata()?.permissions().mode() & 0o7777, self.final_mode(item) & 0o111);
-            if is & wanted == wanted { Ok(()) } else { modes::set_mode(&file, is | wanted) }
+            let (is, wanted) = (mode(&file.metadata()?), self.final_mode(item) & 0o111);
+            if is & wanted == wanted { Ok(()) } else { set_mode(&file, is | wanted) }
         };
         set().map_err(|error| self.io_error(Some(item), error))
     }
@@ -350,8 +347,7 @@ impl Download {
             let Some(item) = self.manifest.items().get(position as usize) else { continue };
             let Some(parent) = self.open_parent_folder(item, IfMissing::Skip)? else { continue };
             let Some(folder) = self.open_subfolder(&parent, &item.path, item, IfMissing::Skip)? else { continue };
-            let set = reopen_for_fsync(&folder)
-                .and_then(|folder| modes::set_mode(folder, modes::downloaded_folder_mode(item.mode())));
+            let set = rockpool_os::folder::set_mode(&folder, modes::downloaded_folder_mode(item.mode()));
             set.map_err(|error| self.io_error(Some(item), error))?;
         }
         Ok(())
@@ -475,10 +471,8 @@ impl Download {
         if parent.symlink_metadata(&name).is_ok_and(|found| !found.is_file()) {
             return Err(self.in_the_way(Some(item), "its .part path is not a regular file"));
         }
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).mode(0o600);
-        let part = parent.open_with(&name, &options).map_err(|error| self.io_error(Some(item), error))?;
-        let part = Arc::new(part.into_std());
+        let part = rockpool_os::folder::open_or_create_file(&parent, name.as_ref());
+        let part = Arc::new(part.map_err(|error| self.io_error(Some(item), error))?);
         if self.state.lock().discarded {
             let _ = parent.remove_file(&name);
             return Err(self.in_the_way(Some(item), "the download was discarded"));
@@ -495,8 +489,7 @@ impl Download {
 
     /// Returns the disk space already allocated to a `.part` file.
     fn allocated_bytes(&self, parent: &Dir, position: u32) -> u64 {
-        use cap_std::fs::MetadataExt;
-        parent.symlink_metadata(self.partial_file_name(position)).map_or(0, |found| found.blocks().saturating_mul(512))
+        rockpool_os::folder::allocated_bytes(parent, self.partial_file_name(position).as_ref()).unwrap_or(0)
     }
 
     /// Finds an existing file with this content under the item's name or a numbered variant. Returns its name, its hash
@@ -570,7 +563,6 @@ fn indexed_files(manifest: &Manifest) -> impl Iterator<Item = (u32, &Item)> {
 /// Preallocates the whole file. For a sparse file, or without `fallocate` support, only sets the length, so a full disk
 /// is detected later.
 fn preallocate(part: &File, item: &Item) -> io::Result<()> {
-    use rustix::io::Errno;
     let size_bytes = item.size_bytes();
     if part.metadata()?.len() == size_bytes {
         return Ok(());
@@ -578,9 +570,5 @@ fn preallocate(part: &File, item: &Item) -> io::Result<()> {
     if item.stored_bytes() < size_bytes {
         return part.set_len(size_bytes);
     }
-    match rustix::fs::fallocate(part, FallocateFlags::empty(), 0, size_bytes) {
-        Ok(()) => part.set_len(size_bytes),
-        Err(Errno::OPNOTSUPP | Errno::NOSYS | Errno::INVAL) => part.set_len(size_bytes),
-        Err(error) => Err(error.into()),
-    }
+    rockpool_os::file::preallocate(part, size_bytes)
 }

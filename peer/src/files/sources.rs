@@ -6,16 +6,16 @@
 use std::cell::Cell;
 use std::collections::HashMap;
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
+use rockpool_os::file::{PositionedIo, is_link_error, next_data_offset};
 use rockpool_peer_core::{Outboard, ReadFailure, ReadRange, Root, encode_range};
 
-use super::hash::{OutboardFolder, hash_open_file, next_data_offset};
+use super::hash::{OutboardFolder, hash_open_file};
 use super::walk::{FileStamp, open_regular};
 
 /// One file that can be served.
@@ -79,7 +79,7 @@ impl SourceFile {
         open_regular(&self.path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound | io::ErrorKind::InvalidInput => ReadFailure::SourceChanged,
             // The file was replaced by a symbolic link.
-            _ if error.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error()) => ReadFailure::SourceChanged,
+            _ if is_link_error(&error) => ReadFailure::SourceChanged,
             _ => ReadFailure::Failed(error.to_string()),
         })
     }

@@ -6,14 +6,13 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use cap_std::fs::{Dir, OpenOptions};
+use rockpool_os::name::component;
 use rockpool_peer_core::names::check_component;
 use rockpool_proto::limits::FILE_DEPTH_MAX;
 
-use super::modes;
 use super::receive::FREE_SPACE_RESERVE_BYTES;
 
 /// Default modes for spooled files and folders. Modes are part of an offer's root hash, and browsers provide none.
@@ -32,34 +31,34 @@ pub struct Spool {
 impl Spool {
     /// Creates the folder `name` in `spools`, if the disk has `needed_bytes` free.
     pub fn make(spools: &Path, name: &str, needed_bytes: u64) -> io::Result<Spool> {
-        fs::DirBuilder::new().recursive(true).mode(0o700).create(spools)?;
+        rockpool_os::private::folder_builder().recursive(true).create(spools)?;
         // Lock the parent folder, so that no cleanup of unlocked spools runs between creating this spool's folder and
         // locking it.
-        let all = lock_folder(spools)?;
-        let disk = rustix::fs::fstatvfs(&all)?;
-        let free_bytes = disk.f_bavail.saturating_mul(disk.f_frsize).saturating_sub(FREE_SPACE_RESERVE_BYTES);
+        let _all = rockpool_os::folder::lock(spools)?;
+        let free_bytes = rockpool_os::folder::free_bytes_at(spools)?.saturating_sub(FREE_SPACE_RESERVE_BYTES);
         if needed_bytes > free_bytes {
             let why = format!("a copy needs {needed_bytes} bytes, and {free_bytes} are free");
             return Err(io::Error::new(io::ErrorKind::StorageFull, why));
         }
         let path = spools.join(name);
         fs::create_dir(&path)?;
-        Ok(Spool { folder: Dir::from_std_file(lock_folder(&path)?), path, kept: false })
+        Ok(Spool { folder: rockpool_os::folder::open_in_use(&path)?, path, kept: false })
     }
 
     /// Creates a folder in the spool. Its parent must exist.
     pub fn folder(&self, names: &[String]) -> io::Result<()> {
         let path = validate_relative_path(names)?;
         self.folder.create_dir(&path)?;
-        modes::set_mode(self.folder.open(&path)?, FOLDER_MODE)
+        rockpool_os::folder::set_mode(&self.folder.open_dir(&path)?, FOLDER_MODE)
     }
 
     /// Creates a file in the spool. Its parent must exist.
     pub fn file(&self, names: &[String]) -> io::Result<File> {
         let file =
             self.folder.open_with(validate_relative_path(names)?, OpenOptions::new().write(true).create_new(true))?;
-        modes::set_mode(&file, FILE_MODE)?;
-        Ok(file.into_std())
+        let file = file.into_std();
+        rockpool_os::file::set_mode(&file, FILE_MODE)?;
+        Ok(file)
     }
 
     /// Returns the spool's top-level paths, which make up the offer.
@@ -74,10 +73,9 @@ impl Spool {
 
     /// Removes the folders in `spools` that are unlocked and contain none of the `offered` files.
     pub fn sweep(spools: &Path, offered: &[PathBuf]) {
-        let (Ok(all), Ok(entries)) = (lock_folder(spools), fs::read_dir(spools)) else { return };
+        let (Ok(all), Ok(entries)) = (rockpool_os::folder::lock(spools), fs::read_dir(spools)) else { return };
         let is_garbage = |spool: &PathBuf| {
-            !offered.iter().any(|file| file.starts_with(spool))
-                && File::open(spool).is_ok_and(|it| it.try_lock().is_ok())
+            !offered.iter().any(|file| file.starts_with(spool)) && rockpool_os::folder::is_unused(spool)
         };
         let garbage: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).filter(is_garbage).collect();
         drop(all);
@@ -99,17 +97,11 @@ fn remove_spool(spool: &Path) {
     }
 }
 
-fn lock_folder(folder: &Path) -> io::Result<File> {
-    let folder = File::open(folder)?;
-    folder.lock()?;
-    Ok(folder)
-}
-
 fn validate_relative_path(names: &[String]) -> io::Result<PathBuf> {
     let unfit = |why: String| io::Error::new(io::ErrorKind::InvalidInput, why);
     if !(1..=FILE_DEPTH_MAX).contains(&names.len()) {
         return Err(unfit(format!("a path has 1 to {FILE_DEPTH_MAX} names")));
     }
     names.iter().try_for_each(|name| check_component(name.as_bytes())).map_err(|why| unfit(why.to_string()))?;
-    Ok(names.iter().collect())
+    Ok(names.iter().map(|name| component(name.as_bytes())).collect())
 }

@@ -5,10 +5,8 @@
 //! fails instead. This device's home folder, which holds its keys, and unfinished downloads are never offered.
 
 use std::collections::BTreeSet;
-use std::fs::{File, Metadata, OpenOptions};
+use std::fs::{File, Metadata};
 use std::io;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,7 +14,6 @@ use rockpool_peer_core::FileName;
 use rockpool_peer_core::manifest::MODE_MAX;
 use rockpool_peer_core::names::sanitize_path;
 use rockpool_proto::limits;
-use rustix::fs::OFlags;
 
 use super::filter::Filter;
 use super::walk_error::WalkError;
@@ -38,12 +35,8 @@ pub struct FileStamp {
 
 impl FileStamp {
     pub fn of(metadata: &Metadata) -> FileStamp {
-        FileStamp {
-            size_bytes: metadata.len(),
-            mtime_ns: i128::from(metadata.mtime()) * 1_000_000_000 + i128::from(metadata.mtime_nsec()),
-            inode: metadata.ino(),
-            device: metadata.dev(),
-        }
+        let (device, inode) = rockpool_os::file::device_and_inode(metadata);
+        FileStamp { size_bytes: metadata.len(), mtime_ns: rockpool_os::file::modified_ns(metadata), inode, device }
     }
 }
 
@@ -77,9 +70,7 @@ const HOME_NOT_OFFERED: &str = "it holds this device's keys and history, and is 
 
 /// Opens a regular file for reading. Rejects symbolic links, and does not block on pipes.
 pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
-    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    let flags = i32::try_from(flags.bits()).expect("open flags fit an int");
-    let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
+    let file = rockpool_os::file::open_without_following(path)?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not an ordinary file"));
     }
@@ -98,7 +89,7 @@ pub(crate) fn walk_filtered(
     filter: &mut Filter,
     cancelled: &AtomicBool,
 ) -> Result<Walk, WalkError> {
-    let home = std::fs::metadata(home).ok().map(|found| (found.dev(), found.ino()));
+    let home = std::fs::metadata(home).ok().and_then(|found| rockpool_os::folder::identity(home, &found));
     let mut walk = Walk { home, ..Walk::default() };
     let mut named_before = BTreeSet::new();
     for path in paths {
@@ -107,7 +98,7 @@ pub(crate) fn walk_filtered(
         if !metadata.is_symlink() && path.canonicalize().is_ok_and(|path| !named_before.insert(path)) {
             continue; // Skip a path that was named twice.
         }
-        if walk.is_home_folder(&metadata) {
+        if walk.is_home_folder(path, &metadata) {
             return Err(unfit(HOME_NOT_OFFERED.into()));
         }
         // `.` and `..` have no file name, so use the name of the folder that they resolve to.
@@ -116,7 +107,7 @@ pub(crate) fn walk_filtered(
             None => path.canonicalize().map_err(|error| unfit(error.to_string()))?,
         };
         let name = named.file_name().ok_or_else(|| unfit("it has no name".into()))?;
-        let name = FileName::from(name.as_bytes().to_vec());
+        let name = FileName::from(name.as_encoded_bytes().to_vec());
         if filter.excludes(std::slice::from_ref(&name), metadata.is_dir()) {
             continue;
         }
@@ -170,7 +161,7 @@ impl Walk {
                     continue;
                 }
             };
-            let component = entry.file_name().into_vec();
+            let component = entry.file_name().into_encoded_bytes();
             if component.starts_with(PARTIAL_FILE_PREFIX.as_bytes())
                 && component.ends_with(PARTIAL_FILE_SUFFIX.as_bytes())
             {
@@ -182,7 +173,7 @@ impl Walk {
                 name.pop();
                 continue;
             }
-            if self.is_home_folder(&metadata) {
+            if self.is_home_folder(&path, &metadata) {
                 self.warn_skipped(&path, HOME_NOT_OFFERED);
             } else if metadata.is_dir() {
                 match self.walk_folder(&path, &metadata, name, filter, cancelled) {
@@ -203,8 +194,8 @@ impl Walk {
         Ok(())
     }
 
-    fn is_home_folder(&self, metadata: &Metadata) -> bool {
-        self.home == Some((metadata.dev(), metadata.ino()))
+    fn is_home_folder(&self, path: &Path, metadata: &Metadata) -> bool {
+        self.home.is_some() && self.home == rockpool_os::folder::identity(path, metadata)
     }
 
     fn push_file(&mut self, path: PathBuf, name: Vec<FileName>, metadata: &Metadata) -> Result<(), WalkError> {
@@ -221,7 +212,7 @@ impl Walk {
 
     fn warn_skipped(&mut self, path: &Path, why: &str) {
         if self.warnings.len() < WARNINGS_MAX {
-            self.warnings.push(format!("{}: {why}", sanitize_path(path.as_os_str().as_bytes())));
+            self.warnings.push(format!("{}: {why}", sanitize_path(path.as_os_str().as_encoded_bytes())));
         } else {
             self.warnings_unsaid += 1;
         }
@@ -229,20 +220,13 @@ impl Walk {
 }
 
 fn mode_of(metadata: &Metadata) -> u32 {
-    metadata.permissions().mode() & MODE_MAX
+    rockpool_os::file::mode(metadata) & MODE_MAX
 }
 
 fn file_type_name(metadata: &Metadata) -> &'static str {
-    use std::os::unix::fs::FileTypeExt;
-    let kind = metadata.file_type();
-    if kind.is_symlink() {
-        "a symbolic link (links are not followed)"
-    } else if kind.is_fifo() {
-        "a pipe"
-    } else if kind.is_socket() {
-        "a socket"
-    } else {
-        "a device"
+    match metadata.is_symlink() {
+        true => "a symbolic link (links are not followed)",
+        false => rockpool_os::file::special_type_name(metadata),
     }
 }
 
@@ -269,7 +253,7 @@ mod tests {
         fs::write(root.join("sub/b.txt"), b"b").unwrap();
         std::os::unix::fs::symlink("/etc/passwd", root.join("link")).unwrap();
         std::os::unix::fs::symlink("/etc", root.join("sub/linked")).unwrap();
-        fs::write(root.join(std::ffi::OsStr::from_bytes(b"\xff")), b"x").unwrap();
+        fs::write(root.join(rockpool_os::name::component(b"\xff")), b"x").unwrap();
         rustix::fs::mknodat(rustix::fs::CWD, root.join("pipe"), rustix::fs::FileType::Fifo, 0o600.into(), 0).unwrap();
         let walk = walk(std::slice::from_ref(&root), NONEXISTENT_HOME.as_ref(), &AtomicBool::new(false)).unwrap();
         assert_eq!(

@@ -1,6 +1,5 @@
 //! The error of walking and hashing the files of an offer.
 
-use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
 use rockpool_peer_core::names::sanitize_path;
@@ -10,7 +9,7 @@ use rockpool_proto::limits;
 #[derive(Debug, thiserror::Error)]
 pub enum WalkError {
     /// A path that the user named cannot be offered.
-    #[error("{}: {why}", sanitize_path(path.as_os_str().as_bytes()))]
+    #[error("{}: {why}", sanitize_path(path.as_os_str().as_encoded_bytes()))]
     Unfit {
         path: PathBuf,
         /// The user-facing reason.

@@ -3,8 +3,7 @@
 //! The file is created when a pool opens, and removed when it is closed on request. It has a fixed size and is
 //! overwritten in place, so that a full disk can be recorded too. If it names no reason, the process died.
 
-use std::os::unix::fs::FileExt;
-
+use rockpool_os::file::PositionedIo;
 use serde::{Deserialize, Serialize};
 
 use super::HomeFolder;

@@ -1,6 +1,6 @@
 //! Stores the home's small files, such as keys and the session, in its folder.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 
@@ -46,7 +46,7 @@ impl FileStore for FolderFileStore {
             file.write_all(bytes)?;
             file.sync_all()?;
             fs::rename(&temporary, path)?;
-            File::open(&self.root)?.sync_all()
+            rockpool_os::folder::sync_path(&self.root)
         })();
         written.map_err(|error| {
             let _ = fs::remove_file(&temporary);

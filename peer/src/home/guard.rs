@@ -4,38 +4,30 @@
 //! as `ssh` does for its own folder, and no file in it is opened through a link ([`crate::private_file`]).
 
 use crate::api::{ApiError, ErrorCode};
+use rockpool_os::Exposure;
 use std::io::{Error, ErrorKind};
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-
-/// The group-write and other-write mode bits.
-const GROUP_OTHER_WRITE_BITS: u32 = 0o022;
 
 /// Rejects a folder that another user owns or can write to.
 pub(super) fn check_folder_permissions(folder: &Path) -> Result<(), ApiError> {
-    let found = std::fs::metadata(folder).map_err(|error| io_error(folder, "inspect", error))?;
-    let (own, shown) = (rustix::process::geteuid().as_raw(), folder.display());
-    if found.uid() != own {
-        let text = format!(
-            "{shown} belongs to another user (uid {}), who could read this device's keys and put others in their place. \
-             Nothing in it was touched. Use a folder of your own: --home ~/NAME",
-            found.uid()
-        );
-        return Err(ApiError::new(ErrorCode::Denied, text));
-    }
-    if found.mode() & GROUP_OTHER_WRITE_BITS != 0 {
-        let text = format!(
+    let shown = folder.display();
+    let text = match rockpool_os::private::exposure(folder).map_err(|error| io_error(folder, "inspect", error))? {
+        None => return Ok(()),
+        Some(Exposure::OtherOwner { owner }) => format!(
+            "{shown} belongs to another user ({owner}), who could read this device's keys and put others in their place. \
+             Nothing in it was touched. Use a folder of your own: --home ~/NAME"
+        ),
+        Some(Exposure::Writable { fix }) => format!(
             "others can write into {shown}, so they could put other keys in the place of this device's. Nothing in it was \
-             touched. If what lies in it is yours, close it: chmod go-w {shown}"
-        );
-        return Err(ApiError::new(ErrorCode::Denied, text));
-    }
-    Ok(())
+             touched. If what lies in it is yours, close it: {fix}"
+        ),
+    };
+    Err(ApiError::new(ErrorCode::Denied, text))
 }
 
 /// Converts an I/O error on a home file into a user-facing API error.
 pub(super) fn io_error(path: &Path, verb: &str, error: Error) -> ApiError {
-    let is_link = error.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error());
+    let is_link = rockpool_os::file::is_link_error(&error);
     let code = match error.kind() {
         ErrorKind::PermissionDenied => ErrorCode::Denied,
         _ if is_link => ErrorCode::Denied,

@@ -25,8 +25,7 @@ mod scrub;
 mod view;
 mod writer;
 
-use std::fs::{File, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -76,9 +75,9 @@ impl Store {
     pub fn open(path: &Path) -> Result<Store> {
         compat::check_format(path)?;
         let file = private_file::open(path)?;
-        file.set_permissions(Permissions::from_mode(0o600))?;
+        rockpool_os::private::restrict(&file)?;
         if file.metadata()?.len() == 0 {
-            File::open(path.with_file_name("."))?.sync_all()?;
+            rockpool_os::folder::sync_path(&path.with_file_name("."))?;
         }
         Store::initialize(check::checking_builder().create_with_backend(redb::backends::FileBackend::new(file)?)?, path)
     }
@@ -118,7 +117,7 @@ impl Store {
     fn commit(&self, transaction: WriteTransaction) -> Result<()> {
         Ok(transaction.commit().inspect_err(|_| {
             if let Ok(file) = File::open(&self.path) {
-                let _ = rustix::fs::fadvise(&file, 0, None, rustix::fs::Advice::DontNeed);
+                rockpool_os::file::drop_cached_pages(&file, 0, None);
             }
         })?)
     }
@@ -329,6 +328,8 @@ mod tests {
 
     #[test]
     fn store_file_is_owner_only() {
+        use std::fs::Permissions;
+        use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("store.redb");
         let mode = || std::fs::metadata(&path).unwrap().permissions().mode() & 0o777;

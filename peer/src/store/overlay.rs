@@ -8,9 +8,9 @@ use std::collections::btree_map::Entry;
 use std::fs::File;
 use std::io;
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
 
 use parking_lot::Mutex;
+use rockpool_os::file::PositionedIo;
 
 const BLOCK_BYTES: u64 = 4096;
 

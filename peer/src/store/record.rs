@@ -201,6 +201,5 @@ impl RootRecord {
 }
 
 fn path_from_bytes(bytes: &[u8]) -> PathBuf {
-    use std::os::unix::ffi::OsStrExt;
-    PathBuf::from(std::ffi::OsStr::from_bytes(bytes))
+    rockpool_os::name::path(bytes).to_owned()
 }

@@ -53,5 +53,5 @@ impl Store {
 /// the new one would be lost.
 fn replace_file_durably(fresh: &Path, old: &Path) -> std::io::Result<()> {
     fs::rename(fresh, old)?;
-    fs::File::open(old.with_file_name("."))?.sync_all()
+    rockpool_os::folder::sync_path(&old.with_file_name("."))
 }

@@ -1,11 +1,11 @@
 //! Implements the API server's `Host` trait for the native program.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use rockpool_device::pool::Call;
 use rockpool_device::server::{DeviceInfo, Host};
+use rockpool_os::machine::downloads_folder;
 use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::DeviceType;
 use tokio::sync::mpsc;
@@ -134,20 +134,4 @@ impl Host for PageHost {
         let report = doctor::examine(&self.device.home, self.device.ice_servers.clone()).await;
         Ok(serde_json::to_value(report).expect("a report has only string keys"))
     }
-}
-
-/// Returns the user's XDG download folder.
-fn downloads_folder() -> Option<PathBuf> {
-    let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    let user = folder("HOME")?;
-    let config = folder("XDG_CONFIG_HOME").unwrap_or_else(|| user.join(".config"));
-    Some(parse_downloads_folder(&std::fs::read_to_string(config.join("user-dirs.dirs")).unwrap_or_default(), &user))
-}
-
-/// Parses the download folder from `user-dirs.dirs`, where the home directory itself means "unset".
-fn parse_downloads_folder(user_dirs: &str, user: &Path) -> PathBuf {
-    let named =
-        user_dirs.lines().rev().find_map(|line| line.trim().strip_prefix("XDG_DOWNLOAD_DIR=\"")?.strip_suffix('"'));
-    let named = named.map(|path| user.join(Path::new(path).strip_prefix("$HOME").unwrap_or(Path::new(path))));
-    named.filter(|path| path != user).unwrap_or_else(|| user.join("Downloads"))
 }

@@ -115,8 +115,8 @@ async fn forward_replies(mut events: ReplyReader, waiting: &InFlight, is_outdate
 #[cfg(test)]
 mod tests {
     use rockpool_device::pool::caller::QUEUED_MAX;
+    use rockpool_os::local_socket::Listener;
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-    use tokio::net::UnixListener;
 
     use super::*;
     use crate::api::{Reply, RequestLine};
@@ -125,9 +125,9 @@ mod tests {
     async fn remedy_of_invalid_request(knows_probe: bool) -> Option<Remedy> {
         let folder = tempfile::tempdir().unwrap();
         let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
-        let listener = UnixListener::bind(home.socket_path()).unwrap();
+        let listener = Listener::bind(home.socket_path()).unwrap();
         tokio::spawn(async move {
-            let (reader, mut writer) = listener.accept().await.unwrap().0.into_split();
+            let (reader, mut writer) = listener.accept().await.unwrap().into_split();
             let mut lines = BufReader::new(reader).lines();
             while let Ok(Some(line)) = lines.next_line().await {
                 let RequestLine { id, request } = serde_json::from_str(&line).unwrap();

@@ -1,9 +1,17 @@
-//! What both programs ask of the operating system: name lookups that tolerate slow DNS, and memory limits.
+//! What the programs ask of the operating system.
+//!
+//! Both use the name lookups, which tolerate slow DNS, and the node uses the memory limit. The modules hold every call
+//! of `rockpool` that differs between systems. They are named by purpose and decide nothing.
 
-mod cgroup;
 mod connect;
+mod exposure;
 mod resolver;
+#[cfg(test)]
+mod tests;
+mod unix;
 
-pub use cgroup::memory_limit_bytes;
 pub use connect::{Connector, connect};
+pub use exposure::Exposure;
 pub use resolver::resolve;
+pub use unix::cgroup::memory_limit_bytes;
+pub use unix::{file, folder, local_socket, machine, name, network, private, process, signal, terminal};

@@ -58,8 +58,8 @@ fn open(group: SocketAddrV4, interfaces: &[Ipv4Addr]) -> io::Result<UdpSocket> {
     socket.set_reuse_address(true)?;
     socket.set_multicast_ttl_v4(255)?;
     socket.set_nonblocking(true)?;
-    // Bound to the group's address, the socket takes no unicast datagrams from the system's own responder.
-    if socket.bind(&group.into()).is_ok() {
+    // Where it can, the socket takes no unicast datagrams from the system's own responder.
+    if socket.bind(&rockpool_os::network::multicast_bind_address(group).into()).is_ok() {
         for interface in interfaces {
             if let Err(error) = socket.join_multicast_v4(group.ip(), interface) {
                 tracing::debug!(%error, %interface, "cannot join the multicast DNS group");

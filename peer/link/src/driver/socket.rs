@@ -7,7 +7,6 @@ use std::sync::OnceLock;
 use std::task::{Context, Poll};
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
-use rustix::net::sockopt;
 use socket2::SockRef;
 use tokio::io::Interest;
 
@@ -117,12 +116,7 @@ impl Socket {
 /// since they only slow the link.
 fn enlarge_buffers(socket: &UdpSocket) -> usize {
     static HAS_ADVISED: OnceLock<()> = OnceLock::new();
-    let _ = sockopt::set_socket_recv_buffer_size_force(socket, SOCKET_BUFFER_BYTES)
-        .or_else(|_| sockopt::set_socket_recv_buffer_size(socket, SOCKET_BUFFER_BYTES));
-    let _ = sockopt::set_socket_send_buffer_size_force(socket, SOCKET_BUFFER_BYTES)
-        .or_else(|_| sockopt::set_socket_send_buffer_size(socket, SOCKET_BUFFER_BYTES));
-    // Linux reports twice the requested size; the other half is kernel bookkeeping.
-    let granted = sockopt::socket_recv_buffer_size(socket).map_or(0, |reported| reported / 2);
+    let granted = rockpool_os::network::enlarge_buffers(socket, SOCKET_BUFFER_BYTES);
     if granted < SOCKET_BUFFER_BYTES && HAS_ADVISED.set(()).is_ok() {
         tracing::info!(
             granted_bytes = granted,

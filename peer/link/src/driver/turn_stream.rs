@@ -1,13 +1,11 @@
 //! TURN over TCP and TLS (RFC 8656): connection setup and message framing, for networks that block UDP.
 
 use std::io;
-use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::pem::PemObject;
-use rustls_pki_types::{CertificateDer, ServerName};
+use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::sync::mpsc;
 use tokio_rustls::TlsConnector;
@@ -22,23 +20,12 @@ const WRITE_MESSAGES_MAX: usize = 32;
 /// How long a stream that is no longer needed may take to write its last messages.
 const LINGER: Duration = Duration::from_secs(1);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// System CA bundle paths: Debian and Arch, Fedora, SUSE, and Alpine and the BSDs.
-const CA_BUNDLE_PATHS: [&str; 4] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-    "/etc/ssl/cert.pem",
-];
 
 /// A TLS connector that trusts the CAs in `$SSL_CERT_FILE`, or else the system's. Without any, all servers are
 /// rejected.
 static TLS_CONNECTOR: LazyLock<TlsConnector> = LazyLock::new(|| {
-    let named = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
-    let file = named.or_else(|| CA_BUNDLE_PATHS.into_iter().map(PathBuf::from).find(|file| file.exists()));
     let mut roots = RootCertStore::empty();
-    if let Some(Ok(certificates)) = file.map(CertificateDer::pem_file_iter) {
-        roots.add_parsable_certificates(certificates.map_while(Result::ok));
-    }
+    roots.add_parsable_certificates(rockpool_os::network::trusted_certificates());
     let config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()
         .expect("ring supports the default protocol versions")

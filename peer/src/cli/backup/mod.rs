@@ -5,7 +5,6 @@ mod passphrase;
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -65,11 +64,10 @@ pub(super) async fn back_up(context: &Context, args: BackupArgs) -> Result<(), A
     }
     let snapshot = Snapshot::take(home, None).await?;
     let names = saved_file_names(home).map_err(|error| disk_error("read", home.root(), &error))?;
-    let file =
-        private_open_options().write(true).create_new(true).open(&args.file).map_err(|error| match error.kind() {
-            ErrorKind::AlreadyExists => exists(),
-            _ => disk_error("write", &args.file, &error),
-        })?;
+    let file = rockpool_os::private::create_new(&args.file).map_err(|error| match error.kind() {
+        ErrorKind::AlreadyExists => exists(),
+        _ => disk_error("write", &args.file, &error),
+    })?;
     // An incomplete file could be mistaken for a backup.
     let bytes = write_backup(home, &names, &snapshot, (file, &args.file), &passphrase)
         .inspect_err(|_| drop(fs::remove_file(&args.file)))?;
@@ -109,7 +107,7 @@ fn write_backup(
         written.map_err(failed)?;
     }
     let file = archive.finish().map_err(failed)?;
-    file.sync_all().and_then(|()| File::open(path.with_file_name("."))?.sync_all()).map_err(failed)?;
+    file.sync_all().and_then(|()| rockpool_os::folder::sync_path(&path.with_file_name("."))).map_err(failed)?;
     file.metadata().map(|file| file.len()).map_err(failed)
 }
 
@@ -144,7 +142,7 @@ pub(super) fn restore(context: &Context, args: &RestoreArgs) -> Result<(), ApiEr
     let staging = home.root().join(STAGING_FOLDER);
     // An interrupted restore may have left its files.
     let _ = fs::remove_dir_all(&staging);
-    fs::DirBuilder::new().mode(0o700).create(&staging).map_err(|error| disk_error("make", &staging, &error))?;
+    rockpool_os::private::folder_builder().create(&staging).map_err(|error| disk_error("make", &staging, &error))?;
     let restored = unpack(archive, &args.file, &staging).and_then(|pools| {
         check_is_empty(home)?;
         publish(&staging, home.root()).map_err(|error| disk_error("write", home.root(), &error))?;
@@ -220,7 +218,7 @@ fn publish(staging: &Path, home: &Path) -> io::Result<()> {
     let mut names = fs::read_dir(staging)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
     names.sort_by_key(|name| name == "session.json");
     names.iter().try_for_each(|name| fs::rename(staging.join(name), home.join(name)))?;
-    File::open(home)?.sync_all()
+    rockpool_os::folder::sync_path(home)
 }
 
 fn read_error(file: &Path, error: ReadError) -> ApiError {

@@ -24,8 +24,7 @@ mod transcript;
 use std::collections::{BTreeMap, VecDeque};
 
 use ratatui::crossterm::event;
-use rustix::process::Signal;
-use tokio::signal::unix::{SignalKind, signal};
+use rockpool_os::signal::JobControl;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
@@ -101,8 +100,7 @@ struct Driver<'a> {
 
 impl Driver<'_> {
     async fn run_event_loop(&mut self, mut events: ReplyReader, mut signals: Signals) -> Result<ChatEnd, ApiError> {
-        let mut continued = signal(SignalKind::from_raw(Signal::CONT.as_raw())).map_err(terminal_error)?;
-        let mut quit = signal(SignalKind::quit()).map_err(terminal_error)?;
+        let mut job = JobControl::listen().map_err(terminal_error)?;
         let (mut keys, mut ticks) = (spawn_key_reader(), interval(TICK_INTERVAL));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut next_frame, mut changed) = (Instant::now(), true);
@@ -136,8 +134,10 @@ impl Driver<'_> {
                 },
                 () = self.redirect.wait_for_output() => self.drain_redirected_output(),
                 Some(Ok((number, outcome))) = self.commands.join_next() => self.on_command_end(number, outcome),
-                _ = continued.recv() => self.terminal.resume().map_err(terminal_error)?,
-                _ = quit.recv() => return Ok(ChatEnd::Left),
+                is_quit = job.next_is_quit() => match is_quit {
+                    true => return Ok(ChatEnd::Left),
+                    false => self.terminal.resume().map_err(terminal_error)?,
+                },
                 () = signals.next() => return Ok(ChatEnd::Left),
             }
             changed = true;

@@ -8,11 +8,9 @@ use ratatui::backend::CrosstermBackend;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::{Frame, TerminalOptions, Viewport};
-use rustix::process::{Signal, kill_current_process_group};
-use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetattr};
+use rockpool_os::terminal::{Mode, stdout_size, supports_cursor_movement};
 
 use super::repaint::repaint_uncertain_rows;
-use crate::cli::line_wrap;
 
 /// Enables the alternate screen, bracketed paste and focus events.
 const ENTER_FULL_SCREEN: &str = "\x1b[?1049h\x1b[?2004h\x1b[?1004h";
@@ -26,18 +24,16 @@ const ENABLE_AUTO_WRAP: &str = "\x1b[?7h";
 const SCREEN_DIMENSION_MAX: u16 = 1_000;
 
 /// The original terminal settings, saved while the chat controls the terminal.
-static SAVED_MODE: Mutex<Option<Termios>> = Mutex::new(None);
+static SAVED_MODE: Mutex<Option<Mode>> = Mutex::new(None);
 
 /// Returns whether there is a terminal that reports its size and supports cursor movement.
 pub(super) fn supports_full_screen() -> bool {
-    io::stdin().is_terminal()
-        && line_wrap::supports_cursor_movement()
-        && screen_area().is_ok_and(|area| !area.is_empty())
+    io::stdin().is_terminal() && supports_cursor_movement() && screen_area().is_ok_and(|area| !area.is_empty())
 }
 
 fn screen_area() -> io::Result<Rect> {
-    let size = tcgetwinsize(io::stdout())?;
-    Ok(Rect::new(0, 0, size.ws_col.min(SCREEN_DIMENSION_MAX), size.ws_row.min(SCREEN_DIMENSION_MAX)))
+    let (columns, rows) = stdout_size()?;
+    Ok(Rect::new(0, 0, columns.min(SCREEN_DIMENSION_MAX), rows.min(SCREEN_DIMENSION_MAX)))
 }
 
 pub(super) fn write_and_flush(text: &str) -> io::Result<()> {
@@ -49,7 +45,7 @@ fn restore_terminal() {
     let Some(before) = SAVED_MODE.lock().take() else { return };
     // Errors are ignored: a closed terminal needs no restoring.
     let _ = write_and_flush(LEAVE_FULL_SCREEN);
-    let _ = tcsetattr(io::stdin(), OptionalActions::Now, &before);
+    let _ = before.apply();
 }
 
 /// The kind of content currently on the screen.
@@ -80,22 +76,19 @@ impl Terminal {
 
     /// Enters raw full-screen mode, regardless of what a shell has changed in the meantime.
     pub(super) fn resume(&mut self) -> io::Result<()> {
-        let mut mode = tcgetattr(io::stdin())?;
+        let mode = Mode::current()?;
         if let before @ None = &mut *SAVED_MODE.lock() {
             *before = Some(mode.clone());
             write_and_flush(ENTER_FULL_SCREEN)?;
         }
-        mode.make_raw();
         self.force_repaint();
-        Ok(tcsetattr(io::stdin(), OptionalActions::Now, &mode)?)
+        mode.into_raw().apply()
     }
 
     /// Suspends the process as Ctrl-Z normally does, and returns when the job is resumed.
     pub(super) fn suspend(&mut self) -> io::Result<()> {
         restore_terminal();
-        kill_current_process_group(Signal::TSTP)?;
-        // If the job was resumed in the background (`bg`), `tcdrain` blocks until it is in the foreground (`fg`).
-        rustix::termios::tcdrain(io::stdin())?;
+        rockpool_os::terminal::suspend()?;
         self.resume()
     }
 

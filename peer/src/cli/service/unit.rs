@@ -1,7 +1,6 @@
 //! The text of the systemd user unit.
 
 use std::ffi::{OsStr, OsString};
-use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
 
 use super::run::PERMANENT_ERRORS;
@@ -69,7 +68,7 @@ pub(super) fn unit_name(home: &Path, default_home: Option<&Path>) -> String {
     if Some(home) == default_home {
         return "rockpool.service".to_owned();
     }
-    format!("rockpool-{}.service", &blake3::hash(home.as_os_str().as_bytes()).to_hex()[..12])
+    format!("rockpool-{}.service", &blake3::hash(home.as_os_str().as_encoded_bytes()).to_hex()[..12])
 }
 
 /// Returns the pool id from a unit that this program wrote, or `None` for any other file.
@@ -80,7 +79,7 @@ pub(super) fn parse_pool_id(text: &str) -> Option<&str> {
 /// Quotes the program path for `ExecStart`. systemd does not expand `$` in it, and rejects some characters even when
 /// escaped.
 fn quote_program_path(path: &Path) -> Result<String, ApiError> {
-    if path.as_os_str().as_bytes().iter().any(|byte| byte.is_ascii_control() || b"\"'\\".contains(byte)) {
+    if path.as_os_str().as_encoded_bytes().iter().any(|byte| byte.is_ascii_control() || b"\"'\\".contains(byte)) {
         let text = format!(
             "systemd cannot run {}: the path has a quote, backslash or control character. Move the program",
             print::format_path(path)
@@ -98,7 +97,7 @@ fn quote_argument(text: &OsStr) -> String {
 fn quote_word(text: &OsStr) -> String {
     let hex = |bytes: &[u8]| bytes.iter().flat_map(|byte| ["\\x".to_owned(), hex::encode([*byte])]).collect::<String>();
     let mut word = String::from('"');
-    for chunk in text.as_bytes().utf8_chunks() {
+    for chunk in text.as_encoded_bytes().utf8_chunks() {
         for character in chunk.valid().chars() {
             match character {
                 '"' | '\\' => word.extend(['\\', character]),
@@ -118,7 +117,7 @@ mod tests {
     use super::*;
 
     fn unit<'a>(program: &'a str, home: &'a [u8], pool_name: &'a str) -> Unit<'a> {
-        let (program, home) = (Path::new(program), Path::new(OsStr::from_bytes(home)));
+        let (program, home) = (Path::new(program), rockpool_os::name::path(home));
         Unit { program, home, pool_id: "ab12", pool_name, options: Vec::new(), temporary_folder: None }
     }
 

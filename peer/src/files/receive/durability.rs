@@ -5,10 +5,9 @@
 //! next attempt starts from the last journal that was stored.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io;
 
-use cap_std::fs::Dir;
+use rockpool_os::folder::FileSystem;
 use rockpool_peer_core::{FileName, Item, ItemKind};
 
 use super::{Download, IfMissing, Result};
@@ -34,16 +33,14 @@ impl Download {
     pub fn sync_folders(&self) -> Result<()> {
         let folders = std::mem::take(&mut self.state.lock().folders);
         self.remembering_failure(|| {
-            if folders.len() > SINGLE_SYNCS_MAX {
-                return self.sync_file_system();
+            if let Some(file_system) = self.file_system_for(folders.len()) {
+                return file_system.sync().map_err(|error| self.io_error(None, error));
             }
             for mut path in folders {
                 path.push(FileName::default()); // A dummy child, so that `parent` opens this folder.
                 let item = Item { path, kind: ItemKind::Folder { mode: 0 } };
                 let Some(folder) = self.open_parent_folder(&item, IfMissing::Skip)? else { continue };
-                reopen_for_fsync(&folder)
-                    .and_then(|folder| folder.sync_all())
-                    .map_err(|error| self.io_error(None, error))?;
+                rockpool_os::folder::sync(&folder).map_err(|error| self.io_error(None, error))?;
             }
             Ok(())
         })
@@ -51,8 +48,8 @@ impl Download {
 
     pub(super) fn sync_partial_files(&self, positions: &BTreeSet<u32>) -> Result<()> {
         self.remembering_failure(|| {
-            if positions.len() > SINGLE_SYNCS_MAX {
-                return self.sync_file_system();
+            if let Some(file_system) = self.file_system_for(positions.len()) {
+                return file_system.sync().map_err(|error| self.io_error(None, error));
             }
             for position in positions.iter().filter(|position| !self.is_finished(**position)) {
                 let item = &self.manifest.items()[*position as usize];
@@ -76,15 +73,10 @@ impl Download {
         sync().inspect_err(|error| self.state.lock().sync_failure = Some(error.to_string()))
     }
 
-    fn sync_file_system(&self) -> Result<()> {
-        let handle = self.file_system.as_ref().map_err(|error| self.io_error(None, error.kind().into()))?;
-        rustix::fs::syncfs(handle).map_err(|error| self.io_error(None, error.into()))
+    /// Returns the file system, if syncing it is possible and cheaper than so many single syncs.
+    fn file_system_for(&self, syncs: usize) -> Option<&FileSystem> {
+        self.file_system.as_ref().filter(|_| syncs > SINGLE_SYNCS_MAX)
     }
-}
-
-/// Reopens a folder as a handle that supports fsync, which path-only handles do not.
-pub(super) fn reopen_for_fsync(folder: &Dir) -> io::Result<File> {
-    folder.open(".").map(cap_std::fs::File::into_std)
 }
 
 #[cfg(test)]

@@ -1,13 +1,10 @@
 //! Opens and creates a download's folders one path component at a time, without following symbolic links.
 
 use std::io;
-use std::os::fd::AsFd;
 
 use cap_std::fs::Dir;
 use rockpool_peer_core::{FileName, Item};
-use rustix::fs::Mode;
 
-use super::durability::reopen_for_fsync;
 use super::{Download, IfMissing, Result};
 use crate::files::modes;
 
@@ -57,7 +54,7 @@ impl Download {
                 && let Ok(Some(folder)) = self.open_subfolder(&parent, &item.path, item, IfMissing::Skip)
             {
                 let mode = modes::downloaded_folder_mode(item.mode()) | 0o700;
-                let _ = reopen_for_fsync(&folder).and_then(|folder| modes::set_mode(folder, mode));
+                let _ = rockpool_os::folder::set_mode(&folder, mode);
             }
         }
     }
@@ -65,10 +62,9 @@ impl Download {
     fn create_subfolder(&self, folder: &Dir, path: &[FileName]) -> io::Result<()> {
         let position = self.manifest.items().binary_search_by(|item| item.path.as_slice().cmp(path)).ok();
         // A folder listed in the manifest stays private until it gets its final mode.
-        let mode = if position.is_some() { Mode::RWXU } else { Mode::RWXU | Mode::RWXG | Mode::RWXO };
-        match rustix::fs::mkdirat(folder.as_fd(), self.layout.local_name(path), mode) {
-            Err(rustix::io::Errno::EXIST) => Ok(()),
-            Err(error) => Err(error.into()),
+        match rockpool_os::folder::create(folder, self.layout.local_name(path), position.is_some()) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+            Err(error) => Err(error),
             Ok(()) => {
                 let position = position.and_then(|position| u32::try_from(position).ok());
                 self.state.lock().made.extend(position);

@@ -1,13 +1,10 @@
 //! Reads what an unfinished download has stored, to serve it to other devices.
 
-use std::ffi::{OsStr, OsString};
-use std::fs::File;
+use std::ffi::OsString;
 use std::io;
-use std::os::fd::AsFd;
-use std::os::unix::fs::FileExt;
 
-use cap_std::fs::Dir;
-use rustix::fs::{Mode, OFlags};
+use rockpool_os::file::PositionedIo;
+use rockpool_os::folder::open_without_following;
 
 use super::{Download, IfMissing, Result};
 
@@ -20,18 +17,12 @@ impl Download {
         let failed = |error| self.io_error(Some(item), error);
         let parent = self.open_parent_folder(item, IfMissing::Skip)?;
         let parent = parent.ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
-        let file = open_for_reading(&parent, self.partial_file_name(position).as_ref()).or_else(|_| {
+        let file = open_without_following(&parent, self.partial_file_name(position).as_ref()).or_else(|_| {
             // The final name is recorded just after the rename, so until then the usual name is tried.
             let recorded =
                 self.state.lock().finished.get(&position).and_then(|path| path.file_name().map(OsString::from));
-            open_for_reading(&parent, recorded.as_deref().unwrap_or(self.layout.local_name(&item.path)))
+            open_without_following(&parent, recorded.as_deref().unwrap_or(self.layout.local_name(&item.path)))
         });
         file.and_then(|file| file.read_exact_at(buffer, offset)).map_err(failed)
     }
-}
-
-/// Opens a file without following a symbolic link, and without blocking on a FIFO in its place.
-fn open_for_reading(folder: &Dir, name: &OsStr) -> io::Result<File> {
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-    Ok(rustix::fs::openat(folder.as_fd(), name, flags, Mode::empty())?.into())
 }

@@ -1,16 +1,13 @@
-//! Renames that never overwrite a file, on file systems with and without the flags of `renameat2`.
+//! Renames that never overwrite a file, on file systems with and without a call for that.
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::fd::AsFd;
 
 use cap_std::fs::{Dir, OpenOptions};
-use rustix::fs::RenameFlags;
-use rustix::io::Errno;
 
 /// Renames a file within a folder, failing if the target exists.
 pub(super) fn rename_no_replace(folder: &Dir, from: &OsStr, to: &OsStr) -> io::Result<()> {
-    if rename_with(folder, from, to, RenameFlags::NOREPLACE)? {
+    if rockpool_os::folder::rename_without_replacing(folder, from, to)? {
         return Ok(());
     }
     // A hard link also fails if the target exists. FAT and many FUSE file systems have none.
@@ -18,18 +15,6 @@ pub(super) fn rename_no_replace(folder: &Dir, from: &OsStr, to: &OsStr) -> io::R
         Ok(()) => folder.remove_file(from),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(error),
         Err(_) => claim_and_rename(folder, from, to),
-    }
-}
-
-/// Swaps two names atomically. Returns `false` if the file system cannot.
-pub(super) fn exchange(folder: &Dir, one: &OsStr, other: &OsStr) -> io::Result<bool> {
-    rename_with(folder, one, other, RenameFlags::EXCHANGE)
-}
-
-fn rename_with(folder: &Dir, from: &OsStr, to: &OsStr, flags: RenameFlags) -> io::Result<bool> {
-    match rustix::fs::renameat_with(folder.as_fd(), from, folder.as_fd(), to, flags) {
-        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => Ok(false),
-        other => other.map(|()| true).map_err(io::Error::from),
     }
 }
 

@@ -9,10 +9,10 @@ use std::ffi::{OsStr, OsString};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use cap_std::fs::{Dir, MetadataExt};
+use cap_std::fs::Dir;
+use rockpool_os::folder::{exchange, file_number};
 use rockpool_peer_core::{Item, ItemKind};
 
-use super::rename::exchange;
 use super::{Download, FREE_SPACE_RESERVE_BYTES, IfMissing, Result, indexed_files};
 use crate::files::hash::hash_open_file;
 use crate::files::walk::{FileStamp, open_regular};
@@ -41,7 +41,7 @@ impl Download {
         let Some(source) = source.filter(|file| file.metadata().is_ok_and(|it| it.len() == size_bytes)) else {
             return false;
         };
-        let free_bytes = rustix::fs::fstatvfs(&self.root).map_or(0, |it| it.f_bavail.saturating_mul(it.f_frsize));
+        let free_bytes = rockpool_os::folder::free_bytes(&self.root).unwrap_or(0);
         if free_bytes < size_bytes + FREE_SPACE_RESERVE_BYTES {
             return false;
         }
@@ -79,8 +79,7 @@ impl Download {
         let position_of = |item: &Item| self.manifest.items().binary_search_by(|it| it.path.cmp(&item.path)).ok();
         // Compare inodes as well as paths, since names that differ in the offer may be one name on this file system.
         let in_use: BTreeSet<PathBuf> = self.state.lock().finished.values().cloned().collect();
-        let inodes =
-            BTreeSet::from_iter(in_use.iter().filter_map(|path| Some(self.root.symlink_metadata(path).ok()?.ino())));
+        let inodes = BTreeSet::from_iter(in_use.iter().filter_map(|path| file_number(&self.root, path).ok()));
         for (old_position, old_item) in indexed_files(&old.manifest).filter(|(position, _)| was_created(*position)) {
             let position = position_of(old_item).map(|position| position as u32);
             let is_kept = match position {
@@ -94,8 +93,9 @@ impl Download {
             let finished = position.and_then(|position| self.state.lock().finished.get(&position).cloned());
             let new_name = finished.as_deref().filter(|path| path.parent() == Some(&folder)).and_then(Path::file_name);
             let failed = |error| self.io_error(Some(old_item), error);
+            let is_new_file = file_number(&parent, name.as_ref()).is_ok_and(|inode| inodes.contains(&inode));
             match position.zip(new_name) {
-                _ if in_use.contains(&folder.join(&name)) || inodes.contains(&stamp.inode) => {}
+                _ if in_use.contains(&folder.join(&name)) || is_new_file => {}
                 // The new file has the proper name already if the old one was stored as `name (1)`.
                 Some((position, new_name)) if new_name != self.layout.local_name(&old_item.path) => {
                     if replace_if_unedited(&parent, new_name, &name, stamp).map_err(failed)? {

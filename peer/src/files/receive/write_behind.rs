@@ -12,7 +12,6 @@ use std::num::NonZeroU64;
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
-use rustix::fs::Advice;
 
 /// The minimum file size for write-behind. Smaller files stay in the page cache, since they may be opened or requested
 /// soon.
@@ -33,9 +32,8 @@ impl WriteBehind {
             if ranges.len() > RANGES_KEPT_IN_CACHE { ranges.pop_front() } else { None }
         };
         let old = old.and_then(|(file, offset, length)| Some((file.upgrade()?, offset, length)));
-        // `POSIX_FADV_DONTNEED` both starts writeback of dirty pages and drops clean ones: see posix_fadvise(2).
         for (file, offset, length) in [(file.clone(), offset, length)].into_iter().chain(old) {
-            let _ = rustix::fs::fadvise(&*file, offset, Some(length), Advice::DontNeed);
+            rockpool_os::file::drop_cached_pages(&file, offset, Some(length));
         }
     }
 }

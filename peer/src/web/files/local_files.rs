@@ -7,7 +7,6 @@
 //! members know an offer's id. So each URL ends in a MAC that only this process can compute.
 
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -16,6 +15,7 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use rockpool_device::server::http::ServedFile;
+use rockpool_os::file::PositionedIo;
 use tokio::io::AsyncReadExt;
 
 use super::HttpError;

@@ -1,0 +1,10 @@
+//! The result of checking a folder that is to hold secrets.
+
+/// How other users can reach the files in a folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Exposure {
+    /// The folder belongs to another user, whom `owner` identifies for a message.
+    OtherOwner { owner: String },
+    /// Others can replace the files. The command `fix` ends that.
+    Writable { fix: String },
+}
