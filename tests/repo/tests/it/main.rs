@@ -5,4 +5,5 @@ mod documents;
 mod ec2;
 mod import_cycles;
 mod layering;
+mod portability;
 mod setup;
