@@ -96,8 +96,13 @@ impl Socket {
             let mut count = 0;
             let read = self.socket.try_io(Interest::READABLE, || {
                 count = self.offload.recv((&self.socket).into(), &mut slots, &mut messages)?;
-                // A short read has emptied the socket, and saying so saves a system call.
-                if count < RECEIVE_SLOTS { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+                // A short read has emptied the socket, and saying so saves a system call. Without `recvmmsg`, a full
+                // read is one message.
+                if count < RECEIVE_SLOTS.min(quinn_udp::BATCH_SIZE) {
+                    Err(io::ErrorKind::WouldBlock.into())
+                } else {
+                    Ok(())
+                }
             });
             if let Some(error) = read.err().filter(|error| error.kind() != io::ErrorKind::WouldBlock) {
                 tracing::debug!(%error, address = %self.address, "cannot read a UDP socket");

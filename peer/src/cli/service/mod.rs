@@ -72,6 +72,10 @@ pub(super) enum ServiceCommand {
 }
 
 pub(super) async fn run(context: &Context, command: ServiceCommand) -> Result<(), ApiError> {
+    if !rockpool_os::process::HAS_SYSTEMD && !matches!(command, ServiceCommand::Run { .. }) {
+        let text = "this needs systemd, which only Linux has. Have the system run at login: rockpool service run POOL";
+        return Err(ApiError::new(ErrorCode::Unavailable, text));
+    }
     match command {
         ServiceCommand::Install { pool, print, options } => install(context, pool.as_deref(), print, &options).await,
         ServiceCommand::Uninstall => uninstall(context).await,

@@ -15,6 +15,8 @@ use super::errors::is_unsupported;
 
 /// The program that opens a file in the user's browser.
 pub const BROWSER_COMMAND: &str = "xdg-open";
+/// Whether services can be systemd units.
+pub const HAS_SYSTEMD: bool = true;
 
 /// A handle that syncs a whole file system. It reports the errors that occurred since it was opened.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::kernel::disable_huge_pages;
-pub use super::kernel::{BROWSER_COMMAND, lower_thread_priority};
+pub use super::kernel::{BROWSER_COMMAND, HAS_SYSTEMD, lower_thread_priority};
 
 /// Sets up the process at its start. It then writes no core dump, which would contain keys, passwords and messages.
 pub fn prepare() {
