@@ -140,7 +140,8 @@ impl HomeFolder {
                 Ok(DaemonLock(file))
             }
             Err(fs::TryLockError::WouldBlock) => {
-                let pid = fs::read_to_string(&path).unwrap_or_default();
+                // Windows lets nobody read a locked file.
+                let pid = fs::read_to_string(&path).unwrap_or_else(|_| "unknown".into());
                 Err(ApiError::new(
                     ErrorCode::Denied,
                     format!(
@@ -182,6 +183,7 @@ mod tests {
         (folder, home)
     }
 
+    #[cfg(unix)]
     #[test]
     fn device_keys_are_generated_once_and_owner_only() {
         use std::os::unix::fs::PermissionsExt;
@@ -206,6 +208,7 @@ mod tests {
         assert!(home.device_secret().is_err());
     }
 
+    #[cfg(unix)]
     #[test]
     fn lock_error_names_the_holders_pid() {
         let (_folder, home) = home();

@@ -219,6 +219,7 @@ pub(crate) async fn close_other_pool(
     }
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use super::*;

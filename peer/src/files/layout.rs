@@ -137,9 +137,8 @@ fn to_supported_name<'a>(name: &'a [u8], rules: &NameRules, is_hiding: bool) -> 
 
 /// Percent-escapes a name's unsupported characters. Returns `None` if there are none.
 fn escape(name: &[u8], rules: &NameRules, is_hiding: bool) -> Option<Vec<u8>> {
-    let text = std::str::from_utf8(name).ok();
     // Escaping the first character turns a hidden or reserved name into an ordinary one.
-    let is_first_refused = is_hiding || (!rules.reserved && text.is_some_and(is_reserved));
+    let is_first_refused = is_hiding || (!rules.reserved && is_reserved(&String::from_utf8_lossy(name)));
     let mut escaped = String::with_capacity(name.len() + 16);
     let mut bytes = Vec::with_capacity(name.len() + 16);
     let mut changed = is_first_refused;
@@ -211,19 +210,9 @@ mod tests {
     use super::*;
     use rockpool_peer_core::{ItemKind, Root};
 
-    /// The naming rules of a Windows file system.
+    /// The naming rules of Windows, on a file system that also normalizes names.
     fn windows_rules() -> NameRules {
-        let forbidden = (0u8..32).map(char::from).chain("\\:*?\"<>|".chars()).collect();
-        NameRules {
-            forbidden,
-            bytes: false,
-            dot: false,
-            space: false,
-            reserved: false,
-            case_sensitive: false,
-            normalization_sensitive: false,
-            ..NameRules::permissive()
-        }
+        NameRules { normalization_sensitive: false, ..NameRules::windows(&manifest(&["a"])) }
     }
 
     fn manifest(paths: &[&str]) -> Manifest {
@@ -235,7 +224,7 @@ mod tests {
     fn local_paths(paths: &[&str], rules: &NameRules) -> Vec<String> {
         let manifest = manifest(paths);
         let layout = Layout::new(&manifest, rules);
-        manifest.items().iter().map(|item| layout.local_path(&item.path).to_str().unwrap().to_owned()).collect()
+        manifest.items().iter().map(|item| layout.local_path(&item.path).to_str().unwrap().replace('\\', "/")).collect()
     }
 
     fn unescape(name: &[u8]) -> Vec<u8> {
@@ -269,6 +258,16 @@ mod tests {
         }
         assert_eq!(&*to_supported_name(b"100%", &windows_rules(), false), b"100%", "nothing to escape");
         assert_eq!(local_paths(&["19:20:29.png"], &windows_rules()), ["19%3A20%3A29.png"]);
+    }
+
+    #[test]
+    fn no_name_is_a_path_a_device_or_a_short_alias_on_windows() {
+        let escaped = |name: &[u8]| to_supported_name(name, &windows_rules(), false).into_owned();
+        assert_eq!(escaped(b"..\\..\\\xff"), b"..%5C..%5C%FF");
+        assert_eq!(escaped(b"nul.\xff"), b"%6Eul.%FF");
+        let local = |path: &str| local_paths(&[path], &NameRules::windows(&manifest(&[path])));
+        assert_eq!(local("project/GIT~1/config"), ["project/GIT%7E1/config"]);
+        assert_eq!(local("notes.txt~"), ["notes.txt~"]);
     }
 
     #[test]

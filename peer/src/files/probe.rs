@@ -2,14 +2,15 @@
 //! the OS.
 //!
 //! Only the features that an offer needs are tested, in a temporary subfolder. If testing is impossible (as on a
-//! read-only disk), all names are assumed to work, and later errors are reported.
+//! read-only disk), all names are assumed to work, and later errors are reported. Windows has rules of its own, which
+//! are not tested: a test name could open a device or a stream.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use cap_std::fs::{Dir, OpenOptions};
-use rockpool_peer_core::Manifest;
 use rockpool_peer_core::names::{is_reserved, is_same_name};
+use rockpool_peer_core::{FileName, Manifest};
 use rockpool_proto::limits::FILE_NAME_BYTES_MAX;
 
 /// Maximum number of characters tested in one file name. Even at four bytes per character, the name fits the shortest
@@ -55,17 +56,41 @@ impl NameRules {
         }
     }
 
+    /// Returns the rules that Windows has for an offer's names, on every file system.
+    pub(super) fn windows(manifest: &Manifest) -> NameRules {
+        let mut forbidden: BTreeSet<char> = ('\0'..' ').chain("\\:*?\"<>|".chars()).collect();
+        // A name such as `GIT~1` can be the short alias of another one, such as `.git`.
+        let is_alias = |name: &FileName| name.as_bytes().windows(2).any(|it| it[0] == b'~' && it[1].is_ascii_digit());
+        if manifest.items().iter().flat_map(|item| &item.path).any(is_alias) {
+            forbidden.insert('~');
+        }
+        NameRules {
+            forbidden,
+            bytes: false,
+            dot: false,
+            space: false,
+            reserved: false,
+            case_sensitive: false,
+            ..NameRules::permissive()
+        }
+    }
+
+    /// Returns the rules that hold before anything is tested.
+    fn of_system(manifest: &Manifest) -> NameRules {
+        if rockpool_os::name::HAS_WINDOWS_RULES { NameRules::windows(manifest) } else { NameRules::permissive() }
+    }
+
     /// Tests the features that the offer's names need, in a temporary subfolder `name` of `folder`.
     pub(super) fn probe(folder: &Dir, name: &str, manifest: &Manifest) -> NameRules {
         probe_name_rules(folder, name, manifest).unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot probe the file system's naming rules");
-            NameRules::permissive()
+            NameRules::of_system(manifest)
         })
     }
 }
 
 fn probe_name_rules(folder: &Dir, name: &str, manifest: &Manifest) -> io::Result<NameRules> {
-    let mut rules = NameRules::permissive();
+    let mut rules = NameRules::of_system(manifest);
     let longest = rockpool_os::folder::name_bytes_max(folder)?;
     // Some file systems do not report a usable name limit.
     if longest >= 32 {
@@ -90,6 +115,8 @@ fn remove_probe_folder(folder: &Dir, name: &str) -> io::Result<()> {
             place.remove_file(entry.file_name())?;
         }
     }
+    // Windows removes no folder that is open.
+    drop(place);
     folder.remove_dir(name)
 }
 
@@ -106,15 +133,16 @@ fn probe_in_folder(place: &Dir, manifest: &Manifest, rules: &mut NameRules) -> i
         (dot, space) = (dot || text.ends_with('.'), space || text.ends_with(' '));
         reserved = reserved || is_reserved(text);
     }
-    let odd: Vec<char> = odd.into_iter().collect();
+    let odd: Vec<char> = odd.difference(&rules.forbidden).copied().collect();
     for some in odd.chunks(PROBE_CHARS_MAX) {
         find_forbidden_characters(place, some, &mut rules.forbidden)?;
     }
-    rules.bytes = !bytes || is_name_supported(place, b"x\xff\x80x")?;
-    rules.dot = !dot || is_name_supported(place, b"x.")?;
-    rules.space = !space || is_name_supported(place, b"x ")?;
-    rules.reserved = !reserved || (is_name_supported(place, b"CON")? && is_name_supported(place, b"nul.txt")?);
-    rules.case_sensitive = !are_same_file(place, "case", "CASE")?;
+    rules.bytes = rules.bytes && (!bytes || is_name_supported(place, b"x\xff\x80x")?);
+    rules.dot = rules.dot && (!dot || is_name_supported(place, b"x.")?);
+    rules.space = rules.space && (!space || is_name_supported(place, b"x ")?);
+    rules.reserved =
+        rules.reserved && (!reserved || (is_name_supported(place, b"CON")? && is_name_supported(place, b"nul.txt")?));
+    rules.case_sensitive = rules.case_sensitive && !are_same_file(place, "case", "CASE")?;
     rules.normalization_sensitive = !are_same_file(place, "\u{e9}", "e\u{301}")?;
     Ok(())
 }
@@ -172,7 +200,7 @@ fn are_same_file(place: &Dir, one: &str, other: &str) -> io::Result<bool> {
 mod tests {
     use super::*;
     use cap_std::ambient_authority;
-    use rockpool_peer_core::{FileName, Item, ItemKind};
+    use rockpool_peer_core::{Item, ItemKind};
 
     #[test]
     fn probe_accepts_all_names_on_this_disk_and_cleans_up() {
@@ -185,7 +213,7 @@ mod tests {
         // A probe folder left by a crash must not get in the way.
         dir.create_dir(".rockpool-x-names.part").unwrap();
         dir.create(".rockpool-x-names.part/x").unwrap();
-        assert_eq!(NameRules::probe(&dir, ".rockpool-x-names.part", &manifest), NameRules::permissive());
+        assert_eq!(NameRules::probe(&dir, ".rockpool-x-names.part", &manifest), NameRules::of_system(&manifest));
         assert_eq!(dir.entries().unwrap().count(), 0);
     }
 }

@@ -303,6 +303,7 @@ impl Download {
             return Ok(());
         }
         set_mode(&part, self.final_mode(item)).map_err(|error| self.io_error(Some(item), error))?;
+        self.mark_as_downloaded(&parent, position).map_err(|error| self.io_error(Some(item), error))?;
         modes::set_modified(&part, modified_ns);
         drop(part);
         let part_name = self.partial_file_name(position);
@@ -324,6 +325,14 @@ impl Download {
     fn final_mode(&self, item: &Item) -> u32 {
         let taken = if self.destination.executable { 0 } else { 0o111 };
         modes::downloaded_file_mode(item.mode() & !taken)
+    }
+
+    /// Has a system without execute bits ask before it runs the file, unless `--executable` was given.
+    fn mark_as_downloaded(&self, parent: &Dir, position: u32) -> io::Result<()> {
+        match self.destination.executable {
+            true => Ok(()),
+            false => rockpool_os::folder::mark_as_downloaded(parent, self.partial_file_name(position).as_ref()),
+        }
     }
 
     /// Adds execute bits to an identical existing file if `--executable` was given. Existing files otherwise keep their

@@ -244,6 +244,7 @@ mod tests {
         names
     }
 
+    #[cfg(unix)]
     #[test]
     fn symlinks_and_special_files_are_skipped_with_a_warning() {
         let folder = tempfile::tempdir().unwrap();
@@ -288,6 +289,7 @@ mod tests {
         assert_eq!(names(&walk(&paths, NONEXISTENT_HOME.as_ref(), &AtomicBool::new(false)).unwrap()), ["a"]);
     }
 
+    #[cfg(unix)]
     #[test]
     fn explicitly_named_symlinks_and_missing_paths_are_errors() {
         let folder = tempfile::tempdir().unwrap();

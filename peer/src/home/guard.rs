@@ -21,6 +21,14 @@ pub(super) fn check_folder_permissions(folder: &Path) -> Result<(), ApiError> {
             "others can write into {shown}, so they could put other keys in the place of this device's. Nothing in it was \
              touched. If what lies in it is yours, close it: {fix}"
         ),
+        Some(Exposure::Shared { fix }) => format!(
+            "others can read or change the files in {shown}, which would hold this device's keys. Nothing in it was \
+             touched. If what lies in it is yours, close it: {fix}"
+        ),
+        Some(Exposure::NoAccessControl) => format!(
+            "{shown} has no access rights, so anybody could read this device's keys. Nothing in it was touched. Use a \
+             folder on an NTFS drive: --home ~/NAME"
+        ),
     };
     Err(ApiError::new(ErrorCode::Denied, text))
 }
@@ -40,6 +48,7 @@ pub(super) fn io_error(path: &Path, verb: &str, error: Error) -> ApiError {
     ApiError::new(code, format!("cannot {verb} {}: {why}", path.display()))
 }
 
+#[cfg(unix)]
 #[cfg(test)]
 mod tests {
     use super::super::HomeFolder;

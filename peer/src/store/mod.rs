@@ -326,6 +326,7 @@ mod tests {
         found
     }
 
+    #[cfg(unix)]
     #[test]
     fn store_file_is_owner_only() {
         use std::fs::Permissions;

@@ -1,5 +1,7 @@
 //! Integration tests of daemons, links and files, in one binary to save link time.
 
+#![cfg(unix)]
+
 mod commands;
 mod hub;
 mod killed;

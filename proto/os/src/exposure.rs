@@ -7,4 +7,8 @@ pub enum Exposure {
     OtherOwner { owner: String },
     /// Others can replace the files. The command `fix` ends that.
     Writable { fix: String },
+    /// The files inherit access rights of others. The command `fix` ends that.
+    Shared { fix: String },
+    /// The folder has no owner or no access rights, as on FAT.
+    NoAccessControl,
 }

@@ -8,10 +8,17 @@ mod exposure;
 mod resolver;
 #[cfg(test)]
 mod tests;
+#[cfg(unix)]
 mod unix;
+#[cfg(windows)]
+mod windows;
 
 pub use connect::{Connector, connect};
 pub use exposure::Exposure;
 pub use resolver::resolve;
+#[cfg(unix)]
 pub use unix::cgroup::memory_limit_bytes;
+#[cfg(unix)]
 pub use unix::{file, folder, local_socket, machine, name, network, private, process, signal, terminal};
+#[cfg(windows)]
+pub use windows::{file, folder, local_socket, machine, name, network, private, process, signal, terminal};

@@ -105,6 +105,34 @@ fn stored_path_and_modification_time_come_back() {
     assert_eq!(file::modified_ns(&metadata), 1_000_000_000_000_000_000);
 }
 
+#[test]
+fn component_is_never_a_path_a_drive_or_a_stream() {
+    let (root, dir) = temporary_folder();
+    for odd in [&b"..\\up"[..], b"C:drive", b"a:stream", b"\\root", b"..\\\xff"] {
+        let path = root.path().join(name::component(odd));
+        assert_eq!(path.parent(), Some(root.path()));
+        if name::HAS_WINDOWS_RULES {
+            assert!(fs::write(path, "").is_err() && dir.entries().unwrap().count() == 0);
+        }
+    }
+}
+
+#[cfg(windows)]
+#[test]
+fn home_that_everybody_can_read_is_exposed() {
+    use windows_permissions::constants::{SeObjectType, SecurityInformation};
+    use windows_permissions::{LocalBox, SecurityDescriptor, utilities, wrappers};
+    let root = tempfile::tempdir().unwrap();
+    let home = root.path().join("home");
+    private::create_home(&home).and_then(|()| fs::write(home.join("device.key"), "key")).unwrap();
+    let list = format!("D:(A;OICI;FA;;;{})(A;OICI;FR;;;WD)", utilities::current_process_sid().unwrap());
+    let open: LocalBox<SecurityDescriptor> = list.parse().unwrap();
+    let (kind, changed) = (SeObjectType::SE_FILE_OBJECT, SecurityInformation::Dacl);
+    wrappers::SetNamedSecurityInfo(&home, kind, changed, None, None, open.dacl(), None).unwrap();
+    private::create_home(&home).unwrap();
+    assert!(matches!(private::exposure(&home).unwrap(), Some(crate::Exposure::Shared { .. })));
+}
+
 #[tokio::test]
 async fn local_socket_replaces_a_stale_file_and_delivers_the_last_reply() {
     let root = tempfile::tempdir().unwrap();

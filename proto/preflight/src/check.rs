@@ -1,7 +1,7 @@
+use std::env;
 use std::ffi::OsStr;
 use std::path::Path;
 use std::process::Command;
-use std::{env, fs};
 
 const NODE_VERSION_MIN: u32 = 18;
 const WASM_TARGET: &str = "wasm32-unknown-unknown";
@@ -13,7 +13,11 @@ pub fn is_cargo_install() -> bool {
     let out_dir = env::var_os("OUT_DIR").unwrap_or_default();
     let in_temporary_folder =
         Path::new(&out_dir).iter().any(|name| name.as_encoded_bytes().starts_with(b"cargo-install"));
-    let command_line = fs::read(format!("/proc/{}/cmdline", std::os::unix::process::parent_id())).unwrap_or_default();
+    #[cfg(unix)]
+    let command_line =
+        std::fs::read(format!("/proc/{}/cmdline", std::os::unix::process::parent_id())).unwrap_or_default();
+    #[cfg(not(unix))]
+    let command_line = Vec::<u8>::new();
     in_temporary_folder || command_line.split(|byte| *byte == 0).any(|argument| argument == b"install")
 }
 

@@ -127,6 +127,7 @@ fn saved_file_names(home: &HomeFolder) -> io::Result<Vec<String>> {
 fn is_saved_file(name: &str) -> bool {
     !name.is_empty()
         && !name.contains(['/', '\0'])
+        && rockpool_os::name::component(name.as_bytes()) == name
         && ![".", "store.", "daemon.", "web."].iter().any(|start| name.starts_with(start))
         && ![".lock", ".new", ".age"].iter().any(|end| name.ends_with(end))
 }

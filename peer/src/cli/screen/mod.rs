@@ -12,6 +12,7 @@ mod activity;
 mod complete;
 mod draw;
 mod editor;
+mod key_events;
 mod keys;
 mod limits;
 mod repaint;
@@ -227,7 +228,11 @@ impl Driver<'_> {
 
 fn spawn_key_reader() -> mpsc::Receiver<event::Event> {
     let (read, keys) = mpsc::channel(KEYS_QUEUED_MAX);
-    std::thread::spawn(move || while event::read().is_ok_and(|key| read.blocking_send(key).is_ok()) {});
+    std::thread::spawn(move || {
+        std::iter::from_fn(|| event::read().ok())
+            .filter_map(|event| key_events::normalize(event, rockpool_os::terminal::ALT_GR_IS_CTRL_ALT))
+            .all(|event| read.blocking_send(event).is_ok())
+    });
     keys
 }
 

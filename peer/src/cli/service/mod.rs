@@ -73,7 +73,7 @@ pub(super) enum ServiceCommand {
 
 pub(super) async fn run(context: &Context, command: ServiceCommand) -> Result<(), ApiError> {
     if !rockpool_os::process::HAS_SYSTEMD && !matches!(command, ServiceCommand::Run { .. }) {
-        let text = "this needs systemd, which only Linux has. Have the system run at login: rockpool service run POOL";
+        let text = "this needs systemd, which only Linux has. At login, run: rockpool open POOL --detach";
         return Err(ApiError::new(ErrorCode::Unavailable, text));
     }
     match command {

@@ -81,7 +81,6 @@ impl Download {
 
 #[cfg(test)]
 mod tests {
-    use std::os::fd::OwnedFd;
     use std::sync::Arc;
 
     use rockpool_peer_core::{Manifest, Root};
@@ -101,6 +100,7 @@ mod tests {
         assert_eq!(download.state.lock().unsynced, [2].into());
     }
 
+    #[cfg(unix)]
     #[test]
     fn no_sync_succeeds_and_no_file_gets_its_name_after_a_failed_sync() {
         let kind = ItemKind::File { size_bytes: 100_000, root: Root::of(&[1; 100_000]), zero_bytes: 0, mode: 0o644 };
@@ -112,7 +112,7 @@ mod tests {
             download.prepare().unwrap();
             // A pipe cannot be synced. Afterwards the real file is opened again, whose syncs succeed.
             let (pipe, _writer) = io::pipe().unwrap();
-            download.state.lock().open.insert(0, Arc::new(OwnedFd::from(pipe).into()));
+            download.state.lock().open.insert(0, Arc::new(std::os::fd::OwnedFd::from(pipe).into()));
             download.state.lock().unsynced.insert(0);
             assert!(fails(&download));
             download.state.lock().open.clear();

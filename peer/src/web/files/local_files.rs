@@ -6,7 +6,7 @@
 //! Requests from `<img>` and `<a download>` carry only the cookie, which every loopback server receives, and all
 //! members know an offer's id. So each URL ends in a MAC that only this process can compute.
 
-use std::io;
+use std::io::{self, Read as _, Seek as _};
 use std::sync::Arc;
 
 use axum::body::Body;
@@ -15,7 +15,6 @@ use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use rockpool_device::server::http::ServedFile;
-use rockpool_os::file::PositionedIo;
 use tokio::io::AsyncReadExt;
 
 use super::HttpError;
@@ -110,8 +109,9 @@ async fn serve_file(
 
 /// Opens a file and detects the media type to serve it with. Blocking.
 fn open_with_media_type(place: &std::path::Path) -> io::Result<(std::fs::File, &'static str)> {
-    let (file, mut beginning) = (open_regular(place)?, [0; 12]);
-    let is_read = file.read_exact_at(&mut beginning, 0).is_ok();
+    let (mut file, mut beginning) = (open_regular(place)?, [0; 12]);
+    let is_read = file.read_exact(&mut beginning).is_ok();
+    file.rewind()?;
     let raster = RASTER_MAGIC.iter().find(|(at, bytes, _)| is_read && beginning[*at..].starts_with(bytes));
     Ok((file, raster.map_or("application/octet-stream", |(.., kind)| kind)))
 }

@@ -68,6 +68,11 @@ pub fn open_without_following(folder: &Dir, name: &OsStr) -> io::Result<File> {
     Ok(rustix::fs::openat(folder, name, flags, Mode::empty())?.into())
 }
 
+/// Makes a system without execute bits ask before it runs this file. May change the modification time.
+pub fn mark_as_downloaded(_folder: &Dir, _name: &OsStr) -> io::Result<()> {
+    Ok(())
+}
+
 /// Returns the disk space that a file occupies.
 pub fn allocated_bytes(folder: &Dir, name: &OsStr) -> io::Result<u64> {
     Ok(folder.symlink_metadata(name)?.blocks().saturating_mul(512))

@@ -5,6 +5,9 @@ use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
+/// Whether the system itself refuses what Windows forbids in names, whatever the file system.
+pub const HAS_WINDOWS_RULES: bool = false;
+
 /// Converts a path that this device has stored.
 pub fn path(bytes: &[u8]) -> &Path {
     Path::new(OsStr::from_bytes(bytes))

@@ -8,6 +8,9 @@ use rustix::termios::{
     LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcdrain, tcgetattr, tcgetwinsize, tcsetattr,
 };
 
+/// Whether a character that is typed with AltGr arrives with Ctrl and Alt.
+pub const ALT_GR_IS_CTRL_ALT: bool = false;
+
 /// Returns the columns and rows of the terminal on standard output. Some terminals report zeros.
 pub fn stdout_size() -> io::Result<(u16, u16)> {
     size(io::stdout())
