@@ -163,6 +163,13 @@ desktop-test: programs desktop ## Lint and test the desktop app, also under Xvfb
 	$(CARGO) test $(DESKTOP_FLAGS)
 	@tests/desktop/run $$(tr , ' ' <<<'$(ONLY)')
 
+.PHONY: windows-test macos-check
+windows-test: programs ## Cross-build rockpool for Windows, and test it under Wine against Linux; installs MinGW and Wine; ONLY=os,unit,devices
+	@tests/windows/run $$(tr , ' ' <<<'$(ONLY)')
+
+macos-check: ## Type-check rockpool for macOS
+	@scripts/macos-check
+
 # Nothing is built where BIN names the programs, in another user's checkout (`sudo make install`), or without cargo.
 PROGRAMS := $(shell [ -z "$(BIN)" ] && [ -O Makefile ] && command -v $(firstword $(CARGO)) >/dev/null && echo programs)
 

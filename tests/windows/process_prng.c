@@ -1,0 +1,8 @@
+/* Rust's standard library imports ProcessPrng from bcryptprimitives.dll, which Debian 12's Wine lacks. */
+#include <windows.h>
+
+#include <ntsecapi.h>
+
+__declspec(dllexport) BOOL WINAPI ProcessPrng(BYTE *bytes, SIZE_T count) {
+  return count <= MAXDWORD && RtlGenRandom(bytes, (ULONG)count);
+}
