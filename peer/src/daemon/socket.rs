@@ -1,8 +1,7 @@
-//! The local API server: JSON lines over a Unix socket in the home folder (see [`crate::api`]).
+//! The local API server: JSON lines over a local socket in the home folder (see [`crate::api`]).
 //!
-//! Only the owner can use the socket: it has mode 0600 in a folder of mode 0700, and other users are rejected by their
-//! peer credentials. A stale socket file from a killed process is replaced, which is safe because the caller holds the
-//! home's lock.
+//! Only the owner can use the socket ([`rockpool_os::local_socket`]). A stale socket file from a killed process is
+//! replaced, which is safe because the caller holds the home's lock.
 
 use std::io;
 use std::path::PathBuf;
