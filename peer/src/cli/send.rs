@@ -74,7 +74,7 @@ fn pattern_of_local_path(text: &str, offered: &[PathBuf]) -> Option<String> {
     let mut tops = offered.iter().filter_map(|top| top.canonicalize().ok());
     let top = tops.find(|top| path.starts_with(top))?;
     let mut pattern = String::from("/");
-    for character in path.strip_prefix(top.parent()?).ok()?.to_str()?.chars() {
+    for character in path.strip_prefix(top.parent()?).ok()?.to_str()?.replace(std::path::MAIN_SEPARATOR, "/").chars() {
         pattern.extend("*?[\\".contains(character).then_some('\\'));
         pattern.push(character);
     }
