@@ -7,7 +7,6 @@ use std::sync::OnceLock;
 use std::task::{Context, Poll};
 
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
-use rustix::net::sockopt;
 use socket2::SockRef;
 use tokio::io::Interest;
 
@@ -97,8 +96,13 @@ impl Socket {
             let mut count = 0;
             let read = self.socket.try_io(Interest::READABLE, || {
                 count = self.offload.recv((&self.socket).into(), &mut slots, &mut messages)?;
-                // A short read has emptied the socket, and saying so saves a system call.
-                if count < RECEIVE_SLOTS { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+                // A short read has emptied the socket, and saying so saves a system call. Without `recvmmsg`, a full
+                // read is one message.
+                if count < RECEIVE_SLOTS.min(quinn_udp::BATCH_SIZE) {
+                    Err(io::ErrorKind::WouldBlock.into())
+                } else {
+                    Ok(())
+                }
             });
             if let Some(error) = read.err().filter(|error| error.kind() != io::ErrorKind::WouldBlock) {
                 tracing::debug!(%error, address = %self.address, "cannot read a UDP socket");
@@ -117,12 +121,7 @@ impl Socket {
 /// since they only slow the link.
 fn enlarge_buffers(socket: &UdpSocket) -> usize {
     static HAS_ADVISED: OnceLock<()> = OnceLock::new();
-    let _ = sockopt::set_socket_recv_buffer_size_force(socket, SOCKET_BUFFER_BYTES)
-        .or_else(|_| sockopt::set_socket_recv_buffer_size(socket, SOCKET_BUFFER_BYTES));
-    let _ = sockopt::set_socket_send_buffer_size_force(socket, SOCKET_BUFFER_BYTES)
-        .or_else(|_| sockopt::set_socket_send_buffer_size(socket, SOCKET_BUFFER_BYTES));
-    // Linux reports twice the requested size; the other half is kernel bookkeeping.
-    let granted = sockopt::socket_recv_buffer_size(socket).map_or(0, |reported| reported / 2);
+    let granted = rockpool_os::network::enlarge_buffers(socket, SOCKET_BUFFER_BYTES);
     if granted < SOCKET_BUFFER_BYTES && HAS_ADVISED.set(()).is_ok() {
         tracing::info!(
             granted_bytes = granted,

@@ -12,6 +12,7 @@ mod activity;
 mod complete;
 mod draw;
 mod editor;
+mod key_events;
 mod keys;
 mod limits;
 mod repaint;
@@ -24,8 +25,7 @@ mod transcript;
 use std::collections::{BTreeMap, VecDeque};
 
 use ratatui::crossterm::event;
-use rustix::process::Signal;
-use tokio::signal::unix::{SignalKind, signal};
+use rockpool_os::signal::JobControl;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
@@ -101,8 +101,7 @@ struct Driver<'a> {
 
 impl Driver<'_> {
     async fn run_event_loop(&mut self, mut events: ReplyReader, mut signals: Signals) -> Result<ChatEnd, ApiError> {
-        let mut continued = signal(SignalKind::from_raw(Signal::CONT.as_raw())).map_err(terminal_error)?;
-        let mut quit = signal(SignalKind::quit()).map_err(terminal_error)?;
+        let mut job = JobControl::listen().map_err(terminal_error)?;
         let (mut keys, mut ticks) = (spawn_key_reader(), interval(TICK_INTERVAL));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut next_frame, mut changed) = (Instant::now(), true);
@@ -136,8 +135,10 @@ impl Driver<'_> {
                 },
                 () = self.redirect.wait_for_output() => self.drain_redirected_output(),
                 Some(Ok((number, outcome))) = self.commands.join_next() => self.on_command_end(number, outcome),
-                _ = continued.recv() => self.terminal.resume().map_err(terminal_error)?,
-                _ = quit.recv() => return Ok(ChatEnd::Left),
+                is_quit = job.next_is_quit() => match is_quit {
+                    true => return Ok(ChatEnd::Left),
+                    false => self.terminal.resume().map_err(terminal_error)?,
+                },
                 () = signals.next() => return Ok(ChatEnd::Left),
             }
             changed = true;
@@ -227,7 +228,11 @@ impl Driver<'_> {
 
 fn spawn_key_reader() -> mpsc::Receiver<event::Event> {
     let (read, keys) = mpsc::channel(KEYS_QUEUED_MAX);
-    std::thread::spawn(move || while event::read().is_ok_and(|key| read.blocking_send(key).is_ok()) {});
+    std::thread::spawn(move || {
+        std::iter::from_fn(|| event::read().ok())
+            .filter_map(|event| key_events::normalize(event, rockpool_os::terminal::ALT_GR_IS_CTRL_ALT))
+            .all(|event| read.blocking_send(event).is_ok())
+    });
     keys
 }
 

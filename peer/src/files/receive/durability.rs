@@ -5,10 +5,9 @@
 //! next attempt starts from the last journal that was stored.
 
 use std::collections::BTreeSet;
-use std::fs::File;
 use std::io;
 
-use cap_std::fs::Dir;
+use rockpool_os::folder::FileSystem;
 use rockpool_peer_core::{FileName, Item, ItemKind};
 
 use super::{Download, IfMissing, Result};
@@ -34,16 +33,14 @@ impl Download {
     pub fn sync_folders(&self) -> Result<()> {
         let folders = std::mem::take(&mut self.state.lock().folders);
         self.remembering_failure(|| {
-            if folders.len() > SINGLE_SYNCS_MAX {
-                return self.sync_file_system();
+            if let Some(file_system) = self.file_system_for(folders.len()) {
+                return file_system.sync().map_err(|error| self.io_error(None, error));
             }
             for mut path in folders {
                 path.push(FileName::default()); // A dummy child, so that `parent` opens this folder.
                 let item = Item { path, kind: ItemKind::Folder { mode: 0 } };
                 let Some(folder) = self.open_parent_folder(&item, IfMissing::Skip)? else { continue };
-                reopen_for_fsync(&folder)
-                    .and_then(|folder| folder.sync_all())
-                    .map_err(|error| self.io_error(None, error))?;
+                rockpool_os::folder::sync(&folder).map_err(|error| self.io_error(None, error))?;
             }
             Ok(())
         })
@@ -51,8 +48,8 @@ impl Download {
 
     pub(super) fn sync_partial_files(&self, positions: &BTreeSet<u32>) -> Result<()> {
         self.remembering_failure(|| {
-            if positions.len() > SINGLE_SYNCS_MAX {
-                return self.sync_file_system();
+            if let Some(file_system) = self.file_system_for(positions.len()) {
+                return file_system.sync().map_err(|error| self.io_error(None, error));
             }
             for position in positions.iter().filter(|position| !self.is_finished(**position)) {
                 let item = &self.manifest.items()[*position as usize];
@@ -76,20 +73,14 @@ impl Download {
         sync().inspect_err(|error| self.state.lock().sync_failure = Some(error.to_string()))
     }
 
-    fn sync_file_system(&self) -> Result<()> {
-        let handle = self.file_system.as_ref().map_err(|error| self.io_error(None, error.kind().into()))?;
-        rustix::fs::syncfs(handle).map_err(|error| self.io_error(None, error.into()))
+    /// Returns the file system, if syncing it is possible and cheaper than so many single syncs.
+    fn file_system_for(&self, syncs: usize) -> Option<&FileSystem> {
+        self.file_system.as_ref().filter(|_| syncs > SINGLE_SYNCS_MAX)
     }
-}
-
-/// Reopens a folder as a handle that supports fsync, which path-only handles do not.
-pub(super) fn reopen_for_fsync(folder: &Dir) -> io::Result<File> {
-    folder.open(".").map(cap_std::fs::File::into_std)
 }
 
 #[cfg(test)]
 mod tests {
-    use std::os::fd::OwnedFd;
     use std::sync::Arc;
 
     use rockpool_peer_core::{Manifest, Root};
@@ -109,6 +100,7 @@ mod tests {
         assert_eq!(download.state.lock().unsynced, [2].into());
     }
 
+    #[cfg(unix)]
     #[test]
     fn no_sync_succeeds_and_no_file_gets_its_name_after_a_failed_sync() {
         let kind = ItemKind::File { size_bytes: 100_000, root: Root::of(&[1; 100_000]), zero_bytes: 0, mode: 0o644 };
@@ -120,7 +112,7 @@ mod tests {
             download.prepare().unwrap();
             // A pipe cannot be synced. Afterwards the real file is opened again, whose syncs succeed.
             let (pipe, _writer) = io::pipe().unwrap();
-            download.state.lock().open.insert(0, Arc::new(OwnedFd::from(pipe).into()));
+            download.state.lock().open.insert(0, Arc::new(std::os::fd::OwnedFd::from(pipe).into()));
             download.state.lock().unsynced.insert(0);
             assert!(fails(&download));
             download.state.lock().open.clear();
