@@ -7,6 +7,8 @@ import { ErrorBoundary, Show } from "solid-js";
 import { render } from "solid-js/web";
 import { ApiError } from "./api";
 import type { Device } from "./device";
+import { t } from "./i18n";
+import { applyLanguage } from "./i18n/language";
 import { App } from "./shell/App";
 import { otherTab } from "./shell/host";
 import { followAddress, invite } from "./shell/route";
@@ -28,17 +30,17 @@ export function start(connect: () => Promise<Device>) {
   const Stopped = (props: { title: string; why: unknown }) => (
     <Cover title={props.title}>
       {/* As it was said: what brings a device back may well be a command. */}
-      <p role="alert">
+      <p role="alert" dir="auto">
         {props.why instanceof ApiError && props.why.terminalMessage
           ? capital(props.why.terminalMessage)
           : sentence(props.why)}
       </p>
       <Show when={invite()}>
-        <p class="muted">On another device, you can paste your invite under “Add a pool”.</p>
-        <Copyable label="Your invite" text={invite()!} />
+        <p class="muted">{t("On another device, you can paste your invite under “Add a pool”.")}</p>
+        <Copyable label={t("Your invite")} text={invite()!} />
       </Show>
       <button class="primary" onClick={begin}>
-        Try again
+        {t("Try again")}
       </button>
     </Cover>
   );
@@ -51,8 +53,8 @@ export function start(connect: () => Promise<Device>) {
   async function begin() {
     show(() => (
       <Show when={!otherTab()} fallback={<OpenElsewhere />}>
-        <Cover title="One moment">
-          <Waiting>Starting Rockpool…</Waiting>
+        <Cover title={t("One moment")}>
+          <Waiting>{t("Starting Rockpool…")}</Waiting>
           <LoadProgress />
         </Cover>
       </Show>
@@ -66,12 +68,13 @@ export function start(connect: () => Promise<Device>) {
         </ErrorBoundary>
       ));
       const why = await device.lost;
-      stop("Rockpool has stopped", why);
+      stop(t("Rockpool has stopped"), why);
     } catch (error) {
-      stop("Rockpool could not start", error);
+      stop(t("Rockpool could not start"), error);
     }
   }
 
+  applyLanguage();
   applyTheme();
   followAddress();
   void begin();
@@ -80,10 +83,12 @@ export function start(connect: () => Promise<Device>) {
 function Broken(props: { error: unknown }) {
   reportError(props.error);
   return (
-    <Cover title="Something went wrong">
-      <p role="alert">{sentence(props.error)}</p>
+    <Cover title={t("Something went wrong")}>
+      <p role="alert" dir="auto">
+        {sentence(props.error)}
+      </p>
       <button class="primary" onClick={() => location.reload()}>
-        Reload the page
+        {t("Reload the page")}
       </button>
     </Cover>
   );

@@ -2,6 +2,7 @@
 
 import { Show, createSignal } from "solid-js";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { leavingWarning } from "../shell/leaving";
 import { DesktopPanel } from "../desktop/Settings";
 import { PictureField } from "../people/PictureField";
@@ -27,43 +28,43 @@ export function Account() {
   async function rename({ name }: Entered) {
     await device.ask("rename", { display_name: name.trim() });
     await refresh();
-    notify("Your name is changed.");
+    notify(t("Your name is changed."));
   }
   async function changePassword({ password, new_password, end_others }: Entered) {
     await device.ask("change_password", { old: password, new: new_password, end_others: !!end_others });
-    notify("Your password is changed.");
+    notify(t("Your password is changed."));
   }
   async function logOut() {
     const question = account().guest
-      ? "A guest can't log in again: you will need a new invite."
-      : "The pool closes on this device until you log in again.";
-    if (!(await confirm(`${await leavingWarning(device)} ${question}`.trim(), "Log out"))) return;
+      ? t("A guest can't log in again: you will need a new invite.")
+      : t("The pool closes on this device until you log in again.");
+    if (!(await confirm(`${await leavingWarning(device)} ${question}`.trim(), t("Log out")))) return;
     await attempt(device.ask("log_out", {}).then(() => go("talk")));
     await refresh();
   }
 
   const password = (
-    <Opens button="Change password">
+    <Opens button={t("Change password")}>
       {(close) => (
-        <Form deed="Change it" onSubmit={(entered) => changePassword(entered).then(close)}>
-          <Password label="Current password" />
-          <NewPassword label="New password" />
-          <Tick name="end_others">Log my other devices out</Tick>
+        <Form deed={t("Change it")} onSubmit={(entered) => changePassword(entered).then(close)}>
+          <Password label={t("Current password")} />
+          <NewPassword label={t("New password")} />
+          <Tick name="end_others">{t("Log my other devices out")}</Tick>
         </Form>
       )}
     </Opens>
   );
   const recovery = (
-    <Opens button="Make a new key" title="A new recovery key">
+    <Opens button={t("Make a new key")} title={t("A new recovery key")}>
       {(close) => (
         <Form
-          deed="Make it"
+          deed={t("Make it")}
           onSubmit={({ password }) =>
             device.ask("new_recovery_key", { password }).then((key) => (close(), setKey(key)))
           }
         >
-          <p>The one that you have now will stop working.</p>
-          <Password label="Password" />
+          <p>{t("The one that you have now will stop working.")}</p>
+          <Password label={t("Password")} />
         </Form>
       )}
     </Opens>
@@ -73,15 +74,15 @@ export function Account() {
     <Sheet>
       <Show when={account().guest}>
         <Panel
-          title="Stay for good"
-          about="A guest's visit ends after a day. With an account you keep this device and your pools."
+          title={t("Create an account")}
+          about={t("A guest's visit ends after a day. With an account you keep this device and your pools.")}
         >
           <SignUp onDone={(made) => refresh().then(() => setKey(made.recovery_key))} />
         </Panel>
       </Show>
-      <Panel title="Profile" about={`Others mention you as @${account().login_name}.`}>
-        <Form deed="Save name" onSubmit={rename}>
-          <Field label="Display name" name="name" value={account().display_name} dir="auto" />
+      <Panel title={t("Profile")} about={t("Others mention you as @{login}.", { login: account().login_name })}>
+        <Form deed={t("Save name")} onSubmit={rename}>
+          <Field label={t("Display name")} name="name" value={account().display_name} dir="auto" />
         </Form>
         <Show when={!account().guest}>
           <PictureField of="account" id={account().account_id} name={account().display_name} />
@@ -93,26 +94,30 @@ export function Account() {
       <DesktopPanel />
       <Show when={!account().guest}>
         <Devices />
-        <Panel title="Password" about="It logs you in. By itself it opens no pool." action={password} />
+        <Panel title={t("Password")} about={t("It logs you in. By itself it opens no pool.")} action={password} />
         <Passkeys />
-        <Panel title="Recovery key" about="It brings your account back when all else is lost." action={recovery} />
+        <Panel
+          title={t("Recovery key")}
+          about={t("It brings your account back when all else is lost.")}
+          action={recovery}
+        />
       </Show>
       <Panel
-        title={home().tab ? "This browser" : "This device"}
-        about={`${home().tab ? KEYS_IN_BROWSER : "Your keys and messages are kept on this computer."} Logging out leaves them here.`}
+        title={home().tab ? t("This browser") : t("This device")}
+        about={`${home().tab ? KEYS_IN_BROWSER : t("Your keys and messages are kept on this computer.")} ${t("Logging out leaves them here.")}`}
         action={
           <button class="danger" onClick={logOut}>
-            Log out
+            {t("Log out")}
           </button>
         }
       />
       <YourData />
       <Show when={device.erase}>
         <Panel
-          title="Erasing"
-          about="For a computer that is not yours. Revoke this device from another one afterwards."
+          title={t("Erasing")}
+          about={t("For a computer that is not yours. Revoke this device from another one afterwards.")}
           action={
-            <Opens button="Erase this browser's data" class="danger">
+            <Opens button={t("Erase this browser's data")} class="danger">
               {() => <Anew />}
             </Opens>
           }
@@ -120,7 +125,7 @@ export function Account() {
       </Show>
       <Show when={key()} keyed>
         {(text) => (
-          <Dialog title="Keep your recovery key" onClose={() => setKey()}>
+          <Dialog title={t("Keep your recovery key")} onClose={() => setKey()}>
             <RecoveryKey text={text} login={account().login_name} onKept={() => setKey()} />
           </Dialog>
         )}

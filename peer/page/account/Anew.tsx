@@ -2,6 +2,7 @@
 
 import { Show } from "solid-js";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { Copyable } from "../ui/Copyable";
 import { Form } from "../ui/Form";
 
@@ -9,20 +10,22 @@ import { Form } from "../ui/Form";
 export function Anew() {
   const { device, home, confirm } = useApp();
   async function erase() {
-    const question = "This can't be undone. Without another device or its recovery key, an account's pools are lost.";
-    if (await confirm(question, "Erase")) await device.erase!();
+    const question = t(
+      "This can't be undone. Without another device or its recovery key, an account's pools are lost.",
+    );
+    if (await confirm(question, t("Erase"))) await device.erase!();
   }
   const program = () => (
     <>
-      <p>Run Rockpool with another folder, and it is a new device. What this one holds stays where it is.</p>
-      <Copyable label="Command" text="rockpool --home ~/.rockpool-new web" />
+      <p>{t("Run Rockpool with another folder, and it is a new device. What this one holds stays where it is.")}</p>
+      <Copyable label={t("Command")} text="rockpool --home ~/.rockpool-new web" />
     </>
   );
   return (
     <Show when={home().tab} fallback={program()}>
-      <p>Erase this site's data (keys, messages and downloads), and this browser is a new device.</p>
+      <p>{t("Erase this site's data (keys, messages and downloads), and this browser is a new device.")}</p>
       <Show when={device.erase}>
-        <Form deed="Erase everything here" onSubmit={erase} />
+        <Form deed={t("Erase everything here")} onSubmit={erase} />
       </Show>
     </Show>
   );

@@ -1,9 +1,9 @@
 // One's own devices, and the old device's half of linking a new one.
 
 import { Index, Show, createResource, onCleanup } from "solid-js";
-import { moment } from "../../../proto/pages/format";
 import type { Event, OwnDevice } from "../api";
 import { useApp, usePool } from "../context";
+import { moment, t, tx } from "../i18n";
 import { type Entered, Field, Form, VERBATIM } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
 import { ScanInto } from "../ui/Scanner";
@@ -16,8 +16,8 @@ export function Devices() {
   const pool = usePool();
   function seen({ device_id, this_device, last_seen_ms }: OwnDevice) {
     // This section is also shown while no pool is open.
-    if (this_device || pool?.status().present.some((it) => it.device_id === device_id)) return "online now";
-    return last_seen_ms ? `last seen ${moment(last_seen_ms)}` : "never seen";
+    if (this_device || pool?.status().present.some((it) => it.device_id === device_id)) return t("online now");
+    return last_seen_ms ? t("last seen {time}", { time: moment(last_seen_ms) }) : t("never seen");
   }
 
   async function rename(own: OwnDevice, name: string) {
@@ -25,8 +25,11 @@ export function Devices() {
     await Promise.all([refetch(), refresh()]);
   }
   async function revoke(own: OwnDevice) {
-    const question = `Revoke “${own.name}”? It is cut off at once and erases its keys. If it was lost or stolen, change your password too.`;
-    if (!(await confirm(question, "Revoke"))) return;
+    const question = t(
+      "Revoke “{name}”? It is cut off at once and erases its keys. If it was lost or stolen, change your password too.",
+      { name: own.name },
+    );
+    if (!(await confirm(question, t("Revoke")))) return;
     await attempt(device.ask("revoke_device", { device: own.device_id }, tellingWarnings(notify)));
     await refetch();
   }
@@ -38,23 +41,23 @@ export function Devices() {
           <bdi>{own().name}</bdi>
         </strong>{" "}
         <Show when={own().this_device}>
-          <span class="badge">this device</span>
+          <span class="badge">{t("this device")}</span>
         </Show>
         <p class="muted small">
           {own().kind} · {seen(own())} · <code>{own().device_id.slice(0, 12)}</code>
         </p>
       </div>
-      <Show when={!own().revoked} fallback={<span class="badge bad">revoked</span>}>
-        <Opens button="Rename" title="Rename the device">
+      <Show when={!own().revoked} fallback={<span class="badge bad">{t("revoked")}</span>}>
+        <Opens button={t("Rename")} title={t("Rename the device")}>
           {(close) => (
-            <Form deed="Save" onSubmit={({ name }) => rename(own(), name).then(close)}>
-              <Field label="Device name" name="name" value={own().name} />
+            <Form deed={t("Save")} onSubmit={({ name }) => rename(own(), name).then(close)}>
+              <Field label={t("Device name")} name="name" value={own().name} />
             </Form>
           )}
         </Opens>
         <Show when={!own().this_device}>
           <button class="danger" onClick={() => revoke(own())}>
-            Revoke
+            {t("Revoke")}
           </button>
         </Show>
       </Show>
@@ -63,9 +66,11 @@ export function Devices() {
 
   return (
     <Panel
-      title="Devices"
-      about="Each of them speaks as you. Revoke any that you have lost or don't know."
-      action={<Opens button="Link a device">{(close) => <ConfirmLink onDone={() => (close(), refetch())} />}</Opens>}
+      title={t("Devices")}
+      about={t("Each of them can act as you. Revoke any that you have lost or don't know.")}
+      action={
+        <Opens button={t("Link a device")}>{(close) => <ConfirmLink onDone={() => (close(), refetch())} />}</Opens>
+      }
     >
       <Loaded from={devices} retry={refetch}>
         {(all) => (
@@ -87,21 +92,26 @@ function ConfirmLink(props: { onDone(): void }) {
     let yes = false;
     async function onEvent(event: Event) {
       if (event.event !== "link_asks") return;
-      const question = `“${event.device_name}” will read all your pools and speak as you. Go on only if it is yours and in front of you.`;
-      yes = await confirm(question, "Link it");
+      const question = t(
+        "“{name}” will read all your pools and act as you. Go on only if it is yours and in front of you.",
+        { name: event.device_name },
+      );
+      yes = await confirm(question, t("Link it"));
       await attempt(device.ask("approve_link", { yes }));
     }
     await device.ask("confirm_link", { code: code.trim() }, { onEvent, signal: leaving.signal });
     props.onDone();
-    if (yes) notify("The device is linked.");
+    if (yes) notify(t("The device is linked."));
   }
   return (
-    <Form deed="Continue" onSubmit={link}>
+    <Form deed={t("Continue")} onSubmit={link}>
       <p>
-        Open Rockpool on the new device. Choose <strong>I have an account</strong>, then{" "}
-        <strong>Link this device</strong>.
+        {tx("Open Rockpool on the new device. Choose {label}, then {label2}.", {
+          label: <strong>{t("I have an account")}</strong>,
+          label2: <strong>{t("Link this device")}</strong>,
+        })}
       </p>
-      <Field label="Code" name="code" {...VERBATIM} hint="Never enter a code that somebody has sent you." />
+      <Field label={t("Code")} name="code" {...VERBATIM} hint={t("Never enter a code that somebody has sent you.")} />
       <ScanInto field="code" />
     </Form>
   );

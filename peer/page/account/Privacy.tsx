@@ -3,12 +3,13 @@
 import { For, type JSX, createResource } from "solid-js";
 import type { PrivacySettings } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { Loaded } from "../ui/Loaded";
 import { Panel } from "../ui/Sheet";
 
 const SWITCHES: [keyof PrivacySettings, string][] = [
-  ["read_marks", "Tell others when I have read their messages"],
-  ["typing", "Show others when I am typing"],
+  ["read_marks", t("Tell others when I have read their messages")],
+  ["typing", t("Show others when I am typing")],
 ];
 
 export function Privacy(): JSX.Element {
@@ -22,7 +23,7 @@ export function Privacy(): JSX.Element {
   }
 
   return (
-    <Panel title="Privacy" about="For this device, in every pool. Delivery is always confirmed.">
+    <Panel title={t("Privacy")} about={t("For this device, in every pool. Delivery is always confirmed.")}>
       <Loaded from={settings} retry={refetch}>
         {(current) => (
           <For each={SWITCHES}>

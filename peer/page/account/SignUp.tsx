@@ -1,6 +1,7 @@
 import { Show } from "solid-js";
 import type { Calls } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { type Entered, Field, Form } from "../ui/Form";
 import { LoginName, NewPassword } from "./fields";
 import { setUnkept } from "./unkept";
@@ -24,15 +25,21 @@ export function SignUp(props: { invite?: string; onDone(made: SignedUp): unknown
     // Before asking: a reload may come between the answer and the person.
     setUnkept(login.toLowerCase());
     const made = await device.ask("sign_up", fields, tellingWarnings(notify));
-    if (!made.recovery_key) notify("You have no recovery key yet. Make one under Account.");
+    if (!made.recovery_key) notify(t("You have no recovery key yet. Make one under Account."));
     await props.onDone({ ...made, login });
   }
   return (
-    <Form deed="Create account" onSubmit={signUp}>
-      <LoginName hint="One word, yours for good. Others mention you by it." />
-      <NewPassword label="Password" />
+    <Form deed={t("Create account")} onSubmit={signUp}>
+      <LoginName hint={t("One word, without spaces. It can't be changed. Others mention you by it.")} />
+      <NewPassword label={t("Password")} />
       <Show when={!guest}>
-        <Field label="Display name (optional)" name="display_name" required={false} autocomplete="name" dir="auto" />
+        <Field
+          label={t("Display name (optional)")}
+          name="display_name"
+          required={false}
+          autocomplete="name"
+          dir="auto"
+        />
       </Show>
     </Form>
   );

@@ -2,6 +2,7 @@
 
 import { type JSX, Show } from "solid-js";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { go } from "../shell/route";
 import { type Entered, Form } from "../ui/Form";
 import { Opens, Panel } from "../ui/Sheet";
@@ -21,31 +22,35 @@ export function YourData(): JSX.Element {
   async function deleteAccount({ password }: Entered) {
     await app.device.ask("delete_account", { password });
     go("talk");
-    app.notify("Your account is deleted.");
+    app.notify(t("Your account is deleted."));
     // A device's key cannot serve another account.
     await (app.device.erase ? app.device.erase() : app.refresh());
   }
   const deletion = () => (
-    <Form deed="Delete my account for good" onSubmit={deleteAccount}>
+    <Form deed={t("Delete my account for good")} onSubmit={deleteAccount}>
       <p>
-        You leave every pool, and all your devices are cut off. This can't be undone, and nobody can have your login
-        name again.
+        {t(
+          "You leave every pool, and all your devices are cut off. This can't be undone, and nobody can have your login name again.",
+        )}
       </p>
       <p class="muted small">
-        Others keep what you sent them, and your devices' names and public keys.{" "}
+        {t("Others keep what you sent them, and your devices' names and public keys.")}{" "}
         {app.device.erase
-          ? "This browser's keys, messages and downloads are erased."
-          : "This computer keeps its history."}
+          ? t("This browser's keys, messages and downloads are erased.")
+          : t("This computer keeps its history.")}
       </p>
-      <Password label="Password" />
+      <Password label={t("Password")} />
     </Form>
   );
   return (
-    <Panel title="Your data" about="The export has your profile, devices, pools, logins and contacts, but no messages.">
+    <Panel
+      title={t("Your data")}
+      about={t("The export has your profile, devices, pools, logins and contacts, but no messages.")}
+    >
       <div class="row">
-        <button onClick={() => void app.attempt(download())}>Export my data</button>
+        <button onClick={() => void app.attempt(download())}>{t("Export my data")}</button>
         <Show when={!app.home().account?.guest}>
-          <Opens button="Delete my account" class="danger">
+          <Opens button={t("Delete my account")} class="danger">
             {deletion}
           </Opens>
         </Show>

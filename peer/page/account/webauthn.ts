@@ -4,6 +4,7 @@ import { type Accessor, createResource } from "solid-js";
 import { type AccountView, ApiError, type PasskeyView } from "../api";
 import { useApp } from "../context";
 import type { Device } from "../device";
+import { t } from "../i18n";
 import { fromBase64, toBase64 } from "../ui/base64";
 
 /** Returns whether passkeys work here: the operator has enabled them, for the site that served this page. */
@@ -21,13 +22,13 @@ async function credentialOf(asked: Promise<Credential | null>): Promise<PublicKe
   const credential = await asked.catch((error: unknown) => {
     const name = error instanceof Error ? error.name : "";
     if (name === "InvalidStateError")
-      throw new ApiError("invalid", "this authenticator has a passkey of yours already");
+      throw new ApiError("invalid", t("this authenticator has a passkey of yours already"));
     // Browsers do not say whether the user cancelled or has no passkey.
     if (name === "NotAllowedError") return null;
     throw error;
   });
   if (credential instanceof PublicKeyCredential) return credential;
-  throw new ApiError("denied", "the browser gave no passkey. Try again, or go on with your password");
+  throw new ApiError("denied", t("the browser gave no passkey. Try again, or go on with your password"));
 }
 
 export async function addPasskey(

@@ -1,5 +1,6 @@
 // The page's wording of the remedies that errors and warnings carry.
 
+import { t } from "../i18n";
 import type { Remedy, WarningView } from "./generated";
 
 export function warningText({ text, cause, remedy }: WarningView): string {
@@ -14,41 +15,41 @@ export function withAdvice(cause: string, remedy: Remedy): string {
 function advice({ kind }: Remedy): string | undefined {
   switch (kind) {
     case "log_in":
-      return "Log in again.";
+      return t("Log in again.");
     case "log_out":
-      return "Log out first.";
+      return t("Log out first.");
     case "new_device":
-      return "Start as a new device.";
+      return t("Start as a new device.");
     case "link_device":
-      return "Link this device, or use your recovery key.";
+      return t("Link this device, or use your recovery key.");
     case "restart_link":
-      return "Begin again on the new device.";
+      return t("Begin again on the new device.");
     case "revoke_device":
-      return "If that was not you, revoke it and change your password, under Account.";
+      return t("If that was not you, revoke it and change your password, under Account.");
     case "verify_contact":
-      return "Compare words with them, under People.";
+      return t("Compare words with them, under People.");
     case "recipient_log_in":
-      return "If their device was upgraded from the first release, they must log in on it once.";
+      return t("If their device was upgraded from the first release, they must log in on it once.");
     case "open_pool":
-      return "Open the pool again.";
+      return t("Open the pool again.");
     case "leave_pool":
-      return "You can leave the pool under Settings.";
+      return t("You can leave the pool under Settings.");
     case "upgrade_pool":
-      return "Its owner can upgrade it.";
+      return t("Its owner can upgrade it.");
     case "confirm_upgrade":
-      return "Ask them whether it is true.";
+      return t("Ask them whether it is true.");
     case "resume_pool":
-      return "See the note at the top of the pool.";
+      return t("See the note at the top of the pool.");
     case "wait_for_cluster":
-      return "Try again when it is back.";
+      return t("Try again when it is back.");
     case "restart_daemon":
-      return 'An older Rockpool has this pool open. Run "rockpool close", then open it again here.';
+      return t('An older Rockpool has this pool open. Run "rockpool close", then open it again here.');
     case "delete_saved":
-      return "Make room under Saved.";
+      return t("Make room under Saved.");
     case "propose_announcement":
-      return "You can put it to a vote.";
+      return t("You can put it to a vote.");
     case "discard_download":
-      return "Delete the download, then start it again.";
+      return t("Delete the download, then start it again.");
     // The page already shows what these point to, or has no equivalent.
     case "add_server":
     case "send_as_file":

@@ -1,8 +1,8 @@
 // The pool's board: tools above, paper, and below it what is on it in words.
 
 import { For, Show, createEffect, createMemo, createSignal, on, onCleanup } from "solid-js";
-import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
+import { list, t, tn } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
 import { COLOURS, css } from "./colours";
@@ -12,6 +12,7 @@ import { type Strokes, createStrokes } from "./strokes";
 import { Surface } from "./Surface";
 import { type Tools, WIDTHS, createTools } from "./tools";
 import "./board.css";
+import { LABELS } from "./labels";
 
 const ICONS = {
   Pen: "M4 20l1-5L16 4l4 4L9 19zM14 6l4 4",
@@ -33,8 +34,8 @@ const STILL_MS = 1_500;
 const Button = (props: { name: keyof typeof ICONS; pressed?: boolean; off?: boolean; act(): void }) => (
   <button
     class="quiet"
-    title={props.name}
-    aria-label={props.name}
+    title={LABELS[props.name]}
+    aria-label={LABELS[props.name]}
     aria-pressed={props.pressed}
     aria-disabled={props.off}
     onClick={() => props.off || props.act()}
@@ -47,8 +48,8 @@ function Pens({ tools }: { tools: Tools }) {
   const Choice = (props: { name: string; chosen: boolean; colour: string; pixels: number; choose(): void }) => (
     <button
       class="quiet"
-      title={props.name}
-      aria-label={props.name}
+      title={LABELS[props.name]}
+      aria-label={LABELS[props.name]}
       aria-pressed={props.chosen}
       onClick={() => (props.choose(), tools.setTool("Pen"))}
     >
@@ -60,12 +61,12 @@ function Pens({ tools }: { tools: Tools }) {
   );
   return (
     <>
-      <div role="group" aria-label="Tool">
+      <div role="group" aria-label={t("Tool")}>
         <For each={["Pen", "Eraser", "Move"] as const}>
           {(tool) => <Button name={tool} pressed={tools.tool() === tool} act={() => tools.setTool(tool)} />}
         </For>
       </div>
-      <div role="group" aria-label="Colour">
+      <div role="group" aria-label={t("Colour")}>
         <For each={Object.entries(COLOURS)}>
           {([name, it]) => (
             <Choice
@@ -78,7 +79,7 @@ function Pens({ tools }: { tools: Tools }) {
           )}
         </For>
       </div>
-      <div role="group" aria-label="Width">
+      <div role="group" aria-label={t("Width")}>
         <For each={Object.entries(WIDTHS)}>
           {([name, it]) => (
             <Choice
@@ -96,14 +97,15 @@ function Pens({ tools }: { tools: Tools }) {
 }
 
 function summarise(board: Strokes): string {
-  if (!board.loaded()) return "Reading the board…";
+  if (!board.loaded()) return t("Reading the board…");
   const counts = new Map<string, number>();
   for (const name of board.all().map(board.authorOf)) counts.set(name, (counts.get(name) ?? 0) + 1);
-  if (!counts.size) return "The board is empty";
+  if (!counts.size) return t("The board is empty");
   const most = [...counts].sort(([, one], [, other]) => other - one).slice(0, AUTHORS_NAMED_MAX);
-  const named = most.map(([name, count]) => `${count.toLocaleString()} by \u2068${name}\u2069`);
-  if (counts.size > most.length) named.push(`the rest by ${counted(counts.size - most.length, "other")}`);
-  return `${counted(board.all().length, "stroke")}: ${named.join(", ")}`;
+  const named = most.map(([name, count]) => t("{count} by {name}", { count, name: `\u2068${name}\u2069` }));
+  if (counts.size > most.length)
+    named.push(tn(counts.size - most.length, "the rest by {count} other", "the rest by {count} others"));
+  return tn(board.all().length, "{count} stroke: {authors}", "{count} strokes: {authors}", { authors: list(named) });
 }
 
 export function Board() {
@@ -152,10 +154,10 @@ export function Board() {
 
   return (
     <div class="board" onKeyDown={pressed}>
-      <h2 class="spoken">Board</h2>
+      <h2 class="spoken">{t("Board")}</h2>
       <div class="board-bar">
         <Pens tools={tools} />
-        <div role="group" aria-label="Changes" class="board-last">
+        <div role="group" aria-label={t("Changes")} class="board-last">
           <Button name="Undo" off={!edits.canUndo()} act={edits.undo} />
           <Button name="Redo" off={!edits.canRedo()} act={edits.redo} />
           <Button name="Export as SVG" off={isEmpty()} act={() => app.attempt(save())} />
@@ -168,17 +170,19 @@ export function Board() {
       </div>
       <Show when={trouble()}>
         <p class="note bad row" role="alert">
-          <span class="grow">The board is not kept up to date: {trouble()}</span>
-          <button onClick={follow}>Try again</button>
+          <span class="grow">{t("The board is not kept up to date: {reason}", { reason: trouble() })}</span>
+          <button onClick={follow}>{t("Try again")}</button>
         </p>
       </Show>
       <Show when={board.partial()}>
-        <p class="note warn">Somebody has drawn more than this page can show. The export has all of it.</p>
+        <p class="note warn">{t("Somebody has drawn more than this page can show. The export has all of it.")}</p>
       </Show>
-      <div ref={frame} class="board-frame">
+      <div ref={frame} class="board-frame" dir="ltr">
         <Surface board={board} edits={edits} tools={tools} fit={fit} />
         <Show when={board.loaded() && isEmpty() && !edits.wet().length && !tools.flowing()}>
-          <p class="board-empty empty">Draw something. Everybody in the pool sees it as soon as you lift the pen.</p>
+          <p class="board-empty empty" dir="auto">
+            {t("Draw something. Everybody in the pool sees it as soon as you lift the pen.")}
+          </p>
         </Show>
       </div>
       <div class="board-bar">
@@ -188,11 +192,11 @@ export function Board() {
         <span class="spoken" aria-live="polite">
           {spoken()}
         </span>
-        <div role="group" aria-label="Zoom">
+        <div role="group" aria-label={t("Zoom")}>
           <Button name="Zoom out" act={() => tools.zoom(0.8)} />
           <button
             class="quiet small board-zoom"
-            title="Back to 100%"
+            title={t("Back to 100%")}
             onClick={() => tools.zoom(HOME.scale / tools.view().scale)}
           >
             {Math.round((100 * tools.view().scale) / HOME.scale)}%
@@ -202,15 +206,15 @@ export function Board() {
         </div>
       </div>
       <Show when={clearing()}>
-        <Dialog title="Clear the board" onClose={() => setClearing(false)}>
-          <p>The strokes go from everybody's board. This can't be undone.</p>
+        <Dialog title={t("Clear the board")} onClose={() => setClearing(false)}>
+          <p>{t("The strokes go from everybody's board. This can't be undone.")}</p>
           <div class="row">
             <button class="danger" onClick={() => clear(false)}>
-              Erase mine
+              {t("Erase mine")}
             </button>
             <Show when={board.moderator()}>
               <button class="danger" onClick={() => clear(true)}>
-                Erase everybody's
+                {t("Erase everybody's")}
               </button>
             </Show>
           </div>

@@ -1,11 +1,13 @@
 // The paper, and how mice, pens, fingers and keys move the tools over it.
 
 import { batch, createEffect, createMemo, createSignal, onCleanup, onMount } from "solid-js";
+import { t } from "../i18n";
 import type { Edits } from "./edits";
 import { HOME, PRESSURE, type Point, apart, clamp } from "./geometry";
 import { Painter, type Paper, paintWet } from "./painter";
 import type { Strokes } from "./strokes";
 import type { Gesture, Tool, Tools } from "./tools";
+import { LABELS } from "./labels";
 
 const ARROWS: Record<string, number[]> = {
   ArrowLeft: [-1, 0],
@@ -119,7 +121,7 @@ export function Surface(props: { board: Strokes; edits: Edits; tools: Tools; fit
   function toggle() {
     if (active) end(true);
     else active = { gesture: tools.begin(tools.tool(), cursor(), PRESSURE) };
-    speak(`${tools.tool()} ${active ? "down" : "up"}`);
+    speak(active ? t("{tool} down", { tool: LABELS[tools.tool()] }) : t("{tool} up", { tool: LABELS[tools.tool()] }));
   }
 
   function pressed(event: KeyboardEvent) {
@@ -128,7 +130,7 @@ export function Surface(props: { board: Strokes; edits: Edits; tools: Tools; fit
     if (event.ctrlKey || event.metaKey || event.altKey || active?.pointer !== undefined) return;
     if (key in ARROWS) (setByKeys(true), step(ARROWS[key], event.shiftKey ? 2 : 16));
     else if (key === " " || key === "Enter") (setByKeys(true), event.repeat || toggle());
-    else if (key in TOOL_KEYS) (end(true), speak(tools.setTool(TOOL_KEYS[key])));
+    else if (key in TOOL_KEYS) (end(true), speak(LABELS[tools.setTool(TOOL_KEYS[key])]));
     else if (["+", "=", "-"].includes(key)) tools.zoom(key === "-" ? 0.8 : 1.25);
     else if (key === "0") props.fit();
     else return;
@@ -142,7 +144,7 @@ export function Surface(props: { board: Strokes; edits: Edits; tools: Tools; fit
       classList={{ "board-by-keys": byKeys() }}
       data-tool={tools.tool()}
       role="application"
-      aria-label="Drawing surface"
+      aria-label={t("Drawing surface")}
       aria-describedby="board-summary board-keys"
       tabindex="0"
       onPointerDown={down}
@@ -157,9 +159,10 @@ export function Surface(props: { board: Strokes; edits: Edits; tools: Tools; fit
       <canvas ref={dry} />
       <canvas ref={wet} />
       <span class="board-cursor" style={{ translate: `${cursor().x}px ${cursor().y}px` }} />
-      <p id="board-keys" class="board-keys note small">
-        Arrows move, with Shift finely. Space puts the pen down and lifts it. P pen, E eraser, M move, + and − zoom, 0
-        shows all.
+      <p id="board-keys" class="board-keys note small" dir="auto">
+        {t(
+          "Arrows move, with Shift finely. Space puts the pen down and lifts it. P pen, E eraser, M move, + and − zoom, 0 shows all.",
+        )}
       </p>
       <span class="spoken" aria-live="polite">
         {spoken()}

@@ -5,6 +5,7 @@
 import { createSignal } from "solid-js";
 import type { Ink } from "../api";
 import type { App } from "../context";
+import { t } from "../i18n";
 import type { Stroke, Strokes } from "./strokes";
 
 type Step = { drawn: boolean; strokes: { id: string; ink: Ink }[] };
@@ -28,7 +29,7 @@ export function createEdits(board: Strokes, app: App) {
   const remember = (step: Step) => (setDone([...done().slice(1 - STEPS_MAX), step]), setUndone([]));
 
   async function reverse({ drawn, strokes }: Step): Promise<Step> {
-    if (!strokes.length) app.notify("What others had drawn can't be brought back.");
+    if (!strokes.length) app.notify(t("What others had drawn can't be brought back."));
     else if (drawn) await board.erase(strokes.map((it) => current(it.id)));
     else for (const it of strokes) successors.set(current(it.id), await board.draw(it.ink));
     return { drawn: !drawn, strokes };

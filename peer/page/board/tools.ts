@@ -3,6 +3,7 @@
 import { createSignal } from "solid-js";
 import type { Ink } from "../api";
 import type { App } from "../context";
+import { t } from "../i18n";
 import { COLOURS } from "./colours";
 import type { Edits } from "./edits";
 import { HOME, POINTS_MAX, type Point, apart, moved, touches, under, within } from "./geometry";
@@ -66,7 +67,7 @@ export function createTools(board: Strokes, edits: Edits, app: App) {
       },
       end(keep) {
         if (rubbed.size) edits.lift(rubbed, keep);
-        else if (keep && metOthers) app.notify("Only owners and admins can erase what others have drawn.");
+        else if (keep && metOthers) app.notify(t("Only owners and admins can erase what others have drawn."));
       },
     };
   }

@@ -3,6 +3,7 @@
 
 import { type JSX, Match, Switch, createEffect } from "solid-js";
 import { useApp } from "../context";
+import { t, tx } from "../i18n";
 import { holdInvite } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
 import { Form } from "../ui/Form";
@@ -25,7 +26,7 @@ export function DesktopLinks(): JSX.Element {
     if (!link || !fits(link)) return;
     close();
     if (link.code) holdInvite(link.code);
-    else notify("This device already uses that cluster.");
+    else notify(t("This device already uses that server."));
   });
 
   async function addCluster({ cluster, site, code }: Link) {
@@ -40,11 +41,13 @@ export function DesktopLinks(): JSX.Element {
     <Switch>
       <Match when={!home().server && pendingLink()} keyed>
         {(link) => (
-          <Dialog title="Use this cluster?" onClose={close}>
-            <Form deed="Use it" onSubmit={() => addCluster(link)}>
+          <Dialog title={t("Use this server?")} onClose={close}>
+            <Form deed={t("Use it")} onSubmit={() => addCluster(link)}>
               <p>
-                The link leads to the cluster at <strong>{link.host}</strong>. It will hold your account and see your
-                network address, but can read no messages or files. Go on only if you trust whoever sent the link.
+                {tx(
+                  "The link leads to the server at {host}. It will hold your account and see your network address, but can read no messages or files. Go on only if you trust whoever sent the link.",
+                  { host: <strong>{link.host}</strong> },
+                )}
               </p>
             </Form>
           </Dialog>
@@ -52,10 +55,12 @@ export function DesktopLinks(): JSX.Element {
       </Match>
       <Match when={pendingLink() && !fits(pendingLink()!) && pendingLink()} keyed>
         {(link) => (
-          <Dialog title="A link for another cluster" onClose={close}>
+          <Dialog title={t("A link for another server")} onClose={close}>
             <p>
-              The link leads to <strong>{link.host}</strong>, and this device belongs to a different cluster. To use
-              both, start a second device with the link: <code>rockpool-desktop --home FOLDER LINK</code>
+              {tx(
+                "The link leads to {host}, and this device belongs to a different server. To use both, start a second device with the link: {code}",
+                { host: <strong>{link.host}</strong>, code: <code>rockpool-desktop --home FOLDER LINK</code> },
+              )}
             </p>
           </Dialog>
         )}

@@ -2,14 +2,15 @@
 
 import { For, type JSX, Show, createSignal, createUniqueId, onCleanup, useContext } from "solid-js";
 import { PoolContext, useApp } from "../context";
+import { t } from "../i18n";
 import { MirrorSwitch } from "../pools/Mirror";
 import { Panel } from "../ui/Sheet";
 import { type DesktopSettings, type NotifyLevel, askShell, isDesktop, onShellEvent } from "./shell";
 
 const LEVELS: [NotifyLevel, string][] = [
-  ["mentions", "Mentions, whispers and announcements"],
-  ["everything", "Every message and file"],
-  ["nothing", "Nothing"],
+  ["mentions", t("Mentions, whispers and pinned messages")],
+  ["everything", t("Every message and file")],
+  ["nothing", t("Nothing")],
 ];
 
 export function DesktopPanel(): JSX.Element {
@@ -39,16 +40,16 @@ export function DesktopPanel(): JSX.Element {
   return (
     <Show when={settings()}>
       <Panel
-        title="Desktop app"
-        about="Closing the window keeps your pool online."
-        action={<button onClick={() => void attempt(askShell("quit", {}))}>Quit Rockpool</button>}
+        title={t("Desktop app")}
+        about={t("Closing the window keeps your pool online.")}
+        action={<button onClick={() => void attempt(askShell("quit", {}))}>{t("Quit Rockpool")}</button>}
       >
-        <Toggle name="autostart" label="Start at login, without a window" />
+        <Toggle name="autostart" label={t("Start at login, without a window")} />
         <Show when={pool}>
           <MirrorSwitch />
         </Show>
         <div class="stack" role="radiogroup" aria-labelledby={group}>
-          <strong id={group}>Notify me of</strong>
+          <strong id={group}>{t("Notify me of")}</strong>
           <For each={LEVELS}>
             {([notify, label]) => (
               <label class="ui-tick">
@@ -63,7 +64,7 @@ export function DesktopPanel(): JSX.Element {
             )}
           </For>
         </div>
-        <Toggle name="previews" label="Show names and text in notifications" />
+        <Toggle name="previews" label={t("Show names and text in notifications")} />
       </Panel>
     </Show>
   );

@@ -3,9 +3,10 @@
 import { type JSX, Show, onCleanup } from "solid-js";
 import { useApp } from "../context";
 import type { Picked } from "../device";
+import { t } from "../i18n";
 import { askShell, isDesktop, onShellEvent } from "./shell";
 
-export const IN_PLACE = "They are not copied, so leave them where they are while they are on offer.";
+export const IN_PLACE = t("They are not copied, so leave them where they are while they are shared.");
 
 type PathPicker = (folder: boolean, to?: string) => Promise<void>;
 
@@ -31,11 +32,11 @@ export function OpenDownload(props: { offer: string; name: string }): JSX.Elemen
   const ask = (kind: "open" | "show_in_folder") => void attempt(askShell(kind, { offer: props.offer }));
   return (
     <Show when={isDesktop}>
-      <button class="primary" aria-label={`Open ${props.name}`} onClick={() => ask("open")}>
-        Open
+      <button class="primary" aria-label={t("Open {name}", { name: props.name })} onClick={() => ask("open")}>
+        {t("Open")}
       </button>
-      <button aria-label={`Show in folder: ${props.name}`} onClick={() => ask("show_in_folder")}>
-        Show in folder
+      <button aria-label={t("Show in folder: {name}", { name: props.name })} onClick={() => ask("show_in_folder")}>
+        {t("Show in folder")}
       </button>
     </Show>
   );

@@ -2,12 +2,13 @@
 
 import type { EnterReply } from "../api";
 import type { Device } from ".";
+import { t } from "../i18n";
 import { Lines } from "./lines";
 import { fileWays } from "./uploads";
 
 const SECRET = "x-rockpool-secret";
-const GONE = 'Rockpool no longer runs on this computer. Run "rockpool web" to start it again.';
-const REFUSED = "Rockpool takes no further page. Close some of its tabs, then load this one again.";
+const GONE = t('Rockpool no longer runs on this computer. Run "rockpool web" to start it again.');
+const REFUSED = t("Rockpool has too many pages open. Close some of its tabs, then load this one again.");
 
 /** Rejects with a sentence for people. */
 export async function connect(): Promise<Device> {

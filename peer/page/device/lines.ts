@@ -2,6 +2,7 @@
 
 import { ApiError, type ControlLine, type ReplyLine, type ServerReplyLine } from "../api";
 import type { Options } from ".";
+import { t } from "../i18n";
 
 type Line = ReplyLine | ServerReplyLine;
 
@@ -26,7 +27,7 @@ export class Lines {
       const id = ++this.#lastId;
       const line = JSON.stringify({ ...fields, id, kind });
       if (new TextEncoder().encode(line).length > LINE_BYTES_MAX) {
-        return reject(new ApiError("limit", "this is too long: send it in parts, or as a file"));
+        return reject(new ApiError("limit", t("this is too long: send it in parts, or as a file")));
       }
       const abort = () => {
         this.send(JSON.stringify({ id, kind: "abort" } satisfies ControlLine));

@@ -2,6 +2,7 @@
 
 import { ApiError, type ServedFile, type UploadLine, type UploadRequest } from "../api";
 import type { Device } from ".";
+import { t } from "../i18n";
 
 /** Files in one request: a browser holds them all open. */
 const BATCH_FILES_MAX = 128;
@@ -61,7 +62,7 @@ export function fileWays(
       }
       throw new ApiError(
         "unavailable",
-        "nothing is shared: a file has changed or can't be read, or rockpool has ended",
+        t("nothing is shared: a file has changed or can't be read, or rockpool has ended"),
       );
     },
 

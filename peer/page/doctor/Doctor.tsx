@@ -3,12 +3,30 @@
 import { For, Show, createResource, onCleanup } from "solid-js";
 import type { Check } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { Loaded, Waiting } from "../ui/Loaded";
 import { capital, sentence } from "../ui/sentence";
 import { Panel, Sheet } from "../ui/Sheet";
 import { checkBrowser } from "./browser";
 
 const TONES = { met: "good", weak: "warn", not_met: "bad", unknown: "muted" };
+const VERDICTS = { met: t("OK"), weak: t("Limited"), not_met: t("Problem"), unknown: t("Unknown") };
+/** By the name of a check. Those of the browser come with a translated name. */
+const NAMES: Record<string, string> = {
+  cluster: t("Server"),
+  room: t("Storage space"),
+  clock: t("Clock"),
+  stun: t("STUN server"),
+  relay: t("Relay"),
+  nat: "NAT",
+  upload: t("Upload speed"),
+  download: t("Download speed"),
+  hashing: t("Hashing speed"),
+  codec: t("Codec"),
+  memory: t("Memory"),
+  disk: t("Disk"),
+  ports: t("Ports"),
+};
 
 export function Doctor() {
   const { device, home } = useApp();
@@ -21,22 +39,24 @@ export function Doctor() {
   return (
     <Sheet>
       <Panel
-        title="Device and network"
-        about="What a pool needs, and how much of it is here."
+        title={t("Device and network")}
+        about={t("What a pool needs, and how much of it is here.")}
         action={
           <button aria-disabled={own.loading} onClick={again}>
-            Check again
+            {t("Check again")}
           </button>
         }
       >
-        <Show when={!own.loading} fallback={<Waiting>Measuring. This takes some seconds…</Waiting>}>
+        <Show when={!own.loading} fallback={<Waiting>{t("Measuring. This takes some seconds…")}</Waiting>}>
           <Loaded from={own} retry={again}>
             {(found) => {
               const fit = () => found().fit && !unfitBrowser();
               return (
                 <>
                   <p class="note" classList={{ bad: !fit() }} role="status">
-                    {fit() ? "This device is fit for a pool." : "This device lacks something that a pool needs."}
+                    {fit()
+                      ? t("This device has everything that a pool needs.")
+                      : t("This device lacks something that a pool needs.")}
                   </p>
                   <Checks all={found().checks} />
                 </>
@@ -45,7 +65,7 @@ export function Doctor() {
           </Loaded>
         </Show>
       </Panel>
-      <Panel title="This browser">
+      <Panel title={t("This browser")}>
         <Checks all={browser.latest ?? []} />
       </Panel>
     </Sheet>
@@ -59,13 +79,17 @@ const Checks = (props: { all: Check[] }) => (
         <li>
           <div class="row">
             <p class="grow">
-              <strong>{check.name === "nat" ? "NAT" : capital(check.name)}:</strong> {check.found}
+              <strong>{NAMES[check.name] ?? capital(check.name)}:</strong> <bdi>{check.found}</bdi>
             </p>
-            <span class={`badge ${TONES[check.verdict]}`}>{check.verdict.replace("_", " ")}</span>
+            <span class={`badge ${TONES[check.verdict]}`}>{VERDICTS[check.verdict]}</span>
           </div>
-          <p class="muted small">{sentence(check.means)}</p>
+          <p class="muted small" dir="auto">
+            {sentence(check.means)}
+          </p>
           <Show when={check.advice}>
-            <p class={`small ${TONES[check.verdict]}`}>{sentence(check.advice)}</p>
+            <p class={`small ${TONES[check.verdict]}`} dir="auto">
+              {sentence(check.advice)}
+            </p>
           </Show>
         </li>
       )}

@@ -1,17 +1,18 @@
 // What only the browser can tell about itself. Nothing here asks for a permission or reaches out.
 
 import type { Check } from "../api";
+import { t } from "../i18n";
 
-const NEWER = "A recent Chromium or Firefox has it";
+const NEWER = t("A recent Chromium or Firefox has it");
 
 type Need = { name: string; means: string; advice: string; grave?: boolean; find(): Promise<[boolean, string]> };
 
-const has = (present: unknown): [boolean, string] => [!!present, present ? "available" : "missing"];
+const has = (present: unknown): [boolean, string] => [!!present, present ? t("available") : t("missing")];
 
 const OF_EVERY_PAGE: Need[] = [
   {
-    name: "live sound",
-    means: "broadcasts are heard and made with the browser's Opus codec",
+    name: t("live sound"),
+    means: t("broadcasts are heard and made with the browser's Opus codec"),
     advice: NEWER,
     async find() {
       const opus = { codec: "opus", sampleRate: 48_000, numberOfChannels: 1 };
@@ -20,9 +21,9 @@ const OF_EVERY_PAGE: Need[] = [
     },
   },
   {
-    name: "microphone",
-    means: "needed only to speak live",
-    advice: "Plug one in, and allow this site to use it",
+    name: t("Microphone"),
+    means: t("needed only to speak live"),
+    advice: t("Plug one in, and allow this site to use it"),
     find: async () => has((await navigator.mediaDevices.enumerateDevices()).some((it) => it.kind === "audioinput")),
   },
 ];
@@ -30,8 +31,8 @@ const OF_EVERY_PAGE: Need[] = [
 const OF_A_TAB: Need[] = [
   {
     name: "WebRTC",
-    means: "all that is said and shared travels by it",
-    advice: "A setting or an extension of this browser has switched it off. Allow it for this site",
+    means: t("all messages and files travel over it"),
+    advice: t("A setting or an extension of this browser has switched it off. Allow it for this site"),
     grave: true,
     async find() {
       new RTCPeerConnection().close();
@@ -39,13 +40,14 @@ const OF_A_TAB: Need[] = [
     },
   },
   {
-    name: "lasting storage",
-    means:
+    name: t("persistent storage"),
+    means: t(
       "unless it has promised not to, a browser may erase your keys and messages when space runs out, and Safari after seven days without a visit",
-    advice: "Install the app, keep your recovery key, or link a second device",
+    ),
+    advice: t("Install the app, keep your recovery key, or link a second device"),
     async find() {
       const promised = await navigator.storage.persisted();
-      return [promised, promised ? "promised" : "not promised"];
+      return [promised, promised ? t("promised") : t("not promised")];
     },
   },
 ];

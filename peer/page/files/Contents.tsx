@@ -1,7 +1,7 @@
 import { For, Show, createSignal } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import type { Allowed, ContentsView, ListView } from "../api";
 import { useApp } from "../context";
+import { bytes, t, tn, tx } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { FileList } from "./FileList";
 import { Name, plain } from "./parts";
@@ -17,7 +17,7 @@ const Names = (props: { list: ListView }) => (
       )}
     </For>
     <Show when={props.list.count > props.list.first.length}>
-      <li class="muted">and {(props.list.count - props.list.first.length).toLocaleString()} more</li>
+      <li class="muted">{t("and {count} more", { count: props.list.count - props.list.first.length })}</li>
     </Show>
   </ul>
 );
@@ -47,38 +47,50 @@ export function Contents(props: {
   return (
     <Dialog title={plain(props.of.name)} onClose={props.onClose}>
       <p class="muted">
-        {counted(props.of.files, "file")}, {bytes(props.of.bytes)}, from <bdi>{props.of.author}</bdi>. Its id is{" "}
-        <code>{props.of.id.slice(0, 12)}</code>.
+        {tx("{files}, {size}, from {author}. Its id is {id}.", {
+          files: tn(props.of.files, "{count} file", "{count} files"),
+          size: bytes(props.of.bytes),
+          author: <bdi>{props.of.author}</bdi>,
+          id: <code>{props.of.id.slice(0, 12)}</code>,
+        })}
       </p>
       <Show when={isListed()} fallback={<Names list={props.of.top} />}>
         <FileList offer={props.of.id} onPick={props.onGet ? (only) => (selection.only = only) : undefined} />
       </Show>
       <Show when={!isListed() && props.of.top.first.join() !== props.of.name}>
-        <button onClick={() => setListed(true)}>{props.onGet ? "Pick files" : "List all files"}</button>
+        <button onClick={() => setListed(true)}>{props.onGet ? t("Pick files") : t("List all files")}</button>
       </Show>
       <Show when={props.onGet}>
         <Choice
           what="hidden"
-          warning="These names begin with a dot: they are not seen, and programs may obey them unasked. They get %2E in place of the dot."
-          label="Keep the hidden names"
+          warning={t(
+            "These names begin with a dot: they are hidden, and programs may act on them without asking. They get %2E in place of the dot.",
+          )}
+          label={t("Keep the hidden names")}
         />
         <Show when={!home().tab}>
-          <Choice what="executable" warning="These are programs. They arrive as plain files." label="Let them be run" />
+          <Choice
+            what="executable"
+            warning={t("These are programs. They arrive as plain files.")}
+            label={t("Let them be run")}
+          />
           <p class="muted small">
-            Into <code>{home().downloads_folder}</code>. Nothing that you wrote or edited is overwritten.
+            {tx("Into {folder}. Nothing that you wrote or edited is overwritten.", {
+              folder: <code>{home().downloads_folder}</code>,
+            })}
           </p>
         </Show>
         <Show when={transfers.hasEarlierDownload(props.of)}>
           <label>
-            <input type="checkbox" onChange={(event) => (selection.replace = event.target.checked)} /> Update my earlier
-            download
+            <input type="checkbox" onChange={(event) => (selection.replace = event.target.checked)} />{" "}
+            {t("Update my earlier download")}
           </label>
         </Show>
         <button
           class="primary"
           onClick={() => props.onGet!(allow, selection.replace || selection.only.length > 0 ? selection : undefined)}
         >
-          Download
+          {t("Download")}
         </button>
       </Show>
     </Dialog>

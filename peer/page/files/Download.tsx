@@ -1,27 +1,32 @@
 import { Show } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import type { ListedDownload } from "../api";
 import { useApp } from "../context";
 import { OpenDownload } from "../desktop/files";
+import { bytes, t, tn, tx } from "../i18n";
 import { plain } from "./parts";
 import { Save } from "./Save";
 import { isUnderWay, useTransfers } from "./transfers";
 
 const STATES = {
-  running: "Downloading",
-  waiting: "Waiting for somebody who has it",
-  stopped: "Paused",
-  failed: "Failed",
-  finished: "Finished",
+  running: t("Downloading"),
+  waiting: t("Waiting for somebody who has it"),
+  stopped: t("Paused"),
+  failed: t("Failed"),
+  finished: t("Finished"),
 };
 
 function figures({ state, done_bytes, total_bytes, bytes_per_second: rate }: ListedDownload) {
   if (state === "finished") return bytes(total_bytes);
-  const done = `${bytes(done_bytes)} of ${bytes(total_bytes)}`;
+  const done = t("{part} of {total}", { part: bytes(done_bytes), total: bytes(total_bytes) });
   if (state !== "running" || !rate) return done;
   const seconds = (total_bytes - done_bytes) / rate;
-  const [left, unit] = seconds < 90 ? [seconds, "s"] : seconds < 5400 ? [seconds / 60, "min"] : [seconds / 3600, "h"];
-  return `${done} · ${bytes(rate)}/s · ${Math.ceil(left)} ${unit} left`;
+  const left =
+    seconds < 90
+      ? t("{count} s left", { count: Math.ceil(seconds) })
+      : seconds < 5400
+        ? t("{count} min left", { count: Math.ceil(seconds / 60) })
+        : t("{count} h left", { count: Math.ceil(seconds / 3600) });
+  return [done, t("{size}/s", { size: bytes(rate) }), left].join(" · ");
 }
 
 /** How a download stands, and what can be done about it. */
@@ -31,7 +36,7 @@ export function Download(props: { of: ListedDownload }) {
   const name = () => plain(props.of.name);
   const isFinished = () => props.of.state === "finished";
   const isFirst = () => transfers.isPreferred(props.of.offer);
-  const deed = () => (isUnderWay(props.of) ? "Pause" : props.of.state === "failed" ? "Retry" : "Resume");
+  const deed = () => (isUnderWay(props.of) ? t("Pause") : props.of.state === "failed" ? t("Retry") : t("Resume"));
 
   function toggle() {
     const { offer, allow, to } = props.of;
@@ -40,9 +45,19 @@ export function Download(props: { of: ListedDownload }) {
 
   async function remove() {
     const { offer, to } = props.of;
-    if (!(await confirm(`Delete ${name()} from ${home().tab ? "this browser" : to}?`, "Delete"))) return;
+    const question = home().tab
+      ? t("Delete {name} from this browser?", { name: name() })
+      : t("Delete {name} from {folder}?", { name: name(), folder: to });
+    if (!(await confirm(question, t("Delete")))) return;
     const spared = (await transfers.remove(offer))?.spared;
-    if (spared) notify(`Left alone: ${counted(spared, "file")} that you moved, changed or had before.`);
+    if (spared)
+      notify(
+        tn(
+          spared,
+          "Left alone: {count} file that you moved, changed or had before.",
+          "Left alone: {count} files that you moved, changed or had before.",
+        ),
+      );
   }
 
   return (
@@ -53,7 +68,10 @@ export function Download(props: { of: ListedDownload }) {
       <p class="small muted">
         <strong classList={{ good: isFinished(), bad: props.of.state === "failed" }}>{STATES[props.of.state]}</strong> ·{" "}
         {figures(props.of)}
-        <Show when={isFinished()}> · in {home().tab ? "this browser's storage" : <code>{props.of.to}</code>}</Show>
+        <Show when={isFinished()}>
+          {" "}
+          · {home().tab ? t("in this browser's storage") : tx("in {folder}", { folder: <code>{props.of.to}</code> })}
+        </Show>
       </p>
       <Show when={props.of.failure}>
         <p class="note bad small" dir="auto">
@@ -74,16 +92,17 @@ export function Download(props: { of: ListedDownload }) {
         </Show>
         <Show when={isUnderWay(props.of)}>
           <button
-            aria-label={`Priority for ${name()}`}
+            aria-label={t("Priority for {name}", { name: name() })}
             aria-pressed={isFirst()}
-            title="Other downloads give way to it"
+            title={t("Other downloads give way to it")}
             onClick={() => transfers.prefer(props.of.offer, !isFirst())}
           >
-            {isFirst() && "✓ "}Priority
+            {isFirst() && "✓ "}
+            {t("Priority")}
           </button>
         </Show>
-        <button class="danger" aria-label={`Delete ${name()}`} onClick={remove}>
-          Delete
+        <button class="danger" aria-label={t("Delete {name}", { name: name() })} onClick={remove}>
+          {t("Delete")}
         </button>
       </div>
     </>

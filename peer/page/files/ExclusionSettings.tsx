@@ -2,6 +2,7 @@
 
 import { type JSX, createUniqueId } from "solid-js";
 import { useApp } from "../context";
+import { t, tx } from "../i18n";
 import { type Entered, Form, Tick, VERBATIM } from "../ui/Form";
 import { excludedPatterns, gitignoreSetting, setExcludedPatterns, setGitignoreSetting } from "./exclusions";
 import { parsePatterns } from "./patterns";
@@ -14,13 +15,13 @@ export function ExclusionSettings(): JSX.Element {
     parsePatterns(patterns);
     setExcludedPatterns(patterns);
     setGitignoreSetting(gitignore ? "on" : "off");
-    notify("The exclusions are saved.");
+    notify(t("The exclusions are saved."));
   }
 
   return (
-    <Form deed="Set exclusions" onSubmit={save}>
+    <Form deed={t("Set exclusions")} onSubmit={save}>
       <div class="field">
-        <label for={id}>Leave out of shared folders</label>
+        <label for={id}>{t("Leave out of shared folders")}</label>
         <textarea
           id={id}
           name="patterns"
@@ -30,12 +31,15 @@ export function ExclusionSettings(): JSX.Element {
           {...VERBATIM}
         />
         <p id={`${id}-hint`} class="muted small">
-          One pattern on each line, such as <code>*.log</code> or <code>build/</code>. A <code>.rockpoolignore</code>{" "}
-          file is always obeyed.
+          {tx("One pattern on each line, such as {code} or {code2}. A {code3} file is always obeyed.", {
+            code: <code>*.log</code>,
+            code2: <code>build/</code>,
+            code3: <code>.rockpoolignore</code>,
+          })}
         </p>
       </div>
       <Tick name="gitignore" checked={gitignoreSetting() === "on"}>
-        Obey .gitignore files, and leave out .git
+        {t("Obey .gitignore files, and leave out .git")}
       </Tick>
     </Form>
   );

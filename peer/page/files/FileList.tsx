@@ -1,9 +1,9 @@
 // The files of an offer, with a filter and a choice of which to download.
 
 import { type JSX, For, Show, createSignal, onCleanup } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import type { OfferedFile } from "../api";
 import { useApp } from "../context";
+import { bytes, t, tn } from "../i18n";
 import { matchesFilter } from "../text/fold";
 import { Name } from "./parts";
 
@@ -42,11 +42,11 @@ export function FileList(props: { offer: string; onPick?: (only: string[]) => vo
     <div class="stack">
       <input
         type="search"
-        aria-label="Filter by path"
-        placeholder="Filter by path"
+        aria-label={t("Filter by path")}
+        placeholder={t("Filter by path")}
         onInput={(event) => setFilter(event.target.value.trim())}
       />
-      <ul class="plain files-tree" aria-label="Files of the offer" tabindex="0">
+      <ul class="plain files-tree" aria-label={t("Shared files and folders")} tabindex="0">
         <For each={matching().slice(0, ROWS_MAX)}>
           {(file) => (
             <li>
@@ -68,10 +68,19 @@ export function FileList(props: { offer: string; onPick?: (only: string[]) => vo
         </For>
       </ul>
       <p class="muted small" role="status">
-        {counted(matching().length, "file")}
-        <Show when={matching().length > ROWS_MAX}>, of which the first {ROWS_MAX} are shown</Show>
+        {matching().length > ROWS_MAX
+          ? tn(
+              matching().length,
+              "{count} file, of which the first {shown} are shown",
+              "{count} files, of which the first {shown} are shown",
+              { shown: ROWS_MAX },
+            )
+          : tn(matching().length, "{count} file", "{count} files")}
         <Show when={picked().length > 0}>
-          . Picked: {counted(picked().length, "file")}, {bytes(picked().reduce((sum, it) => sum + it.bytes, 0))}
+          {". "}
+          {tn(picked().length, "Picked: {count} file, {size}", "Picked: {count} files, {size}", {
+            size: bytes(picked().reduce((sum, it) => sum + it.bytes, 0)),
+          })}
         </Show>
       </p>
     </div>

@@ -1,8 +1,8 @@
 import { For, type JSX, Show, createSignal } from "solid-js";
-import { bytes } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
 import { IN_PLACE } from "../desktop/files";
 import { isDesktop } from "../desktop/shell";
+import { bytes, t } from "../i18n";
 import { matchesFilter } from "../text/fold";
 import { sentence } from "../ui/sentence";
 import { Icon } from "../ui/Icon";
@@ -29,7 +29,7 @@ function Cards<T>(props: { title: string; each: T[]; empty: string; children: (i
         {props.children}
       </For>
       <Show when={props.each.length > shown()}>
-        <button onClick={() => setShown(shown() + LISTED_CARDS)}>Show more</button>
+        <button onClick={() => setShown(shown() + LISTED_CARDS)}>{t("Show more")}</button>
       </Show>
     </section>
   );
@@ -45,7 +45,8 @@ export function Files() {
   const [to, setTo] = createSignal<string>();
   const [sought, setSought] = createSignal("");
   const matches = ({ name }: { name: string }) => matchesFilter(name, sought());
-  const empty = (text: string) => (!transfers.loaded() ? "Loading…" : sought() ? "Nothing has such a name." : text);
+  const empty = (text: string) =>
+    !transfers.loaded() ? t("Loading…") : sought() ? t("Nothing has such a name.") : text;
   // A phone has no room for two lists side by side, so a download shows in its offer's card.
   const isNarrow = createNarrow();
   const downloads = () => transfers.downloads().filter((it) => !isNarrow() || !transfers.offer(it.offer));
@@ -57,37 +58,37 @@ export function Files() {
       <div class="files-share stack" classList={{ "files-whispered": !!to() }}>
         <div class="row">
           <button class="primary" onClick={() => sharing.pick(to())}>
-            <Icon path={ICONS.up} /> Share files
+            <Icon path={ICONS.up} /> {t("Share files")}
           </button>
           <button onClick={() => sharing.pickFolder(to())}>
-            <Icon path={ICONS.folder} /> Share a folder
+            <Icon path={ICONS.folder} /> {t("Share a folder")}
           </button>
-          <select aria-label="For whom" onChange={(event) => setTo(event.target.value || undefined)}>
-            <option value="">with everybody</option>
+          <select aria-label={t("For whom")} onChange={(event) => setTo(event.target.value || undefined)}>
+            <option value="">{t("with everybody")}</option>
             <For each={pool.members().filter((member) => !member.me && member.role !== "banned")}>
               {(member) => (
                 <option value={member.login_name} selected={member.login_name === to()}>
-                  only with {plain(member.display_name)} ({member.login_name})
+                  {t("only with {name} ({login})", { name: plain(member.display_name), login: member.login_name })}
                 </option>
               )}
             </For>
           </select>
         </div>
         <p class="small muted">
-          Or drop files and folders anywhere. They go from device to device, and no server keeps them.{" "}
+          {t("Or drop files and folders anywhere. They go from device to device, and no server keeps them.")}{" "}
           <Show
             when={home().tab}
-            fallback={isDesktop ? IN_PLACE : "This device keeps a copy until you withdraw the offer."}
+            fallback={isDesktop ? IN_PLACE : t("This device keeps a copy until you stop sharing.")}
           >
-            This browser keeps a copy of small offers. Larger ones end when this tab closes.
+            {t("This browser keeps a copy of small files. Larger ones are shared until this tab closes.")}
           </Show>
         </p>
       </div>
       <div class="row">
         <input
           type="search"
-          aria-label="Find a file"
-          placeholder="Find a file"
+          aria-label={t("Find a file")}
+          placeholder={t("Find a file")}
           onInput={(event) => setSought(event.target.value)}
         />
         <label class="small muted">
@@ -96,22 +97,32 @@ export function Files() {
             checked={previews.enabled()}
             onChange={(event) => previews.enable(event.target.checked)}
           />{" "}
-          Show pictures and players (fetches pictures up to {bytes(PREVIEW_BYTES_MAX)})
+          {t("Show pictures and players (fetches pictures up to {size})", { size: bytes(PREVIEW_BYTES_MAX) })}
         </label>
       </div>
       <TransferSettings />
       <Show when={transfers.failure()}>
         <p class="note bad row" role="alert">
-          <span class="grow">These lists may be out of date. {sentence(transfers.failure())}</span>
-          <button onClick={transfers.refresh}>Try again</button>
+          <span class="grow">
+            {t("These lists may be out of date. {reason}", { reason: sentence(transfers.failure()) })}
+          </span>
+          <button onClick={transfers.refresh}>{t("Try again")}</button>
         </p>
       </Show>
       <div class="files-lists">
-        <Cards title="On offer" each={transfers.offers().filter(matches)} empty={empty("Nothing is on offer yet.")}>
+        <Cards
+          title={t("Shared files")}
+          each={transfers.offers().filter(matches)}
+          empty={empty(t("Nothing is shared yet."))}
+        >
           {(offer) => <OfferCard offer={offer} listed withDownload={isNarrow()} />}
         </Cards>
         <Show when={!isNarrow() || downloads().length > 0}>
-          <Cards title="Downloads" each={downloads().filter(matches)} empty={empty("What you download shows here.")}>
+          <Cards
+            title={t("Downloads")}
+            each={downloads().filter(matches)}
+            empty={empty(t("What you download shows here."))}
+          >
             {(download) => (
               <div class="files-card" role="group" aria-label={plain(download.name)}>
                 <strong>

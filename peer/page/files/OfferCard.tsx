@@ -1,7 +1,7 @@
 import { Match, Show, Switch, createSignal, onCleanup } from "solid-js";
-import { bytes, counted, moment } from "../../../proto/pages/format";
 import type { Allowed, ContentsView, OfferView } from "../api";
 import { useApp } from "../context";
+import { bytes, list, moment, t, tn, tx } from "../i18n";
 import { Words } from "../talk/Words";
 import { Icon } from "../ui/Icon";
 import { Contents } from "./Contents";
@@ -58,10 +58,17 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
 
   async function withdraw() {
     const { id } = offer();
-    const fetchers = (await transfers.fetchers(id)).map((it) => plain(`${it.author} on ${it.device}`));
-    const warning = fetchers.length > 0 ? ` That cuts off ${fetchers.join(", ")}.` : "";
-    if (await confirm(`Withdraw ${name()}? Who has downloaded it keeps it.${warning}`, "Withdraw"))
-      transfers.withdraw(id);
+    const fetchers = (await transfers.fetchers(id)).map((it) =>
+      t("{author} on {device}", { author: plain(it.author), device: plain(it.device) }),
+    );
+    const question =
+      fetchers.length > 0
+        ? t("Stop sharing {name}? Those who have downloaded it keep it. That cuts off {names}.", {
+            name: name(),
+            names: list(fetchers),
+          })
+        : t("Stop sharing {name}? Those who have downloaded it keep it.", { name: name() });
+    if (await confirm(question, t("Stop sharing"))) transfers.withdraw(id);
   }
 
   return (
@@ -82,17 +89,17 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
           </strong>
           <p class="small muted">
             {bytes(offer().bytes)}
-            <Show when={offer().files !== 1}> · {counted(offer().files, "file")}</Show>
+            <Show when={offer().files !== 1}> · {tn(offer().files, "{count} file", "{count} files")}</Show>
             <Show when={props.listed}>
               {" "}
               · <bdi>{offer().author}</bdi> · {moment(offer().at_ms)}
             </Show>
             <Show when={offer().whispered_to}>
               {" "}
-              · only for <bdi>{offer().whispered_to}</bdi>
+              · {tx("only for {name}", { name: <bdi>{offer().whispered_to}</bdi> })}
             </Show>
-            <Show when={isGone()}> · no longer on offer</Show>
-            <Show when={canGet() && isAway()}> · nobody who has it is here</Show>
+            <Show when={isGone()}> · {t("no longer shared")}</Show>
+            <Show when={canGet() && isAway()}> · {t("nobody who has it is here")}</Show>
             <Show when={!isGone() && offer().this_device}>
               <Lifetime offer={offer().id} />
             </Show>
@@ -118,21 +125,21 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
         <Match when={looking()}>
           <div class="row small">
             <span class="muted" role="status">
-              Asking what is in it…
+              {t("Asking what is in it…")}
             </span>
-            <button onClick={(event) => (keepFocus(event), looking()?.abort())}>Cancel</button>
+            <button onClick={(event) => (keepFocus(event), looking()?.abort())}>{t("Cancel")}</button>
           </div>
         </Match>
         <Match when={!isGone()}>
           <div class="row small">
             <Switch>
               <Match when={offer().this_device}>
-                <button aria-label={`Withdraw ${name()}`} onClick={withdraw}>
-                  Withdraw
+                <button aria-label={t("Stop sharing {name}", { name: name() })} onClick={withdraw}>
+                  {t("Stop sharing")}
                 </button>
               </Match>
               <Match when={download()}>
-                <span class="badge">In your downloads</span>
+                <span class="badge">{t("In your downloads")}</span>
               </Match>
               {/* Its preview may be the only copy in reach. */}
               <Match when={transfers.isComplete(offer().id) && !transfers.isOffererHere(offer())}>
@@ -141,19 +148,19 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
               <Match when={canGet()}>
                 <button
                   class="primary"
-                  aria-label={`Download ${name()}`}
+                  aria-label={t("Download {name}", { name: name() })}
                   onClick={(event) => (keepFocus(event), begin())}
                 >
-                  <Icon path={ICONS.down} /> Download
+                  <Icon path={ICONS.down} /> {t("Download")}
                 </button>
               </Match>
             </Switch>
             <button
               class="quiet"
-              aria-label={`Contents of ${name()}`}
+              aria-label={t("Contents of {name}", { name: name() })}
               onClick={(event) => (keepFocus(event), look().then(setContents))}
             >
-              Contents
+              {t("Contents")}
             </button>
           </div>
         </Match>

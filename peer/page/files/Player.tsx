@@ -2,8 +2,8 @@
 
 import { type JSX, Show, createSignal } from "solid-js";
 import { Dynamic } from "solid-js/web";
-import { bytes } from "../../../proto/pages/format";
 import type { OfferView } from "../api";
+import { bytes, t } from "../i18n";
 import { Icon } from "../ui/Icon";
 import { sentence } from "../ui/sentence";
 import { createObjectUrls } from "./objectUrls";
@@ -22,7 +22,7 @@ export function Player(props: { offer: OfferView; type: string }): JSX.Element {
   async function load() {
     const [file] = await open(props.offer);
     if (!file.blob && file.bytes > COPIED_BYTES_MAX)
-      throw new Error(`it is over ${bytes(COPIED_BYTES_MAX)}: open the file in a media player`);
+      throw new Error(t("it is over {size}: open the file in a media player", { size: bytes(COPIED_BYTES_MAX) }));
     const blob = await (file.blob?.() ?? (await fetch(await file.url())).blob());
     // The type comes from a fixed list, so that the address never opens as a document.
     setUrl(objectUrl(blob.slice(0, blob.size, props.type)));
@@ -42,8 +42,8 @@ export function Player(props: { offer: OfferView; type: string }): JSX.Element {
       <Show
         when={url()}
         fallback={
-          <button aria-label={`Play ${plain(props.offer.name)}`} disabled={loading()} onClick={play}>
-            <Icon path={ICONS.play} /> {loading() ? "Loading…" : "Play"}
+          <button aria-label={t("Play {name}", { name: plain(props.offer.name) })} disabled={loading()} onClick={play}>
+            <Icon path={ICONS.play} /> {loading() ? t("Loading…") : t("Play")}
           </button>
         }
       >
@@ -54,13 +54,13 @@ export function Player(props: { offer: OfferView; type: string }): JSX.Element {
           controls
           autoplay
           playsinline
-          onError={() => (setUrl(), setFailure("This browser cannot play it. Download it instead."))}
+          onError={() => (setUrl(), setFailure(t("This browser cannot play it. Download it instead.")))}
           // The list takes the arrow keys, which here seek.
           on:keydown={(event: KeyboardEvent) => event.key.match(/^Arrow(Left|Right)$/) && event.stopPropagation()}
         />
       </Show>
       <Show when={failure()}>
-        <p class="small bad" role="alert">
+        <p class="small bad" role="alert" dir="auto">
           {failure()}
         </p>
       </Show>

@@ -3,6 +3,7 @@
 import { For, type JSX, Show, createEffect, createMemo, createSignal, on, onCleanup, onMount } from "solid-js";
 import type { OfferView } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { lazyDialog } from "../ui/lazyDialog";
 import { createObjectUrls } from "./objectUrls";
 import { plain } from "./parts";
@@ -72,7 +73,7 @@ export function Preview(props: { offer: OfferView; asked: boolean }): JSX.Elemen
           {(picture) => (
             <button
               class="files-preview"
-              aria-label={`Enlarge ${plain(picture.name)}`}
+              aria-label={t("Enlarge {name}", { name: plain(picture.name) })}
               onClick={() => setOpened(picture)}
             >
               <img src={picture.url} alt={plain(picture.name)} decoding="async" draggable={false} />

@@ -1,26 +1,27 @@
 // Who fetches one of this device's offers, and who is done.
 
 import { type JSX, Index, Show } from "solid-js";
-import { bytes } from "../../../proto/pages/format";
 import type { UploadView } from "../api";
+import { bytes, t, tx } from "../i18n";
 
-const STATES = { fetching: "is fetching", interrupted: "has stopped", done: "is done" };
+function describe({ author, device, state, sent_bytes }: UploadView["receivers"][number]) {
+  const values = { author: <bdi>{author}</bdi>, device: <bdi>{device}</bdi>, size: bytes(sent_bytes) };
+  if (state === "done") return tx("{author} on {device} is done", values);
+  return state === "fetching"
+    ? tx("{author} on {device} is downloading, {size} sent", values)
+    : tx("{author} on {device} has stopped, {size} sent", values);
+}
 
 export const Receivers = (props: { of: UploadView }): JSX.Element => (
   <>
     <Show when={props.of.paused}>
       <p class="note warn small" dir="auto">
-        On hold: {props.of.paused}
+        {t("On hold: {reason}", { reason: props.of.paused })}
       </p>
     </Show>
-    <ul class="plain small muted" aria-label="Receivers">
-      <Index each={props.of.receivers} fallback={<li>No other device is known to have it yet.</li>}>
-        {(receiver) => (
-          <li>
-            <bdi>{receiver().author}</bdi> on <bdi>{receiver().device}</bdi> {STATES[receiver().state]}
-            <Show when={receiver().state !== "done"}>, {bytes(receiver().sent_bytes)} sent</Show>
-          </li>
-        )}
+    <ul class="plain small muted" aria-label={t("Receivers")}>
+      <Index each={props.of.receivers} fallback={<li>{t("No other device is known to have it yet.")}</li>}>
+        {(receiver) => <li>{describe(receiver())}</li>}
       </Index>
     </ul>
   </>

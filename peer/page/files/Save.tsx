@@ -1,10 +1,10 @@
 // Out of the browser's storage, onto the disk.
 
 import { For, Show, createSignal } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import { ApiError } from "../api";
 import { useApp } from "../context";
 import type { HeldFile } from "../device";
+import { bytes, t, tn } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { Name, plain } from "./parts";
 
@@ -34,7 +34,7 @@ async function newFolder(parent: FileSystemDirectoryHandle, wanted: string) {
 async function write(folder: FileSystemDirectoryHandle, path: string[], blob: Blob) {
   for (const name of path.slice(0, -1)) folder = await folder.getDirectoryHandle(name, { create: true });
   const file = await folder.getFileHandle(path.at(-1)!, { create: true });
-  if ((await file.getFile()).size > 0) throw new Error("two names are one for this disk");
+  if ((await file.getFile()).size > 0) throw new Error(t("this disk does not tell two of the names apart"));
   await blob.stream().pipeTo(await file.createWritable());
 }
 
@@ -49,19 +49,23 @@ export function Save(props: { offer: string; name: string; hidden?: boolean }) {
     const visible = (name: string) => (props.hidden ? name : name.replace(/^\./, "%2E"));
     const paths = files.map(({ path: [top, ...rest] }) => [visible(top), ...rest]);
     const isOne = paths.every((path) => path[0] === paths[0][0]);
-    const folder = await newFolder(parent, isOne ? paths[0][0] : counted(files.length, "file"));
+    const folder = await newFolder(parent, isOne ? paths[0][0] : tn(files.length, "{count} file", "{count} files"));
     const refused: HeldFile[] = [];
     for (const [index, file] of files.entries()) {
-      setProgress(`Saving ${index + 1} of ${files.length}…`);
+      setProgress(t("Saving {part} of {total}…", { part: index + 1, total: files.length }));
       await write(folder, paths[index].slice(isOne ? 1 : 0), await file.blob!()).catch(() => refused.push(file));
     }
-    notify(`Saved ${counted(files.length - refused.length, "file")} in ${plain(folder.name)}.`);
+    notify(
+      tn(files.length - refused.length, "Saved {count} file in {folder}.", "Saved {count} files in {folder}.", {
+        folder: plain(folder.name),
+      }),
+    );
     if (refused.length > 0) setLeft(refused);
   }
 
   async function save() {
     const files = await device.files(props.offer);
-    if (files.length === 0) throw new ApiError("not_found", "there are no files in it");
+    if (files.length === 0) throw new ApiError("not_found", t("there are no files in it"));
     if (files.length === 1) return saveFile(files[0]);
     if (!window.showDirectoryPicker || !files[0].blob) return void setLeft(files);
     const parent = await window
@@ -72,13 +76,18 @@ export function Save(props: { offer: string; name: string; hidden?: boolean }) {
 
   return (
     <>
-      <button class="primary" aria-label={`Save ${props.name}`} disabled={!!progress()} onClick={() => attempt(save())}>
-        {progress() ?? "Save"}
+      <button
+        class="primary"
+        aria-label={t("Save {name}", { name: props.name })}
+        disabled={!!progress()}
+        onClick={() => attempt(save())}
+      >
+        {progress() ?? t("Save")}
       </button>
       <Show when={left()}>
         {(files) => (
           <Dialog title={props.name} onClose={() => setLeft()}>
-            <p class="muted">This browser could not put these into a folder. Save those that you need.</p>
+            <p class="muted">{t("This browser could not put these into a folder. Save those that you need.")}</p>
             <ul class="plain files-names">
               <For each={files().slice(0, shown())}>
                 {(file) => (
@@ -87,15 +96,18 @@ export function Save(props: { offer: string; name: string; hidden?: boolean }) {
                       <Name of={file.path.join("/")} />
                     </span>
                     <span class="muted">{bytes(file.bytes)}</span>
-                    <button aria-label={`Save ${file.path.join("/")}`} onClick={() => attempt(saveFile(file))}>
-                      Save
+                    <button
+                      aria-label={t("Save {path}", { path: file.path.join("/") })}
+                      onClick={() => attempt(saveFile(file))}
+                    >
+                      {t("Save")}
                     </button>
                   </li>
                 )}
               </For>
             </ul>
             <Show when={files().length > shown()}>
-              <button onClick={() => setShown(shown() + LISTED_FILES)}>Show more</button>
+              <button onClick={() => setShown(shown() + LISTED_FILES)}>{t("Show more")}</button>
             </Show>
           </Dialog>
         )}

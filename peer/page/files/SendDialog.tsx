@@ -1,9 +1,9 @@
 // Shows files before they are sent: their pictures, a caption, and what happens to their location data.
 
 import { For, type JSX, Show, createResource, createSignal, onCleanup } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import { usePool } from "../context";
 import type { Picked } from "../device";
+import { bytes, someOf, t, tn } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
 import { cameraFiles, hasCameraPaths, isPictureName } from "./media";
@@ -72,7 +72,7 @@ export function SendDialog(props: Props): JSX.Element {
         <span class="small">
           <Name of={name} />
         </span>
-        <button type="button" aria-label={`Remove ${plain(name)}`} onClick={() => remove(item)}>
+        <button type="button" aria-label={t("Remove {name}", { name: plain(name) })} onClick={() => remove(item)}>
           ✕
         </button>
       </li>
@@ -81,7 +81,11 @@ export function SendDialog(props: Props): JSX.Element {
 
   return (
     <Dialog
-      title={props.to ? `Share with ${props.to} alone` : `Share with ${pool.status().pool}`}
+      title={
+        props.to
+          ? t("Share with {name} alone", { name: props.to })
+          : t("Share with {pool}", { pool: pool.status().pool })
+      }
       onClose={props.onClose}
     >
       <form class="stack" classList={{ "files-whispered": !!props.to }} onSubmit={send}>
@@ -89,54 +93,60 @@ export function SendDialog(props: Props): JSX.Element {
           <For each={tops().slice(0, SHOWN_MAX)}>{tile}</For>
         </ul>
         <Show when={tops().length > SHOWN_MAX}>
-          <p class="muted small">And {tops().length - SHOWN_MAX} more</p>
+          <p class="muted small">{t("And {count} more", { count: tops().length - SHOWN_MAX })}</p>
         </Show>
         <textarea
           autofocus={matchMedia("(pointer: fine)").matches}
           rows="2"
           dir="auto"
-          aria-label="Caption"
+          aria-label={t("Caption")}
           aria-invalid={excess() > 0}
-          placeholder="Add a caption"
+          placeholder={t("Add a caption")}
           onInput={(event) => setCaption(event.target.value)}
           onKeyDown={pressed}
         />
         <Show when={cameraFiles(picked()).length > unchanged().length}>
           <label class="ui-tick">
             <input type="checkbox" checked={strips()} onChange={(event) => setStrips(event.target.checked)} />
-            Remove location and camera data
+            {t("Remove location and camera data")}
           </label>
         </Show>
         <Show when={unchanged().length}>
           <p class="note warn small" role="status">
-            Sent unchanged, with any location data:{" "}
-            <bdi>
-              {unchanged()
-                .slice(0, NAMED_MAX)
-                .map((it) => plain(it.name))
-                .join(", ")}
-            </bdi>
-            {unchanged().length > NAMED_MAX && ` and ${unchanged().length - NAMED_MAX} more`}. It can be removed only
-            from intact JPEG, PNG and WebP pictures.
+            {t(
+              "Sent unchanged, with any location data: {names}. It can be removed only from intact JPEG, PNG and WebP pictures.",
+              {
+                names: someOf(
+                  unchanged()
+                    .slice(0, NAMED_MAX)
+                    .map((it) => plain(it.name)),
+                  unchanged().length,
+                ),
+              },
+            )}
           </p>
         </Show>
         <Show when={isInPlace()}>
           <div class="note warn small stack" role="status">
-            <p>These files are offered where they are: unchanged, with any location data, and without thumbnails.</p>
+            <p>
+              {t(
+                "These files are shared from where they are: unchanged, with any location data, and without thumbnails.",
+              )}
+            </p>
             <button type="button" onClick={() => props.onPickCopies()}>
-              Pick them again, to send cleaned copies
+              {t("Pick them again, to send cleaned copies")}
             </button>
           </div>
         </Show>
         <Show when={!isInPlace() && tops().some((it) => !it.file)}>
-          <p class="note warn small">Files inside folders are sent unchanged, with any location data.</p>
+          <p class="note warn small">{t("Files inside folders are sent unchanged, with any location data.")}</p>
         </Show>
         <div class="row">
           <span class="grow small" classList={{ bad: excess() > 0, muted: excess() <= 0 }} aria-live="polite">
-            {excess() > 0 ? `${counted(excess(), "character")} too many` : size()}
+            {excess() > 0 ? tn(excess(), "{count} character too many", "{count} characters too many") : size()}
           </span>
           <button class="primary" disabled={!maySend()}>
-            Share
+            {t("Share")}
           </button>
         </div>
       </form>

@@ -10,12 +10,12 @@ import {
   onCleanup,
   useContext,
 } from "solid-js";
-import { bytes } from "../../../proto/pages/format";
 import type { Event, Events } from "../api";
 import { useApp, usePool } from "../context";
 import { createPathPicker } from "../desktop/files";
 import { isDraggingPaths } from "../desktop/shell";
 import type { Picked } from "../device";
+import { bytes, t, tx } from "../i18n";
 import { Icon } from "../ui/Icon";
 import { lazyDialog } from "../ui/lazyDialog";
 import { cameraFiles, hasCameraPaths, playableType } from "./media";
@@ -72,8 +72,12 @@ const JobCard = (props: { job: Job }) => (
       <strong class="grow">
         <Name of={props.job.name} />
       </strong>
-      <button class="small" aria-label={`Cancel sharing ${props.job.name}`} onClick={() => props.job.cancel()}>
-        Cancel
+      <button
+        class="small"
+        aria-label={t("Cancel sharing {name}", { name: props.job.name })}
+        onClick={() => props.job.cancel()}
+      >
+        {t("Cancel")}
       </button>
     </div>
     <progress
@@ -84,12 +88,7 @@ const JobCard = (props: { job: Job }) => (
     <p class="small muted">
       {props.job.step().doing}
       <Show when={props.job.step().counts}>
-        {(it) => (
-          <>
-            {" "}
-            · {bytes(it().done_bytes)} of {bytes(it().total_bytes)}
-          </>
-        )}
+        {(it) => <> · {t("{part} of {total}", { part: bytes(it().done_bytes), total: bytes(it().total_bytes) })}</>}
       </Show>
     </p>
   </div>
@@ -113,25 +112,25 @@ export function Sharing(props: ParentProps) {
 
   /** `caption` is given once the dialog has shown the files. */
   function offer({ name, list }: Selection, to?: string, caption?: string) {
-    const [step, setStep] = createSignal<Step>({ doing: "Waiting for its turn" });
+    const [step, setStep] = createSignal<Step>({ doing: t("Waiting for its turn") });
     const stop = new AbortController();
     const forget = () => setJobs((all) => all.filter((it) => it !== job));
     const job: Job = { name, step, cancel: () => (stop.abort(), forget()) };
     function onEvent(event: Event) {
-      if (event.event === "copying") setStep({ doing: "Copying", counts: event });
-      if (event.event === "hashing") setStep({ doing: "Hashing", counts: event });
+      if (event.event === "copying") setStep({ doing: t("Copying"), counts: event });
+      if (event.event === "hashing") setStep({ doing: t("Preparing"), counts: event });
       if (event.event === "warning") notify(event.text);
     }
     async function run() {
       if (stop.signal.aborted) return;
-      setStep({ doing: "Looking for files" });
+      setStep({ doing: t("Looking for files") });
       const picked = await list(stop.signal);
       const photos = cameraFiles(picked);
       if (photos.length && caption === undefined) return void review(picked, to);
       const thumbnails = await makeThumbnails(photos.filter((it) => !playableType(it.name)));
       const preview = caption || thumbnails.length ? { caption: caption ?? "", thumbnails } : undefined;
       await device.offer(picked, { to, preview, onEvent, signal: stop.signal });
-      notify(to ? `On offer to ${to}: ${name}.` : `On offer: ${name}.`);
+      notify(to ? t("Shared with {name}: {name2}.", { name: to, name2: name }) : t("Shared: {name}.", { name }));
     }
     setJobs((all) => [...all, job]);
     queue = queue.then(() => attempt(run())).then(forget);
@@ -168,16 +167,16 @@ export function Sharing(props: ParentProps) {
       <PreviewsContext.Provider value={previews}>
         <SharesContext.Provider value={shares}>{props.children}</SharesContext.Provider>
       </PreviewsContext.Provider>
-      <input ref={files} hidden type="file" multiple aria-label="Share files" onChange={() => take(files)} />
+      <input ref={files} hidden type="file" multiple aria-label={t("Share files")} onChange={() => take(files)} />
       <input
         ref={(input) => ((folder = input).webkitdirectory = true)}
         hidden
         type="file"
-        aria-label="Share a folder"
+        aria-label={t("Share a folder")}
         onChange={() => take(folder)}
       />
       <Show when={jobs().length > 0}>
-        <section class="files-jobs stack" aria-label="Being shared">
+        <section class="files-jobs stack" aria-label={t("Being shared")}>
           <For each={jobs()}>{(job) => <JobCard job={job} />}</For>
         </section>
       </Show>
@@ -196,7 +195,9 @@ export function Sharing(props: ParentProps) {
         <div class="files-drop" classList={{ "files-whispered": !!aimed() }} aria-hidden="true">
           <Icon path={ICONS.up} />
           <p>
-            Drop to share {aimed() ? "only with" : "with everybody in"} <bdi>{aimed() ?? pool.status().pool}</bdi>
+            {aimed()
+              ? tx("Drop to share only with {name}", { name: <bdi>{aimed()}</bdi> })
+              : tx("Drop to share with everybody in {pool}", { pool: <bdi>{pool.status().pool}</bdi> })}
           </p>
         </div>
       </Show>

@@ -1,9 +1,9 @@
 // This device's rate limits, what it leaves out of folders, and the devices whose offers it downloads without asking.
 
 import { type JSX, For, Show, createSignal } from "solid-js";
-import { bytes } from "../../../proto/pages/format";
 import type { TransferSettingsView } from "../api";
 import { useApp, usePool } from "../context";
+import { bytes, t, tx } from "../i18n";
 import { Choice, type Entered, Field, Form, Tick } from "../ui/Form";
 import { ExclusionSettings } from "./ExclusionSettings";
 import { plain } from "./parts";
@@ -28,7 +28,7 @@ export function TransferSettings(): JSX.Element {
   async function limit({ upload, download, relay }: Entered) {
     const limited = await device.ask("limit_rates", { upload: toBytes(upload), download: toBytes(download) });
     setSettings(home().tab ? limited : await device.ask("relay_files", { enabled: !!relay }));
-    notify("The limits are saved.");
+    notify(t("The limits are saved."));
   }
 
   async function accept({ from, size }: Entered) {
@@ -37,21 +37,21 @@ export function TransferSettings(): JSX.Element {
 
   return (
     <details onToggle={(event) => event.currentTarget.open && show(device.ask("transfer_settings", {}))}>
-      <summary>Transfer settings</summary>
+      <summary>{t("Transfer settings")}</summary>
       <Show when={settings()}>
         {(current) => (
           <div class="files-lists">
-            <Form deed="Set limits" onSubmit={limit}>
+            <Form deed={t("Set limits")} onSubmit={limit}>
               <Field
-                label="Upload limit, MB/s"
-                hint="Empty for no limit."
+                label={t("Upload limit, MB/s")}
+                hint={t("Empty for no limit.")}
                 name="upload"
                 required={false}
                 value={toMegabytes(current().upload_bytes_per_second)}
                 {...NUMBER}
               />
               <Field
-                label="Download limit, MB/s"
+                label={t("Download limit, MB/s")}
                 name="download"
                 required={false}
                 value={toMegabytes(current().download_bytes_per_second)}
@@ -59,7 +59,7 @@ export function TransferSettings(): JSX.Element {
               />
               <Show when={!home().tab}>
                 <Tick name="relay" checked={current().relays_files}>
-                  Relay files for members who cannot reach the sender
+                  {t("Relay files for members who cannot reach the sender")}
                 </Tick>
               </Show>
             </Form>
@@ -69,22 +69,36 @@ export function TransferSettings(): JSX.Element {
                 {(it) => (
                   <p class="row small">
                     <span class="grow">
-                      <bdi>{it.author}</bdi> on <bdi>{it.device}</bdi>: up to {bytes(it.max_bytes)}, into{" "}
-                      {home().tab ? "this browser's storage" : <code>{it.to}</code>}
+                      {home().tab
+                        ? tx("{author} on {device}: up to {size}, into this browser's storage", {
+                            author: <bdi>{it.author}</bdi>,
+                            device: <bdi>{it.device}</bdi>,
+                            size: bytes(it.max_bytes),
+                          })
+                        : tx("{author} on {device}: up to {size}, into {name}", {
+                            author: <bdi>{it.author}</bdi>,
+                            device: <bdi>{it.device}</bdi>,
+                            size: bytes(it.max_bytes),
+                            name: <code>{it.to}</code>,
+                          })}
                     </span>
                     <button type="button" onClick={() => show(device.ask("stop_accepting", { from: it.device_id }))}>
-                      Stop accepting
+                      {t("Stop accepting")}
                     </button>
                   </p>
                 )}
               </For>
               <Show
                 when={otherDevices().length > 0}
-                fallback={<p class="muted small">There is no other device to accept offers from.</p>}
+                fallback={<p class="muted small">{t("There is no other device to accept files from.")}</p>}
               >
-                <Form deed="Accept its offers" onSubmit={accept}>
-                  <Choice label="Download without asking from" name="from" among={Object.fromEntries(otherDevices())} />
-                  <Field label="Largest offer, MB" name="size" value="10000" {...NUMBER} />
+                <Form deed={t("Accept its files")} onSubmit={accept}>
+                  <Choice
+                    label={t("Download without asking from")}
+                    name="from"
+                    among={Object.fromEntries(otherDevices())}
+                  />
+                  <Field label={t("Largest download, MB")} name="size" value="10000" {...NUMBER} />
                 </Form>
               </Show>
             </div>

@@ -3,6 +3,7 @@
 import { type JSX, Show, createResource, createSignal } from "solid-js";
 import type { OfferView } from "../api";
 import type { HeldFile } from "../device";
+import { RIGHTWARD, t } from "../i18n";
 import { Words } from "../talk/Words";
 import { Dialog } from "../ui/Dialog";
 import { sentence } from "../ui/sentence";
@@ -36,20 +37,20 @@ export function Viewer(props: { offer: OfferView; small: Picture[]; first: strin
   const step = (by: number) => setName(names().at((names().indexOf(name()) + by) % names().length)!);
 
   function status() {
-    if (failure()) return `Only a small version can be shown. ${failure()}`;
-    if (files() && !file()) return "The offer has no such file.";
-    if (!loaded()) return "Loading the full picture…";
-    return loaded()!.fits ? "" : "This browser cannot show the full picture.";
+    if (failure()) return t("Only a small version can be shown. {reason}", { reason: failure() });
+    if (files() && !file()) return t("That file is not among the shared ones.");
+    if (!loaded()) return t("Loading the full picture…");
+    return loaded()!.fits ? "" : t("This browser cannot show the full picture.");
   }
 
   let touchedAt = 0;
   function swiped({ changedTouches: [touch] }: TouchEvent) {
     const distance = touchedAt - touch.clientX;
     // While zoomed in, a drag pans.
-    if (Math.abs(distance) > SWIPE_PX && visualViewport?.scale === 1) step(Math.sign(distance));
+    if (Math.abs(distance) > SWIPE_PX && visualViewport?.scale === 1) step(Math.sign(distance) * RIGHTWARD);
   }
   function pressed({ key }: KeyboardEvent) {
-    if (key === "ArrowLeft" || key === "ArrowRight") step(key === "ArrowLeft" ? -1 : 1);
+    if (key === "ArrowLeft" || key === "ArrowRight") step(key === "ArrowLeft" ? -RIGHTWARD : RIGHTWARD);
   }
 
   return (
@@ -61,7 +62,7 @@ export function Viewer(props: { offer: OfferView; small: Picture[]; first: strin
           onTouchEnd={swiped}
         >
           <Show when={url()}>
-            <img src={url()} alt={`Shared by ${props.offer.author}`} draggable={false} />
+            <img src={url()} alt={t("Shared by {author}", { author: props.offer.author })} draggable={false} />
           </Show>
         </div>
         <Show when={props.offer.caption}>
@@ -69,18 +70,18 @@ export function Viewer(props: { offer: OfferView; small: Picture[]; first: strin
         </Show>
         <div class="row">
           <Show when={names().length > 1}>
-            <button onClick={() => step(-1)}>Previous</button>
+            <button onClick={() => step(-1)}>{t("Previous")}</button>
             <span aria-live="polite">
-              {names().indexOf(name()) + 1} of {names().length}
+              {t("{part} of {total}", { part: names().indexOf(name()) + 1, total: names().length })}
             </span>
-            <button onClick={() => step(1)}>Next</button>
+            <button onClick={() => step(1)}>{t("Next")}</button>
           </Show>
           <span class="grow small muted" role="status">
             {status()}
           </span>
           <Show when={loaded()?.url}>
             <a class="button" href={loaded()!.url} download={name()}>
-              Save
+              {t("Save")}
             </a>
           </Show>
         </div>

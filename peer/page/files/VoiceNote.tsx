@@ -1,6 +1,7 @@
 // Records a voice note, plays it back, and shares it as a sound file.
 
 import { type JSX, Match, Switch, createSignal, onCleanup } from "solid-js";
+import { t } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { sentence } from "../ui/sentence";
 import { createObjectUrls } from "./objectUrls";
@@ -20,12 +21,12 @@ const twoDigits = (value: number) => `${value}`.padStart(2, "0");
 function fileName(extension: string) {
   const now = new Date();
   const day = [now.getFullYear(), now.getMonth() + 1, now.getDate()].map(twoDigits).join("-");
-  return `Voice note ${day} ${[now.getHours(), now.getMinutes(), now.getSeconds()].map(twoDigits).join(".")}.${extension}`;
+  return `${t("Voice note")} ${day} ${[now.getHours(), now.getMinutes(), now.getSeconds()].map(twoDigits).join(".")}.${extension}`;
 }
 
 function explain(error: Error) {
-  if (error.name === "NotAllowedError") return "Allow the microphone for this site in the browser, and try again.";
-  return error.name === "NotFoundError" ? "This device has no microphone." : sentence(error);
+  if (error.name === "NotAllowedError") return t("Allow the microphone for this site in the browser, and try again.");
+  return error.name === "NotFoundError" ? t("This device has no microphone.") : sentence(error);
 }
 
 export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element {
@@ -38,7 +39,7 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
 
   async function record() {
     const format = FORMATS.find(([type]) => window.MediaRecorder?.isTypeSupported(type));
-    if (!format || !navigator.mediaDevices) throw new Error("this browser cannot record sound");
+    if (!format || !navigator.mediaDevices) throw new Error(t("this browser cannot record sound"));
     const stream = await navigator.mediaDevices.getUserMedia({ audio: true });
     let timer: ReturnType<typeof setInterval> | undefined;
     try {
@@ -55,7 +56,7 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
         250,
       );
       const { data } = await recorded;
-      if (!data.size) throw new Error("nothing was recorded");
+      if (!data.size) throw new Error(t("nothing was recorded"));
       setNote(new File([data], fileName(format[1]), { type: format[0] }));
     } finally {
       clearInterval(timer);
@@ -71,22 +72,25 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
   const focus = (button: HTMLElement) => queueMicrotask(() => button.focus());
 
   return (
-    <Dialog title={props.to ? `Voice note to ${props.to} alone` : "Voice note"} onClose={props.onClose}>
-      <Switch fallback={<p role="status">Waiting for the microphone…</p>}>
+    <Dialog
+      title={props.to ? t("Voice note to {name} alone", { name: props.to }) : t("Voice note")}
+      onClose={props.onClose}
+    >
+      <Switch fallback={<p role="status">{t("Waiting for the microphone…")}</p>}>
         <Match when={failure()}>
-          <p class="note bad" role="alert">
+          <p class="note bad" role="alert" dir="auto">
             {failure()}
           </p>
         </Match>
         <Match when={note()} keyed>
           {(file) => (
             <div class="files-player stack">
-              <audio controls src={objectUrl(file)} aria-label="Your recording" />
+              <audio controls src={objectUrl(file)} aria-label={t("Your recording")} />
               <div class="row">
                 <button ref={focus} class="primary" onClick={() => send(file)}>
-                  Send voice note
+                  {t("Send voice note")}
                 </button>
-                <button onClick={() => props.onClose()}>Discard</button>
+                <button onClick={() => props.onClose()}>{t("Discard")}</button>
               </div>
             </div>
           )}
@@ -94,10 +98,10 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
         <Match when={seconds() !== undefined}>
           <div class="row">
             <p class="grow files-recording" role="timer">
-              Recording {Math.floor(seconds()! / 60)}:{twoDigits(seconds()! % 60)}
+              {t("Recording {time}", { time: `${Math.floor(seconds()! / 60)}:${twoDigits(seconds()! % 60)}` })}
             </p>
             <button ref={focus} class="primary" onClick={() => stopped.abort()}>
-              Stop
+              {t("Stop")}
             </button>
           </div>
         </Match>

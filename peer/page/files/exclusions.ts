@@ -2,6 +2,7 @@
 
 import { ApiError } from "../api";
 import type { Picked } from "../device";
+import { t } from "../i18n";
 import { remembered } from "../ui/remembered";
 import { type Pattern, matches, parsePatterns } from "./patterns";
 
@@ -12,7 +13,7 @@ export const [gitignoreSetting, setGitignoreSetting] = remembered("gitignore");
 
 /** Reads UTF-8 or UTF-16, with or without a byte order mark. */
 async function readText(file: File) {
-  if (file.size > IGNORE_FILE_BYTES_MAX) throw new Error("it is larger than 1 MiB");
+  if (file.size > IGNORE_FILE_BYTES_MAX) throw new Error(t("it is larger than 1 MiB"));
   const bytes = new Uint8Array(await file.arrayBuffer());
   const isLittleEndian = (bytes[0] === 0xff && bytes[1] === 0xfe) || bytes[1] === 0;
   const isBigEndian = (bytes[0] === 0xfe && bytes[1] === 0xff) || bytes[0] === 0;
@@ -40,7 +41,13 @@ export class Exclusions {
         const patterns = file ? parsePatterns(await readText(file)) : [];
         if (file) inherited = inherited.concat(patterns.map((pattern) => [folder.length, pattern]));
       } catch (error) {
-        throw new ApiError("invalid", `nothing is shared: ${[...folder, name].join("/")}: ${(error as Error).message}`);
+        throw new ApiError(
+          "invalid",
+          t("nothing is shared: {path}: {reason}", {
+            path: [...folder, name].join("/"),
+            reason: (error as Error).message,
+          }),
+        );
       }
     }
     return new Exclusions(this.own, this.obeysGit, inherited);

@@ -1,10 +1,10 @@
 // Gets the files of an offer that somebody wants to see or hear now.
 
 import { onCleanup } from "solid-js";
-import { bytes } from "../../../proto/pages/format";
 import type { OfferView } from "../api";
 import { useApp } from "../context";
 import type { HeldFile } from "../device";
+import { bytes, t } from "../i18n";
 import { OPENED_BYTES_MAX, usePreviews } from "./previews";
 import { useTransfers } from "./transfers";
 
@@ -15,9 +15,10 @@ export function createOpener(): (offer: OfferView) => Promise<HeldFile[]> {
   onCleanup(() => gone.abort());
   return async (offer) => {
     if (!offer.this_device && !transfers.isComplete(offer.id)) {
-      if (transfers.download(offer.id)) throw new Error("its download has not finished");
-      if (offer.bytes > OPENED_BYTES_MAX) throw new Error(`it is over ${bytes(OPENED_BYTES_MAX)}: download it first`);
-      if (!offer.seeders && !transfers.isOffererHere(offer)) throw new Error("nobody who has it is here");
+      if (transfers.download(offer.id)) throw new Error(t("its download has not finished"));
+      if (offer.bytes > OPENED_BYTES_MAX)
+        throw new Error(t("it is over {size}: download it first", { size: bytes(OPENED_BYTES_MAX) }));
+      if (!offer.seeders && !transfers.isOffererHere(offer)) throw new Error(t("nobody who has it is here"));
       await previews.open(offer, gone.signal);
     }
     return device.files(offer.id);

@@ -2,6 +2,7 @@
 // of a daemon cannot call before it has walked a folder.
 
 import { ApiError } from "../api";
+import { t } from "../i18n";
 
 const PATTERN_CHARS_MAX = 4096;
 
@@ -29,7 +30,10 @@ function takeClass(rest: string[], pattern: string): Step<string> {
   const isNegated = ["!", "^"].includes(rest[0]);
   const end = rest.indexOf("]", isNegated ? 2 : 1);
   if (end < 0) {
-    throw new ApiError("invalid", `the pattern "${pattern}" has a [ without a ]; write \\[ for the character itself`);
+    throw new ApiError(
+      "invalid",
+      t('the pattern "{pattern}" has a [ without a ]; write \\[ for the character itself', { pattern }),
+    );
   }
   const listed = rest.splice(0, end + 1).slice(isNegated ? 1 : 0, -1);
   const code = (character: string) => character.codePointAt(0) ?? 0;
@@ -58,7 +62,7 @@ function parseName(name: string, pattern: string): Step<string> {
 /** Returns nothing for an empty pattern, and throws an `ApiError` for a bad one. */
 function parsePattern(text: string): Pattern | undefined {
   if (text.length > PATTERN_CHARS_MAX) {
-    throw new ApiError("invalid", `a pattern is longer than ${PATTERN_CHARS_MAX} characters`);
+    throw new ApiError("invalid", t("a pattern is longer than {limit} characters", { limit: PATTERN_CHARS_MAX }));
   }
   const rest = text.replace(/^!/, "");
   const names = rest.split("/");
@@ -79,7 +83,10 @@ export function parsePatterns(text: string): Pattern[] {
     try {
       return line.startsWith("#") ? [] : (parsePattern(line) ?? []);
     } catch (error) {
-      throw new ApiError("invalid", `line ${index + 1}: ${(error as Error).message}`);
+      throw new ApiError(
+        "invalid",
+        t("line {number}: {reason}", { number: index + 1, reason: (error as Error).message }),
+      );
     }
   });
 }

@@ -2,6 +2,7 @@
 
 import { ApiError } from "../api";
 import type { Picked } from "../device";
+import { t, tn } from "../i18n";
 import { Exclusions, withoutExcluded } from "./exclusions";
 
 /** As `FILES_PER_OFFER_MAX`: nobody waits for the walk of a whole disk to hear that it is too much. */
@@ -11,7 +12,7 @@ const VISITED_AT_ONCE = 100;
 /** What is to be shared, under a name that is known before its folders were read. */
 export type Selection = { name: string; list(signal: AbortSignal): Promise<Picked[]> };
 
-const nameOf = (tops: string[]) => (tops.length === 1 ? tops[0] : `${tops.length} items`);
+const nameOf = (tops: string[]) => (tops.length === 1 ? tops[0] : tn(tops.length, "{count} item", "{count} items"));
 
 export const listed = (picked: Picked[]): Selection => ({
   name: nameOf([...new Set(picked.map(({ path }) => path[0]))]),
@@ -40,11 +41,14 @@ async function walk(tops: (FileSystemEntry | File)[], signal: AbortSignal): Prom
   const picked: Picked[] = [];
   async function visit(entry: FileSystemEntry | File, above: string[], outside: Exclusions): Promise<unknown> {
     if (signal.aborted) throw new ApiError("cancelled", "stopped");
-    if (picked.length >= ITEMS_MAX) throw new ApiError("limit", `more than ${ITEMS_MAX} files: share them in parts`);
+    if (picked.length >= ITEMS_MAX)
+      throw new ApiError("limit", t("more than {limit} files: share them in parts", { limit: ITEMS_MAX }));
     const path = [...above, entry.name];
     const read = <T>(begin: (done: (value: T) => void, failed: () => void) => void) =>
       new Promise<T>((resolve, reject) =>
-        begin(resolve, () => reject(new ApiError("disk", `nothing is shared: ${path.join("/")} can't be read`))),
+        begin(resolve, () =>
+          reject(new ApiError("disk", t("nothing is shared: {path} can't be read", { path: path.join("/") }))),
+        ),
       );
     if (entry instanceof File) return picked.push({ path, file: entry });
     if (entry.isFile) {

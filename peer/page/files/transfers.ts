@@ -4,6 +4,7 @@ import { createContext, createMemo, createSignal, onCleanup, useContext } from "
 import { createStore, reconcile } from "solid-js/store";
 import type { Allowed, ListedDownload, OfferView, UploadView } from "../api";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { createOfferHistory } from "./history";
 
 /** No event says that a download has ended which a command or another page began. */
@@ -118,7 +119,7 @@ export function createTransfers() {
         ? device.ask("get_selected", { offer, to, allow, ...selection })
         : device.ask("get", { offer, to, allow });
       const got = request.then(
-        () => notify(`${name} has arrived.`),
+        () => notify(t("{name} has arrived.", { name })),
         // It goes on when its pool is opened again.
         (error) => (open && error.code !== "unavailable" ? Promise.reject(error) : undefined),
       );

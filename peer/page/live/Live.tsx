@@ -1,9 +1,9 @@
 // The section: the broadcast that is on, or how to begin one.
 
 import { Match, Show, Switch } from "solid-js";
-import { bytes, counted, moment } from "../../../proto/pages/format";
 import type { LiveView } from "../api";
 import { useApp, usePool } from "../context";
+import { bytes, moment, t, tn, tx } from "../i18n";
 import { Icon } from "../ui/Icon";
 import { GoLive } from "./GoLive";
 import { ICONS } from "./icons";
@@ -18,11 +18,12 @@ export function Live() {
         <Match when={stage.live()}>{(live) => <Broadcast live={live()} />}</Match>
         <Match when={!pool.status().may_broadcast}>
           <div class="empty stack">
-            <h2>Nobody is live</h2>
-            <p>When somebody is, you can tune in from anywhere in the pool.</p>
+            <h2>{t("Nobody is live")}</h2>
+            <p>{t("When somebody is, you can tune in from anywhere in the pool.")}</p>
             <p>
-              Only those who may announce may broadcast. An owner can change that under{" "}
-              <a href="#/settings">Settings</a>.
+              {tx("Only those who may pin messages may broadcast. An owner can change that under {link}.", {
+                link: <a href="#/settings">{t("Settings")}</a>,
+              })}
             </p>
           </div>
         </Match>
@@ -35,9 +36,13 @@ function Broadcast(props: { live: LiveView }) {
   const [app, stage] = [useApp(), useStage()];
   const own = () => props.live.speaker.this_device;
   const caption = () => {
-    if (own() && !stage.speaking()) return "Another page or a command on this device is broadcasting.";
-    if (props.live.pictures) return "Waiting for a picture…";
-    return own() ? (stage.muted() ? "You are muted." : "The pool can hear you.") : "It plays on in the other sections.";
+    if (own() && !stage.speaking()) return t("Another page or a command on this device is broadcasting.");
+    if (props.live.pictures) return t("Waiting for a picture…");
+    return own()
+      ? stage.muted()
+        ? t("You are muted.")
+        : t("The pool can hear you.")
+      : t("It plays on in the other sections.");
   };
   return (
     <>
@@ -50,13 +55,17 @@ function Broadcast(props: { live: LiveView }) {
             </div>
             <Show when={!own() && !stage.listening()} fallback={<p class="muted">{caption()}</p>}>
               <button class="primary" onClick={() => stage.setListening(true)}>
-                {props.live.pictures ? "Watch" : "Listen"}
+                {props.live.pictures ? t("Watch") : t("Listen")}
               </button>
             </Show>
           </div>
         }
       >
-        <div class="live-screen" role="img" aria-label={`Live picture from ${props.live.speaker.author}`}>
+        <div
+          class="live-screen"
+          role="img"
+          aria-label={t("Live picture from {author}", { author: props.live.speaker.author })}
+        >
           {stage.canvas}
         </div>
       </Show>
@@ -64,20 +73,28 @@ function Broadcast(props: { live: LiveView }) {
       <div class="row">
         <div class="live-about">
           <h2>
-            <bdi>{props.live.title || "Broadcast"}</bdi>
+            <bdi>{props.live.title || t("Broadcast")}</bdi>
           </h2>
           <p class="muted small">
-            <bdi>{props.live.speaker.author}</bdi> on <bdi>{props.live.speaker.device}</bdi>, since{" "}
-            {moment(props.live.since_ms)}
+            {tx("{author} on {device}, since {time}", {
+              author: <bdi>{props.live.speaker.author}</bdi>,
+              device: <bdi>{props.live.speaker.device}</bdi>,
+              time: moment(props.live.since_ms),
+            })}
           </p>
           <p class="muted small" hidden={!props.live.frames}>
-            {counted(props.live.frames, "frame")} · {props.live.lost_frames.toLocaleString()}{" "}
-            {own() ? "left out" : "lost"} · {bytes(props.live.sent_bytes)} {own() ? "uploaded" : "passed on"}
+            {own()
+              ? t("{size} uploaded", { size: bytes(props.live.sent_bytes) })
+              : t("{size} shared with other listeners", { size: bytes(props.live.sent_bytes) })}
+            <Show when={props.live.lost_frames}>
+              {" "}
+              · {tn(props.live.lost_frames, "{count} frame dropped", "{count} frames dropped")}
+            </Show>
           </p>
         </div>
         <Show when={!own() && stage.listening() && props.live.sound}>
           <label class="row small">
-            Volume
+            {t("Volume")}
             <input
               type="range"
               max="1"
@@ -88,7 +105,7 @@ function Broadcast(props: { live: LiveView }) {
           </label>
         </Show>
         <Show when={stage.hasPicture() && document.fullscreenEnabled}>
-          <button onClick={() => app.attempt(stage.canvas.requestFullscreen())}>Full screen</button>
+          <button onClick={() => app.attempt(stage.canvas.requestFullscreen())}>{t("Full screen")}</button>
         </Show>
       </div>
     </>

@@ -1,6 +1,7 @@
 // What is there of a broadcast in every section.
 
 import { type ParentProps, Show } from "solid-js";
+import { t } from "../i18n";
 import { StageContext, createStage, useStage } from "./state";
 import "./live.css";
 
@@ -14,33 +15,33 @@ export function LiveBar() {
   return (
     <Show when={stage.live()}>
       {(live) => (
-        <section class="live-bar" aria-label="Broadcast">
-          <span class="badge bad">{live().speaker.this_device ? "On air" : "Live"}</span>
+        <section class="live-bar" aria-label={t("Broadcast")}>
+          <span class="badge bad">{live().speaker.this_device ? t("On air") : t("Live")}</span>
           <a class="grow" href="#/live">
-            <bdi>{live().speaker.this_device ? "You" : live().speaker.author}</bdi>
+            <bdi>{live().speaker.this_device ? t("You") : live().speaker.author}</bdi>
             <Show when={live().title}>
               {" · "}
               <bdi>{live().title}</bdi>
             </Show>
           </a>
           <Show when={stage.plays() && live().sound}>
-            <meter aria-label="Sound level" value={stage.level()} />
+            <meter aria-label={t("Sound level")} value={stage.level()} />
           </Show>
           <Show when={stage.speaking() && live().sound}>
             <button aria-pressed={stage.muted()} onClick={() => stage.setMuted(!stage.muted())}>
-              Mute
+              {t("Mute")}
             </button>
           </Show>
           <Show
             when={!live().speaker.this_device}
             fallback={
-              <button class="danger" aria-label="End broadcast" onClick={stage.stop}>
-                End
+              <button class="danger" aria-label={t("End broadcast")} onClick={stage.stop}>
+                {t("End")}
               </button>
             }
           >
             <button classList={{ primary: !stage.listening() }} onClick={() => stage.setListening(!stage.listening())}>
-              {stage.listening() ? "Tune out" : "Tune in"}
+              {stage.listening() ? t("Tune out") : t("Tune in")}
             </button>
           </Show>
         </section>

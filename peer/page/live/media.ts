@@ -1,5 +1,7 @@
 // What speaking and listening share: bounds, what this browser can do, and bytes in lines.
 
+import { t } from "../i18n";
+
 /** As in proto/src/limits.rs. */
 export const PICTURE_BYTES_MAX = 256 * 1024;
 export const TITLE_CHARS_MAX = 80;
@@ -9,19 +11,26 @@ export type SourceKind = "microphone" | "camera" | "screen" | "file";
 /** Why this browser can't do that, if it can't. */
 export function lacks(what: SourceKind | "encoder" | "decoder"): string | undefined {
   const devices = navigator.mediaDevices as Partial<MediaDevices> | undefined;
-  const noCodec = (deed: string) =>
-    `This browser cannot ${deed} sound: it lacks WebCodecs. Chrome, Edge and Firefox on a computer can. Pictures work.`;
+
   switch (what) {
     case "decoder":
-      return "AudioDecoder" in window ? undefined : noCodec("play live");
+      return "AudioDecoder" in window
+        ? undefined
+        : t(
+            "This browser cannot play live sound: it lacks WebCodecs. Chrome, Edge and Firefox on a computer can. Pictures work.",
+          );
     case "encoder":
-      return "AudioEncoder" in window ? undefined : noCodec("broadcast");
+      return "AudioEncoder" in window
+        ? undefined
+        : t(
+            "This browser cannot broadcast sound: it lacks WebCodecs. Chrome, Edge and Firefox on a computer can. Pictures work.",
+          );
     case "microphone":
       return lacks("encoder") ?? lacks("camera");
     case "camera":
-      return devices?.getUserMedia ? undefined : "This browser gives pages no microphone or camera.";
+      return devices?.getUserMedia ? undefined : t("This browser gives pages no microphone or camera.");
     case "screen":
-      return devices?.getDisplayMedia ? undefined : "This browser cannot share its screen.";
+      return devices?.getDisplayMedia ? undefined : t("This browser cannot share its screen.");
   }
 }
 

@@ -1,9 +1,11 @@
 // What can be broadcast: a microphone, a camera, a screen, a file. Each is let go of when its broadcast ends.
 
 import { isDesktop } from "../desktop/shell";
+import { t } from "../i18n";
 import { type SourceKind, lacks } from "./media";
 
 export type Choice = { kind: SourceKind; file?: File; microphone: boolean };
+type Input = Exclude<SourceKind, "file">;
 
 export interface Source {
   sounds: (MediaStream | HTMLMediaElement)[];
@@ -27,7 +29,7 @@ export function until(signal: AbortSignal, release: () => unknown) {
 export async function openSource({ kind, file, microphone }: Choice, life: AbortController): Promise<Source> {
   const hasEncoder = !lacks("encoder");
   const source: Source = { sounds: [], music: kind === "file", sideMax: kind === "screen" ? 1600 : 640 };
-  const take = async (what: string, asked: Promise<MediaStream>) => {
+  const take = async (what: Input, asked: Promise<MediaStream>) => {
     const stream = await asked.catch((error) => Promise.reject(new Error(refusal(what, error))));
     until(life.signal, () => stream.getTracks().forEach((track) => track.stop()));
     for (const track of stream.getTracks()) track.onended = () => life.abort();
@@ -55,7 +57,8 @@ async function openFile(file: File, source: Source, life: AbortController) {
   until(life.signal, () => URL.revokeObjectURL(url));
   await new Promise((loaded, failed) => {
     element.onload = element.onloadedmetadata = loaded;
-    element.onerror = () => failed(new Error("This browser cannot play that file. Choose sound, a film or a picture."));
+    element.onerror = () =>
+      failed(new Error(t("This browser cannot play that file. Choose sound, a film or a picture.")));
     element.src = url;
   });
   if (element instanceof HTMLImageElement) return void Object.assign(source, { picture: element, sideMax: 1600 });
@@ -69,11 +72,13 @@ async function openFile(file: File, source: Source, life: AbortController) {
   source.player = element;
 }
 
-function refusal(what: string, { name }: DOMException): string {
-  if (name === "NotFoundError") return `No ${what} was found. Connect one, or choose something else.`;
-  if (name !== "NotAllowedError") return `The ${what} cannot be used just now. Another program may have it.`;
-  if (isDesktop && what !== "screen") return `This page may not use the ${what}. Try again, and choose Allow.`;
-  return what === "screen"
-    ? "No screen was shared."
-    : `This page may not use the ${what}. Allow it beside the address, and try again.`;
+function refusal(what: Input, { name }: DOMException): string {
+  const input = { microphone: t("microphone"), camera: t("camera"), screen: t("screen") }[what];
+  if (name === "NotFoundError") return t("No {input} was found. Connect one, or choose something else.", { input });
+  if (name !== "NotAllowedError")
+    return t("The {input} cannot be used just now. Another program may have it.", { input });
+  if (what === "screen") return t("No screen was shared.");
+  return isDesktop
+    ? t("This page may not use the {input}. Try again, and choose Allow.", { input })
+    : t("This page may not use the {input}. Allow it beside the address, and try again.", { input });
 }

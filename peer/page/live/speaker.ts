@@ -2,6 +2,7 @@
 
 import type { LiveView } from "../api";
 import type { Device } from "../device";
+import { t } from "../i18n";
 import { type Monitor, PICTURE_BYTES_MAX, levelOf, toBase64 } from "./media";
 import { type Choice, type Source, openSource, until } from "./sources";
 import tapUrl from "./tap.worklet.js?url";
@@ -85,7 +86,7 @@ async function encodeSound(
   until(signal, () => context.close());
   const shape = { sampleRate: context.sampleRate, numberOfChannels: source.music ? 2 : 1 };
   const config = { codec: "opus", bitrate: bitrateOf(source), ...shape };
-  if (!(await AudioEncoder.isConfigSupported(config)).supported) throw new Error("This browser cannot encode Opus.");
+  if (!(await AudioEncoder.isConfigSupported(config)).supported) throw new Error(t("This browser cannot encode Opus."));
   await context.audioWorklet.addModule(tapUrl);
   let [heardUs, sentUs] = [0, 0];
   const encoder = new AudioEncoder({
@@ -159,7 +160,7 @@ async function encodePictures(
     );
     const worker = (timer ??= new Worker(new URL("./timer.worker.ts", import.meta.url), { type: "module" }));
     await new Promise((due, failed) => {
-      [worker.onmessage, worker.onerror] = [due, () => failed(new Error("the page could not load its timer"))];
+      [worker.onmessage, worker.onerror] = [due, () => failed(new Error(t("the page could not load its timer")))];
       worker.postMessage(taken + pause - performance.now());
     });
   }

@@ -3,6 +3,7 @@
 import { batch, createContext, createEffect, createMemo, createSignal, on, onCleanup, useContext } from "solid-js";
 import type { Event } from "../api";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { remembered } from "../ui/remembered";
 import { type Monitor, lacks } from "./media";
 import { SoundPlayer, projector } from "./player";
@@ -41,10 +42,13 @@ export function createStage() {
   pool.on("live_started", (it) => {
     // After an outage a broadcast may come back, and is then played without another click. No other one is.
     batch(() => (setLive(it), it.since_ms === cutOff || setListening(false)));
-    if (!it.speaker.this_device) app.notify(`${it.speaker.author} is live.`);
+    if (!it.speaker.this_device) app.notify(t("{author} is live.", { author: it.speaker.author }));
   });
   pool.on("live_ended", ({ trouble }) => {
-    if (listening()) app.notify(trouble ? `The broadcast was cut off: ${trouble}.` : "The broadcast has ended.");
+    if (listening())
+      app.notify(
+        trouble ? t("The broadcast was cut off: {reason}.", { reason: trouble }) : t("The broadcast has ended."),
+      );
     cutOff = live()?.since_ms ?? cutOff;
     batch(() => (setLive(null), trouble || setListening(false)));
   });

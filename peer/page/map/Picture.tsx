@@ -1,6 +1,6 @@
 import { Index, Show, createMemo } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import type { MapView } from "../api";
+import { bytes, t, tn } from "../i18n";
 import { layout } from "./layout";
 import type { Traffic } from "./traffic";
 
@@ -43,7 +43,10 @@ export function Picture(props: {
       class="map-picture"
       viewBox={props.map.devices.length > 2 ? "-270 -255 540 535" : "-270 -70 540 160"}
       role="img"
-      aria-label={`${counted(props.map.devices.length, "device")} and ${counted(props.map.links.length, "link")}, as the table lists them`}
+      aria-label={t("{devices} and {links}, as the table lists them", {
+        devices: tn(props.map.devices.length, "{count} device", "{count} devices"),
+        links: tn(props.map.links.length, "{count} link", "{count} links"),
+      })}
     >
       <path class="map-planned" d={lines(props.map.links)} />
       <path class="map-chosen" d={lines(props.map.links.filter((ends) => ends.includes(chosen())))} />
@@ -64,7 +67,7 @@ export function Picture(props: {
             transform={`translate(${point(index).x} ${point(index).y})`}
             onClick={() => props.onChoose(device().device_id)}
           >
-            <title>{`${device().author} on ${device().device}`}</title>
+            <title>{t("{author} on {device}", { author: device().author, device: device().device })}</title>
             <circle r={drawn().dot} />
             <Show when={drawn().dot >= LETTERED_RADIUS_MIN}>
               <text font-size={`${drawn().dot}`}>{[...device().author][0]}</text>
@@ -76,14 +79,14 @@ export function Picture(props: {
         <Index each={named()}>
           {(it) => (
             <text x={point(it()[0]).x} y={point(it()[0]).y + drawn().dot + 15}>
-              {it()[1].this_device ? "You" : short(it()[1].author)}
+              {it()[1].this_device ? t("You") : short(it()[1].author)}
             </text>
           )}
         </Index>
         <Index each={own().filter(({ rate }) => isSmall() && rate >= BUSY_RATE)}>
           {(link) => (
             <text x={(point(0).x + point(link().to).x) / 2} y={(point(0).y + point(link().to).y) / 2 - 14}>
-              {bytes(link().rate)}/s
+              {t("{size}/s", { size: bytes(link().rate) })}
             </text>
           )}
         </Index>

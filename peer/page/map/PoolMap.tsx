@@ -1,14 +1,14 @@
 import { For, Index, Show, createMemo, createSignal, onCleanup } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import type { MapView } from "../api";
 import { useApp } from "../context";
+import { bytes, t, tn } from "../i18n";
 import { sentence } from "../ui/sentence";
 import { Picture } from "./Picture";
 import { type Traffic, traffic } from "./traffic";
 import "./map.css";
 
 const LOOK_EVERY_MS = 1000;
-const WAYS = { direct: "Direct", reflexive: "Through routers", relayed: "By a relay" };
+const WAYS = { direct: t("Direct"), reflexive: t("Through routers"), relayed: t("By a relay") };
 
 type Sample = { map: MapView; traffic: Map<string, Traffic>; at_ms: number };
 
@@ -38,10 +38,10 @@ export function PoolMap() {
     <div class="map stack">
       <Show when={failure()}>
         <p class="note bad" role="alert">
-          The map stands still. {sentence(failure())}
+          {t("The map is not being updated. {reason}", { reason: sentence(failure()) })}
         </p>
       </Show>
-      <Show when={sample()} fallback={<p class="empty">Drawing the pool…</p>}>
+      <Show when={sample()} fallback={<p class="empty">{t("Drawing the pool…")}</p>}>
         {(sample) => <Drawn map={sample().map} traffic={sample().traffic} />}
       </Show>
     </div>
@@ -49,10 +49,10 @@ export function PoolMap() {
 }
 
 function shape({ devices }: MapView) {
-  if (devices.length === 1) return "Nobody else is here. Devices show as they open the pool.";
+  if (devices.length === 1) return t("Nobody else is here. Devices show as they open the pool.");
   return devices.some(({ place }) => place)
-    ? "Devices sit in a tree, three to a panel, and pass messages on. Choose one to see its links."
-    : "In a small pool every device links to every other.";
+    ? t("Devices are arranged in a tree, in groups of three, and pass messages on. Choose one to see its links.")
+    : t("In a small pool every device links to every other.");
 }
 
 function Drawn(props: Omit<Sample, "at_ms">) {
@@ -73,23 +73,23 @@ function Drawn(props: Omit<Sample, "at_ms">) {
 
   return (
     <>
-      <h2>{counted(props.map.devices.length, "device")} here</h2>
+      <h2>{tn(props.map.devices.length, "{count} device here", "{count} devices here")}</h2>
       <p class="muted">{shape(props.map)}</p>
       <figure class="card">
         <Picture map={props.map} traffic={props.traffic} chosen={chosen()} onChoose={choose} />
         <figcaption class="map-legend row small muted">
           <For each={Object.entries(WAYS)}>{([way, words]) => <span class={`map-${way}`}>{words}</span>}</For>
-          <span class="map-planned">Planned</span>
+          <span class="map-planned">{t("Planned")}</span>
         </figcaption>
       </figure>
       <div class="card map-table small">
-        <table aria-label="Devices and their links">
+        <table aria-label={t("Devices and their links")}>
           <thead>
             <tr>
-              <th scope="col">Device</th>
-              <th scope="col">Links to</th>
-              <th scope="col">From here</th>
-              <th scope="col">Rates</th>
+              <th scope="col">{t("Device")}</th>
+              <th scope="col">{t("Links to")}</th>
+              <th scope="col">{t("From here")}</th>
+              <th scope="col">{t("Rates")}</th>
             </tr>
           </thead>
           <tbody>
@@ -108,10 +108,7 @@ function Drawn(props: Omit<Sample, "at_ms">) {
                       <bdi>{row().device}</bdi>
                       <Show when={row().place}>
                         {(it) => (
-                          <>
-                            {" "}
-                            · panel {it().panel.join(".")}, seat {it().seat}
-                          </>
+                          <> · {t("group {path}, position {seat}", { path: it().panel.join("."), seat: it().seat })}</>
                         )}
                       </Show>
                     </p>
@@ -131,17 +128,17 @@ function Drawn(props: Omit<Sample, "at_ms">) {
                       when={row().link}
                       fallback={
                         row().this_device
-                          ? "This device"
+                          ? t("This device")
                           : row().beside.includes(0)
-                            ? "Connecting…"
-                            : "By way of others"
+                            ? t("Connecting…")
+                            : t("By way of others")
                       }
                     >
                       {(link) => (
                         <>
                           {WAYS[link().way]}, {link().over}
                           <p class="muted">
-                            {link().address} {link().why}
+                            <bdi dir="ltr">{link().address}</bdi> <bdi>{link().why}</bdi>
                           </p>
                         </>
                       )}
@@ -151,8 +148,8 @@ function Drawn(props: Omit<Sample, "at_ms">) {
                     <Show when={row().link}>
                       {(link) => (
                         <>
-                          <p>{bytes(link().down)}/s in</p>
-                          <p>{bytes(link().up)}/s out</p>
+                          <p>{t("{size}/s in", { size: bytes(link().down) })}</p>
+                          <p>{t("{size}/s out", { size: bytes(link().up) })}</p>
                         </>
                       )}
                     </Show>

@@ -1,4 +1,5 @@
 import { For, type JSX, Match, Show, Switch } from "solid-js";
+import { t } from "../i18n";
 import { Panel } from "../ui/Sheet";
 import * as settings from "./settings";
 
@@ -13,27 +14,27 @@ const Permission = () => (
   <Switch>
     <Match when={settings.permission() === "default"}>
       <p class="note row">
-        <span class="grow">The browser has not allowed notifications yet.</span>
+        <span class="grow">{t("The browser has not allowed notifications yet.")}</span>
         <button class="primary" onClick={settings.enableNotifications}>
-          Allow notifications
+          {t("Allow notifications")}
         </button>
       </p>
     </Match>
     <Match when={settings.permission() === "denied"}>
-      <p class="note warn">The browser blocks notifications from this site. Allow them in its site settings.</p>
+      <p class="note warn">{t("The browser blocks notifications from this site. Allow them in its site settings.")}</p>
     </Match>
     <Match when={settings.permission() === "unsupported"}>
-      <p class="note warn">This browser shows no notifications. On an iPhone or iPad, install the app first.</p>
+      <p class="note warn">{t("This browser shows no notifications. On an iPhone or iPad, install the app first.")}</p>
     </Match>
   </Switch>
 );
 
 export const NotificationSettings = (): JSX.Element => (
-  <Panel title="Notifications" about="For the open pool, on this device.">
-    <Show when={!settings.isDesktopApp()} fallback={<p>The desktop app shows notifications by itself.</p>}>
+  <Panel title={t("Notifications")} about={t("For the open pool, on this device.")}>
+    <Show when={!settings.isDesktopApp()} fallback={<p>{t("The desktop app shows notifications by itself.")}</p>}>
       <Permission />
       <label class="field">
-        Notify me of
+        {t("Notify me of")}
         <select onChange={(event) => settings.setLevel(event.target.value)}>
           <For each={Object.entries(settings.LEVELS)}>
             {([value, words]) => (
@@ -44,8 +45,8 @@ export const NotificationSettings = (): JSX.Element => (
           </For>
         </select>
       </label>
-      <Toggle label="Play a sound" isOn={settings.playsSound()} set={settings.setPlaysSound} />
-      <Toggle label="Show names and text" isOn={settings.showsText()} set={settings.setShowsText} />
+      <Toggle label={t("Play a sound")} isOn={settings.playsSound()} set={settings.setPlaysSound} />
+      <Toggle label={t("Show names and text")} isOn={settings.showsText()} set={settings.setShowsText} />
     </Show>
   </Panel>
 );

@@ -2,12 +2,13 @@
 
 import { type JSX, Show, createSignal, onMount } from "solid-js";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { Panel } from "../ui/Sheet";
 import { enableNotifications, permission } from "./settings";
 
-const ABOUT =
-  "While the app is closed, the server can tell this browser that something waits. " +
-  "Your browser's push service learns when, but not what or from whom.";
+const ABOUT = t(
+  "While the app is closed, the server can tell this browser that something waits. Your browser's push service learns when, but not what or from whom.",
+);
 
 /** Returns the browser's push manager, if it has one. It waits for a service worker, which only a tab installs. */
 async function findPushManager(): Promise<PushManager | undefined> {
@@ -35,7 +36,7 @@ export function Push(): JSX.Element {
     // Safari asks only within the click, so this comes before any request.
     await enableNotifications();
     if (permission() !== "granted") {
-      notify("Notifications are blocked. Allow them in this site's settings, and try again.");
+      notify(t("Notifications are blocked. Allow them in this site's settings, and try again."));
       return;
     }
     const applicationServerKey = await device.ask("push_key", {});
@@ -64,9 +65,11 @@ export function Push(): JSX.Element {
     <Show when={manager()}>
       {(found) => (
         <Panel
-          title="Push notifications"
+          title={t("Push notifications")}
           about={ABOUT}
-          action={<button onClick={() => toggle(found())}>{subscription() ? "Turn push off" : "Turn push on"}</button>}
+          action={
+            <button onClick={() => toggle(found())}>{subscription() ? t("Turn push off") : t("Turn push on")}</button>
+          }
         />
       )}
     </Show>

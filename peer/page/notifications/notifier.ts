@@ -3,6 +3,8 @@
 import { type Accessor, createComputed, createEffect, onCleanup } from "solid-js";
 import type { DeviceView } from "../api";
 import type { Pool } from "../context";
+import { t } from "../i18n";
+import { msg } from "../i18n/msg";
 import { ownerOf } from "../shell/follow";
 import { plainText } from "../talk/lazyMarkdown";
 import { hasTouchKeyboard } from "../ui/screen";
@@ -18,15 +20,15 @@ const AGE_MS_MAX = 24 * 3_600_000;
 const UNREAD_MAX = 999;
 const BODY_CHARS_MAX = 200;
 
-const VERBS = {
-  message: "wrote",
-  mention: "mentioned you",
-  whisper: "whispered to you",
-  announcement: "made an announcement",
-  file: "shared a file",
+const TITLES = {
+  message: msg("{author} wrote in {pool}"),
+  mention: msg("{author} mentioned you in {pool}"),
+  whisper: msg("{author} whispered to you in {pool}"),
+  announcement: msg("{author} pinned a message in {pool}"),
+  file: msg("{author} shared a file in {pool}"),
 };
 type Sender = DeviceView & { muted: boolean };
-type Unread = { kind: keyof typeof VERBS; author: string; text: string; isFileName: boolean };
+type Unread = { kind: keyof typeof TITLES; author: string; text: string; isFileName: boolean };
 
 /** Removes control characters and direction overrides, which would reorder the rest of a notification. */
 function singleLine(text: string) {
@@ -35,12 +37,12 @@ function singleLine(text: string) {
 }
 
 function describe(all: Unread[], poolName: string) {
-  if (!showsText()) return { title: "Rockpool", body: "You have new messages." };
+  if (!showsText()) return { title: "Rockpool", body: t("You have new messages.") };
   const { kind, author, text, isFileName } =
     all.findLast((it) => it.kind !== "message" && it.kind !== "file") ?? all.at(-1)!;
-  const more = all.length > 1 ? `\n+${all.length - 1} more` : "";
+  const more = all.length > 1 ? `\n${t("+{count} more", { count: all.length - 1 })}` : "";
   return {
-    title: singleLine(`${author} ${VERBS[kind]} in ${poolName}`),
+    title: t(TITLES[kind], { author: singleLine(author), pool: singleLine(poolName) }),
     body: singleLine(isFileName ? text : plainText(text)) + more,
   };
 }

@@ -1,9 +1,14 @@
 // This browser's notification settings and permission.
 
 import { createSignal } from "solid-js";
+import { t } from "../i18n";
 import { remembered } from "../ui/remembered";
 
-export const LEVELS = { important: "Mentions, whispers and announcements", all: "Every message", off: "Nothing" };
+export const LEVELS = {
+  important: t("Mentions, whispers and pinned messages"),
+  all: t("Every message"),
+  off: t("Nothing"),
+};
 export type Level = keyof typeof LEVELS;
 
 const [storedLevel, setLevel] = remembered("notifications.level");

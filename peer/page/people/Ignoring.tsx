@@ -1,6 +1,7 @@
 // The controls for blocking, muting and moderation.
 
 import { For, type JSX, Show } from "solid-js";
+import { t } from "../i18n";
 import { Panel } from "../ui/Sheet";
 import { showWhispers } from "../talk/state";
 import { createModeration } from "./moderation";
@@ -10,12 +11,12 @@ export function PersonalActions(props: { login: string }): JSX.Element {
   const moderation = createModeration();
   return (
     <div class="row">
-      <button onClick={() => showWhispers(props.login)}>Whisper</button>
+      <button onClick={() => showWhispers(props.login)}>{t("Whisper")}</button>
       <button onClick={() => moderation.toggleMute(props.login)}>
-        {moderation.isMuted(props.login) ? "Unmute" : "Mute"}
+        {moderation.isMuted(props.login) ? t("Unmute") : t("Mute")}
       </button>
       <button onClick={() => moderation.toggleBlock(props.login)}>
-        {moderation.isBlocked(props.login) ? "Unblock" : "Block"}
+        {moderation.isBlocked(props.login) ? t("Unblock") : t("Block")}
       </button>
     </div>
   );
@@ -27,20 +28,20 @@ export function IgnoredPeople(): JSX.Element {
   const people = () => [...new Set([...(moderation.view()?.blocked ?? []), ...(moderation.view()?.muted ?? [])])];
   return (
     <Show when={people().length}>
-      <Panel title="Blocked and muted" about="On this device, in all your pools.">
+      <Panel title={t("Blocked and muted")} about={t("On this device, in all your pools.")}>
         <ul class="ui-list">
           <For each={people()}>
             {(login) => (
               <li class="row">
                 <bdi class="grow">@{login}</bdi>
                 <Show when={moderation.isMuted(login)}>
-                  <button aria-label={`Unmute ${login}`} onClick={() => moderation.toggleMute(login)}>
-                    Unmute
+                  <button aria-label={t("Unmute {login}", { login })} onClick={() => moderation.toggleMute(login)}>
+                    {t("Unmute")}
                   </button>
                 </Show>
                 <Show when={moderation.isBlocked(login)}>
-                  <button aria-label={`Unblock ${login}`} onClick={() => moderation.toggleBlock(login)}>
-                    Unblock
+                  <button aria-label={t("Unblock {login}", { login })} onClick={() => moderation.toggleBlock(login)}>
+                    {t("Unblock")}
                   </button>
                 </Show>
               </li>
@@ -58,16 +59,16 @@ export function ModerationSetting(): JSX.Element {
   return (
     <Show when={moderation.view()}>
       <Panel
-        title="Moderation"
+        title={t("Moderation")}
         about={
           isOn()
-            ? "On: owners and admins can delete messages and files of lower roles without a vote."
-            : "Off: deleting somebody else's message takes a vote."
+            ? t("On: owners and admins can delete messages and files of lower roles without a vote.")
+            : t("Off: deleting somebody else's message takes a vote.")
         }
         action={
           <Show when={rank() === RANK.owner}>
             <button onClick={() => moderation.change({ what: "admins_delete", on: !isOn() })}>
-              {isOn() ? "Turn moderation off" : "Turn moderation on"}
+              {isOn() ? t("Turn moderation off") : t("Turn moderation on")}
             </button>
           </Show>
         }

@@ -1,5 +1,6 @@
 // Who belongs to the pool, and who is here.
 
+import { t } from "../i18n";
 import { matchesFilter } from "../text/fold";
 import "./people.css";
 import { For, Show, createMemo, createResource, createSignal } from "solid-js";
@@ -33,20 +34,22 @@ export function People() {
       .map((it) => it.account_id);
   const count = () => {
     const belonging = pool.members().filter((it) => RANK[it.role] > 0);
-    return belonging.length ? `${belonging.filter(isHere).length} of ${belonging.length} here now.` : "";
+    return belonging.length
+      ? t("{part} of {total} online.", { part: belonging.filter(isHere).length, total: belonging.length })
+      : "";
   };
 
   return (
     <Sheet>
       <Panel
-        title="Members"
+        title={t("Members")}
         about={count()}
         action={
           <Show when={wanted() || byId().size > MEMBERS_UNSEARCHED_MAX}>
             <input
               type="search"
-              aria-label="Find a member"
-              placeholder="Find a member"
+              aria-label={t("Find a member")}
+              placeholder={t("Find a member")}
               onInput={(event) => setWanted(event.target.value)}
             />
           </Show>
@@ -54,7 +57,7 @@ export function People() {
       >
         <Show when={byId().size} fallback={<Loaded from={asked} retry={askAgain} children={() => null} />}>
           <ul class="ui-list">
-            <For each={listed()} fallback={<li class="muted">Nobody is called that.</li>}>
+            <For each={listed()} fallback={<li class="muted">{t("Nobody is called that.")}</li>}>
               {(id) => {
                 const member = createMemo<MemberView>((last) => byId().get(id) ?? last!);
                 return <Person member={member()} here={isHere(member())} onReport={askReports} />;

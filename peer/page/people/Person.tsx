@@ -3,6 +3,7 @@
 import { Index, Show, createSignal } from "solid-js";
 import type { MemberView, MotionText, RoleName } from "../api";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { Choice, Form } from "../ui/Form";
 import { Icon } from "../ui/Icon";
 import { Opens } from "../ui/Sheet";
@@ -12,11 +13,12 @@ import { reach } from "./presence";
 import { ReportForm } from "./Reports";
 import { RANK, useRank } from "./roles";
 import { Words } from "./Words";
+import { ROLE_NAMES } from "./roles";
 
 const ROLES: Record<RoleName, string> = {
-  member: "Member: talks and shares",
-  admin: "Admin: also removes members",
-  owner: "Owner: also sets rules and roles",
+  member: t("Member: talks and shares"),
+  admin: t("Admin: also removes members"),
+  owner: t("Owner: also sets rules and roles"),
 };
 
 export function Person(props: { member: MemberView; here: boolean; onReport(): void }) {
@@ -31,29 +33,33 @@ export function Person(props: { member: MemberView; here: boolean; onReport(): v
             <bdi class="people-name">{props.member.display_name}</bdi>
             <Show when={props.member.role !== "member"}>
               <span class="badge" classList={{ bad: RANK[props.member.role] === 0 }}>
-                {props.member.role}
+                {ROLE_NAMES[props.member.role]}
               </span>
             </Show>
             <Show when={props.member.standing === "verified"}>
-              <span class="badge good">verified</span>
+              <span class="badge good">{t("verified")}</span>
             </Show>
             <Show when={props.member.standing === "changed"}>
-              <span class="badge bad">key changed</span>
+              <span class="badge bad">{t("key changed")}</span>
             </Show>
           </span>
           <span class="muted small">
             @<bdi>{props.member.login_name}</bdi>
-            {props.member.me && " (you)"}
+            {props.member.me && ` ${t("(you)")}`}
           </span>
         </span>
-        <span class={`people-presence small ${props.here ? "good" : "muted"}`}>{props.here ? "here" : "away"}</span>
+        <span class={`people-presence small ${props.here ? "good" : "muted"}`}>
+          {props.here ? t("online") : t("offline")}
+        </span>
         <Icon path={open() ? "M6 15l6-6 6 6" : "M6 9l6 6 6-6"} />
       </button>
       <Show when={open()}>
         <div class="people-more stack">
           <Show when={props.member.role === "unsigned"}>
             <p class="note warn">
-              They belong by the cluster's word alone, and are shown nothing. They may not have finished joining.
+              {t(
+                "Only the server says that they are a member, so they are shown nothing. They may not have finished joining.",
+              )}
             </p>
           </Show>
           <Index each={props.member.devices}>
@@ -66,7 +72,7 @@ export function Person(props: { member: MemberView; here: boolean; onReport(): v
                   </p>
                 </div>
                 <Show when={!props.member.me}>
-                  <Opens button="Report" title="Report this device" class="quiet muted">
+                  <Opens button={t("Report")} title={t("Report this device")} class="quiet muted">
                     {(close) => <ReportForm device={device().device_id} onDone={() => (close(), props.onReport())} />}
                   </Opens>
                 </Show>
@@ -96,7 +102,9 @@ function Deeds(props: { member: MemberView }) {
   async function propose(motion: MotionText) {
     const { outcome } = await device.ask("propose", { motion });
     notify(
-      outcome === "passed" ? "Your vote was enough: it has passed." : "Proposed. The members decide, under Votes.",
+      outcome === "passed"
+        ? t("Your vote was enough: it has passed.")
+        : t("Proposed. The members decide, under Votes."),
     );
   }
   async function giveRole(role: RoleName) {
@@ -105,44 +113,50 @@ function Deeds(props: { member: MemberView }) {
     await pool.refreshMembers();
   }
   async function remove() {
-    const question = `Remove @${person()}? Their devices are cut off at once, and coming back takes a new invite.`;
-    if (await confirm(question, "Remove")) await device.ask("remove_member", whom()).then(pool.refreshMembers);
+    const question = t("Remove @{login}? Their devices are cut off at once, and coming back takes a new invite.", {
+      login: person(),
+    });
+    if (await confirm(question, t("Remove"))) await device.ask("remove_member", whom()).then(pool.refreshMembers);
   }
   async function ban() {
-    const question = `Ask the members to ban @${person()}? Everybody sees that you did, and more than half must agree.`;
-    if (await confirm(question, "Propose")) await propose({ ban: { person: person() } });
+    const question = t("Ask the members to ban @{login}? Everybody sees that you did, and more than half must agree.", {
+      login: person(),
+    });
+    if (await confirm(question, t("Propose"))) await propose({ ban: { person: person() } });
   }
 
   return (
     <div class="row">
       <Show when={!props.member.me && props.member.standing}>
-        <Opens button="Compare words">{(close) => <Words member={props.member} onDone={close} />}</Opens>
+        <Opens button={t("Compare words")}>{(close) => <Words member={props.member} onDone={close} />}</Opens>
       </Show>
       <Show when={mine() >= RANK.member}>
         <Show when={theirs() >= RANK.member}>
-          <Opens button={decidesRole() ? "Change role" : "Propose a role"}>
+          <Opens button={decidesRole() ? t("Change role") : t("Propose a role")}>
             {(close) => (
               <Form
-                deed={decidesRole() ? "Change it" : "Propose"}
+                deed={decidesRole() ? t("Change it") : t("Propose")}
                 onSubmit={({ role }) => giveRole(role as RoleName).then(close)}
               >
-                <Choice label={`New role of @${person()}`} name="role" among={otherRoles()} />
-                <p class="muted small">No owner can take that role from another; only a vote can.</p>
+                <Choice label={t("New role of @{login}", { login: person() })} name="role" among={otherRoles()} />
+                <p class="muted small">{t("No owner can take that role from another; only a vote can.")}</p>
               </Form>
             )}
           </Opens>
         </Show>
         <Show when={props.member.role === "banned"}>
-          <button onClick={() => attempt(propose({ pardon: { person: person() } }))}>Propose a pardon</button>
+          <button onClick={() => attempt(propose({ pardon: { person: person() } }))}>
+            {t("Propose to end the ban")}
+          </button>
         </Show>
         <Show when={!props.member.me && theirs() >= RANK.guest}>
           <button class="danger" onClick={() => attempt(ban())}>
-            Propose a ban
+            {t("Propose a ban")}
           </button>
         </Show>
         <Show when={mine() > Math.max(theirs(), RANK.member) && props.member.role !== "banned"}>
           <button class="danger" onClick={() => attempt(remove())}>
-            Remove
+            {t("Remove")}
           </button>
         </Show>
       </Show>

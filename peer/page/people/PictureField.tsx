@@ -2,6 +2,7 @@
 
 import { type JSX, Show } from "solid-js";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { PICTURE_BYTES_MAX } from "../shell/limits";
 import { Avatar } from "../ui/Avatar";
 import { toBase64 } from "../ui/base64";
@@ -13,7 +14,7 @@ const QUALITIES = [0.85, 0.7, 0.5, 0.3, 0.1];
 /** Draws the middle of an image on a small square, and returns that as a JPEG in base64. Only the pixels are kept. */
 async function reencode(file: File): Promise<string> {
   const image = await createImageBitmap(file).catch(() => {
-    throw new Error("This browser cannot read that file as a picture. Choose a JPEG or a PNG.");
+    throw new Error(t("This browser cannot read that file as a picture. Choose a JPEG or a PNG."));
   });
   const canvas = Object.assign(document.createElement("canvas"), { width: SIDE_PX, height: SIDE_PX });
   const context = canvas.getContext("2d")!;
@@ -28,7 +29,7 @@ async function reencode(file: File): Promise<string> {
     const jpeg = await new Promise<Blob | null>((done) => canvas.toBlob(done, "image/jpeg", quality));
     if (jpeg && jpeg.size <= PICTURE_BYTES_MAX) return toBase64(await jpeg.arrayBuffer());
   }
-  throw new Error("This picture could not be made small enough. Choose another.");
+  throw new Error(t("This picture could not be made small enough. Choose another."));
 }
 
 export function PictureField(props: { of: "account" | "pool"; id: string; name: string }): JSX.Element {
@@ -39,7 +40,7 @@ export function PictureField(props: { of: "account" | "pool"; id: string; name: 
     const jpeg = file ? await reencode(file) : null;
     await app.device.ask("set_picture", { pool: props.of === "pool" ? props.id : null, jpeg });
     refreshPictures();
-    app.notify(file ? "The picture is set." : "The picture is removed.");
+    app.notify(file ? t("The picture is set.") : t("The picture is removed."));
   }
   function chosen() {
     const file = input.files?.item(0);
@@ -50,13 +51,13 @@ export function PictureField(props: { of: "account" | "pool"; id: string; name: 
     <div class="field">
       <div class="row">
         <Avatar name={props.name} id={props.id} picture={picture()} />
-        <button onClick={() => input.click()}>Choose a picture</button>
+        <button onClick={() => input.click()}>{t("Choose a picture")}</button>
         <Show when={picture()}>
-          <button onClick={() => void app.attempt(set())}>Remove the picture</button>
+          <button onClick={() => void app.attempt(set())}>{t("Remove the picture")}</button>
         </Show>
       </div>
       <input ref={(it) => (input = it)} type="file" accept="image/*" hidden onChange={chosen} />
-      <p class="muted small">Like the name, the picture is stored on the cluster, whose operator can see it.</p>
+      <p class="muted small">{t("Like the name, the picture is stored on the server, whose operator can see it.")}</p>
     </div>
   );
 }

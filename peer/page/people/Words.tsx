@@ -1,6 +1,7 @@
 import { For, createResource } from "solid-js";
 import type { MemberView } from "../api";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { Form } from "../ui/Form";
 import { Loaded } from "../ui/Loaded";
 import { Qr } from "../ui/Qr";
@@ -17,13 +18,13 @@ export function Words(props: { member: MemberView; onDone(): void }) {
       .then(pool.refreshMembers)
       .then(props.onDone);
   async function compare(scanned: string, shown: { qr: string; key: string }) {
-    if (scanned !== shown.qr) throw new Error("That code differs from yours. Is it the one that they show for you?");
+    if (scanned !== shown.qr) throw new Error(t("That code differs from yours. Is it the one that they show for you?"));
     await verify(shown.key);
   }
   const list = (title: string, all: string[]) => (
     <div class="field">
       <h3>{title}</h3>
-      <ol class="people-words" aria-label={title} translate="no">
+      <ol class="people-words" aria-label={title} translate="no" dir="ltr">
         <For each={all}>{(word) => <li>{word}</li>}</For>
       </ol>
     </div>
@@ -31,16 +32,18 @@ export function Words(props: { member: MemberView; onDone(): void }) {
   return (
     <Loaded from={words} retry={refetch}>
       {(words) => (
-        <Form deed="They are the same" onSubmit={() => verify(words().key)}>
-          <p>Meet or call, and both open this for each other. If you see the same words, nobody is between you.</p>
-          {list("Your words", words().mine)}
-          {list(`Words of @${props.member.login_name}`, words().theirs)}
+        <Form deed={t("They are the same")} onSubmit={() => verify(words().key)}>
+          <p>
+            {t("Meet or call, and both open this for each other. If you see the same words, nobody is between you.")}
+          </p>
+          {list(t("Your words"), words().mine)}
+          {list(t("Words of @{login}", { login: props.member.login_name }), words().theirs)}
           <details class="people-code">
-            <summary>As a QR code</summary>
-            <Qr text={words().qr} label="Both keys as a QR code" />
+            <summary>{t("As a QR code")}</summary>
+            <Qr text={words().qr} label={t("Both keys as a QR code")} />
           </details>
           <Scanner onText={(text) => attempt(compare(text, words()))} />
-          <p class="muted small">If they differ, this member is not who you think. Tell the pool's owner.</p>
+          <p class="muted small">{t("If they differ, this member is not who you think. Tell the pool's owner.")}</p>
         </Form>
       )}
     </Loaded>

@@ -2,6 +2,7 @@
 
 import type { ModerationRequest, ModerationView } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { createFollowed } from "../talk/lists";
 
 export interface Moderation {
@@ -30,8 +31,11 @@ export function createModeration(): Moderation {
     toggleMute: (person) => change({ what: "mute", person, on: !isMuted(person) }),
     async toggleBlock(person) {
       const on = !isBlocked(person);
-      const question = `Block @${person}? This device hides their messages, whispers and files in all pools. They are not told, and still see what you write to a pool. Undo it under People.`;
-      if (!on || (await confirm(question, "Block"))) await change({ what: "block", person, on });
+      const question = t(
+        "Block @{login}? This device hides their messages, whispers and files in all pools. They are not told, and still see what you write to a pool. Undo it under People.",
+        { login: person },
+      );
+      if (!on || (await confirm(question, t("Block")))) await change({ what: "block", person, on });
     },
   };
 }

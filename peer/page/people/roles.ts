@@ -2,6 +2,7 @@
 
 import type { MemberView } from "../api";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 
 export const RANK: Record<MemberView["role"], number> = {
   banned: 0,
@@ -10,6 +11,15 @@ export const RANK: Record<MemberView["role"], number> = {
   member: 2,
   admin: 3,
   owner: 4,
+};
+
+export const ROLE_NAMES: Record<MemberView["role"], string> = {
+  banned: t("banned"),
+  unsigned: t("unconfirmed"),
+  guest: t("guest"),
+  member: t("member"),
+  admin: t("admin"),
+  owner: t("owner"),
 };
 
 /** One's own rank in the open pool; as last known, while the cluster has not told the members. */

@@ -4,6 +4,7 @@ import { Show } from "solid-js";
 import { InviteField } from "../account/fields";
 import type { KnownPool } from "../api";
 import { useApp } from "../context";
+import { t, tx } from "../i18n";
 import { holdInvite, invite } from "../shell/route";
 import { Dialog } from "../ui/Dialog";
 import { type Entered, Field, Form, Tick } from "../ui/Form";
@@ -23,14 +24,20 @@ export function AddPool(props: Props) {
   return (
     <>
       <Show when={!home().account?.guest}>
-        <Form deed="Create pool" onSubmit={create}>
-          <Field label="Pool name" name="name" autocomplete="off" dir="auto" placeholder="Family, Band, Summer trip…" />
-          <Tick name="mailbox">Let the server hold messages, encrypted, for members who are offline</Tick>
+        <Form deed={t("Create pool")} onSubmit={create}>
+          <Field
+            label={t("Pool name")}
+            name="name"
+            autocomplete="off"
+            dir="auto"
+            placeholder={t("Family, Band, Summer trip…")}
+          />
+          <Tick name="mailbox">{t("Let the server hold messages, encrypted, for members who are offline")}</Tick>
         </Form>
-        <p class="shell-or muted small">or</p>
+        <p class="shell-or muted small">{t("or")}</p>
       </Show>
       <Form
-        deed="Join pool"
+        deed={t("Join pool")}
         onSubmit={({ invite }) => device.ask("join_pool", { invite: invite.trim() }).then(props.onPool)}
       >
         <InviteField />
@@ -51,21 +58,23 @@ export function HeldInvite(props: Props) {
   return (
     <Show when={invite()} keyed>
       {(code) => (
-        <Dialog title="You are invited" onClose={() => holdInvite(undefined)}>
+        <Dialog title={t("You are invited")} onClose={() => holdInvite(undefined)}>
           <Show when={!check()}>
-            <Waiting>Checking the invite…</Waiting>
+            <Waiting>{t("Checking the invite…")}</Waiting>
           </Show>
           <Show when={check()?.problem}>
-            <p class="note bad" role="alert">
+            <p class="note bad" role="alert" dir="auto">
               {check()?.problem}
             </p>
           </Show>
           <Show when={check() && !check()?.problem}>
-            <Form deed="Join" onSubmit={() => join(code)}>
+            <Form deed={t("Join")} onSubmit={() => join(code)}>
               <Invitation of={check()?.preview} />
               <p>
-                Join the pool as <bdi>{home().account?.display_name}</bdi>? Its members will see your name, your devices
-                and their network addresses.
+                {tx(
+                  "Join the pool as {name}? Its members will see your name, your devices and their network addresses.",
+                  { name: <bdi>{home().account?.display_name}</bdi> },
+                )}
               </p>
             </Form>
           </Show>

@@ -2,6 +2,7 @@
 
 import { type JSX, Show } from "solid-js";
 import { useApp, usePool } from "../context";
+import { t, tx } from "../i18n";
 import { PictureField } from "../people/PictureField";
 import { RANK, useRank } from "../people/roles";
 import { go } from "../shell/route";
@@ -14,13 +15,13 @@ export function PoolIdentity(): JSX.Element {
   async function rename({ name }: Entered) {
     await app.device.ask("rename_pool", { pool: pool.id, name });
     await app.refresh();
-    app.notify("The pool is renamed.");
+    app.notify(t("The pool is renamed."));
   }
   return (
     <Show when={rank() === RANK.owner}>
-      <Panel title="Name and picture" about="Every member sees them.">
-        <Form deed="Rename pool" onSubmit={rename}>
-          <Field label="Name of this pool" name="name" value={pool.status().pool} autocomplete="off" dir="auto" />
+      <Panel title={t("Name and picture")} about={t("Every member sees them.")}>
+        <Form deed={t("Rename pool")} onSubmit={rename}>
+          <Field label={t("Name of this pool")} name="name" value={pool.status().pool} autocomplete="off" dir="auto" />
         </Form>
         <PictureField of="pool" id={pool.id} name={pool.status().pool} />
       </Panel>
@@ -31,28 +32,30 @@ export function PoolIdentity(): JSX.Element {
 export function PoolDeletion(): JSX.Element {
   const [app, pool, rank] = [useApp(), usePool(), useRank()];
   async function remove({ name }: Entered) {
-    if (fold(name.trim()) !== fold(pool.status().pool)) throw new Error("That is not the name of this pool.");
+    if (fold(name.trim()) !== fold(pool.status().pool)) throw new Error(t("That is not the name of this pool."));
     await app.device.ask("delete_pool", { pool: pool.id });
     go("talk");
     await app.refresh();
-    app.notify("The pool is deleted.");
+    app.notify(t("The pool is deleted."));
   }
   const form = () => (
-    <Form deed="Delete it for everybody" onSubmit={remove}>
+    <Form deed={t("Delete it for everybody")} onSubmit={remove}>
       <p>
-        This removes every member from <bdi>{pool.status().pool}</bdi> and ends its invites. It can't be undone. What
-        the members' devices hold is not erased.
+        {tx(
+          "This removes every member from {pool} and ends its invites. It can't be undone. What the members' devices hold is not erased.",
+          { pool: <bdi>{pool.status().pool}</bdi> },
+        )}
       </p>
-      <Field label="Type the pool's name" name="name" autocomplete="off" dir="auto" />
+      <Field label={t("Type the pool's name")} name="name" autocomplete="off" dir="auto" />
     </Form>
   );
   return (
     <Show when={rank() === RANK.owner}>
       <Panel
-        title="Deleting"
-        about="The pool ends for all its members. You must be its only owner."
+        title={t("Deleting")}
+        about={t("The pool ends for all its members. You must be its only owner.")}
         action={
-          <Opens button="Delete pool" class="danger">
+          <Opens button={t("Delete pool")} class="danger">
             {form}
           </Opens>
         }

@@ -1,9 +1,9 @@
 // What the invite that the page holds is for, which is asked before the user is.
 
 import { type Accessor, type JSX, Show, createResource } from "solid-js";
-import { counted } from "../../../proto/pages/format";
 import { ApiError, type InvitePreview } from "../api";
 import { useApp } from "../context";
+import { tn, tx } from "../i18n";
 import { invite } from "../shell/route";
 import { sentence } from "../ui/sentence";
 
@@ -30,17 +30,25 @@ export function Invitation(props: { of?: InvitePreview | null }): JSX.Element {
     <Show when={props.of} keyed>
       {({ pool, inviter, members }) => (
         <p class="note">
-          {inviter ? (
-            <>
-              <bdi>{inviter.name}</bdi> (@<bdi>{inviter.login_name}</bdi>) invites you to{" "}
-            </>
-          ) : (
-            "You are already in "
-          )}
-          <strong>
-            <bdi>{pool}</bdi>
-          </strong>
-          , which has {counted(members, "member")}.
+          {inviter
+            ? tx("{name} (@{login}) invites you to {pool}, which has {members}.", {
+                name: <bdi>{inviter.name}</bdi>,
+                login: <bdi>{inviter.login_name}</bdi>,
+                pool: (
+                  <strong>
+                    <bdi>{pool}</bdi>
+                  </strong>
+                ),
+                members: tn(members, "{count} member", "{count} members"),
+              })
+            : tx("You are already in {pool}, which has {members}.", {
+                pool: (
+                  <strong>
+                    <bdi>{pool}</bdi>
+                  </strong>
+                ),
+                members: tn(members, "{count} member", "{count} members"),
+              })}
         </p>
       )}
     </Show>

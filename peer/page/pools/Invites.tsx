@@ -1,9 +1,9 @@
 // Making invites, and ending those that are open.
 
 import { For, Show, createResource, createSignal } from "solid-js";
-import { counted, moment } from "../../../proto/pages/format";
 import type { Calls, Settings } from "../api";
 import { useApp, usePool } from "../context";
+import { moment, t, tn, tx } from "../i18n";
 import { RANK, useRank } from "../people/roles";
 import { Copyable } from "../ui/Copyable";
 import { Choice, type Entered, Form, Tick } from "../ui/Form";
@@ -13,7 +13,7 @@ import { Opens, Panel } from "../ui/Sheet";
 import { DAY, HOUR, spans } from "./spans";
 
 type Made = Calls["invite"][1];
-const USES = { 1: "One person", 5: "Up to 5 people", 25: "Up to 25 people", 100: "Up to 100 people" };
+const USES = { 1: t("One person"), 5: t("Up to 5 people"), 25: t("Up to 25 people"), 100: t("Up to 100 people") };
 
 /** Counts the invites made on this page, so that the list knows when to ask again. */
 const [madeHere, setMadeHere] = createSignal(0);
@@ -22,7 +22,7 @@ export function InviteButton() {
   const rank = useRank();
   return (
     <Show when={rank() >= RANK.member}>
-      <Opens button="Invite" title="Invite people">
+      <Opens button={t("Invite")} title={t("Invite people")}>
         {() => <NewInvite />}
       </Opens>
     </Show>
@@ -42,13 +42,13 @@ function NewInvite() {
     <Loaded from={settings} retry={refetch}>
       {(settings) => (
         <Show when={!made()} fallback={<ShownInvite made={made()!} settings={settings()} />}>
-          <Form deed="Create invite" onSubmit={make}>
-            <Choice label="For" name="uses" among={USES} />
-            <Choice label="Valid" name="seconds" value={DAY} among={spans(HOUR, DAY, 7 * DAY, 30 * DAY)} />
+          <Form deed={t("Create invite")} onSubmit={make}>
+            <Choice label={t("For")} name="uses" among={USES} />
+            <Choice label={t("Valid")} name="seconds" value={DAY} among={spans(HOUR, DAY, 7 * DAY, 30 * DAY)} />
             <Show when={!settings().guests && rank() === RANK.owner}>
               <Tick name="guests">
-                Let guests in: a name is enough, for a day.{" "}
-                <span class="muted">This holds for all invites, until you change it under Settings.</span>
+                {t("Let guests in: a name is enough, for a day.")}{" "}
+                <span class="muted">{t("This holds for all invites, until you change it under Settings.")}</span>
               </Tick>
             </Show>
           </Form>
@@ -64,19 +64,26 @@ function ShownInvite(props: { made: Made; settings: Settings }) {
   return (
     <>
       <p role="alert">
-        Whoever has this link can join {props.settings.guests ? "" : "with an account "}until{" "}
-        {moment(props.made.expires_ms)}
-        {props.settings.history === "all" ? ", and read what was said before" : ""}. It is shown only now.
+        {props.settings.guests
+          ? t("Whoever has this link can join until {time}.", { time: moment(props.made.expires_ms) })
+          : t("Whoever has this link can join with an account until {time}.", {
+              time: moment(props.made.expires_ms),
+            })}{" "}
+        {props.settings.history === "all" && `${t("They can read what was said before.")} `}
+        {t("The link is shown only now.")}
       </p>
-      <Qr text={link()} label="The link as a QR code" />
-      <Copyable label="Invite link" text={link()}>
+      <Qr text={link()} label={t("The link as a QR code")} />
+      <Copyable label={t("Invite link")} text={link()}>
         <Show when={"share" in navigator}>
-          <button onClick={() => attempt(navigator.share({ text: link() }))}>Share</button>
+          <button onClick={() => attempt(navigator.share({ text: link() }))}>{t("Share")}</button>
         </Show>
       </Copyable>
       <p class="muted small">
-        They {props.made.web_link ? "open it in a browser, or " : ""}paste it into their Rockpool page or into{" "}
-        <code>rockpool join</code>.
+        {props.made.web_link
+          ? tx("They open it in a browser, or paste it into their Rockpool page or into {code}.", {
+              code: <code>rockpool join</code>,
+            })
+          : tx("They paste it into their Rockpool page or into {code}.", { code: <code>rockpool join</code> })}
       </p>
     </>
   );
@@ -88,21 +95,23 @@ export function OpenInvites() {
   pool.on("member_in", () => refetch());
   const end = (invite: string) => attempt(device.ask("end_invite", { pool: pool.id, invite })).then(refetch);
   return (
-    <Panel title="Open invites">
+    <Panel title={t("Open invites")}>
       <Loaded from={invites} retry={refetch}>
         {(all) => (
           <ul class="ui-list">
-            <For each={all()} fallback={<li class="muted">None. Nobody can join without one.</li>}>
+            <For each={all()} fallback={<li class="muted">{t("None. Nobody can join without one.")}</li>}>
               {(invite) => (
                 <li class="row">
                   <div class="grow">
-                    By <bdi>{invite.by}</bdi>
+                    {tx("By {name}", { name: <bdi>{invite.by}</bdi> })}
                     <p class="muted small">
-                      {counted(invite.uses_left, "use")} left, until {moment(invite.expires_ms)}
+                      {tn(invite.uses_left, "{count} use left, until {time}", "{count} uses left, until {time}", {
+                        time: moment(invite.expires_ms),
+                      })}
                     </p>
                   </div>
                   <button class="danger" onClick={() => end(invite.invite_id)}>
-                    End
+                    {t("End")}
                   </button>
                 </li>
               )}

@@ -1,18 +1,18 @@
 // The switch that makes this device download the pool's offers and serve them for the others.
 
 import { type JSX, Show, createSignal, onCleanup, onMount } from "solid-js";
-import { bytes } from "../../../proto/pages/format";
 import type { MirrorView } from "../api";
 import { useApp, usePool } from "../context";
+import { bytes, t, tx } from "../i18n";
 import { type Entered, Field, Form } from "../ui/Form";
 import { Panel } from "../ui/Sheet";
 
 const GB = 1e9;
 const DEFAULT_BYTES = 20 * GB;
 const POLL_MS = 5_000;
-const ABOUT =
-  "While the pool is open here, this device can download every shared file and pass it on when its sender is away. " +
-  "The oldest files make room for new ones.";
+const ABOUT = t(
+  "While the pool is open here, this device can download every shared file and pass it on when its sender is away. The oldest files make room for new ones.",
+);
 
 export function Mirror(): JSX.Element {
   const { device, attempt } = useApp();
@@ -30,26 +30,30 @@ export function Mirror(): JSX.Element {
         const initial = (now().disk_bytes ?? DEFAULT_BYTES) / GB;
         return (
           <Panel
-            title="Keep files for the others"
+            title={t("Keep files for the others")}
             about={ABOUT}
             action={
               <Show when={now().disk_bytes}>
-                <button onClick={() => void attempt(setLimit(0))}>Stop and delete them</button>
+                <button onClick={() => void attempt(setLimit(0))}>{t("Stop and delete them")}</button>
               </Show>
             }
           >
             <Show when={now().disk_bytes}>
               {(limit) => (
                 <p>
-                  Offers kept: {now().offers}, using {bytes(now().used_bytes)} of {bytes(limit())}.
+                  {t("Files and folders kept: {offers}, using {size} of {size2}.", {
+                    offers: now().offers,
+                    size: bytes(now().used_bytes),
+                    size2: bytes(limit()),
+                  })}
                 </p>
               )}
             </Show>
             <Form
-              deed={now().disk_bytes ? "Change the limit" : "Keep files"}
+              deed={now().disk_bytes ? t("Change the limit") : t("Keep files")}
               onSubmit={({ disk }: Entered) => setLimit(Math.round(Number(disk) * GB))}
             >
-              <Field label="Disk limit, GB" name="disk" type="number" min="0.001" step="any" value={initial} />
+              <Field label={t("Disk limit, GB")} name="disk" type="number" min="0.001" step="any" value={initial} />
             </Form>
           </Panel>
         );
@@ -66,7 +70,7 @@ export function MirrorSwitch(): JSX.Element {
 
   async function change(box: HTMLInputElement) {
     const disk_bytes = box.checked ? DEFAULT_BYTES : 0;
-    if (disk_bytes || (await confirm("Delete the files that this device keeps for the others?", "Delete them")))
+    if (disk_bytes || (await confirm(t("Delete the files that this device keeps for the others?"), t("Delete them"))))
       await attempt(device.ask("mirror", { disk_bytes }).then(setMirror));
     box.checked = !!mirror()?.disk_bytes;
   }
@@ -77,8 +81,10 @@ export function MirrorSwitch(): JSX.Element {
         <label class="ui-tick">
           <input type="checkbox" checked={!!now().disk_bytes} onChange={(event) => void change(event.target)} />
           <span>
-            Keep the files of <bdi>{pool.status().pool}</bdi> for the others, up to{" "}
-            {bytes(now().disk_bytes ?? DEFAULT_BYTES)}
+            {tx("Keep the files of {pool} for the others, up to {size}", {
+              pool: <bdi>{pool.status().pool}</bdi>,
+              size: bytes(now().disk_bytes ?? DEFAULT_BYTES),
+            })}
           </span>
         </label>
       )}

@@ -1,20 +1,21 @@
 // Who joined and left, as lines in the conversation, and what an empty conversation means.
 
 import { type Accessor, For, type JSX, Show, createEffect, createMemo, createSignal, on, onCleanup } from "solid-js";
-import { counted, moment } from "../../../proto/pages/format";
 import type { PoolChange, PoolChangeKind, PoolLog } from "../api";
 import { useApp, usePool } from "../context";
+import { moment, t, tn, tx } from "../i18n";
+import { msg } from "../i18n/msg";
 import { unlessSame } from "../shell/follow";
 import { MEMBERS_POLL_MS } from "../shell/limits";
 
 /** More changes between two messages are only counted. */
 const LINES_MAX = 4;
-const VERBS: Record<PoolChangeKind, string> = {
-  created: "created the pool",
-  joined: "joined",
-  left: "left",
-  removed: "was removed",
-  renamed: "renamed the pool to",
+const SENTENCES: Record<PoolChangeKind, string> = {
+  created: msg("{name} created the pool"),
+  joined: msg("{name} joined"),
+  left: msg("{name} left"),
+  removed: msg("{name} was removed"),
+  renamed: msg("{name} renamed the pool to {pool}"),
 };
 
 /** Follows the open pool's log, and takes over a new name from it. */
@@ -58,12 +59,18 @@ export function PoolChanges(props: { log?: PoolLog; after: number; until: number
   return (
     <>
       <Show when={changes().length > LINES_MAX}>
-        <p class="ui-event">{counted(changes().length - LINES_MAX, "earlier change")} to the pool</p>
+        <p class="ui-event">
+          {tn(
+            changes().length - LINES_MAX,
+            "{count} earlier change to the pool",
+            "{count} earlier changes to the pool",
+          )}
+        </p>
       </Show>
       <For each={changes().slice(-LINES_MAX)}>
         {(change) => (
           <p class="ui-event" title={moment(change.at_ms)}>
-            <bdi>{who(change)}</bdi> {VERBS[change.what]} {change.what === "renamed" && <bdi>{change.pool}</bdi>}
+            {tx(SENTENCES[change.what], { name: <bdi>{who(change)}</bdi>, pool: <bdi>{change.pool}</bdi> })}
           </p>
         )}
       </For>
@@ -80,12 +87,14 @@ export function EmptyHistory(props: { log?: PoolLog }): JSX.Element {
     pool.members().flatMap((it) => it.devices).length <= 1;
   return (
     <>
-      <h3>{hasBeenAlone() ? "Nothing has been said yet" : "No messages on this device yet"}</h3>
+      <h3>{hasBeenAlone() ? t("Nothing has been said yet") : t("No messages on this device yet")}</h3>
       <Show when={props.log?.reads_from_ms}>
-        <p class="muted">This pool does not share what was said before you joined.</p>
+        <p class="muted">{t("This pool does not share what was said before you joined.")}</p>
       </Show>
       <Show when={props.log && !hasBeenAlone() && !pool.status().linked.length}>
-        <p class="muted">No other device is connected. Anything that you missed arrives when one that has it is.</p>
+        <p class="muted">
+          {t("No other device is connected. Anything that you missed arrives when one that has it is.")}
+        </p>
       </Show>
       <PoolChanges log={props.log} after={0} until={Infinity} />
     </>

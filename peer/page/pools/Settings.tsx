@@ -3,6 +3,7 @@
 import { For, Show, createResource } from "solid-js";
 import type { Settings as Rules } from "../api";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { ModerationSetting } from "../people/Ignoring";
 import { RANK, useRank } from "../people/roles";
 import { go } from "../shell/route";
@@ -13,26 +14,30 @@ import { Mirror } from "./Mirror";
 import { PoolDeletion, PoolIdentity } from "./Identity";
 import { DAY, HOUR, span, spans } from "./spans";
 
-const WHO = { everybody: "Every member", admins: "Admins and owners", owner: "Owners alone" };
+const WHO = { everybody: t("Every member"), admins: t("Admins and owners"), owner: t("Owners alone") };
 
 const choices = (now: Rules): { name: keyof Rules; label: string; among: Record<string, string> }[] => [
-  { name: "inviters", label: "Who may invite", among: WHO },
-  { name: "announcers", label: "Who may announce without a vote", among: WHO },
-  { name: "guests", label: "Guests", among: { false: "No: joining takes an account", true: "Yes, for a day each" } },
+  { name: "inviters", label: t("Who may invite"), among: WHO },
+  { name: "announcers", label: t("Who may pin without a vote"), among: WHO },
+  {
+    name: "guests",
+    label: t("Guests"),
+    among: { false: t("No: joining takes an account"), true: t("Yes, for a day each") },
+  },
   {
     name: "history",
-    label: "What newcomers read",
-    among: { all: "All that is kept of the past", "since-joining": "What is said after they joined" },
+    label: t("What newcomers read"),
+    among: { all: t("All that is kept of the past"), "since-joining": t("What is said after they joined") },
   },
   {
     name: "keep_seconds",
-    label: "How long messages are kept",
-    among: { ...spans(HOUR, DAY, 7 * DAY, 30 * DAY, 365 * DAY, now.keep_seconds ?? DAY), null: "Forever" },
+    label: t("How long messages are kept"),
+    among: { ...spans(HOUR, DAY, 7 * DAY, 30 * DAY, 365 * DAY, now.keep_seconds ?? DAY), null: t("Forever") },
   },
   {
     name: "mailbox",
-    label: "Mailbox for members who are offline",
-    among: { false: "Off: the server holds no messages", true: "On: the server holds them, encrypted" },
+    label: t("Mailbox for members who are offline"),
+    among: { false: t("Off: the server holds no messages"), true: t("On: the server holds them, encrypted") },
   },
 ];
 
@@ -51,24 +56,28 @@ export function Settings() {
     const changed = Object.entries(wanted).filter(([name, value]) => value !== before[name as keyof Rules]);
     const change: Partial<Rules> = Object.fromEntries(changed);
     if (change.keep_seconds && change.keep_seconds < (before.keep_seconds ?? Infinity)) {
-      const past = before.keep_seconds ? "Older ones go at once." : "What was said until now stays.";
+      const past = before.keep_seconds ? t("Older ones go at once.") : t("What was said until now stays.");
       if (
-        !(await confirm(`Every device will erase messages after ${span(change.keep_seconds)}. ${past}`, "Erase them"))
+        !(await confirm(
+          `${t("Every device will erase messages after {span}.", { span: span(change.keep_seconds) })} ${past}`,
+          t("Erase them"),
+        ))
       )
         return;
     }
-    if (change.history === "all" && !(await confirm("All who are here now can read the past too.", "Share it"))) return;
+    if (change.history === "all" && !(await confirm(t("All who are here now can read the past too."), t("Share it"))))
+      return;
     const on = mailbox === "true";
     if (on !== before.mailbox) {
-      if (!on && !(await confirm("The server will delete the messages that it holds.", "Turn it off"))) return;
+      if (!on && !(await confirm(t("The server will delete the messages that it holds."), t("Turn it off")))) return;
       await device.ask("set_mailbox", { pool: pool.id, on });
     }
     mutate(await device.ask("settings", { pool: pool.id, change }));
-    notify("The settings are saved.");
+    notify(t("The settings are saved."));
   }
 
   async function leave() {
-    if (!(await confirm(`Leave “${pool.status().pool}” with all your devices?`, "Leave"))) return;
+    if (!(await confirm(t("Leave “{pool}” with all your devices?", { pool: pool.status().pool }), t("Leave")))) return;
     await attempt(device.ask("leave_pool", { pool: pool.id }).then(() => go("talk")));
     await refresh();
   }
@@ -88,11 +97,11 @@ export function Settings() {
   return (
     <Sheet>
       <PoolIdentity />
-      <Panel title="Rules of this pool" about="Its owners decide them.">
+      <Panel title={t("Rules of this pool")} about={t("Its owners decide them.")}>
         <Loaded from={rules} retry={refetch}>
           {(now) => (
             <Show when={rank() === RANK.owner} fallback={told(now())}>
-              <Form deed="Save settings" onSubmit={(entered) => save(now(), entered)}>
+              <Form deed={t("Save settings")} onSubmit={(entered) => save(now(), entered)}>
                 <For each={choices(now())}>{(choice) => <Choice {...choice} value={now()[choice.name]} />}</For>
               </Form>
             </Show>
@@ -104,11 +113,11 @@ export function Settings() {
         <Mirror />
       </Show>
       <Panel
-        title="Leaving"
-        about="What you wrote stays with the others. Coming back takes a new invite."
+        title={t("Leaving")}
+        about={t("What you wrote stays with the others. Coming back takes a new invite.")}
         action={
           <button class="danger" onClick={leave}>
-            Leave pool
+            {t("Leave pool")}
           </button>
         }
       />

@@ -3,6 +3,7 @@
 import { type Accessor, createEffect, createSignal, on, onCleanup } from "solid-js";
 import type { UnreadCounts } from "../api";
 import { useApp } from "../context";
+import { list, tn } from "../i18n";
 
 const POLL_MS = 30_000;
 
@@ -16,11 +17,13 @@ export interface Badge {
 function toBadge({ messages, whispers, mentions, announcements, more }: UnreadCounts): Badge {
   // Mentions and announcements are among the messages if the pool has a mailbox.
   const total = Math.max(messages, mentions + announcements) + whispers;
-  const kinds = { message: messages, whisper: whispers, mention: mentions, announcement: announcements };
-  const details = Object.entries(kinds)
-    .filter(([, count]) => count > 0)
-    .map(([kind, count]) => `${count} ${kind}${count === 1 ? "" : "s"}`);
-  return { text: total > 99 ? "99+" : `${total}${more ? "+" : ""}`, details: details.join(", ") };
+  const details = [
+    messages && tn(messages, "{count} message", "{count} messages"),
+    whispers && tn(whispers, "{count} whisper", "{count} whispers"),
+    mentions && tn(mentions, "{count} mention", "{count} mentions"),
+    announcements && tn(announcements, "{count} pinned message", "{count} pinned messages"),
+  ].filter((it) => it !== 0);
+  return { text: total > 99 ? "99+" : `${total}${more ? "+" : ""}`, details: list(details) };
 }
 
 /** Returns each pool's badge. The open pool has none, since its conversation counts for itself. */

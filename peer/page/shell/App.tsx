@@ -5,6 +5,7 @@ import { ApiError, type HomeView } from "../api";
 import { AppContext, type App as Context } from "../context";
 import { DesktopLinks } from "../desktop/Links";
 import type { Device } from "../device";
+import { t } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { sentence } from "../ui/sentence";
 import { Welcome } from "../welcome/Welcome";
@@ -46,11 +47,11 @@ export function App(props: { device: Device; home: HomeView }) {
       </div>
       <Show when={question()} keyed>
         {({ text, deed, answer }) => (
-          <Dialog title="Are you sure?" onClose={() => answer(false)}>
+          <Dialog title={t("Are you sure?")} onClose={() => answer(false)}>
             <p id="question">{text}</p>
             <div class="row shell-answers">
               <button autofocus aria-describedby="question" onClick={() => answer(false)}>
-                Cancel
+                {t("Cancel")}
               </button>
               <button class="primary" onClick={() => answer(true)}>
                 {deed}

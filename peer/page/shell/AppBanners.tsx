@@ -2,6 +2,7 @@
 
 import { type JSX, Match, Switch, createSignal } from "solid-js";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { declineNotifications, enableNotifications, shouldOfferNotifications } from "../notifications/settings";
 import { update } from "./host";
 import { STORAGE_WARNING, hasSeenStorageWarning, isPersistent, markStorageWarningSeen } from "./install";
@@ -16,12 +17,12 @@ export function AppBanners(): JSX.Element {
       <Switch>
         <Match when={update() && update() !== postponed()}>
           <p class="note row">
-            <span class="grow">A new version is ready.</span>
+            <span class="grow">{t("A new version is ready.")}</span>
             <button class="primary" onClick={() => update()?.apply()}>
-              Reload
+              {t("Reload")}
             </button>
             <button class="quiet" onClick={() => setPostponed(update())}>
-              Later
+              {t("Later")}
             </button>
           </p>
         </Match>
@@ -30,22 +31,22 @@ export function AppBanners(): JSX.Element {
             <span class="grow">
               {STORAGE_WARNING}{" "}
               <a href="#/preferences" onClick={seen}>
-                Protect them
+                {t("Protect them")}
               </a>
             </span>
             <button class="quiet" onClick={seen}>
-              Understood
+              {t("Understood")}
             </button>
           </p>
         </Match>
         <Match when={shouldOfferNotifications()}>
           <p class="note row">
-            <span class="grow">Get a notification next time?</span>
+            <span class="grow">{t("Get a notification next time?")}</span>
             <button class="primary" onClick={enableNotifications}>
-              Turn on
+              {t("Turn on")}
             </button>
             <button class="quiet" onClick={declineNotifications}>
-              No, thanks
+              {t("No, thanks")}
             </button>
           </p>
         </Match>

@@ -4,6 +4,7 @@ import { Show, createEffect, createMemo, createSignal, onCleanup } from "solid-j
 import { setUnkept, unkept } from "../account/unkept";
 import { type WarningView, warningText } from "../api";
 import { useApp, usePool } from "../context";
+import { list, t, tx } from "../i18n";
 import { sentence } from "../ui/sentence";
 import { watched } from "../ui/watched";
 import { CLUSTER_GRACE_MS, WARNINGS_MAX } from "./limits";
@@ -37,9 +38,13 @@ export function Banners() {
 
   async function resume(forked: boolean) {
     const question = forked
-      ? "Continue only if the operator confirms a restore from a backup. Changes of members that the cluster has lost are undone here, and the pool closes."
-      : "If one of those devices knows of a later change, such as a new member, that change is lost. Only an owner can do this.";
-    if (await confirm(question, "Continue")) await attempt(device.ask("resume_pool", { pool: pool.id }));
+      ? t(
+          "Continue only if the operator confirms a restore from a backup. Changes of members that the server has lost are undone here, and the pool closes.",
+        )
+      : t(
+          "If one of those devices knows of a later change, such as a new member, that change is lost. Only an owner can do this.",
+        );
+    if (await confirm(question, t("Continue"))) await attempt(device.ask("resume_pool", { pool: pool.id }));
   }
 
   return (
@@ -48,20 +53,24 @@ export function Banners() {
         <p class="note warn">
           <Show
             when={online()}
-            fallback="You are offline. What you write is kept, and goes out when the network is back."
+            fallback={t("You are offline. What you write is kept, and goes out when the network is back.")}
           >
-            <strong>The cluster is out of reach.</strong> Talk and files go on with those who are connected; joining,
-            inviting and saving wait until it is back.
+            <strong>{t("The server can't be reached.")}</strong>{" "}
+            {t(
+              "Messages and files still reach those who are connected; joining, inviting and saving wait until it is back.",
+            )}
           </Show>
         </p>
       </Show>
       <Show when={pool.status().problem}>
         {(problem) => (
           <p class="note row" classList={{ warn: problem().can_write, bad: !problem().can_write }}>
-            <span class="grow">{sentence(problem().reason.cause ?? problem().reason.text)}</span>
+            <span class="grow" dir="auto">
+              {sentence(problem().reason.cause ?? problem().reason.text)}
+            </span>
             <Show when={problem().reason.remedy?.kind === "resume_pool"}>
               <button class="quiet" onClick={() => void resume(problem().kind === "forked")}>
-                {problem().kind === "forked" ? "Follow the cluster" : "Stop waiting"}
+                {problem().kind === "forked" ? t("Follow the server") : t("Stop waiting")}
               </button>
             </Show>
           </p>
@@ -69,28 +78,31 @@ export function Banners() {
       </Show>
       <Show when={changed().length}>
         <p class="note bad">
-          <strong>
-            The key of <bdi>{changed().join(", ")}</bdi> has changed.
-          </strong>{" "}
-          They may have lost all their devices, or this is somebody else. <a href="#/people">Compare words</a> before
-          you say more.
+          <strong>{tx("The key of {names} has changed.", { names: <bdi>{list(changed())}</bdi> })}</strong>{" "}
+          {tx("They may have lost all their devices, or this is somebody else. {link} before you say more.", {
+            link: <a href="#/people">{t("Compare words")}</a>,
+          })}
         </p>
       </Show>
       <Show when={unkept() && unkept() === home().account?.login_name}>
         <p class="note warn row">
           <span class="grow">
-            Without a recovery key, your account ends with this device. <a href="#/account">Make one</a>.
+            {tx("Without a recovery key, your account ends with this device. {link}.", {
+              link: <a href="#/account">{t("Make one")}</a>,
+            })}
           </span>
           <button class="quiet" onClick={() => setUnkept("")}>
-            I have one
+            {t("I have one")}
           </button>
         </p>
       </Show>
       <Show when={warnings().length}>
         <p class="note warn row">
-          <span class="grow">{sentence(warningText(warnings()[0]))}</span>
+          <span class="grow" dir="auto">
+            {sentence(warningText(warnings()[0]))}
+          </span>
           <button class="quiet" onClick={() => setWarnings((all) => all.slice(1))}>
-            {warnings().length > 1 ? `Next (${warnings().length - 1} more)` : "Got it"}
+            {warnings().length > 1 ? t("Next ({count} more)", { count: warnings().length - 1 }) : t("Got it")}
           </button>
         </p>
       </Show>

@@ -1,9 +1,10 @@
 // The main sections on a phone. The drawer has the rest.
 
 import { For, type JSX, Show } from "solid-js";
+import { t } from "../i18n";
 import { Icon } from "../ui/Icon";
 import { route } from "./route";
-import { MAIN_SECTIONS, pathOf, sectionAt } from "./sections";
+import { MAIN_SECTIONS, sectionAt } from "./sections";
 
 const MORE_ICON =
   "M4 12a1 1 0 1 0 2 0 1 1 0 0 0-2 0M11 12a1 1 0 1 0 2 0 1 1 0 0 0-2 0M18 12a1 1 0 1 0 2 0 1 1 0 0 0-2 0";
@@ -11,16 +12,16 @@ const MORE_ICON =
 export function BottomBar(props: { unread: string; isOpen: boolean; onMore(button: HTMLElement): void }): JSX.Element {
   const current = () => sectionAt(route());
   return (
-    <nav class="shell-bar" aria-label="Main">
+    <nav class="shell-bar" aria-label={t("Main")}>
       <For each={MAIN_SECTIONS}>
         {(section) => (
-          <a href={`#/${pathOf(section)}`} aria-current={current() === section ? "page" : undefined}>
+          <a href={`#/${section.path}`} aria-current={current() === section ? "page" : undefined}>
             <Icon path={section.icon} />
             {section.name}
             <Show when={section === MAIN_SECTIONS[0] && props.unread}>
               <span class="badge shell-count">
                 {props.unread}
-                <span class="spoken"> unread</span>
+                <span class="spoken"> {t("unread")}</span>
               </span>
             </Show>
           </a>
@@ -32,7 +33,7 @@ export function BottomBar(props: { unread: string; isOpen: boolean; onMore(butto
         onClick={(event) => props.onMore(event.currentTarget)}
       >
         <Icon path={MORE_ICON} />
-        More
+        {t("More")}
       </button>
     </nav>
   );

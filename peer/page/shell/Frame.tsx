@@ -4,6 +4,7 @@ import { ErrorBoundary, For, Show, createEffect, createMemo, createSignal, on, o
 import { Dynamic } from "solid-js/web";
 import type { KnownPool } from "../api";
 import { PoolContext, useApp } from "../context";
+import { t } from "../i18n";
 import { createNotifier } from "../notifications/notifier";
 import { followPictures } from "../people/pictures";
 import { AddPool, HeldInvite } from "../pools/AddPool";
@@ -31,11 +32,11 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
   const pool = createMemo(() => session.shown()?.pool);
   const section = createMemo(() => sectionAt(route()));
   const inPool = () => POOL_SECTIONS.includes(section());
-  const unread = createUnread(pool, () => section().name === "Talk");
+  const unread = createUnread(pool, () => section().path === "talk");
   createNotifier(pool, () => section() === POOL_SECTIONS[0]);
   followPictures(pool);
   const poolName = () => pool()?.status().pool ?? home().pools.find((it) => it.pool_id === session.shown()?.id)?.name;
-  const title = () => (inPool() ? (poolName() ?? "Welcome") : section().name);
+  const title = () => (inPool() ? (poolName() ?? t("Welcome")) : section().name);
   createEffect(() => (document.title = `${unread() && `(${unread()}) `}${title()} · Rockpool`));
   onCleanup(() => (document.title = "Rockpool"));
 
@@ -68,7 +69,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
 
   async function switchTo(id: string) {
     const warning = pool() && (await leavingWarning(device));
-    if (!warning || (await confirm(warning, "Switch pools"))) await session.open(id);
+    if (!warning || (await confirm(warning, t("Switch pools")))) await session.open(id);
   }
 
   return (
@@ -78,7 +79,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
       onKeyDown={(e) => e.key === "Escape" && setPulled(false)}
     >
       <a class="shell-skip button" href="#content" onClick={(event) => (event.preventDefault(), heading.focus())}>
-        Skip to the content
+        {t("Skip to the content")}
       </a>
       <Sidebar
         session={session}
@@ -92,7 +93,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
         <div class="shell-top">
           <button class="quiet shell-narrow" aria-expanded={drawer()} onClick={(event) => pull(event.currentTarget)}>
             <Icon path="M4 6h16M4 12h16M4 18h16" />
-            <span class="spoken">Menu</span>
+            <span class="spoken">{t("Menu")}</span>
           </button>
           <h1 ref={heading} id="content" tabindex="-1" class="grow shell-cut">
             <bdi>{title()}</bdi>
@@ -105,7 +106,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
               <PoolContext.Provider value={open}>
                 <Show when={home().account?.guest} fallback={<InviteButton />}>
                   <a class="button" href="#/account">
-                    Stay for good
+                    {t("Create an account")}
                   </a>
                 </Show>
               </PoolContext.Provider>
@@ -137,7 +138,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
         </Show>
       </main>
       <Show when={adding()}>
-        <Dialog title="Add a pool" onClose={() => setAdding(false)}>
+        <Dialog title={t("Add a pool")} onClose={() => setAdding(false)}>
           <AddPool onPool={added} />
         </Dialog>
       </Show>
@@ -152,9 +153,11 @@ function Sections(props: { all: Section[]; shown: Section }) {
     reportError(error);
     return (
       <div class="shell-middle stack">
-        <h2>This could not be shown</h2>
-        <p role="alert">{sentence(error)}</p>
-        <button onClick={again}>Try again</button>
+        <h2>{t("This could not be shown")}</h2>
+        <p role="alert" dir="auto">
+          {sentence(error)}
+        </p>
+        <button onClick={again}>{t("Try again")}</button>
       </div>
     );
   };

@@ -3,6 +3,7 @@
 import { Match, Show, Switch } from "solid-js";
 import type { KnownPool } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { AddPool } from "../pools/AddPool";
 import { Waiting } from "../ui/Loaded";
 import { sentence } from "../ui/sentence";
@@ -10,8 +11,8 @@ import { Panel, Sheet } from "../ui/Sheet";
 import type { Session } from "./session";
 
 const TITLES: Record<string, string> = {
-  failed: "The pool could not be opened",
-  fenced: "This device is in use elsewhere",
+  failed: t("The pool could not be opened"),
+  fenced: t("This device is in use elsewhere"),
 };
 
 export function NoPool(props: { session: Session; onPool(pool: KnownPool): unknown }) {
@@ -27,21 +28,21 @@ export function NoPool(props: { session: Session; onPool(pool: KnownPool): unkno
     <Switch>
       <Match when={shown() ? !shown()?.closed : props.session.looking()}>
         <div class="shell-middle">
-          <Waiting>{shown() ? "Opening the pool…" : "Looking for your pools…"}</Waiting>
+          <Waiting>{shown() ? t("Opening the pool…") : t("Looking for your pools…")}</Waiting>
         </div>
       </Match>
       <Match when={belongs() && shown()?.closed}>
         {(closed) => (
           <div class="shell-middle stack">
-            <h2>{TITLES[closed().reason] ?? "The pool is closed"}</h2>
-            <p class="muted" role="alert">
+            <h2>{TITLES[closed().reason] ?? t("The pool is closed")}</h2>
+            <p class="muted" role="alert" dir="auto">
               {sentence(closed().text)}
             </p>
             <button class="primary" onClick={() => props.session.open(shown()?.id)}>
-              Open it again
+              {t("Open it again")}
             </button>
             <Show when={closed().reason === "disk" && device.deleteDownloads}>
-              <button onClick={makeRoom}>Delete this pool's downloads, and open it</button>
+              <button onClick={makeRoom}>{t("Delete this pool's downloads, and open it")}</button>
             </Show>
           </div>
         )}
@@ -51,12 +52,12 @@ export function NoPool(props: { session: Session; onPool(pool: KnownPool): unkno
           <div class="shell-first stack" ref={(it) => queueMicrotask(() => it.querySelector("input")?.focus())}>
             <Show when={shown()}>
               <p class="note warn" role="alert">
-                You no longer belong to that pool.
+                {t("You no longer belong to that pool.")}
               </p>
             </Show>
             <Panel
-              title={shown() ? "Another pool" : "Your first pool"}
-              about="A pool is a private place to talk and share files: for a group, or just for your own devices."
+              title={shown() ? t("Another pool") : t("Your first pool")}
+              about={t("A pool is a private place to talk and share files: for a group, or just for your own devices.")}
             >
               <AddPool onPool={props.onPool} />
             </Panel>

@@ -2,13 +2,20 @@
 
 import { type JSX, Show, onMount } from "solid-js";
 import { useApp } from "../context";
+import { t, tx } from "../i18n";
 import { NotificationSettings } from "../notifications/NotificationSettings";
 import { Push } from "../notifications/Push";
 import { Panel, Sheet } from "../ui/Sheet";
 import { STORAGE_WARNING, canInstall, install, isInstalled, isPersistent, requestPersistence } from "./install";
+import { LanguageChoice } from "../i18n/LanguageChoice";
 
 export const Preferences = (): JSX.Element => (
   <Sheet>
+    <Panel
+      title={t("Language")}
+      about={t("Translations are made by machine. Messages from the server stay in English.")}
+      action={<LanguageChoice />}
+    />
     <NotificationSettings />
     <Push />
     <Show when={useApp().home().tab}>
@@ -20,20 +27,26 @@ export const Preferences = (): JSX.Element => (
 
 const Installation = () => (
   <Panel
-    title="Install the app"
-    about={isInstalled() ? "It is installed." : "It gets an icon and a window of its own."}
+    title={t("Install the app")}
+    about={isInstalled() ? t("It is installed.") : t("It gets an icon and a window of its own.")}
     action={
       <Show when={canInstall()}>
         <button class="primary" onClick={install}>
-          Install
+          {t("Install")}
         </button>
       </Show>
     }
   >
     <Show when={!isInstalled() && !canInstall()}>
       <p>
-        In the browser's menu, choose <strong>Install</strong> or <strong>Add to Home Screen</strong>. On an iPhone or
-        iPad that is under <strong>Share</strong>, and the installed app is a new device, which you link to this one.
+        {tx(
+          "In the browser's menu, choose {label} or {label2}. On an iPhone or iPad that is under {label3}, and the installed app is a new device, which you link to this one.",
+          {
+            label: <strong>{t("Install")}</strong>,
+            label2: <strong>{t("Add to Home Screen")}</strong>,
+            label3: <strong>{t("Share")}</strong>,
+          },
+        )}
       </p>
     </Show>
   </Panel>
@@ -43,15 +56,16 @@ function Storage() {
   onMount(requestPersistence);
   return (
     <Panel
-      title="Storage"
-      about="Your keys and messages are in this browser, so the app also starts without a network."
+      title={t("Storage")}
+      about={t("Your keys and messages are in this browser, so the app also starts without a network.")}
     >
       <Show when={isPersistent()}>
-        <p class="good">The browser keeps them until you clear this site's data.</p>
+        <p class="good">{t("The browser keeps them until you clear this site's data.")}</p>
       </Show>
       <Show when={isPersistent() === false}>
         <p class="note warn">
-          {STORAGE_WARNING} Installing the app usually prevents that. Keep your recovery key, or link a second device.
+          {STORAGE_WARNING}{" "}
+          {t("Installing the app usually prevents that. Keep your recovery key, or link a second device.")}
         </p>
       </Show>
     </Panel>

@@ -1,11 +1,11 @@
 // Asks before it sends what another app has shared, since any website can start a share.
 
 import { For, type JSX, Show, createSignal } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
 import type { Picked } from "../device";
 import { Name } from "../files/parts";
 import { useSharing } from "../files/Sharing";
+import { bytes, t, tn } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { Form } from "../ui/Form";
 import { type IncomingShare, incomingShare, setIncomingShare } from "./host";
@@ -45,18 +45,18 @@ function Confirmation({ share, onPool }: Props & { share: IncomingShare }) {
     go("talk");
   }
   return (
-    <Dialog title="Share with a pool" onClose={close}>
+    <Dialog title={t("Share with a pool")} onClose={close}>
       <Show
         when={!share.failure}
         fallback={
           <p class="note bad" role="alert">
-            Nothing was shared: {share.failure}.
+            {t("Nothing was shared: {reason}.", { reason: t(share.failure!) })}
           </p>
         }
       >
-        <Form deed="Send to everybody" onSubmit={send}>
+        <Form deed={t("Send to everybody")} onSubmit={send}>
           <label class="field">
-            Pool
+            {t("Pool")}
             <select onChange={(event) => onPool(event.target.value)}>
               <For each={home().pools}>
                 {({ pool_id, name }) => (
@@ -68,7 +68,7 @@ function Confirmation({ share, onPool }: Props & { share: IncomingShare }) {
             </select>
           </label>
           <label class="field">
-            Text
+            {t("Text")}
             <textarea rows="3" dir="auto" value={share.text} onInput={(event) => setText(event.target.value)} />
           </label>
           <For each={picked.slice(0, LISTED_FILES_MAX)}>
@@ -79,7 +79,9 @@ function Confirmation({ share, onPool }: Props & { share: IncomingShare }) {
             )}
           </For>
           <Show when={picked.length > LISTED_FILES_MAX}>
-            <p class="muted">and {counted(picked.length - LISTED_FILES_MAX, "more file")}</p>
+            <p class="muted">
+              {tn(picked.length - LISTED_FILES_MAX, "and {count} more file", "and {count} more files")}
+            </p>
           </Show>
         </Form>
       </Show>

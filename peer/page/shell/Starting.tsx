@@ -1,6 +1,7 @@
 // What is shown until a tab's device runs.
 
 import { type JSX, Show } from "solid-js";
+import { t } from "../i18n";
 import { Copyable } from "../ui/Copyable";
 import { Cover } from "../ui/Cover";
 import { loadProgress, otherTab } from "./host";
@@ -9,29 +10,29 @@ import { invite } from "./route";
 export const LoadProgress = (): JSX.Element => (
   <Show when={loadProgress() !== undefined}>
     <p class="muted small">
-      Loading the app: {Math.floor((loadProgress() ?? 0) * 100)}%
-      <progress aria-label="Loading the app" value={loadProgress() ?? 0} />
+      {t("Loading the app: {percent}%", { percent: Math.floor((loadProgress() ?? 0) * 100) })}
+      <progress aria-label={t("Loading the app")} value={loadProgress() ?? 0} />
     </p>
   </Show>
 );
 
 /** `restart` is given if this tab's device has stopped. */
 export const OpenElsewhere = (props: { restart?: () => void }): JSX.Element => (
-  <Cover title="Rockpool is open in another tab">
+  <Cover title={t("Rockpool is open in another tab")}>
     <Show when={otherTab()?.isInviteTaken}>
       <p class="note" role="status">
-        Your invite is waiting in that tab.
+        {t("Your invite is waiting in that tab.")}
       </p>
     </Show>
-    <p class="muted">It runs in one tab or window at a time. Using it here pauses the other one.</p>
+    <p class="muted">{t("It runs in one tab or window at a time. Using it here pauses the other one.")}</p>
     <Show when={otherTab()?.isUnanswered}>
       <p class="note warn" role="alert">
-        The other tab does not answer. Close it, and Rockpool starts here.
+        {t("The other tab does not answer. Close it, and Rockpool starts here.")}
       </p>
     </Show>
-    <Show when={invite()}>{(code) => <Copyable label="Your invite" text={code()} />}</Show>
+    <Show when={invite()}>{(code) => <Copyable label={t("Your invite")} text={code()} />}</Show>
     <button class="primary" onClick={() => (otherTab()?.useHere(), props.restart?.())}>
-      Use here
+      {t("Use here")}
     </button>
   </Cover>
 );

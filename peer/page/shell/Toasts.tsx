@@ -1,6 +1,7 @@
 // What is said in passing.
 
 import { For, createSignal, onCleanup } from "solid-js";
+import { t } from "../i18n";
 import { FAILURE_TOAST_MS, TOASTS_MAX, TOAST_MS } from "./limits";
 
 type Toast = { text: string; failure: boolean };
@@ -15,7 +16,7 @@ export function createToasts() {
         {(toast) => (
           <div class="shell-toast" classList={{ bad: toast.failure }} role={toast.failure ? "alert" : "status"}>
             <bdi class="grow">{toast.text}</bdi>
-            <button class="quiet" aria-label="Dismiss" onClick={() => dismiss(toast)}>
+            <button class="quiet" aria-label={t("Dismiss")} onClick={() => dismiss(toast)}>
               ✕
             </button>
           </div>

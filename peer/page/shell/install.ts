@@ -1,6 +1,7 @@
 // Installing the app, and the browser's promise to keep its storage, which installing often earns.
 
 import { createSignal } from "solid-js";
+import { t } from "../i18n";
 import { remembered } from "../ui/remembered";
 
 const [installPrompt, setInstallPrompt] = createSignal<Event & { prompt(): Promise<unknown> }>();
@@ -9,8 +10,9 @@ const [isPersistent, setPersistent] = createSignal<boolean>();
 export { isPersistent };
 
 export const [hasSeenStorageWarning, markStorageWarningSeen] = remembered("storage-warning");
-export const STORAGE_WARNING =
-  "This browser may erase your keys and messages: when space runs out, or in Safari after seven days without a visit.";
+export const STORAGE_WARNING = t(
+  "This browser may erase your keys and messages: when space runs out, or in Safari after seven days without a visit.",
+);
 
 export const canInstall = (): boolean => !!installPrompt();
 export const isInstalled = (): boolean => matchMedia("(display-mode: standalone)").matches;

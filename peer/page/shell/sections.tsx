@@ -6,6 +6,7 @@ import { Board } from "../board/Board";
 import { Doctor } from "../doctor/Doctor";
 import { Files } from "../files/Files";
 import { Sharing } from "../files/Sharing";
+import { t } from "../i18n";
 import { Live } from "../live/Live";
 import { LiveBar, Stage } from "../live/Stage";
 import { PoolMap } from "../map/PoolMap";
@@ -17,7 +18,7 @@ import { Votes } from "../talk/Votes";
 import { Preferences } from "./Preferences";
 
 /** It is at `#/` and its name in lower case. One that `stays` is hidden, not unmounted, while another is shown. */
-export type Section = { name: string; icon: string; view?: Component; stays?: boolean };
+export type Section = { path: string; name: string; icon: string; view?: Component; stays?: boolean };
 
 const ICONS = {
   talk: "M4 5h16v11H10l-4 4v-4H4z",
@@ -35,15 +36,15 @@ const ICONS = {
 };
 
 export const POOL_SECTIONS: Section[] = [
-  { name: "Talk", icon: ICONS.talk, view: Conversation, stays: true },
-  { name: "Files", icon: ICONS.files, view: Files },
-  { name: "Board", icon: ICONS.board, view: Board },
-  { name: "Live", icon: ICONS.live, view: Live },
-  { name: "People", icon: ICONS.people, view: People },
-  { name: "Votes", icon: ICONS.votes, view: Votes },
-  { name: "Saved", icon: ICONS.saved, view: Saved },
-  { name: "Map", icon: ICONS.map, view: PoolMap },
-  { name: "Settings", icon: ICONS.settings, view: Settings },
+  { path: "talk", name: t("Talk"), icon: ICONS.talk, view: Conversation, stays: true },
+  { path: "files", name: t("Files"), icon: ICONS.files, view: Files },
+  { path: "board", name: t("Board"), icon: ICONS.board, view: Board },
+  { path: "live", name: t("Live"), icon: ICONS.live, view: Live },
+  { path: "people", name: t("People"), icon: ICONS.people, view: People },
+  { path: "votes", name: t("Votes"), icon: ICONS.votes, view: Votes },
+  { path: "saved", name: t("Saved"), icon: ICONS.saved, view: Saved },
+  { path: "map", name: t("Map"), icon: ICONS.map, view: PoolMap },
+  { path: "settings", name: t("Settings"), icon: ICONS.settings, view: Settings },
 ];
 
 /** These are in the bottom bar of a phone, the conversation first. */
@@ -53,9 +54,9 @@ export const MAIN_SECTIONS = POOL_SECTIONS.filter(
 
 /** These need no open pool. */
 export const DEVICE_SECTIONS: Section[] = [
-  { name: "Account", icon: ICONS.account, view: Account },
-  { name: "Preferences", icon: ICONS.preferences, view: Preferences },
-  { name: "Doctor", icon: ICONS.doctor, view: Doctor },
+  { path: "account", name: t("Account"), icon: ICONS.account, view: Account },
+  { path: "preferences", name: t("Preferences"), icon: ICONS.preferences, view: Preferences },
+  { path: "doctor", name: t("Connection check"), icon: ICONS.doctor, view: Doctor },
 ];
 
 /** What is there for as long as a pool is open, around and above whichever section is shown. */
@@ -68,6 +69,5 @@ export const AroundPool = (props: ParentProps) => (
   </Sharing>
 );
 
-export const pathOf = (section: Section) => section.name.toLowerCase();
 export const sectionAt = (path: string) =>
-  [...POOL_SECTIONS, ...DEVICE_SECTIONS].find((it) => pathOf(it) === path) ?? POOL_SECTIONS[0];
+  [...POOL_SECTIONS, ...DEVICE_SECTIONS].find((it) => it.path === path) ?? POOL_SECTIONS[0];

@@ -3,6 +3,7 @@
 import { For, Show, createSignal } from "solid-js";
 import type { Cheat, MotionText } from "../api";
 import { useApp, usePool } from "../context";
+import { list, t, tx } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { DeliveryDialog, MARKS } from "./Delivery";
 import { Emoji } from "./Emoji";
@@ -12,10 +13,10 @@ import { type Opened, showWhispers, useTalk } from "./state";
 
 const QUICK_SIGNS = ["👍", "❤️", "😂", "🎉", "👀", "🙏"];
 const CHEATS: [Cheat, string][] = [
-  ["flood", "It floods the pool"],
-  ["wrong-bytes", "It sends wrong bytes for files"],
-  ["bad-signature", "It passes on forged messages"],
-  ["swallowed", "It swallows requests"],
+  ["flood", t("It floods the pool")],
+  ["wrong-bytes", t("It sends wrong bytes for files")],
+  ["bad-signature", t("It passes on forged messages")],
+  ["swallowed", t("It ignores requests")],
 ];
 
 type Props = Opened & { onClose: () => void };
@@ -33,99 +34,118 @@ function MessageMenu(props: Props) {
   const tell = (work: Promise<unknown>, done: string) => app.attempt(work.then(() => app.notify(done)));
 
   async function retract() {
-    if (await app.confirm("Take this message back? It goes from every device, and saved copies go too.", "Take back"))
+    if (
+      await app.confirm(t("Delete this message? It is removed from every device, and saved copies too."), t("Delete"))
+    )
       await app.attempt(app.device.ask("retract", { message }));
   }
   async function moderate() {
-    if (await app.confirm(`Delete this message of ${view().author} for everybody, without a vote?`, "Delete"))
+    if (
+      await app.confirm(
+        t("Delete this message of {author} for everybody, without a vote?", { author: view().author }),
+        t("Delete"),
+      )
+    )
       await app.attempt(app.device.ask("retract", { message }));
   }
   async function propose(motion: MotionText, question: string) {
-    if (await app.confirm(`${question} All members see that you ask; more than half must agree.`, "Propose"))
-      await tell(app.device.ask("propose", { motion }), "The members are asked.");
+    if (await app.confirm(`${question} ${t("All members see that you ask; more than half must agree.")}`, t("Propose")))
+      await tell(app.device.ask("propose", { motion }), t("The members are asked."));
   }
   async function enclose() {
     const reply = await app.attempt(app.device.ask("kept", { what: "enclose", message }));
     if (!reply || !("left_for" in reply)) return;
     const names = reply.left_for.map((it) => it.name);
-    app.notify(names.length ? `A sealed copy waits for ${names.join(", ")}.` : "Nobody whom it mentions is away.");
+    app.notify(
+      names.length
+        ? t("An encrypted copy waits for {names}.", { names: list(names) })
+        : t("Nobody whom it mentions is offline."),
+    );
   }
 
   return (
-    <Menu label="Actions" anchor={props.anchor} onClose={props.onClose}>
-      <div class="talk-signs" role="group" aria-label="React">
+    <Menu label={t("Actions")} anchor={props.anchor} onClose={props.onClose}>
+      <div class="talk-signs" role="group" aria-label={t("React")}>
         <For each={QUICK_SIGNS}>{(sign) => <Item act={() => talk.toggleReaction(view(), sign)}>{sign}</Item>}</For>
       </div>
       <Item icon={ICONS.reply} act={() => talk.draft.reply(view())}>
-        {view().whispered_to ? "Reply in a whisper" : "Reply"}
+        {view().whispered_to ? t("Reply in a whisper") : t("Reply")}
       </Item>
       {mine && isText && (
         <Item icon={ICONS.edit} act={() => talk.draft.edit(view())}>
-          Edit
+          {t("Edit")}
         </Item>
       )}
       {!mine && login && !talk.partner && (
         <Item icon={ICONS.whisper} act={() => showWhispers(login)}>
-          Whisper to <bdi>{login}</bdi>
+          {tx("Whisper to {login}", { login: <bdi>{login}</bdi> })}
         </Item>
       )}
       <Show when={view().text}>
-        <Item icon={ICONS.copy} act={() => tell(navigator.clipboard.writeText(view().text), "Copied.")}>
-          Copy text
+        <Item icon={ICONS.copy} act={() => tell(navigator.clipboard.writeText(view().text), t("Copied."))}>
+          {t("Copy text")}
         </Item>
       </Show>
       <Show when={isText}>
         <Item
           icon={ICONS.save}
-          act={() => tell(app.device.ask("kept", { what: "save", message }), "Saved for all your devices.")}
+          act={() => tell(app.device.ask("kept", { what: "save", message }), t("Saved for all your devices."))}
         >
-          Save
+          {t("Save")}
         </Item>
       </Show>
       <Show when={view().delivery}>
         <Item icon={MARKS.read} act={() => talk.open({ ...props, what: "delivery" })}>
-          Who has it
+          {t("Who has it")}
         </Item>
       </Show>
       <Show when={isText && !view().whispered_to}>
         <Show when={view().this_device && view().mentions.length}>
           <Item icon={ICONS.bell} act={enclose}>
-            Leave a copy for who is away
+            {t("Leave a copy for those offline")}
           </Item>
         </Show>
         <Show when={!talk.isPinned(message)}>
-          <Item icon={ICONS.announce} act={() => propose({ announce: { message } }, "Pin this message for everybody?")}>
-            Propose to announce
+          <Item
+            icon={ICONS.announce}
+            act={() => propose({ announce: { message } }, t("Pin this message for everybody?"))}
+          >
+            {t("Propose to pin")}
           </Item>
         </Show>
         {!mine && (
-          <Item icon={ICONS.vote} act={() => propose({ retract: { message } }, "Remove this message for everybody?")}>
-            Propose to take back
+          <Item
+            icon={ICONS.vote}
+            act={() => propose({ retract: { message } }, t("Delete this message for everybody?"))}
+          >
+            {t("Propose to delete")}
           </Item>
         )}
       </Show>
       <Show when={mayDelete()}>
         <Item icon={ICONS.retract} danger act={moderate}>
-          Delete for everybody
+          {t("Delete for everybody")}
         </Item>
       </Show>
       {!mine && login && (
         <>
           <Item icon={ICONS.mute} act={() => moderation.toggleMute(login)}>
-            {moderation.isMuted(login) ? "Unmute" : "Mute"} <bdi>{login}</bdi>
+            {moderation.isMuted(login)
+              ? tx("Unmute {login}", { login: <bdi>{login}</bdi> })
+              : tx("Mute {login}", { login: <bdi>{login}</bdi> })}
           </Item>
           <Item icon={ICONS.block} danger act={() => moderation.toggleBlock(login)}>
-            Block <bdi>{login}</bdi>
+            {tx("Block {login}", { login: <bdi>{login}</bdi> })}
           </Item>
         </>
       )}
       {mine ? (
         <Item icon={ICONS.retract} danger act={retract}>
-          Take back
+          {t("Delete")}
         </Item>
       ) : (
         <Item icon={ICONS.report} danger act={() => talk.open({ ...props, what: "report" })}>
-          Report the device
+          {t("Report the device")}
         </Item>
       )}
     </Menu>
@@ -138,17 +158,17 @@ function ReactDialog(props: Props) {
   const [word, setWord] = createSignal("");
   const react = (sign: string) => (talk.toggleReaction(view(), sign), props.onClose());
   return (
-    <Dialog title="React" onClose={props.onClose}>
+    <Dialog title={t("React")} onClose={props.onClose}>
       <Emoji onPick={react} />
       <form class="row" onSubmit={(event) => (event.preventDefault(), react(word().trim()))}>
         <input
           class="grow"
-          aria-label="Or a short word"
-          placeholder="Or a short word"
+          aria-label={t("Or a short word")}
+          placeholder={t("Or a short word")}
           onInput={(event) => setWord(event.target.value)}
         />
         <button class="primary" disabled={!word().trim()}>
-          Add
+          {t("Add")}
         </button>
       </form>
     </Dialog>
@@ -162,25 +182,26 @@ function ReportDialog(props: Props) {
   function report(event: Event) {
     event.preventDefault();
     const filed = app.device.ask("report", { pool: pool.id, device: device_id, cheat: cheat() });
-    void app.attempt(filed.then(() => app.notify("The device is reported.")));
+    void app.attempt(filed.then(() => app.notify(t("The device is reported."))));
     props.onClose();
   }
   return (
-    <Dialog title="Report a device" onClose={props.onClose}>
+    <Dialog title={t("Report a device")} onClose={props.onClose}>
       <form class="stack" onSubmit={report}>
         <label class="field">
           <span>
-            What does <bdi>{device}</bdi> of <bdi>{author}</bdi> do?
+            {tx("What does {device} of {author} do?", { device: <bdi>{device}</bdi>, author: <bdi>{author}</bdi> })}
           </span>
           <select onChange={(event) => setCheat(event.target.value as Cheat)}>
             <For each={CHEATS}>{([value, deed]) => <option value={value}>{deed}</option>}</For>
           </select>
         </label>
         <p class="muted small">
-          The report bears your name, and three strikes suspend a device. If it is the words that you object to, propose
-          to take the message back.
+          {t(
+            "The report shows your name, and three strikes suspend a device. If you object to the text, propose to delete the message.",
+          )}
         </p>
-        <button class="primary">Report</button>
+        <button class="primary">{t("Report")}</button>
       </form>
     </Dialog>
   );

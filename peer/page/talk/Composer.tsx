@@ -1,10 +1,10 @@
 // Where one writes. It always shows who will read it.
 
 import { For, Show, createEffect, createMemo, createSignal, on } from "solid-js";
-import { counted } from "../../../proto/pages/format";
 import { usePool } from "../context";
 import { useSharing } from "../files/Sharing";
 import { VoiceNote } from "../files/VoiceNote";
+import { t, tn, tx } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { Icon } from "../ui/Icon";
 import { hasTouchKeyboard } from "../ui/screen";
@@ -21,21 +21,48 @@ import { excerpt } from "./Words";
 
 /** Of a key that an input method has taken. Safari says only this of the Enter that ends a composition. */
 const COMPOSING_KEY_CODE = 229;
-const DOING = { say: "", whisper: "Whispering", reply: "Replying", edit: "Editing", announce: "Announcing" };
+const STOP = {
+  say: "",
+  whisper: t("Stop whispering"),
+  reply: t("Stop replying"),
+  edit: t("Stop editing"),
+  announce: t("Stop pinning"),
+};
+
+function describe({ kind, hush }: Mode) {
+  if (!hush) {
+    if (kind === "announce")
+      return tx("{doing}: everybody sees it, also those who are offline", { doing: <strong>{t("Pinning")}</strong> });
+    return <strong>{kind === "edit" ? t("Editing") : t("Replying")}</strong>;
+  }
+  const to = { name: <bdi>{hush.name}</bdi> };
+  const doing =
+    kind === "whisper"
+      ? tx("Whispering to {name}", to)
+      : kind === "edit"
+        ? tx("Editing in a whisper to {name}", to)
+        : tx("Replying in a whisper to {name}", to);
+  return tx("{doing}: nobody else can read it", { doing: <strong>{doing}</strong> });
+}
 
 function Unsent(props: { letter: Letter }) {
   const { draft } = useTalk();
   const { letter } = props;
   const words = <bdi class="talk-line">{excerpt(letter.text)}</bdi>;
-  if (!letter.failure) return <div class="note talk-sending talk-late">Sending… {words}</div>;
+  if (!letter.failure)
+    return (
+      <div class="note talk-sending talk-late">
+        {t("Sending…")} {words}
+      </div>
+    );
   return (
     <div class="note bad row">
       <p class="talk-unsent" role="alert">
-        <strong>Not sent:</strong> {sentence(letter.failure)} {words}
+        <strong>{t("Not sent:")}</strong> <bdi>{sentence(letter.failure)}</bdi> {words}
       </p>
-      <button onClick={() => draft.retry(letter)}>Try again</button>
-      <button onClick={() => draft.rewrite(letter)}>Change</button>
-      <button onClick={() => draft.discard(letter)}>Discard</button>
+      <button onClick={() => draft.retry(letter)}>{t("Try again")}</button>
+      <button onClick={() => draft.rewrite(letter)}>{t("Change")}</button>
+      <button onClick={() => draft.discard(letter)}>{t("Discard")}</button>
     </div>
   );
 }
@@ -47,17 +74,7 @@ function ModeBar(props: { mode: Mode }) {
     <div class="talk-mode">
       <Icon path={props.mode.hush ? ICONS.whisper : ICONS[kind() as Exclude<Mode["kind"], "say">]} />
       <div class="grow">
-        <p id="talk-mode">
-          <strong>
-            {DOING[kind()]}
-            <Show when={props.mode.hush}>
-              {kind() !== "whisper" && " in a whisper"} to <bdi>{props.mode.hush?.name}</bdi>
-            </Show>
-          </strong>
-          {props.mode.hush
-            ? ": nobody else can read it"
-            : kind() === "announce" && ": pinned for everybody, also for who is away"}
-        </p>
+        <p id="talk-mode">{describe(props.mode)}</p>
         <Show when={props.mode.kind === "reply" && props.mode.message} keyed>
           {(id) => <Quote id={id} />}
         </Show>
@@ -68,11 +85,11 @@ function ModeBar(props: { mode: Mode }) {
               checked={props.mode.kind === "announce" && props.mode.propose}
               onChange={(event) => draft.announce(event.target.checked)}
             />
-            Let the members vote on it
+            {t("Let the members vote on it")}
           </label>
         </Show>
       </div>
-      <Tool icon={ICONS.close} label={`Stop ${DOING[kind()].toLowerCase()}`} onClick={draft.leave} />
+      <Tool icon={ICONS.close} label={STOP[kind()]} onClick={draft.leave} />
     </div>
   );
 }
@@ -158,7 +175,7 @@ export function Composer() {
       </div>
       <div class="talk-composer" classList={{ "talk-hushed": !!hush() }}>
         <Show when={names.choices().length}>
-          <ul id="talk-names" class="talk-names plain" role="listbox" aria-label="People to mention">
+          <ul id="talk-names" class="talk-names plain" role="listbox" aria-label={t("People to mention")}>
             <For each={names.choices()}>
               {(member, index) => (
                 <li
@@ -182,13 +199,17 @@ export function Composer() {
             rows="1"
             dir="auto"
             enterkeyhint="enter"
-            aria-label="Message"
+            aria-label={t("Message")}
             aria-autocomplete="list"
             aria-controls={names.chosen() && "talk-names"}
             aria-activedescendant={names.chosen() && `talk-name-${names.index()}`}
             aria-describedby={isUsualMode() ? undefined : "talk-mode"}
             aria-invalid={excess() > 0}
-            placeholder={hush() ? `Whisper to ${hush()?.name}` : `Write to everybody in ${pool.status().pool}`}
+            placeholder={
+              hush()
+                ? t("Whisper to {name}", { name: hush()?.name })
+                : t("Write to everybody in {pool}", { pool: pool.status().pool })
+            }
             onInput={typed}
             onKeyDown={pressed}
             onPaste={pasted}
@@ -199,41 +220,41 @@ export function Composer() {
         <div class="talk-buttons">
           <Tool
             icon={ICONS.attach}
-            label="Attach files"
+            label={t("Attach files")}
             disabled={!mayAttach()}
             onClick={() => sharing.pick(hush()?.to)}
           />
-          <Tool icon={ICONS.react} label="Emoji" aria-haspopup="dialog" onClick={() => setPicking(true)} />
+          <Tool icon={ICONS.react} label={t("Emoji")} aria-haspopup="dialog" onClick={() => setPicking(true)} />
           <Tool
             icon={ICONS.microphone}
-            label="Record a voice note"
+            label={t("Record a voice note")}
             disabled={!mayAttach()}
             onClick={() => setRecording(true)}
           />
           <Show when={!talk.partner}>
             <Tool
               icon={ICONS.whisper}
-              label="Whisper"
+              label={t("Whisper")}
               aria-haspopup="menu"
               disabled={!people.others().length}
               onClick={(event) => setWhisperButton(event.currentTarget)}
             />
-            <Tool icon={ICONS.announce} label="Announce" onClick={() => draft.announce(!people.isAdmin())} />
+            <Tool icon={ICONS.announce} label={t("Pin a message")} onClick={() => draft.announce(!people.isAdmin())} />
           </Show>
           <span class="grow small bad" aria-live="polite">
-            {excess() > 0 && `${counted(excess(), "character")} too many`}
+            {excess() > 0 && tn(excess(), "{count} character too many", "{count} characters too many")}
           </span>
           <Tool
             class="primary talk-tool"
             icon={ICONS.send}
-            label={hush() ? "Send whisper" : "Send"}
+            label={hush() ? t("Send whisper") : t("Send")}
             disabled={!maySend()}
             onClick={send}
           />
         </div>
       </div>
       <Show when={picking()}>
-        <Dialog title="Emoji" onClose={() => setPicking(false)}>
+        <Dialog title={t("Emoji")} onClose={() => setPicking(false)}>
           <Emoji onPick={insert} />
         </Dialog>
       </Show>
@@ -242,7 +263,7 @@ export function Composer() {
       </Show>
       <Show when={whisperButton()} keyed>
         {(anchor) => (
-          <Menu label="Whisper to" anchor={anchor} onClose={() => setWhisperButton()}>
+          <Menu label={t("Whisper to")} anchor={anchor} onClose={() => setWhisperButton()}>
             <For each={people.others()}>
               {({ display_name, login_name, devices }) => (
                 <>
@@ -253,7 +274,7 @@ export function Composer() {
                     {({ name }) => (
                       <Item act={() => draft.whisper(`${login_name}/${name}`)}>
                         <span class="muted small">
-                          only <bdi>{`${login_name}/${name}`}</bdi>
+                          {tx("only {device}", { device: <bdi>{`${login_name}/${name}`}</bdi> })}
                         </span>
                       </Item>
                     )}

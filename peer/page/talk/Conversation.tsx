@@ -1,8 +1,8 @@
 // The pool's conversation: the list, the composer, and a panel beside them.
 
-import { For, Index, Show, createEffect, createSignal, onCleanup } from "solid-js";
-import { counted } from "../../../proto/pages/format";
+import { For, Show, createEffect, createSignal, onCleanup } from "solid-js";
 import { useApp, usePool } from "../context";
+import { someOf, t } from "../i18n";
 import { closeOnBack } from "../ui/back";
 import { Icon } from "../ui/Icon";
 import { Actions } from "./Actions";
@@ -19,10 +19,11 @@ import { TalkContext, createTalk, partner, setPartner, setSought } from "./state
 import { Threads } from "./Threads";
 import { excerpt } from "./Words";
 
-const PINNED = { name: "Announcements", icon: ICONS.pin, Content: Announcements };
-const NOTICES = { name: "Notices", icon: ICONS.bell, Content: Notices };
-const PANELS = [{ name: "Search", icon: ICONS.search, Content: Search }, PINNED, NOTICES];
+const PINNED = { name: t("Pinned messages"), icon: ICONS.pin, Content: Announcements };
+const NOTICES = { name: t("Mentions"), icon: ICONS.bell, Content: Notices };
+const PANELS = [{ name: t("Search"), icon: ICONS.search, Content: Search }, PINNED, NOTICES];
 const UNHEARD_NAMED_MAX = 3;
+const ONLINE_NAMED_MAX = 3;
 
 /** Says honestly when the history may not be all that was said. */
 function Missed() {
@@ -32,16 +33,14 @@ function Missed() {
     <div aria-live="polite">
       <Show when={unheard().length}>
         <p class="note warn small talk-missed">
-          You may have missed messages of{" "}
-          <Index each={unheard().slice(0, UNHEARD_NAMED_MAX)}>
-            {(it, index) => (
-              <>
-                {index > 0 && ", "}
-                <bdi>{it().author}</bdi> (<bdi>{it().device}</bdi>)
-              </>
-            )}
-          </Index>
-          {unheard().length > UNHEARD_NAMED_MAX && " and others"}. They come as soon as a device that has them is here.
+          {t("You may have missed messages of {names}. They come as soon as a device that has them is here.", {
+            names: someOf(
+              unheard()
+                .slice(0, UNHEARD_NAMED_MAX)
+                .map((it) => `${it.author} (${it.device})`),
+              unheard().length,
+            ),
+          })}
         </p>
       </Show>
     </div>
@@ -73,10 +72,17 @@ function Thread(props: { talk: ReturnType<typeof createTalk> }) {
   const [noticed, setNoticed] = createSignal(false);
   const [app, pool] = [useApp(), usePool()];
   const tell = (text: string) => talk.history.ready() && !talk.visible() && app.notify(text);
-  pool.on("notice", ({ author }) => (setNoticed(panel() !== NOTICES), tell(`${author} has mentioned you in Talk.`)));
-  pool.on("announcement", ({ author }) => tell(`${author} has an announcement in Talk.`));
-  const others = () => pool.status().present.length - 1;
-  const company = () => (others() ? `${counted(others(), "other device")} here` : "Nobody else is here now");
+  pool.on(
+    "notice",
+    ({ author }) => (setNoticed(panel() !== NOTICES), tell(t("{author} has mentioned you in Talk.", { author }))),
+  );
+  pool.on("announcement", ({ author }) => tell(t("{author} has pinned a message in Talk.", { author })));
+  function company() {
+    const { present, me } = pool.status();
+    const names = [...new Set(present.filter((it) => it.device_id !== me.device_id).map((it) => it.author))].sort();
+    if (!names.length) return t("Nobody else is online");
+    return t("Online: {names}", { names: someOf(names.slice(0, ONLINE_NAMED_MAX), names.length) });
+  }
   let opener: HTMLElement | undefined;
   const close = () => (setPanel(), opener?.focus());
   createEffect(() => panel() && talk.visible() && closeOnBack(close));
@@ -89,18 +95,18 @@ function Thread(props: { talk: ReturnType<typeof createTalk> }) {
     <TalkContext.Provider value={talk}>
       <div class="talk" classList={{ "talk-private": !!talk.partner }}>
         <div class="talk-bar">
-          <h2 class="spoken">Conversation</h2>
+          <h2 class="spoken">{t("Conversation")}</h2>
           <div class="grow">
             <Show when={talk.pinned.value()?.list[0]} fallback={<p class="muted small talk-line">{company()}</p>}>
               {(newest) => (
                 <button class="talk-pinned" onClick={toggle(PINNED)}>
                   <Icon path={ICONS.announce} />
-                  <span class="spoken">Pinned: </span>
+                  <span class="spoken">{t("Pinned:")} </span>
                   <bdi class="talk-line">
-                    {excerpt(newest().text ?? "An announcement whose text has not arrived yet")}
+                    {excerpt(newest().text ?? t("A pinned message whose text has not arrived yet"))}
                   </bdi>
                   <Show when={newest().edited_since_announced}>
-                    <span class="talk-aside">(edited since)</span>
+                    <span class="talk-aside">{t("(edited since)")}</span>
                   </Show>
                 </button>
               )}
@@ -112,7 +118,7 @@ function Thread(props: { talk: ReturnType<typeof createTalk> }) {
               return (
                 <Tool
                   icon={it.icon}
-                  label={hasNews() ? `${it.name}, new` : it.name}
+                  label={hasNews() ? t("{name}, new", { name: it.name }) : it.name}
                   data-news={hasNews()}
                   aria-pressed={panel() === it}
                   onClick={toggle(it)}
@@ -131,7 +137,7 @@ function Thread(props: { talk: ReturnType<typeof createTalk> }) {
               >
                 <div class="row">
                   <h3 class="grow">{name}</h3>
-                  <Tool icon={ICONS.close} label="Close" onClick={close} />
+                  <Tool icon={ICONS.close} label={t("Close")} onClick={close} />
                 </div>
                 <Content />
               </section>
@@ -146,7 +152,7 @@ function Thread(props: { talk: ReturnType<typeof createTalk> }) {
           </div>
         </div>
         <Actions />
-        <div class="spoken" role="log" aria-live="polite" aria-label="Just said">
+        <div class="spoken" role="log" aria-live="polite" aria-label={t("Just said")}>
           <For each={talk.unread.spoken()}>{({ text }) => <p>{text}</p>}</For>
         </div>
       </div>

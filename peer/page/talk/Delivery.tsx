@@ -3,9 +3,10 @@
 import { For, type JSX, Match, Show, Switch, createMemo, createResource } from "solid-js";
 import type { DeliveryState, DeliveryView } from "../api";
 import { useApp } from "../context";
+import { someOf, t, tn, tx } from "../i18n";
 import { onlyHere } from "../shell/leaving";
 import { Dialog } from "../ui/Dialog";
-import { Icon } from "../ui/Icon";
+import { Icon, directional } from "../ui/Icon";
 import { Loaded } from "../ui/Loaded";
 import "./delivery.css";
 import { type Subject, useTalk } from "./state";
@@ -13,7 +14,7 @@ import { type Subject, useTalk } from "./state";
 /** Each state has its own shape, so that colour is not the only cue. */
 export const MARKS: Record<DeliveryState, string> = {
   local: "M4 12a8 8 0 1016 0 8 8 0 10-16 0M12 8v4l3 2",
-  sent: "M5 12h13M13 7l5 5-5 5",
+  sent: directional("M5 12h13M13 7l5 5-5 5"),
   delivered: "M5 13l4 4L19 7",
   read: "M2 13l4 4L16 7M12 16l1 1L23 7",
 };
@@ -21,20 +22,18 @@ export const MARKS: Record<DeliveryState, string> = {
 const IN_MAILBOX = "M4 13l3-8h10l3 8v6H4zM4 13h5l1 2h4l1-2h5";
 
 const ON_DEVICE: Record<DeliveryState, string> = {
-  local: "Not yet",
-  sent: "Passed on",
-  delivered: "Delivered",
-  read: "Read",
+  local: t("Not yet"),
+  sent: t("Passed on"),
+  delivered: t("Delivered"),
+  read: t("Read"),
 };
 
 function describe({ state, in_mailbox, delivered, delivered_to, read, read_by }: DeliveryView) {
-  const names = (named: string[], count: number) =>
-    named.join(", ") + (count > named.length ? ` and ${count - named.length} more` : "");
-  if (state === "local") return "Only on this device";
-  if (state === "delivered") return `Delivered to ${names(delivered_to, delivered)}`;
-  if (state === "read") return `Read by ${names(read_by, read)}`;
-  if (in_mailbox) return "In the pool's mailbox";
-  return "Passed on, not yet confirmed by a recipient";
+  if (state === "local") return t("Only on this device");
+  if (state === "delivered") return t("Delivered to {names}", { names: someOf(delivered_to, delivered) });
+  if (state === "read") return t("Read by {names}", { names: someOf(read_by, read) });
+  if (in_mailbox) return t("In the pool's mailbox");
+  return t("Passed on, not yet confirmed by a recipient");
 }
 
 /** A click opens the details. For the keyboard they are in the message's menu. */
@@ -61,12 +60,12 @@ export function DeliveryDialog(props: { message: Subject; onClose: () => void })
     ({ id }) => device.ask("receipts", { message: id }),
   );
   return (
-    <Dialog title="Who has this message" onClose={props.onClose}>
+    <Dialog title={t("Who has this message")} onClose={props.onClose}>
       <Loaded from={receipts} retry={refetch}>
         {(all) => (
           <>
             <ul class="plain stack">
-              <For each={all()} fallback={<li class="muted">There is no other device to deliver it to.</li>}>
+              <For each={all()} fallback={<li class="muted">{t("There is no other device to deliver it to.")}</li>}>
                 {(it) => (
                   <li class="row">
                     <span class="grow">
@@ -80,12 +79,15 @@ export function DeliveryDialog(props: { message: Subject; onClose: () => void })
               </For>
             </ul>
             <Show when={props.message.view().delivery?.in_mailbox}>
-              <p class="muted small">The pool's mailbox holds it, encrypted, for the devices that are away.</p>
+              <p class="muted small">
+                {t("The pool's mailbox holds it, encrypted, for the devices that are offline.")}
+              </p>
             </Show>
             <Show when={all().some((it) => it.state === "sent")}>
               <p class="muted small">
-                “Passed on” means that a device has the message but has not confirmed it as a recipient: it is your own,
-                only carries a whisper, or runs an earlier release.
+                {t(
+                  "“Passed on” means that a device has the message but has not confirmed it as a recipient: it is your own, only carries a whisper, or runs an earlier release.",
+                )}
               </p>
             </Show>
           </>
@@ -102,15 +104,15 @@ export function ActivityLine(): JSX.Element {
   return (
     <p class="talk-activity muted">
       <Switch>
-        <Match when={names().length === 1}>
-          <bdi>{names()[0]}</bdi> is typing…
-        </Match>
+        <Match when={names().length === 1}>{tx("{name} is typing…", { name: <bdi>{names()[0]}</bdi> })}</Match>
         <Match when={names().length === 2}>
-          <bdi>{names()[0]}</bdi> and <bdi>{names()[1]}</bdi> are typing…
+          {tx("{name} and {name2} are typing…", { name: <bdi>{names()[0]}</bdi>, name2: <bdi>{names()[1]}</bdi> })}
         </Match>
-        <Match when={names().length > 2}>{names().length} people are typing…</Match>
+        <Match when={names().length > 2}>
+          {tn(names().length, "{count} person is typing…", "{count} people are typing…")}
+        </Match>
         <Match when={activity.undelivered()}>
-          <span class="talk-undelivered">{onlyHere(activity.undelivered())}. Stay online.</span>
+          <span class="talk-undelivered">{onlyHere(activity.undelivered())}</span>
         </Match>
       </Switch>
     </p>

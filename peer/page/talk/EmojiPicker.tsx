@@ -5,27 +5,33 @@ import dataSource from "emoji-picker-element-data/en/github/data.json?url";
 import Database from "emoji-picker-element/database";
 import type { NativeEmoji } from "emoji-picker-element/shared";
 import { For, type JSX, Show, createResource, createSignal, onCleanup, onMount } from "solid-js";
+import { RIGHTWARD, t } from "../i18n";
 import { sentence } from "../ui/sentence";
 import "./emoji.css";
 
 /** Unicode's groups, without the components (2). */
 const GROUPS = [
-  [0, "😀", "Smileys"],
-  [1, "👋", "People"],
-  [3, "🐱", "Animals and nature"],
-  [4, "🍎", "Food and drink"],
-  [5, "🏠", "Travel and places"],
-  [6, "⚽", "Activities"],
-  [7, "📝", "Objects"],
-  [8, "⛔", "Symbols"],
-  [9, "🏁", "Flags"],
+  [0, "😀", t("Smileys")],
+  [1, "👋", t("People")],
+  [3, "🐱", t("Animals and nature")],
+  [4, "🍎", t("Food and drink")],
+  [5, "🏠", t("Travel and places")],
+  [6, "⚽", t("Activities")],
+  [7, "📝", t("Objects")],
+  [8, "⛔", t("Symbols")],
+  [9, "🏁", t("Flags")],
 ] as const;
 const TONES = ["✋", "✋🏻", "✋🏼", "✋🏽", "✋🏾", "✋🏿"];
 /** Newer emoji are boxes in the fonts of many devices. */
 const EMOJI_VERSION_MAX = 15;
 /** As in emoji.css. */
 const COLUMNS = 8;
-const STEPS: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -COLUMNS, ArrowDown: COLUMNS };
+const STEPS: Record<string, number> = {
+  ArrowLeft: -RIGHTWARD,
+  ArrowRight: RIGHTWARD,
+  ArrowUp: -COLUMNS,
+  ArrowDown: COLUMNS,
+};
 
 export default function EmojiPicker(props: { onPick(emoji: string): void }): JSX.Element {
   const database = new Database({ dataSource });
@@ -85,17 +91,17 @@ export default function EmojiPicker(props: { onPick(emoji: string): void }): JSX
           ref={search}
           class="grow"
           type="search"
-          aria-label="Search emoji"
-          placeholder="Search emoji"
+          aria-label={t("Search emoji")}
+          placeholder={t("Search emoji")}
           value={query()}
           onInput={(event) => setQuery(event.target.value)}
           onKeyDown={searched}
         />
-        <select aria-label="Skin tone" onChange={(event) => chooseTone(event.target.selectedIndex)}>
+        <select aria-label={t("Skin tone")} onChange={(event) => chooseTone(event.target.selectedIndex)}>
           <For each={TONES}>{(hand, index) => <option selected={index() === tone()}>{hand}</option>}</For>
         </select>
       </div>
-      <div class="talk-emoji-groups" role="group" aria-label="Categories">
+      <div class="talk-emoji-groups" role="group" aria-label={t("Categories")}>
         <For each={GROUPS}>
           {([id, sample, name]) => (
             <button
@@ -110,7 +116,7 @@ export default function EmojiPicker(props: { onPick(emoji: string): void }): JSX
           )}
         </For>
       </div>
-      <div ref={grid} class="talk-emoji" role="group" aria-label="Emoji" onKeyDown={moved}>
+      <div ref={grid} class="talk-emoji" role="group" aria-label={t("Emoji")} onKeyDown={moved}>
         <For each={found.latest}>
           {(emoji, index) => (
             <button
@@ -125,8 +131,12 @@ export default function EmojiPicker(props: { onPick(emoji: string): void }): JSX
           )}
         </For>
         <Show when={!found.latest?.length}>
-          <p class="muted" role="status">
-            {failure() ? `The emoji could not be loaded. ${failure()}` : found.loading ? "Loading…" : "No such emoji."}
+          <p class="muted" role="status" dir="auto">
+            {failure()
+              ? t("The emoji could not be loaded. {reason}", { reason: failure() })
+              : found.loading
+                ? t("Loading…")
+                : t("No such emoji.")}
           </p>
         </Show>
       </div>

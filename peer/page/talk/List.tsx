@@ -2,8 +2,8 @@
 
 import { Show, createEffect, createMemo, createSelector, createSignal, on, onCleanup, onMount } from "solid-js";
 import { Virtualizer, type VirtualizerHandle } from "virtua/solid";
-import { counted } from "../../../proto/pages/format";
 import { useApp, usePool } from "../context";
+import { RIGHTWARD, t, tn } from "../i18n";
 import { EmptyHistory, PoolChanges, createPoolLog } from "../pools/PoolLog";
 import { Icon } from "../ui/Icon";
 import { controlsOf, focusNext, guardFocus, tabStopOf } from "./focus";
@@ -122,7 +122,7 @@ export function List() {
       await new Promise(requestAnimationFrame);
       if (sought() !== id) return;
       if (row) await goTo(setFound(row), "center");
-      else app.notify("That message is not on this device.");
+      else app.notify(t("That message is not on this device."));
       if (sought() === id) setSought();
     }),
   );
@@ -134,7 +134,7 @@ export function List() {
     if (event.key in STEPS) {
       void goTo(rows()[Math.max(0, Math.min(stop() + STEPS[event.key], rows().length - 1))], "nearest");
     } else if (event.key === "ArrowRight" || event.key === "ArrowLeft") {
-      focusNext([item, ...controlsOf(item)], event.key === "ArrowRight" ? 1 : -1);
+      focusNext([item, ...controlsOf(item)], event.key === "ArrowRight" ? RIGHTWARD : -RIGHTWARD);
     } else return;
     event.preventDefault();
   }
@@ -172,10 +172,10 @@ export function List() {
           <h3 class="talk-mark">{day(row.at_ms, now())}</h3>
         </Show>
         <Show when={row.kind === "message" && row.view().gap_before}>
-          <p class="talk-mark warn">Some messages have not arrived yet, and may belong here</p>
+          <p class="talk-mark warn">{t("Some messages have not arrived yet, and may belong here")}</p>
         </Show>
         <Show when={isFirstUnread()}>
-          <p class="talk-mark bad">New messages</p>
+          <p class="talk-mark bad">{t("New messages")}</p>
         </Show>
         {row.kind === "message" ? (
           <Message
@@ -188,7 +188,7 @@ export function List() {
         ) : row.kind === "offer" ? (
           <OfferRow offer={row.view()} tabindex={tabindex()} />
         ) : (
-          <div class="talk-item" role="group" aria-label={`Proposal ${row.id}`} tabindex={tabindex()}>
+          <div class="talk-item" role="group" aria-label={t("Proposal {id}", { id: row.id })} tabindex={tabindex()}>
             <div class="talk-card">
               <Proposal proposal={row.view()} />
             </div>
@@ -207,7 +207,7 @@ export function List() {
         ref={scroller}
         class="talk-scroller"
         role="region"
-        aria-label="Conversation"
+        aria-label={t("Conversation")}
         aria-describedby="talk-keys"
         tabindex="-1"
         onKeyDown={pressed}
@@ -221,15 +221,15 @@ export function List() {
             </Show>
             <p class="muted">
               {talk.partner
-                ? `Only you and @${talk.partner} can read what you write here.`
-                : "Say hello, or drop a file here. It goes straight to the members' devices."}
+                ? t("Only you and @{login} can read what you write here.", { login: talk.partner })
+                : t("Say hello, or drop a file here. It goes straight to the members' devices.")}
             </p>
           </Show>
         </div>
         <p class="talk-start">
           {!history.complete()
-            ? "Loading messages…"
-            : rows().length > 0 && "This is where the conversation begins on this device."}
+            ? t("Loading messages…")
+            : rows().length > 0 && t("This is where the conversation begins on this device.")}
         </p>
         <Virtualizer
           ref={(handle) => (list = handle)}
@@ -246,16 +246,16 @@ export function List() {
         </Virtualizer>
       </div>
       <p id="talk-keys" class="talk-keys" hidden={!keyed()}>
-        Up, down: messages. Left, right: their buttons. Enter: actions. R: reply. E: edit.
+        {t("Up, down: messages. Left, right: their buttons. Enter: actions. R: reply. E: edit.")}
       </p>
       <Show when={sought()}>
         <button class="talk-pill talk-above talk-late" onClick={() => setSought()}>
-          Going back, {counted(rows().length, "message")} so far. Stop
+          {tn(rows().length, "Going back, {count} message so far. Stop", "Going back, {count} messages so far. Stop")}
         </button>
       </Show>
       <Show when={!sought() && firstUnread() >= 0 && firstUnread() < top() && unreadSeen() !== unread.first()}>
         <button class="talk-pill talk-above" onClick={() => setSought(unread.first())}>
-          <Icon path={ICONS.up} /> First unread
+          <Icon path={ICONS.up} /> {t("First unread")}
         </button>
       </Show>
       <Show when={!following() && rows().length}>
@@ -264,7 +264,8 @@ export function List() {
           classList={{ primary: unread.count() > 0 }}
           onClick={() => (setSought(), goTo(rows().at(-1)!, "nearest"))}
         >
-          <Icon path={ICONS.down} /> {unread.count() ? counted(unread.count(), "new message") : "Jump to newest"}
+          <Icon path={ICONS.down} />{" "}
+          {unread.count() ? tn(unread.count(), "{count} new message", "{count} new messages") : t("Jump to newest")}
         </button>
       </Show>
     </div>

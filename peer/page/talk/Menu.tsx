@@ -1,10 +1,11 @@
 import { type ParentProps, onCleanup, onMount } from "solid-js";
+import { RIGHTWARD } from "../i18n";
 import { closeOnBack } from "../ui/back";
 import { Icon } from "../ui/Icon";
 import { focusNext } from "./focus";
 
 const MARGIN_PX = 6;
-const STEPS: Record<string, number> = { ArrowDown: 1, ArrowRight: 1, ArrowUp: -1, ArrowLeft: -1 };
+const STEPS: Record<string, number> = { ArrowDown: 1, ArrowRight: RIGHTWARD, ArrowUp: -1, ArrowLeft: -RIGHTWARD };
 
 /** A menu beside `anchor`, open for as long as it is rendered. It gives the focus back before an item acts. */
 export function Menu(props: ParentProps<{ label: string; anchor: HTMLElement; onClose: () => void }>) {

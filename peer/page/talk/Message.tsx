@@ -1,15 +1,15 @@
 // One message, with what it answers, its reactions and its tools.
 
 import { For, Show, createEffect, createMemo, createSignal, createUniqueId } from "solid-js";
-import { moment } from "../../../proto/pages/format";
 import type { DeviceView } from "../api";
 import { plain } from "../files/parts";
 import { useTransfers } from "../files/transfers";
+import { moment, someOf, t, tx } from "../i18n";
 import { AuthorAvatar } from "../people/Avatars";
 import { Icon } from "../ui/Icon";
 import { Mark } from "./Delivery";
 import type { Held } from "./history";
-import { ICONS, Tool } from "./parts";
+import { Author, ICONS, Tool } from "./parts";
 import { type Opened, type Subject, setSought, useTalk } from "./state";
 import { hour } from "./time";
 import { Words, excerpt } from "./Words";
@@ -27,15 +27,15 @@ export function Quote(props: { id: string }) {
   createEffect(() => quoted() || offer() || history.complete() || history.peek(props.id).then(setPeeked));
   return (
     <button type="button" class="talk-quote" onClick={() => setSought(props.id)}>
-      <span class="spoken">In reply to </span>
+      <span class="spoken">{t("In reply to")} </span>
       <Show
         when={quoted()?.view() ?? offer()}
-        fallback={<i>{history.complete() ? "A message that is not on this device" : "An earlier message"}</i>}
+        fallback={<i>{history.complete() ? t("A message that is not on this device") : t("An earlier message")}</i>}
       >
         {(it) => (
           <>
             <bdi class="talk-author">{it().author}</bdi>{" "}
-            {it().retracted ? <i>Taken back</i> : <bdi>{excerpt(it().text)}</bdi>}
+            {it().retracted ? <i>{t("Deleted")}</i> : <bdi>{excerpt(it().text)}</bdi>}
           </>
         )}
       </Show>
@@ -50,7 +50,7 @@ export function Heading(props: {
   continued?: boolean;
 }) {
   const { people } = useTalk();
-  const listener = () => (props.of.whispered_to === people.myLogin() ? "you" : props.of.whispered_to);
+
   return (
     <>
       {props.continued ? (
@@ -59,11 +59,14 @@ export function Heading(props: {
         <AuthorAvatar of={props.of} />
       )}
       <div id={props.id} class={props.continued ? "spoken" : "talk-byline"}>
-        <bdi class="talk-author">{props.of.author}</bdi> <bdi>{props.of.device}</bdi>{" "}
+        <Author of={props.of} />{" "}
         <time title={props.continued ? undefined : moment(props.of.at_ms)}>{hour(props.of.at_ms)}</time>{" "}
         <Show when={props.of.whispered_to}>
           <span class="talk-hush">
-            <Icon path={ICONS.whisper} /> Whisper to <bdi>{listener()}</bdi>
+            <Icon path={ICONS.whisper} />{" "}
+            {props.of.whispered_to === people.myLogin()
+              ? t("Whisper to you")
+              : tx("Whisper to {name}", { name: <bdi>{props.of.whispered_to}</bdi> })}
           </span>
         </Show>
       </div>
@@ -74,11 +77,11 @@ export function Heading(props: {
 function Reaction(props: { message: Subject; sign: string }) {
   const talk = useTalk();
   const reaction = () => props.message.view().reactions.find((it) => it.sign === props.sign) ?? { by: [], count: 0 };
-  const unnamed = () => reaction().count - reaction().by.length;
+
   return (
     <button
       aria-pressed={talk.hasReacted(props.message.view(), props.sign)}
-      title={reaction().by.join(", ") + (unnamed() ? ` and ${unnamed()} more` : "")}
+      title={someOf(reaction().by, reaction().count)}
       onClick={() => talk.toggleReaction(props.message.view(), props.sign)}
     >
       <bdi>{props.sign}</bdi> {reaction().count}
@@ -138,7 +141,7 @@ export function Message(props: { message: Held; continued: boolean; tabindex: nu
         when={!view().retracted}
         fallback={
           <i id={body} class="muted">
-            This message was taken back.
+            {t("This message was deleted.")}
           </i>
         }
       >
@@ -148,20 +151,20 @@ export function Message(props: { message: Held; continued: boolean; tabindex: nu
         <div id={body} class="talk-body">
           <Words text={view().text} mentions={talk.people.mentionNames(view().mentions)} />
           <Show when={view().edited}>
-            <span class="talk-aside">(edited)</span>
+            <span class="talk-aside">{t("(edited)")}</span>
           </Show>
           <Show when={talk.isPinned(id)}>
-            <span class="badge">{view().edited ? "Announced as first written" : "Announced"}</span>
+            <span class="badge">{view().edited ? t("Pinned as first written") : t("Pinned")}</span>
           </Show>
           <Show when={view().delivery}>{(it) => <Mark delivery={it()} onClick={open("delivery")} />}</Show>
         </div>
         <Reactions message={props.message} />
         <div class="talk-tools">
           <Show when={approached()}>
-            <Tool icon={ICONS.react} label="React" onClick={open("react")} />
-            <Tool icon={ICONS.reply} label="Reply" onClick={() => talk.draft.reply(view())} />
+            <Tool icon={ICONS.react} label={t("React")} onClick={open("react")} />
+            <Tool icon={ICONS.reply} label={t("Reply")} onClick={() => talk.draft.reply(view())} />
           </Show>
-          <button class="quiet talk-tool" aria-label="Actions" aria-haspopup="menu" onClick={open("menu")}>
+          <button class="quiet talk-tool" aria-label={t("Actions")} aria-haspopup="menu" onClick={open("menu")}>
             {approached() && <Icon path={ICONS.more} />}
           </button>
         </div>

@@ -2,6 +2,7 @@
 
 import { Index, Show } from "solid-js";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { createNotices } from "./lists";
 import { Awaited, Byline } from "./parts";
 import { jumpTo, useTalk } from "./state";
@@ -18,14 +19,17 @@ const Listed = (props: { notices: ReturnType<typeof createNotices>; none: string
         {(notice) => (
           <li class="card talk-kept">
             <Byline of={notice()} />
-            <Show when={notice().text} fallback={<i class="muted">The words come with a device that has them.</i>}>
+            <Show
+              when={notice().text}
+              fallback={<i class="muted">{t("The text arrives when a device that has it is online.")}</i>}
+            >
               {(text) => <Words text={text()} />}
             </Show>
             <Show when={notice().edited_since_announced}>
-              <p class="talk-aside">The message was edited after it was announced.</p>
+              <p class="talk-aside">{t("The message was edited after it was pinned.")}</p>
             </Show>
             <button class="talk-link" onClick={() => jumpTo(notice().id)}>
-              Show in the conversation
+              {t("Show in the conversation")}
             </button>
           </li>
         )}
@@ -37,7 +41,12 @@ const Listed = (props: { notices: ReturnType<typeof createNotices>; none: string
 export function Announcements() {
   const { pinned } = useTalk();
   void pinned.refresh();
-  return <Listed notices={pinned} none="Nothing is pinned. An announcement stays here, and reaches who is away." />;
+  return (
+    <Listed
+      notices={pinned}
+      none={t("Nothing is pinned. A pinned message stays here, and reaches those who are offline.")}
+    />
+  );
 }
 
 export function Notices() {
@@ -56,9 +65,12 @@ export function Notices() {
           checked={notices.value()?.muted}
           onChange={(event) => mute(event.target)}
         />
-        Mute notices from this pool
+        {t("Mute mentions from this pool")}
       </label>
-      <Listed notices={notices} none={`When somebody writes @${people.myLogin()}, you find it here.`} />
+      <Listed
+        notices={notices}
+        none={t("When somebody writes @{login}, you find it here.", { login: people.myLogin() })}
+      />
     </>
   );
 }

@@ -3,6 +3,7 @@
 import { type JSX, Show } from "solid-js";
 import type { MessageView, OfferView } from "../api";
 import { OfferCard } from "../files/OfferCard";
+import { t } from "../i18n";
 import { Heading, Reactions } from "./Message";
 import { ICONS, Tool } from "./parts";
 import { type Opened, useTalk } from "./state";
@@ -37,7 +38,7 @@ export function OfferRow(props: { offer: OfferView; tabindex: number }): JSX.Ele
       class="talk-item"
       classList={{ "talk-whispered": !!props.offer.whispered_to, "talk-opened": talk.opened()?.message === message }}
       role="group"
-      aria-label={`Offer of ${props.offer.author}`}
+      aria-label={t("Shared by {author}", { author: props.offer.author })}
       tabindex={props.tabindex}
       onKeyDown={pressed}
     >
@@ -48,9 +49,9 @@ export function OfferRow(props: { offer: OfferView; tabindex: number }): JSX.Ele
       <Show when={message.id}>
         <Reactions message={message} />
         <div class="talk-tools">
-          <Tool icon={ICONS.react} label="React" onClick={open("react")} />
-          <Tool icon={ICONS.reply} label="Reply" onClick={() => talk.draft.reply(view())} />
-          <Tool icon={ICONS.more} label="Actions" aria-haspopup="menu" onClick={open("menu")} />
+          <Tool icon={ICONS.react} label={t("React")} onClick={open("react")} />
+          <Tool icon={ICONS.reply} label={t("Reply")} onClick={() => talk.draft.reply(view())} />
+          <Tool icon={ICONS.more} label={t("Actions")} aria-haspopup="menu" onClick={open("menu")} />
         </div>
       </Show>
     </div>

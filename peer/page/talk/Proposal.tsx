@@ -1,33 +1,31 @@
 // A question to the members, how it stands, and one's own vote.
 
 import { Show, createSignal } from "solid-js";
-import { moment } from "../../../proto/pages/format";
-import type { MotionText, ProposalView } from "../api";
+import type { MotionText, ProposalView, RoleName } from "../api";
 import { useApp } from "../context";
+import { moment, t, tx } from "../i18n";
 import { jumpTo } from "./state";
+import { ROLE_NAMES } from "../people/roles";
 
-const OUTCOMES = { open: "Open", passed: "Passed", rejected: "Rejected", expired: "Expired" };
+const OUTCOMES = { open: t("Voting"), passed: t("Passed"), rejected: t("Rejected"), expired: t("Expired") };
 
-function deed(motion: MotionText) {
-  if ("ban" in motion)
-    return (
-      <>
-        ban <bdi>{motion.ban.person}</bdi>
-      </>
-    );
+function describe({ by, motion }: ProposalView) {
+  const name = <bdi>{by}</bdi>;
+  const bold = (person: string) => (
+    <strong>
+      <bdi>{person}</bdi>
+    </strong>
+  );
+  if ("ban" in motion) return tx("{name} proposes to ban {person}", { name, person: bold(motion.ban.person) });
   if ("pardon" in motion)
-    return (
-      <>
-        end the ban of <bdi>{motion.pardon.person}</bdi>
-      </>
-    );
-  if ("role" in motion)
-    return (
-      <>
-        make <bdi>{motion.role.person}</bdi> {motion.role.role}
-      </>
-    );
-  return "retract" in motion ? "take back a message" : "announce a message";
+    return tx("{name} proposes to end the ban of {person}", { name, person: bold(motion.pardon.person) });
+  if ("role" in motion) {
+    const role = ROLE_NAMES[motion.role.role as RoleName] ?? motion.role.role;
+    return tx("{name} proposes to make {person} {role}", { name, person: bold(motion.role.person), role });
+  }
+  return "retract" in motion
+    ? tx("{name} proposes to delete a message", { name })
+    : tx("{name} proposes to pin a message", { name });
 }
 
 const subject = (motion: MotionText) =>
@@ -51,9 +49,7 @@ export function Proposal(props: { proposal: ProposalView }) {
   return (
     <div class="card talk-proposal">
       <div class="row">
-        <p class="grow">
-          <bdi>{it().by}</bdi> proposes to <strong>{deed(it().motion)}</strong>
-        </p>
+        <p class="grow">{describe(it())}</p>
         <span class="badge" classList={{ warn: isOpen(), good: it().outcome === "passed" }}>
           {OUTCOMES[it().outcome]}
         </span>
@@ -61,7 +57,7 @@ export function Proposal(props: { proposal: ProposalView }) {
       <Show when={(it().words || isOpen()) && subject(it().motion)}>
         {(id) => (
           <button class="talk-quote" onClick={() => jumpTo(id())}>
-            <bdi>{it().words ?? <i>Its words are not on this device</i>}</bdi>
+            <bdi>{it().words ?? <i>{t("Its text is not on this device")}</i>}</bdi>
           </button>
         )}
       </Show>
@@ -70,19 +66,24 @@ export function Proposal(props: { proposal: ProposalView }) {
         <span class="bad" style={{ width: share(it().no) }} />
       </div>
       <p class="muted small">
-        {it().yes} yes, {it().no} no; it takes {it().majority} of {it().electorate}.
-        {it().my_vote !== null && ` You voted ${it().my_vote ? "yes" : "no"}.`}
-        {isOpen() && ` Closes ${moment(it().closes_at_ms)}.`}
+        {t("{yes} yes, {no} no; it takes {majority} of {electorate}.", {
+          yes: it().yes,
+          no: it().no,
+          majority: it().majority,
+          electorate: it().electorate,
+        })}
+        {it().my_vote !== null && ` ${it().my_vote ? t("You voted yes.") : t("You voted no.")}`}
+        {isOpen() && ` ${t("Closes {time}.", { time: moment(it().closes_at_ms) })}`}
       </p>
       <Show when={isOpen() && it().my_vote === null}>
         <div class="row">
           <button disabled={voting()} onClick={[vote, true]}>
-            Vote yes
+            {t("Vote yes")}
           </button>
           <button disabled={voting()} onClick={[vote, false]}>
-            Vote no
+            {t("Vote no")}
           </button>
-          <span class="muted small">A vote is public, and stays.</span>
+          <span class="muted small">{t("A vote is public, and stays.")}</span>
         </div>
       </Show>
     </div>

@@ -1,9 +1,9 @@
 // The messages that this account has saved, of all its pools.
 
 import { For, Show, createMemo, createSignal } from "solid-js";
-import { bytes, counted } from "../../../proto/pages/format";
 import type { SavedView } from "../api";
 import { useApp, usePool } from "../context";
+import { bytes, t, tn, tx } from "../i18n";
 import { matchesFilter } from "../text/fold";
 import { Panel, Sheet } from "../ui/Sheet";
 import { createFollowed } from "./lists";
@@ -24,7 +24,7 @@ export function Saved() {
   );
 
   async function remove(saved: SavedView) {
-    if (!(await app.confirm("Delete your saved copy of this message?", "Delete"))) return;
+    if (!(await app.confirm(t("Delete your saved copy of this message?"), t("Delete")))) return;
     await app.attempt(app.device.ask("delete_saved", { pool: saved.pool_id, message: saved.id }));
     await kept.refresh();
   }
@@ -32,14 +32,14 @@ export function Saved() {
   return (
     <Sheet>
       <Panel
-        title="Saved messages"
-        about="Copies for all your devices, sealed so that only you can read them."
+        title={t("Saved messages")}
+        about={t("Copies for all your devices, encrypted so that only you can read them.")}
         action={
           <Show when={all().length}>
             <input
               type="search"
-              aria-label="Filter"
-              placeholder="Filter"
+              aria-label={t("Filter")}
+              placeholder={t("Filter")}
               onInput={(event) => setFilter(event.target.value)}
             />
           </Show>
@@ -48,10 +48,12 @@ export function Saved() {
         <Awaited list={kept} />
         <Show when={kept.value() && !shown().length}>
           <p class="empty">
-            {all().length ? "Nothing matches." : "Nothing is saved. Choose Save among a message's actions in Talk."}
+            {all().length
+              ? t("Nothing matches.")
+              : t("Nothing is saved. Choose Save among a message's actions in Talk.")}
           </p>
         </Show>
-        <ul class="plain stack" aria-label="Saved messages">
+        <ul class="plain stack" aria-label={t("Saved messages")}>
           <For each={shown()}>
             {(saved) => (
               <li class="card talk-kept">
@@ -59,24 +61,18 @@ export function Saved() {
                   <div class="grow">
                     <Byline of={saved} />
                   </div>
-                  <Tool icon={ICONS.retract} label="Delete the copy" onClick={() => remove(saved)} />
+                  <Tool icon={ICONS.retract} label={t("Delete the copy")} onClick={() => remove(saved)} />
                 </div>
                 <Show when={saved.whispered_to}>
-                  <p class="muted small">
-                    Whispered to <bdi>{saved.whispered_to}</bdi>
-                  </p>
+                  <p class="muted small">{tx("Whispered to {name}", { name: <bdi>{saved.whispered_to}</bdi> })}</p>
                 </Show>
                 <Words text={saved.text} />
                 <Show
                   when={saved.pool_id === pool.id}
-                  fallback={
-                    <p class="muted small">
-                      Said in <bdi>{saved.pool}</bdi>
-                    </p>
-                  }
+                  fallback={<p class="muted small">{tx("Said in {pool}", { pool: <bdi>{saved.pool}</bdi> })}</p>}
                 >
                   <button class="talk-link" onClick={() => jumpTo(saved.id)}>
-                    Show in the conversation
+                    {t("Show in the conversation")}
                   </button>
                 </Show>
               </li>
@@ -86,8 +82,12 @@ export function Saved() {
         <Show when={all().length > 0 && kept.value()?.quota}>
           {(quota) => (
             <p class="muted small">
-              {quota().messages} of {counted(quota().messages_max, "message")}, {bytes(quota().bytes)} of{" "}
-              {bytes(quota().bytes_max)}
+              {tn(
+                quota().messages_max,
+                "{used} of {count} message, {part} of {total}",
+                "{used} of {count} messages, {part} of {total}",
+                { used: quota().messages, part: bytes(quota().bytes), total: bytes(quota().bytes_max) },
+              )}
             </p>
           )}
         </Show>

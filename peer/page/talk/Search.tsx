@@ -1,10 +1,10 @@
 // Looking through the whole history, a stretch at a time and the newest first.
 
 import { For, Show, createEffect, createSignal, on, onCleanup, onMount } from "solid-js";
-import { counted } from "../../../proto/pages/format";
 import type { MessageView } from "../api";
 import { useApp, usePool } from "../context";
 import { FoundOffers } from "../files/FoundOffers";
+import { t, tn } from "../i18n";
 import { plainText } from "./lazyMarkdown";
 import { EXCERPT_CHARS_MAX, SEARCH_PAUSE_MS, SEARCH_RESULTS } from "./limits";
 import { Byline, Failure } from "./parts";
@@ -75,10 +75,10 @@ export function Search() {
   onMount(() => input.focus());
 
   function summary() {
-    if (!isAsked()) return "Looks through all that this device has.";
-    if (busy()) return "Searching…";
-    if (results().length > wanted()) return `The newest ${wanted()} results`;
-    return results().length ? counted(results().length, "result") : "Nothing found.";
+    if (!isAsked()) return t("Looks through all that this device has.");
+    if (busy()) return t("Searching…");
+    if (results().length > wanted()) return tn(wanted(), "The newest result", "The newest {count} results");
+    return results().length ? tn(results().length, "{count} result", "{count} results") : t("Nothing found.");
   }
 
   return (
@@ -86,19 +86,19 @@ export function Search() {
       <input
         ref={input}
         type="search"
-        aria-label="Words to look for"
-        placeholder="Words to look for"
+        aria-label={t("Words to look for")}
+        placeholder={t("Words to look for")}
         onInput={(event) => setWords(event.target.value.match(/\S+/g) ?? [])}
       />
       <div class="row small">
-        <select class="grow" aria-label="Written by" onChange={(event) => setFrom(event.target.value)}>
-          <option value="">By anybody</option>
+        <select class="grow" aria-label={t("Written by")} onChange={(event) => setFrom(event.target.value)}>
+          <option value="">{t("By anybody")}</option>
           <For each={pool.members().map((it) => it.login_name)}>
-            {(login) => <option value={login}>By {login}</option>}
+            {(login) => <option value={login}>{t("By {login}", { login })}</option>}
           </For>
         </select>
         <label class="row">
-          <input type="checkbox" onChange={(event) => setMentions(event.target.checked)} /> Mentions me
+          <input type="checkbox" onChange={(event) => setMentions(event.target.checked)} /> {t("Mentions me")}
         </label>
       </div>
       <p class="muted small" role="status">
@@ -113,7 +113,7 @@ export function Search() {
             <li>
               <button class="quiet talk-result" onClick={() => jumpTo(found.id)}>
                 <Byline of={found} />
-                {found.whispered_to && <span class="talk-hush small">Whisper</span>}
+                {found.whispered_to && <span class="talk-hush small">{t("Whisper")}</span>}
                 <bdi>{marked(found.text, words())}</bdi>
               </button>
             </li>
@@ -122,7 +122,7 @@ export function Search() {
       </ul>
       <Failure why={failure()} retry={goOn} />
       <Show when={results().length > wanted()}>
-        <button onClick={() => (setWanted(wanted() + SEARCH_RESULTS), goOn())}>Older results</button>
+        <button onClick={() => (setWanted(wanted() + SEARCH_RESULTS), goOn())}>{t("Older results")}</button>
       </Show>
     </>
   );

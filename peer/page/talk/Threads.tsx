@@ -2,6 +2,7 @@
 
 import { For, type JSX, Show, createEffect, createMemo } from "solid-js";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { Icon } from "../ui/Icon";
 import { createFollowed } from "./lists";
 import { ICONS } from "./parts";
@@ -32,17 +33,17 @@ export function Threads(props: { isRead: boolean }): JSX.Element {
 
   return (
     <Show when={logins().length}>
-      <div class="talk-threads" role="group" aria-label="Conversations">
+      <div class="talk-threads" role="group" aria-label={t("Conversations")}>
         <button aria-pressed={!partner()} onClick={() => setPartner()}>
-          Everybody
+          {t("Everybody")}
         </button>
         <For each={logins()}>
           {(login) => (
             <button aria-pressed={partner() === login} data-news={hasNews(login)} onClick={() => setPartner(login)}>
               <Icon path={ICONS.whisper} />
-              <span class="spoken">Whispers with</span> <bdi>{nameOf(login)}</bdi>
+              <span class="spoken">{t("Whispers with")}</span> <bdi>{nameOf(login)}</bdi>
               <Show when={hasNews(login)}>
-                <span class="spoken">(new)</span>
+                <span class="spoken">{t("(new)")}</span>
               </Show>
             </button>
           )}

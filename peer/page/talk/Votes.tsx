@@ -3,6 +3,7 @@
 import { For, Show, createSignal } from "solid-js";
 import type { MemberView, MotionText } from "../api";
 import { useApp, usePool } from "../context";
+import { t } from "../i18n";
 import { Dialog } from "../ui/Dialog";
 import { sentence } from "../ui/sentence";
 import { Panel, Sheet } from "../ui/Sheet";
@@ -10,14 +11,17 @@ import { createProposals } from "./lists";
 import { Awaited } from "./parts";
 import { Proposal } from "./Proposal";
 import { proposalCards } from "./rows";
+import { ROLE_NAMES } from "../people/roles";
 
 /** What can be proposed about somebody, by its label. */
 function motions({ login_name: person, role: now }: MemberView): Record<string, MotionText> {
-  if (now === "banned") return { "End the ban": { pardon: { person } } };
-  const roles = now === "guest" ? [] : ["admin", "owner", "member"].filter((role) => role !== now);
+  if (now === "banned") return { [t("End the ban")]: { pardon: { person } } };
+  const roles = now === "guest" ? [] : (["admin", "owner", "member"] as const).filter((role) => role !== now);
   return {
-    ...Object.fromEntries(roles.map((role) => [`Make ${role}`, { role: { person, role } }])),
-    Ban: { ban: { person } },
+    ...Object.fromEntries(
+      roles.map((role) => [t("Make {role}", { role: ROLE_NAMES[role] }), { role: { person, role } }]),
+    ),
+    [t("Ban")]: { ban: { person } },
   };
 }
 
@@ -41,27 +45,27 @@ function Propose(props: { onClose: () => void }) {
   }
 
   return (
-    <Dialog title="Ask the members" onClose={props.onClose}>
+    <Dialog title={t("Ask the members")} onClose={props.onClose}>
       <form class="stack" onSubmit={propose}>
         <label class="field">
-          About whom
+          {t("About whom")}
           <select onChange={(event) => setMember(members[event.target.selectedIndex])}>
             <For each={members}>{(it) => <option>{`@${it.login_name} (${it.display_name})`}</option>}</For>
           </select>
         </label>
         <label class="field">
-          What should happen
+          {t("What should happen")}
           <select ref={what}>
             <For each={Object.keys(motions(member()))}>{(label) => <option>{label}</option>}</For>
           </select>
         </label>
         <Show when={failure()}>
-          <p class="note bad" role="alert">
+          <p class="note bad" role="alert" dir="auto">
             {failure()}
           </p>
         </Show>
         <button class="primary" disabled={busy()}>
-          Propose
+          {t("Propose")}
         </button>
       </form>
     </Dialog>
@@ -80,21 +84,21 @@ export function Votes() {
   return (
     <Sheet>
       <Panel
-        title="Proposals"
-        about="What more than half of the members agree to within a week happens, whatever an owner says."
+        title={t("Proposals")}
+        about={t("What more than half of the members agree to within a week happens, whatever an owner says.")}
         action={
           <button class="primary" disabled={!pool.members().length} onClick={() => setProposing(true)}>
-            New proposal
+            {t("New proposal")}
           </button>
         }
       >
         <Awaited list={proposals} />
         <Show when={proposals.value()?.length === 0}>
           <p class="empty">
-            Nothing has been proposed. To have a message pinned or taken back, open its actions in Talk.
+            {t("Nothing has been proposed. To have a message pinned or deleted, open its actions in Talk.")}
           </p>
         </Show>
-        <ul class="plain stack" aria-label="Proposals">
+        <ul class="plain stack" aria-label={t("Proposals")}>
           <For each={[...those(true), ...those(false)]}>
             {(it) => (
               <li tabindex="-1">

@@ -3,6 +3,7 @@
 import { type JSX, type ParentProps, Show, createMemo, createSignal } from "solid-js";
 import { Dynamic } from "solid-js/web";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { fold } from "../text/fold";
 import { parse, plainText } from "./lazyMarkdown";
 import { EXCERPT_CHARS_MAX, UNFOLDED_CHARS_MAX, UNFOLDED_LINES_MAX } from "./limits";
@@ -34,7 +35,7 @@ function Spoiler(props: ParentProps) {
     <>
       <Show when={!shown()}>
         <button class="talk-spoiler" onClick={() => (setShown(true), revealed.focus())}>
-          Show spoiler
+          {t("Show spoiler")}
         </button>
       </Show>
       <span ref={revealed} class="talk-revealed" tabindex="-1" hidden={!shown()}>
@@ -48,14 +49,14 @@ function Fence(props: { of: Leaf }) {
   const { attempt, notify } = useApp();
   const copy = async () => {
     await navigator.clipboard.writeText(props.of.text);
-    notify("Copied.");
+    notify(t("Copied."));
   };
   return (
     <div class="talk-fence" dir="ltr">
       <div class="talk-fence-bar">
         <span>{props.of.language}</span>
         <button class="talk-link" onClick={() => attempt(copy())}>
-          Copy code
+          {t("Copy code")}
         </button>
       </div>
       <pre>
@@ -104,7 +105,7 @@ export function Words(props: { text: string; mentions?: string[] }): JSX.Element
       </div>
       <Show when={isLong()}>
         <button class="talk-link" aria-expanded={unfolded()} onClick={() => setUnfolded(!unfolded())}>
-          {unfolded() ? "Show less" : "Show more"}
+          {unfolded() ? t("Show less") : t("Show more")}
         </button>
       </Show>
     </>

@@ -5,6 +5,7 @@
 import { batch, createComputed, on } from "solid-js";
 import type { MessageView } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import type { People } from "./people";
 import { createStored } from "./stored";
 import { unmatchedMentionsWarning } from "./unmatched";
@@ -31,7 +32,9 @@ export function createDraft(people: People, partner: () => string | undefined) {
   const [mode, setMode] = createStored<Mode>("sessionStorage", "mode", SAY);
   const [texts, setTexts] = createStored<Record<string, string | undefined>>("sessionStorage", "texts", {});
   const [outbox, setOutbox] = createStored<Letter[]>("sessionStorage", "outbox", []);
-  setOutbox((all) => all.map((it) => ({ failure: "the page was closed meanwhile; see whether it is there", ...it })));
+  setOutbox((all) =>
+    all.map((it) => ({ failure: t("the page was closed meanwhile; see whether it is there"), ...it })),
+  );
 
   const text = () => texts()[audience(mode())] ?? "";
   const setText = (typed: string) => setTexts({ ...texts(), [audience(mode())]: typed || undefined });

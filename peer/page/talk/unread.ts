@@ -1,9 +1,9 @@
 // What has come while the reader did not look, and what a screen reader says of new messages.
 
 import { createSignal } from "solid-js";
-import { counted } from "../../../proto/pages/format";
 import type { MessageView } from "../api";
 import { usePool } from "../context";
+import { t, tn } from "../i18n";
 import { SPOKEN_LIFE_MS, SPOKEN_MESSAGES_MAX } from "./limits";
 import type { People } from "./people";
 import { createStored } from "./stored";
@@ -11,7 +11,10 @@ import { excerpt } from "./Words";
 
 type Place = { id: string; at_ms: number };
 
-const sentence = (it: MessageView) => `${it.author}${it.whispered_to ? " whispers" : ""}: ${excerpt(it.text)}`;
+const sentence = (it: MessageView) =>
+  it.whispered_to
+    ? t("{author} whispers: {text}", { author: it.author, text: excerpt(it.text) })
+    : `${it.author}: ${excerpt(it.text)}`;
 
 export function createUnread(people: People, watching: () => boolean, partner?: string) {
   const [last, setLast] = createStored<Place | null>("localStorage", partner ? `read/${partner}` : "read", null);
@@ -48,7 +51,9 @@ export function createUnread(people: People, watching: () => boolean, partner?: 
       news = news.filter((it) => !it.muted);
       if (!news.length || spoken().length > 2 * SPOKEN_MESSAGES_MAX) return;
       const text =
-        news.length > SPOKEN_MESSAGES_MAX ? counted(news.length, "new message") : news.map(sentence).join("\n");
+        news.length > SPOKEN_MESSAGES_MAX
+          ? tn(news.length, "{count} new message", "{count} new messages")
+          : news.map(sentence).join("\n");
       setSpoken((all) => [...all, { text, ids: news.map((it) => it.id) }]);
       setTimeout(() => setSpoken((all) => all.filter((it) => it.ids[0] !== news[0].id)), SPOKEN_LIFE_MS);
     },

@@ -1,4 +1,5 @@
 import { type ParentProps, createUniqueId, onCleanup, onMount } from "solid-js";
+import { t } from "../i18n";
 import { closeOnBack } from "./back";
 
 /** A modal dialog, open for as long as it is rendered. */
@@ -18,9 +19,9 @@ export function Dialog(props: ParentProps<{ title: string; onClose: () => void }
       <div class="stack">
         <div class="row">
           <h2 id={id} class="grow">
-            {props.title}
+            <bdi>{props.title}</bdi>
           </h2>
-          <button class="quiet" aria-label="Close" onClick={() => dialog.close()}>
+          <button class="quiet" aria-label={t("Close")} onClick={() => dialog.close()}>
             ✕
           </button>
         </div>

@@ -2,6 +2,7 @@
 
 import { For, type JSX, type ParentProps, Show, createSignal, createUniqueId, splitProps } from "solid-js";
 import { ApiError } from "../api";
+import { t } from "../i18n";
 import { sentence } from "./sentence";
 
 /** What was entered, by the fields' names. */
@@ -26,7 +27,7 @@ export function Form(props: ParentProps<{ deed: string; onSubmit(entered: Entere
     <form class="stack ui-form" onSubmit={(event) => (event.preventDefault(), submit(event.currentTarget))}>
       {props.children}
       <Show when={failure()}>
-        <p class="note bad" role="alert">
+        <p class="note bad" role="alert" dir="auto">
           {failure()}
         </p>
       </Show>
@@ -39,7 +40,7 @@ export function Form(props: ParentProps<{ deed: string; onSubmit(entered: Entere
 }
 
 /** For what is no prose: names to log in with, addresses, codes. */
-export const VERBATIM = { autocapitalize: "none", autocomplete: "off", spellcheck: false } as const;
+export const VERBATIM = { autocapitalize: "none", autocomplete: "off", spellcheck: false, dir: "ltr" } as const;
 
 /** A labelled input, required unless said otherwise. A password can be shown, in place of being typed twice. */
 export function Field(all: { label: string; hint?: string } & JSX.InputHTMLAttributes<HTMLInputElement>) {
@@ -61,7 +62,7 @@ export function Field(all: { label: string; hint?: string } & JSX.InputHTMLAttri
         />
         <Show when={props.type === "password"}>
           <button type="button" aria-controls={id} aria-pressed={shown()} onClick={() => setShown(!shown())}>
-            Show
+            {t("Show")}
           </button>
         </Show>
       </div>

@@ -1,9 +1,10 @@
 import { type Accessor, type JSX, Match, type ParentProps, type Resource, Switch } from "solid-js";
+import { t } from "../i18n";
 import { sentence } from "./sentence";
 
 export const Waiting = (props: ParentProps) => (
   <p class="ui-waiting muted" role="status">
-    {props.children ?? "Loading…"}
+    {props.children ?? t("Loading…")}
   </p>
 );
 
@@ -17,9 +18,11 @@ export function Loaded<T>(props: {
     <Switch fallback={<Waiting />}>
       <Match when={props.from.error}>
         <div class="note bad row" role="alert">
-          <span class="grow">{sentence(props.from.error)}</span>
+          <span class="grow" dir="auto">
+            {sentence(props.from.error)}
+          </span>
           <button type="button" disabled={props.from.loading} onClick={() => props.retry()}>
-            Try again
+            {t("Try again")}
           </button>
         </div>
       </Match>

@@ -1,6 +1,7 @@
 // Reads a QR code with the camera. No frame leaves the page.
 
 import { type JSX, Show, createSignal, onCleanup, onMount } from "solid-js";
+import { t } from "../i18n";
 
 const FRAME_PAUSE_MS = 150;
 
@@ -37,9 +38,9 @@ async function createReader(): Promise<Reader> {
 
 function explain(error: unknown): string {
   const name = error instanceof Error ? error.name : "";
-  if (name === "NotAllowedError") return "The camera is blocked. Allow it in the browser's settings for this site.";
-  if (name === "NotFoundError") return "This device has no camera.";
-  return "Scanning does not work here. Close other apps that use the camera, or do without it.";
+  if (name === "NotAllowedError") return t("The camera is blocked. Allow it in the browser's settings for this site.");
+  if (name === "NotFoundError") return t("This device has no camera.");
+  return t("Scanning does not work here. Close other apps that use the camera, or do without it.");
 }
 
 /** The camera is on for as long as this is rendered. */
@@ -88,13 +89,13 @@ export function Scanner(props: { onText: (text: string, form: HTMLFormElement | 
   return (
     <Show when={"mediaDevices" in navigator}>
       <button type="button" ref={(it) => (button = it)} onClick={toggle}>
-        {isOn() ? "Stop scanning" : "Scan a QR code"}
+        {isOn() ? t("Stop scanning") : t("Scan a QR code")}
       </button>
       <Show when={isOn()}>
         <Camera onText={found} onFailure={stop} />
       </Show>
       <Show when={failure()}>
-        <p class="note warn" role="alert">
+        <p class="note warn" role="alert" dir="auto">
           {failure()}
         </p>
       </Show>

@@ -2,6 +2,7 @@
 
 import { type Component, Show, createComponent, createSignal } from "solid-js";
 import { useApp } from "../context";
+import { t } from "../i18n";
 
 /** If the code cannot be loaded, the dialog says so and closes. Solid's `lazy` would fail the whole page. */
 export function lazyDialog<Props extends { onClose(): void }>(load: () => Promise<Component<Props>>): Component<Props> {
@@ -9,7 +10,7 @@ export function lazyDialog<Props extends { onClose(): void }>(load: () => Promis
   return (props) => {
     const { notify } = useApp();
     function failed() {
-      notify("This part of the app could not be loaded. Check the connection, and reload the page.");
+      notify(t("This part of the app could not be loaded. Check the connection, and reload the page."));
       props.onClose();
     }
     if (!loaded()) load().then((Dialog) => setLoaded((known) => known ?? { Dialog }), failed);

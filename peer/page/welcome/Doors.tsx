@@ -8,6 +8,7 @@ import { PasskeyLogIn } from "../account/Passkeys";
 import { SignUp, type SignedUp } from "../account/SignUp";
 import type { KnownPool } from "../api";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { Invitation, createInviteCheck } from "../pools/Invitation";
 import { needsAccount } from "../shell/inviteLinks";
 import { go, holdInvite, invite } from "../shell/route";
@@ -19,6 +20,7 @@ import { Waiting } from "../ui/Loaded";
 import { sentence } from "../ui/sentence";
 import { hasBeenHere } from "./returning";
 import { ClusterForm, GuestForm, LinkForm, LogInForm, RecoverForm } from "./forms";
+import { LanguageChoice } from "../i18n/LanguageChoice";
 
 type Door =
   | "signUp"
@@ -76,9 +78,9 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
       </Show>
       {screen.children}
       <div class="welcome-others">
-        {screen.others ?? <To door={first()}>Back</To>}
+        {screen.others ?? <To door={first()}>{t("Back")}</To>}
         <Show when={hasBeenHere() && door() !== "anew"}>
-          <To door="anew">Start as a new device</To>
+          <To door="anew">{t("Start as a new device")}</To>
         </Show>
       </div>
       <LoadProgress />
@@ -87,25 +89,28 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
       </Show>
       <Show when={!home().tab && !home().account && door() !== "cluster"}>
         <p class="muted small welcome-foot welcome-others">
-          Cluster: {home().server?.split("/")[2]} <To door="cluster">Change</To>
+          {t("Server: {address}", { address: home().server?.split("/")[2] })} <To door="cluster">{t("Change")}</To>
         </p>
       </Show>
+      <LanguageChoice />
     </Cover>
   );
 
   const screens: Record<Door, () => JSX.Element> = {
     signUp: () => (
       <Screen
-        title="Create your account"
+        title={t("Create your account")}
         about={
           invite()
-            ? "Then you are in the pool that you were invited to."
-            : "Talk and share files straight between your devices and your friends', encrypted end to end. No email, no phone number."
+            ? t("Then you are in the pool that you were invited to.")
+            : t(
+                "Talk and share files straight between your devices and your friends', encrypted end to end. No email, no phone number.",
+              )
         }
         others={
           <>
-            <To door="logIn">I have an account</To>
-            <To door="paste">I have {invite() ? "another" : "an"} invite</To>
+            <To door="logIn">{t("I have an account")}</To>
+            <To door="paste">{invite() ? t("I have another invite") : t("I have an invite")}</To>
           </>
         }
       >
@@ -114,13 +119,15 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
     ),
     guest: () => (
       <Screen
-        title="You are invited"
-        about="A pool is a private place to talk and share files. Come in as a guest for a day; you can make an account later and stay."
+        title={t("You are invited")}
+        about={t(
+          "A pool is a private place to talk and share files. Come in as a guest for a day; you can make an account later and stay.",
+        )}
         others={
           <>
-            <To door="signUp">Sign up instead</To>
-            <To door="logIn">I have an account</To>
-            <button onClick={() => holdInvite(undefined)}>Not now</button>
+            <To door="signUp">{t("Sign up instead")}</To>
+            <To door="logIn">{t("I have an account")}</To>
+            <button onClick={() => holdInvite(undefined)}>{t("Not now")}</button>
           </>
         }
       >
@@ -128,49 +135,49 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
       </Screen>
     ),
     checking: () => (
-      <Cover title="One moment">
-        <Waiting>Checking the invite…</Waiting>
+      <Cover title={t("One moment")}>
+        <Waiting>{t("Checking the invite…")}</Waiting>
         <LoadProgress />
       </Cover>
     ),
     badInvite: () => (
       <Screen
-        title="This invite does not work"
+        title={t("This invite does not work")}
         others={
           <>
-            <To door="paste">I have another invite</To>
-            <To door="logIn">I have an account</To>
-            <button onClick={() => holdInvite(undefined)}>Go on without it</button>
+            <To door="paste">{t("I have another invite")}</To>
+            <To door="logIn">{t("I have an account")}</To>
+            <button onClick={() => holdInvite(undefined)}>{t("Go on without it")}</button>
           </>
         }
       >
-        <p class="note bad" role="alert">
+        <p class="note bad" role="alert" dir="auto">
           {check()?.problem}
         </p>
       </Screen>
     ),
     paste: () => (
-      <Screen title="Use an invite">
-        <Form deed="Continue" onSubmit={(entered) => (holdInvite(entered.invite.trim()), setDoor(first()))}>
+      <Screen title={t("Use an invite")}>
+        <Form deed={t("Continue")} onSubmit={(entered) => (holdInvite(entered.invite.trim()), setDoor(first()))}>
           <InviteField />
         </Form>
       </Screen>
     ),
     logIn: () => (
       <Screen
-        title="Welcome back"
+        title={t("Welcome back")}
         others={
           <>
-            <To door="link">Link this device</To>
-            <To door="recover">Use my recovery key</To>
+            <To door="link">{t("Link this device")}</To>
+            <To door="recover">{t("Use my recovery key")}</To>
             <Show when={!home().account}>
-              <To door="signUp">Sign up instead</To>
+              <To door="signUp">{t("Sign up instead")}</To>
             </Show>
           </>
         }
       >
         <Show when={props.ended}>
-          <p class="note warn" role="alert">
+          <p class="note warn" role="alert" dir="auto">
             {sentence(props.ended?.text)}
           </p>
         </Show>
@@ -180,50 +187,55 @@ export function Doors(props: { ended?: LoginEnd; onChanged(made?: SignedUp): Pro
     ),
     noKey: () => (
       <Screen
-        title="This device needs your key"
-        about="You are logged in, but your pools open only with your account's key. The cluster never has it, so neither a password nor a passkey can bring it. One of your other devices can, or your recovery key."
-        others={<button onClick={logOut}>Log out</button>}
+        title={t("This device needs your key")}
+        about={t(
+          "You are logged in, but your pools open only with your account's key. The server never has it, so neither a password nor a passkey can bring it. One of your other devices can, or your recovery key.",
+        )}
+        others={<button onClick={logOut}>{t("Log out")}</button>}
       >
         <button class="primary" onClick={() => setDoor("link")}>
-          Link this device
+          {t("Link this device")}
         </button>
-        <To door="recover">Use my recovery key</To>
+        <To door="recover">{t("Use my recovery key")}</To>
       </Screen>
     ),
     link: () => (
-      <Screen title="Link this device" about="A device that you use already lets this one in. Have it at hand.">
+      <Screen
+        title={t("Link this device")}
+        about={t("A device that you use already lets this one in. Have it at hand.")}
+      >
         <LinkForm onDone={done} />
       </Screen>
     ),
     recover: () => (
-      <Screen title="Recover your account" about="This sets a new password and logs your other devices out.">
+      <Screen title={t("Recover your account")} about={t("This sets a new password and logs your other devices out.")}>
         <RecoverForm onDone={done} />
       </Screen>
     ),
     cluster: () => (
-      <Screen title="Use another cluster">
+      <Screen title={t("Use another server")}>
         <ClusterForm onDone={() => done().then(() => setDoor(first()))} />
       </Screen>
     ),
     anew: () => (
       <Screen
-        title="Start as a new device"
-        about="A device belongs to one account for good, and a revoked one stays revoked."
+        title={t("Start as a new device")}
+        about={t("A device belongs to one account for good, and a revoked one stays revoked.")}
       >
         <Anew />
       </Screen>
     ),
     revoked: () => (
-      <Cover title="This device was revoked">
+      <Cover title={t("This device was revoked")}>
         <p class="muted">
-          It is cut off from your account for good. A new one can be linked, or use your recovery key.
+          {t("It is cut off from your account for good. A new one can be linked, or use your recovery key.")}
         </p>
         <Anew />
       </Cover>
     ),
     stayOver: () => (
-      <Cover title="Your visit is over">
-        <p class="muted">Guests stay for a day. Coming back takes a new invite and a new device.</p>
+      <Cover title={t("Your visit is over")}>
+        <p class="muted">{t("Guests stay for a day. Coming back takes a new invite and a new device.")}</p>
         <Anew />
       </Cover>
     ),

@@ -5,12 +5,14 @@ import { type JSX, Match, Show, Switch, createEffect, createMemo, createSignal }
 import { RecoveryKey } from "../account/RecoveryKey";
 import type { SignedUp } from "../account/SignUp";
 import { useApp } from "../context";
+import { t } from "../i18n";
 import { isPersistent, markStorageWarningSeen, requestPersistence } from "../shell/install";
 import type { LoginEnd } from "../shell/session";
 import { Cover } from "../ui/Cover";
 import { Doors } from "./Doors";
 import { ClusterForm } from "./forms";
 import { rememberVisit } from "./returning";
+import { LanguageChoice } from "../i18n/LanguageChoice";
 
 /** Shows `Inside` once nothing is missing. That tells when the cluster has ended the login, and why. */
 export function Welcome(props: { Inside(props: { onEnded(why: LoginEnd): void }): JSX.Element }) {
@@ -34,21 +36,25 @@ export function Welcome(props: { Inside(props: { onEnded(why: LoginEnd): void })
     <Switch fallback={<props.Inside onEnded={setEnded} />}>
       <Match when={made()?.recovery_key} keyed>
         {(key) => (
-          <Cover title="Keep your recovery key">
+          <Cover title={t("Keep your recovery key")}>
             <Show when={isPersistent() === false}>
-              <p class="note warn small">This browser may erase your keys: Safari does after seven days unused.</p>
+              <p class="note warn small">
+                {t("This browser may erase your keys: Safari does after seven days unused.")}
+              </p>
             </Show>
             <RecoveryKey text={key} login={made()!.login} onKept={() => changed()} />
           </Cover>
         )}
       </Match>
       <Match when={!home().server && !home().tab}>
-        <Cover title="Welcome">
+        <Cover title={t("Welcome")}>
           <p class="muted">
-            Rockpool carries talk and files straight from device to device. A cluster helps devices find each other, and
-            can read none of it.
+            {t(
+              "Rockpool carries messages and files straight from device to device. A server helps devices find each other, and can read none of them.",
+            )}
           </p>
           <ClusterForm onDone={refresh} />
+          <LanguageChoice />
         </Cover>
       </Match>
       <Match when={ended() || !home().account?.has_key}>

@@ -5,6 +5,7 @@ import { DeviceName, LoginName, NewPassword, Password } from "../account/fields"
 import type { Event, KnownPool } from "../api";
 import { useApp } from "../context";
 import { askShell, isDesktop } from "../desktop/shell";
+import { t, tx } from "../i18n";
 import { hasInvite } from "../shell/inviteLinks";
 import { holdInvite } from "../shell/route";
 import { Copyable } from "../ui/Copyable";
@@ -27,13 +28,13 @@ export function ClusterForm(props: Step) {
     await props.onDone();
   }
   return (
-    <Form deed="Continue" onSubmit={add}>
+    <Form deed={t("Continue")} onSubmit={add}>
       <Field
-        label="Cluster address or invite"
+        label={t("Server address or invite")}
         name="address"
         {...VERBATIM}
         placeholder="rockpool://…"
-        hint="From whoever invited you, or runs the cluster. To run your own: rockpool-node start"
+        hint={t("From whoever invited you, or runs the server. To run your own: rockpool-node start")}
       />
     </Form>
   );
@@ -46,8 +47,8 @@ export function GuestForm(props: { invite: string; onDone(pool: KnownPool): unkn
     await props.onDone(await device.ask("visit", { invite: props.invite, display_name: name.trim(), device_name }));
   }
   return (
-    <Form deed="Join" onSubmit={visit}>
-      <Field label="Your name" name="name" autocomplete="nickname" dir="auto" />
+    <Form deed={t("Join")} onSubmit={visit}>
+      <Field label={t("Your name")} name="name" autocomplete="nickname" dir="auto" />
     </Form>
   );
 }
@@ -59,9 +60,9 @@ export function LogInForm(props: Step) {
     await props.onDone();
   }
   return (
-    <Form deed="Log in" onSubmit={logIn}>
+    <Form deed={t("Log in")} onSubmit={logIn}>
       <LoginName value={home().account?.login_name ?? ""} />
-      <Password label="Password" />
+      <Password label={t("Password")} />
       <DeviceName />
     </Form>
   );
@@ -72,12 +73,12 @@ export function RecoverForm(props: Step) {
   async function recover({ recovery_key, new_password, device_name }: Entered) {
     await device.ask("recover", { recovery_key, password: new_password, device_name });
     await props.onDone();
-    notify("Your account is back. Revoke the devices that you have lost, under Account.");
+    notify(t("Your account is back. Revoke the devices that you have lost, under Account."));
   }
   return (
-    <Form deed="Recover account" onSubmit={recover}>
-      <Field label="Recovery key" name="recovery_key" {...VERBATIM} hint="Eight groups of four characters." />
-      <NewPassword label="New password" />
+    <Form deed={t("Recover account")} onSubmit={recover}>
+      <Field label={t("Recovery key")} name="recovery_key" {...VERBATIM} hint={t("Eight groups of four characters.")} />
+      <NewPassword label={t("New password")} />
       <DeviceName />
     </Form>
   );
@@ -100,7 +101,7 @@ export function LinkForm(props: Step) {
   return (
     <>
       <div hidden={!!code()}>
-        <Form deed="Show a code" onSubmit={link}>
+        <Form deed={t("Show a code")} onSubmit={link}>
           <DeviceName />
         </Form>
       </div>
@@ -108,12 +109,15 @@ export function LinkForm(props: Step) {
         {(code) => (
           <>
             <p role="alert">
-              There, go to <strong>Account</strong>, choose <strong>Link a device</strong> and enter this code. In a
-              terminal: <code>rockpool device confirm</code>
+              {tx("There, go to {label}, choose {label2} and enter this code. In a terminal: {code}", {
+                label: <strong>{t("Account")}</strong>,
+                label2: <strong>{t("Link a device")}</strong>,
+                code: <code>rockpool device confirm</code>,
+              })}
             </p>
-            <Copyable label="Link code" text={code} large />
-            <Qr text={code} label="The same as a QR code" />
-            <Waiting>Waiting for your other device…</Waiting>
+            <Copyable label={t("Link code")} text={code} large />
+            <Qr text={code} label={t("The same as a QR code")} />
+            <Waiting>{t("Waiting for your other device…")}</Waiting>
           </>
         )}
       </Show>
