@@ -1,7 +1,7 @@
 // Whether this tab and its network are fit. A page can find out less than `rockpool doctor`, and nothing about its NAT's kind.
 
-import { bytes } from "../../../proto/pages/format";
 import type { Check, TabMeasurements } from "../../page/api";
+import { bytes, t } from "../../page/i18n";
 
 const GATHERING_MS = 5_000;
 const CLOCK_OFF_MS_MAX = 60_000;
@@ -38,17 +38,17 @@ export async function examine(asked: Promise<TabMeasurements>) {
       "cluster",
       !!found,
       "not_met",
-      found ? `answers in ${found.round_trip_ms} ms` : "does not answer",
-      "logging in, joining, and finding other devices",
-      "see whether this device is online, then ask the operator",
+      found ? t("answers in {count} ms", { count: found.round_trip_ms }) : t("does not answer"),
+      t("logging in, joining, and finding other devices"),
+      t("see whether this device is online, then ask the operator"),
     ),
     check(
       "room",
       quota - usage >= ROOM_BYTES_MIN,
       "weak",
-      `${bytes(usage)} used of ${bytes(quota)}`,
-      "messages and downloads lie in the browser's storage",
-      "delete downloads that you have saved",
+      t("{part} used of {total}", { part: bytes(usage), total: bytes(quota) }),
+      t("messages and downloads are kept in the browser's storage"),
+      t("delete downloads that you have saved"),
     ),
   ];
   if (found) {
@@ -60,22 +60,22 @@ export async function examine(asked: Promise<TabMeasurements>) {
             name,
             kinds.has(kind),
             "weak",
-            kinds.has(kind) ? "answers" : "does not answer",
+            kinds.has(kind) ? t("answers") : t("does not answer"),
             means,
-            "try another network, or tell the operator",
+            t("try another network, or tell the operator"),
           )
-        : check(name, false, "unknown", "the cluster names none", means, "ask the operator for one");
+        : check(name, false, "unknown", t("the server offers none"), means, t("ask the operator for one"));
     checks.push(
       check(
         "clock",
         off <= CLOCK_OFF_MS_MAX,
         "not_met",
-        `${(off / 1000).toFixed(1)} s from the cluster's`,
-        "the times of your messages",
-        "let this device set its clock by itself",
+        t("{seconds} s from the server's", { seconds: Math.round(off / 100) / 10 }),
+        t("the times of your messages"),
+        t("let this device set its clock by itself"),
       ),
-      way("stun", "stun", "srflx", "links to devices in other networks"),
-      way("relay", "turn", "relay", "links where routers allow no direct one"),
+      way("stun", "stun", "srflx", t("links to devices in other networks")),
+      way("relay", "turn", "relay", t("links where routers allow no direct one")),
     );
   }
   return { fit: checks.every(({ verdict }) => verdict !== "not_met"), checks };

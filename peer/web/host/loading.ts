@@ -1,6 +1,7 @@
 // What the device needs from the node before it can start: its WebAssembly, and the cluster's address.
 
 import wasmUrl from "../../../.build/tab/rockpool_web_bg.wasm?url";
+import { t } from "../../page/i18n";
 import { setLoadProgress } from "../../page/shell/host";
 import { remembered } from "../../page/ui/remembered";
 
@@ -21,7 +22,10 @@ async function reportProgress(body: ReadableStream<Uint8Array>) {
 /** Compiles while it downloads. */
 export async function loadProgram(): Promise<WebAssembly.Module> {
   const response = await fetch(wasmUrl);
-  if (!response.ok) throw new Error(`HTTP ${response.status}; the node may have been upgraded, so reload the page`);
+  if (!response.ok)
+    throw new Error(
+      t("HTTP {status}; the server may have been upgraded, so reload the page", { status: response.status }),
+    );
   const [, module] = await Promise.all([
     reportProgress(response.clone().body!),
     WebAssembly.compileStreaming(response),
@@ -32,7 +36,7 @@ export async function loadProgram(): Promise<WebAssembly.Module> {
 async function fetchCluster() {
   const { address, fingerprint } = await (await fetch("/cluster.json")).json();
   // A proxy's error page may be JSON too.
-  if (typeof address !== "string" || typeof fingerprint !== "string") throw new Error("it sent no address");
+  if (typeof address !== "string" || typeof fingerprint !== "string") throw new Error(t("it sent no address"));
   const link = `rockpool://${address}/#${fingerprint}`;
   rememberCluster(link);
   return link;

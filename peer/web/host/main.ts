@@ -3,6 +3,7 @@
 import type { HomeView } from "../../page/api";
 import type { Device, HeldFile, Options } from "../../page/device";
 import { Lines } from "../../page/device/lines";
+import { list, t } from "../../page/i18n";
 import { setLoadProgress } from "../../page/shell/host";
 import { start } from "../../page/start";
 import { hasBeenHere } from "../../page/welcome/returning";
@@ -15,6 +16,7 @@ import type { FromWorker, ToWorker } from "./messages";
 import * as otherTabs from "./other-tabs";
 import { forget } from "./storage";
 import { switchToNewestBuild, watchForUpdates } from "./updates";
+import { PUSH_TEXT, storePushText } from "./push-text";
 
 /** A frame so large, so lately, means that somebody is downloading. */
 const SERVING = { frame_bytes: 16 << 10, ms: 3_000 };
@@ -43,8 +45,8 @@ async function loadStartMessage(): Promise<ToWorker> {
   const fails = (why: string) => (error: Error) => Promise.reject(new Error(`${why} (${error.message})`));
   setLoadProgress(0);
   const [program, cluster] = await Promise.all([
-    loadProgram().catch(fails("Rockpool's program could not be loaded.")),
-    loadCluster().catch(fails("The cluster can't be reached.")),
+    loadProgram().catch(fails(t("Rockpool's program could not be loaded."))),
+    loadCluster().catch(fails(t("The server can't be reached."))),
   ]);
   return { type: "start", program, cluster, deviceName: deviceName() };
 }
@@ -57,16 +59,18 @@ async function hasCopy(pool: string, offer: string) {
 
 async function connect(): Promise<Device> {
   if (!isSecureContext)
-    throw new Error("Browsers let a page keep keys only over HTTPS. Ask the operator for that address.");
+    throw new Error(t("Browsers let a page keep keys only over HTTPS. Ask the operator for that address."));
   const needs = {
     WebRTC: window.RTCPeerConnection,
     WebAssembly: window.WebAssembly,
-    "storage for files": navigator.storage?.getDirectory,
+    [t("storage for files")]: navigator.storage?.getDirectory,
     "Web Locks": navigator.locks,
   };
   const lacks = Object.entries(needs).flatMap(([name, it]) => (it ? [] : [name]));
   if (lacks.length)
-    throw new Error(`This browser has no ${lacks.join(" and no ")}. Switch it on, or use a recent Firefox or Chrome.`);
+    throw new Error(
+      t("This browser has no {names}. Switch it on, or use a recent Firefox or Chrome.", { names: list(lacks) }),
+    );
 
   const worker = new Worker(new URL("./worker.ts", import.meta.url), { type: "module" });
   const post = (message: ToWorker, moved: Transferable[] = []) => worker.postMessage(message, moved);
@@ -78,7 +82,8 @@ async function connect(): Promise<Device> {
   let served = -Infinity;
   // What others are downloading from here would be lost to them.
   addEventListener("beforeunload", (leaving) => performance.now() - served < SERVING.ms && leaving.preventDefault());
-  worker.onerror = ({ message }) => lines.close(`Rockpool has stopped. (${message ?? "it could not be loaded"})`);
+  worker.onerror = ({ message }) =>
+    lines.close(t("Rockpool has stopped. ({reason})", { reason: message ?? t("it could not be loaded") }));
   void lines.lost.then(() => {
     worker.terminate();
     links.forEach((link) => link.command({ command: "close" }));
@@ -88,7 +93,7 @@ async function connect(): Promise<Device> {
     if (data.type === "waiting") return otherTabs.onWaiting();
     if (data.type === "locked") return (otherTabs.onLocked(), onLocked());
     if (data.type === "ready") return (setLoadProgress(), onReady());
-    if (data.type === "lost") return lines.close(data.why);
+    if (data.type === "lost") return lines.close(data.detail ? `${t(data.why)} (${data.detail})` : data.why);
     if (data.type === "line") return lines.receive(data.line);
     if (data.type === "link" && !links.has(data.link)) links.set(data.link, new Link(data.link, post));
     const link = links.get(data.link);
@@ -101,7 +106,7 @@ async function connect(): Promise<Device> {
   };
   void ready.then(() => addEventListener("online", () => post({ type: "woke" })));
 
-  otherTabs.onStarting(() => lines.close("Rockpool is open in another tab."));
+  otherTabs.onStarting(() => lines.close(t("Rockpool is open in another tab.")));
   const [loaded, mayStart] = [loadStartMessage(), locked.then(switchToNewestBuild)];
   Promise.all([loaded, mayStart]).then(
     ([message]) => post(message),
@@ -123,7 +128,7 @@ async function connect(): Promise<Device> {
       worker.terminate();
       return eraseStorage().then(
         () => location.reload(),
-        () => lines.close("Not everything could be erased. Clear this site's data in the browser's settings."),
+        () => lines.close(t("Not everything could be erased. Clear this site's data in the browser's settings.")),
       );
     },
     deleteDownloads: forget,
@@ -146,4 +151,6 @@ async function connect(): Promise<Device> {
   };
 }
 
+// Without a cache there is no service worker either.
+storePushText(t(PUSH_TEXT)).catch(() => {});
 start(connect);

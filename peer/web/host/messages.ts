@@ -27,7 +27,7 @@ export type FromWorker =
   | { type: "waiting" }
   | { type: "locked" }
   | { type: "ready" }
-  | { type: "lost"; why: string }
+  | { type: "lost"; why: string; detail?: string }
   | { type: "line"; line: string }
   | { type: "link"; link: number; command: LinkCommand }
   /** So much more of a link's frames was handled, by their `weight`. */

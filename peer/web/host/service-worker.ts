@@ -4,6 +4,7 @@
 
 import type { FromServiceWorker, ToServiceWorker } from "./messages";
 import { SHARE_PATH, storeShare } from "./share-inbox";
+import { readPushText } from "./push-text";
 
 declare const self: ServiceWorkerGlobalScope;
 /** Set by proto/pages/installable.ts. `files` holds each path's subresource integrity value. */
@@ -46,7 +47,7 @@ async function receiveShare(request: Request) {
 /** A push carries no content, and any that it has is ignored. */
 async function showPush() {
   const look = { icon: pathOf("/icon-192"), badge: pathOf("/badge-96") };
-  const options = { ...look, body: "You have new messages.", tag: "push", renotify: true };
+  const options = { ...look, body: await readPushText(), tag: "push", renotify: true };
   await self.registration.showNotification("Rockpool", options);
   await self.navigator.setAppBadge?.().catch(() => {});
 }

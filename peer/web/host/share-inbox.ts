@@ -2,6 +2,7 @@
 //
 // Any site can post to the share target, so only the latest share is kept, its size is bounded, and the page asks first.
 
+import { msg } from "../../page/i18n/msg";
 import type { IncomingShare } from "../../page/shell/host";
 
 export const SHARE_PATH = "/share";
@@ -9,8 +10,8 @@ const CACHE = "rockpool-share";
 /** A share is read into memory. */
 const SHARE_BYTES_MAX = 256 << 20;
 const FAILURES = {
-  large: `it is larger than ${SHARE_BYTES_MAX >> 20} MiB. Attach it in Rockpool instead`,
-  unreadable: "the browser could not read or store it. Attach it in Rockpool instead",
+  large: msg("it is larger than 256 MiB. Attach it in Rockpool instead"),
+  unreadable: msg("the browser could not read or store it. Attach it in Rockpool instead"),
 };
 
 export async function storeShare(request: Request): Promise<void> {

@@ -2,6 +2,7 @@
 
 import load, { Tab } from "../../../.build/tab/rockpool_web";
 import type { Picked } from "../../page/device";
+import { msg } from "../../page/i18n/msg";
 import { type FromWorker, type ToWorker, weight } from "./messages";
 import { openStorage } from "./storage";
 
@@ -46,7 +47,7 @@ const browser = {
   socket,
   line: (line: string) => post({ type: "line", line }),
   crashed: (why: string) =>
-    post({ type: "lost", why: `Rockpool has met a mistake of its own. Your messages are kept. (${why})` }),
+    post({ type: "lost", why: msg("Rockpool stopped because of a bug. Your messages are kept."), detail: why }),
   link(link: number, json: string) {
     const command = JSON.parse(json);
     if (command.command === "close") read.delete(link);
@@ -86,9 +87,11 @@ function take(tab: Tab, message: ToWorker) {
 }
 
 async function start() {
-  const fails = (why: string) => (error: Error) => Promise.reject(new Error(`${why} (${error.message})`));
+  const fails = (why: string) => (error: Error) => Promise.reject(new Error(why, { cause: error.message }));
   const refused = fails(
-    "This window may keep nothing, so it can't be a device. Use one that is not private, and allow this site to store data.",
+    msg(
+      "This window can't store data, so it can't be a device. Use one that is not private, and allow this site to store data.",
+    ),
   );
   await beAlone().catch(refused);
   const storage = await openStorage().catch(refused);
@@ -96,7 +99,7 @@ async function start() {
     onmessage = ({ data }) => resolve(data);
     post({ type: "locked" });
   });
-  await load({ module_or_path: program }).catch(fails("Rockpool's program could not be loaded."));
+  await load({ module_or_path: program }).catch(fails(msg("Rockpool's program could not be loaded.")));
   const tab = await Tab.start({ ...browser, ...storage }, origin, cluster, deviceName);
   onmessage = ({ data }) => take(tab, data);
   let ticked = Date.now();
@@ -107,4 +110,4 @@ async function start() {
   post({ type: "ready" });
 }
 
-start().catch((error) => post({ type: "lost", why: error.message }));
+start().catch((error) => post({ type: "lost", why: error.message, detail: error.cause }));
