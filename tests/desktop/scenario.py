@@ -78,7 +78,7 @@ def joins_by_web_invite(world: World) -> None:
     code = world.bob("pool", "invite", "reef")["invite"].split("/")[-1]
     invite = f"{world.site}#/invite/{code}"
     world.start_app(invite)
-    find("dialog", "Use this cluster?")
+    find("dialog", "Use this server?")
     screenshot("cluster")
     assert not (world.ann.home / "server.json").exists(), "the cluster was added before the user agreed"
     assert code not in Path(f"/proc/{world.app.process.pid}/cmdline").read_text()
@@ -246,7 +246,7 @@ def takes_links_in_the_running_app(world: World) -> None:
     world.hide()
     run("gio", "open", f"rockpool://elsewhere.example:7400/#{'0' * 64}/invite/code")
     focus("Rockpool")
-    find("dialog", "A link for another cluster")
+    find("dialog", "A link for another server")
     screenshot("other-cluster")
     run("xdotool", "key", "Escape")
 

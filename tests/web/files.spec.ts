@@ -62,13 +62,13 @@ test("a dropped folder has the root of the command line, and one that is given u
       await shot(page, "copying");
       await giveUp();
       await expect.poll(() => spools(ann)).toEqual([]);
-      await expect(page.getByText("Nothing is on offer yet.")).toBeVisible();
+      await expect(page.getByText("Nothing is shared yet.")).toBeVisible();
     }
   });
 
   const begun = page.waitForRequest("**/files/drops");
   await drop(page, shore);
-  await expect(card(page, "On offer", "shore")).toContainText("132 files");
+  await expect(card(page, "Shared files", "shore")).toContainText("132 files");
   const [{ id }] = await ann.run("offers");
   expect((await ann.run("send", shore)).id).toBe(id);
   await ben.daemon!.says(new RegExp(id));
@@ -101,11 +101,11 @@ test("a dropped folder has the root of the command line, and one that is given u
   });
 
   await page.getByLabel("Share a folder").setInputFiles(join(shore, "shells"));
-  await expect(card(page, "On offer", "shells")).toBeVisible();
+  await expect(card(page, "Shared files", "shells")).toBeVisible();
   expect((await ann.run("offers")).at(-1).id).toBe((await ann.run("send", join(shore, "shells"))).id);
-  await confirmed(page, "Withdraw", "shells");
+  await confirmed(page, "Stop sharing", "shells");
   await expect.poll(() => spools(ann)).toHaveLength(1);
-  await confirmed(page, "Withdraw", "shore");
+  await confirmed(page, "Stop sharing", "shore");
   await expect.poll(() => spools(ann)).toEqual([]);
 
   await test.step("the programs are killed", async () => {
@@ -154,7 +154,7 @@ test("pictures show, downloads are steered, and the map has the link @firefox", 
 
   await test.step("wait, prefer, pause, fail, retry", async () => {
     await ben.daemon!.kill("SIGTERM");
-    await expect(card(page, "On offer", "tide.bin")).toContainText("nobody who has it is here");
+    await expect(card(page, "Shared files", "tide.bin")).toContainText("nobody who has it is here");
     await button(page, "Download tide.bin").click();
     const download = card(page, "Downloads", "tide.bin");
     await expect(download).toContainText("Waiting");

@@ -77,11 +77,11 @@ test("picked files arrive, the sender sees it, and a new version updates them", 
 
   const anns = await world.pageOf(ann);
   await section(anns, "Files");
-  await expect(card(anns, "On offer", "trip")).toContainText("is done");
+  await expect(card(anns, "Shared files", "trip")).toContainText("is done");
 
   const { id } = (await ann.run("send", writeFolder(trip, { "a [1].jpg": "edited" }))) as { id: string };
   await ben.daemon!.says(new RegExp(id));
-  await expect(card(page, "On offer", "trip")).toHaveCount(1);
+  await expect(card(page, "Shared files", "trip")).toHaveCount(1);
   await expect(button(page, "Download trip")).toBeVisible();
   await button(page, "Contents of trip").click();
   await page.getByLabel("Update my earlier download").check();
@@ -105,7 +105,7 @@ test("limits and accepted devices are set on the page", async ({ world }) => {
   await inspect(page, "transfer-settings");
 
   await page.getByLabel("Download without asking from").selectOption({ label: "ann/laptop" });
-  await button(page, "Accept its offers").click();
+  await button(page, "Accept its files").click();
   await expect(button(page, "Stop accepting")).toBeVisible();
   await ann.run("send", writeFolder(join(ann.folder, "scans"), { "1.pdf": "scan" }));
   await expect(card(page, "Downloads", "scans")).toContainText("Finished");
@@ -143,7 +143,7 @@ test("a tab accepts offers, follows a new version, and fetches only what changed
   const page = await guestTab(world, ann);
   await page.getByText("Transfer settings").click();
   await page.getByLabel("Download without asking from").selectOption({ label: "ann/laptop" });
-  await button(page, "Accept its offers").click();
+  await button(page, "Accept its files").click();
   await expect(button(page, "Stop accepting")).toBeVisible();
 
   // The limit keeps the first version from finishing.
@@ -163,11 +163,11 @@ test("a tab accepts offers, follows a new version, and fetches only what changed
 
   await ann.run("send", writeFolder(work, { notes: "third" }));
   await expect(button(page, "Download work")).toHaveCount(1);
-  await expect(card(page, "On offer", "work")).toHaveCount(1);
+  await expect(card(page, "Shared files", "work")).toHaveCount(1);
   await button(page, "Contents of work").click();
   await page.getByLabel("Update my earlier download").check();
   await button(page, "Download").click();
-  await expect(card(page, "On offer", "work")).toContainText("In your downloads");
+  await expect(card(page, "Shared files", "work")).toContainText("In your downloads");
   await expect(download).toHaveText([/Finished/]);
   const saved = await savedFiles(page, "work");
   expect([readFileSync(saved["work/notes"], "utf8"), await digest(saved["work/big"])]).toEqual([

@@ -88,7 +88,7 @@ test("a member without the role listens, and is told what the browser lacks @fir
   const [ann, bob] = await world.pool("ann", "bob");
   const page = await world.pageOf(bob);
   await section(page, "Live");
-  await expect(page.getByText("Only those who may announce")).toBeVisible();
+  await expect(page.getByText("Only those who may pin messages")).toBeVisible();
   ann.start("live", ...Array(100).fill(TONE));
   await button(page, "Tune in").click();
   await expect.poll(() => level(page)).toBeGreaterThan(0.7);

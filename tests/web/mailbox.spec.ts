@@ -30,7 +30,7 @@ test("a pool with a mailbox shows its unread count, and delivers while the autho
 
   await section(page, "Settings");
   await press(page, "Keep files");
-  await expect(page.getByText(/Offers kept: 0/)).toBeVisible();
+  await expect(page.getByText(/Files and folders kept: 0/)).toBeVisible();
   expect(await ann.run("mirror", "reef")).toMatchObject({ disk_bytes: 20e9 });
   await inspect(page, "settings");
   await page.getByLabel("Mailbox").selectOption("false");

@@ -11,7 +11,7 @@ import { agree, button, press } from "./steps";
 import { expect, inspect, message, say, test } from "./world";
 
 const card = (page: Page, name: string | RegExp) => page.getByRole("group", { name, exact: true });
-const row = (page: Page, name: string) => card(page, /^Offer of/).filter({ has: card(page, name) });
+const row = (page: Page, name: string) => card(page, /^Shared by/).filter({ has: card(page, name) });
 const playedSeconds = (player: Locator) => player.evaluate((it: HTMLMediaElement) => it.currentTime);
 
 function put(device: Native, name: string, bytes: Buffer) {
@@ -90,8 +90,8 @@ test("an album goes out with a caption and without its location", async ({ world
       .click();
     await expect(row(anns, "3 items")).toBeFocused();
     await anns.keyboard.press("Enter");
-    await anns.getByRole("menuitem", { name: "Take back" }).click();
-    await agree(anns, "Take back");
+    await anns.getByRole("menuitem", { name: "Delete", exact: true }).click();
+    await agree(anns, "Delete");
     await expect(bobs.getByText("Sunday at the")).toHaveCount(0);
     await expect.poll(() => bob.run("downloads")).toEqual([]);
   });

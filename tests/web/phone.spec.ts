@@ -45,7 +45,7 @@ test("the app installs, starts offline with its history, and delivers what was w
   await expect(message(page, "written offline")).toBeVisible();
   await page.reload();
   await expect(message(page, "written offline")).toBeVisible();
-  await expect(page.getByText("The cluster is out of reach.", { exact: true })).toBeVisible();
+  await expect(page.getByText("The server can't be reached.", { exact: true })).toBeVisible();
   await inspect(page, "offline");
 
   await new Node(world.node().data, ["--grpc", grpc, "--web", new URL(url).host]).address();
@@ -304,9 +304,9 @@ test("a tab's small offers outlive a reload, cards stay, and holders serve for a
   rmSync(small);
 
   await page.reload();
-  await expect(card(page, "large.bin")).toContainText("no longer on offer");
-  await press(page, "Withdraw brief.bin");
-  await press(page.getByRole("dialog"), "Withdraw");
+  await expect(card(page, "large.bin")).toContainText("no longer shared");
+  await press(page, "Stop sharing brief.bin");
+  await press(page.getByRole("dialog"), "Stop sharing");
   const copies = () =>
     page.evaluate(async () => {
       const names = [];

@@ -41,14 +41,14 @@ test("a newcomer gets to a first message, and a guest comes by name alone and st
   await expect(message(gus, "first words")).toBeVisible();
 
   await section(ann, "People");
-  await expect(row(ann, "Members", "Gus")).toContainText(/guest.*here/);
+  await expect(row(ann, "Members", "Gus")).toContainText(/guest.*online/);
   await say(gus, "hello Ann");
   await expect(ann).toHaveTitle("(1) reef · Rockpool");
   await section(ann, "Talk 1 unread");
   await expect(ann).toHaveTitle("reef · Rockpool");
   await shot(ann, "talk");
 
-  await gus.getByRole("link", { name: "Stay for good" }).click();
+  await gus.getByRole("link", { name: "Create an account" }).click();
   await submit(gus, { "Login name": "gus", Password: PASSWORD }, "Create account");
   await press(gus, "I have kept it");
   await section(ann, "People");
@@ -173,14 +173,14 @@ test("an owner looks after a pool, and the page says what is closed, out of reac
   await ann.run("close");
   await press(page, "Open it again");
   await isIn(page);
-  await own(page, "Doctor");
+  await own(page, "Connection check");
   await expect(row(page, "Device and network", "Hashing")).toBeVisible();
   await inspect(page, "doctor");
 
   await section(page, "Talk");
   await world.node().kill();
   await page.reload();
-  await expect(page.getByText("The cluster is out of reach.", { exact: true })).toBeVisible();
+  await expect(page.getByText("The server can't be reached.", { exact: true })).toBeVisible();
   await expect(page.locator("html")).toHaveAttribute("data-theme", "dark");
   await shot(page, "out-of-reach");
   await web.kill();

@@ -17,7 +17,7 @@ export async function submit(within: Page | Locator, fields: Record<string, stri
   await press(within, deed);
 }
 
-/** Goes to Account or Doctor. */
+/** Goes to Account or Connection check. */
 export const own = (page: Page, name: string) =>
   page.getByRole("navigation", { name: "This device" }).getByRole("link", { name }).click();
 
@@ -26,7 +26,7 @@ export const isIn = (page: Page, pool = "reef") =>
 
 /** Only a daemon's page asks. An invite does as well as an address. */
 export const chooseCluster = (page: Page, address: string) =>
-  submit(page, { "Cluster address or invite": address }, "Continue");
+  submit(page, { "Server address or invite": address }, "Continue");
 
 /** `ann` is shown as `Ann`. Answers the recovery key; `meanwhile` runs while that is shown. */
 export async function signUp(page: Page, name: string, meanwhile?: () => Promise<unknown>): Promise<string> {

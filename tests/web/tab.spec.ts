@@ -154,7 +154,7 @@ test("a folder dropped on a tab has the command line's root; the tab is examined
   await ann.run("get", root, "--to", ann.folder);
   await inspect(page, "files");
   expect((await ann.run("send", folder)).id).toBe(root);
-  await own(page, "Doctor");
+  await own(page, "Connection check");
   await expect(page.getByText(/answers in \d+ ms/)).toBeVisible();
   await inspect(page, "doctor");
   await own(page, "Account");

@@ -142,20 +142,20 @@ test("every kind of talk goes both ways between the page and a command line", as
     await bob.run("say", "Wrong pool");
     await act(page, "Wrong pool", "Reply");
     await bob.run("retract", (await heard(bob, "message", "Wrong pool")).id);
-    await expect(message(page, "was taken back")).toBeVisible();
+    await expect(message(page, "was deleted")).toBeVisible();
     await expect(page.getByText("Wrong pool")).toHaveCount(0);
     await say(page, "Never mind");
     await expect(page.getByRole("alert").filter({ hasText: "Not sent" })).toContainText("Never mind");
     await button(page, "Change").click();
     for (const key of ["Escape", "Enter"]) await box.press(key);
     const { id } = await heard(bob, "message", "Never mind");
-    await act(page, "Never mind", "Take back");
-    await confirm(page, "Take back");
+    await act(page, "Never mind", "Delete");
+    await confirm(page, "Delete");
     await heard(bob, "retracted", id);
   });
 
   await test.step("announcements, notices and hostile text", async () => {
-    await button(page, "Announce").click();
+    await button(page, "Pin a message").click();
     await say(page, "Boots are a must");
     await heard(bob, "announcement", "Boots");
     await expect(button(page, "Pinned: Boots are a must")).toBeVisible();
@@ -168,9 +168,9 @@ test("every kind of talk goes both ways between the page and a command line", as
     const hostile = message(page, "<img src=x onerror=alert(1)>");
     await expect(hostile.getByRole("link")).toHaveText(["https://example.org/tides", "https://xn--exmple-4nf.org/"]);
     expect(await hostile.textContent()).toContain(" exe.gnp");
-    await button(page, "Notices, new").click();
-    await expect(page.getByRole("region", { name: "Notices" })).toContainText("@ann <img");
-    await page.getByLabel("Mute notices").check();
+    await button(page, "Mentions, new").click();
+    await expect(page.getByRole("region", { name: "Mentions" })).toContainText("@ann <img");
+    await page.getByLabel("Mute mentions").check();
     await expect.poll(() => ann.run("notices")).toMatchObject({ muted: true });
     await act(page, "<img", "Report the device");
     await confirm(page, "Report");
@@ -178,7 +178,7 @@ test("every kind of talk goes both ways between the page and a command line", as
   });
 
   await test.step("votes", async () => {
-    await act(page, "<img", "Propose to take back");
+    await act(page, "<img", "Propose to delete");
     await confirm(page, "Propose");
     const { number } = await heard(bob, "proposal", "retract");
     await bob.run("propose", "announce", (await heard(ann, "message", "the nets")).id);
