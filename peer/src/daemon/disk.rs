@@ -11,7 +11,6 @@ use super::pool_daemon::PoolDaemon;
 use super::storage::store_error;
 use crate::api::ApiError;
 use crate::files::Download;
-use crate::store::DownloadRecord;
 
 impl PoolDaemon {
     pub(super) fn run_range_job(&self, job: RangeJob) {
@@ -71,8 +70,7 @@ impl PoolDaemon {
                 let (store, files) = (self.storage.store.clone(), sync_files.then(|| self.open_files(token.root)));
                 self.run_job(token, move || {
                     files.map_or(Ok(()), |files| files.sync()).map_err(disk_error)?;
-                    let stored = DownloadRecord::from_managed(*record);
-                    store.put_download(pool, token.root, Some(&stored)).map_err(store_error)?;
+                    store.put_managed_download(pool, token.root, *record).map_err(store_error)?;
                     Ok(JobOutput::Plain(Outcome::Done))
                 });
             }

@@ -188,7 +188,7 @@ fn complete(files: &Download, earlier: &[EarlierDownload]) -> Result<JobOutput, 
     files.sync_folders()?;
     files.set_folder_modes()?;
     let source = files.sources().map(|files| Source { files });
-    let locations = encode_locations(source.iter().flat_map(|source| &source.files).map(source_record).collect());
+    let locations = encode_locations(source.iter().flat_map(|source| &source.files).map(source_record));
     let renamed = files.renamed().into_iter().map(renamed_view).collect();
     // A finished download stays if only some of its files were updated, so that a later one can replace the others.
     let is_whole = !(0..).zip(files.manifest().items()).any(|(position, _)| files.is_skipped(position));

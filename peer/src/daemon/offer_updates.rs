@@ -167,7 +167,8 @@ impl PoolDaemon {
         self.resume_offer(root, true);
         let (store, pool) = (self.storage.store.clone(), self.pool);
         self.storage.workers.in_order(move || {
-            if let Err(error) = store.put_offer(pool, id.counter, Some(&offers::offer_record(&manifest, &source))) {
+            let sources = source.files.iter().map(offers::source_record);
+            if let Err(error) = store.put_open_offer(pool, id.counter, &manifest, sources) {
                 tracing::warn!(%error, "cannot store an offer's file metadata; the files will be read again next time");
             }
         });

@@ -1,6 +1,6 @@
 //! Creates file offers by hashing files on background threads, and converts them to and from their records.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,13 +16,16 @@ use crate::api::{ApiError, ErrorCode, Event};
 use crate::files::{
     FileStamp, Filter, HashProgress, HashedFile, Source, SourceFile, WalkError, hash_files, walk_filtered,
 };
-use crate::store::{OfferRecord, RootRecord, SourceRecord, Store};
+use crate::store::{RootRecord, SourceRecord, Store};
 
 /// Interval between progress events while hashing.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Maximum number of non-portable names listed in an error.
 const NOT_PORTABLE_LISTED_MAX: usize = 20;
+
+/// The number of files hashed at a time, which bounds the memory for their intermediate results.
+const HASH_BATCH_FILES: usize = 4_096;
 
 /// A request to offer files.
 pub(super) struct OfferRequest {
@@ -125,7 +128,7 @@ fn build_offer_content(
         };
         ApiError::new(code, error.to_string())
     };
-    let walked = walk_filtered(paths, home, filter, &progress.cancelled).map_err(refused)?;
+    let mut walked = walk_filtered(paths, home, filter, &progress.cancelled).map_err(refused)?;
     if walked.found.is_empty() {
         return Err(ApiError::new(ErrorCode::Invalid, "everything is excluded, so nothing is offered"));
     }
@@ -133,39 +136,37 @@ fn build_offer_content(
     let mut warnings: Vec<String> = unmatched.collect();
     let sizes = walked.found.iter().filter_map(|found| found.stamp);
     totals.send_replace(Some((sizes.clone().map(|stamp| stamp.size_bytes).sum(), sizes.count() as u64)));
-    let hashed = hash_files(walked.found, store, folder, progress).map_err(refused)?;
 
-    let seen = hashed.iter().filter_map(|hashed| {
-        let record = RootRecord::new(&hashed.found.stamp?, hashed.outboard.as_ref()?.root());
-        Some((hashed.found.path.as_path(), record.with_zeros(hashed.zero_bytes)))
+    // In the manifest's order, so that `files` lines up with its items.
+    walked.found.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+    let count = walked.found.len();
+    let (mut items, mut files) = (Vec::<Item>::with_capacity(count), Vec::<Option<SourceFile>>::with_capacity(count));
+    let mut unhashed = walked.found.into_iter().peekable();
+    while unhashed.peek().is_some() {
+        let batch = unhashed.by_ref().take(HASH_BATCH_FILES).collect();
+        for hashed in hash_files(batch, store, folder, progress).map_err(refused)? {
+            let (item, file) = into_item_and_source(hashed);
+            items.push(item);
+            files.push(file);
+        }
+    }
+    drop(unhashed);
+
+    let seen = items.iter().zip(&files).filter_map(|(item, file)| {
+        let (file, zero_bytes) = (file.as_ref()?, item.size_bytes() - item.stored_bytes());
+        Some((file.path.as_path(), RootRecord::new(&file.stamp, file.root).with_zeros(zero_bytes)))
     });
     if let Err(error) = store.put_roots(seen) {
         tracing::warn!(%error, "cannot cache the file hashes; the files will be read again next time");
     }
 
-    let mut by_name = HashMap::with_capacity(hashed.len());
-    let mut items = Vec::with_capacity(hashed.len());
-    for HashedFile { found, outboard, zero_bytes } in hashed {
-        let kind = match (&outboard, found.stamp) {
-            (Some(outboard), Some(stamp)) => {
-                ItemKind::File { size_bytes: stamp.size_bytes, root: outboard.root(), zero_bytes, mode: found.mode }
-            }
-            _ => ItemKind::Folder { mode: found.mode },
-        };
-        items.push(Item { path: found.name.clone(), kind });
-        by_name.insert(found.name, (found.path, found.stamp, outboard));
-    }
     let manifest = Manifest::new(items)
         .map_err(|error| ApiError::new(ErrorCode::Invalid, format!("this cannot be offered: {error}")))?;
     if *portable {
         check_portable(&manifest)?;
     }
 
-    let files = manifest.items().iter().map(|item| match by_name.remove(&item.path)? {
-        (path, Some(stamp), Some(outboard)) => Some(SourceFile::hashed(path, stamp, outboard)),
-        _ => None,
-    });
-    let source = Source { files: files.collect() };
+    let source = Source { files };
     let more = (walked.warnings_unsaid > 0).then(|| format!("and {} more", walked.warnings_unsaid));
     warnings.extend(walked.warnings.into_iter().chain(more).map(|warning| format!("left out: {warning}")));
     if !source.is_unchanged() {
@@ -174,15 +175,19 @@ fn build_offer_content(
     Ok(OfferContent { source, replaces: None, is_relocated: false, warnings, manifest })
 }
 
+fn into_item_and_source(HashedFile { found, outboard, zero_bytes }: HashedFile) -> (Item, Option<SourceFile>) {
+    let (path, mode) = (found.name, found.mode);
+    let Some((stamp, outboard)) = found.stamp.zip(outboard) else {
+        return (Item { path, kind: ItemKind::Folder { mode } }, None);
+    };
+    let kind = ItemKind::File { size_bytes: stamp.size_bytes, root: outboard.root(), zero_bytes, mode };
+    (Item { path, kind }, Some(SourceFile::hashed(found.path, stamp, outboard)))
+}
+
 /// Returns the local paths of an offer's top-level items that hold files.
 fn top_paths<'a>(manifest: &Manifest, source: &'a Source) -> BTreeSet<&'a Path> {
     let files = manifest.items().iter().zip(&source.files);
     files.filter_map(|(item, file)| file.as_ref()?.path.ancestors().nth(item.path.len() - 1)).collect()
-}
-
-pub(super) fn offer_record(manifest: &Manifest, source: &Source) -> OfferRecord {
-    let sources = source.files.iter().map(source_record).collect();
-    OfferRecord { manifest: manifest.encoded().to_vec(), sources, withdrawn: false }
 }
 
 pub(super) fn source_record(file: &Option<SourceFile>) -> SourceRecord {

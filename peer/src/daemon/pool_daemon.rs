@@ -201,7 +201,8 @@ impl PoolDaemon {
         let (store, pool) = (self.storage.store.clone(), self.pool);
         let view = transfers::offer_at(self.open.peer(), id, self.open.now_ms()).map(Reply::Offered);
         self.storage.workers.in_order(move || {
-            let kept = store.put_offer(pool, id.counter, Some(&super::offers::offer_record(&manifest, &source)));
+            let sources = source.files.iter().map(super::offers::source_record);
+            let kept = store.put_open_offer(pool, id.counter, &manifest, sources);
             caller.answer(match kept {
                 Ok(()) => view,
                 Err(error) => Err(store_error(error)),

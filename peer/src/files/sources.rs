@@ -13,6 +13,7 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use parking_lot::RwLock;
 use rockpool_os::file::{PositionedIo, is_link_error, next_data_offset};
+use rockpool_peer_core::transfer::GROUP_BYTES;
 use rockpool_peer_core::{Outboard, ReadFailure, ReadRange, Root, encode_range};
 
 use super::hash::{OutboardFolder, hash_open_file};
@@ -26,7 +27,8 @@ pub struct SourceFile {
     pub stamp: FileStamp,
     /// The BLAKE3 root of the file's content.
     pub root: Root,
-    outboard: OnceLock<Outboard>,
+    /// Stays empty for a file of one chunk group, which is verified against its root.
+    outboard: OnceLock<Arc<Outboard>>,
     /// Set when a read finds other content, which an edit that preserves the metadata would otherwise hide.
     is_suspect: AtomicBool,
 }
@@ -50,7 +52,9 @@ impl SourceFile {
     /// Creates a source file with an already computed hash tree.
     pub fn hashed(path: PathBuf, stamp: FileStamp, outboard: Outboard) -> SourceFile {
         let root = outboard.root();
-        SourceFile { path, stamp, root, outboard: OnceLock::from(outboard), is_suspect: AtomicBool::new(false) }
+        let is_needed = outboard.size_bytes() > GROUP_BYTES as u64;
+        let outboard = if is_needed { OnceLock::from(Arc::new(outboard)) } else { OnceLock::new() };
+        SourceFile { path, stamp, root, outboard, is_suspect: AtomicBool::new(false) }
     }
 
     /// Returns whether the file still exists with the same metadata.
@@ -86,7 +90,7 @@ impl SourceFile {
 
     fn load_or_compute_outboard(&self, folder: &OutboardFolder) -> Result<&Outboard, ReadFailure> {
         if let Some(outboard) = self.outboard.get() {
-            return Ok(outboard);
+            return Ok(outboard.as_ref());
         }
         let outboard = match folder.load(self.root, self.stamp.size_bytes) {
             Some(outboard) => outboard,
@@ -98,7 +102,7 @@ impl SourceFile {
                 outboard
             }
         };
-        Ok(self.outboard.get_or_init(|| outboard))
+        Ok(self.outboard.get_or_init(|| Arc::new(outboard)).as_ref())
     }
 }
 
@@ -185,5 +189,23 @@ fn read_failure(error: io::Error) -> ReadFailure {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => ReadFailure::SourceChanged,
         _ => ReadFailure::Failed(error.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rockpool_peer_core::OutboardBuilder;
+
+    use super::*;
+
+    #[test]
+    fn only_a_file_of_several_groups_keeps_a_hash_tree() {
+        for (size, is_kept) in [(0, false), (GROUP_BYTES, false), (GROUP_BYTES + 1, true)] {
+            let mut builder = OutboardBuilder::new();
+            builder.update(&vec![1; size]);
+            let stamp = FileStamp { size_bytes: size as u64, mtime_ns: 0, inode: 0, device: 0 };
+            let file = SourceFile::hashed("a".into(), stamp, builder.finish());
+            assert_eq!((file.outboard.get().is_some(), file.root), (is_kept, Root::of(&vec![1; size])));
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! Converts between the download manager's record and the stored [`DownloadRecord`].
 
+use std::borrow::Borrow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,6 +11,7 @@ use rockpool_peer_core::downloads::{
 use rockpool_peer_core::{DownloadJournal, EntryId, Manifest, Root};
 use rockpool_proto::DeviceId;
 
+use super::large_records::append_sources;
 use super::record::{DownloadRecord, DownloadState, SourceRecord};
 
 /// The values of [`DownloadRecord::replace`], by their stored numbers.
@@ -22,8 +24,10 @@ struct Locations {
     sources: Vec<SourceRecord>,
 }
 
-pub(crate) fn encode_locations(sources: Vec<SourceRecord>) -> Bytes {
-    Locations { sources }.encode_to_vec().into()
+pub(crate) fn encode_locations(sources: impl Iterator<Item = impl Borrow<SourceRecord>> + Clone) -> Bytes {
+    let mut encoded = Vec::new();
+    append_sources(1, sources, &mut encoded);
+    encoded.into()
 }
 
 /// Returns a finished download's files in manifest order.
@@ -45,7 +49,7 @@ impl DownloadRecord {
             subfolder: self.destination().folder,
             created_folders: self.folders_made,
             preexisting: self.looked.then_some(self.found),
-            locations: encode_locations(self.sources),
+            locations: encode_locations(self.sources.iter()),
         };
         let device = DeviceId::try_from(self.offer_device.as_slice()).ok();
         ManagedRecord {
@@ -134,6 +138,8 @@ mod tests {
             replace: 2,
         });
         for stored in full.chain([DownloadRecord::default()]) {
+            let encoded = crate::store::large_records::encode_download(stored.clone().into_managed(manifest.root()));
+            assert_eq!(DownloadRecord::decode(&encoded[..]).unwrap(), stored);
             assert_eq!(DownloadRecord::from_managed(stored.clone().into_managed(manifest.root())), stored);
         }
     }

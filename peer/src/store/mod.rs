@@ -17,6 +17,7 @@ mod check;
 mod compat;
 mod download_codec;
 mod error;
+mod large_records;
 mod overlay;
 mod pools;
 mod record;

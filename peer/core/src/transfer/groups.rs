@@ -29,6 +29,10 @@ impl GroupSet {
             first = first.min(self.ranges[from].0);
             end = end.max(self.ranges[to - 1].1);
         }
+        if self.ranges.is_empty() {
+            // Most files only ever have one range, and a download has a set for each file.
+            self.ranges.reserve_exact(1);
+        }
         self.ranges.splice(from..to, [(first, end)]);
     }
 

@@ -6,6 +6,7 @@
 //! so the root that the offer's signature covers identifies exactly one manifest. Any other encoding is refused.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
@@ -165,10 +166,10 @@ pub enum ManifestError {
     WrongRoot,
 }
 
-/// A validated manifest. An invalid one cannot be constructed.
+/// A validated manifest. An invalid one cannot be constructed. Clones share their memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    items: Vec<Item>,
+    items: Arc<Vec<Item>>,
     encoded: Bytes,
     root: Root,
     size_bytes: u64,
@@ -177,7 +178,7 @@ pub struct Manifest {
 impl Manifest {
     /// Sorts and validates the items.
     pub fn new(mut items: Vec<Item>) -> Result<Manifest, ManifestError> {
-        items.sort_by(|one, other| one.path.cmp(&other.path));
+        items.sort_unstable_by(|one, other| one.path.cmp(&other.path));
         if items.iter().all(|item| item.mode() == 0)
             && let Some(first) = items.first_mut()
         {
@@ -185,18 +186,15 @@ impl Manifest {
             // Receivers give their user these permissions anyway.
             first.set_mode(if first.is_file() { 0o600 } else { 0o700 });
         }
-        Manifest::from_sorted_items(items)
-    }
-
-    fn from_sorted_items(items: Vec<Item>) -> Result<Manifest, ManifestError> {
         let size_bytes = check_items(&items)?;
-        let mut encoded = Vec::new();
+        let length = items.iter().map(|item| message::encoded_len(1, &item_to_wire(item))).sum();
+        let mut encoded = Vec::with_capacity(length);
         items.iter().for_each(|item| message::encode(1, &item_to_wire(item), &mut encoded));
         let encoded = Bytes::from(encoded);
         if encoded.len() > MANIFEST_BYTES_MAX {
             return Err(ManifestError::TooLong(encoded.len()));
         }
-        Ok(Manifest { items, root: Root::of(&encoded), encoded, size_bytes })
+        Ok(Manifest { items: Arc::new(items), root: Root::of(&encoded), encoded, size_bytes })
     }
 
     /// Decodes and validates a manifest received for an offer with this root.
@@ -215,15 +213,15 @@ impl Manifest {
             for (item, executable) in items.iter_mut().zip(executables) {
                 item.set_mode(if executable || !item.is_file() { 0o777 } else { 0o666 });
             }
-            return Ok(Manifest { size_bytes: check_items(&items)?, items, encoded, root });
+            return Ok(Manifest { size_bytes: check_items(&items)?, items: Arc::new(items), encoded, root });
         }
-        items.sort_by(|one, other| one.path.cmp(&other.path));
-        let manifest = Manifest::from_sorted_items(items)?;
+        items.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        let size_bytes = check_items(&items)?;
         // Comparing with the canonical encoding also catches unsorted items and unknown fields.
-        if manifest.encoded != encoded {
+        if !is_encoding_of(&items, &encoded) {
             return Err(ManifestError::Malformed("it isn't encoded the one way"));
         }
-        Ok(manifest)
+        Ok(Manifest { items: Arc::new(items), encoded, root, size_bytes })
     }
 
     /// Returns the items, sorted by path. A file's index here is its number on the wire.
@@ -288,6 +286,17 @@ impl Manifest {
         }
         found
     }
+}
+
+/// Compares item by item, without a second copy of the whole encoding.
+fn is_encoding_of(items: &[Item], encoded: &[u8]) -> bool {
+    let mut buffer: Vec<u8> = Vec::new();
+    let rest = items.iter().try_fold(encoded, |rest, item| {
+        buffer.clear();
+        message::encode(1, &item_to_wire(item), &mut buffer);
+        rest.strip_prefix(buffer.as_slice())
+    });
+    rest.is_some_and(<[u8]>::is_empty)
 }
 
 /// Validates everything but the encoding. Returns the total size of all files.
@@ -419,7 +428,10 @@ fn item_from_wire(item: wire::ManifestItem) -> Result<Item, ManifestError> {
         wire::manifest_item::Kind::Folder => ItemKind::Folder { mode },
         wire::manifest_item::Kind::Unspecified => return Err(ManifestError::Malformed("an unknown kind of item")),
     };
-    Ok(Item { path: item.path.into_iter().map(FileName::from).collect(), kind })
+    // `collect` would keep the decoder's spare capacity.
+    let mut path = Vec::with_capacity(item.path.len());
+    path.extend(item.path.into_iter().map(FileName::from));
+    Ok(Item { path, kind })
 }
 
 #[cfg(test)]
@@ -442,6 +454,9 @@ mod tests {
         assert_eq!(one.root(), other.root());
         assert_eq!(Manifest::decode(one.root(), one.encoded().clone()), Ok(one.clone()));
         assert_eq!((one.file_count(), one.size_bytes()), (2, 2));
+        let decoded = Manifest::decode(one.root(), one.encoded().clone()).unwrap();
+        assert_eq!(decoded.encoded().as_ptr(), one.encoded().as_ptr(), "the encoding is not copied");
+        assert_eq!(decoded.clone().items().as_ptr(), decoded.items().as_ptr(), "clones share the items");
         assert_eq!(one.top_level_items().map(|inside| inside[0].display_path()).collect::<Vec<_>>(), ["a", "b/c", "d"]);
         assert_eq!(Manifest::decode(Root([0; 32]), one.encoded().clone()), Err(ManifestError::WrongRoot));
     }
