@@ -27,6 +27,7 @@ mod delete;
 mod durability;
 mod folders;
 mod groups;
+mod moved;
 mod read_back;
 mod rename;
 mod reuse;
@@ -95,6 +96,8 @@ pub struct Download {
 struct State {
     /// Open `.part` files of large items, by manifest position.
     open: HashMap<u32, Arc<File>>,
+    /// Unfinished items whose `.part` files have been seen, and must therefore still exist.
+    begun: BTreeSet<u32>,
     /// Items written since the last sync.
     unsynced: BTreeSet<u32>,
     /// Complete items whose `finish` is queued.
@@ -204,9 +207,11 @@ impl Download {
         let item = self.manifest.items().get(position as usize).filter(|_| !self.skipped.contains(&position));
         let Some(item) = item else { return Ok(ItemDiskState::Lost) };
         let ItemKind::File { size_bytes, root, .. } = item.kind else { return Ok(ItemDiskState::Lost) };
+        self.state.lock().begun.remove(&position);
         let Some(parent) = self.open_parent_folder(item, IfMissing::Skip)? else { return Ok(ItemDiskState::Lost) };
         if let Ok(found) = parent.symlink_metadata(self.partial_file_name(position)) {
             return Ok(if found.is_file() && found.len() == size_bytes {
+                self.state.lock().begun.insert(position);
                 ItemDiskState::Kept
             } else {
                 ItemDiskState::Lost
@@ -287,7 +292,7 @@ impl Download {
         if !self.is_wanted(position) {
             return Ok(());
         }
-        let parent = self.open_parent_folder(item, IfMissing::Make)?.expect("missing folders are made");
+        let parent = self.open_folder_for_writing(position, item)?;
         let name = self.layout.local_name(&item.path);
         let ItemKind::File { size_bytes, root, .. } = item.kind else {
             self.open_subfolder(&parent, &item.path, item, IfMissing::Make)?;
@@ -367,6 +372,7 @@ impl Download {
         {
             let mut state = self.state.lock();
             state.open.clear();
+            state.begun.clear();
             state.discarded = true;
         }
         for (position, item) in indexed_files(&self.manifest) {
@@ -454,6 +460,7 @@ impl Download {
         let mut state = self.state.lock();
         state.open.remove(&position);
         state.unsynced.remove(&position);
+        state.begun.remove(&position);
         state.finished.insert(position, path);
         // Ancestors need syncing too, since a new folder is an entry in its parent.
         for depth in (0..=folder.len()).rev() {
@@ -475,7 +482,7 @@ impl Download {
         if let Some(open) = self.state.lock().open.get(&position) {
             return Ok(open.clone());
         }
-        let parent = self.open_parent_folder(item, IfMissing::Make)?.expect("missing folders are made");
+        let parent = self.open_folder_for_writing(position, item)?;
         let name = self.partial_file_name(position);
         if parent.symlink_metadata(&name).is_ok_and(|found| !found.is_file()) {
             return Err(self.in_the_way(Some(item), "its .part path is not a regular file"));
@@ -486,6 +493,7 @@ impl Download {
             let _ = parent.remove_file(&name);
             return Err(self.in_the_way(Some(item), "the download was discarded"));
         }
+        self.state.lock().begun.insert(position);
         if item.size_bytes() > GROUP_BYTES as u64 {
             let mut state = self.state.lock();
             if state.open.len() >= OPEN_FILES_MAX {
@@ -535,7 +543,10 @@ impl Download {
     }
 
     fn io_error(&self, item: Option<&Item>, error: io::Error) -> DiskError {
-        DiskError::from_io(self.item_path_for_error(item), error)
+        match error.kind() {
+            io::ErrorKind::NotFound => self.moved_error(item),
+            _ => DiskError::from_io(self.item_path_for_error(item), error),
+        }
     }
 
     fn in_the_way(&self, item: Option<&Item>, why: &str) -> DiskError {

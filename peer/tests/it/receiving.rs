@@ -331,3 +331,37 @@ fn abandoned_download_leaves_its_folders_with_ordinary_modes() {
     let mode = |name| fs::metadata(to.path().join(name)).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode("d"), mode("usual") & 0o755);
 }
+
+#[test]
+fn moved_folder_is_named_and_no_file_is_finished_without_its_data() {
+    let to = tempfile::tempdir().unwrap();
+    let (large, small) = (content(1, 3 * GROUP_BYTES), content(2, 9));
+    let manifest = manifest(vec![file(&["trip", "large"], &large), file(&["trip", "small"], &small)]);
+    let download = Download::open(to.path(), manifest.clone(), Destination::default()).unwrap();
+    download.prepare().unwrap();
+    store_all(&download, 0, &large);
+    store_all(&download, 1, &small);
+    download.sync().unwrap();
+    fs::rename(to.path().join("trip"), to.path().join("away")).unwrap();
+    for position in [0, 1] {
+        let error = download.finish(&[position]).remove(0).1.unwrap_err().to_string();
+        assert!(error.contains("/trip: this folder") && error.contains("Move it back"), "{error}");
+    }
+    assert_eq!(names(to.path()), ["away"]);
+
+    fs::rename(to.path().join("away"), to.path().join("trip")).unwrap();
+    let download = Download::open(to.path(), manifest, Destination::default()).unwrap();
+    assert_eq!([0, 1].map(|position| download.audit(position).unwrap()), [ItemDiskState::Kept; 2]);
+    finish(&download, &[0, 1]);
+    assert_eq!(fs::read(to.path().join("trip/small")).unwrap(), small);
+}
+
+#[test]
+fn deleted_folder_is_named() {
+    let home = tempfile::tempdir().unwrap();
+    let to = home.path().join("in");
+    let download = Download::open(&to, manifest(vec![file(&["a"], b"a")]), Destination::default()).unwrap();
+    fs::remove_dir_all(&to).unwrap();
+    let failure = download.store(&store_range_for(0, b"a", 0, 1));
+    assert!(matches!(&failure, Err(StoreFailure::Disk(text)) if text.contains("/in: this folder")), "{failure:?}");
+}

@@ -66,6 +66,7 @@ impl Download {
 
     fn remove_partial_file(&self, position: u32, item: &Item) {
         self.state.lock().open.remove(&position);
+        self.state.lock().begun.remove(&position);
         if let Ok(Some(parent)) = self.open_parent_folder(item, IfMissing::Skip) {
             let _ = parent.remove_file(self.partial_file_name(position));
         }
