@@ -310,7 +310,7 @@ export type ReceiverState =
   | "interrupted"
   | "done";
 
-export type ReceiverView = { state: ReceiverState, sent_bytes: number, device_id: string, device: string, author: string, this_device: boolean };
+export type ReceiverView = { state: ReceiverState, sent_bytes: number, relay: boolean, partial: boolean, device_id: string, device: string, author: string, this_device: boolean };
 
 export type Remedy =
   | { "kind": "add_server" }

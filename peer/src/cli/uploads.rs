@@ -55,6 +55,9 @@ pub(super) fn status_lines(upload: &UploadView) -> Vec<String> {
 fn describe(receiver: &ReceiverView) -> String {
     let (device, sent) = (print::format_device(&receiver.device), print::format_bytes(receiver.sent_bytes));
     match receiver.state {
+        ReceiverState::Done if receiver.partial => format!("{device} has the files that it picked, not all"),
+        ReceiverState::Fetching if receiver.relay => format!("{device} is relaying it to others, {sent} sent"),
+        ReceiverState::Interrupted if receiver.relay => format!("{device} relayed it to others, {sent} sent"),
         ReceiverState::Done => format!("{device} is done"),
         ReceiverState::Fetching => format!("{device} is fetching, {sent} sent"),
         _ => format!("{device} has stopped, {sent} sent"),
@@ -68,9 +71,10 @@ async fn who_is_fetching(home: &HomeFolder, offer: Option<&str>) -> Option<Strin
     let mut fetching = meant.flat_map(|upload| upload.receivers.iter().map(move |it| (upload, it)));
     let (upload, receiver) = fetching.next()?;
     let (device, name) = (print::format_device(&receiver.device), print::sanitize_line(&upload.name));
+    let verb = if receiver.relay { "relaying" } else { "fetching" };
     Some(match fetching.count() {
-        0 => format!("{device} is fetching {name}"),
-        more => format!("{device} is fetching {name}, with {more} more in progress"),
+        0 => format!("{device} is {verb} {name}"),
+        more => format!("{device} is {verb} {name}, with {more} more in progress"),
     })
 }
 

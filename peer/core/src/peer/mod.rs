@@ -935,6 +935,7 @@ impl Peer {
             }
             Frame::RangesRefused { request, reason } => self.transfers.handle_refused(now, from, request, reason),
             Frame::SegmentsHeld { root, held, wants_reply } => {
+                self.transfers.seeding.handle_announced_download(from, root);
                 if self.with_transfers(|it, ctx| it.downloads.handle_segments_held(ctx, from, root, held, wants_reply))
                 {
                     self.connections.topology.record_file_request(now, from);
@@ -951,7 +952,7 @@ impl Peer {
                 self.transfers.handle_file_times(from, root, first_item, modified_ns)
             }
             Frame::DownloadDone(root) => {
-                self.with_transfers(|transfers, ctx| transfers.seeding.handle_done(ctx, from, &[root]))
+                self.with_transfers(|transfers, ctx| transfers.seeding.handle_done_without_seeding(ctx, from, root))
             }
 
             Frame::Signal(signed) => self.handle_signal(SignalSource::Link(from), |key| Signal::open_wire(signed, key)),

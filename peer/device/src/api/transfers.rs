@@ -74,6 +74,12 @@ pub struct ReceiverView {
     pub state: ReceiverState,
     /// The bytes that this device has sent to it since the pool was opened.
     pub sent_bytes: u64,
+    /// Whether the device fetches for others, and keeps nothing.
+    #[serde(default)]
+    pub relay: bool,
+    /// Whether the device is done, but has only the files that it picked. Never known for a whispered offer.
+    #[serde(default)]
+    pub partial: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -35,6 +35,8 @@ impl OpenPool {
                 _ => ReceiverState::Interrupted,
             },
             sent_bytes: upload.sent_bytes,
+            relay: upload.is_relay,
+            partial: upload.is_partial,
         };
         let upload_view = |(_, offer): (EntryId, &FileOffer)| UploadView {
             offer: offer.manifest_root.to_string(),

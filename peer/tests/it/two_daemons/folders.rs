@@ -25,7 +25,7 @@ async fn picked_files_arrive_with_their_times_and_the_rest_can_follow() {
     bob.expect(&["get", &id, "--to", "in", "--only", "*.jpg"], 0, &["1 B in 1 file,"]).await;
     assert!(list_files(&to) == ["trip/a/1.jpg=1"] && !to.join("trip/b").exists());
     assert_eq!(to.join("trip/a/1.jpg").metadata().unwrap().modified().unwrap(), taken);
-    wait_until(async || ann.run(&["uploads"]).await.1.contains("is done")).await;
+    wait_until(async || ann.run(&["uploads"]).await.1.contains("has the files that it picked, not all")).await;
     assert_eq!(bob.offers().await[0].seeders, 1, "a part of an offer is not seeded");
     bob.close().await;
     bob.reopen(&hub).await;

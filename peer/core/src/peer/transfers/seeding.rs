@@ -175,7 +175,8 @@ impl Seeding {
     ) -> Result<(), RefusedReason> {
         self.seeder.handle_request(device, request, root, pieces.clone())?;
         self.record_assignment(ctx, device, root, &pieces);
-        self.uploads.record_request(ctx.now, device, root);
+        let would_announce = ctx.shares_ranges(device) && !self.is_whispered_to(ctx, device, root);
+        self.uploads.record_request(ctx.now, device, root, would_announce);
         Ok(())
     }
 
@@ -200,9 +201,21 @@ impl Seeding {
     pub(crate) fn handle_done(&mut self, ctx: &TransferContext<'_>, device: DeviceId, roots: &[Root]) {
         for root in roots {
             if self.may_download(ctx, device, *root) {
-                self.uploads.record_done(device, *root);
+                self.uploads.record_done(device, *root, false);
             }
         }
+    }
+
+    /// Records that a device has finished a download that it does not seed: a whispered one, or else a part of an offer.
+    pub(crate) fn handle_done_without_seeding(&mut self, ctx: &TransferContext<'_>, device: DeviceId, root: Root) {
+        if self.may_download(ctx, device, root) {
+            let is_partial = !self.is_whispered_to(ctx, device, root);
+            self.uploads.record_done(device, root, is_partial);
+        }
+    }
+
+    pub(crate) fn handle_announced_download(&mut self, device: DeviceId, root: Root) {
+        self.uploads.record_announced_download(device, root);
     }
 
     pub(crate) fn handle_sent(&mut self, device: DeviceId, bytes: u64) {
@@ -248,7 +261,11 @@ impl Seeding {
 
     /// Returns whether a device may download `root`, or learn that we have it.
     pub(super) fn may_download(&self, ctx: &TransferContext<'_>, device: DeviceId, root: Root) -> bool {
-        self.public.contains(&root) || self.offers_of(root).any(|id| ctx.log.is_whispered_to(ctx.directory, id, device))
+        self.public.contains(&root) || self.is_whispered_to(ctx, device, root)
+    }
+
+    fn is_whispered_to(&self, ctx: &TransferContext<'_>, device: DeviceId, root: Root) -> bool {
+        self.offers_of(root).any(|id| ctx.log.is_whispered_to(ctx.directory, id, device))
     }
 
     /// Sends a page of a manifest with its files' times. The page is empty if there is no manifest.

@@ -12,6 +12,8 @@ use crate::transfer::{BulkFrame, Root};
 
 /// How long after the last data sent to it a device still counts as fetching.
 const FETCHING_TIMEOUT: Duration = Duration::from_secs(10);
+/// How many of the downloads that a device has announced are remembered.
+const ANNOUNCED_DOWNLOADS_MAX: usize = 256;
 
 /// One device's download of content that this device serves, as observed since the pool was opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +23,10 @@ pub struct Upload {
     pub state: UploadState,
     /// The bytes that this device has sent, including proofs. Other seeders may have sent more.
     pub sent_bytes: u64,
+    /// Whether the device fetches for others, and keeps nothing.
+    pub is_relay: bool,
+    /// Whether the device is done, but has only the files that it picked. Never known for a whispered offer.
+    pub is_partial: bool,
 }
 
 /// The state of an [`Upload`].
@@ -39,6 +45,8 @@ struct Receiver {
     sent_bytes: u64,
     last_active: Time,
     is_done: bool,
+    is_relay: bool,
+    is_partial: bool,
 }
 
 /// The frames that wait for the rate limit, and the receivers of each served root.
@@ -50,6 +58,8 @@ pub(super) struct Uploads {
     /// The device that got the latest frame.
     turn: Option<DeviceId>,
     receivers: BTreeMap<Root, BTreeMap<DeviceId, Receiver>>,
+    /// The roots that each device has said it downloads, oldest first, whether or not they are served.
+    announced_downloads: BTreeMap<DeviceId, VecDeque<Root>>,
 }
 
 impl Uploads {
@@ -100,16 +110,32 @@ impl Uploads {
         self.queues.remove(&device);
     }
 
-    pub(super) fn record_request(&mut self, now: Time, device: DeviceId, root: Root) {
+    pub(super) fn record_announced_download(&mut self, device: DeviceId, root: Root) {
+        let roots = self.announced_downloads.entry(device).or_default();
+        roots.retain(|known| *known != root);
+        if roots.len() == ANNOUNCED_DOWNLOADS_MAX {
+            roots.pop_front();
+        }
+        roots.push_back(root);
+        if let Some(receiver) = self.receivers.get_mut(&root).and_then(|all| all.get_mut(&device)) {
+            receiver.is_relay = false;
+        }
+    }
+
+    /// `would_announce` says that the device announces its own downloads of such content. If it has not, it is a relay.
+    pub(super) fn record_request(&mut self, now: Time, device: DeviceId, root: Root, would_announce: bool) {
+        let has_announced = self.announced_downloads.get(&device).is_some_and(|roots| roots.contains(&root));
         let receiver = self.receivers.entry(root).or_default().entry(device).or_default();
         if std::mem::take(&mut receiver.is_done) {
             receiver.sent_bytes = 0;
         }
+        (receiver.is_relay, receiver.is_partial) = (would_announce && !has_announced, false);
         receiver.last_active = now;
     }
 
-    pub(super) fn record_done(&mut self, device: DeviceId, root: Root) {
-        self.receivers.entry(root).or_default().entry(device).or_default().is_done = true;
+    pub(super) fn record_done(&mut self, device: DeviceId, root: Root, is_partial: bool) {
+        let receiver = self.receivers.entry(root).or_default().entry(device).or_default();
+        (receiver.is_done, receiver.is_relay, receiver.is_partial) = (true, false, is_partial);
     }
 
     pub(super) fn forget(&mut self, root: Root) {
@@ -124,7 +150,8 @@ impl Uploads {
                 true => UploadState::Fetching,
                 false => UploadState::Interrupted,
             };
-            (root, Upload { device: *device, state, sent_bytes: receiver.sent_bytes })
+            let Receiver { sent_bytes, is_relay, is_partial, .. } = *receiver;
+            (root, Upload { device: *device, state, sent_bytes, is_relay, is_partial })
         };
         all.map(upload).collect()
     }
@@ -171,12 +198,25 @@ mod tests {
     #[test]
     fn receiver_is_fetching_until_it_is_done_silent_or_gone() {
         let mut uploads = Uploads::default();
-        uploads.record_request(Time(0), DEVICES[0], ROOT);
+        uploads.record_request(Time(0), DEVICES[0], ROOT, false);
         let state = |uploads: &Uploads, now, is_linked| uploads.list(now, |_| is_linked)[0].1.state;
         assert_eq!(state(&uploads, Time(1), true), UploadState::Fetching);
         assert_eq!(state(&uploads, Time(1), false), UploadState::Interrupted);
         assert_eq!(state(&uploads, Time(0).after(FETCHING_TIMEOUT), true), UploadState::Interrupted);
-        uploads.record_done(DEVICES[0], ROOT);
+        uploads.record_done(DEVICES[0], ROOT, false);
         assert_eq!(state(&uploads, Time(1), false), UploadState::Done);
+    }
+
+    #[test]
+    fn device_that_requests_without_announcing_a_download_is_a_relay() {
+        let mut uploads = Uploads::default();
+        let relays = |it: &Uploads| Vec::from_iter(it.list(Time(1), |_| true).iter().map(|(_, it)| it.is_relay));
+        uploads.record_announced_download(DEVICES[0], ROOT);
+        // The offer is paused and resumed, and the download is not announced again.
+        uploads.forget(ROOT);
+        DEVICES.iter().for_each(|device| uploads.record_request(Time(0), *device, ROOT, true));
+        assert_eq!(relays(&uploads), [false, true]);
+        uploads.record_announced_download(DEVICES[1], ROOT);
+        assert_eq!(relays(&uploads), [false, false]);
     }
 }
