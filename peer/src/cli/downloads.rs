@@ -133,6 +133,9 @@ fn print_download(download: &ListedDownload) {
         print::format_local_time(download.began_ms),
         print::format_path(&download.to)
     );
+    if download.state == ListedState::Waiting && *seeders > 0 {
+        say!("{:14}no device can supply the rest at present; it goes on when one can", "");
+    }
     if let Some(failure) = &download.failure {
         say!("{:14}{}", "", print::sanitize_line(failure));
     }

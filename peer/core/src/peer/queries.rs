@@ -246,6 +246,12 @@ impl Peer {
         self.transfers.downloads.manifest(id)
     }
 
+    /// Returns whether the download of `root` lacks data that no device can supply at present. A reachable seeder may be
+    /// unable to, as when its files are missing.
+    pub fn is_download_waiting(&self, root: Root) -> bool {
+        self.transfers.downloads.is_waiting(root)
+    }
+
     /// Counts the reachable seeders of `root`: linked devices that offer or announce it, and this device.
     pub fn seeders_in_reach(&self, root: Root) -> usize {
         self.transfers.reachable_seeders(&self.links, &self.offers(), root)

@@ -39,7 +39,7 @@ pub struct ListedDownload {
 #[serde(rename_all = "snake_case")]
 pub enum DownloadState {
     Running,
-    /// Resumes automatically when a seeder becomes reachable.
+    /// Resumes automatically when a device can supply the rest.
     Waiting,
     /// Resumes when the user requests the download again.
     Stopped,

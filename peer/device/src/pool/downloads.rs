@@ -7,7 +7,7 @@ use std::sync::Arc;
 use n0_future::time::Instant;
 use rockpool_peer_core::downloads::{
     Answer, Destination, DiskAction, DownloadManager, DownloadRecord, ManagerInput, ManagerOutput, Offer, Options,
-    Outcome, RecordState, Replace, Request, RequestId, Token, Watchers,
+    Outcome, RecordState, Replace, Request, RequestId, Status, Token, Watchers,
 };
 use rockpool_peer_core::names::sanitize_file_name;
 use rockpool_peer_core::{
@@ -367,7 +367,12 @@ impl Downloads {
     /// Answers a `downloads` request.
     pub fn list(&self, open: &OpenPool, after: Option<&str>) -> Result<Reply, ApiError> {
         let after = after.map(transfers::parse_root).transpose()?;
-        let page = self.manager.list(after, |root| open.peer().seeders_in_reach(root));
+        let mut page = self.manager.list(after, |root| open.peer().seeders_in_reach(root));
+        for row in &mut page {
+            if row.status == Status::Running && open.peer().is_download_waiting(row.root) {
+                row.status = Status::Waiting;
+            }
+        }
         let progress = |root| self.attempts.get(&root)?.progress.shown();
         let rows = page
             .into_iter()

@@ -78,6 +78,7 @@ async fn missing_folder_pauses_an_offer_and_a_copy_with_other_inodes_and_times_r
     ann.reopen(&hub).await;
     wait_until(async || ann.uploads().await[0].paused.is_some()).await;
     ann.expect(&["status"], 0, &["paused", "notes.txt is missing"]).await;
+    wait_until(async || bob.run(&["downloads"]).await.1.contains("no device can supply the rest")).await;
 
     write_files(ann.folder(), &[("copy/notes.txt", "one")]);
     fs::write(ann.folder().join("copy/video"), pseudo_random_bytes(1, VIDEO_BYTES)).unwrap();

@@ -96,6 +96,10 @@ impl Downloads {
         self.running.values().map(|(_, download)| download).filter(move |download| download.root() == root)
     }
 
+    pub(crate) fn is_waiting(&self, root: Root) -> bool {
+        self.of_root(root).any(|download| download.needs_seeders() && download.is_waiting())
+    }
+
     pub(super) fn has_announced(&self, device: DeviceId, root: Root) -> bool {
         self.announced.get(&device).is_some_and(|roots| roots.contains(&root))
     }

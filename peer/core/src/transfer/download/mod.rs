@@ -244,6 +244,11 @@ impl Download {
         self.ended
     }
 
+    /// Returns whether data is missing that no device can supply at present.
+    pub(crate) fn is_waiting(&self) -> bool {
+        self.waiting && self.is_missing_data()
+    }
+
     /// Returns whether the download needs seeders: it is neither paused nor ended.
     pub(crate) fn needs_seeders(&self) -> bool {
         !self.paused && !self.ended
