@@ -42,6 +42,9 @@ pub mod roster;
 pub mod transfer;
 
 pub use common::{confusables, names, patterns, record};
+// For the fuzz targets; not a stable interface.
+#[doc(hidden)]
+pub use network::lan_datagram;
 pub use network::{negotiation, overlay, packet, router, signal};
 pub use transfer::manifest;
 

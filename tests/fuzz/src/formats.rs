@@ -1,8 +1,9 @@
-//! Fuzz targets for a device's standalone parsers: file manifests, pasted invites, SDP descriptions and ICE candidates.
+//! Fuzz targets for a device's standalone parsers: file manifests, pictures, invites, SDP descriptions and ICE candidates.
 
 use bytes::Bytes;
 use rockpool_device::client::{Invite, ServerAddress};
 use rockpool_device::operations::account::parse_recovery_key;
+use rockpool_device::operations::pictures;
 use rockpool_peer_core::names::folder_name;
 use rockpool_peer_core::signal::fingerprint_of_sdp;
 use rockpool_peer_core::{FileName, Item, ItemKind, Manifest, Root};
@@ -37,6 +38,26 @@ pub(crate) fn manifest_seeds() -> Vec<Vec<u8>> {
     offers
         .map(|paths| Manifest::new(paths.map(item).into()).expect("the file names are valid").encoded().to_vec())
         .into()
+}
+
+/// Fuzzes the JPEG filter. What it keeps must be no longer than the input, and pass the filter unchanged.
+pub(crate) fn fuzz_pictures(input: &[u8]) -> bool {
+    let Some(kept) = pictures::sanitize(input) else { return false };
+    assert!(kept.len() <= input.len());
+    assert_eq!(pictures::sanitize(&kept).as_ref(), Some(&kept));
+    true
+}
+
+pub(crate) fn picture_seeds() -> Vec<Vec<u8>> {
+    let segment = |marker: u8, payload: &[u8]| [&[0xff, marker, 0, payload.len() as u8 + 2][..], payload].concat();
+    let scan = [segment(0xda, &[1, 1, 0, 0, 0, 0]), vec![7, 0xff, 0, 0xff, 0xd1, 7, 0xff]].concat();
+    let (exif, table) = (segment(0xe1, b"Exif"), segment(0xdb, &[0, 1, 2]));
+    let picture = |frame_marker: u8| {
+        let frame = segment(frame_marker, &[8, 0, 16, 1, 0, 1, 1, 0x11, 0]);
+        let parts: [&[u8]; 8] = [&[0xff, 0xd8], &exif, &table, &frame, &scan, &exif, &scan, &[0xff, 0xd9]];
+        parts.concat()
+    };
+    vec![picture(0xc0), picture(0xc2)]
 }
 
 /// Fuzzes the readers of pasted text. An accepted address or invite must read the same after it is printed.

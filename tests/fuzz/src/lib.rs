@@ -15,6 +15,7 @@
 mod device;
 mod engine;
 mod formats;
+mod lan;
 mod live;
 mod node;
 mod script;
@@ -63,6 +64,8 @@ targets! {
     manifests: formats::fuzz_manifests, formats::manifest_seeds;
     sdp: formats::fuzz_sdp, formats::sdp_seeds;
     pasted: formats::fuzz_pasted_text, formats::pasted_seeds;
+    pictures: formats::fuzz_pictures, formats::picture_seeds;
+    lan: lan::fuzz_datagrams, lan::seeds;
     sctp: sctp::fuzz_packets, sctp::seeds;
     commits: trust::fuzz_commits, trust::commit_seeds;
     mls: trust::fuzz_mls, trust::mls_seeds;

@@ -14,9 +14,9 @@ use rockpool_seal::{Key, NONCE_BYTES};
 use rockpool_trust::identity::{DeviceKeys, DevicePublicKey, SigningContext};
 
 /// The size of the largest datagram, which fits an Ethernet frame.
-pub(crate) const DATAGRAM_BYTES_MAX: usize = 1_472;
+pub const DATAGRAM_BYTES_MAX: usize = 1_472;
 /// The number of echoes in a beacon.
-pub(crate) const ECHOES: usize = 64;
+pub const ECHOES: usize = 64;
 const KIND_BEACON: u8 = 1;
 const KIND_SIGNAL: u8 = 2;
 const BEACON_FIELDS_BYTES: usize = 8 * (4 + ECHOES);
@@ -25,27 +25,27 @@ const BEACON_SIGNING_PREFIX: &[u8] = b"\0lan beacon v1";
 
 /// A device's periodic announcement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Beacon {
+pub struct Beacon {
     /// A random id of the sender's process.
-    pub(crate) run: u64,
-    pub(crate) wall_ms: u64,
+    pub run: u64,
+    pub wall_ms: u64,
     /// The epoch of the sender's newest key.
-    pub(crate) key_epoch: Epoch,
+    pub key_epoch: Epoch,
     /// A random number that others echo to prove that their messages are recent.
-    pub(crate) challenge: u64,
+    pub challenge: u64,
     /// The challenges that the sender has heard; at most [`ECHOES`].
-    pub(crate) echoes: Vec<u64>,
+    pub echoes: Vec<u64>,
 }
 
 /// A decrypted datagram whose signature is not verified yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Datagram {
+pub enum Datagram {
     Beacon { from: DeviceId, signed: Bytes },
     Signal { from: DeviceId, to: DeviceId, signed: Bytes },
 }
 
 impl Beacon {
-    pub(crate) fn sign(&self, pool: PoolId, keys: &DeviceKeys) -> Bytes {
+    pub fn sign(&self, pool: PoolId, keys: &DeviceKeys) -> Bytes {
         let mut bytes = Vec::with_capacity(BEACON_FIELDS_BYTES);
         let fields = [self.run, self.wall_ms, self.key_epoch.0, self.challenge];
         fields.iter().chain(&self.echoes).for_each(|number| bytes.put_u64(*number));
@@ -55,7 +55,7 @@ impl Beacon {
         bytes.into()
     }
 
-    pub(crate) fn verify(signed: &[u8], pool: PoolId, sender: &DevicePublicKey) -> Option<Beacon> {
+    pub fn verify(signed: &[u8], pool: PoolId, sender: &DevicePublicKey) -> Option<Beacon> {
         let (mut fields, signature) = signed.split_at_checked(BEACON_FIELDS_BYTES)?;
         sender.verify(SigningContext::Signal, &[BEACON_SIGNING_PREFIX, pool.as_bytes(), fields], signature).ok()?;
         let [run, wall_ms, key_epoch, challenge] = [(); 4].map(|()| fields.get_u64());
@@ -66,11 +66,11 @@ impl Beacon {
 
 impl Datagram {
     /// Derives the key for datagrams from one of the pool's epoch keys.
-    pub(crate) fn derive_key(epoch_key: &Key) -> Key {
+    pub fn derive_key(epoch_key: &Key) -> Key {
         Key::new(blake3::derive_key("rockpool 2026 lan datagram v1", epoch_key.as_bytes()))
     }
 
-    pub(crate) fn encrypt(&self, pool: PoolId, key: &Key, nonce: [u8; NONCE_BYTES]) -> Bytes {
+    pub fn encrypt(&self, pool: PoolId, key: &Key, nonce: [u8; NONCE_BYTES]) -> Bytes {
         let plain = match self {
             Datagram::Beacon { from, signed } => [&[KIND_BEACON][..], from.as_bytes(), signed].concat(),
             Datagram::Signal { from, to, signed } => {
@@ -81,7 +81,7 @@ impl Datagram {
     }
 
     /// Returns `None` if the key does not fit, or the kind is from a later version.
-    pub(crate) fn decrypt(bytes: &[u8], pool: PoolId, key: &Key) -> Option<Datagram> {
+    pub fn decrypt(bytes: &[u8], pool: PoolId, key: &Key) -> Option<Datagram> {
         let plain = key.open(pool.as_bytes(), bytes)?;
         let (kind, rest) = plain.split_first()?;
         let (from, rest) = rest.split_first_chunk().map(|(id, rest)| (DeviceId(*id), rest))?;

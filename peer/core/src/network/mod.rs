@@ -10,7 +10,7 @@
 pub(crate) mod candidate;
 pub(crate) mod capabilities;
 pub(crate) mod frame;
-pub(crate) mod lan_datagram;
+pub mod lan_datagram;
 pub mod negotiation;
 pub mod overlay;
 pub mod packet;

@@ -21,8 +21,13 @@ pub(crate) struct PictureView {
 
 /// Sets a pool's picture, or without `pool` the account's, after removing its metadata. `None` removes the picture.
 pub async fn set(cluster: &Cluster, pool: Option<PoolId>, picture: Option<&[u8]>) -> Result<(), ApiError> {
-    let sanitized = picture.map(|bytes| jpeg::sanitize(bytes).ok_or_else(unfit_picture_error)).transpose()?;
+    let sanitized = picture.map(|bytes| sanitize(bytes).ok_or_else(unfit_picture_error)).transpose()?;
     cluster.set_picture(pool, &sanitized.unwrap_or_default()).await
+}
+
+/// Returns a picture without its metadata, or `None` unless it is a whole JPEG within the limits.
+pub fn sanitize(picture: &[u8]) -> Option<Vec<u8>> {
+    jpeg::sanitize(picture)
 }
 
 /// Returns the error for a file that cannot be a picture.
@@ -52,5 +57,5 @@ pub(crate) async fn get(
     pool: Option<PoolId>,
     member: Option<AccountId>,
 ) -> Result<Option<Vec<u8>>, ApiError> {
-    Ok(jpeg::sanitize(&cluster.picture(pool, member).await?))
+    Ok(sanitize(&cluster.picture(pool, member).await?))
 }
