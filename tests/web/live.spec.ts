@@ -52,6 +52,26 @@ test("a page broadcasts to the command line, and plays what comes back", async (
   await test.step("a file, which ends by itself", async () => {
     const listener = bob.start("live", "listen", kept);
     await listener.says(/listening/);
+    // An encoder so slow that it has put out nothing when the file ends. It keeps half a second of the tone.
+    await page.evaluate(() => {
+      const Real = AudioEncoder;
+      window.AudioEncoder = class extends Real {
+        queued: AudioData[] = [];
+        override encode(data: AudioData) {
+          const samples = new Float32Array(data.numberOfFrames);
+          data.copyTo(samples, { planeIndex: 0 });
+          if (this.queued.length < 25 && samples.some((it) => it > 0.1)) this.queued.push(data.clone());
+        }
+        override flush() {
+          window.AudioEncoder = Real;
+          for (const data of this.queued.splice(0)) {
+            super.encode(data);
+            data.close();
+          }
+          return super.flush();
+        }
+      };
+    });
     await button(page, "File").click();
     await page.getByLabel("Sound, a film").setInputFiles(TONE);
     await button(page, "Go live").click();

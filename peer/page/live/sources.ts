@@ -14,7 +14,11 @@ export interface Source {
   sideMax: number;
   /** To be played once the broadcast is on. */
   player?: HTMLMediaElement;
+  /** Set by the broadcast: sends the sound that is still queued when a file has played to its end. */
+  flush?: () => Promise<unknown>;
 }
+
+const FLUSH_TIMEOUT_MS = 10_000;
 
 /** Calls `release` when `signal` aborts; if it has already, at once, and throws. */
 export function until(signal: AbortSignal, release: () => unknown) {
@@ -60,7 +64,13 @@ async function openFile(file: File, source: Source, life: AbortController) {
   });
   if (element instanceof HTMLImageElement) return void Object.assign(source, { picture: element, sideMax: 1600 });
   until(life.signal, () => element.pause());
-  element.onended = element.onerror = () => life.abort();
+  const stop = () => life.abort();
+  element.onerror = stop;
+  element.onended = () => {
+    if (!source.flush) return stop();
+    setTimeout(stop, FLUSH_TIMEOUT_MS);
+    source.flush().then(stop, stop);
+  };
   element.playsInline = true;
   element.muted = !!lacks("encoder");
   if (element.muted && !element.videoWidth) throw new Error(lacks("encoder"));

@@ -24,29 +24,36 @@ const UNANSWERED_MAX = 50;
 export async function speak(device: Device, plan: Plan, studio: Studio, life: AbortController) {
   const { signal } = life;
   let live: LiveView | undefined;
-  let unanswered = 0;
+  const unanswered = new Set<Promise<unknown>>();
+  let flushing = false;
   let failure: unknown;
   const fail = (error: unknown) => signal.aborted || ((failure = error), life.abort());
   const send: Send = async (picture, at_us, bytes) => {
-    if (signal.aborted || unanswered >= UNANSWERED_MAX) return;
-    unanswered++;
+    if (signal.aborted || (unanswered.size >= UNANSWERED_MAX && (picture || !flushing))) return;
     // If the broadcast is over, the answer to its start says why.
-    await device
+    const asked = device
       .ask("live", { what: "frame", picture, at_us: Math.round(at_us), data: toBase64(bytes) })
       .catch(() => {});
-    unanswered--;
+    unanswered.add(asked);
+    await asked;
+    unanswered.delete(asked);
   };
   try {
     const source = await openSource(plan, life);
     const sound = source.sounds.length > 0;
-    const beginSound = sound ? await encodeSound(source, studio, send, fail, signal) : undefined;
+    const encoding = sound ? await encodeSound(source, studio, send, fail, signal) : undefined;
+    source.flush = async () => {
+      flushing = true;
+      await encoding?.flush();
+      await Promise.all(unanswered);
+    };
     const bytesPerSecond = () => {
       const copies = Math.max(1, live!.sent_bytes / live!.stream_bytes || 0);
       const left = plan.uploadBitsPerSecond / copies - (sound ? SOUND_OVERHEAD_BITS_PER_SECOND + bitrateOf(source) : 0);
       return Math.max(left, 1) / PICTURE_GROWTH / 8;
     };
     const begin = async () => {
-      beginSound?.();
+      encoding?.begin();
       await source.player?.play();
       await encodePictures(source, studio, send, bytesPerSecond, signal);
     };
@@ -72,7 +79,7 @@ export async function speak(device: Device, plan: Plan, studio: Studio, life: Ab
 
 const bitrateOf = (source: Source) => (source.music ? MUSIC_BITS_PER_SECOND : SPEECH_BITS_PER_SECOND);
 
-/** Answers what lets it begin. */
+/** Returns the controls that start the encoding, and that end it after all the sound heard so far. */
 async function encodeSound(
   source: Source,
   studio: Studio,
@@ -113,8 +120,13 @@ async function encodeSound(
   // It says nothing there, but only what leads to the loudspeaker is sure to run.
   tap.connect(context.destination);
   let begun = false;
-  tap.port.onmessage = ({ data }: MessageEvent<Float32Array<ArrayBuffer>>) => {
-    if (!begun || signal.aborted || encoder.encodeQueueSize > UNANSWERED_MAX) return;
+  let onTapFlushed: (() => void) | undefined;
+  tap.port.onmessage = ({ data }: MessageEvent<Float32Array<ArrayBuffer> | null>) => {
+    if (!data) {
+      begun = false;
+      return onTapFlushed?.();
+    }
+    if (!begun || signal.aborted || (encoder.encodeQueueSize > UNANSWERED_MAX && !onTapFlushed)) return;
     if (studio.muted()) data.fill(0);
     studio.hear(levelOf(data));
     const numberOfFrames = data.length / channels;
@@ -129,7 +141,16 @@ async function encodeSound(
     encoder.encode(piece);
     piece.close();
   };
-  return () => void (begun = true);
+  return {
+    begin: () => void (begun = true),
+    async flush() {
+      await new Promise<void>((flushed) => {
+        onTapFlushed = flushed;
+        tap.port.postMessage("flush");
+      });
+      await encoder.flush();
+    },
+  };
 }
 
 async function encodePictures(

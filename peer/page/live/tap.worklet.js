@@ -10,6 +10,11 @@ registerProcessor(
     constructor({ processorOptions }) {
       super();
       this.samples = new Float32Array(FRAMES * processorOptions.channels);
+      // Any message asks for the incomplete piece, and then for null as a sign that nothing is on its way.
+      this.port.onmessage = () => {
+        if (this.filled) this.port.postMessage(this.samples);
+        this.port.postMessage(null);
+      };
     }
 
     process([channels]) {
