@@ -3,6 +3,7 @@
 mod architecture;
 mod documents;
 mod ec2;
+mod features;
 mod import_cycles;
 mod layering;
 mod portability;
