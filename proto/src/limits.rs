@@ -126,6 +126,10 @@ pub const MAILBOX_BYTES_PER_DEVICE_MAX: u64 = 16 * 1024 * 1024;
 pub const MAILBOX_BYTES_PER_ACCOUNT_MAX: u64 = 24 * 1024 * 1024;
 /// The maximum bytes of all entries in a pool's mailbox. Beyond this, new ones are refused.
 pub const MAILBOX_BYTES_PER_POOL_MAX: u64 = 64 * 1024 * 1024;
+/// The maximum bytes of one account's entries in the mailboxes of all its pools. Beyond this, its new ones are refused.
+pub const MAILBOXES_BYTES_PER_ACCOUNT_MAX: u64 = 96 * 1024 * 1024;
+/// The default for the operator's limit on the bytes in all mailboxes of a cluster.
+pub const MAILBOXES_BYTES_DEFAULT: u64 = 4 * 1024 * 1024 * 1024;
 /// The maximum number of devices in a pool whose mailbox works. The cluster tracks each one's position in each chain.
 pub const MAILBOX_DEVICES_MAX: usize = 256;
 /// The maximum number of chains that one call to a mailbox names. Former members have chains too.

@@ -85,6 +85,8 @@ pub struct Config {
     pub guest_stay: Duration,
     /// The web origin for passkeys. `None` disables passkeys.
     pub passkey_origin: Option<RelyingParty>,
+    /// The limit on the bytes in all mailboxes of the cluster.
+    pub mailbox_disk: u64,
     /// The Web Push services that may be called besides the known ones.
     pub push_services: Vec<WebUrl>,
     /// The policy for creating accounts at this node.
@@ -133,6 +135,7 @@ impl Default for Config {
             keep_versions: Duration::from_secs(600),
             guest_stay: Duration::from_secs(rockpool_proto::limits::GUEST_STAY_SECONDS),
             passkey_origin: None,
+            mailbox_disk: rockpool_proto::limits::MAILBOXES_BYTES_DEFAULT,
             push_services: Vec::new(),
             sign_ups: SignUpRule::default(),
             sign_ups_per_hour: rockpool_proto::limits::SIGN_UPS_PER_HOUR_MAX,

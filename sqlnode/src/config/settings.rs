@@ -376,6 +376,17 @@ pub const SETTINGS: &[Setting] = &[
         },
     },
     Setting {
+        key: "mailbox_disk",
+        value_name: "SIZE",
+        help: "Space for the messages in all pools' mailboxes together; beyond it, new ones stay on their devices; the same \
+               on all nodes [default: 4GB]",
+        secret: false,
+        set: |config, value| {
+            config.mailbox_disk = parse_bytes(value).ok_or("a size such as 10GB is expected")? as u64;
+            Ok(())
+        },
+    },
+    Setting {
         key: "push_services",
         value_name: "URLS",
         help: "Web Push services to call besides those of Chrome, Edge, Firefox and Safari, as https://HOST, separated by \

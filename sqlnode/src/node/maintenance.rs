@@ -248,6 +248,7 @@ async fn open_services(context: &NodeContext) -> Result<(), StartError> {
     })
     .await?;
     *context.coordinators.lock() = Some(coordinators);
+    let services = services.with_mailbox_limit(context.mailbox_disk);
     let routes = services.with_passwordless(context.passwordless.clone()).with_push(context.push.clone()).routes();
     context.late.put(with_instrumentation(routes, Arc::clone(&context.metrics)));
     Ok(())

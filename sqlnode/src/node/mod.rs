@@ -119,6 +119,7 @@ struct NodeContext {
     stopping: CancellationToken,
     root_password: Arc<RootPassword>,
     passwordless: PasswordlessSettings,
+    mailbox_disk: u64,
     push: PushSettings,
     sign_ups: SignUpRule,
     sign_ups_per_hour: u32,
@@ -211,6 +212,7 @@ impl Node {
             ready: Arc::new(AtomicBool::new(false)),
             stopping: CancellationToken::new(),
             root_password,
+            mailbox_disk: config.mailbox_disk,
             push: push_client::push_settings(&config.push_services, web_url.as_ref()),
             passwordless: PasswordlessSettings {
                 guest_stay: config.guest_stay,

@@ -235,6 +235,11 @@ pub enum MailboxNotice {
     )]
     Full,
     #[error(
+        "the cluster has no room left for mailboxes, so new messages reach only devices that are online with this one. They \
+         go into the mailbox once there is room. Ask the operator to raise mailbox_disk"
+    )]
+    ClusterFull,
+    #[error(
         "this pool has more than {} devices, so its mailbox is not used. Keep one device online instead",
         rockpool_proto::limits::MAILBOX_DEVICES_MAX
     )]

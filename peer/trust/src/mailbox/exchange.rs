@@ -43,6 +43,8 @@ pub struct ExchangeOutcome {
     pub reply: MailboxReply,
     /// The devices of other accounts for which a message, whisper or file offer was just stored.
     pub recipients: Vec<DeviceId>,
+    /// The size of the entries that were stored, as the quotas count it.
+    pub stored_bytes: u64,
 }
 
 /// One pool's mailbox, for one operation in one transaction.
@@ -56,6 +58,10 @@ pub struct PoolMailbox<'a, S> {
     /// The records as they are in the store.
     stored: Records,
     admitted: Vec<DeviceId>,
+    /// What the quotas across pools left for the caller's account and for the cluster, before this operation.
+    account_room: u64,
+    cluster_room: u64,
+    stored_bytes: u64,
 }
 
 impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
@@ -66,7 +72,24 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             records.insert(device, decode::<_, S::Error>(&record)?);
         }
         let (pool, admitted, stored) = (ledger.pool(), ledger.admitted_devices().collect(), records.clone());
-        Ok(PoolMailbox { store, pool, ledger, now_ms, keep_ms, records, stored, admitted })
+        Ok(PoolMailbox {
+            store,
+            pool,
+            ledger,
+            now_ms,
+            keep_ms,
+            records,
+            stored,
+            admitted,
+            account_room: u64::MAX,
+            cluster_room: u64::MAX,
+            stored_bytes: 0,
+        })
+    }
+
+    /// Limits an exchange to the bytes that the quotas across pools leave for the caller's account and for the cluster.
+    pub fn with_room(self, account_room: u64, cluster_room: u64) -> Self {
+        PoolMailbox { account_room, cluster_room, ..self }
     }
 
     /// Stores what `caller` sends, deletes what every device has, and returns what the caller lacks.
@@ -75,7 +98,7 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
         let is_on = self.ledger.mailbox_since().is_some() && self.ledger.admits(caller);
         if !is_on || self.admitted.len() > MAILBOX_DEVICES_MAX {
             reply.set_status(if is_on { MailboxStatus::TooManyDevices } else { MailboxStatus::Off });
-            return Ok(ExchangeOutcome { reply, recipients: Vec::new() });
+            return Ok(ExchangeOutcome { reply, recipients: Vec::new(), stored_bytes: 0 });
         }
         let lists = [request.wanted_epochs.len(), request.received_epochs.len(), request.keys.len()];
         if lists.into_iter().any(|count| count > MAILBOX_KEYS_MAX) {
@@ -109,8 +132,9 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
             self.head(*device, caller) < newest_message && own.iter().all(|key| key.device_id() != *device)
         };
         let recipients = self.admitted.iter().copied().filter(lacks_message).collect();
+        let stored_bytes = self.stored_bytes;
         self.save()?;
-        Ok(ExchangeOutcome { reply, recipients })
+        Ok(ExchangeOutcome { reply, recipients, stored_bytes })
     }
 
     /// Deletes whatever has expired or is no longer needed, and everything if the mailbox is off.
@@ -138,9 +162,13 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
     fn save(self) -> Outcome<(), S> {
         for device in self.stored.keys().filter(|device| !self.records.contains_key(device)) {
             self.store.put_device(*device, None)?;
+            self.store.put_usage(*device, 0)?;
         }
         for (device, record) in self.records.iter().filter(|(device, it)| self.stored.get(device) != Some(*it)) {
             self.store.put_device(*device, Some(&encode(record)))?;
+            if held_bytes(record) != self.stored.get(device).map_or(0, held_bytes) {
+                self.store.put_usage(*device, held_bytes(record))?;
+            }
         }
         Ok(())
     }
@@ -206,13 +234,21 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
                 self.apply_retraction(caller, entry.body())?;
                 room = self.room_for(caller);
             }
-            if entry.quota_bytes() > room {
+            let stored_bytes = self.stored_bytes + entry.quota_bytes();
+            if entry.quota_bytes() > room || stored_bytes > self.account_room {
                 reply.set_status(MailboxStatus::Full);
                 break;
             }
-            room -= entry.quota_bytes();
+            if stored_bytes > self.cluster_room {
+                reply.set_status(MailboxStatus::ClusterFull);
+                break;
+            }
+            if !self.chain(caller).insert(&mut entry)? {
+                continue;
+            }
+            (room, self.stored_bytes) = (room - entry.quota_bytes(), stored_bytes);
             let is_message = matches!(entry.header.kind(), EntryKind::Text | EntryKind::Whisper | EntryKind::FileOffer);
-            if self.chain(caller).insert(&mut entry)? && is_message && entry.has_content() {
+            if is_message && entry.has_content() {
                 newest_message = newest_message.max(counter);
             }
         }
@@ -327,7 +363,12 @@ pub fn retract<S: MailboxStore>(store: &mut S, author: DeviceId, counter: u64) -
     let mut record: MailboxDeviceRecord = decode::<_, S::Error>(&stored)?;
     let Some(range) = &mut record.chain else { return Ok(()) };
     Chain { store, author, range }.drop_content_at(counter)?;
+    store.put_usage(author, held_bytes(&record))?;
     Ok(store.put_device(author, Some(&encode(&record)))?)
+}
+
+fn held_bytes(record: &MailboxDeviceRecord) -> u64 {
+    record.chain.as_ref().map_or(0, |chain| chain.bytes)
 }
 
 fn head_in(heads: &[EntryRef], author: DeviceId) -> u64 {

@@ -26,6 +26,11 @@ pub trait MailboxStore {
 
     /// Returns whether the cluster was told of an entry's retraction.
     fn is_retracted(&mut self, author: DeviceId, counter: u64) -> Result<bool, Self::Error>;
+
+    /// Records the new size of an author's entries, for a store that has quotas across pools.
+    fn put_usage(&mut self, _author: DeviceId, _bytes: u64) -> Result<(), Self::Error> {
+        Ok(())
+    }
 }
 
 /// Why a mailbox operation failed. Its transaction must be rolled back.

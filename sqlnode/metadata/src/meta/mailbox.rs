@@ -85,6 +85,10 @@ impl MailboxStore for MailboxRows<'_, '_> {
         let params = self.params(author, [count(counter)]);
         Ok(self.tx.query_opt(sql, &params)?.is_some())
     }
+
+    fn put_usage(&mut self, author: DeviceId, bytes: u64) -> Result<(), DbError> {
+        super::mailbox_usage::set(self.tx, self.pool, author, bytes)
+    }
 }
 
 /// Runs one operation on a pool's mailbox.
@@ -136,6 +140,7 @@ pub(crate) fn forget_account(tx: &mut Tx<'_>, account: AccountId) -> Result<(), 
             let mut rows = MailboxRows { tx, pool: PoolId(pool.uuid(0)?) };
             rows.delete_entries(device, 0, u64::MAX)?;
             rows.put_device(device, None)?;
+            rows.put_usage(device, 0)?;
         }
     }
     Ok(())

@@ -14,6 +14,7 @@
 //!   unlinked_devices, secret_generations, passkeys    what a device's revocation ends or rotates
 //!   stored_messages               saved messages, notices and announcements
 //!   mailbox, push_subscriptions   encrypted entries for absent devices, and the browsers to wake for them
+//!   mailbox_usage                 the mailboxes' sizes, for the quotas that span pools
 //!   pinned_authorities            which devices have followed a rotation of the cluster's CA
 //!   broadcasts                    the lease on a pool's broadcast
 //!   restore, recovery_wait        the mark that a restore leaves; a pool's wait for its devices after one
@@ -40,6 +41,7 @@ pub mod leases;
 pub mod ledgers;
 pub(crate) mod links;
 pub(crate) mod mailbox;
+pub(crate) mod mailbox_usage;
 pub mod membership;
 pub mod model;
 pub(crate) mod passkeys;

@@ -433,6 +433,7 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::pinned_authorities::TABLES,
     super::audit::AUDIT_TABLES,
     super::mailbox::TABLES,
+    super::mailbox_usage::TABLES,
     super::push_subscriptions::TABLES,
 ];
 

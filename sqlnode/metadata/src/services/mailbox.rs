@@ -1,11 +1,14 @@
 //! The `Mailbox` service: exchanges with a pool's mailbox, and the unread counts of an account's pools.
 
+use std::sync::Arc;
+
 use rockpool_proto::PoolId;
 use rockpool_proto::meta::v1::{self as wire, mailbox_server::Mailbox};
 use tonic::{Request, Response, Status};
 
 use super::Services;
 use crate::database::{DbError, Tx};
+use crate::meta::mailbox_usage::{self, ClusterQuota};
 use crate::meta::model::Caller;
 use crate::meta::restrictions::{self, Subject};
 use crate::meta::{accounts, convert, mailbox, pools, stored_messages, validate};
@@ -17,13 +20,20 @@ impl Mailbox for Services {
         let caller = self.authenticate_for(CallKind::Mailbox, request.metadata()).await?;
         let request = request.into_inner();
         let pool = PoolId(validate::bytes("pool's id", &request.pool_id).map_err(DbError::from)?);
+        // A poll stores nothing, so it reads no usage.
+        let is_poll = request.entries.is_empty();
+        let cluster_room = if is_poll { 0 } else { self.mailbox_quota.room(self.database()).await? };
         let exchanged = self.database().transaction(|tx| {
             pools::must_belong(tx, pool, caller.account)?;
             restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
             let ledger = self.load_ledger(tx, pool)?;
-            mailbox::with_mailbox(tx, pool, &ledger, |mailbox| mailbox.exchange(caller.device, &request))
+            let account_room = if is_poll { 0 } else { mailbox_usage::account_room(tx, caller.account)? };
+            mailbox::with_mailbox(tx, pool, &ledger, |mailbox| {
+                mailbox.with_room(account_room, cluster_room).exchange(caller.device, &request)
+            })
         });
         let outcome = exchanged.await?;
+        self.mailbox_quota.add(outcome.stored_bytes);
         let recipients = outcome.recipients;
         if !recipients.is_empty() {
             self.push_to(pool, move |_, device| recipients.contains(&device));
@@ -45,6 +55,11 @@ impl Mailbox for Services {
 }
 
 impl Services {
+    /// Limits the bytes in all mailboxes of the cluster.
+    pub fn with_mailbox_limit(self, bytes: u64) -> Self {
+        Self { mailbox_quota: Arc::new(ClusterQuota::new(bytes)), ..self }
+    }
+
     fn count_unread(&self, tx: &mut Tx<'_>, caller: &Caller, pool: PoolId) -> Result<wire::PoolUnread, DbError> {
         let mut unread = wire::PoolUnread::default();
         if mailbox::has_records(tx, pool)? {

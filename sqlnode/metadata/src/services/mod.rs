@@ -68,6 +68,7 @@ use tonic::service::Routes;
 use crate::coordinators::Coordinators;
 use crate::database::{Backend, DbError};
 use crate::meta::ledgers::LedgerCache;
+use crate::meta::mailbox_usage::ClusterQuota;
 use crate::meta::model::{Caller, SignUpRule};
 use crate::meta::passwords::PasswordHasher;
 use crate::meta::schema;
@@ -87,6 +88,7 @@ pub struct Services {
     shared: Arc<Shared>,
     passwordless: Arc<PasswordlessSettings>,
     pusher: Option<Arc<Pusher>>,
+    mailbox_quota: Arc<ClusterQuota>,
 }
 
 struct Shared {
@@ -119,6 +121,7 @@ impl Services {
         Ok(Self {
             passwordless: Arc::default(),
             pusher: None,
+            mailbox_quota: Arc::default(),
             shared: Arc::new(Shared {
                 database: Box::new(database),
                 challenger,

@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use prost::Message as _;
+use rockpool_metadata::database::{count, uuid};
 use rockpool_metadata::meta::sweep::sweep;
-use rockpool_proto::limits::{MAILBOX_LIFE_MS, PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX};
+use rockpool_proto::limits::{MAILBOX_LIFE_MS, MAILBOXES_BYTES_PER_ACCOUNT_MAX, PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX};
 use rockpool_proto::meta::v1::{self as wire, ledgers_client::LedgersClient};
 use rockpool_proto::meta::v1::{mailbox_client::MailboxClient, push_client::PushClient};
 use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryKind, EntryRef};
@@ -11,7 +12,6 @@ use rockpool_proto::{AccountId, PoolId};
 use rockpool_trust::identity::SigningContext;
 use rockpool_trust::{
     AccountKeys, Action, Author, DeviceKeys, InviteId, InviteKey, Ledger, LedgerReply, LedgerRequest, Rekey,
-    header_hash,
 };
 use tonic::Code;
 
@@ -37,7 +37,8 @@ fn keys_of(login: &Login) -> (DeviceKeys, AccountKeys) {
 impl<'a> Pool<'a> {
     async fn create(node: &'a Node, ann: &'a Login, bob: &Login) -> Pool<'a> {
         let key = keys_of(ann).1.public();
-        let (id, invite) = (key.pool_id([0; 3]), InviteKey::new(InviteId([1; 16]), &[1; 16]));
+        let id = key.pool_id([0; 3]);
+        let invite = InviteKey::new(InviteId(id.0), &[1; 16]);
         let mut pool = Pool { node, ann, id, ledger: Ledger::new(id), counter: 0, previous_hash: Bytes::new() };
         let create = wire::CreatePoolRequest { name: "reef".into(), pool_id: pool.id() };
         node.pools().create(ann.authorized(create)).await.unwrap();
@@ -53,9 +54,17 @@ impl<'a> Pool<'a> {
             key_check: [1; 32],
         };
         for (author, action) in [
-            (ann, Action::Found { pool_name: "reef".into(), sequencer_key, key, login_name: "ann".into() }),
+            (
+                ann,
+                Action::Found {
+                    pool_name: "reef".into(),
+                    sequencer_key,
+                    key,
+                    login_name: ann.account.login_name.clone(),
+                },
+            ),
             (ann, invite.offer(1, u64::MAX)),
-            (bob, invite.accept(id, &keys_of(bob).1, Some("bob".into()))),
+            (bob, invite.accept(id, &keys_of(bob).1, Some(bob.account.login_name.clone()))),
             (ann, Action::set_mailbox(true)),
             (ann, Action::Rekey(rekey)),
         ] {
@@ -91,24 +100,42 @@ impl<'a> Pool<'a> {
 
     /// Stores Ann's next message.
     async fn say(&mut self) {
-        self.counter += 1;
+        assert_eq!(self.try_say().await, wire::MailboxStatus::Open);
+    }
+
+    async fn try_say(&mut self) -> wire::MailboxStatus {
+        let request =
+            wire::MailboxRequest { entries: vec![self.next_entry(EntryKind::Text, BODY)], ..Default::default() };
+        self.store(request).await.unwrap()
+    }
+
+    /// Returns the entry that continues Ann's chain.
+    fn next_entry(&self, kind: EntryKind, body: &[u8]) -> wire::MailboxEntry {
         let header = EntryHeader {
             pool_id: self.id(),
             device_id: self.ann.device_id().into(),
-            counter: self.counter,
+            counter: self.counter + 1,
             previous_hash: self.previous_hash.clone(),
             clock_ms: self.ledger.at_ms(),
-            kind: EntryKind::Text.into(),
+            kind: kind.into(),
             body_hash: vec![1; 32].into(),
             group_epoch: self.ledger.last_rekey().epoch.0,
             ..Default::default()
         };
         let header = header.encode_to_vec();
-        self.previous_hash = header_hash(&header).to_vec().into();
         let signature = keys_of(self.ann).0.sign(SigningContext::LogEntry, &[&header]).to_vec().into();
-        let entry = Some(Entry { header: header.into(), signature, body: BODY.into() });
-        let reply = self.exchange(self.ann, vec![wire::MailboxEntry { entry, ..Default::default() }]).await;
-        assert_eq!(reply.unwrap().last, self.counter);
+        let entry = Some(Entry { header: header.into(), signature, body: Bytes::copy_from_slice(body) });
+        wire::MailboxEntry { entry, ..Default::default() }
+    }
+
+    /// Sends a request of Ann's with one entry, and checks that the entry is stored exactly if the mailbox is open.
+    async fn store(&mut self, request: wire::MailboxRequest) -> tonic::Result<wire::MailboxStatus> {
+        let request = self.ann.authorized(wire::MailboxRequest { pool_id: self.id(), ..request });
+        let reply = MailboxClient::new(self.node.channel.clone()).exchange(request).await?.into_inner();
+        let status = reply.status();
+        assert_eq!(reply.last, self.counter + u64::from(status == wire::MailboxStatus::Open));
+        (self.counter, self.previous_hash) = (reply.last, reply.last_hash);
+        Ok(status)
     }
 
     /// Returns for each stored entry whether it has its body.
@@ -169,6 +196,7 @@ async fn sweep_applies_retention_and_expiry() {
         cluster.clock.shift_by_us(wait_ms as i64 * 1_000);
         sweep(&node.database).await.unwrap();
         assert_eq!(pool.bodies().await, left);
+        assert_eq!(count_rows(&node, "SELECT 1 FROM meta.mailbox_usage").await, usize::from(!left.is_empty()));
     }
 }
 
@@ -182,7 +210,8 @@ async fn deleting_accounts_deletes_their_entries_and_subscriptions() {
     node.accounts().delete(delete(&ann)).await.unwrap();
     assert!(pool.bodies().await.is_empty());
     node.accounts().delete(delete(&bob)).await.unwrap();
-    let rest = "SELECT 1 FROM meta.mailbox_devices UNION ALL SELECT 1 FROM meta.push_subscriptions";
+    let rest = "SELECT 1 FROM meta.mailbox_devices UNION ALL SELECT 1 FROM meta.push_subscriptions \
+                UNION ALL SELECT 1 FROM meta.mailbox_usage";
     assert_eq!(count_rows(&node, rest).await, 0);
 }
 
@@ -231,4 +260,35 @@ async fn pushes_are_coalesced_and_skip_present_devices() {
     let pushed_last =
         "SELECT 1 FROM meta.push_subscriptions WHERE pushed_at = (SELECT max(pushed_at) FROM meta.push_subscriptions)";
     assert_eq!(count_rows(&node, pushed_last).await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cluster_limit_spans_pools_and_nodes_and_deletion_makes_room() {
+    let mut cluster = Cluster::new().await;
+    cluster.mailbox_bytes = 4_000;
+    let (one, two) = (cluster.start(1).await, cluster.start(2).await);
+    let (ann, bob) = (one.sign_up("ann").await, one.sign_up("bob").await);
+    let (mut first, mut second) = (Pool::create(&one, &ann, &bob).await, Pool::create(&two, &bob, &ann).await);
+    while first.try_say().await == wire::MailboxStatus::Open {
+        assert!(first.counter < 8, "an entry counts with more than 500 bytes");
+    }
+    assert_eq!([first.try_say().await, second.try_say().await], [wire::MailboxStatus::ClusterFull; 2]);
+    let fetched = first.exchange(&bob, Vec::new()).await.unwrap().entries;
+    assert!(fetched.len() > 1 && fetched.len() as u64 == first.counter);
+
+    first.commit(&ann, Action::set_mailbox(false)).await;
+    cluster.clock.shift_by_us(30_000_000);
+    second.say().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn account_quota_spans_pools_and_leaves_others_their_room() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let (mut anns, mut bobs) = (Pool::create(&node, &ann, &bob).await, Pool::create(&node, &bob, &ann).await);
+    // Ann's whole quota is in use in Bob's pool.
+    let row = [uuid(&bobs.id.0), uuid(&keys_of(&ann).0.device_id().0), count(MAILBOXES_BYTES_PER_ACCOUNT_MAX)];
+    let sql = "INSERT INTO meta.mailbox_usage (pool_id, device_id, bytes) VALUES ($1, $2, $3)";
+    node.database.transaction(|tx| tx.execute(sql, &row)).await.unwrap();
+    assert_eq!([anns.try_say().await, bobs.try_say().await], [wire::MailboxStatus::Full, wire::MailboxStatus::Open]);
 }

@@ -76,6 +76,8 @@ pub(super) struct Cluster {
     pub ice: IceServers,
     /// Sign-up policy of nodes that are started later.
     pub sign_ups: SignUpRule,
+    /// The limit on all mailboxes, for nodes that are started later.
+    pub mailbox_bytes: u64,
     pub pushes: Arc<PushRecorder>,
     directory: Arc<Mutex<HashMap<NodeId, SocketAddr>>>,
     /// Address overrides, by calling and called node.
@@ -94,6 +96,7 @@ impl Cluster {
             clock: Arc::default(),
             ice: IceServers::default(),
             sign_ups: SignUpRule::Open,
+            mailbox_bytes: u64::MAX,
             pushes: Arc::new(PushRecorder::new()),
             directory: Arc::default(),
             redirects: Arc::default(),
@@ -132,7 +135,7 @@ impl Cluster {
             redirects: Arc::clone(&self.redirects),
         };
         let database = self.database();
-        let (ice, sign_ups) = (self.ice.clone(), self.sign_ups);
+        let (ice, sign_ups, mailbox_bytes) = (self.ice.clone(), self.sign_ups, self.mailbox_bytes);
         let mut push = PushSettings::new(Arc::clone(&self.pushes) as _);
         push.more_origins.push(PUSH_ORIGIN.to_owned());
         let (ready, started) = oneshot::channel();
@@ -141,7 +144,7 @@ impl Cluster {
             let address = listener.local_addr().unwrap();
             let rooms = Coordinators::start(database.clone(), Arc::new(nodes), ice);
             let services = Services::open(database.clone(), rooms.clone(), sign_ups, SIGN_UPS_PER_HOUR_MAX);
-            let services = services.await.unwrap();
+            let services = services.await.unwrap().with_mailbox_limit(mailbox_bytes);
             let entrances =
                 PasswordlessSettings { passkey_origin: PASSKEY_ORIGIN.parse().ok(), ..PasswordlessSettings::default() };
             let routes = services.with_passwordless(entrances).with_push(push).routes();

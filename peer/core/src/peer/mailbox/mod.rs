@@ -273,7 +273,7 @@ impl Mailbox {
         if ctx.membership.authority().ledger().is_some_and(|ledger| ledger.epoch().0 < reply.ledger_epoch) {
             ctx.membership.authority_mut().update(|ledger| ledger.fetch_commits(now));
         }
-        if !matches!(reply.status(), MailboxStatus::Open | MailboxStatus::Full) {
+        if !matches!(reply.status(), MailboxStatus::Open | MailboxStatus::Full | MailboxStatus::ClusterFull) {
             (self.held, self.delivered_counter, self.progress) = (None, 0, Some(MailboxProgress::default()));
             let is_too_large = reply.status() == MailboxStatus::TooManyDevices;
             self.report(ctx, is_too_large.then_some(MailboxNotice::TooManyDevices));
@@ -327,6 +327,8 @@ impl Mailbox {
             self.report(ctx, Some(MailboxNotice::Diverged));
         } else if reply.status() == MailboxStatus::Full {
             self.report(ctx, Some(MailboxNotice::Full));
+        } else if reply.status() == MailboxStatus::ClusterFull {
+            self.report(ctx, Some(MailboxNotice::ClusterFull));
         } else if has_moved {
             self.report(ctx, None);
         }

@@ -435,3 +435,12 @@ fn largest_caption_and_thumbnail_arrive_in_an_offer_and_in_a_whisper() {
         assert_eq!(bob.log().offer_preview(bob.directory(), entry_of(&world, ANN, counter)).as_ref(), Some(&preview));
     }
 }
+
+#[test]
+fn full_cluster_is_reported_once_and_entries_are_still_fetched() {
+    let mut world = pool_with_mailbox(&[1, 2]);
+    visit(&mut world, ANN, [say("one")]);
+    world.mailbox.tamper = Some(|reply| reply.set_status(MailboxStatus::ClusterFull));
+    assert_eq!(visit(&mut world, BOB, []), ["one"]);
+    assert_eq!(notices(&world, BOB), [MailboxNotice::On, MailboxNotice::ClusterFull]);
+}
