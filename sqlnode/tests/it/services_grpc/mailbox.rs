@@ -292,3 +292,18 @@ async fn account_quota_spans_pools_and_leaves_others_their_room() {
     node.database.transaction(|tx| tx.execute(sql, &row)).await.unwrap();
     assert_eq!([anns.try_say().await, bobs.try_say().await], [wire::MailboxStatus::Full, wire::MailboxStatus::Open]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn oversized_whisper_tags_do_not_inflate_the_unread_reply() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let mut pool = Pool::create(&node, &ann, &bob).await;
+    for bytes in [96, 50_000] {
+        let entry =
+            wire::MailboxEntry { whisper_tags: vec![1; bytes].into(), ..pool.next_entry(EntryKind::Whisper, BODY) };
+        pool.store(wire::MailboxRequest { entries: vec![entry], ..Default::default() }).await.unwrap();
+    }
+    let reply = MailboxClient::new(node.channel.clone()).unread(bob.authorized(wire::UnreadRequest {})).await;
+    let unread = reply.unwrap().into_inner().pools.remove(0);
+    assert_eq!((unread.whispers.len(), unread.more), (1, true));
+}
