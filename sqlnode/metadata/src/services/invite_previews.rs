@@ -6,6 +6,7 @@ use tonic::{Request, Response, Status};
 use super::Services;
 use crate::database::DbError;
 use crate::meta::pools::pool_of;
+use crate::meta::restrictions::{self, Subject};
 use crate::meta::{accounts, invites, validate};
 
 #[tonic::async_trait]
@@ -18,6 +19,7 @@ impl InvitePreviews for Services {
         let read = self.database().transaction(|tx| {
             let invite = invites::find(tx, &ticket)?;
             invites::must_be_open(tx, &invite)?;
+            restrictions::must_be_unrestricted(tx, Subject::Pool(invite.pool))?;
             // An invite ends when its creator leaves, so the creator of an open one is a member.
             let creator = invites::creator(tx, &invite)?;
             let (inviter, pool) = (accounts::account(tx, creator)?, pool_of(tx, invite.pool, creator)?);

@@ -10,6 +10,7 @@ mod broadcasts;
 mod coordinator_failover;
 mod coordinators;
 mod devices;
+mod invite_previews;
 mod linking_and_recovery;
 mod mailbox;
 mod malformed_messages;
