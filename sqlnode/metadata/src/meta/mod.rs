@@ -15,6 +15,7 @@
 //!   stored_messages               saved messages, notices and announcements
 //!   mailbox, push_subscriptions   encrypted entries for absent devices, and the browsers to wake for them
 //!   mailbox_usage                 the mailboxes' sizes, for the quotas that span pools
+//!   orphans                       deletes rows that a node of an earlier release left behind
 //!   pinned_authorities            which devices have followed a rotation of the cluster's CA
 //!   broadcasts                    the lease on a pool's broadcast
 //!   restore, recovery_wait        the mark that a restore leaves; a pool's wait for its devices after one
@@ -44,6 +45,7 @@ pub(crate) mod mailbox;
 pub(crate) mod mailbox_usage;
 pub mod membership;
 pub mod model;
+mod orphans;
 pub(crate) mod passkeys;
 pub(crate) mod passwords;
 pub(crate) mod pictures;

@@ -88,6 +88,7 @@ pub async fn sweep(database: &dyn Backend) -> Result<(), DbError> {
     for expiring in &EXPIRY_RULES {
         while delete_expired_batch(database, expiring).await? > 0 {}
     }
+    super::orphans::sweep(database).await?;
     super::mailbox::sweep(database).await
 }
 

@@ -6,7 +6,9 @@ use rockpool_metadata::database::{count, uuid};
 use rockpool_metadata::meta::sweep::sweep;
 use rockpool_proto::limits::{MAILBOX_LIFE_MS, MAILBOXES_BYTES_PER_ACCOUNT_MAX, PUSH_SUBSCRIPTIONS_PER_DEVICE_MAX};
 use rockpool_proto::meta::v1::{self as wire, ledgers_client::LedgersClient};
-use rockpool_proto::meta::v1::{mailbox_client::MailboxClient, push_client::PushClient};
+use rockpool_proto::meta::v1::{
+    mailbox_client::MailboxClient, pictures_client::PicturesClient, push_client::PushClient,
+};
 use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryKind, EntryRef};
 use rockpool_proto::{AccountId, PoolId};
 use rockpool_trust::identity::SigningContext;
@@ -306,4 +308,28 @@ async fn oversized_whisper_tags_do_not_inflate_the_unread_reply() {
     let reply = MailboxClient::new(node.channel.clone()).unread(bob.authorized(wire::UnreadRequest {})).await;
     let unread = reply.unwrap().into_inner().pools.remove(0);
     assert_eq!((unread.whispers.len(), unread.more), (1, true));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sweep_deletes_pictures_and_subscriptions_that_an_earlier_release_left_behind() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    for name in ["ann", "bob", "cat"] {
+        let who = node.sign_up(name).await;
+        subscribe(&node, &who, format!("{PUSH_ORIGIN}/{name}")).await.unwrap();
+        for pool_id in [Bytes::new(), node.create_pool(&who, &[]).await.into()] {
+            let picture = wire::SetPictureRequest { pool_id, jpeg: Bytes::from_static(b"\xff\xd8\xff") };
+            PicturesClient::new(node.channel.clone()).set(who.authorized(picture)).await.unwrap();
+        }
+    }
+    for sql in [
+        "UPDATE meta.accounts SET login_name = '(deleted)' WHERE login_name = 'bob'",
+        "UPDATE meta.devices SET revoked_at = now() WHERE account_id IN (SELECT account_id FROM meta.accounts WHERE login_name = 'cat')",
+        "INSERT INTO meta.picture_hashes SELECT 'pool', account_id, ''::bytea FROM meta.accounts WHERE login_name = 'ann'",
+    ] {
+        assert_eq!(node.database.transaction(|tx| tx.execute(sql, &[])).await.unwrap(), 1, "{sql}");
+    }
+    sweep(&node.database).await.unwrap();
+    assert_eq!(count_rows(&node, "SELECT 1 FROM meta.picture_hashes").await, 5);
+    assert_eq!(count_rows(&node, "SELECT 1 FROM meta.pictures").await, 5);
+    assert_eq!(count_rows(&node, "SELECT 1 FROM meta.push_subscriptions").await, 1);
 }
