@@ -295,16 +295,21 @@ impl<'a, S: MailboxStore> PoolMailbox<'a, S> {
     /// and a moderator makes none.
     fn apply_retraction(&mut self, by: DeviceId, body: &[u8]) -> Outcome<(), S> {
         let Some(target) = body.get(SALT_BYTES..).and_then(|it| Retract::decode(it).ok()) else { return Ok(()) };
-        let author = DeviceId::try_from(&target.device_id[..]).ok().filter(|author| self.range(*author).last > 0);
+        let author = DeviceId::try_from(&target.device_id[..]).ok().filter(|it| self.ledger.owner_of(*it).is_some());
         let Some(author) = author else { return Ok(()) };
+        let is_held = self.range(author).last > 0;
         let own = self.ledger.owner_of(by).map_or(&[][..], |person| &person.devices);
         if own.iter().any(|key| key.device_id() == author) {
-            self.chain(author).drop_content_at(target.counter)
+            if is_held {
+                self.chain(author).drop_content_at(target.counter)?;
+            }
         } else if moderation::may_moderate(&self.records, self.ledger, by, author) {
-            self.chain(author).drop_public_content_at(target.counter)
-        } else {
-            Ok(())
+            self.store.delete_notice(author, target.counter)?;
+            if is_held {
+                self.chain(author).drop_public_content_at(target.counter)?;
+            }
         }
+        Ok(())
     }
 
     fn prune_chain(&mut self, author: DeviceId) -> Outcome<(), S> {

@@ -27,6 +27,11 @@ pub trait MailboxStore {
     /// Returns whether the cluster was told of an entry's retraction.
     fn is_retracted(&mut self, author: DeviceId, counter: u64) -> Result<bool, Self::Error>;
 
+    /// Deletes the copy of a message to the whole pool that the store has for mentioned members, if it has one.
+    fn delete_notice(&mut self, _author: DeviceId, _counter: u64) -> Result<(), Self::Error> {
+        Ok(())
+    }
+
     /// Records the new size of an author's entries, for a store that has quotas across pools.
     fn put_usage(&mut self, _author: DeviceId, _bytes: u64) -> Result<(), Self::Error> {
         Ok(())

@@ -9,7 +9,7 @@ use rockpool_proto::meta::v1::{self as wire, ledgers_client::LedgersClient};
 use rockpool_proto::meta::v1::{
     mailbox_client::MailboxClient, pictures_client::PicturesClient, push_client::PushClient,
 };
-use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryKind, EntryRef};
+use rockpool_proto::peer::v1::{Entry, EntryHeader, EntryKind, EntryRef, Retract};
 use rockpool_proto::{AccountId, PoolId};
 use rockpool_trust::identity::SigningContext;
 use rockpool_trust::{
@@ -332,4 +332,33 @@ async fn sweep_deletes_pictures_and_subscriptions_that_an_earlier_release_left_b
     assert_eq!(count_rows(&node, "SELECT 1 FROM meta.picture_hashes").await, 5);
     assert_eq!(count_rows(&node, "SELECT 1 FROM meta.pictures").await, 5);
     assert_eq!(count_rows(&node, "SELECT 1 FROM meta.push_subscriptions").await, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn moderator_deletes_the_copy_for_a_mentioned_member_but_not_a_whisper() {
+    let (_cluster, node) = Cluster::with_single_node().await;
+    let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
+    let mut pool = Pool::create(&node, &ann, &bob).await;
+    for (counter, kind) in [(1, EntryKind::Text), (2, EntryKind::Whisper)] {
+        let header = EntryHeader {
+            device_id: bob.device_id().into(),
+            counter,
+            kind: kind.into(),
+            group_epoch: 1,
+            ..Default::default()
+        };
+        let entry = Some(Entry { header: header.encode_to_vec().into(), body: BODY.into(), ..Default::default() });
+        let mention = wire::DepositRequest {
+            entry,
+            ..super::stored_messages::deposit_request(&pool.id(), &bob, counter, &[&ann])
+        };
+        node.stored_messages_client().deposit(bob.authorized(mention)).await.unwrap();
+    }
+    for (on, counter, left) in [(false, 1, 2), (true, 2, 2), (true, 1, 1)] {
+        let salted = [vec![0; 16], Retract { device_id: bob.device_id().into(), counter }.encode_to_vec()].concat();
+        let (entries, moderation) =
+            (vec![pool.next_entry(EntryKind::Retract, &salted)], Some(wire::ModerationSwitch { on, at_ms: 1 }));
+        pool.store(wire::MailboxRequest { entries, moderation, ..Default::default() }).await.unwrap();
+        assert_eq!(count_rows(&node, "SELECT 1 FROM meta.deposits").await, left);
+    }
 }
