@@ -314,3 +314,31 @@ fn invalid_rename_is_accepted_as_earlier_releases_do_and_ignored() {
     submit_rename(&mut pool, 1, &named(b"bay"));
     assert_eq!(pool.ledger.current_name(), "bay");
 }
+
+/// Earlier releases decode only a `CommitContent`, and apply its action by the rules for any invite.
+#[test]
+fn rename_leaves_earlier_releases_with_the_same_ledger_but_for_its_head() {
+    use prost::Message as _;
+    use rockpool_proto::peer::v1::CommitContent;
+
+    let mut pool = Pool::with_members(2);
+    let (before, author) = (pool.ledger.clone(), Author { device: &device(1), account: &account(1, 1) });
+    let plain = before.draft(author, pool.now_ms, renames::RENAME_ACTION).unwrap();
+    let rename = before.draft_rename(author, pool.now_ms, "bay").unwrap();
+    let known_fields = CommitContent::decode(rename.wire.content.clone()).unwrap();
+    assert_eq!(known_fields.encode_to_vec(), plain.wire.content.to_vec());
+
+    let mut earlier = before.clone();
+    pool.sequencer.order(&mut earlier, &plain, &[], pool.now_ms).unwrap();
+    let (_, changes) = pool.sequencer.order(&mut pool.ledger, &rename, &[], pool.now_ms).unwrap();
+    assert!(changes.is_empty(), "{changes:?}");
+    assert_eq!((earlier.current_name(), pool.ledger.current_name()), ("reef", "bay"));
+    for after in [earlier, pool.ledger.clone()] {
+        let (heads, bytes) = (before.heads.clone(), before.bytes);
+        let mut rest = Ledger { heads, bytes, renames: Vec::new(), ..after };
+        rest.person_mut(id(1)).bytes = before.people[&id(1)].bytes;
+        assert_eq!(rest, before);
+    }
+    let invite = pool.invite(1, 1);
+    pool.join(3, 3, &invite).unwrap();
+}
