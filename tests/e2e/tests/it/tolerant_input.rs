@@ -190,3 +190,14 @@ fn invite_is_read_from_a_pipe_that_stays_open() -> Result<()> {
     assert!(rockpool_e2e::wait_until("the command's end", DEADLINE, || child.try_wait().ok().flatten())?.success());
     Ok(())
 }
+
+#[test]
+fn node_without_a_web_app_says_how_to_serve_it() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut node = Node::new(&folder.path().join("node"))?;
+    node.web = "off".into();
+    node.start(None)?;
+    node.wait_ready()?;
+    let has_advice = || std::fs::read_to_string(&node.log).ok().filter(|log| log.contains("--web HOST:PORT serves it"));
+    rockpool_e2e::wait_until("the advice", DEADLINE, has_advice).map(drop)
+}
