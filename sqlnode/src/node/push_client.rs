@@ -25,10 +25,12 @@ pub(super) fn push_settings(more_services: &[WebUrl], web_url: Option<&WebUrl>) 
     settings
 }
 
+type HttpsClient = Client<HttpsConnector<HttpConnector>, Empty<Bytes>>;
+
 /// Its clients are built on first use, since a host that sends no pushes may lack trusted certificates.
 #[derive(Default)]
 struct PushClient {
-    secure: OnceLock<Result<Client<HttpsConnector<HttpConnector>, Empty<Bytes>>, String>>,
+    secure: OnceLock<Result<HttpsClient, String>>,
     /// For a service on loopback, the only place where the settings allow `http`.
     plain: OnceLock<Client<HttpConnector, Empty<Bytes>>>,
 }
