@@ -40,7 +40,7 @@ test("an Arabic browser gets Arabic from right to left, also offline, and can sw
   ]) {
     await box.fill(text);
     await box.press("Enter");
-    await expect(message(page, text).locator(".talk-words")).toHaveCSS("direction", direction);
+    await expect(message(page, text).getByText(text)).toHaveCSS("direction", direction);
   }
   await inspect(page, "talk");
 
@@ -68,7 +68,7 @@ test("an Arabic browser gets Arabic from right to left, also offline, and can sw
 
 test("the page is in English if its catalogue cannot be loaded", async ({ world }) => {
   const url = await serve(world);
-  const page = await world.visit("about:blank", { ...ARABIC, serviceWorkers: "block" });
+  const page = await world.visit("about:blank", ARABIC);
   await page.route("**/ar-*.js", (route) => route.abort());
   await page.goto(url);
   await expect(button(page, "Create account")).toBeVisible();

@@ -23,7 +23,10 @@ export function fileWays(
   async function post(path: string, init?: RequestInit) {
     const response = await request(path, { method: "POST", ...init });
     if (response.ok) return response;
-    const fallback = { code: "internal", message: `rockpool answered ${response.status}` };
+    const fallback = {
+      code: "internal",
+      message: t("rockpool answered with HTTP {status}", { status: response.status }),
+    };
     throw ApiError.from({ ...fallback, ...(await response.json().catch(() => ({}))) });
   }
 
