@@ -12,20 +12,14 @@ export function RecoveryKey(props: { text: string; login: string; onKept(): void
   onCleanup(() => URL.revokeObjectURL(file));
   return (
     <>
-      <p>
-        {t(
-          "If you lose your devices or your password, this key brings your account back. Nobody else can do that for you.",
-        )}
-      </p>
+      <p>{t("If you lose your devices or your password, only this key brings your account back.")}</p>
       <Copyable label={t("Recovery key")} text={props.text} large>
         <a class="button" href={file} download="rockpool-recovery-key.txt">
           {t("Download")}
         </a>
       </Copyable>
       <p class="muted small">
-        {t(
-          "It is shown only now. Keep it somewhere other than this device, and secret: whoever has it can take over your account.",
-        )}
+        {t("It is shown only now. Keep it secret, and off this device: it unlocks your account.")}
       </p>
       <button class="primary" onClick={() => (setUnkept(""), props.onKept())}>
         {t("I have kept it")}

@@ -30,7 +30,7 @@ export function SignUp(props: { invite?: string; onDone(made: SignedUp): unknown
   }
   return (
     <Form deed={t("Create account")} onSubmit={signUp}>
-      <LoginName hint={t("One word, without spaces. It can't be changed. Others mention you by it.")} />
+      <LoginName hint={t("One word, for mentions. It can't be changed.")} />
       <NewPassword label={t("Password")} />
       <Show when={!guest}>
         <Field

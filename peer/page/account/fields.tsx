@@ -41,5 +41,5 @@ export const InviteField = () => (
 
 /** What everybody should know who makes a tab their device. */
 export const KEYS_IN_BROWSER = t(
-  "Your keys and messages live in this browser's storage, not on the server. Clearing this site's data or closing a private window erases them.",
+  "Your keys and messages are stored in this browser. Clearing its data or closing a private window erases them.",
 );

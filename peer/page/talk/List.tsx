@@ -222,7 +222,7 @@ export function List() {
             <p class="muted">
               {talk.partner
                 ? t("Only you and @{login} can read what you write here.", { login: talk.partner })
-                : t("Say hello, or drop a file here. It goes straight to the members' devices.")}
+                : t("Say hello, or share a file.")}
             </p>
           </Show>
         </div>
