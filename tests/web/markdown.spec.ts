@@ -97,7 +97,8 @@ test("Markdown and emoji on the page", async ({ world }) => {
 
   await send("[bank.example](https://thief.example) ![x](https://thief.example/x.png) [y](https://a@thief.example)");
   const links = message(page, "bank.example").getByRole("link");
-  await expect(links).toHaveText(["https://thief.example/", "https://thief.example/x.png"]);
+  await expect(links).toHaveText(["https://thief.example", "https://thief.example/x.png"]);
+  await expect(links.first()).toHaveAttribute("href", "https://thief.example/");
   expect(requests.filter((url) => /emoji|thief|\.json/i.test(url))).toEqual([]);
 
   const box = page.getByRole("textbox", { name: "Message", exact: true });

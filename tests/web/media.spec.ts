@@ -40,7 +40,7 @@ test("an album goes out with a caption and without its location", async ({ world
   const dialog = anns.getByRole("dialog", { name: "Share with reef" });
 
   await test.step("the dialog names what it cannot clean", async () => {
-    await expect(anns.getByText("Nothing has been said yet")).toBeVisible();
+    await expect(anns.getByText("No messages on this device yet")).toBeVisible();
     await drop(anns, ...photos, heic);
     await expect(dialog).toContainText("Sent unchanged, with any location data: IMG_1.HEIC");
     await dialog.getByLabel("Caption").fill("x".repeat(1001));
