@@ -69,6 +69,7 @@ test("picked files arrive, the sender sees it, and a new version updates them", 
   await button(page, "Contents of trip").click();
   await button(page, "Pick files").click();
   await page.getByRole("checkbox", { name: "trip/a [1].jpg" }).check();
+  await inspect(page, "pick");
   await button(page, "Download").click();
   await expect(card(page, "Downloads", "trip")).toContainText("Finished");
   const [{ to }] = (await ben.run("downloads")) as { to: string }[];
@@ -77,7 +78,8 @@ test("picked files arrive, the sender sees it, and a new version updates them", 
 
   const anns = await world.pageOf(ann);
   await section(anns, "Files");
-  await expect(card(anns, "Shared files", "trip")).toContainText("is done");
+  await expect(card(anns, "Shared files", "trip")).toContainText("Ben on laptop has some of the files");
+  await inspect(anns, "receivers");
 
   const { id } = (await ann.run("send", writeFolder(trip, { "a [1].jpg": "edited" }))) as { id: string };
   await ben.daemon!.says(new RegExp(id));

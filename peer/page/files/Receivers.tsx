@@ -4,9 +4,17 @@ import { type JSX, Index, Show } from "solid-js";
 import type { UploadView } from "../api";
 import { bytes, t, tx } from "../i18n";
 
-function describe({ author, device, state, sent_bytes }: UploadView["receivers"][number]) {
+function describe({ author, device, state, sent_bytes, relay, partial }: UploadView["receivers"][number]) {
   const values = { author: <bdi>{author}</bdi>, device: <bdi>{device}</bdi>, size: bytes(sent_bytes) };
-  if (state === "done") return tx("{author} on {device} is done", values);
+  // A relay keeps nothing, so it must never read as having the files.
+  if (relay)
+    return state === "fetching"
+      ? tx("{author} on {device} is relaying it for others, {size} sent", values)
+      : tx("{author} on {device} relayed it for others, and keeps no copy", values);
+  if (state === "done")
+    return partial
+      ? tx("{author} on {device} has some of the files", values)
+      : tx("{author} on {device} has it", values);
   return state === "fetching"
     ? tx("{author} on {device} is downloading, {size} sent", values)
     : tx("{author} on {device} has stopped, {size} sent", values);
