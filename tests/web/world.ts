@@ -98,6 +98,10 @@ export async function inspect(page: Page, name: string) {
         preload: false,
       });
       const found = violations.flatMap(({ id, nodes }) => nodes.map((it) => `${id}: ${it.html} ${it.failureSummary}`));
+      for (const it of document.querySelectorAll(":popover-open, dialog[open]")) {
+        const { left, right } = it.getBoundingClientRect();
+        if (left < 0 || right > innerWidth) found.push(`off the screen: ${it.className || it.tagName}`);
+      }
       return document.documentElement.scrollWidth > innerWidth ? [...found, "wider than the screen"] : found;
     }, theme);
     await shot(page, `${name}-${theme}`);

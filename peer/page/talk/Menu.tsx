@@ -19,11 +19,16 @@ export function Menu(props: ParentProps<{ label: string; anchor: HTMLElement; on
     const top =
       at.bottom + own.height + MARGIN_PX < innerHeight ? at.bottom : Math.min(at.top, innerHeight) - own.height;
     menu.style.top = `${Math.max(top, MARGIN_PX)}px`;
-    menu.style.left = `${Math.max(at.left < innerWidth / 2 ? at.left : at.right - own.width, MARGIN_PX)}px`;
+    const left = at.left < innerWidth / 2 ? at.left : at.right - own.width;
+    menu.style.left = `${Math.max(Math.min(left, innerWidth - own.width - MARGIN_PX), MARGIN_PX)}px`;
   }
   // An item can appear after the menu has opened.
   const sized = new ResizeObserver(place);
-  onCleanup(() => sized.disconnect());
+  addEventListener("resize", place);
+  onCleanup(() => {
+    sized.disconnect();
+    removeEventListener("resize", place);
+  });
   onMount(() => {
     menu.showPopover();
     place();
