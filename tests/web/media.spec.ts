@@ -58,6 +58,7 @@ test("an album goes out with a caption and without its location", async ({ world
     await expect(album.locator(".talk-words")).toHaveText("Sunday at the beach <b>");
     expect(await bob.run("downloads")).toEqual([]);
     await inspect(bobs, "album");
+    await inspect(anns, "own-album");
     await press(album, "Enlarge beach.jpg");
     const picture = bobs.getByRole("dialog").getByRole("img");
     // The orientation has survived, so the sides are swapped.
@@ -124,8 +125,15 @@ test("voice notes and videos play in the conversation", async ({ world }) => {
   await inspect(anns, "recording");
   await press(anns, "Stop");
   await press(anns, "Send voice note");
-  await bobs.getByRole("button", { name: /^Play Voice note/ }).click();
+  const play = bobs.getByRole("button", { name: /^Play Voice note/ });
+  await play.click();
   await expect.poll(() => playedSeconds(bobs.locator("audio"))).toBeGreaterThan(0);
+
+  await press(anns, "Record a voice note");
+  await expect(anns.getByRole("timer")).toHaveText(/Recording 0:(0[1-9]|[1-5])/);
+  await press(anns.getByRole("dialog"), "Send");
+  await expect(play).toBeVisible();
+  await inspect(bobs, "voice-notes");
 
   const film = await anns.evaluate(async () => {
     const recorder = new MediaRecorder(await navigator.mediaDevices.getUserMedia({ video: true }));

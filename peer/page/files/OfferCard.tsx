@@ -29,6 +29,12 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
   const hasPictures = () => offer().thumbnails > 0 || isPicture(offer());
   const download = () => transfers.download(offer().id);
   const isGone = () => transfers.loaded() && !transfers.offer(offer().id);
+  /** In the conversation, pictures and players come first, and the file's details are a footer. */
+  const isMedia = () =>
+    !props.listed &&
+    previews.enabled() &&
+    !isGone() &&
+    (hasPictures() || (offer().files === 1 && !!playableType(offer().name)));
   const isAway = () => !offer().this_device && offer().seeders === 0 && !transfers.isOffererHere(offer());
   const canGet = () => !offer().this_device && !download() && !isGone();
   const canGetMore = () => !isGone() && download()?.state === "finished" && download()!.total_bytes < offer().bytes;
@@ -74,7 +80,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
   return (
     <div
       class="files-card"
-      classList={{ "files-whispered": !!offer().whispered_to }}
+      classList={{ "files-whispered": !!offer().whispered_to, "files-media": isMedia() }}
       role="group"
       aria-label={name()}
       tabindex="-1"
@@ -131,7 +137,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
           </div>
         </Match>
         <Match when={!isGone()}>
-          <div class="row small">
+          <div class="row small files-actions">
             <Switch>
               <Match when={offer().this_device}>
                 <button aria-label={t("Stop sharing {name}", { name: name() })} onClick={withdraw}>
@@ -147,7 +153,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
               </Match>
               <Match when={canGet()}>
                 <button
-                  class="primary"
+                  classList={{ primary: !isMedia() }}
                   aria-label={t("Download {name}", { name: name() })}
                   onClick={(event) => (keepFocus(event), begin())}
                 >
@@ -157,6 +163,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
             </Switch>
             <button
               class="quiet"
+              hidden={isMedia() && offer().files === (offer().thumbnails || 1)}
               aria-label={t("Contents of {name}", { name: name() })}
               onClick={(event) => (keepFocus(event), look().then(setContents))}
             >

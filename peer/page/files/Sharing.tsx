@@ -16,6 +16,7 @@ import { createPathPicker } from "../desktop/files";
 import { isDraggingPaths } from "../desktop/shell";
 import type { Picked } from "../device";
 import { bytes, t, tx } from "../i18n";
+import { route } from "../shell/route";
 import { Icon } from "../ui/Icon";
 import { lazyDialog } from "../ui/lazyDialog";
 import { cameraFiles, hasCameraPaths, playableType } from "./media";
@@ -130,6 +131,8 @@ export function Sharing(props: ParentProps) {
       const thumbnails = await makeThumbnails(photos.filter((it) => !playableType(it.name)));
       const preview = caption || thumbnails.length ? { caption: caption ?? "", thumbnails } : undefined;
       await device.offer(picked, { to, preview, onEvent, signal: stop.signal });
+      // The conversation shows the card itself.
+      if (route() === "talk") return;
       notify(to ? t("Shared with {name}: {name2}.", { name: to, name2: name }) : t("Shared: {name}.", { name }));
     }
     setJobs((all) => [...all, job]);

@@ -36,6 +36,7 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
   const [failure, setFailure] = createSignal<string>();
   const stopped = new AbortController();
   onCleanup(() => stopped.abort());
+  let sendsAtOnce = false;
 
   async function record() {
     const format = FORMATS.find(([type]) => window.MediaRecorder?.isTypeSupported(type));
@@ -57,7 +58,9 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
       );
       const { data } = await recorded;
       if (!data.size) throw new Error(t("nothing was recorded"));
-      setNote(new File([data], fileName(format[1]), { type: format[0] }));
+      const file = new File([data], fileName(format[1]), { type: format[0] });
+      if (sendsAtOnce) send(file);
+      else setNote(file);
     } finally {
       clearInterval(timer);
       stream.getTracks().forEach((track) => track.stop());
@@ -68,6 +71,10 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
   function send(file: File) {
     sharing.share([{ path: [file.name], file }], props.to);
     props.onClose();
+  }
+  function stopAndSend() {
+    sendsAtOnce = true;
+    stopped.abort();
   }
   const focus = (button: HTMLElement) => queueMicrotask(() => button.focus());
 
@@ -100,8 +107,11 @@ export function VoiceNote(props: { to?: string; onClose(): void }): JSX.Element 
             <p class="grow files-recording" role="timer">
               {t("Recording {time}", { time: `${Math.floor(seconds()! / 60)}:${twoDigits(seconds()! % 60)}` })}
             </p>
-            <button ref={focus} class="primary" onClick={() => stopped.abort()}>
+            <button ref={focus} onClick={() => stopped.abort()}>
               {t("Stop")}
+            </button>
+            <button class="primary" onClick={stopAndSend}>
+              {t("Send")}
             </button>
           </div>
         </Match>
