@@ -23,6 +23,7 @@ test("a pool with a mailbox shows its unread count, and delivers while the autho
   await page.reload();
   const reef = page.getByRole("button", { name: /reef.*2 unread: 1 message, 1 whisper/ });
   await expect(reef).toBeVisible();
+  await expect(page.getByRole("button", { name: "More (unread in another pool)", includeHidden: true })).toBeAttached();
   await inspect(page, "unread");
   await reef.click();
   await expect(message(page, "are you there?")).toBeVisible();

@@ -9,7 +9,9 @@ import { MAIN_SECTIONS, sectionAt } from "./sections";
 const MORE_ICON =
   "M4 12a1 1 0 1 0 2 0 1 1 0 0 0-2 0M11 12a1 1 0 1 0 2 0 1 1 0 0 0-2 0M18 12a1 1 0 1 0 2 0 1 1 0 0 0-2 0";
 
-export function BottomBar(props: { unread: string; isOpen: boolean; onMore(button: HTMLElement): void }): JSX.Element {
+type Props = { unread: string; hasUnreadPool: boolean; isOpen: boolean; onMore(button: HTMLElement): void };
+
+export function BottomBar(props: Props): JSX.Element {
   const current = () => sectionAt(route());
   return (
     <nav class="shell-bar" aria-label={t("Main")}>
@@ -34,6 +36,11 @@ export function BottomBar(props: { unread: string; isOpen: boolean; onMore(butto
       >
         <Icon path={MORE_ICON} />
         {t("More")}
+        <Show when={props.hasUnreadPool}>
+          <span class="shell-dot">
+            <span class="spoken"> {t("(unread in another pool)")}</span>
+          </span>
+        </Show>
       </button>
     </nav>
   );

@@ -8,6 +8,7 @@ import { t } from "../i18n";
 import { createNotifier } from "../notifications/notifier";
 import { followPictures } from "../people/pictures";
 import { AddPool, HeldInvite } from "../pools/AddPool";
+import { createUnreadBadges } from "../pools/unread";
 import { InviteButton } from "../pools/Invites";
 import { closeOnBack } from "../ui/back";
 import { Dialog } from "../ui/Dialog";
@@ -32,6 +33,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
   const pool = createMemo(() => session.shown()?.pool);
   const section = createMemo(() => sectionAt(route()));
   const inPool = () => POOL_SECTIONS.includes(section());
+  const badgeOf = createUnreadBadges(() => session.shown()?.id);
   const unread = createUnread(pool, () => section().path === "talk");
   createNotifier(pool, () => section() === POOL_SECTIONS[0]);
   followPictures(pool);
@@ -84,6 +86,7 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
       <Sidebar
         session={session}
         unread={unread()}
+        badgeOf={badgeOf}
         onPool={enter}
         onAdd={() => (setPulled(false), setAdding(true))}
         onClose={() => setPulled(false)}
@@ -134,7 +137,12 @@ export function Frame(props: { onEnded(why: LoginEnd): void }) {
           )}
         </Show>
         <Show when={pool() && narrow()}>
-          <BottomBar unread={unread()} isOpen={drawer()} onMore={pull} />
+          <BottomBar
+            unread={unread()}
+            hasUnreadPool={home().pools.some((it) => badgeOf(it.pool_id))}
+            isOpen={drawer()}
+            onMore={pull}
+          />
         </Show>
       </main>
       <Show when={adding()}>

@@ -3,7 +3,7 @@
 import { For, Index, Show } from "solid-js";
 import { useApp } from "../context";
 import { t } from "../i18n";
-import { createUnreadBadges } from "../pools/unread";
+import type { Badge } from "../pools/unread";
 import { PoolPicture } from "../people/Avatars";
 import { Brand } from "../ui/Cover";
 import { Icon } from "../ui/Icon";
@@ -21,12 +21,12 @@ const THEME_LABELS: Record<string, string> = {
 export function Sidebar(props: {
   session: Session;
   unread: string;
+  badgeOf: (pool: string) => Badge | undefined;
   onPool(id: string): void;
   onAdd(): void;
   onClose(): void;
 }) {
   const { home } = useApp();
-  const badgeOf = createUnreadBadges(() => props.session.shown()?.id);
   const link = (section: Section) => (
     <a
       class="shell-item"
@@ -65,7 +65,7 @@ export function Sidebar(props: {
                   <PoolPicture pool={pool().pool_id} />
                 </span>
                 <bdi class="shell-cut">{pool().name}</bdi>
-                <Show when={badgeOf(pool().pool_id)}>
+                <Show when={props.badgeOf(pool().pool_id)}>
                   {(badge) => (
                     <span class="badge shell-count" title={badge().details}>
                       {badge().text}
