@@ -17,7 +17,7 @@ export function Tables() {
   const rows = () => all().filter((it) => `${it.schema}.${it.name}`.toLowerCase().includes(sought()));
   const columns: Column<TableSize>[] = [
     { name: "Schema", cell: (it) => <bdi>{it.schema}</bdi> },
-    { name: "Table", class: "wide", cell: (it) => <bdi>{it.name}</bdi> },
+    { name: "Table", class: "fill", cell: (it) => <bdi>{it.name}</bdi> },
     { name: "Size", class: "number", cell: (it) => bytes(it.bytes) },
     {
       name: "Share of size",

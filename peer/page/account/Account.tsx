@@ -81,12 +81,12 @@ export function Account() {
         </Panel>
       </Show>
       <Panel title={t("Profile")} about={t("Others mention you as @{login}.", { login: account().login_name })}>
-        <Form deed={t("Save name")} onSubmit={rename}>
-          <Field label={t("Display name")} name="name" value={account().display_name} dir="auto" />
-        </Form>
         <Show when={!account().guest}>
           <PictureField of="account" id={account().account_id} name={account().display_name} />
         </Show>
+        <Form deed={t("Save name")} onSubmit={rename}>
+          <Field label={t("Display name")} name="name" value={account().display_name} dir="auto" />
+        </Form>
       </Panel>
       <Show when={pool}>
         <Privacy />

@@ -75,7 +75,8 @@ export function Files() {
           </select>
         </div>
         <p class="small muted">
-          {t("Or drop files and folders anywhere. They go from device to device, and no server keeps them.")}{" "}
+          <Show when={!isNarrow()}>{t("Or drop files and folders anywhere.")} </Show>
+          {t("Files go from device to device, and no server keeps them.")}{" "}
           <Show
             when={home().tab}
             fallback={isDesktop ? IN_PLACE : t("This device keeps a copy until you stop sharing.")}
@@ -87,16 +88,17 @@ export function Files() {
       <div class="row">
         <input
           type="search"
+          class="ui-wide"
           aria-label={t("Find a file")}
           placeholder={t("Find a file")}
           onInput={(event) => setSought(event.target.value)}
         />
-        <label class="small muted">
+        <label class="ui-tick small muted">
           <input
             type="checkbox"
             checked={previews.enabled()}
             onChange={(event) => previews.enable(event.target.checked)}
-          />{" "}
+          />
           {t("Show pictures and players (fetches pictures up to {size})", { size: bytes(PREVIEW_BYTES_MAX) })}
         </label>
       </div>

@@ -7,6 +7,7 @@ import { PICTURE_BYTES_MAX } from "../shell/limits";
 import { Avatar } from "../ui/Avatar";
 import { toBase64 } from "../ui/base64";
 import { createPicture, refreshPictures } from "./pictures";
+import "./people.css";
 
 const SIDE_PX = 256;
 const QUALITIES = [0.85, 0.7, 0.5, 0.3, 0.1];
@@ -48,7 +49,7 @@ export function PictureField(props: { of: "account" | "pool"; id: string; name: 
     input.value = "";
   }
   return (
-    <div class="field">
+    <div class="field people-picture">
       <div class="row">
         <Avatar name={props.name} id={props.id} picture={picture()} />
         <button onClick={() => input.click()}>{t("Choose a picture")}</button>

@@ -20,10 +20,10 @@ export function PoolIdentity(): JSX.Element {
   return (
     <Show when={rank() === RANK.owner}>
       <Panel title={t("Name and picture")} about={t("Every member sees them.")}>
+        <PictureField of="pool" id={pool.id} name={pool.status().pool} />
         <Form deed={t("Rename pool")} onSubmit={rename}>
           <Field label={t("Name of this pool")} name="name" value={pool.status().pool} autocomplete="off" dir="auto" />
         </Form>
-        <PictureField of="pool" id={pool.id} name={pool.status().pool} />
       </Panel>
     </Show>
   );

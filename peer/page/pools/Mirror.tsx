@@ -39,15 +39,12 @@ export function Mirror(): JSX.Element {
             }
           >
             <Show when={now().disk_bytes}>
-              {(limit) => (
-                <p>
-                  {t("Files and folders kept: {offers}, using {size} of {size2}.", {
-                    offers: now().offers,
-                    size: bytes(now().used_bytes),
-                    size2: bytes(limit()),
-                  })}
-                </p>
-              )}
+              <p>
+                {t("Files and folders kept: {offers}, using {size}.", {
+                  offers: now().offers,
+                  size: bytes(now().used_bytes),
+                })}
+              </p>
             </Show>
             <Form
               deed={now().disk_bytes ? t("Change the limit") : t("Keep files")}

@@ -87,16 +87,16 @@ export function EmptyHistory(props: { log?: PoolLog }): JSX.Element {
     pool.members().flatMap((it) => it.devices).length <= 1;
   return (
     <>
+      <div>
+        <PoolChanges log={props.log} after={0} until={Infinity} />
+      </div>
       <h3>{hasBeenAlone() ? t("Nothing has been said yet") : t("No messages on this device yet")}</h3>
       <Show when={props.log?.reads_from_ms}>
         <p class="muted">{t("This pool does not share what was said before you joined.")}</p>
       </Show>
       <Show when={props.log && !hasBeenAlone() && !pool.status().linked.length}>
-        <p class="muted">
-          {t("No other device is connected. Anything that you missed arrives when one that has it is.")}
-        </p>
+        <p class="muted">{t("No other device is connected. Earlier messages arrive when one comes online.")}</p>
       </Show>
-      <PoolChanges log={props.log} after={0} until={Infinity} />
     </>
   );
 }

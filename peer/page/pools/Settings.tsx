@@ -37,7 +37,7 @@ const choices = (now: Rules): { name: keyof Rules; label: string; among: Record<
   {
     name: "mailbox",
     label: t("Mailbox for members who are offline"),
-    among: { false: t("Off: the server holds no messages"), true: t("On: the server holds them, encrypted") },
+    among: { false: t("Off: the server holds no messages"), true: t("On: encrypted on the server") },
   },
 ];
 

@@ -10,9 +10,7 @@ const [isPersistent, setPersistent] = createSignal<boolean>();
 export { isPersistent };
 
 export const [hasSeenStorageWarning, markStorageWarningSeen] = remembered("storage-warning");
-export const STORAGE_WARNING = t(
-  "This browser may erase your keys and messages: when space runs out, or in Safari after seven days without a visit.",
-);
+export const STORAGE_WARNING = t("This browser may erase your keys and messages (Safari: after seven days unused).");
 
 export const canInstall = (): boolean => !!installPrompt();
 export const isInstalled = (): boolean => matchMedia("(display-mode: standalone)").matches;

@@ -19,8 +19,8 @@ import { TalkContext, createTalk, partner, setPartner, setSought } from "./state
 import { Threads } from "./Threads";
 import { excerpt } from "./Words";
 
-const PINNED = { name: t("Pinned messages"), icon: ICONS.pin, Content: Announcements };
-const NOTICES = { name: t("Mentions"), icon: ICONS.bell, Content: Notices };
+const PINNED = { name: t("Pinned messages"), icon: ICONS.announce, Content: Announcements };
+const NOTICES = { name: t("Mentions"), icon: ICONS.mention, Content: Notices };
 const PANELS = [{ name: t("Search"), icon: ICONS.search, Content: Search }, PINNED, NOTICES];
 const UNHEARD_NAMED_MAX = 3;
 const ONLINE_NAMED_MAX = 3;

@@ -49,7 +49,9 @@ export function Heading(props: {
   of: DeviceView & { at_ms: number; whispered_to: string | null };
   continued?: boolean;
 }) {
-  const { people } = useTalk();
+  const { people, partner } = useTalk();
+  // A conversation with one person has only whispers, so just those to one device are marked.
+  const isMarked = () => props.of.whispered_to && (!partner || props.of.whispered_to.includes("/"));
 
   return (
     <>
@@ -61,7 +63,7 @@ export function Heading(props: {
       <div id={props.id} class={props.continued ? "spoken" : "talk-byline"}>
         <Author of={props.of} />{" "}
         <time title={props.continued ? undefined : moment(props.of.at_ms)}>{hour(props.of.at_ms)}</time>{" "}
-        <Show when={props.of.whispered_to}>
+        <Show when={isMarked()}>
           <span class="talk-hush">
             <Icon path={ICONS.whisper} />{" "}
             {props.of.whispered_to === people.myLogin()

@@ -9,7 +9,7 @@ import type { Followed } from "./lists";
 import "./talk.css";
 
 export const ICONS = {
-  announce: directional("M4 10v4h4l9 5V5l-9 5zM8 14l1 6M20 10v4"),
+  announce: "M8 3h8M9 3v6l-3 6h12l-3-6V3M12 15v6",
   attach: "M19 12l-7 7a5 5 0 01-7-7l8-8a3.4 3.4 0 015 5l-8 8a1.6 1.6 0 01-2.5-2.5L15 7",
   bell: "M4 17h16l-2-3v-4a6 6 0 00-12 0v4zM10 21h4",
   block: "M3 12a9 9 0 1018 0 9 9 0 10-18 0M6 6l12 12",
@@ -17,10 +17,10 @@ export const ICONS = {
   copy: "M9 9h11v11H9zM5 15H4V4h11v1",
   down: "M12 5v14M6 13l6 6 6-6",
   edit: "M4 20l1-5L16 4l4 4L9 19zM14 6l4 4",
+  mention: "M8 12a4 4 0 108 0 4 4 0 10-8 0M16 8v5.5a2.5 2.5 0 005 0V12a9 9 0 10-4 7.5",
   more: "M4 12a1 1 0 102 0 1 1 0 10-2 0M11 12a1 1 0 102 0 1 1 0 10-2 0M18 12a1 1 0 102 0 1 1 0 10-2 0",
   microphone: "M9 6a3 3 0 016 0v5a3 3 0 01-6 0zM5 11a7 7 0 0014 0M12 18v3",
   mute: "M4 17h16l-2-3v-4a6 6 0 00-12 0v4zM10 21h4M3 3l18 18",
-  pin: "M8 3h8M9 3v6l-3 6h12l-3-6V3M12 15v6",
   react: "M3 12a9 9 0 1018 0 9 9 0 10-18 0M8 14q4 5 8 0M9 9v1M15 9v1",
   reply: directional("M9 6l-5 5 5 5M4 11h10a6 6 0 016 6v1"),
   report: "M5 21V4h14l-3 5 3 5H5",
