@@ -9,6 +9,7 @@
 //!   abuse      the effect of connection and request floods on a node and its normal load
 //!   all        all of the above, as reported in docs/reference/performance.md
 //!   engine     the store against its goals, compared with PostgreSQL and etcd, which it starts itself
+//!   devices    the services under thousands of scripted devices: cost, failover, balance; --against another build
 //!   large-tables  time and memory of statements that change millions of rows; --against PostgreSQL
 //!   commands   latency of a device's commands while it hashes an offer or relays a download
 //!   churn      thirty devices chat for ten minutes while some are killed and others start
@@ -22,6 +23,7 @@
 mod abuse;
 mod churn;
 mod commands;
+mod devices;
 mod engine;
 mod failover;
 mod idle;
@@ -117,6 +119,9 @@ enum Command {
     /// Measure the replicated store against its goals, beside PostgreSQL and etcd
     #[command(after_help = engine::HELP_EXAMPLES)]
     Engine(engine::Settings),
+    /// Measure what devices cost three nodes, and what they notice when a node dies, restarts or joins
+    #[command(after_help = devices::HELP_EXAMPLES)]
+    Devices(devices::Settings),
 }
 
 #[derive(Args, Debug)]
@@ -163,6 +168,9 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> Result<()> {
+    if matches!(&cli.command, Command::Devices(settings) if settings.worker) {
+        return devices::run_worker();
+    }
     process::binary("rockpool-node")?;
     let folder = if let Command::Engine(settings) = &cli.command {
         settings.check_prerequisites(cli.data.as_deref())?
@@ -199,6 +207,7 @@ fn run(cli: &Cli) -> Result<()> {
         Command::Churn(settings) => churn::run(&root, settings, &mut report)?,
         Command::Commands(settings) => commands::run(&root, settings, &mut report)?,
         Command::Engine(settings) => return engine::run(&root, settings, report, cli.json),
+        Command::Devices(settings) => return devices::run(&root, settings, report, cli.json),
         Command::Live(settings) => live::run(&root, settings, &mut report)?,
         Command::LargeTables(settings) => large_tables::run(&root, settings, &mut report)?,
         Command::Idle => idle::run(&root.join("idle"), &mut report)?,

@@ -73,6 +73,8 @@ fn rejects_invalid_arguments_before_starting() -> Result<()> {
     refused(&["transfer", "--only", "clean-3"], "the rows are clean-2, clean-30")?;
     refused(&["transfer", "--seconds", "5"], "--against")?;
     refused(&["sql", "--against", "127.0.0.1:5432"], "not a PostgreSQL URL")?;
+    refused(&["devices", "--devices", "2000,100"], "a multiple of 16")?;
+    refused(&["devices", "--against", "."], ". is neither a rockpool-node program nor a folder with one")?;
     refused(&["idle", "--data", "/proc/nowhere"], "/proc/nowhere can't be measured on")?;
     Ok(())
 }
@@ -184,6 +186,27 @@ fn transfer_over_emulated_link_obeys_its_rate_and_loss() -> Result<()> {
     let page = std::fs::read_to_string(folder.path().join("transfer.md"))?;
     assert!(page.contains("no driver for sendme") && page.contains("transfer-loss.svg"), "{page}");
     assert!(std::fs::read_to_string(folder.path().join("transfer-loss.svg"))?.contains("1 % loss"));
+    assert_eq!((entries(&data)?, processes_of(&data)?), (vec![], vec![]), "nothing is left");
+    Ok(())
+}
+
+#[test]
+fn devices_benchmark_runs_every_step_and_leaves_nothing_behind() -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let data = folder.path().join("data");
+    let mut command = bench_command();
+    command.args("--json devices --devices 48 --seconds 1".split(' '));
+    let output = command.arg("--out").arg(folder.path()).arg("--data").arg(&data).output()?;
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let results: Value = serde_json::from_slice(&output.stdout)?;
+    let run = &results["runs"][0];
+    let steps = run["steps"].as_array().context("steps")?;
+    assert!(steps.len() == 10 && steps.iter().all(|step| step["p99_ms"].as_f64() > Some(0.0)), "{run:#}");
+    let goals = results["goals"].as_array().context("goals")?;
+    assert!(goals.len() == 11 && goals.iter().all(|goal| goal["this_build"].is_number()), "{results:#}");
+    assert!(run["figures"]["broken"].as_f64() > Some(0.0), "the killed node had devices: {run:#}");
+    assert!(std::fs::read_to_string(folder.path().join("devices.md"))?.contains("devices-memory.svg"));
+    assert!(std::fs::read_to_string(folder.path().join("devices-memory.svg"))?.contains("48 devices"));
     assert_eq!((entries(&data)?, processes_of(&data)?), (vec![], vec![]), "nothing is left");
     Ok(())
 }

@@ -86,7 +86,7 @@ pub(super) struct Target {
 }
 
 /// Raises this process's file descriptor limit to the hard limit, and returns the limit in effect.
-pub(super) fn raise_descriptor_limit() -> usize {
+pub(crate) fn raise_descriptor_limit() -> usize {
     let limit = getrlimit(Resource::Nofile);
     // Failing to raise the descriptor limit is harmless: the effective limit is read back below.
     let _ = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum });

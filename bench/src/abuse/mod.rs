@@ -20,6 +20,7 @@ use crate::idle::resident_mib;
 use crate::report::{Report, Table};
 use anyhow::{Context, Result, ensure};
 use device::Device;
+pub(crate) use floods::raise_descriptor_limit;
 use floods::{Flood, FloodSize, Target};
 use load::Load;
 use rockpool_e2e::{Node, Process};
@@ -84,7 +85,7 @@ struct PeakUsage {
 /// Starts a node and runs each kind of [`Flood`] against it.
 pub(crate) fn run(root: &Path, settings: Settings, report: &mut Report) -> Result<()> {
     std::fs::create_dir_all(root)?;
-    let descriptors = floods::raise_descriptor_limit();
+    let descriptors = raise_descriptor_limit();
     let mut node = Node::new(&root.join("node"))?;
     let command = with_descriptor_limit(&node.start_command()?);
     node.process = Some(Process::start("node", command, &node.log, false)?);
