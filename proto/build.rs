@@ -16,6 +16,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Clients and servers need tonic; the state machines need only the messages.
         .client_mod_attribute(".", "#[cfg(feature = \"calls\")]")
         .server_mod_attribute(".", "#[cfg(feature = \"calls\")]")
+        .codec_path("crate::codec::SmallBufferCodec")
         .build_transport(false)
         .compile_fds(descriptors)?;
     Ok(())

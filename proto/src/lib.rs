@@ -13,6 +13,8 @@
 //! Without the feature `rpc` there are only messages, which is all that state machines need and all that builds for
 //! wasm32.
 
+#[cfg(feature = "calls")]
+mod codec;
 mod id;
 pub mod limits;
 pub mod stun;

@@ -190,8 +190,11 @@ impl GrpcServer {
         // Ignore a failure to set `TCP_NODELAY`, which only affects latency.
         let _ = socket.set_nodelay(true);
         let acceptor = self.tls.current();
+        // A task has the size of its largest state for as long as it lives, and each nested future holds a copy of its
+        // arguments. So the handshake and the TLS stream are boxed.
+        let handshake = Box::pin(async move { acceptor.accept(socket).await.map(Box::new) });
         let handshake = tokio::select! {
-            handshake = tokio::time::timeout(self.timeouts.first_call, slot.cpu.run_throttled(acceptor.accept(socket))) => handshake,
+            handshake = tokio::time::timeout(self.timeouts.first_call, slot.cpu.run_throttled(handshake)) => handshake,
             () = slot.wait_for_eviction() => return,
             () = stop.cancelled() => return,
         };
@@ -210,13 +213,18 @@ impl GrpcServer {
         }
     }
 
-    async fn serve_stream(&self, slot: Arc<ConnectionSlot>, stream: TlsStream<TcpStream>, stop: CancellationToken) {
+    async fn serve_stream(
+        &self,
+        slot: Arc<ConnectionSlot>,
+        stream: Box<TlsStream<TcpStream>>,
+        stop: CancellationToken,
+    ) {
         let (from, info) = (stream.get_ref().0.peer_addr().ok(), stream.connect_info());
         let is_node = node_id_from_certificate(&info).is_some_and(|node| !self.table.is_former(node));
         if stream.get_ref().1.alpn_protocol() == Some(LINK_PROTOCOL) {
             if is_node && let Some(links) = &self.links {
                 slot.mark_as_node();
-                links.accept(stream);
+                links.accept(*stream);
             }
         } else if is_node {
             slot.mark_as_node();
@@ -277,7 +285,8 @@ async fn serve_http2<A: Future<Output = Response> + Send + 'static>(
         request.extensions_mut().insert(info.get_ref().clone());
         request.extensions_mut().insert(info.clone());
         let (answer, cpu) = (answer(request), Arc::clone(&slot.cpu));
-        async move { Ok::<_, Infallible>(cpu.run_charging_cpu(answer).await) }
+        // The call's task lasts as long as its response streams, and would keep an unboxed future's memory.
+        Box::pin(async move { Ok::<_, Infallible>(cpu.run_charging_cpu(answer).await) })
     });
     let mut connection = pin!(settings.serve_connection(TokioIo::new(stream), service));
     let mut ended = pin!(ended);

@@ -25,11 +25,17 @@ const MAILBOX_CAPACITY: usize = 1_024;
 /// A message to a coordinator's task.
 pub(super) enum HostMessage {
     /// A device's stream has arrived.
-    Attach(DeviceArrival),
+    Attach(Box<DeviceArrival>),
     /// Any other input for the state machine.
-    Input(Input),
+    Input(Box<Input>),
     /// Disconnect all devices and stop the coordinator.
     Close,
+}
+
+impl From<Input> for HostMessage {
+    fn from(input: Input) -> Self {
+        HostMessage::Input(Box::new(input))
+    }
 }
 
 /// A request to attach a device's stream to a coordinator.
@@ -47,14 +53,14 @@ pub(super) struct DeviceArrival {
 pub(super) struct Attachment {
     connection: ConnectionId,
     mailbox: mpsc::Sender<HostMessage>,
-    inbox: mpsc::Receiver<FromCluster>,
+    inbox: mpsc::Receiver<Box<FromCluster>>,
     left: bool,
 }
 
 impl Attachment {
     /// Sends the coordinator an input from this device. Returns false if the coordinator has stopped.
     pub(super) async fn send(&self, input: impl FnOnce(ConnectionId) -> Input) -> bool {
-        self.mailbox.send(HostMessage::Input(input(self.connection))).await.is_ok()
+        self.mailbox.send(HostMessage::from(input(self.connection))).await.is_ok()
     }
 
     /// Tells the coordinator that the device closed its stream deliberately.
@@ -65,7 +71,7 @@ impl Attachment {
 
     /// Receives the next message for the device, or `None` once the coordinator has dropped it.
     pub(super) async fn next(&mut self) -> Option<FromCluster> {
-        self.inbox.recv().await
+        self.inbox.recv().await.map(|message| *message)
     }
 }
 
@@ -74,7 +80,7 @@ impl Drop for Attachment {
         if self.left {
             return;
         }
-        let mail = HostMessage::Input(Input::Detach { connection: self.connection, ending: DisconnectKind::Broken });
+        let mail = HostMessage::from(Input::Detach { connection: self.connection, ending: DisconnectKind::Broken });
         if let Err(mpsc::error::TrySendError::Full(mail)) = self.mailbox.try_send(mail) {
             let mailbox = self.mailbox.clone();
             // The mailbox is full, so send the `Detach` input from a task. Without a runtime, the coordinator's task is
@@ -105,7 +111,7 @@ struct Host {
     pool: PoolId,
     lease_epoch: LeaseEpoch,
     coordinator: Coordinator,
-    outboxes: HashMap<ConnectionId, mpsc::Sender<FromCluster>>,
+    outboxes: HashMap<ConnectionId, mpsc::Sender<Box<FromCluster>>>,
     last_connection: u64,
 }
 
@@ -115,8 +121,10 @@ impl Host {
             let due = self.coordinator.poll_timeout().map(|due| self.coordinators.to_instant(due));
             let over = tokio::select! {
                 received = mail.recv() => match received {
-                    Some(HostMessage::Attach(arrival)) => self.attach_device(&mailbox, arrival),
-                    Some(HostMessage::Input(input)) => self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, input)),
+                    Some(HostMessage::Attach(arrival)) => self.attach_device(&mailbox, *arrival),
+                    Some(HostMessage::Input(input)) => {
+                        self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, *input))
+                    }
                     Some(HostMessage::Close) | None => {
                         self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, Input::Close));
                         break false;
@@ -171,7 +179,7 @@ impl Host {
                         let taken = self
                             .outboxes
                             .get(&connection)
-                            .is_none_or(|outbox| outbox::try_enqueue(outbox, message.clone(), std::convert::identity));
+                            .is_none_or(|outbox| outbox::try_enqueue(outbox, message.clone(), Box::new));
                         if !taken {
                             self.outboxes.remove(&connection);
                             self.coordinator

@@ -256,7 +256,7 @@ impl Coordinators {
     ) {
         if let Some(coordinator) = self.hosted_coordinator(pool) {
             let input = Input::Evict { device, presence_epoch_max, reason };
-            coordinator.mailbox.send(HostMessage::Input(input)).await.ok();
+            coordinator.mailbox.send(HostMessage::from(input)).await.ok();
         }
     }
 
@@ -267,7 +267,7 @@ impl Coordinators {
                 // Record a pool's change number as delivered only after the send to the coordinator, which may be
                 // cancelled while the mailbox is full.
                 let change_number = facts.change_number;
-                if coordinator.mailbox.send(HostMessage::Input(Input::Facts(facts))).await.is_ok() {
+                if coordinator.mailbox.send(HostMessage::from(Input::Facts(facts))).await.is_ok() {
                     let lease_epoch = coordinator.lease_epoch;
                     self.drive_leases(ownership::Input::Told { pool, lease_epoch, change_number });
                 }
@@ -376,7 +376,7 @@ impl Coordinators {
             update,
             reply,
         };
-        if coordinator.mailbox.send(HostMessage::Attach(arrival)).await.is_err() {
+        if coordinator.mailbox.send(HostMessage::Attach(Box::new(arrival))).await.is_err() {
             return Ok(None);
         }
         self.drive_leases(ownership::Input::Told {

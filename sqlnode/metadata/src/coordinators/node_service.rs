@@ -13,11 +13,11 @@ use rockpool_proto::meta::v1::FromCluster;
 use rockpool_proto::{AccountId, DeviceId, IdError, PoolId, PresenceEpoch};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::host::Attachment;
 use super::nodes::require_node;
+use super::outbox::Unboxed;
 use super::route::Route;
 use super::{Coordinators, convert};
 
@@ -69,8 +69,8 @@ impl RoomsService for Coordinators {
             ));
         };
         let (down, stream) = mpsc::channel(DOWNSTREAM_QUEUE_MAX);
-        tokio::spawn(relay(attachment, up, down));
-        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+        tokio::spawn(relay(attachment, Box::new(up), down));
+        Ok(Response::new(Box::pin(Unboxed(stream))))
     }
 
     async fn evict(&self, request: Request<EvictRequest>) -> Result<Response<EvictReply>, Status> {
@@ -92,7 +92,11 @@ impl RoomsService for Coordinators {
 }
 
 /// Relays messages between a local coordinator and the node that accepted the device's stream.
-async fn relay(attachment: Attachment, mut up: Streaming<RoomUp>, down: mpsc::Sender<Result<FromCluster, Status>>) {
+async fn relay(
+    attachment: Attachment,
+    mut up: Box<Streaming<RoomUp>>,
+    down: mpsc::Sender<Box<Result<FromCluster, Status>>>,
+) {
     let mut route = Route::Here(attachment);
     loop {
         tokio::select! {
@@ -102,13 +106,13 @@ async fn relay(attachment: Attachment, mut up: Streaming<RoomUp>, down: mpsc::Se
                         return;
                     }
                 }
-                Some(room_up::Kind::Leave(_)) => return route.leave().await,
+                Some(room_up::Kind::Leave(_)) => return Box::pin(route.leave()).await,
                 // The stream broke, or the message is one that no node sends here.
                 Some(room_up::Kind::Open(_)) | None => return,
             },
             message = route.next() => match message {
                 Some(message) => {
-                    if down.send(Ok(message)).await.is_err() {
+                    if down.send(Box::new(Ok(message))).await.is_err() {
                         return;
                     }
                 }

@@ -2,7 +2,13 @@
 //!
 //! A device that reads too slowly is disconnected rather than delaying the others. Signals come from other devices and
 //! may be lost, so they are dropped long before that: no device can get another disconnected by flooding it.
+//!
+//! Every queue of a stream holds boxed messages, because a channel allocates 32 slots at a time, even while it is idle.
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::Stream;
 use rockpool_proto::meta::v1::{FromCluster, from_cluster};
 use tokio::sync::mpsc;
 
@@ -25,6 +31,17 @@ pub(super) fn try_enqueue<T>(
     let waiting = outbox.max_capacity() - outbox.capacity();
     let is_signal = matches!(message.kind, Some(from_cluster::Kind::Signal(_)));
     (is_signal && waiting >= SIGNALS_MAX) || outbox.try_send(wrap(message)).is_ok()
+}
+
+/// The receiving end of a queue of boxed messages, as a stream of messages.
+pub(super) struct Unboxed<T>(pub(super) mpsc::Receiver<Box<T>>);
+
+impl<T> Stream for Unboxed<T> {
+    type Item = T;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
+        self.get_mut().0.poll_recv(cx).map(|received| received.map(|message| *message))
+    }
 }
 
 #[cfg(test)]

@@ -9,12 +9,12 @@ use rockpool_proto::meta::v1::{FromCluster, ToCluster, to_cluster};
 use rockpool_proto::{DeviceId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use super::Coordinators;
 use super::convert::{self, Input};
 use super::host::Attachment;
+use super::outbox::Unboxed;
 use crate::log_targets;
 use crate::meta::convert::id;
 
@@ -30,7 +30,7 @@ pub(super) enum Route {
     /// The coordinator is on another node.
     There {
         /// Messages to the coordinator's node. Dropping this without a `leave` counts as a broken connection.
-        up: mpsc::Sender<RoomUp>,
+        up: mpsc::Sender<Box<RoomUp>>,
         /// Messages from the coordinator's node.
         down: Box<Streaming<FromCluster>>,
         /// The coordinator's first message, which was read while connecting and is not yet delivered.
@@ -55,11 +55,10 @@ impl Route {
             last_place: request.claim.map(convert::place),
             weak: request.weak,
         };
-        let open = RoomUp { kind: Some(room_up::Kind::Open(open)) };
-        up.try_send(open).expect("a new channel has capacity for one message");
+        up.try_send(upstream(room_up::Kind::Open(open))).expect("a new channel has capacity for one message");
         let answered = timeout(OWNER_RESPONSE_TIMEOUT, async {
             let mut client = coordinators.client(channel);
-            let mut down = client.attach(ReceiverStream::new(upward)).await?.into_inner();
+            let mut down = client.attach(Unboxed(upward)).await?.into_inner();
             let first = down.message().await?;
             Ok::<_, Status>((down, first))
         });
@@ -93,7 +92,7 @@ impl Route {
                 }
                 Some(to_cluster::Kind::Open(_)) | None => true,
             },
-            Route::There { up, .. } => up.send(RoomUp { kind: Some(room_up::Kind::Message(message)) }).await.is_ok(),
+            Route::There { up, .. } => up.send(upstream(room_up::Kind::Message(message))).await.is_ok(),
         }
     }
 
@@ -102,7 +101,7 @@ impl Route {
         match self {
             Route::Here(mut attachment) => attachment.leave().await,
             Route::There { up, mut down, .. } => {
-                if up.send(RoomUp { kind: Some(room_up::Kind::Leave(RoomLeave {})) }).await.is_ok() {
+                if up.send(upstream(room_up::Kind::Leave(RoomLeave {}))).await.is_ok() {
                     drop(up);
                     // Wait for the other node to close the call: cancelling it now could overtake the leave message.
                     let closed = async { while let Ok(Some(_)) = down.message().await {} };
@@ -122,6 +121,10 @@ impl Route {
             },
         }
     }
+}
+
+fn upstream(kind: room_up::Kind) -> Box<RoomUp> {
+    Box::new(RoomUp { kind: Some(kind) })
 }
 
 /// Returns whether a call failed because the connection was refused.

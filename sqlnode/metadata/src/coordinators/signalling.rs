@@ -7,7 +7,7 @@ use std::ops::ControlFlow;
 use std::pin::pin;
 
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
+use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 use rockpool_directory::coordinator::{EndReason, Identity};
 use rockpool_directory::signalling::{self, CloseReason, SignallingStream};
@@ -17,7 +17,6 @@ use rockpool_proto::meta::v1::{FromCluster, ToCluster};
 use rockpool_proto::{DeviceId, PresenceEpoch};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::route::Route;
@@ -31,7 +30,7 @@ use crate::rate_limits::CallKind;
 
 type Input = signalling::Input<ToCluster, FromCluster>;
 type Output = signalling::Output<ToCluster, FromCluster>;
-type DownstreamSender = mpsc::Sender<Result<FromCluster, Status>>;
+type DownstreamSender = mpsc::Sender<Box<Result<FromCluster, Status>>>;
 
 impl Coordinators {
     /// Returns the gRPC signalling service for devices.
@@ -42,15 +41,16 @@ impl Coordinators {
 
 #[tonic::async_trait]
 impl Signalling for Coordinators {
-    type AttachStream = ReceiverStream<Result<FromCluster, Status>>;
+    type AttachStream = BoxStream<'static, Result<FromCluster, Status>>;
 
     async fn attach(&self, request: Request<Streaming<ToCluster>>) -> Result<Response<Self::AttachStream>, Status> {
         let caller = crate::meta::caller(self.database(), request.metadata()).await?;
         let now = self.database().environment().wall_time();
         self.rate_limits().charge_call(now, CallKind::Attach, caller.account, caller.device)?;
         let (down, stream) = outbox::channel();
-        tokio::spawn(StreamDriver::new(self.clone(), caller, request.into_inner(), down).run());
-        Ok(Response::new(ReceiverStream::new(stream)))
+        // The future of an `async fn` has space for two copies of each argument, so the driver is boxed.
+        tokio::spawn(Box::new(StreamDriver::new(self.clone(), caller, request.into_inner(), down)).run());
+        Ok(Response::new(outbox::Unboxed(stream).boxed()))
     }
 }
 
@@ -84,7 +84,7 @@ impl StreamDriver {
         Self { coordinators, caller, machine, up, down, route: None, pending, presence: None, absence: None }
     }
 
-    async fn run(mut self) {
+    async fn run(mut self: Box<Self>) {
         // The shutdown and disconnect futures are fused, so that each event is reported once.
         let mut stopping = pin!(self.coordinators.stopping().clone().cancelled_owned().fuse());
         let down = self.down.clone();
@@ -233,7 +233,7 @@ impl StreamDriver {
     }
 
     fn deliver(&mut self, message: FromCluster) {
-        if !outbox::try_enqueue(&self.down, message, Ok) {
+        if !outbox::try_enqueue(&self.down, message, |message| Box::new(Ok(message))) {
             self.feed(Input::Disconnected);
         }
     }
@@ -245,7 +245,7 @@ impl StreamDriver {
 
     /// Sends the device the stream's last item, if it is still reading.
     fn send_last(&self, item: Result<FromCluster, Status>) {
-        self.down.try_send(item).ok();
+        self.down.try_send(Box::new(item)).ok();
     }
 }
 
