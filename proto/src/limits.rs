@@ -289,6 +289,8 @@ pub const KEY_BYTES_MAX: usize = 16 * 1024;
 pub const VALUE_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// The maximum number of bytes in all writes of one transaction.
 pub const TRANSACTION_WRITES_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The maximum number of nodes that are made voters of the Raft group. Further nodes stay learners.
+pub const VOTERS_MAX: usize = 5;
 /// The maximum number of bytes in one message between nodes.
 pub const NODE_MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of bytes in one SQL statement.

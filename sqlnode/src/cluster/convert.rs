@@ -111,6 +111,14 @@ pub struct NodeReport {
     pub backups: Vec<ServedBackup>,
 }
 
+impl NodeReport {
+    /// Returns the nodes that count for no majority, because the Raft group has all the voters that it takes.
+    pub(crate) fn permanent_learners(&self) -> Vec<NodeId> {
+        let full = self.replicas.iter().filter(|replica| replica.voters.len() >= rockpool_proto::limits::VOTERS_MAX);
+        full.flat_map(|replica| replica.learners.iter().copied()).collect()
+    }
+}
+
 /// Record of a backup that a node has sent. Only the `backup` command knows where it was stored.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ServedBackup {

@@ -298,7 +298,9 @@ impl AdminService {
     /// Refuses to remove a node if the remaining members would lack a reachable majority, which would be irreversible.
     async fn check_majority_without(&self, node: NodeId) -> Result<(), Status> {
         let left = self.node.known_members().into_iter().filter(|member| member.node_id != node);
-        let asked = join_all(left.map(|addresses| self.fetch_status(addresses))).await;
+        let mut asked = join_all(left.map(|addresses| self.fetch_status(addresses))).await;
+        let non_voting = self.node.report().await.permanent_learners();
+        asked.retain(|status| !non_voting.contains(&status.addresses.node_id));
         let up = |status: &&NodeStatus| status.report.as_ref().is_ok_and(|report| !report.replicas.is_empty());
         let answering = asked.iter().filter(up).count();
         if answering * 2 > asked.len() {

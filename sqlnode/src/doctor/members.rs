@@ -6,7 +6,7 @@ use futures::future::join_all;
 
 use super::finding::{Finding, Level};
 use crate::address::host_of;
-use crate::cluster::{Addresses, NodeClient};
+use crate::cluster::{Addresses, NodeClient, NodeReport};
 use crate::identity::NodeTls;
 
 const DNS_SLOW: Duration = Duration::from_secs(1);
@@ -16,17 +16,20 @@ const CLOCK_OFFSET_WARNING: Duration = Duration::from_secs(3);
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(60);
 
 pub(crate) async fn check_members(members: &[Addresses], tls: &NodeTls) -> Vec<Finding> {
-    let (mut findings, mut answering) = (Vec::new(), 0);
-    for (of_member, answers) in join_all(members.iter().map(|member| check_member(member, tls))).await {
+    let (mut findings, mut reports) = (Vec::new(), Vec::new());
+    for (of_member, report) in join_all(members.iter().map(|member| check_member(member, tls))).await {
         findings.extend(of_member);
-        answering += usize::from(answers);
+        reports.extend(report);
     }
-    findings.push(judge_majority(answering, members.len()));
+    let non_voting: Vec<_> = reports.iter().flat_map(NodeReport::permanent_learners).collect();
+    let votes = |member: &Addresses| !non_voting.contains(&member.node_id);
+    let answering = reports.iter().filter(|report| votes(&report.addresses)).count();
+    findings.push(judge_majority(answering, members.iter().filter(|member| votes(member)).count()));
     findings
 }
 
-/// Returns the findings, and whether the member answers.
-async fn check_member(member: &Addresses, tls: &NodeTls) -> (Vec<Finding>, bool) {
+/// Returns the findings, and the member's report if it answers.
+async fn check_member(member: &Addresses, tls: &NodeTls) -> (Vec<Finding>, Option<NodeReport>) {
     let (node, address) = (member.node_id, &member.grpc);
     let mut findings = Vec::from_iter(check_name(address).await);
     let asked = SystemTime::now();
@@ -48,7 +51,7 @@ async fn check_member(member: &Addresses, tls: &NodeTls) -> (Vec<Finding>, bool)
             findings.push(Finding::new("members", Level::Problem, format!("{node} at {address}: {why}"), advice));
         }
     }
-    (findings, answer.is_ok())
+    (findings, answer.ok().map(|(report, _)| report))
 }
 
 /// Times the lookup of a `host:port`, unless the host is an IP address.

@@ -15,7 +15,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Starts `count` nodes with their data below `root`, joins them to the first with tokens, and waits until all are
-    /// voters.
+    /// voters, or the first five.
     pub fn start(root: &Path, count: usize) -> Result<Cluster> {
         let mut cluster = Cluster { nodes: Vec::new() };
         for number in 1..=count {
@@ -30,7 +30,7 @@ impl Cluster {
             node.wait_ready()?;
             cluster.nodes.push(node);
         }
-        cluster.wait_voters(count)?;
+        cluster.wait_voters(count.min(rockpool_proto::limits::VOTERS_MAX))?;
         Ok(cluster)
     }
 

@@ -168,7 +168,7 @@ fn group_has_converged(world: &World, group: GroupId) -> bool {
     let Some((_, leader)) = world.leader_of(group) else { return false };
     leader.voters_outgoing.is_empty()
         && leader.applied == leader.last_index
-        && leader.learners.is_empty()
+        && (leader.learners.is_empty() || leader.voters.len() >= rockpool_proto::limits::VOTERS_MAX)
         && world.members().iter().all(|node| {
             let status = world.hosts.get(node).and_then(|host| host.status_in(group));
             status.is_some_and(|status| status.applied == leader.applied)

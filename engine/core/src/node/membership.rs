@@ -8,6 +8,8 @@
 //!   Add     non-member ─► learner ─(has caught up)─► joint ─► voter
 //!   Remove  member ─► joint ─► non-member
 //! ```
+//!
+//! A learner is promoted only while there are fewer than [`VOTERS_MAX`] voters. No voter is demoted.
 
 use super::Context;
 use super::group::Group;
@@ -16,6 +18,7 @@ use crate::codec::{LeaderAnswer, Membership};
 use crate::raft::MembershipStep;
 use crate::request::{MembershipChange, Refusal};
 use rockpool_proto::LogIndex;
+use rockpool_proto::limits::VOTERS_MAX;
 
 /// The maximum number of queued membership changes. Further requests are told to retry.
 const MEMBERSHIP_REQUESTS_MAX: usize = 16;
@@ -59,7 +62,7 @@ impl Group {
     pub(super) fn advance_membership(&mut self, context: &mut Context<'_>) {
         let Some(leader) = self.leader.as_mut().filter(|leader| leader.is_serving()) else { return };
         let Some(meta) = &self.meta else { return };
-        if leader.membership_requests.is_empty() && meta.membership.learners.is_empty() && !meta.membership.is_joint() {
+        if leader.membership_requests.is_empty() && !may_promote(&meta.membership) && !meta.membership.is_joint() {
             return;
         }
         if !leader.membership_requests.is_empty() {
@@ -110,6 +113,9 @@ impl Group {
             }
             Some(MembershipChange::Remove(_)) | None => {}
         }
+        if !may_promote(&membership) {
+            return None;
+        }
         let needed = self.leader.as_ref()?.recent_commit_indexes.front().copied().unwrap_or(self.replica.committed());
         let followers = self.replica.follower_statuses();
         let caught_up = followers.iter().find(|follower| {
@@ -126,6 +132,10 @@ impl Group {
 enum MembershipAction {
     Propose(MembershipStep),
     HandOver,
+}
+
+fn may_promote(membership: &Membership) -> bool {
+    !membership.learners.is_empty() && membership.voters.len() < VOTERS_MAX
 }
 
 /// Returns true if `membership` already reflects `change`.

@@ -6,7 +6,7 @@ use std::fmt;
 /// A request to add a node to a group or remove it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// Adds a node as a learner, which is promoted to voter once it has caught up.
+    /// Adds a node as a learner, which is promoted to voter once it has caught up, unless there are five voters.
     Add(NodeId),
     /// Removes a node, voter or learner.
     Remove(NodeId),

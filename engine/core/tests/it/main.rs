@@ -4,6 +4,7 @@ mod catch_up;
 mod chaos;
 mod common;
 mod leadership;
+mod learners;
 mod leases;
 mod limits;
 mod locks;
