@@ -10,13 +10,15 @@
 //! * **Fencing.** Of two connections from one device, the one with the higher presence epoch wins. The database assigns
 //!   the epochs, so arrival order does not matter.
 //! * **Takeover.** A coordinator that replaces a failed one lets devices reclaim their previous seats for
-//!   [`SEAT_RECLAIM_PERIOD`], first come, first served. It then fills the gaps in the tree.
+//!   [`SEAT_RECLAIM_PERIOD`], first come, first served. It then fills the gaps in the tree. Devices that have
+//!   not returned yet are [awaited](Coordinator::awaited), and stay listed.
 //! * **Weak devices** sit at the leaves as long as other devices can relay. Seat changes are part of the event that
 //!   causes them.
 //!
 //! By design, message content never passes through the coordinator, and it persists nothing.
 
 mod messages;
+mod takeover;
 #[cfg(test)]
 mod tests;
 
@@ -81,6 +83,10 @@ pub struct Coordinator<C> {
     /// The devices that were present under the previous owner, with their presence epochs. Nothing else would record
     /// the end of these presences. `None` until the first database snapshot arrives.
     inherited_presences: Option<BTreeMap<DeviceId, PresenceEpoch>>,
+    /// Those of the inherited presences that have neither returned nor ended.
+    awaited: BTreeMap<DeviceId, PresenceEpoch>,
+    /// Whether a device has claimed a seat, which shows that the inherited presences are recent.
+    lists_awaited: bool,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output<C>>,
 }
@@ -97,6 +103,8 @@ impl<C: Clone + PartialEq> Coordinator<C> {
             connections: BTreeMap::new(),
             snapshot: PoolSnapshot::default(),
             inherited_presences: None,
+            awaited: BTreeMap::new(),
+            lists_awaited: false,
             timers: TimerTable::default(),
             outputs: VecDeque::new(),
         };
@@ -131,6 +139,7 @@ impl<C: Clone + PartialEq> Coordinator<C> {
                 if self.present.get(&device).is_some_and(|it| it.presence_epoch <= presence_epoch_max) {
                     self.evict_device(now, device, reason);
                 }
+                self.retain_awaited(|awaited, epoch| awaited != device || epoch > presence_epoch_max);
             }
             Input::Close => {
                 for connection in std::mem::take(&mut self.connections).into_keys() {
@@ -158,9 +167,7 @@ impl<C: Clone + PartialEq> Coordinator<C> {
                 Timer::ReclaimEnded => {
                     let filled = self.tree.settle();
                     if !self.move_weak_to_leaves().is_empty() || filled {
-                        self.event.sequence += 1;
-                        let roster = self.roster();
-                        self.send_to_all(None, Message::Roster(roster));
+                        self.send_whole_roster();
                     }
                 }
                 Timer::ReconnectDeadline => self.expire_missing_devices(),
@@ -194,8 +201,10 @@ impl<C: Clone + PartialEq> Coordinator<C> {
         }
         if self.inherited_presences.is_none() && self.timers.get(Timer::ReconnectDeadline).is_some() {
             let here = self.snapshot.presence.iter().filter(|(_, fact)| fact.here);
-            self.inherited_presences = Some(here.map(|(device, fact)| (*device, fact.epoch)).collect());
+            self.awaited = here.map(|(device, fact)| (*device, fact.epoch)).collect();
+            self.inherited_presences = Some(self.awaited.clone());
         }
+        self.forget_ended_presences();
         let (mut unwelcome, mut fenced) = (Vec::new(), Vec::new());
         for (device, occupant) in &self.present {
             let identity = Identity { account: occupant.account, device: *device };
@@ -228,6 +237,7 @@ impl<C: Clone + PartialEq> Coordinator<C> {
 
     /// Reports as departed the previous owner's devices that did not reconnect.
     fn expire_missing_devices(&mut self) {
+        self.retain_awaited(|_, _| false);
         let devices = self.inherited_presences.take().unwrap_or_default();
         for (device, presence_epoch) in devices {
             if !self.present.contains_key(&device) {
@@ -276,6 +286,7 @@ impl<C: Clone + PartialEq> Coordinator<C> {
                 }
             }
         }
+        self.handle_return(device, claim.is_some());
         let occupant = PresentDevice {
             account: identity.account,
             presence_epoch,
@@ -412,6 +423,12 @@ impl<C: Clone + PartialEq> Coordinator<C> {
         if !connections.is_empty() {
             self.outputs.push_back(Output::Send { connections, message });
         }
+    }
+
+    fn send_whole_roster(&mut self) {
+        self.event.sequence += 1;
+        let roster = self.roster();
+        self.send_to_all(None, Message::Roster(roster));
     }
 
     fn roster_node(&self, device: DeviceId) -> Option<RosterNode> {

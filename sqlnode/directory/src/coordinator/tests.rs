@@ -10,6 +10,8 @@ use rockpool_proto::{AccountId, ChangeNumber, DeviceId, LeaseEpoch, PresenceEpoc
 
 use super::*;
 
+mod takeover;
+
 const START: Now = Now { time: Time(100_000_000), wall_ms: 0 };
 
 /// Returns the time `later` after the start of the test.

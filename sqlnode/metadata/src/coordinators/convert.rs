@@ -9,7 +9,7 @@ use rockpool_directory::signalling::{CoordinatorMessage, DeviceMessage, OpenRequ
 use rockpool_overlay::Address;
 use rockpool_proto::limits::SIGNAL_BYTES_MAX;
 use rockpool_proto::meta::v1::{self as wire, from_cluster::Kind, to_cluster};
-use rockpool_proto::{AccountId, LeaseEpoch, PoolId};
+use rockpool_proto::{AccountId, DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
 use tonic::Status;
 
 use crate::database::{Refusal, RefusalKind};
@@ -78,6 +78,21 @@ pub(super) fn message_to_wire(pool: PoolId, message: Message<MemberInfo>) -> wir
         }),
     };
     wire::FromCluster { kind: Some(kind) }
+}
+
+/// Adds devices without a seat to a message's whole roster, if it has one.
+pub(super) fn list_awaited(message: &mut wire::FromCluster, awaited: impl Iterator<Item = (DeviceId, PresenceEpoch)>) {
+    if let Some(
+        Kind::Welcome(wire::Welcome { roster: Some(roster), .. })
+        | Kind::Roster(wire::RosterEvent { whole: Some(roster), .. }),
+    ) = &mut message.kind
+    {
+        roster.nodes.extend(awaited.map(|(device, epoch)| wire::RosterNode {
+            device_id: id(device.as_bytes()),
+            presence_epoch: epoch.0,
+            ..Default::default()
+        }));
+    }
 }
 
 /// Builds the final message of a stream that this node ends itself.

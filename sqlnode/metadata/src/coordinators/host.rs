@@ -150,16 +150,14 @@ impl Host {
         let connection = ConnectionId(self.last_connection);
         let (outbox, inbox) = outbox::channel();
         self.outboxes.insert(connection, outbox);
-        let over = self.drive_coordinator(|coordinator, now| {
-            coordinator.handle_input(
-                now,
-                match update {
-                    PoolUpdate::All(facts) => Input::Facts(facts),
-                    PoolUpdate::Presence(fact) => Input::Presence { device: identity.device, fact },
-                },
-            );
-            coordinator.handle_input(now, Input::Attach { connection, identity, presence_epoch, claim, weak });
-        });
+        let update = match update {
+            PoolUpdate::All(facts) => Input::Facts(facts),
+            PoolUpdate::Presence(fact) => Input::Presence { device: identity.device, fact },
+        };
+        let mut over = false;
+        for input in [update, Input::Attach { connection, identity, presence_epoch, claim, weak }] {
+            over |= self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, input));
+        }
         // If the requester has gone, dropping the attachment detaches the device again.
         drop(reply.send(Attachment { connection, mailbox, inbox, left: false }));
         over
@@ -174,7 +172,8 @@ impl Host {
         while let Some(output) = self.coordinator.poll_output() {
             match output {
                 Output::Send { connections, message } => {
-                    let message = convert::message_to_wire(self.pool, message);
+                    let mut message = convert::message_to_wire(self.pool, message);
+                    convert::list_awaited(&mut message, self.coordinator.awaited());
                     for connection in connections {
                         let taken = self
                             .outboxes

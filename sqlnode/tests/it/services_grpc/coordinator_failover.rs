@@ -40,7 +40,9 @@ async fn coordinator_fails_over_and_devices_regain_their_seats() {
     let bob_stream = reconnect(&bob, &two, &pool, bob_place.clone()).await;
     assert!(began.elapsed() < LEASE_DURATION, "this took as long as a lease expiry: {:?}", began.elapsed());
     assert!(cid_stream.lease_epoch > bob_place.lease_epoch, "the new coordinator has a higher lease epoch");
-    cid_stream.until_present(&[&bob, &cid]).await;
+    let seatless = cid_stream.roster.values().filter(|node| node.place.is_none()).count();
+    assert_eq!((cid_stream.roster.len(), seatless), (3, 2), "Ann and Bob are not shown as having left");
+    cid_stream.until_seated(&bob).await;
     for (login, place) in [(&bob, bob_place), (&cid, cid_place)] {
         let now = cid_stream.seat_of(login);
         assert_eq!((now.path, now.seat, now.join_number), (place.path, place.seat, place.join_number));

@@ -500,6 +500,13 @@ impl Stream {
         }
     }
 
+    /// Reads messages until a device has a seat.
+    pub(super) async fn until_seated(&mut self, login: &Login) {
+        while self.roster.get(&login.device_id()).is_none_or(|node| node.place.is_none()) {
+            self.read_until("a roster event", |kind, _| matches!(kind, Kind::Roster(_)).then_some(())).await;
+        }
+    }
+
     /// Reads messages until exactly these devices are in the roster.
     pub(super) async fn until_present(&mut self, devices: &[&Login]) {
         let mut wanted: Vec<Vec<u8>> = devices.iter().map(|login| login.device_id()).collect();
