@@ -47,8 +47,8 @@ pub(super) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 /// The connection is closed if a keepalive ping is not answered within this time.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum concurrent HTTP/2 streams from another node. A node forwards one stream per device to the node that hosts
-/// the pool's coordinator, all on one connection.
-const NODE_STREAMS_MAX: u32 = 16_384;
+/// the pool's coordinator, all on one connection, so this is more than the devices that a node admits.
+const NODE_STREAMS_MAX: u32 = 65_536;
 /// Maximum concurrent streams from any other client. A device has one stream and a few calls.
 pub(super) const CLIENT_STREAMS_MAX: u32 = 128;
 /// HTTP/2 flow control windows for clients that are not nodes: per stream, and per connection.
@@ -234,7 +234,10 @@ impl GrpcServer {
                 async move { router.call(request).await.into_response() }
             };
             let mut settings = http2_settings();
-            settings.max_concurrent_streams(NODE_STREAMS_MAX);
+            // A node may cancel many calls that are still queued here, which by default ends the connection as abuse.
+            settings
+                .max_concurrent_streams(NODE_STREAMS_MAX)
+                .max_pending_accept_reset_streams(NODE_STREAMS_MAX as usize);
             serve_http2(&settings, &slot, stream, info, answer, slot.wait_for_eviction(), &stop).await;
         } else {
             let client =

@@ -43,6 +43,8 @@ pub use crate::aliases::coordinator::*;
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a node that takes over a coordinator lets devices reclaim their previous seats in the overlay tree.
 pub const SEAT_RECLAIM_PERIOD: Duration = Duration::from_secs(3);
+/// The interval at which a node reports the pings that it has answered itself.
+pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long an empty coordinator keeps running, in case a device reconnects soon.
 pub const EMPTY_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -151,6 +153,16 @@ impl<C: Clone + PartialEq> Coordinator<C> {
         self.update_empty_timer(now);
     }
 
+    /// Records that a device has pinged its own node within the last [`KEEPALIVE_INTERVAL`]. This has no outputs.
+    pub fn handle_keepalive(&mut self, now: Now, device: DeviceId, presence_epoch: PresenceEpoch) {
+        let Some(occupant) = self.present.get_mut(&device).filter(|it| it.presence_epoch == presence_epoch) else {
+            return;
+        };
+        let heard = Time(now.time.0.saturating_sub(KEEPALIVE_INTERVAL.as_micros() as u64));
+        occupant.last_seen = occupant.last_seen.max(heard);
+        self.timers.set(Timer::Silent(device), now.time.after(SILENCE_TIMEOUT));
+    }
+
     /// Returns the next pending output, if any.
     pub fn poll_output(&mut self) -> Option<Output<C>> {
         self.outputs.pop_front()
@@ -171,7 +183,12 @@ impl<C: Clone + PartialEq> Coordinator<C> {
                     }
                 }
                 Timer::ReconnectDeadline => self.expire_missing_devices(),
-                Timer::Silent(device) => self.evict_device(now, device, EndReason::Moved),
+                Timer::Silent(device) => {
+                    if let Some(presence_epoch) = self.present.get(&device).map(|occupant| occupant.presence_epoch) {
+                        self.mark_ended(device, presence_epoch);
+                    }
+                    self.evict_device(now, device, EndReason::Moved);
+                }
                 Timer::Empty => self.outputs.push_back(Output::Vacated),
             }
             self.update_empty_timer(now);
@@ -241,9 +258,17 @@ impl<C: Clone + PartialEq> Coordinator<C> {
         let devices = self.inherited_presences.take().unwrap_or_default();
         for (device, presence_epoch) in devices {
             if !self.present.contains_key(&device) {
+                self.mark_ended(device, presence_epoch);
                 self.outputs.push_back(Output::Departed { device, presence_epoch, silent_for: None });
             }
         }
+    }
+
+    /// Notes the end of a presence before the database has it, so that its stream cannot resume in between.
+    fn mark_ended(&mut self, device: DeviceId, epoch: PresenceEpoch) {
+        let ended = PresenceRecord { epoch, here: false };
+        let known = self.snapshot.presence.entry(device).or_insert(ended);
+        *known = known.merge(ended);
     }
 
     /// Checks that the account is a member and the device is not revoked.

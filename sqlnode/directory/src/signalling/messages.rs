@@ -91,7 +91,7 @@ pub enum Output<U, D> {
     FencePresence { pool: PoolId, presence_epoch: PresenceEpoch },
     /// End a presence for which no coordinator has become responsible.
     WithdrawPresence { presence_epoch: PresenceEpoch },
-    /// Find or become the owner of the pool's coordinator, and attach the device to it.
+    /// Find or become the owner of the pool's coordinator, and attach the device to it. An earlier route is dropped.
     OpenRoute(AttachRequest),
     /// Read which devices were in the pool while this one was away, for its Welcome.
     ReadAbsence { pool: PoolId },

@@ -11,11 +11,14 @@
 //! * **Backpressure.** A device that exceeds its rate of messages or signal bytes is not read until it is within the
 //!   rate again. The coordinator is always read, because all routes between two nodes share one connection.
 //! * **Failure detection.** If the route breaks or a ping stays unanswered, the stream ends with
-//!   [`EndReason::Moved`], upon which the device reconnects.
+//!   [`EndReason::Moved`], upon which the device reconnects. If the device has
+//!   [accepted](SignallingStream::handle_accept) that, the node opens the route again instead.
 //!
 //! The [coordinator](crate::coordinator) makes all decisions about the roster.
 
+mod gateway;
 mod messages;
+mod route_state;
 #[cfg(test)]
 mod tests;
 
@@ -33,6 +36,7 @@ use crate::coordinator::{EndReason, Identity, SILENCE_TIMEOUT, SeatClaim};
 pub use messages::{
     AttachRequest, CloseReason, CoordinatorMessage, DeviceMessage, Input, OpenRequest, Output, Presence, Rejection,
 };
+use route_state::RouteState;
 
 /// How long a device may take to send `Open`, which names its pool.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -55,6 +59,7 @@ pub struct SignallingStream<U, D> {
     identity: Identity,
     ice_renewal_interval: Option<Duration>,
     phase: Phase,
+    route: RouteState,
     /// Whether the node began to shut down during a phase that is not interrupted.
     stopping: bool,
     /// The number of messages received from the device.
@@ -111,6 +116,7 @@ impl<U, D> SignallingStream<U, D> {
             identity,
             ice_renewal_interval,
             phase: Phase::AwaitingOpen,
+            route: RouteState::default(),
             stopping: false,
             received: 0,
             message_tokens: TokenBucket::new(MESSAGE_RATE),
@@ -149,7 +155,8 @@ impl<U, D> SignallingStream<U, D> {
             (Phase::Relaying { .. }, Input::FromDevice(message)) => self.relay_from_device(now.time, message),
             (Phase::Relaying { .. }, Input::FromCoordinator(message)) => self.relay_from_coordinator(message),
             (Phase::Relaying { .. }, Input::DeviceClosed) => self.leave(CloseReason::Finished),
-            (Phase::Relaying { .. }, Input::RouteBroken) => self.close(MOVED),
+            (Phase::Relaying { .. }, Input::RouteBroken) => self.handle_lost_route(now.time),
+            (Phase::Relaying { .. }, Input::RouteOpened) => self.finish_resuming(now.time),
             (Phase::Relaying { checking_account: true }, Input::AccountChecked { is_permanent }) => {
                 match is_permanent {
                     true => self.phase = Phase::Relaying { checking_account: false },
@@ -185,7 +192,7 @@ impl<U, D> SignallingStream<U, D> {
 
     /// Returns whether the driver should read the coordinator's next message.
     pub fn reads_coordinator(&self) -> bool {
-        matches!(self.phase, Phase::Relaying { .. })
+        matches!(self.phase, Phase::Relaying { .. }) && !self.route.is_resuming
     }
 
     fn handle_timeout(&mut self, now: Now) {
@@ -195,9 +202,11 @@ impl<U, D> SignallingStream<U, D> {
                 Timer::Attach => match self.phase {
                     // The absence report is only informational, so the stream continues without it.
                     Phase::Attaching { presence, has_route: true, .. } => self.start_relaying(now, presence),
+                    Phase::Relaying { .. } => self.close(MOVED),
                     _ => self.reject(Rejection::CoordinatorUnreachable),
                 },
-                Timer::Pong | Timer::Idle => self.close(MOVED),
+                Timer::Pong => self.handle_lost_route(now.time),
+                Timer::Idle => self.close(MOVED),
                 Timer::AccountExpiry => {
                     // A guest may have upgraded to a full account since connecting.
                     self.phase = Phase::Relaying { checking_account: true };
@@ -235,6 +244,7 @@ impl<U, D> SignallingStream<U, D> {
             return self.close(MOVED);
         }
         self.timers.set(Timer::Attach, now.time.after(ATTACH_TIMEOUT));
+        self.route.request = Some(request);
         self.outputs.push_back(Output::OpenRoute(request));
         self.outputs.push_back(Output::ReadAbsence { pool: request.pool });
     }
@@ -248,6 +258,7 @@ impl<U, D> SignallingStream<U, D> {
 
     fn start_relaying(&mut self, now: Now, presence: Presence) {
         self.phase = Phase::Relaying { checking_account: false };
+        self.route.checked_at = now.time;
         self.timers.stop(Timer::Attach);
         self.timers.set(Timer::Idle, now.time.after(IDLE_TIMEOUT));
         self.schedule_ice_renewal(now.time);
@@ -265,17 +276,24 @@ impl<U, D> SignallingStream<U, D> {
         }
     }
 
-    fn relay_from_device(&mut self, now: Time, message: DeviceMessage<U>) {
+    fn count_message(&mut self, now: Time) {
         self.received += 1;
         self.timers.set(Timer::Idle, now.after(IDLE_TIMEOUT));
+    }
+
+    fn relay_from_device(&mut self, now: Time, message: DeviceMessage<U>) {
+        self.count_message(now);
         let (output, signal_bytes) = match message {
             DeviceMessage::Open(_) => return self.reject(Rejection::OpenRepeated),
             DeviceMessage::Signal { payload_bytes: bytes, .. } if bytes > SIGNAL_BYTES_MAX => {
                 return self.reject(Rejection::SignalTooLarge { bytes });
             }
-            DeviceMessage::Signal { payload_bytes, message } => (Output::Forward(message), payload_bytes),
+            DeviceMessage::Signal { payload_bytes, message } => {
+                self.route.has_new_signal = true;
+                (Output::Forward(message), payload_bytes)
+            }
             DeviceMessage::Ping(message) => {
-                if self.timers.get(Timer::Pong).is_none() {
+                if self.timers.get(Timer::Pong).is_none() && !self.route.is_resuming {
                     self.timers.set(Timer::Pong, now.after(PONG_TIMEOUT));
                 }
                 (Output::Forward(message), 0)
@@ -283,7 +301,9 @@ impl<U, D> SignallingStream<U, D> {
             // An unknown kind is no error, so that a newer device can probe for features.
             DeviceMessage::Unknown => (Output::ReportUnsupported { position: self.received }, 0),
         };
-        self.outputs.push_back(output);
+        if !(self.route.is_resuming && matches!(output, Output::Forward(_))) {
+            self.outputs.push_back(output);
+        }
         self.charge_rate_limits(now, signal_bytes);
     }
 
@@ -303,7 +323,9 @@ impl<U, D> SignallingStream<U, D> {
             CoordinatorMessage::Welcome(message) => self.outputs.push_back(Output::DeliverWelcome(message)),
             CoordinatorMessage::Pong(message) => {
                 self.timers.stop(Timer::Pong);
-                self.outputs.push_back(Output::Deliver(message));
+                if !self.route.is_resumable {
+                    self.outputs.push_back(Output::Deliver(message));
+                }
             }
             CoordinatorMessage::Ended(message) => {
                 self.outputs.push_back(Output::Deliver(message));
@@ -314,7 +336,11 @@ impl<U, D> SignallingStream<U, D> {
     }
 
     fn leave(&mut self, reason: CloseReason) {
-        self.outputs.push_back(Output::Leave);
+        // Without a route, no coordinator can be told.
+        self.outputs.push_back(match self.route.request.filter(|_| self.route.is_resuming) {
+            Some(request) => Output::WithdrawPresence { presence_epoch: request.presence_epoch },
+            None => Output::Leave,
+        });
         self.close(reason);
     }
 

@@ -6,6 +6,8 @@ use rockpool_proto::{AccountId, DeviceId, LeaseEpoch, PresenceEpoch};
 
 use super::*;
 
+mod gateway;
+
 type Input = super::Input<&'static str, &'static str>;
 type Output = super::Output<&'static str, &'static str>;
 

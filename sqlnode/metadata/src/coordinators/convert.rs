@@ -23,6 +23,9 @@ use crate::meta::validate;
 /// coordinator's node support.
 const SUPPORTED_FEATURES: u64 = wire::Feature::AnswersUnknown as u64;
 
+/// The protocol features that depend only on the device's own node.
+const NODE_FEATURES: u64 = wire::Feature::Resumes as u64;
+
 /// A member's protobuf description, built once and shared by all recipients.
 pub(super) type MemberInfo = Arc<wire::Member>;
 /// The coordinator state machine, instantiated with protobuf member descriptions.
@@ -135,7 +138,7 @@ pub(super) fn complete_welcome(
 ) -> wire::FromCluster {
     if let Some(Kind::Welcome(welcome)) = &mut message.kind {
         welcome.absence = report.map(absence_to_wire);
-        welcome.features &= SUPPORTED_FEATURES;
+        welcome.features = (welcome.features & SUPPORTED_FEATURES) | NODE_FEATURES;
         welcome.ice_servers = ice_servers;
     }
     message
@@ -172,6 +175,26 @@ pub(super) fn new_ice_servers(servers: Vec<wire::IceServer>) -> wire::FromCluste
     wire::FromCluster { kind: Some(Kind::IceServers(wire::IceServers { servers })) }
 }
 
+pub(super) fn pong(nonce: u64) -> wire::FromCluster {
+    wire::FromCluster { kind: Some(Kind::Pong(wire::Pong { nonce })) }
+}
+
+/// Returns the seat that a coordinator's message gives a device, if any.
+pub(super) fn seat_in(message: &wire::FromCluster, device: DeviceId) -> Option<SeatClaim> {
+    let (whole, joined, moved) = match &message.kind {
+        Some(Kind::Welcome(welcome)) => (welcome.roster.as_ref(), None, &[][..]),
+        Some(Kind::Roster(event)) => (event.whole.as_ref(), event.joined.as_ref(), &event.moved[..]),
+        _ => return None,
+    };
+    let mut nodes = whole.into_iter().flat_map(|roster| &roster.nodes).chain(joined).chain(moved);
+    seat_claim_from_wire(nodes.find(|node| node.device_id == device.0[..])?.place.as_ref())
+}
+
+/// Returns whether a coordinator's message only says that the device must attach again.
+pub(super) fn is_moved(message: &wire::FromCluster) -> bool {
+    matches!(&message.kind, Some(Kind::Ended(ended)) if ended.reason() == wire::ended::Reason::Moved)
+}
+
 /// Builds the reply to a message of a kind that this release does not know.
 pub(super) fn unsupported_message_reply(position: u64) -> wire::FromCluster {
     wire::FromCluster { kind: Some(Kind::Unsupported(wire::Unsupported { position })) }
@@ -206,7 +229,8 @@ pub(super) fn device_message(message: wire::ToCluster) -> DeviceMessage<wire::To
         Some(to_cluster::Kind::Signal(signal)) => {
             DeviceMessage::Signal { payload_bytes: signal.payload.len(), message }
         }
-        None => DeviceMessage::Unknown,
+        // The driver passes an `Accept` to the state machine by a method of its own.
+        Some(to_cluster::Kind::Accept(_)) | None => DeviceMessage::Unknown,
     }
 }
 

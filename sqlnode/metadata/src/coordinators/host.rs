@@ -28,6 +28,8 @@ pub(super) enum HostMessage {
     Attach(Box<DeviceArrival>),
     /// Any other input for the state machine.
     Input(Box<Input>),
+    /// A device has pinged the node that accepted its stream.
+    Keepalive { device: DeviceId, presence_epoch: PresenceEpoch },
     /// Disconnect all devices and stop the coordinator.
     Close,
 }
@@ -124,6 +126,9 @@ impl Host {
                     Some(HostMessage::Attach(arrival)) => self.attach_device(&mailbox, *arrival),
                     Some(HostMessage::Input(input)) => {
                         self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, *input))
+                    }
+                    Some(HostMessage::Keepalive { device, presence_epoch }) => {
+                        self.drive_coordinator(|coordinator, now| coordinator.handle_keepalive(now, device, presence_epoch))
                     }
                     Some(HostMessage::Close) | None => {
                         self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, Input::Close));

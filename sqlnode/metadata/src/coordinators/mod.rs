@@ -8,8 +8,9 @@
 //!
 //! The state machines are in `rockpool-directory`, and this module drives them: `host` runs one coordinator,
 //! `signalling` one device's stream, and `lease_driver` this node's leases. `node_service` accepts the streams that
-//! other nodes relay, and `pool_state` reads a coordinator's input from the tables. The tables in `meta` record who
-//! owns each coordinator and who is present.
+//! other nodes relay, and `pool_state` reads a coordinator's input from the tables. `keepalives` passes on the pings
+//! that a node answers itself, for which `peers` has the state of each owner and `streams` reaches each stream. The
+//! tables in `meta` record who owns each coordinator and who is present.
 //!
 //! A service's committed change reaches a live stream in two ways: immediately but best-effort, by
 //! [`Coordinators::evict_withdrawn`] and [`Coordinators::refresh`]; and reliably by the pool's change number, which the
@@ -17,13 +18,16 @@
 
 mod convert;
 mod host;
+mod keepalives;
 mod lease_driver;
 mod node_service;
 pub mod nodes;
 mod outbox;
+mod peers;
 mod pool_state;
 mod route;
 mod signalling;
+mod streams;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -55,7 +59,9 @@ use crate::rate_limits::RateLimits;
 use convert::Input;
 use host::{Attachment, DeviceArrival, HostMessage};
 pub use nodes::Nodes;
+use peers::Peers;
 use route::Route;
+use streams::Streams;
 
 #[doc(hidden)]
 pub use crate::aliases::coordinators::*;
@@ -88,6 +94,8 @@ struct Shared {
     claiming: Vec<tokio::sync::Mutex<()>>,
     /// Tracks the heartbeats of other owners, to detect failures.
     heartbeats: Mutex<HeartbeatMonitor>,
+    peers: Peers,
+    streams: Arc<Streams>,
     lease_manager: Mutex<LeaseManager>,
     /// Notified when the lease state machine has had an input, so that its timer is reset.
     lease_changed: Notify,
@@ -118,12 +126,15 @@ impl Coordinators {
                 hosted: Mutex::default(),
                 claiming: (0..CLAIM_LOCK_STRIPES).map(|_| tokio::sync::Mutex::default()).collect(),
                 heartbeats: Mutex::default(),
+                peers: Peers::default(),
+                streams: Arc::default(),
                 lease_manager: Mutex::default(),
                 lease_changed: Notify::new(),
                 stopping: CancellationToken::new(),
             }),
         };
         lease_driver::spawn_lease_timer(&coordinators);
+        coordinators.spawn_keepalive_timer();
         coordinators
     }
 
@@ -292,6 +303,12 @@ impl Coordinators {
                 },
                 Location::There(heartbeat) => heartbeat,
             };
+            // Thousands of streams may look for a failed owner. Only the first ones wait for its answer.
+            let peer = self.shared.peers.get(heartbeat.owner.node);
+            if *peer.stalled_at.lock() == Some(heartbeat) {
+                stopped = Some(heartbeat);
+                continue;
+            }
             // Start watching the heartbeat now, so that it has time to advance while the owner is contacted.
             self.shared.heartbeats.lock().see(self.now().time, heartbeat);
             let failure = match Route::open_remote(self, heartbeat.owner.node, request).await {
@@ -303,6 +320,7 @@ impl Coordinators {
                     target: log_targets::COORDINATORS, node = %heartbeat.owner.node, pool = %request.pool, ?failure,
                     "taking over a pool's coordinator"
                 );
+                *peer.stalled_at.lock() = Some(heartbeat);
                 stopped = Some(heartbeat);
             } else {
                 tokio::time::sleep(OWNER_RETRY_DELAY).await;

@@ -35,7 +35,7 @@ impl Coordinators {
     }
 }
 
-fn malformed_id_status(error: IdError) -> Status {
+pub(super) fn malformed_id_status(error: IdError) -> Status {
     Status::invalid_argument(format!("A node sent {error}."))
 }
 

@@ -29,6 +29,7 @@ pub(super) enum Route {
     Here(Attachment),
     /// The coordinator is on another node.
     There {
+        node: NodeId,
         /// Messages to the coordinator's node. Dropping this without a `leave` counts as a broken connection.
         up: mpsc::Sender<Box<RoomUp>>,
         /// Messages from the coordinator's node.
@@ -63,7 +64,9 @@ impl Route {
             Ok::<_, Status>((down, first))
         });
         match answered.await {
-            Ok(Ok((down, Some(first)))) => Ok(Route::There { up, down: Box::new(down), first: Some(Box::new(first)) }),
+            Ok(Ok((down, Some(first)))) => {
+                Ok(Route::There { node, up, down: Box::new(down), first: Some(Box::new(first)) })
+            }
             Ok(Ok((_, None))) => Err(ConnectFailure::NotOwner),
             Ok(Err(status)) if status.code() == Code::FailedPrecondition => Err(ConnectFailure::NotOwner),
             Ok(Err(status)) if is_connection_refused(&status) => Err(ConnectFailure::Gone),
@@ -75,6 +78,14 @@ impl Route {
                 Err(ConnectFailure::Silent)
             }
             Err(_) => Err(ConnectFailure::Silent),
+        }
+    }
+
+    /// Returns the coordinator's node, if that is another one.
+    pub(super) fn other_node(&self) -> Option<NodeId> {
+        match self {
+            Route::Here(_) => None,
+            Route::There { node, .. } => Some(*node),
         }
     }
 
@@ -90,7 +101,7 @@ impl Route {
                     let Ok(to) = DeviceId::try_from(&signal.to_device_id[..]) else { return true };
                     attachment.send(|connection| Input::Signal { connection, to, payload: signal.payload }).await
                 }
-                Some(to_cluster::Kind::Open(_)) | None => true,
+                Some(to_cluster::Kind::Open(_) | to_cluster::Kind::Accept(_)) | None => true,
             },
             Route::There { up, .. } => up.send(upstream(room_up::Kind::Message(message))).await.is_ok(),
         }

@@ -13,13 +13,15 @@ use rockpool_directory::coordinator::{EndReason, Identity};
 use rockpool_directory::signalling::{self, CloseReason, SignallingStream};
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::signalling_server::{Signalling, SignallingServer};
-use rockpool_proto::meta::v1::{FromCluster, ToCluster};
+use rockpool_proto::meta::v1::{Feature, FromCluster, ToCluster, to_cluster};
 use rockpool_proto::{DeviceId, PresenceEpoch};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::peers::RouteTarget;
 use super::route::Route;
+use super::streams::{Command, Registration};
 use super::{Coordinators, convert, outbox};
 use crate::database::DbError;
 use crate::log_targets;
@@ -61,11 +63,23 @@ struct StreamDriver {
     machine: SignallingStream<ToCluster, FromCluster>,
     up: Streaming<ToCluster>,
     down: DownstreamSender,
+    registration: Registration,
     route: Option<Route>,
+    target: Option<RouteTarget>,
     /// The operations that the state machine requested and that are in progress: at most two at a time.
     pending: FuturesUnordered<BoxFuture<'static, Completion>>,
     presence: Option<OpenedPresence>,
     absence: Option<Absence>,
+}
+
+/// Something that the driver has waited for.
+// One value exists at a time, and boxing a message would cost an allocation each.
+#[allow(clippy::large_enum_variant)]
+enum Event {
+    Input(Input),
+    FromDevice(ToCluster),
+    FromCoordinator(FromCluster),
+    Command(Command),
 }
 
 /// The result of an operation that the state machine requested.
@@ -80,8 +94,19 @@ impl StreamDriver {
     fn new(coordinators: Coordinators, caller: Caller, up: Streaming<ToCluster>, down: DownstreamSender) -> Self {
         let identity = Identity { account: caller.account, device: caller.device };
         let machine = SignallingStream::new(coordinators.now(), identity, coordinators.shared.ice.renew_after());
-        let pending = FuturesUnordered::new();
-        Self { coordinators, caller, machine, up, down, route: None, pending, presence: None, absence: None }
+        Self {
+            registration: coordinators.shared.streams.register(),
+            coordinators,
+            caller,
+            machine,
+            up,
+            down,
+            route: None,
+            target: None,
+            pending: FuturesUnordered::new(),
+            presence: None,
+            absence: None,
+        }
     }
 
     async fn run(mut self: Box<Self>) {
@@ -90,15 +115,15 @@ impl StreamDriver {
         let down = self.down.clone();
         let mut disconnected = pin!(down.closed().fuse());
         loop {
-            let input = tokio::select! {
+            let event = tokio::select! {
                 // A shutdown must be reported before the failed coordinator lookup that it causes, and a clean close
                 // before the disconnect that follows it.
                 biased;
-                () = &mut stopping => Input::Stopping,
-                input = self.next_input() => input,
-                () = &mut disconnected => Input::Disconnected,
+                () = &mut stopping => Event::Input(Input::Stopping),
+                event = self.next_event() => event,
+                () = &mut disconnected => Event::Input(Input::Disconnected),
             };
-            self.feed(input);
+            self.handle_event(event);
             while let Some(output) = self.machine.poll_output() {
                 if self.execute(output).await.is_break() {
                     return;
@@ -107,23 +132,60 @@ impl StreamDriver {
         }
     }
 
-    /// Waits for a message, a completed operation or a timer. Cancel-safe.
-    async fn next_input(&mut self) -> Input {
+    /// Waits for a message, a command, a completed operation or a timer. Cancel-safe.
+    async fn next_event(&mut self) -> Event {
         let due = self.machine.poll_timeout().map(|due| self.coordinators.to_instant(due));
         let route = &mut self.route;
         tokio::select! {
             message = self.up.message(), if self.machine.reads_device() => match message {
-                Ok(Some(message)) => Input::FromDevice(convert::device_message(message)),
-                Ok(None) => Input::DeviceClosed,
+                Ok(Some(message)) => Event::FromDevice(message),
+                Ok(None) => Event::Input(Input::DeviceClosed),
                 // The message was malformed or oversized, or the connection broke.
-                Err(status) => self.report_failure(status),
+                Err(status) => Event::Input(self.report_failure(status)),
             },
             message = async { route.as_mut()?.next().await }, if self.machine.reads_coordinator() => match message {
-                Some(message) => Input::FromCoordinator(convert::coordinator_message(message)),
-                None => Input::RouteBroken,
+                Some(message) if !convert::is_moved(&message) => Event::FromCoordinator(message),
+                _ => Event::Input(Input::RouteBroken),
             },
-            Some(completion) = self.pending.next(), if !self.pending.is_empty() => self.complete(completion),
-            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Input::Timeout,
+            command = self.registration.next_command() => Event::Command(command),
+            Some(completion) = self.pending.next(), if !self.pending.is_empty() => Event::Input(self.complete(completion)),
+            () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Event::Input(Input::Timeout),
+        }
+    }
+
+    fn handle_event(&mut self, event: Event) {
+        match event {
+            Event::Input(input) => self.feed(input),
+            Event::FromDevice(message) => self.handle_device_message(message),
+            Event::FromCoordinator(message) => {
+                if let Some(seat) = convert::seat_in(&message, self.caller.device) {
+                    self.machine.record_seat(seat);
+                }
+                self.feed(Input::FromCoordinator(convert::coordinator_message(message)));
+            }
+            Event::Command(Command::OwnerFailed(node)) => {
+                if self.target.as_ref().is_some_and(|target| target.node == node) {
+                    self.feed(Input::RouteBroken);
+                }
+            }
+        }
+    }
+
+    fn handle_device_message(&mut self, message: ToCluster) {
+        let now = self.coordinators.now();
+        match message.kind {
+            Some(to_cluster::Kind::Ping(ping)) => {
+                let is_batching = self.target.as_ref().is_some_and(RouteTarget::is_batching);
+                self.machine.handle_ping(now, message, convert::pong(ping.nonce), is_batching);
+                if let Some((target, presence)) = self.target.as_ref().zip(self.machine.poll_keepalive()) {
+                    target.add_keepalive(self.caller.device, presence);
+                }
+            }
+            Some(to_cluster::Kind::Accept(accept)) => {
+                let has = |feature: Feature| accept.features & (feature as u64) != 0;
+                self.machine.handle_accept(now, has(Feature::Resumes));
+            }
+            _ => self.machine.handle_input(now, Input::FromDevice(convert::device_message(message))),
         }
     }
 
@@ -135,6 +197,8 @@ impl StreamDriver {
                 Input::PresenceOpened(convert::presence(opened))
             }
             Completion::Route(Ok(route)) => {
+                let shared = &self.coordinators.shared;
+                self.target = Some(RouteTarget::new(&shared.peers, route.other_node().unwrap_or(shared.me.node)));
                 self.route = Some(route);
                 Input::RouteOpened
             }
@@ -164,6 +228,12 @@ impl StreamDriver {
                 tokio::spawn(withdraw_presence(self.coordinators.clone(), caller.device, presence_epoch));
             }
             Output::OpenRoute(request) => {
+                if self.route.take().is_some() {
+                    // The device stays in the pool throughout, so its next Welcome reports no absence.
+                    let since_us = Some(self.coordinators.database().environment().now_us());
+                    self.absence = Some(Absence { since_us, others: Vec::new(), and_more: false });
+                }
+                self.target = None;
                 self.start(
                     move |coordinators| async move { Completion::Route(coordinators.open_route(&request).await) },
                 );

@@ -89,6 +89,13 @@ fn read_heartbeat(tx: &mut Tx<'_>, owner: Owner) -> Result<Option<(Heartbeat, i6
     }
 }
 
+/// Returns the heartbeat of a node's latest incarnation, or `None` if that has stopped cleanly.
+pub(crate) fn latest_heartbeat(tx: &mut Tx<'_>, node: NodeId) -> Result<Option<Heartbeat>, DbError> {
+    let row = tx.query_opt("SELECT incarnation, beat FROM meta.coordinators WHERE node_id = $1", &[count(node.0)])?;
+    let Some(row) = row else { return Ok(None) };
+    Ok(Some(Heartbeat { owner: Owner { node, incarnation: Incarnation(row.uuid(0)?) }, beat: row.count(1)? }))
+}
+
 /// Returns the time of the last heartbeat of a pool coordinator's owner, by its own clock, or `None` if that
 /// incarnation has ended.
 pub fn last_heartbeat_us(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<i64>, DbError> {

@@ -164,6 +164,7 @@ impl Services {
             .add_service(ClusterInfoServer::new(this).max_decoding_message_size(CLIENT_RPC_BYTES_MAX))
             .add_service(self.coordinators().signalling_server())
             .add_service(self.coordinators().node_server())
+            .add_service(self.coordinators().keepalive_server())
     }
 
     fn database(&self) -> &dyn Backend {

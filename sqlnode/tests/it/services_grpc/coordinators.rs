@@ -159,6 +159,9 @@ async fn node_to_node_calls_reject_other_callers() {
     assert_eq!(rooms.evict(evict).await.unwrap_err().code(), Code::PermissionDenied);
     let refresh = rockpool_proto::cluster::v1::RefreshRequest::default();
     assert_eq!(rooms.refresh(refresh).await.unwrap_err().code(), Code::PermissionDenied);
+    let mut keepalives = rockpool_proto::cluster::v1::keepalives_client::KeepalivesClient::new(node.channel.clone());
+    let batch = rockpool_proto::cluster::v1::KeepaliveBatch::default();
+    assert_eq!(keepalives.deliver(batch).await.unwrap_err().code(), Code::PermissionDenied);
     let attach = rooms.attach(tokio_stream::empty()).await;
     assert_eq!(attach.err().unwrap().code(), Code::PermissionDenied);
 }

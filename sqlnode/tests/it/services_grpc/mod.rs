@@ -19,6 +19,7 @@ mod pools;
 mod push_recorder;
 mod query_plans;
 mod reports;
+mod resuming;
 mod revocation;
 mod stored_messages;
 mod stream_forwarding;

@@ -107,6 +107,10 @@ impl Cluster {
         (cluster, node)
     }
 
+    pub(super) fn address_of(&self, node: u64) -> SocketAddr {
+        self.directory.lock()[&NodeId(node)]
+    }
+
     /// Makes node `from` connect to `address` whenever it calls node `to`.
     pub(super) fn redirect_connections(&self, from: u64, to: u64, address: SocketAddr) {
         self.redirects.lock().insert((NodeId(from), NodeId(to)), address);
@@ -444,7 +448,13 @@ impl Stream {
         self.up.send(wire::ToCluster { kind: Some(kind) }).await.unwrap();
     }
 
-    /// Waits for a pong, which shows that the coordinator has processed all earlier messages.
+    /// Accepts all features that the node offers, and waits until it has read that.
+    pub(super) async fn accept_features(&mut self) {
+        self.send(to_cluster::Kind::Accept(wire::Accept { features: self.features })).await;
+        self.ping(u64::MAX).await;
+    }
+
+    /// Waits for a pong, which shows that all earlier messages have been processed.
     pub(super) async fn ping(&mut self, nonce: u64) {
         self.send(to_cluster::Kind::Ping(wire::Ping { nonce })).await;
         self.read_until("a pong", |kind, _| matches!(kind, Kind::Pong(pong) if pong.nonce == nonce).then_some(()))
@@ -464,6 +474,13 @@ impl Stream {
         match &kind {
             Some(Kind::Roster(event)) => self.apply_roster_event(event.clone()),
             Some(Kind::Member(member)) => self.members.push(member.clone()),
+            Some(Kind::Welcome(welcome)) => {
+                assert_eq!(welcome.presence_epoch, self.presence_epoch, "a resumed stream keeps its presence");
+                let roster = welcome.roster.clone().unwrap();
+                (self.lease_epoch, self.sequence) = (roster.lease_epoch, roster.sequence);
+                self.roster = roster.nodes.into_iter().map(|node| (node.device_id.to_vec(), node)).collect();
+                self.absence.clone_from(&welcome.absence);
+            }
             _ => {}
         }
         Ok(kind)

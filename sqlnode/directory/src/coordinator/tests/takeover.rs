@@ -59,3 +59,22 @@ fn nobody_is_awaited_before_a_device_claims_a_seat() {
     harness.attach(2, 2, 4, claim(1));
     assert_eq!((awaited(&harness), whole_rosters(&harness, 1)), (vec![3, 4, 5], 1));
 }
+
+#[test]
+fn keepalives_hold_a_seat_and_a_presence_that_timed_out_cannot_resume() {
+    let mut harness = taken_over();
+    harness.attach(1, 1, 4, claim(0));
+    harness.attach(2, 2, 4, claim(1));
+    let later = time_after_start(SILENCE_TIMEOUT / 2);
+    harness.coordinator.handle_keepalive(later, device(1), PresenceEpoch(4));
+    harness.coordinator.handle_keepalive(later, device(2), PresenceEpoch(3));
+    harness.advance_to(time_after_start(SILENCE_TIMEOUT));
+    assert_eq!((harness.end_reason(1), harness.end_reason(2)), (None, Some(EndReason::Moved)));
+    // Device 2 fell silent, and device 3 never returned. The database still has both as present.
+    harness.input_at(START, Input::Facts(present(&[1, 2, 3])));
+    for number in [2, 3] {
+        let connection = 10 + u64::from(number);
+        harness.attach(connection, number, 4, None);
+        assert_eq!(harness.end_reason(connection), Some(EndReason::Expired));
+    }
+}

@@ -1,0 +1,130 @@
+//! Batches of keepalives between nodes: the sender, which also detects a silent node, and the gRPC service.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use rockpool_directory::coordinator::KEEPALIVE_INTERVAL;
+use rockpool_directory::ownership::ConnectFailure;
+use rockpool_proto::cluster::v1::keepalives_client::KeepalivesClient;
+use rockpool_proto::cluster::v1::keepalives_server::{Keepalives, KeepalivesServer};
+use rockpool_proto::cluster::v1::{Keepalive, KeepaliveBatch, KeepaliveReply};
+use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
+use rockpool_proto::{DeviceId, NodeId, PoolId, PresenceEpoch};
+use tokio::time::{sleep, timeout};
+use tonic::{Code, Request, Response, Status};
+
+use super::Coordinators;
+use super::host::HostMessage;
+use super::node_service::malformed_id_status;
+use super::nodes::require_node;
+use super::peers::{Batch, Peer};
+use super::streams::Command;
+use crate::log_targets;
+use crate::meta::convert::id;
+use crate::meta::leases;
+
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most keepalives in one call, at up to 49 bytes each. A message is decoded before its caller is checked, so it
+/// may be no larger than a client's.
+const KEEPALIVES_PER_CALL_MAX: usize = CLIENT_RPC_BYTES_MAX / 64;
+
+impl Coordinators {
+    pub(crate) fn keepalive_server(&self) -> KeepalivesServer<Coordinators> {
+        KeepalivesServer::new(self.clone()).max_decoding_message_size(CLIENT_RPC_BYTES_MAX)
+    }
+
+    /// Spawns the task that sends the batches, which ends when the coordinators stop.
+    pub(super) fn spawn_keepalive_timer(&self) {
+        let coordinators = self.clone();
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    () = sleep(KEEPALIVE_INTERVAL) => coordinators.start_batches(),
+                    () = coordinators.stopping().cancelled() => break,
+                }
+            }
+        });
+    }
+
+    fn start_batches(&self) {
+        for (node, peer) in self.shared.peers.all() {
+            if !peer.has_routes() {
+                peer.is_answering.store(false, Ordering::Relaxed);
+                peer.batch.lock().clear();
+            } else if !peer.is_sending.swap(true, Ordering::Relaxed) {
+                tokio::spawn(self.clone().send_batch(node, peer));
+            }
+        }
+    }
+
+    async fn send_batch(self, node: NodeId, peer: Arc<Peer>) {
+        let batch = std::mem::take(&mut *peer.batch.lock());
+        let delivered = if node == self.shared.me.node {
+            self.deliver_keepalives(batch).await;
+            Ok(())
+        } else {
+            let call = timeout(DELIVERY_TIMEOUT, self.send_to_other_node(node, batch)).await;
+            call.unwrap_or(Err(Code::DeadlineExceeded))
+        };
+        peer.is_answering.store(delivered.is_ok(), Ordering::Relaxed);
+        // A node of an earlier release has no such service.
+        if delivered.is_err_and(|code| code != Code::Unimplemented) && peer.has_routes() {
+            self.end_routes_if_failed(node, &peer).await;
+        }
+        peer.is_sending.store(false, Ordering::Relaxed);
+    }
+
+    async fn send_to_other_node(&self, node: NodeId, batch: Batch) -> Result<(), Code> {
+        let mut client = KeepalivesClient::new(self.nodes().channel(node).ok_or(Code::Unavailable)?);
+        let mut unsent: Vec<Keepalive> = batch.into_iter().map(keepalive_to_wire).collect();
+        loop {
+            let keepalives = unsent.split_off(unsent.len().saturating_sub(KEEPALIVES_PER_CALL_MAX));
+            client.deliver(KeepaliveBatch { keepalives }).await.map_err(|status| status.code())?;
+            if unsent.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Tells the streams that a node which does not answer has failed, if its heartbeat has stopped too. A node that is
+    /// only slow keeps its routes, since opening them all again would add to its load.
+    async fn end_routes_if_failed(&self, node: NodeId, peer: &Peer) {
+        let Ok(heartbeat) = self.database().transaction(|tx| leases::latest_heartbeat(tx, node)).await else { return };
+        let now = self.now().time;
+        if heartbeat
+            .is_none_or(|heartbeat| self.shared.heartbeats.lock().is_gone(now, heartbeat, ConnectFailure::Silent))
+        {
+            tracing::info!(target: log_targets::ROUTE, %node, "a node has failed; its pools get new coordinators");
+            *peer.stalled_at.lock() = heartbeat;
+            self.shared.streams.send_to_all(&Command::OwnerFailed(node));
+        }
+    }
+
+    async fn deliver_keepalives(&self, batch: Batch) {
+        for (device, (pool, presence_epoch)) in batch {
+            if let Some(coordinator) = self.hosted_coordinator(pool) {
+                coordinator.mailbox.send(HostMessage::Keepalive { device, presence_epoch }).await.ok();
+            }
+        }
+    }
+}
+
+fn keepalive_to_wire((device, (pool, presence_epoch)): (DeviceId, (PoolId, PresenceEpoch))) -> Keepalive {
+    Keepalive { pool_id: id(pool.as_bytes()), device_id: id(device.as_bytes()), presence_epoch: presence_epoch.0 }
+}
+
+#[tonic::async_trait]
+impl Keepalives for Coordinators {
+    async fn deliver(&self, request: Request<KeepaliveBatch>) -> Result<Response<KeepaliveReply>, Status> {
+        require_node(&**self.nodes(), &request)?;
+        let mut batch = Batch::new();
+        for keepalive in request.into_inner().keepalives {
+            let pool = PoolId::try_from(&keepalive.pool_id[..]).map_err(malformed_id_status)?;
+            let device = DeviceId::try_from(&keepalive.device_id[..]).map_err(malformed_id_status)?;
+            batch.insert(device, (pool, PresenceEpoch(keepalive.presence_epoch)));
+        }
+        self.deliver_keepalives(batch).await;
+        Ok(Response::new(KeepaliveReply {}))
+    }
+}
