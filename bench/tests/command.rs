@@ -204,6 +204,7 @@ fn devices_benchmark_runs_every_step_and_leaves_nothing_behind() -> Result<()> {
     assert!(steps.len() == 10 && steps.iter().all(|step| step["p99_ms"].as_f64() > Some(0.0)), "{run:#}");
     let goals = results["goals"].as_array().context("goals")?;
     assert!(goals.len() == 11 && goals.iter().all(|goal| goal["this_build"].is_number()), "{results:#}");
+    assert!(run["figures"]["broken_elsewhere"] == 0.0 && run["figures"]["departures"] == 0.0, "{run:#}");
     assert!(run["figures"]["broken"].as_f64() > Some(0.0), "the killed node had devices: {run:#}");
     assert!(std::fs::read_to_string(folder.path().join("devices.md"))?.contains("devices-memory.svg"));
     assert!(std::fs::read_to_string(folder.path().join("devices-memory.svg"))?.contains("48 devices"));

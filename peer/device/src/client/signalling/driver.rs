@@ -54,6 +54,7 @@ impl Driver {
                     Output::Connect(open) => self.connect(open),
                     Output::Signal(signal) => self.send_signal(signal).await,
                     Output::Ping(ping) => self.try_send(to_cluster::Kind::Ping(ping)),
+                    Output::Accept(accept) => self.try_send(to_cluster::Kind::Accept(accept)),
                     Output::HalfClose => self.sending = None,
                     Output::Disconnect => (self.receiving, self.sending) = (ReceivingHalf::Closed, None),
                     Output::SwitchNode => self.cluster.switch_node(),

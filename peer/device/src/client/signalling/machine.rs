@@ -20,6 +20,10 @@ use std::time::Duration;
 use tonic::{Code, Status};
 
 const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// The ping interval and idle timeout on a resumable stream. Its node answers pings itself, so fewer are needed to tell
+/// a slow answer from none. The interval is below that of the native transport's HTTP/2 pings, which it replaces.
+const RESUMABLE_PING_INTERVAL: Duration = Duration::from_secs(4);
+const RESUMABLE_SILENCE_MAX: Duration = Duration::from_secs(8);
 /// How often to refresh the node list, so that failover can use nodes that joined since.
 const NODE_LIST_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// How often to refresh the session's tokens while the stream is up.
@@ -43,6 +47,8 @@ pub(super) struct Machine {
     /// The first message of every signalling stream. It holds this device's latest seat in the overlay tree.
     open: meta::Open,
     state: State,
+    /// Whether the current stream outlives the pool's coordinator.
+    is_resumable: bool,
     /// The number of failed attempts since a stream last worked.
     failures: u32,
     rng: Rng,
@@ -111,6 +117,8 @@ pub(super) enum Output {
     Signal(meta::Signal),
     /// Sends a ping, unless the stream's queue is full.
     Ping(meta::Ping),
+    /// Switches on features that the node has offered.
+    Accept(meta::Accept),
     /// Closes the sending half of the stream.
     HalfClose,
     /// Drops the stream, or cancels the attempt to open one.
@@ -139,6 +147,7 @@ impl Machine {
             me,
             open: meta::Open { pool_id: pool.0.to_vec().into(), last_place: None, weak },
             state: State::Connecting,
+            is_resumable: false,
             failures: 0,
             rng: Rng::new(seed, "signalling backoff"),
             timers: TimerTable::default(),
@@ -203,6 +212,7 @@ impl Machine {
 
     fn enter(&mut self, state: State) {
         self.state = state;
+        self.is_resumable = false;
         self.timers = TimerTable::default();
     }
 
@@ -240,7 +250,8 @@ impl Machine {
         if let State::Open { pings_sent, .. } = &mut self.state {
             *pings_sent += 1;
             self.outputs.push_back(Output::Ping(meta::Ping { nonce: *pings_sent }));
-            self.timers.set(Timer::Ping, period_start.after(PING_INTERVAL));
+            let interval = if self.is_resumable { RESUMABLE_PING_INTERVAL } else { PING_INTERVAL };
+            self.timers.set(Timer::Ping, period_start.after(interval));
         }
     }
 
@@ -265,12 +276,18 @@ impl Machine {
     fn handle_message(&mut self, now: Time, message: meta::FromCluster) {
         let State::Open { welcomed, .. } = &mut self.state else { return };
         *welcomed |= matches!(message.kind, Some(from_cluster::Kind::Welcome(_)));
-        self.timers.set(Timer::Silence, now.after(if *welcomed { SILENCE_MAX } else { WELCOME_DEADLINE }));
+        let silence_max = match (*welcomed, self.is_resumable) {
+            (false, _) => WELCOME_DEADLINE,
+            (true, false) => SILENCE_MAX,
+            (true, true) => RESUMABLE_SILENCE_MAX,
+        };
+        self.timers.set(Timer::Silence, now.after(silence_max));
         self.timers.stop(Timer::Probe);
         match message.kind {
             Some(from_cluster::Kind::Pong(_)) | None => {}
             Some(from_cluster::Kind::Welcome(welcome)) => {
                 self.failures = 0;
+                self.accept_features(welcome.features);
                 self.remember_place(welcome.roster.iter().flat_map(|roster| &roster.nodes));
                 self.deliver(ClusterEvent::Up(welcome));
             }
@@ -285,6 +302,15 @@ impl Machine {
                 Reason::Expired | Reason::Unspecified => self.lose_stream(RetryAt::CurrentNode, ended.text),
             },
             Some(kind) => self.deliver(ClusterEvent::Message(kind)),
+        }
+    }
+
+    /// Accepts, once for each stream, the offered features that this device uses.
+    fn accept_features(&mut self, offered: u64) {
+        let features = meta::Feature::Resumes as u64;
+        if offered & features != 0 && !self.is_resumable {
+            self.is_resumable = true;
+            self.outputs.push_back(Output::Accept(meta::Accept { features }));
         }
     }
 

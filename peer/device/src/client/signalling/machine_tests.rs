@@ -9,6 +9,8 @@ use rockpool_proto::{DeviceId, PoolId};
 use std::time::Duration;
 use tonic::{Code, Status};
 
+mod features;
+
 const POOL: PoolId = PoolId([7; 16]);
 const ME: DeviceId = DeviceId([1; 16]);
 const OTHER: DeviceId = DeviceId([2; 16]);

@@ -4,7 +4,7 @@
 //! logic and forwards what arrives as [`ClusterEvent`]s. Only a permanent end (fenced, revoked, left) stops it.
 //!
 //! ```text
-//!   Lost ----> Up(Welcome) ----> Message* ----> Lost ----> Up ...          or  ... ----> Ended
+//!   Lost ----> Up(Welcome) ----> (Message | Up)* ----> Lost ----> Up ...          or  ... ----> Ended
 //! ```
 //!
 //! `machine` is the sans-IO state machine that makes every decision, and `driver` is the task that does its I/O.
@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, watch};
 /// An event from the signalling stream.
 #[derive(Debug, PartialEq)]
 pub enum ClusterEvent {
-    /// The stream is connected. The welcome replaces all earlier roster state.
+    /// The stream is connected, or its pool has a new coordinator. The welcome replaces all earlier roster state.
     Up(meta::Welcome),
     /// Any other message from the cluster.
     Message(from_cluster::Kind),
