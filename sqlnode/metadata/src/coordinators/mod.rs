@@ -36,6 +36,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rockpool_base::{Now, Time};
 pub use rockpool_directory::coordinator::EndReason;
+use rockpool_directory::coordinator::PresenceRecord;
 use rockpool_directory::ownership::{
     self, Heartbeat, HeartbeatMonitor, Incarnation, LeaseManager, LeaseOutcome, Owner,
 };
@@ -43,7 +44,7 @@ use rockpool_directory::signalling::AttachRequest;
 use rockpool_proto::cluster::v1::rooms_client::RoomsClient;
 use rockpool_proto::cluster::v1::{EvictRequest, RefreshRequest};
 use rockpool_proto::limits::NODE_MESSAGE_BYTES_MAX;
-use rockpool_proto::{DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
+use rockpool_proto::{ChangeNumber, DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -60,6 +61,7 @@ use convert::Input;
 use host::{Attachment, DeviceArrival, HostMessage};
 pub use nodes::Nodes;
 use peers::Peers;
+use pool_state::{JoinHints, PoolUpdate};
 use route::Route;
 use streams::Streams;
 
@@ -293,11 +295,19 @@ impl Coordinators {
     }
 
     /// Opens a route to a pool's coordinator, finding its owner or becoming it.
-    async fn open_route(&self, request: &AttachRequest) -> Result<Route, DbError> {
+    async fn open_route(&self, request: &AttachRequest, hints: JoinHints) -> Result<Route, DbError> {
+        let JoinHints { change_number, owner } = hints;
+        // An owner that is known to answer is asked without a look at its heartbeat.
+        if let Some(node) = owner.filter(|node| *node != self.shared.me.node && self.shared.peers.get(*node).answers())
+            && let Ok(route) = Route::open_remote(self, node, request, change_number).await
+        {
+            return Ok(route);
+        }
         let mut stopped = None;
         loop {
             let heartbeat = match self.find_owner(request.pool, stopped.take()).await? {
-                Location::Here(coordinator) => match self.attach_to_hosted(&coordinator, request).await? {
+                Location::Here(coordinator) => match self.attach_to_hosted(&coordinator, request, change_number).await?
+                {
                     Some(attachment) => return Ok(Route::Here(attachment)),
                     None => continue,
                 },
@@ -311,7 +321,7 @@ impl Coordinators {
             }
             // Start watching the heartbeat now, so that it has time to advance while the owner is contacted.
             self.shared.heartbeats.lock().see(self.now().time, heartbeat);
-            let failure = match Route::open_remote(self, heartbeat.owner.node, request).await {
+            let failure = match Route::open_remote(self, heartbeat.owner.node, request, change_number).await {
                 Ok(route) => return Ok(route),
                 Err(failure) => failure,
             };
@@ -332,10 +342,10 @@ impl Coordinators {
     async fn attach_locally_or_claim(
         &self,
         request: &AttachRequest,
-        stopped: Option<Heartbeat>,
+        change_number: Option<ChangeNumber>,
     ) -> Result<Option<Attachment>, DbError> {
-        match self.find_owner(request.pool, stopped).await? {
-            Location::Here(coordinator) => self.attach_to_hosted(&coordinator, request).await,
+        match self.find_owner(request.pool, None).await? {
+            Location::Here(coordinator) => self.attach_to_hosted(&coordinator, request, change_number).await,
             Location::There(_) => Ok(None),
         }
     }
@@ -344,22 +354,22 @@ impl Coordinators {
         if self.stopping().is_cancelled() {
             return Err(DbError::Stopping);
         }
+        // The lease of a hosted coordinator is not read again. If it was lost, the next heartbeat closes the coordinator.
+        if let Some(coordinator) = self.hosted_coordinator(pool) {
+            return Ok(Location::Here(coordinator));
+        }
         let lock = usize::from(pool.as_bytes()[0]) % CLAIM_LOCK_STRIPES;
         let _claiming = self.shared.claiming[lock].lock().await;
-        let coordinator = self.hosted_coordinator(pool);
+        if let Some(coordinator) = self.hosted_coordinator(pool) {
+            return Ok(Location::Here(coordinator));
+        }
         let me = self.shared.me;
-        let hosted = coordinator.as_ref().map(|coordinator| coordinator.lease_epoch);
-        let holder = self.database().transaction(|tx| leases::claim(tx, me, pool, hosted, stopped)).await?;
-        match (holder, coordinator) {
-            (LeaseOutcome::There(heartbeat), _) => Ok(Location::There(heartbeat)),
-            (LeaseOutcome::Here, Some(coordinator)) => Ok(Location::Here(coordinator)),
-            (LeaseOutcome::Here, None) => {
+        match self.database().transaction(|tx| leases::claim(tx, me, pool, None, stopped)).await? {
+            LeaseOutcome::There(heartbeat) => Ok(Location::There(heartbeat)),
+            LeaseOutcome::Here => {
                 Err(DbError::Fatal("a lease is held for a coordinator that is not hosted here".into()))
             }
-            (LeaseOutcome::Taken { lease_epoch, succeeds }, older) => {
-                if let Some(older) = older {
-                    older.mailbox.send(HostMessage::Close).await.ok();
-                }
+            LeaseOutcome::Taken { lease_epoch, succeeds } => {
                 tracing::info!(
                     target: log_targets::COORDINATORS, %pool, %lease_epoch, succeeds,
                     "this node now hosts the pool's coordinator"
@@ -373,18 +383,24 @@ impl Coordinators {
         }
     }
 
-    /// Attaches a device to a local coordinator, or returns `None` if that is shutting down.
+    /// Attaches a device to a local coordinator, or returns `None` if that is shutting down. `seen` is the pool's change
+    /// number when the presence was opened.
     async fn attach_to_hosted(
         &self,
         coordinator: &HostedCoordinator,
         request: &AttachRequest,
+        seen: Option<ChangeNumber>,
     ) -> Result<Option<Attachment>, DbError> {
         // The pool's state up to the last delivered change number is already in the coordinator's mailbox, ahead of
         // this device's arrival.
         let delivered = self.shared.lease_manager.lock().delivered_change(request.pool);
         let device = request.identity.device;
-        let read = self.database().transaction(|tx| pool_state::read_pool_update(tx, request.pool, device, delivered));
-        let (change_number, update) = read.await?;
+        let (change_number, update) = if seen.is_some_and(|seen| seen <= delivered) {
+            // Whatever ends this presence raises the change number, so the coordinator learns of it in any case.
+            (delivered, PoolUpdate::Presence(PresenceRecord { epoch: request.presence_epoch, here: true }))
+        } else {
+            self.database().transaction(|tx| pool_state::read_pool_update(tx, request.pool, device, delivered)).await?
+        };
         let (reply, attached) = oneshot::channel();
         let arrival = DeviceArrival {
             identity: request.identity,

@@ -10,7 +10,7 @@ use rockpool_proto::cluster::v1::rooms_server::{Rooms as RoomsService, RoomsServ
 use rockpool_proto::cluster::v1::{EvictReply, EvictRequest, RefreshReply, RefreshRequest, RoomUp, room_up};
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::FromCluster;
-use rockpool_proto::{AccountId, DeviceId, IdError, PoolId, PresenceEpoch};
+use rockpool_proto::{AccountId, ChangeNumber, DeviceId, IdError, PoolId, PresenceEpoch};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
@@ -63,7 +63,8 @@ impl RoomsService for Coordinators {
             claim: convert::seat_claim_from_wire(open.last_place.as_ref()),
             weak: open.weak,
         };
-        let Some(attachment) = self.attach_locally_or_claim(&attach_request, None).await? else {
+        let change_number = (open.change_number > 0).then_some(ChangeNumber(open.change_number));
+        let Some(attachment) = self.attach_locally_or_claim(&attach_request, change_number).await? else {
             return Err(Status::failed_precondition(
                 "This node does not host that pool's coordinator. Look its owner up again.",
             ));

@@ -38,6 +38,11 @@ pub(super) struct Peer {
 }
 
 impl Peer {
+    /// Returns whether the latest batch was delivered.
+    pub(super) fn answers(&self) -> bool {
+        self.is_answering.load(Ordering::Relaxed)
+    }
+
     pub(super) fn has_routes(&self) -> bool {
         self.routes.load(Ordering::Relaxed) > 0
     }
@@ -57,7 +62,7 @@ impl RouteTarget {
     }
 
     pub(super) fn is_batching(&self) -> bool {
-        self.peer.is_answering.load(Ordering::Relaxed)
+        self.peer.answers()
     }
 
     pub(super) fn add_keepalive(&self, device: DeviceId, presence: (PoolId, PresenceEpoch)) {

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use rockpool_directory::coordinator::PresenceRecord;
-use rockpool_proto::{ChangeNumber, DeviceId, PoolId, PresenceEpoch};
+use rockpool_proto::{ChangeNumber, DeviceId, NodeId, PoolId, PresenceEpoch};
 
 use super::convert::{self, Facts};
 use crate::database::{DbError, Tx, uuid};
-use crate::meta::pools;
+use crate::meta::{leases, pools};
 
 /// The pool state read from the database when a device arrives.
 pub(super) enum PoolUpdate {
@@ -15,6 +15,25 @@ pub(super) enum PoolUpdate {
     All(Facts),
     /// Only the arriving device's presence.
     Presence(PresenceRecord),
+}
+
+/// What the transaction that opens a presence reads for the steps after it, each of which would otherwise need a
+/// transaction of its own.
+#[derive(Clone, Copy, Default)]
+pub(super) struct JoinHints {
+    pub(super) change_number: Option<ChangeNumber>,
+    /// The node that had the lease on the pool's coordinator.
+    pub(super) owner: Option<NodeId>,
+}
+
+pub(super) fn read_join_hints(tx: &mut Tx<'_>, pool: PoolId) -> Result<JoinHints, DbError> {
+    let owner = leases::owner(tx, pool)?.map(|owner| owner.node);
+    Ok(JoinHints { change_number: read_change_number(tx, pool)?, owner })
+}
+
+fn read_change_number(tx: &mut Tx<'_>, pool: PoolId) -> Result<Option<ChangeNumber>, DbError> {
+    let row = tx.query_opt("SELECT change_number FROM meta.pools WHERE pool_id = $1", &[uuid(pool.as_bytes())])?;
+    row.map(|row| row.count(0).map(ChangeNumber)).transpose()
 }
 
 /// Reads what a coordinator needs when a device arrives: only that device's presence, unless the pool has changed since
@@ -25,8 +44,7 @@ pub(super) fn read_pool_update(
     device: DeviceId,
     change_number: ChangeNumber,
 ) -> Result<(ChangeNumber, PoolUpdate), DbError> {
-    let row = tx.query_opt("SELECT change_number FROM meta.pools WHERE pool_id = $1", &[uuid(pool.as_bytes())])?;
-    let now = row.map(|row| row.count(0).map(ChangeNumber)).transpose()?;
+    let now = read_change_number(tx, pool)?;
     let presence = tx.query_opt(
         "SELECT presence_epoch, pool_id FROM meta.presence WHERE device_id = $1",
         &[uuid(device.as_bytes())],

@@ -6,7 +6,7 @@ use rockpool_directory::ownership::ConnectFailure;
 use rockpool_directory::signalling::AttachRequest;
 use rockpool_proto::cluster::v1::{RoomLeave, RoomOpen, RoomUp, room_up};
 use rockpool_proto::meta::v1::{FromCluster, ToCluster, to_cluster};
-use rockpool_proto::{DeviceId, NodeId};
+use rockpool_proto::{ChangeNumber, DeviceId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 use tonic::{Code, Status, Streaming};
@@ -45,6 +45,7 @@ impl Route {
         coordinators: &Coordinators,
         node: NodeId,
         request: &AttachRequest,
+        change_number: Option<ChangeNumber>,
     ) -> Result<Route, ConnectFailure> {
         let channel = coordinators.nodes().channel(node).ok_or(ConnectFailure::Gone)?;
         let (up, upward) = mpsc::channel(UPSTREAM_QUEUE_MAX);
@@ -55,6 +56,7 @@ impl Route {
             presence_epoch: request.presence_epoch.0,
             last_place: request.claim.map(convert::place),
             weak: request.weak,
+            change_number: change_number.unwrap_or_default().0,
         };
         up.try_send(upstream(room_up::Kind::Open(open))).expect("a new channel has capacity for one message");
         let answered = timeout(OWNER_RESPONSE_TIMEOUT, async {

@@ -14,12 +14,13 @@ use rockpool_directory::signalling::{self, CloseReason, SignallingStream};
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::signalling_server::{Signalling, SignallingServer};
 use rockpool_proto::meta::v1::{Feature, FromCluster, ToCluster, to_cluster};
-use rockpool_proto::{DeviceId, PresenceEpoch};
+use rockpool_proto::{DeviceId, PoolId, PresenceEpoch};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::peers::RouteTarget;
+use super::pool_state::{JoinHints, read_join_hints};
 use super::route::Route;
 use super::streams::{Command, Registration};
 use super::{Coordinators, convert, outbox};
@@ -69,6 +70,7 @@ struct StreamDriver {
     /// The operations that the state machine requested and that are in progress: at most two at a time.
     pending: FuturesUnordered<BoxFuture<'static, Completion>>,
     presence: Option<OpenedPresence>,
+    hints: JoinHints,
     absence: Option<Absence>,
 }
 
@@ -84,7 +86,7 @@ enum Event {
 
 /// The result of an operation that the state machine requested.
 enum Completion {
-    Presence(Result<OpenedPresence, DbError>),
+    Presence(Result<(OpenedPresence, JoinHints), DbError>),
     Route(Result<Route, DbError>),
     Absence(Result<Absence, DbError>),
     AccountExpiry(Result<Option<i64>, DbError>),
@@ -105,6 +107,7 @@ impl StreamDriver {
             target: None,
             pending: FuturesUnordered::new(),
             presence: None,
+            hints: JoinHints::default(),
             absence: None,
         }
     }
@@ -192,8 +195,8 @@ impl StreamDriver {
     /// Stores an operation's result, and returns the input that reports it.
     fn complete(&mut self, completion: Completion) -> Input {
         match completion {
-            Completion::Presence(Ok(opened)) => {
-                self.presence = Some(opened);
+            Completion::Presence(Ok((opened, hints))) => {
+                (self.presence, self.hints) = (Some(opened), hints);
                 Input::PresenceOpened(convert::presence(opened))
             }
             Completion::Route(Ok(route)) => {
@@ -216,9 +219,7 @@ impl StreamDriver {
         let caller = self.caller;
         match output {
             Output::OpenPresence { pool } => self.start(move |coordinators| async move {
-                let me = coordinators.nodes().me();
-                let opened = coordinators.database().transaction(|tx| presence::open(tx, &caller, pool, me));
-                Completion::Presence(opened.await)
+                Completion::Presence(open_presence(&coordinators, caller, pool).await)
             }),
             Output::FencePresence { pool, presence_epoch } => {
                 let ended = EndedPresence { device: caller.device, pool, presence_epoch };
@@ -234,9 +235,10 @@ impl StreamDriver {
                     self.absence = Some(Absence { since_us, others: Vec::new(), and_more: false });
                 }
                 self.target = None;
-                self.start(
-                    move |coordinators| async move { Completion::Route(coordinators.open_route(&request).await) },
-                );
+                let hints = std::mem::take(&mut self.hints);
+                self.start(move |coordinators| async move {
+                    Completion::Route(coordinators.open_route(&request, hints).await)
+                });
             }
             Output::ReadAbsence { pool } => {
                 let opened = self.presence.expect("the absence is read only after the presence was opened");
@@ -317,6 +319,19 @@ impl StreamDriver {
     fn send_last(&self, item: Result<FromCluster, Status>) {
         self.down.try_send(Box::new(item)).ok();
     }
+}
+
+async fn open_presence(
+    coordinators: &Coordinators,
+    caller: Caller,
+    pool: PoolId,
+) -> Result<(OpenedPresence, JoinHints), DbError> {
+    let me = coordinators.nodes().me();
+    let opened = coordinators.database().transaction(|tx| {
+        let presence = presence::open(tx, &caller, pool, me)?;
+        Ok((presence, read_join_hints(tx, pool)?))
+    });
+    opened.await
 }
 
 /// Waits for `work`, or returns `None` if the device disconnects first.

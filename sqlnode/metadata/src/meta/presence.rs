@@ -153,8 +153,8 @@ pub fn open(tx: &mut Tx<'_>, caller: &Caller, pool: PoolId, node: NodeId) -> Res
          VALUES ($1, $2, $3, $4, $5)",
         &[device.clone(), count(presence_epoch.0), uuid(caller.account.as_bytes()), uuid(pool.as_bytes()), now.clone()],
     )?;
-    tx.execute("UPDATE meta.devices SET last_seen_at = $2 WHERE device_id = $1", &[device, now])?;
-    let row = tx.query_one("SELECT kind FROM meta.devices WHERE device_id = $1", &[uuid(caller.device.as_bytes())])?;
+    let row =
+        tx.query_one("UPDATE meta.devices SET last_seen_at = $2 WHERE device_id = $1 RETURNING kind", &[device, now])?;
     let weak_by_kind = matches!(DeviceKind::from_word(row.text(0)?), DeviceKind::Mobile | DeviceKind::Browser);
     Ok(OpenedPresence { presence_epoch, elsewhere, joined_at_us, before, expires_us, weak_by_kind })
 }
