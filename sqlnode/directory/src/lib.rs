@@ -6,6 +6,7 @@
 //! | [`signalling::SignallingStream`] | how a device's stream is opened, relayed, throttled and ended |
 //! | [`coordinator::Coordinator`] | a pool's roster and seats, the messages to devices, and when a presence ends |
 //! | [`ownership`] | which node owns a pool's coordinator, and when another takes over |
+//! | [`overload::JoinLimiter`] | which joins a busy node refuses, and when their devices retry |
 //! | [`reconciler::Reconciler`] | which nodes join and leave the Raft group, and when a node must stop |
 //!
 //! Each takes inputs and the current time and yields outputs, as `rockpool-base` describes. The node's drivers execute
@@ -13,6 +14,7 @@
 
 mod aliases;
 pub mod coordinator;
+pub mod overload;
 pub mod ownership;
 pub mod reconciler;
 pub mod signalling;

@@ -25,8 +25,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The connections that share a throttle may together use the machine's total CPU time divided by this.
 const CPU_SHARE_DIVISOR: u32 = 32;
-/// Burst allowance: for how long a throttle can accumulate unused CPU budget.
-const BURST_ALLOWANCE: Duration = Duration::from_millis(500);
+/// Burst allowance: for how long a throttle can accumulate unused CPU budget. This is half a second of each CPU, for the
+/// handshakes of a failed node's devices, which are all charged before the first is refunded.
+const BURST_ALLOWANCE: Duration = Duration::from_secs(16);
 /// Maximum bytes read from an unauthenticated connection each time the throttle lets it run.
 const READ_BYTES_PER_STEP: usize = 512;
 

@@ -27,7 +27,10 @@ use tonic::Status;
 use tonic::codegen::Service;
 
 use crate::admission::{ConnectionSlot, ResponseGuard, Upload, UploadTracker};
+use crate::database::{Refusal, RefusalKind};
 
+/// Suggested delay before a client that was refused a connection tries this node again.
+const FULL_RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Path prefix of all gRPC calls for devices.
 pub(super) const DEVICE_SERVICES_PREFIX: &str = "/rockpool.meta.v1.";
 /// Path prefixes of the calls that succeed only with a token or a password, and so authenticate the connection.
@@ -89,7 +92,8 @@ impl ClientConnection {
     /// Counts the connection as admitted when it makes a request, or returns UNAVAILABLE if the listener is full.
     pub(super) fn admit(&self) -> Result<(), Status> {
         self.slot.admit().map_err(|_| {
-            Status::unavailable("This node has reached its connection limit. Try another node, or again soon.")
+            let text = "This node has reached its connection limit. Try another node, or again soon.";
+            Status::from(Refusal::temporary(RefusalKind::Unavailable, text, FULL_RETRY_DELAY))
         })
     }
 

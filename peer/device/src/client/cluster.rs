@@ -8,8 +8,8 @@
 //! the lock second uses the tokens that the first one saved.
 
 use super::authority;
-use super::errors::login_error;
 pub(super) use super::errors::status_to_error;
+use super::errors::{login_error, overload_pause};
 pub(super) use super::identity::DeviceIdentity;
 use super::revocation::Standing;
 use super::transport::{Channel, Incoming, Transport};
@@ -31,6 +31,10 @@ use tonic::{Code, Request, Status};
 use zeroize::Zeroizing;
 
 const RPC_TIMEOUT: Duration = Duration::from_secs(15);
+/// How often an idempotent call is repeated after a refusal for overload, and the longest pause that is not left to the
+/// caller.
+const OVERLOAD_RETRIES_MAX: u32 = 2;
+const OVERLOAD_PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The remaining lifetime below which an access token is refreshed.
 const REFRESH_BEFORE_US: i64 = 60_000_000;
 
@@ -376,23 +380,30 @@ impl Cluster {
         F: Future<Output = Result<T, Status>>,
     {
         let mut token = self.access_token(None).await?;
-        for last in [false, true] {
+        let (mut is_renewed, mut retries_left) = (false, if repeatable { OVERLOAD_RETRIES_MAX } else { 0 });
+        loop {
             let attempt = match self.resync_once(&token).await {
                 Ok(()) => self.call_with_failover(repeatable, |channel| call(channel, Authorized::new(&token))).await,
                 Err(status) => Err(status),
             };
             match attempt {
-                Err(status) if status.code() == Code::Unauthenticated && !last => {
+                Err(status) if status.code() == Code::Unauthenticated && !is_renewed => {
+                    is_renewed = true;
                     token = self.access_token(Some(&token)).await?;
                 }
                 Ok(reply) => {
                     self.confirm_authority(&token).await;
                     return Ok(reply);
                 }
-                Err(status) => return Err(status_to_error(status)),
+                Err(status) => match overload_pause(&status, getrandom::u64().unwrap_or_default()) {
+                    Some(pause) if retries_left > 0 && pause <= OVERLOAD_PAUSE_MAX => {
+                        retries_left -= 1;
+                        n0_future::time::sleep(pause).await;
+                    }
+                    _ => return Err(status_to_error(status)),
+                },
             }
         }
-        unreachable!("the second attempt always returns")
     }
 
     /// Makes a call without authentication.

@@ -12,6 +12,7 @@ use rockpool_proto::{PoolId, PresenceEpoch};
 
 use super::{DeviceMessage, Input, MOVED, Output, Phase, SignallingStream, Timer};
 use crate::coordinator::SeatClaim;
+use crate::overload::reconnect_spread;
 
 /// How long attaching again may take. It ends before a new coordinator stops awaiting the device.
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
@@ -58,6 +59,15 @@ impl<U, D> SignallingStream<U, D> {
     pub fn poll_keepalive(&mut self) -> Option<(PoolId, PresenceEpoch)> {
         let is_due = std::mem::take(&mut self.route.is_keepalive_due);
         self.route.request.filter(|_| is_due).map(|request| (request.pool, request.presence_epoch))
+    }
+
+    /// Tells a resumable stream's device how to pace its reconnect, if that changes with the node's number of `devices`.
+    pub fn update_pacing(&mut self, devices: usize, to_message: impl FnOnce(Duration) -> D) {
+        let spread = reconnect_spread(devices);
+        let is_open = self.route.is_resumable && matches!(self.phase, Phase::Relaying { .. });
+        if is_open && std::mem::replace(&mut self.route.reconnect_spread, spread) != spread {
+            self.outputs.push_back(Output::Deliver(to_message(spread)));
+        }
     }
 
     /// Records the seat that a message of the coordinator gives the device.

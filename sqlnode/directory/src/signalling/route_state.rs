@@ -23,6 +23,8 @@ pub(super) struct RouteState {
     /// Whether a signal was forwarded after the last ping.
     pub(super) has_new_signal: bool,
     pub(super) is_keepalive_due: bool,
+    /// The spread of reconnects that the device was last sent.
+    pub(super) reconnect_spread: Duration,
 }
 
 impl Default for RouteState {
@@ -35,6 +37,7 @@ impl Default for RouteState {
             checked_at: Time::default(),
             has_new_signal: false,
             is_keepalive_due: false,
+            reconnect_spread: Duration::ZERO,
         }
     }
 }

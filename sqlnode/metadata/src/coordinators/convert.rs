@@ -179,6 +179,11 @@ pub(super) fn pong(nonce: u64) -> wire::FromCluster {
     wire::FromCluster { kind: Some(Kind::Pong(wire::Pong { nonce })) }
 }
 
+pub(super) fn pacing(reconnect_spread: Duration) -> wire::FromCluster {
+    let reconnect_spread_ms = u32::try_from(reconnect_spread.as_millis()).unwrap_or(u32::MAX);
+    wire::FromCluster { kind: Some(Kind::Pacing(wire::Pacing { reconnect_spread_ms })) }
+}
+
 /// Returns the seat that a coordinator's message gives a device, if any.
 pub(super) fn seat_in(message: &wire::FromCluster, device: DeviceId) -> Option<SeatClaim> {
     let (whole, joined, moved) = match &message.kind {

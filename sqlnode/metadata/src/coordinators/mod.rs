@@ -18,6 +18,7 @@
 
 mod convert;
 mod host;
+mod join_gate;
 mod keepalives;
 mod lease_driver;
 mod node_service;
@@ -59,6 +60,7 @@ use crate::meta::presence::EndedPresence;
 use crate::rate_limits::RateLimits;
 use convert::Input;
 use host::{Attachment, DeviceArrival, HostMessage};
+use join_gate::JoinGate;
 pub use nodes::Nodes;
 use peers::Peers;
 use pool_state::{JoinHints, PoolUpdate};
@@ -96,6 +98,7 @@ struct Shared {
     claiming: Vec<tokio::sync::Mutex<()>>,
     /// Tracks the heartbeats of other owners, to detect failures.
     heartbeats: Mutex<HeartbeatMonitor>,
+    joins: JoinGate,
     peers: Peers,
     streams: Arc<Streams>,
     lease_manager: Mutex<LeaseManager>,
@@ -128,6 +131,7 @@ impl Coordinators {
                 hosted: Mutex::default(),
                 claiming: (0..CLAIM_LOCK_STRIPES).map(|_| tokio::sync::Mutex::default()).collect(),
                 heartbeats: Mutex::default(),
+                joins: JoinGate::default(),
                 peers: Peers::default(),
                 streams: Arc::default(),
                 lease_manager: Mutex::default(),

@@ -190,6 +190,7 @@ impl StreamDriver {
             }
             _ => self.machine.handle_input(now, Input::FromDevice(convert::device_message(message))),
         }
+        self.machine.update_pacing(self.coordinators.shared.streams.count(), convert::pacing);
     }
 
     /// Stores an operation's result, and returns the input that reports it.
@@ -331,7 +332,7 @@ async fn open_presence(
         let presence = presence::open(tx, &caller, pool, me)?;
         Ok((presence, read_join_hints(tx, pool)?))
     });
-    opened.await
+    coordinators.shared.joins.run(coordinators.now().time, opened).await
 }
 
 /// Waits for `work`, or returns `None` if the device disconnects first.

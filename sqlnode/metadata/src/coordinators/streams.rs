@@ -50,6 +50,10 @@ impl Streams {
         Registration { streams: Arc::clone(self), id, inbox }
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.registry.lock().inboxes.len()
+    }
+
     pub(super) fn send_to_all(&self, command: &Command) {
         for inbox in self.registry.lock().inboxes.values() {
             inbox.push(command);

@@ -17,10 +17,16 @@ impl ClusterInfo for Services {
         _request: Request<wire::DescribeRequest>,
     ) -> Result<Response<wire::DescribeReply>, Status> {
         let nodes = self.coordinators().nodes();
+        // Devices fail over along this list. In one fixed order, all of a failed node's would go to the same other one.
+        let mut addresses = nodes.addresses();
+        if let Some(others) = addresses.get_mut(1..).filter(|others| !others.is_empty()) {
+            let first = usize::from(u16::from_le_bytes(self.database().environment().random())) % others.len();
+            others.rotate_left(first);
+        }
         Ok(Response::new(wire::DescribeReply {
             cluster_id: Bytes::copy_from_slice(&nodes.cluster_id()),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            addresses: nodes.addresses(),
+            addresses,
             now_us: self.database().environment().now_us(),
             web_url: self.passwordless.web_url.clone().unwrap_or_default(),
             ..nodes.describe_authorities()

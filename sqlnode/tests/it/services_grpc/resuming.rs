@@ -115,3 +115,16 @@ async fn pings_that_a_node_answers_keep_the_device_present() {
     }
     assert_eq!((pool.bob_stream.lease_epoch, pool.bob_stream.sequence), (lease_epoch, sequence));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn devices_are_given_different_nodes_to_fail_over_to() {
+    let cluster = Cluster::new().await;
+    let nodes = [cluster.start(1).await, cluster.start(2).await, cluster.start(3).await];
+    let mut info = wire::cluster_info_client::ClusterInfoClient::new(nodes[0].channel.clone());
+    let mut lists = std::collections::BTreeSet::new();
+    for _ in 0..64 {
+        lists.insert(info.describe(wire::DescribeRequest {}).await.unwrap().into_inner().addresses);
+    }
+    let lists = Vec::from_iter(lists);
+    assert!(lists.len() == 2 && lists[0][0] == lists[1][0], "{lists:?}");
+}

@@ -12,6 +12,7 @@
 
 use super::ClusterEvent;
 use crate::api::{ApiError, ErrorCode};
+use crate::client::errors::overload_pause;
 use rockpool_base::{Backoff, Rng, Time, TimerTable};
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster};
 use rockpool_proto::{DeviceId, PoolId};
@@ -38,6 +39,8 @@ const WELCOME_DEADLINE: Duration = Duration::from_secs(10);
 /// How long the cluster may take to close its half of the stream when this device leaves.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+/// The longest pause before reconnecting that a node can ask for.
+const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(6);
 /// How late a periodic timer may fire without shifting its schedule.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
@@ -51,6 +54,8 @@ pub(super) struct Machine {
     is_resumable: bool,
     /// The number of failed attempts since a stream last worked.
     failures: u32,
+    /// The least pause before the next attempt, as the node has asked.
+    requested_pause: Duration,
     rng: Rng,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output>,
@@ -149,6 +154,7 @@ impl Machine {
             state: State::Connecting,
             is_resumable: false,
             failures: 0,
+            requested_pause: Duration::ZERO,
             rng: Rng::new(seed, "signalling backoff"),
             timers: TimerTable::default(),
             outputs: VecDeque::new(),
@@ -218,6 +224,7 @@ impl Machine {
 
     fn connect(&mut self) {
         self.enter(State::Connecting);
+        self.requested_pause = Duration::ZERO;
         self.outputs.push_back(Output::Connect(self.open.clone()));
     }
 
@@ -236,7 +243,11 @@ impl Machine {
             // After a system suspend, a periodic timer fires once rather than once for each missed period.
             let period_start = if now.since(due) > TIMER_SLACK { now } else { due };
             match timer {
-                Timer::Silence | Timer::Probe => self.lose_stream(RetryAt::NextNode, "the node stopped responding"),
+                Timer::Silence | Timer::Probe => {
+                    // The devices of a silent node notice at different times anyway, and have little time left.
+                    self.requested_pause = Duration::ZERO;
+                    self.lose_stream(RetryAt::NextNode, "the node stopped responding");
+                }
                 Timer::Ping => self.ping(period_start),
                 Timer::RefreshNodes => self.refresh_nodes(period_start),
                 Timer::RefreshTokens => self.refresh_tokens(due),
@@ -301,6 +312,10 @@ impl Machine {
                 Reason::Moved => self.lose_stream(RetryAt::NextNode, ended.text),
                 Reason::Expired | Reason::Unspecified => self.lose_stream(RetryAt::CurrentNode, ended.text),
             },
+            Some(from_cluster::Kind::Pacing(pacing)) => {
+                let spread_ms = u64::from(pacing.reconnect_spread_ms).min(REQUESTED_PAUSE_MAX.as_millis() as u64);
+                self.requested_pause = Duration::from_millis(self.rng.below(spread_ms + 1));
+            }
             Some(kind) => self.deliver(ClusterEvent::Message(kind)),
         }
     }
@@ -338,6 +353,9 @@ impl Machine {
             }
             None => status.message(),
         };
+        if let Some(pause) = overload_pause(status, self.rng.next_u64()) {
+            self.requested_pause = pause.min(REQUESTED_PAUSE_MAX);
+        }
         match status.code() {
             Code::PermissionDenied | Code::NotFound => self.end_presence(Reason::Expired, text.into()),
             Code::Unavailable | Code::Unknown | Code::Cancelled => self.lose_stream(RetryAt::NextNode, text),
@@ -359,7 +377,8 @@ impl Machine {
     /// However slow the caller is, the signals that it queued for the old stream are therefore discarded.
     fn start_pause(&mut self, now: Time) {
         if self.timers.get(Timer::Reconnect).is_none() {
-            self.timers.set(Timer::Reconnect, now.after(RECONNECT.pause(self.failures, self.rng.next_u64())));
+            let backoff = RECONNECT.pause(self.failures, self.rng.next_u64());
+            self.timers.set(Timer::Reconnect, now.after(backoff.max(self.requested_pause)));
             self.failures = self.failures.saturating_add(1);
         }
     }

@@ -114,3 +114,14 @@ fn pings_that_the_node_answers_count_against_the_rate_limit() {
     }
     assert_eq!(sent, CLIENT_MESSAGES_BURST_MAX + 1);
 }
+
+#[test]
+fn pacing_is_sent_when_it_changes_and_only_to_devices_that_know_it() {
+    let sent = |stream: &mut Harness, devices: usize| {
+        stream.stream.update_pacing(devices, |_| "pacing");
+        stream.drain().len()
+    };
+    let mut stream = Harness::resumable();
+    assert_eq!([10, 600, 700, 10].map(|devices| sent(&mut stream, devices)), [0, 1, 0, 1]);
+    assert_eq!(sent(&mut Harness::relaying(), 600), 0);
+}

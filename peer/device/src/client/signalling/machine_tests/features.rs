@@ -36,3 +36,45 @@ fn resumable_stream_pings_every_four_seconds_and_breaks_after_eight() {
     harness.receive(pong());
     assert_eq!(harness.disconnect_time(20_000), Some(14_000));
 }
+
+/// Returns the least and the longest pause, in milliseconds, of a hundred devices that lose their stream in this way.
+fn pause_range(lose: impl Fn(&mut Harness)) -> (u128, u128) {
+    let pauses = (0..100).map(|seed| {
+        let mut harness = Harness::seeded(seed);
+        harness.input(Input::Connected);
+        harness.receive(Kind::Welcome(offering(RESUMES)));
+        lose(&mut harness);
+        harness.wait_out_backoff().0.as_millis()
+    });
+    pauses.fold((u128::MAX, 0), |(least, longest), pause| (least.min(pause), longest.max(pause)))
+}
+
+fn pacing(reconnect_spread_ms: u32) -> Kind {
+    Kind::Pacing(meta::Pacing { reconnect_spread_ms })
+}
+
+#[test]
+fn reconnects_are_spread_as_the_node_asks_unless_it_fell_silent() {
+    for (asked_ms, granted_ms) in [(3_000, 3_000), (u32::MAX, 6_000)] {
+        let (least, longest) = pause_range(|harness| {
+            assert_eq!(harness.receive(pacing(asked_ms)), []);
+            harness.input(Input::StreamClosed);
+        });
+        assert!(least < granted_ms / 4 && (granted_ms * 3 / 4..=granted_ms).contains(&longest), "{least}, {longest}");
+    }
+    let (_, longest) = pause_range(|harness| {
+        harness.receive(pacing(3_000));
+        harness.run_until(8_000);
+    });
+    assert!(longest <= 100, "{longest}");
+}
+
+#[test]
+fn overloaded_node_is_retried_after_its_retry_time_with_jitter() {
+    let (least, longest) = pause_range(|harness| {
+        let mut status = Status::resource_exhausted("busy");
+        status.metadata_mut().insert("retry-after-ms", "2000".parse().unwrap());
+        assert_eq!(harness.input(Input::StreamFailed(status)), retry_at_current_node("busy"));
+    });
+    assert!((2_000..2_250).contains(&least) && (2_750..=3_000).contains(&longest), "{least}, {longest}");
+}
