@@ -223,6 +223,10 @@ impl Transport for Connections {
         Ok(Channel::new(channel.map_err(|error| Status::from_error(Box::new(error)))))
     }
 
+    fn can_choose_node(&self) -> bool {
+        true
+    }
+
     async fn attach(
         &self,
         channel: Channel,

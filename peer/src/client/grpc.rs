@@ -65,6 +65,10 @@ impl Transport for Grpc {
         self.new_authority.load(Ordering::Relaxed)
     }
 
+    fn can_choose_node(&self) -> bool {
+        true
+    }
+
     async fn attach(&self, channel: Channel, outgoing: Request<mpsc::Receiver<ToCluster>>) -> Result<Incoming, Status> {
         let mut client = SignallingClient::new(channel).max_decoding_message_size(REPLY_BYTES_MAX);
         Ok(client.attach(outgoing.map(ReceiverStream::new)).await?.into_inner().boxed())

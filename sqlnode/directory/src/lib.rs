@@ -7,12 +7,14 @@
 //! | [`coordinator::Coordinator`] | a pool's roster and seats, the messages to devices, and when a presence ends |
 //! | [`ownership`] | which node owns a pool's coordinator, and when another takes over |
 //! | [`overload::JoinLimiter`] | which joins a busy node refuses, and when their devices retry |
+//! | [`balance::Balancer`] | how many devices a node redirects, and to which nodes |
 //! | [`reconciler::Reconciler`] | which nodes join and leave the Raft group, and when a node must stop |
 //!
 //! Each takes inputs and the current time and yields outputs, as `rockpool-base` describes. The node's drivers execute
 //! the outputs over SQL, gRPC and streams, and make no decisions.
 
 mod aliases;
+pub mod balance;
 pub mod coordinator;
 pub mod overload;
 pub mod ownership;

@@ -212,6 +212,12 @@ impl Nodes for MemberTable {
         std::iter::once(self.own.grpc.clone()).chain(others.map(|member| member.grpc.clone())).collect()
     }
 
+    fn other_members(&self) -> Vec<(NodeId, String)> {
+        let members = self.all();
+        let others = members.iter().filter(|member| member.node_id != self.identity.node_id);
+        others.map(|member| (member.node_id, member.grpc.clone())).collect()
+    }
+
     fn cluster_id(&self) -> [u8; 16] {
         self.identity.cluster_id.0
     }

@@ -35,6 +35,8 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(15);
 /// caller.
 const OVERLOAD_RETRIES_MAX: u32 = 2;
 const OVERLOAD_PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The most node addresses that redirects can accumulate.
+const ADDRESSES_MAX: usize = 96;
 /// The remaining lifetime below which an access token is refreshed.
 const REFRESH_BEFORE_US: i64 = 60_000_000;
 
@@ -323,6 +325,25 @@ impl Cluster {
         if state.server.addresses.len() > 1 {
             state.server.addresses.rotate_left(1);
         }
+    }
+
+    pub(super) fn can_choose_node(&self) -> bool {
+        self.shared.transport.can_choose_node()
+    }
+
+    /// Makes the node at `address` the one in use. If it can't be reached, nothing changes.
+    pub(super) async fn move_to_node(&self, address: String) -> Result<(), ApiError> {
+        let unreachable = |reason: String| ApiError::new(ErrorCode::Unavailable, format!("{address}: {reason}"));
+        let channel = self.shared.transport.connect(&address).await.map_err(unreachable)?;
+        let mut state = self.shared.state.lock();
+        state.channel = Some(channel);
+        state.server.addresses.retain(|known| *known != address);
+        state.server.addresses.insert(0, address);
+        state.server.addresses.truncate(ADDRESSES_MAX);
+        if let Err(error) = self.shared.home.save_nodes(&state.server) {
+            tracing::debug!(%error, "could not store the cluster's node list");
+        }
+        Ok(())
     }
 
     pub(super) async fn fetch_challenge(&self) -> Result<Vec<u8>, ApiError> {

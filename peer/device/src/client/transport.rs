@@ -27,6 +27,12 @@ pub trait Transport: Send + Sync {
         false
     }
 
+    /// Returns whether [`connect`](Self::connect) reaches the node that it is given, so that nodes may redirect this
+    /// device.
+    fn can_choose_node(&self) -> bool {
+        false
+    }
+
     /// Opens a signalling stream on `channel`. Closing `outgoing` ends the stream cleanly.
     async fn attach(&self, channel: Channel, outgoing: Request<mpsc::Receiver<ToCluster>>) -> Result<Incoming, Status>;
 }

@@ -70,6 +70,14 @@ impl<U, D> SignallingStream<U, D> {
         }
     }
 
+    /// Sends the device a `message` that names another node, and ends the stream. The coordinator holds the seat.
+    pub fn redirect(&mut self, message: D) {
+        if matches!(self.phase, Phase::Relaying { .. }) {
+            self.outputs.push_back(Output::Deliver(message));
+            self.close(MOVED);
+        }
+    }
+
     /// Records the seat that a message of the coordinator gives the device.
     pub fn record_seat(&mut self, seat: SeatClaim) {
         if let Some(request) = &mut self.route.request {

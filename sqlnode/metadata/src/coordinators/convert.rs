@@ -24,7 +24,7 @@ use crate::meta::validate;
 const SUPPORTED_FEATURES: u64 = wire::Feature::AnswersUnknown as u64;
 
 /// The protocol features that depend only on the device's own node.
-const NODE_FEATURES: u64 = wire::Feature::Resumes as u64;
+const NODE_FEATURES: u64 = wire::Feature::Resumes as u64 | wire::Feature::Redirects as u64;
 
 /// A member's protobuf description, built once and shared by all recipients.
 pub(super) type MemberInfo = Arc<wire::Member>;
@@ -182,6 +182,10 @@ pub(super) fn pong(nonce: u64) -> wire::FromCluster {
 pub(super) fn pacing(reconnect_spread: Duration) -> wire::FromCluster {
     let reconnect_spread_ms = u32::try_from(reconnect_spread.as_millis()).unwrap_or(u32::MAX);
     wire::FromCluster { kind: Some(Kind::Pacing(wire::Pacing { reconnect_spread_ms })) }
+}
+
+pub(super) fn redirect(address: &str) -> wire::FromCluster {
+    wire::FromCluster { kind: Some(Kind::Redirect(wire::Redirect { address: address.to_owned() })) }
 }
 
 /// Returns the seat that a coordinator's message gives a device, if any.

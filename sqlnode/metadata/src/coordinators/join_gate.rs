@@ -31,6 +31,10 @@ impl JoinGate {
         };
         join.await
     }
+
+    pub(super) fn is_busy(&self) -> bool {
+        self.limiter.lock().is_busy()
+    }
 }
 
 /// Ends a join's admission when it is dropped.

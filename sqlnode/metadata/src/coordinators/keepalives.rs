@@ -1,9 +1,12 @@
 //! Batches of keepalives between nodes: the sender, which also detects a silent node, and the gRPC service.
+//!
+//! Each reply has the node's load, so the same timer drives the [`Balancer`](rockpool_directory::balance::Balancer).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use rockpool_directory::balance::{DIFFERENCE_TOLERATED, Load};
 use rockpool_directory::coordinator::KEEPALIVE_INTERVAL;
 use rockpool_directory::ownership::ConnectFailure;
 use rockpool_proto::cluster::v1::keepalives_client::KeepalivesClient;
@@ -40,16 +43,31 @@ impl Coordinators {
         tokio::spawn(async move {
             loop {
                 tokio::select! {
-                    () = sleep(KEEPALIVE_INTERVAL) => coordinators.start_batches(),
+                    () = sleep(KEEPALIVE_INTERVAL) => coordinators.run_round(),
                     () = coordinators.stopping().cancelled() => break,
                 }
             }
         });
     }
 
-    fn start_batches(&self) {
-        for (node, peer) in self.shared.peers.all() {
-            if !peer.has_routes() {
+    fn load(&self) -> Load {
+        let is_available = !self.stopping().is_cancelled() && !self.shared.joins.is_busy();
+        Load { devices: self.shared.streams.count(), is_available }
+    }
+
+    fn run_round(&self) {
+        let load = self.load();
+        let candidates = if load.devices > DIFFERENCE_TOLERATED { self.nodes().other_members() } else { Vec::new() };
+        let moves = self.shared.balancer.lock().plan(self.now().time, load);
+        for (target, count) in moves {
+            if let Some((_, address)) = candidates.iter().find(|(node, _)| *node == target) {
+                self.shared.streams.redirect(count, address);
+            }
+        }
+        let mut peers = self.shared.peers.all();
+        peers.extend(candidates.iter().map(|(node, _)| (*node, self.shared.peers.get(*node))));
+        for (node, peer) in peers {
+            if !peer.has_routes() && candidates.iter().all(|(candidate, _)| *candidate != node) {
                 peer.is_answering.store(false, Ordering::Relaxed);
                 peer.batch.lock().clear();
             } else if !peer.is_sending.swap(true, Ordering::Relaxed) {
@@ -80,8 +98,11 @@ impl Coordinators {
         let mut unsent: Vec<Keepalive> = batch.into_iter().map(keepalive_to_wire).collect();
         loop {
             let keepalives = unsent.split_off(unsent.len().saturating_sub(KEEPALIVES_PER_CALL_MAX));
-            client.deliver(KeepaliveBatch { keepalives }).await.map_err(|status| status.code())?;
+            let reply = client.deliver(KeepaliveBatch { keepalives }).await.map_err(|status| status.code())?;
             if unsent.is_empty() {
+                let KeepaliveReply { devices, available } = reply.into_inner();
+                let load = Load { devices: devices as usize, is_available: available };
+                self.shared.balancer.lock().record(self.now().time, node, load);
                 return Ok(());
             }
         }
@@ -125,6 +146,7 @@ impl Keepalives for Coordinators {
             batch.insert(device, (pool, PresenceEpoch(keepalive.presence_epoch)));
         }
         self.deliver_keepalives(batch).await;
-        Ok(Response::new(KeepaliveReply {}))
+        let Load { devices, is_available } = self.load();
+        Ok(Response::new(KeepaliveReply { devices: devices.try_into().unwrap_or(u32::MAX), available: is_available }))
     }
 }

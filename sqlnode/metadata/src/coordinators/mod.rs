@@ -36,6 +36,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rockpool_base::{Now, Time};
+use rockpool_directory::balance::Balancer;
 pub use rockpool_directory::coordinator::EndReason;
 use rockpool_directory::coordinator::PresenceRecord;
 use rockpool_directory::ownership::{
@@ -98,6 +99,7 @@ struct Shared {
     claiming: Vec<tokio::sync::Mutex<()>>,
     /// Tracks the heartbeats of other owners, to detect failures.
     heartbeats: Mutex<HeartbeatMonitor>,
+    balancer: Mutex<Balancer>,
     joins: JoinGate,
     peers: Peers,
     streams: Arc<Streams>,
@@ -131,6 +133,7 @@ impl Coordinators {
                 hosted: Mutex::default(),
                 claiming: (0..CLAIM_LOCK_STRIPES).map(|_| tokio::sync::Mutex::default()).collect(),
                 heartbeats: Mutex::default(),
+                balancer: Mutex::default(),
                 joins: JoinGate::default(),
                 peers: Peers::default(),
                 streams: Arc::default(),

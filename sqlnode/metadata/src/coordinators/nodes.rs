@@ -17,6 +17,11 @@ pub trait Nodes: Send + Sync + 'static {
     /// Returns `HOST:PORT` of every node's gRPC listener, this node's first.
     fn addresses(&self) -> Vec<String>;
 
+    /// Returns the other nodes, with `HOST:PORT` of their gRPC listeners. Devices are redirected only to these.
+    fn other_members(&self) -> Vec<(NodeId, String)> {
+        Vec::new()
+    }
+
     fn cluster_id(&self) -> [u8; 16];
 
     /// Returns the part of the cluster's description that names its certificate authorities.

@@ -19,8 +19,8 @@ impl Peers {
         Arc::clone(self.0.lock().entry(node).or_default())
     }
 
-    pub(super) fn all(&self) -> Vec<(NodeId, Arc<Peer>)> {
-        self.0.lock().iter().map(|(node, peer)| (*node, Arc::clone(peer))).collect()
+    pub(super) fn all(&self) -> BTreeMap<NodeId, Arc<Peer>> {
+        self.0.lock().clone()
     }
 }
 

@@ -166,6 +166,7 @@ impl StreamDriver {
                 }
                 self.feed(Input::FromCoordinator(convert::coordinator_message(message)));
             }
+            Event::Command(Command::Redirect(address)) => self.machine.redirect(convert::redirect(&address)),
             Event::Command(Command::OwnerFailed(node)) => {
                 if self.target.as_ref().is_some_and(|target| target.node == node) {
                     self.feed(Input::RouteBroken);
@@ -187,6 +188,7 @@ impl StreamDriver {
             Some(to_cluster::Kind::Accept(accept)) => {
                 let has = |feature: Feature| accept.features & (feature as u64) != 0;
                 self.machine.handle_accept(now, has(Feature::Resumes));
+                self.registration.set_movable(has(Feature::Redirects));
             }
             _ => self.machine.handle_input(now, Input::FromDevice(convert::device_message(message))),
         }

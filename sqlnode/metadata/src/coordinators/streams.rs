@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use rockpool_proto::NodeId;
@@ -11,6 +12,8 @@ use tokio::sync::Notify;
 pub(super) enum Command {
     /// That node's heartbeat has stopped, so a route to it is lost although it may look open.
     OwnerFailed(NodeId),
+    /// The device is to reconnect at this address.
+    Redirect(Arc<str>),
 }
 
 #[derive(Default)]
@@ -29,6 +32,8 @@ struct Registry {
 struct Inbox {
     commands: Mutex<Vec<Command>>,
     filled: Notify,
+    /// Whether the device follows redirects, and has not been given one.
+    is_movable: AtomicBool,
 }
 
 impl Inbox {
@@ -54,6 +59,15 @@ impl Streams {
         self.registry.lock().inboxes.len()
     }
 
+    /// Redirects up to `count` devices, in no particular order.
+    pub(super) fn redirect(&self, count: usize, address: &str) {
+        let (registry, command) = (self.registry.lock(), Command::Redirect(address.into()));
+        for inbox in registry.inboxes.values().filter(|inbox| inbox.is_movable.load(Ordering::Relaxed)).take(count) {
+            inbox.is_movable.store(false, Ordering::Relaxed);
+            inbox.push(&command);
+        }
+    }
+
     pub(super) fn send_to_all(&self, command: &Command) {
         for inbox in self.registry.lock().inboxes.values() {
             inbox.push(command);
@@ -69,6 +83,10 @@ pub(super) struct Registration {
 }
 
 impl Registration {
+    pub(super) fn set_movable(&self, is_movable: bool) {
+        self.inbox.is_movable.store(is_movable, Ordering::Relaxed);
+    }
+
     /// Waits for a command. Cancel-safe.
     pub(super) async fn next_command(&self) -> Command {
         loop {

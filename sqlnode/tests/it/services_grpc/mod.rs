@@ -6,6 +6,7 @@
 mod accounts;
 mod administration;
 mod auth;
+mod balance;
 mod broadcasts;
 mod coordinator_failover;
 mod coordinators;

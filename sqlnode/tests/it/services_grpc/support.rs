@@ -199,6 +199,11 @@ impl Nodes for Directory {
         self.addresses.lock().values().map(ToString::to_string).collect()
     }
 
+    fn other_members(&self) -> Vec<(NodeId, String)> {
+        let addresses = self.addresses.lock();
+        addresses.iter().filter(|(node, _)| **node != self.me).map(|(node, at)| (*node, at.to_string())).collect()
+    }
+
     fn cluster_id(&self) -> [u8; 16] {
         [7; 16]
     }

@@ -51,7 +51,8 @@ impl Driver {
         loop {
             while let Some(output) = self.machine.poll_output() {
                 match output {
-                    Output::Connect(open) => self.connect(open),
+                    Output::Connect(open) => self.connect(None, open),
+                    Output::ConnectAt(address, open) => self.connect(Some(address), open),
                     Output::Signal(signal) => self.send_signal(signal).await,
                     Output::Ping(ping) => self.try_send(to_cluster::Kind::Ping(ping)),
                     Output::Accept(accept) => self.try_send(to_cluster::Kind::Accept(accept)),
@@ -84,13 +85,17 @@ impl Driver {
         self.machine.handle_input(Time::default().after(self.started.elapsed()), input);
     }
 
-    fn connect(&mut self, open: meta::Open) {
+    fn connect(&mut self, address: Option<String>, open: meta::Open) {
         let (sending, outgoing) = mpsc::channel(QUEUE_MESSAGES_MAX);
         self.sending = Some(sending);
         self.try_send(to_cluster::Kind::Open(open));
         let (cluster, pool) = (self.cluster.clone(), self.pool);
-        self.receiving =
-            ReceivingHalf::Opening(Box::pin(async move { cluster.open_signalling_stream(pool, outgoing).await }));
+        self.receiving = ReceivingHalf::Opening(Box::pin(async move {
+            if let Some(address) = address {
+                cluster.move_to_node(address).await?;
+            }
+            cluster.open_signalling_stream(pool, outgoing).await
+        }));
     }
 
     /// Queues a message for the node, or drops it if the stream's queue is full or closed.

@@ -73,6 +73,10 @@ impl Transport for MemoryTransport {
         Ok(Channel::new(tower::service_fn(|_| async { Err(Status::unimplemented("only signalling")) })))
     }
 
+    fn can_choose_node(&self) -> bool {
+        true
+    }
+
     async fn attach(&self, _: Channel, outgoing: Request<mpsc::Receiver<meta::ToCluster>>) -> Result<Incoming, Status> {
         let (reply, replied) = oneshot::channel();
         let address = self.address.lock().clone();
@@ -152,6 +156,17 @@ async fn signals_queued_while_connecting_are_bounded_and_sent_before_the_close()
         assert_eq!(node.next_signal().await, Some(payload));
     }
     assert_eq!(node.next_signal().await, None);
+}
+
+#[tokio::test]
+async fn redirect_leads_to_a_node_that_the_device_did_not_know() {
+    let (_handle, mut events, mut attempts) = start();
+    let node = soon(attempts.recv()).await.unwrap().accept().await;
+    node.send(from_cluster::Kind::Redirect(meta::Redirect { address: "c".into() }));
+    assert_eq!(soon(attempts.recv()).await.unwrap().address, "c");
+    // That attempt is refused, which is the first loss that the caller hears of.
+    assert_eq!(soon(events.recv()).await, Some(ClusterEvent::Lost { text: "refused".into() }));
+    assert_eq!(soon(attempts.recv()).await.unwrap().address, "a");
 }
 
 #[tokio::test]

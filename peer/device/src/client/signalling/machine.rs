@@ -52,6 +52,7 @@ pub(super) struct Machine {
     state: State,
     /// Whether the current stream outlives the pool's coordinator.
     is_resumable: bool,
+    redirects: Redirects,
     /// The number of failed attempts since a stream last worked.
     failures: u32,
     /// The least pause before the next attempt, as the node has asked.
@@ -73,6 +74,16 @@ enum State {
     /// This device has closed its half of the stream, and waits for the cluster to close the other.
     Closing,
     Stopped,
+}
+
+/// Whether nodes may send this device to another one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Redirects {
+    /// The transport can't choose a node, or a redirect has failed: the nodes' own addresses may be out of reach.
+    Declined,
+    Accepted,
+    /// The device is connecting to the node that it was sent to.
+    Following,
 }
 
 /// The machine's timers. Each belongs to one state, and stops when that state ends.
@@ -118,6 +129,8 @@ pub(super) enum Input {
 pub(super) enum Output {
     /// Opens a stream that starts with this message.
     Connect(meta::Open),
+    /// Opens a stream at the node with this address, and at no other.
+    ConnectAt(String, meta::Open),
     /// Sends a signal, waiting while the stream's queue is full.
     Signal(meta::Signal),
     /// Sends a ping, unless the stream's queue is full.
@@ -153,6 +166,7 @@ impl Machine {
             open: meta::Open { pool_id: pool.0.to_vec().into(), last_place: None, weak },
             state: State::Connecting,
             is_resumable: false,
+            redirects: Redirects::Declined,
             failures: 0,
             requested_pause: Duration::ZERO,
             rng: Rng::new(seed, "signalling backoff"),
@@ -161,6 +175,11 @@ impl Machine {
         };
         machine.connect();
         machine
+    }
+
+    /// Lets nodes send this device to another one.
+    pub(super) fn accept_redirects(&mut self) {
+        self.redirects = Redirects::Accepted;
     }
 
     pub(super) fn handle_input(&mut self, now: Time, input: Input) {
@@ -219,6 +238,9 @@ impl Machine {
     fn enter(&mut self, state: State) {
         self.state = state;
         self.is_resumable = false;
+        if self.redirects == Redirects::Following {
+            self.redirects = Redirects::Accepted;
+        }
         self.timers = TimerTable::default();
     }
 
@@ -316,16 +338,27 @@ impl Machine {
                 let spread_ms = u64::from(pacing.reconnect_spread_ms).min(REQUESTED_PAUSE_MAX.as_millis() as u64);
                 self.requested_pause = Duration::from_millis(self.rng.below(spread_ms + 1));
             }
+            Some(from_cluster::Kind::Redirect(redirect)) => self.follow_redirect(redirect.address),
             Some(kind) => self.deliver(ClusterEvent::Message(kind)),
         }
     }
 
     /// Accepts, once for each stream, the offered features that this device uses.
     fn accept_features(&mut self, offered: u64) {
-        let features = meta::Feature::Resumes as u64;
-        if offered & features != 0 && !self.is_resumable {
+        let resumes = meta::Feature::Resumes as u64;
+        let redirects = if self.redirects == Redirects::Accepted { meta::Feature::Redirects as u64 } else { 0 };
+        if offered & resumes != 0 && !self.is_resumable {
             self.is_resumable = true;
-            self.outputs.push_back(Output::Accept(meta::Accept { features }));
+            self.outputs.push_back(Output::Accept(meta::Accept { features: offered & (resumes | redirects) }));
+        }
+    }
+
+    /// Reconnects at another node. The caller is told of no loss unless that fails.
+    fn follow_redirect(&mut self, address: String) {
+        if self.redirects == Redirects::Accepted {
+            self.enter(State::Connecting);
+            (self.redirects, self.requested_pause) = (Redirects::Following, Duration::ZERO);
+            self.outputs.extend([Output::Disconnect, Output::ConnectAt(address, self.open.clone())]);
         }
     }
 
@@ -338,6 +371,9 @@ impl Machine {
     }
 
     fn handle_connect_error(&mut self, error: ApiError) {
+        if self.redirects == Redirects::Following {
+            self.redirects = Redirects::Declined;
+        }
         match error.code {
             ErrorCode::Denied | ErrorCode::NotFound => self.end_presence(Reason::Expired, error.message),
             _ => self.lose_stream(RetryAt::CurrentNode, error.message),

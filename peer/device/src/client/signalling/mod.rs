@@ -70,7 +70,10 @@ impl Signalling {
         let (signals, queued_signals) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let (events, receiver) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let (probes, probed) = watch::channel(());
-        let machine = Machine::new(pool, me, weak, getrandom::u64().unwrap_or_default());
+        let mut machine = Machine::new(pool, me, weak, getrandom::u64().unwrap_or_default());
+        if cluster.can_choose_node() {
+            machine.accept_redirects();
+        }
         let task = n0_future::task::spawn(Driver::new(machine, cluster, pool, queued_signals, probed, events).run());
         (SignallingHandle { signals, probes, task }, receiver)
     }

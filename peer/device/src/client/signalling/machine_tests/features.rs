@@ -78,3 +78,37 @@ fn overloaded_node_is_retried_after_its_retry_time_with_jitter() {
     });
     assert!((2_000..2_250).contains(&least) && (2_750..=3_000).contains(&longest), "{least}, {longest}");
 }
+
+const REDIRECTS: u64 = meta::Feature::Redirects as u64;
+
+fn redirect() -> Kind {
+    Kind::Redirect(meta::Redirect { address: "d:7400".into() })
+}
+
+/// Returns a machine that is connecting to the node that it was sent to.
+fn redirected() -> Harness {
+    let mut harness = Harness::connected();
+    harness.machine.accept_redirects();
+    assert_eq!(harness.receive(Kind::Welcome(offering(u64::MAX)))[0], accept(RESUMES | REDIRECTS));
+    let open = meta::Open { pool_id: POOL.0.to_vec().into(), last_place: Some(place(1)), weak: Some(true) };
+    assert_eq!(harness.receive(redirect()), [Output::Disconnect, Output::ConnectAt("d:7400".into(), open)]);
+    harness
+}
+
+#[test]
+fn redirect_is_followed_without_reporting_a_loss() {
+    let mut harness = redirected();
+    harness.input(Input::Connected);
+    assert_eq!(harness.receive(Kind::Welcome(offering(u64::MAX))), [accept(RESUMES | REDIRECTS), up(u64::MAX)]);
+}
+
+#[test]
+fn device_declines_redirects_after_one_has_failed() {
+    let mut harness = redirected();
+    let failed = Input::ConnectFailed(ApiError::new(ErrorCode::Unavailable, "down"));
+    assert_eq!(harness.input(failed), retry_at_current_node("down"));
+    assert_eq!(harness.wait_out_backoff().1, [connect(Some(1))]);
+    harness.input(Input::Connected);
+    assert_eq!(harness.receive(Kind::Welcome(offering(u64::MAX)))[0], accept(RESUMES));
+    assert_eq!(harness.receive(redirect()), []);
+}
