@@ -162,4 +162,4 @@ pub use state::{Change, ChangeIndex, Changes, StateBounds};
 pub use state::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
 pub use txn::{Savepoint, ScratchMap, SpillFile, SpillSpace, Transaction, TransactionScan};
-pub use version::{UnknownVersion, VERSION_2, VERSION_3, VERSION_4, VersionRange};
+pub use version::{UnknownVersion, VERSION_2, VERSION_3, VERSION_4, VERSION_5, VersionRange};

@@ -35,6 +35,9 @@ pub const VERSION_3: ClusterVersion = ClusterVersion(3);
 /// Cluster version 4, which added staged transactions, range drops, schema jobs and CA rotation.
 pub const VERSION_4: ClusterVersion = ClusterVersion(4);
 
+/// Cluster version 5, from which every node marks the pools that it changes for their coordinators.
+pub const VERSION_5: ClusterVersion = ClusterVersion(5);
+
 /// The cluster versions that a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
@@ -46,7 +49,7 @@ pub struct VersionRange {
 
 impl VersionRange {
     /// The versions that this build supports.
-    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_4 };
+    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_5 };
 
     /// Returns true if `version` is in the range.
     pub fn contains(&self, version: ClusterVersion) -> bool {

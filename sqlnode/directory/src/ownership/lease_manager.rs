@@ -1,11 +1,16 @@
 //! Lease renewal: advances this node's heartbeat, closes coordinators whose lease was lost, and detects pool changes.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 
 use rockpool_base::{Now, Time, TimerTable};
 use rockpool_proto::{ChangeNumber, LeaseEpoch, PoolId};
 
 use super::{HEARTBEAT_INTERVAL, LEASE_DURATION};
+
+/// Within this many heartbeats, about a minute, every lease is read even if its pool was not marked as changed. That
+/// catches changes by hand.
+const HEARTBEATS_PER_AUDIT: usize = 150;
 
 /// A coordinator lease that this node holds, as stored in the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +77,8 @@ struct HostedCoordinator {
     lease_epoch: LeaseEpoch,
     /// The latest membership change delivered to the coordinator.
     delivered_change: ChangeNumber,
+    /// The pool's change number when its lease was last read, or `None` before that.
+    stored_change: Option<ChangeNumber>,
     /// True if the coordinator existed when the in-flight heartbeat started. Only then must the heartbeat's reply list
     /// the coordinator's lease.
     expected_in_reply: bool,
@@ -83,6 +90,8 @@ pub struct LeaseManager {
     coordinators: BTreeMap<PoolId, HostedCoordinator>,
     /// Start time of the in-flight heartbeat.
     heartbeat_started: Option<Time>,
+    /// The pool at which the audit of all leases goes on.
+    audit_from: Option<PoolId>,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output>,
 }
@@ -98,7 +107,12 @@ impl LeaseManager {
                 }
                 self.coordinators.insert(
                     pool,
-                    HostedCoordinator { lease_epoch, delivered_change: ChangeNumber(0), expected_in_reply: false },
+                    HostedCoordinator {
+                        lease_epoch,
+                        delivered_change: ChangeNumber(0),
+                        stored_change: None,
+                        expected_in_reply: false,
+                    },
                 );
                 if self.heartbeat_started.is_none() && self.timers.get(Timer::Heartbeat).is_none() {
                     self.timers.set(Timer::Heartbeat, now.time);
@@ -119,8 +133,35 @@ impl LeaseManager {
                     self.outputs.push_back(Output::Release { pool, lease_epoch });
                 }
             }
-            Input::Beaten(held) => self.handle_heartbeat_reply(now, held),
+            Input::Beaten(held) => {
+                // A pool that is missing from the whole list is not held.
+                let read = held.as_ref().map(|held| move |pool: PoolId| Some(held.get(&pool).copied()));
+                self.handle_heartbeat_reply(now, read);
+            }
         }
+        self.stop_timers_if_idle();
+    }
+
+    /// Returns the pools that a [partial reply](Self::handle_partial_reply) must cover although they have not changed:
+    /// new ones, and the next few in turn. Call it once for each [`Output::Beat`].
+    pub fn next_pools_to_read(&mut self) -> Vec<PoolId> {
+        let new = self.coordinators.iter().filter(|(_, hosted)| hosted.stored_change.is_none());
+        let mut pools: Vec<PoolId> = new.map(|(pool, _)| *pool).collect();
+        let start = self.audit_from.map_or(Bound::Unbounded, Bound::Included);
+        let mut due = self.coordinators.range((start, Bound::Unbounded)).map(|(pool, _)| *pool);
+        pools.extend(due.by_ref().take(self.coordinators.len().div_ceil(HEARTBEATS_PER_AUDIT)));
+        self.audit_from = due.next();
+        pools
+    }
+
+    /// Handles a reply to [`Output::Beat`] that covers only some pools, each with its lease if this node holds it. It
+    /// must cover those that were changed or taken over since the last reply.
+    pub fn handle_partial_reply(&mut self, now: Now, leases: &BTreeMap<PoolId, Option<HeldLease>>) {
+        self.handle_heartbeat_reply(now, Some(|pool: PoolId| leases.get(&pool).copied()));
+        self.stop_timers_if_idle();
+    }
+
+    fn stop_timers_if_idle(&mut self) {
         if self.coordinators.is_empty() {
             self.timers.stop(Timer::Heartbeat);
             self.timers.stop(Timer::LeaseExpired);
@@ -159,26 +200,30 @@ impl LeaseManager {
         }
     }
 
-    fn handle_heartbeat_reply(&mut self, now: Now, held: Option<BTreeMap<PoolId, HeldLease>>) {
+    /// `read` returns what the reply says of a pool's lease, or `None` if the reply does not cover that pool.
+    fn handle_heartbeat_reply(&mut self, now: Now, read: Option<impl Fn(PoolId) -> Option<Option<HeldLease>>>) {
         let Some(began) = self.heartbeat_started.take() else { return };
         self.timers.set(Timer::Heartbeat, began.after(HEARTBEAT_INTERVAL).max(now.time));
-        let Some(held) = held else { return };
+        let Some(read) = read else { return };
         // Count the lease's duration from the start of the heartbeat, not from the reply: other nodes may have started
         // their timeout that early.
         self.timers.set(Timer::LeaseExpired, began.after(LEASE_DURATION));
         let outputs = &mut self.outputs;
         self.coordinators.retain(|pool, hosted| {
             let expected_in_reply = std::mem::take(&mut hosted.expected_in_reply);
-            match held.get(pool).filter(|held| held.lease_epoch == hosted.lease_epoch) {
-                Some(held) if held.change_number > hosted.delivered_change => {
-                    outputs.push_back(Output::Refresh { pool: *pool })
+            match read(*pool) {
+                Some(Some(held)) if held.lease_epoch == hosted.lease_epoch => {
+                    hosted.stored_change = Some(held.change_number)
                 }
-                Some(_) => {}
-                None if expected_in_reply => {
+                Some(_) if expected_in_reply => {
                     outputs.push_back(Output::Close { pool: *pool, lease_epoch: hosted.lease_epoch });
                     return false;
                 }
-                None => {}
+                _ => {}
+            }
+            // A refresh that fails is repeated, although its pool is no longer marked.
+            if hosted.stored_change > Some(hosted.delivered_change) {
+                outputs.push_back(Output::Refresh { pool: *pool });
             }
             true
         });

@@ -126,3 +126,33 @@ fn closes_all_coordinators_when_heartbeats_fail() {
     let over = Input::Over { pool, lease_epoch, vacated: true };
     assert_eq!(outputs_after_input(&mut manager, now_at_ms(5_300), over), [Output::Release { pool, lease_epoch }]);
 }
+
+#[test]
+fn heartbeats_read_new_and_marked_pools_and_a_few_others_in_turn() {
+    let pools: Vec<PoolId> = (0..300u128).map(|number| PoolId(number.to_be_bytes())).collect();
+    let held = |change| Some(HeldLease { lease_epoch: LeaseEpoch(2), change_number: ChangeNumber(change) });
+    let mut manager = LeaseManager::default();
+    for pool in &pools {
+        outputs_after_input(&mut manager, now_at_ms(0), Input::Opened { pool: *pool, lease_epoch: LeaseEpoch(2) });
+    }
+    let mut ms = 0;
+    // Returns the pools that the manager wants read, and its outputs for a reply that also has the marked ones.
+    let mut beat = |manager: &mut LeaseManager, marked: &[(PoolId, Option<HeldLease>)]| {
+        assert_eq!(outputs_after_input(manager, now_at_ms(ms), Input::Timeout), [Output::Beat]);
+        let wanted = manager.next_pools_to_read();
+        let leases = wanted.iter().map(|pool| (*pool, held(0))).chain(marked.iter().copied()).collect();
+        manager.handle_partial_reply(now_at_ms(ms), &leases);
+        ms += 400;
+        (wanted, from_fn(|| manager.poll_output()).collect::<Vec<_>>())
+    };
+    assert_eq!(beat(&mut manager, &[]).0[..300], pools[..]);
+    let audited: Vec<PoolId> = (0..150).flat_map(|_| beat(&mut manager, &[]).0).collect();
+    assert_eq!(audited, [&pools[2..], &pools[..2]].concat(), "each pool once a minute");
+
+    let (changed, lost, lease_epoch) = (pools[200], pools[201], LeaseEpoch(2));
+    let (refresh, close) = (Output::Refresh { pool: changed }, Output::Close { pool: lost, lease_epoch });
+    assert_eq!(beat(&mut manager, &[(changed, held(5)), (lost, None)]).1, [refresh, close]);
+    assert_eq!(beat(&mut manager, &[]).1, [refresh], "until the coordinator has the change");
+    manager.handle_input(now_at_ms(0), Input::Told { pool: changed, lease_epoch, change_number: ChangeNumber(5) });
+    assert_eq!(beat(&mut manager, &[]).1, []);
+}

@@ -3,14 +3,16 @@
 
 use std::future::pending;
 
-use rockpool_directory::ownership::{Input, LEASE_DURATION, Output};
+use rockpool_base::Now;
+use rockpool_directory::ownership::{Input, LEASE_DURATION, LeaseManager, Output};
 use rockpool_proto::{LeaseEpoch, PoolId};
 use tokio::time::{sleep_until, timeout};
 
 use super::Coordinators;
 use super::host::HostMessage;
+use crate::database::DbError;
 use crate::log_targets;
-use crate::meta::leases;
+use crate::meta::{leases, pool_changes};
 
 /// Spawns the timer task for lease maintenance, which ends when the coordinators stop.
 pub(super) fn spawn_lease_timer(coordinators: &Coordinators) {
@@ -42,9 +44,13 @@ async fn run_lease_timer(coordinators: &Coordinators) {
 impl Coordinators {
     /// Passes an input to the lease state machine and executes its outputs.
     pub(super) fn drive_leases(&self, input: Input) {
+        self.run_lease_manager(|manager, now| manager.handle_input(now, input));
+    }
+
+    fn run_lease_manager(&self, act: impl FnOnce(&mut LeaseManager, Now)) {
         let now = self.now();
         let mut lease_manager = self.shared.lease_manager.lock();
-        lease_manager.handle_input(now, input);
+        act(&mut lease_manager, now);
         while let Some(output) = lease_manager.poll_output() {
             self.execute_lease_output(output);
         }
@@ -56,30 +62,7 @@ impl Coordinators {
     fn execute_lease_output(&self, output: Output) {
         let (coordinators, me) = (self.clone(), self.shared.me);
         match output {
-            Output::Beat => drop(tokio::spawn(async move {
-                let renewal = async {
-                    coordinators.database().transaction(|tx| leases::heartbeat(tx, me)).await?;
-                    coordinators.database().transaction(|tx| leases::held_leases(tx, me)).await
-                };
-                let held = match timeout(LEASE_DURATION, renewal).await {
-                    Ok(Ok(held)) => Some(held),
-                    Ok(Err(error)) => {
-                        tracing::warn!(
-                            target: log_targets::LEASES, %error,
-                            "the heartbeat of this node's coordinators failed"
-                        );
-                        None
-                    }
-                    Err(_) => {
-                        tracing::warn!(
-                            target: log_targets::LEASES,
-                            "the heartbeat of this node's coordinators timed out"
-                        );
-                        None
-                    }
-                };
-                coordinators.drive_leases(Input::Beaten(held));
-            })),
+            Output::Beat => drop(tokio::spawn(coordinators.beat())),
             Output::Refresh { pool } => {
                 drop(tokio::spawn(async move { coordinators.refresh_local_coordinator(pool).await }))
             }
@@ -95,6 +78,42 @@ impl Coordinators {
                 }
             })),
         }
+    }
+
+    async fn beat(self) {
+        let marks = match timeout(LEASE_DURATION, self.renew_leases()).await {
+            Ok(Ok(marks)) => marks,
+            Ok(Err(error)) => {
+                tracing::warn!(target: log_targets::LEASES, %error, "the heartbeat of this node's coordinators failed");
+                return self.drive_leases(Input::Beaten(None));
+            }
+            Err(_) => {
+                tracing::warn!(target: log_targets::LEASES, "the heartbeat of this node's coordinators timed out");
+                return self.drive_leases(Input::Beaten(None));
+            }
+        };
+        // This may conflict with a pool that keeps changing, so the next heartbeat does not wait for it.
+        let node = self.shared.me.node;
+        if !marks.is_empty()
+            && let Err(error) = self.database().transaction(|tx| pool_changes::clear(tx, node, &marks)).await
+        {
+            tracing::debug!(target: log_targets::LEASES, %error, "changed pools stay marked, and are read again");
+        }
+    }
+
+    /// Advances the heartbeat, and passes the leases to the state machine. Returns the marks that were read.
+    async fn renew_leases(&self) -> Result<Vec<pool_changes::Mark>, DbError> {
+        let (database, me) = (self.database(), self.shared.me);
+        database.transaction(|tx| leases::heartbeat(tx, me)).await?;
+        if !database.has_cluster_version(pool_changes::COMPLETE_FROM) {
+            let held = database.transaction(|tx| leases::held_leases(tx, me)).await?;
+            self.drive_leases(Input::Beaten(Some(held)));
+            return Ok(Vec::new());
+        }
+        let unmarked = self.shared.lease_manager.lock().next_pools_to_read();
+        let changes = database.transaction(|tx| pool_changes::read(tx, me, &unmarked)).await?;
+        self.run_lease_manager(|manager, now| manager.handle_partial_reply(now, &changes.leases));
+        Ok(changes.marks)
     }
 
     /// Stops a coordinator whose lease this node has lost.

@@ -349,6 +349,7 @@ pub fn touch_pools(tx: &mut Tx<'_>, account: AccountId) -> Result<Vec<PoolId>, D
 
 /// Increments and returns a pool's change number, or returns 0 if the pool does not exist.
 pub fn touch_pool(tx: &mut Tx<'_>, pool: PoolId) -> Result<u64, DbError> {
+    super::pool_changes::mark(tx, pool)?;
     let sql = "UPDATE meta.pools SET change_number = change_number + 1 WHERE pool_id = $1 RETURNING change_number";
     tx.query_opt(sql, &[uuid(pool.as_bytes())])?.map_or(Ok(0), |row| row.count(0))
 }

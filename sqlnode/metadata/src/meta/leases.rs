@@ -38,6 +38,10 @@ pub fn claim(
     let holder = ownership::claim(me, hosted, Some(stored), beat, stopped);
     let LeaseOutcome::Taken { lease_epoch, .. } = holder else { return Ok(holder) };
     ensure_heartbeat_row(tx, me)?;
+    if beat.is_some() {
+        // The previous owner may only have been presumed dead.
+        super::pool_changes::mark(tx, pool)?;
+    }
     let sql = if lease.is_some() {
         "UPDATE meta.coordinator_leases SET node_id = $2, incarnation = $3, lease_epoch = $4, acquired_at = $5 \
          WHERE pool_id = $1"

@@ -123,6 +123,7 @@ pub fn is_former(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<bo
 /// Deletes a pool that has no members.
 pub(crate) fn delete_pool(tx: &mut Tx<'_>, pool: PoolId) -> Result<(), DbError> {
     super::restore::record_deletion(tx, pool)?;
+    super::pool_changes::mark(tx, pool)?;
     pictures::delete(tx, PictureOf::Pool(pool))?;
     for sql in [
         "DELETE FROM meta.commits WHERE pool_id = $1",

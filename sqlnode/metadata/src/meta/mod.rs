@@ -6,6 +6,7 @@
 //!   accounts, exchange_keys       accounts and their devices          sessions    logins and their tokens
 //!   pools, membership, invites    members and their roles             presence    current and past connections
 //!   leases                        the owner of a pool's coordinator   sweep       deletes expired rows
+//!   pool_changes                  the pools that each owner must read again
 //!   ledgers                       the members' signed record of membership
 //!   guests, links, webauthn       temporary accounts; mailboxes for linking a device; passkey verification
 //!   pictures, pool_names          pictures of accounts and pools; the current names of renamed pools
@@ -46,6 +47,7 @@ pub(crate) mod passkeys;
 pub(crate) mod passwords;
 pub(crate) mod pictures;
 pub mod pinned_authorities;
+pub(crate) mod pool_changes;
 pub(crate) mod pool_names;
 pub mod pools;
 pub mod presence;

@@ -428,6 +428,7 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::secret_generations::TABLES,
     super::passkeys::TABLES,
     super::pictures::TABLES,
+    super::pool_changes::TABLES,
     super::pool_names::TABLES,
     super::restore::TABLES,
     super::pinned_authorities::TABLES,

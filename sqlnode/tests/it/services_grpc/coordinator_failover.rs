@@ -10,7 +10,7 @@ use rockpool_proto::meta::v1 as wire;
 use rockpool_sqlnode::database::uuid;
 use tokio::net::TcpListener;
 
-use super::support::{Cluster, Login, Node, PASSWORD, Stream, TestDevice};
+use super::support::{Cluster, DEADLINE, Login, Node, PASSWORD, Stream, TestDevice};
 
 /// Reconnects to a pool and claims the device's previous seat in the overlay, as a real device does.
 async fn reconnect(login: &Login, node: &Node, pool: &[u8], place: wire::Place) -> Stream {
@@ -238,4 +238,27 @@ async fn coordinator_heartbeat_does_not_conflict_with_pool_changes() {
     };
     assert_eq!(tries(false).await, 1);
     assert_eq!(tries(true).await, 4, "a heartbeat that also reads the pools conflicts");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changed_pool_is_marked_for_its_owner_until_that_has_read_it() {
+    let cluster = Cluster::new().await;
+    let (one, two) = (cluster.start(1).await, cluster.start(2).await);
+    let ann = one.sign_up("ann").await;
+    let (open, closed) = (one.create_pool(&ann, &[]).await, one.create_pool(&ann, &[]).await);
+    let _stream = ann.open_stream(&one, &open).await.unwrap();
+    let [open, closed] = [open, closed].map(|pool| PoolId(pool.try_into().unwrap()));
+    let sql = "SELECT node_id, pool_id FROM meta.pool_changes";
+    let marked = two.database.transaction(|tx| {
+        for pool in [open, closed] {
+            rockpool_metadata::meta::accounts::touch_pool(tx, pool)?;
+        }
+        tx.query(sql, &[])?.iter().map(|row| Ok((row.count(0)?, PoolId(row.uuid(1)?)))).collect::<Result<Vec<_>, _>>()
+    });
+    assert_eq!(marked.await.unwrap(), [(1, open)]);
+    let began = Instant::now();
+    while !two.database.transaction(|tx| tx.query(sql, &[])).await.unwrap().is_empty() {
+        assert!(began.elapsed() < DEADLINE, "the mark is still there");
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
