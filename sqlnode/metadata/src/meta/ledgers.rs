@@ -2,7 +2,7 @@
 //!
 //! Each transaction validates a cached ledger against the table, so the cache is only an optimization.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -17,20 +17,52 @@ use crate::database::{DbError, Tx, count, uuid};
 pub use crate::aliases::ledgers::*;
 
 /// Cache limits per node: the number of ledgers, and the total commits in them.
-const CACHED_LEDGERS_MAX: usize = 256;
+const CACHED_LEDGERS_MAX: usize = 8_192;
 const CACHED_COMMITS_MAX: u64 = 1_000_000;
 /// Size in bytes after which a page of commits is cut off.
 const COMMIT_PAGE_BYTES: usize = 512 * 1024;
 
-/// LRU cache of pool ledgers, with the most recently used at the back.
+/// LRU cache of pool ledgers.
 #[derive(Default)]
-pub struct LedgerCache(Mutex<VecDeque<(PoolId, Arc<Ledger>)>>);
+pub struct LedgerCache(Mutex<Cached>);
+
+#[derive(Default)]
+struct Cached {
+    /// Each ledger, with the number of its last use.
+    ledgers: HashMap<PoolId, (u64, Arc<Ledger>)>,
+    by_use: BTreeMap<u64, PoolId>,
+    uses: u64,
+    commits: u64,
+}
+
+impl Cached {
+    /// Stores a ledger as the most recently used, after evicting what is over the limits.
+    fn put(&mut self, pool: PoolId, ledger: Arc<Ledger>) {
+        self.remove(pool);
+        while (self.ledgers.len() >= CACHED_LEDGERS_MAX || self.commits > CACHED_COMMITS_MAX)
+            && let Some(oldest) = self.by_use.values().next().copied()
+        {
+            self.remove(oldest);
+        }
+        self.uses += 1;
+        self.commits += ledger.epoch().0;
+        self.by_use.insert(self.uses, pool);
+        self.ledgers.insert(pool, (self.uses, ledger));
+    }
+
+    fn remove(&mut self, pool: PoolId) {
+        if let Some((used, ledger)) = self.ledgers.remove(&pool) {
+            self.by_use.remove(&used);
+            self.commits -= ledger.epoch().0;
+        }
+    }
+}
 
 impl LedgerCache {
     /// Returns a pool's ledger as this transaction sees it. The transaction conflicts with any other that appends to
     /// the ledger.
     pub fn of(&self, tx: &mut Tx<'_>, pool: PoolId) -> Result<Arc<Ledger>, DbError> {
-        let cached = self.0.lock().iter().find(|(id, _)| *id == pool).map(|(_, ledger)| Arc::clone(ledger));
+        let cached = self.0.lock().ledgers.get(&pool).map(|(_, ledger)| Arc::clone(ledger));
         let mut ledger = match cached {
             Some(cached) if commit_at(tx, pool, cached.epoch())?.is_some_and(|last| cached.contains(&last)) => cached,
             _ => Arc::new(Ledger::new(pool)),
@@ -38,14 +70,7 @@ impl LedgerCache {
         while let Some(next) = commit_at(tx, pool, ledger.epoch().next())? {
             Arc::make_mut(&mut ledger).restore(&next).map_err(corrupt_commit_error)?;
         }
-        let mut cached = self.0.lock();
-        cached.retain(|(id, _)| *id != pool);
-        while cached.len() >= CACHED_LEDGERS_MAX
-            || cached.iter().map(|(_, it)| it.epoch().0).sum::<u64>() > CACHED_COMMITS_MAX
-        {
-            cached.pop_front();
-        }
-        cached.push_back((pool, Arc::clone(&ledger)));
+        self.0.lock().put(pool, Arc::clone(&ledger));
         Ok(ledger)
     }
 }
@@ -100,4 +125,20 @@ pub fn append(tx: &mut Tx<'_>, pool: PoolId, commit: &Commit, group_info: &[u8])
 pub fn group_info(tx: &mut Tx<'_>, pool: PoolId) -> Result<Bytes, DbError> {
     let row = tx.query_opt("SELECT group_info FROM meta.group_infos WHERE pool_id = $1", &[uuid(pool.as_bytes())])?;
     row.map_or(Ok(Bytes::new()), |row| row.bytes(0).map(Bytes::copy_from_slice))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn least_recently_used_ledger_is_evicted() {
+        let pool = |number: usize| PoolId((number as u128).to_be_bytes());
+        let mut cached = Cached::default();
+        for number in (0..CACHED_LEDGERS_MAX).chain([0, CACHED_LEDGERS_MAX]) {
+            cached.put(pool(number), Arc::new(Ledger::new(pool(number))));
+        }
+        assert_eq!([0, 1, 2].map(|number| cached.ledgers.contains_key(&pool(number))), [true, false, true]);
+        assert_eq!((cached.ledgers.len(), cached.by_use.len()), (CACHED_LEDGERS_MAX, CACHED_LEDGERS_MAX));
+    }
 }
