@@ -15,7 +15,8 @@ pub const JOINS_ADMITTED_MAX: usize = 512;
 pub const JOIN_WAIT_MAX: Duration = Duration::from_secs(2);
 
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(4);
+/// The longest delay. After the longest spread, a device can be refused twice before its seat is given up.
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 /// The time between the retries of two refused joins.
 const RETRY_SPACING: Duration = Duration::from_millis(1);
 
@@ -78,7 +79,7 @@ mod tests {
             assert_eq!(limiter.admit(Time(0)), Ok(()));
         }
         let delays: Vec<u128> = (0..5_000).map(|_| limiter.admit(Time(0)).unwrap_err().as_millis()).collect();
-        assert_eq!([delays[0], delays[1], delays[1_000], delays[4_999]], [250, 251, 1_250, 4_000]);
+        assert_eq!([delays[0], delays[1], delays[1_000], delays[4_999]], [250, 251, 1_250, 2_000]);
         assert_eq!(limiter.admit(Time(60_000_000)), Err(RETRY_DELAY_MIN), "earlier refusals no longer count");
         limiter.finish();
         assert_eq!(limiter.admit(Time(60_000_000)), Ok(()));

@@ -22,12 +22,14 @@ use super::host::HostMessage;
 use super::node_service::malformed_id_status;
 use super::nodes::require_node;
 use super::peers::{Batch, Peer};
-use super::streams::Command;
+use super::streams::{Command, Streams};
 use crate::log_targets;
 use crate::meta::convert::id;
 use crate::meta::leases;
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// The parts in which the redirects of one round are sent.
+const REDIRECT_SLICES: u32 = 16;
 /// The most keepalives in one call, at up to 49 bytes each. A message is decoded before its caller is checked, so it
 /// may be no larger than a client's.
 const KEEPALIVES_PER_CALL_MAX: usize = CLIENT_RPC_BYTES_MAX / 64;
@@ -61,7 +63,7 @@ impl Coordinators {
         let moves = self.shared.balancer.lock().plan(self.now().time, load);
         for (target, count) in moves {
             if let Some((_, address)) = candidates.iter().find(|(node, _)| *node == target) {
-                self.shared.streams.redirect(count, address);
+                tokio::spawn(redirect_gradually(Arc::clone(&self.shared.streams), count, address.clone()));
             }
         }
         let mut peers = self.shared.peers.all();
@@ -128,6 +130,15 @@ impl Coordinators {
                 coordinator.mailbox.send(HostMessage::Keepalive { device, presence_epoch }).await.ok();
             }
         }
+    }
+}
+
+/// Spreads a round's redirects over its time, so that they do not overload the other node at once.
+async fn redirect_gradually(streams: Arc<Streams>, count: usize, address: String) {
+    let slice = count.div_ceil(REDIRECT_SLICES as usize).max(1);
+    for sent in (0..count).step_by(slice) {
+        streams.redirect(slice.min(count - sent), &address);
+        sleep(KEEPALIVE_INTERVAL / REDIRECT_SLICES).await;
     }
 }
 
