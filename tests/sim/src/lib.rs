@@ -36,6 +36,7 @@ mod client;
 mod differential;
 mod disk;
 mod downloads;
+pub mod fleet;
 pub mod history;
 mod host;
 mod inbox;

@@ -46,6 +46,10 @@ struct Cli {
     /// Measure file transfers instead: a long fast link, several seeders, many receivers, relays
     #[arg(long, conflicts_with_all = ["seeds", "minutes", "mutant", "kind", "live"])]
     transfers: bool,
+    /// Run this many devices on 3 to 15 nodes instead: a node dies, and a new one takes its place
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(6_000..=1_000_000))]
+    #[arg(conflicts_with_all = ["seeds", "minutes", "mutant", "kind", "live", "transfers"])]
+    devices: Option<u32>,
 }
 
 fn main() -> ExitCode {
@@ -56,6 +60,13 @@ fn main() -> ExitCode {
     }
     if cli.transfers {
         let Err(failure) = rockpool_sim::swarm::report(cli.seed.unwrap_or(1)) else { return ExitCode::SUCCESS };
+        say!("FAILED: {failure}");
+        return ExitCode::FAILURE;
+    }
+    if let Some(devices) = cli.devices {
+        let Err(failure) = rockpool_sim::fleet::report(cli.seed.unwrap_or(1), devices as usize) else {
+            return ExitCode::SUCCESS;
+        };
         say!("FAILED: {failure}");
         return ExitCode::FAILURE;
     }
