@@ -62,7 +62,10 @@ impl Coordinators {
         let candidates = if load.devices > DIFFERENCE_TOLERATED { self.nodes().other_members() } else { Vec::new() };
         let moves = self.shared.balancer.lock().plan(self.now().time, load);
         for (target, count) in moves {
-            if let Some((_, address)) = candidates.iter().find(|(node, _)| *node == target) {
+            // A device that can't reach the node that it was sent to declines all further redirects.
+            if self.shared.peers.get(target).answers()
+                && let Some((_, address)) = candidates.iter().find(|(node, _)| *node == target)
+            {
                 tokio::spawn(redirect_gradually(Arc::clone(&self.shared.streams), count, address.clone()));
             }
         }
