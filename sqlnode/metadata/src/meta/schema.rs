@@ -434,6 +434,7 @@ const ADDITIONAL_TABLES: &[&[&str]] = &[
     super::pinned_authorities::TABLES,
     super::audit::AUDIT_TABLES,
     super::mailbox::TABLES,
+    super::mailbox_usage::TABLES,
     super::push_subscriptions::TABLES,
 ];
 
