@@ -11,8 +11,7 @@ use std::time::Duration;
 use rockpool_base::Time;
 use rockpool_proto::NodeId;
 
-/// Two nodes are balanced if they differ by at most this many devices, or by the mean divided by
-/// [`TOLERANCE_DIVISOR`].
+/// Two nodes are balanced if they differ by at most this many devices, or by a tenth of the mean.
 pub const DIFFERENCE_TOLERATED: usize = 32;
 const TOLERANCE_DIVISOR: usize = 10;
 /// A round moves a node's excess over the mean divided by this.

@@ -78,6 +78,14 @@ impl<U, D> SignallingStream<U, D> {
         }
     }
 
+    /// Ends the stream so that the device reconnects to another node, because this one is cut off from the cluster. It
+    /// would otherwise go on answering pings until the device's seat is given up.
+    pub fn send_elsewhere(&mut self) {
+        if matches!(self.phase, Phase::Relaying { .. }) {
+            self.close(MOVED);
+        }
+    }
+
     /// Records the seat that a message of the coordinator gives the device.
     pub fn record_seat(&mut self, seat: SeatClaim) {
         if let Some(request) = &mut self.route.request {

@@ -28,6 +28,8 @@ use crate::meta::convert::id;
 use crate::meta::leases;
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long the database may take to answer, an election included, before this node counts as the one that is cut off.
+const ISOLATION_TIMEOUT: Duration = Duration::from_secs(3);
 /// The parts in which the redirects of one round are sent.
 const REDIRECT_SLICES: u32 = 16;
 /// The most keepalives in one call, at up to 49 bytes each. A message is decoded before its caller is checked, so it
@@ -116,7 +118,12 @@ impl Coordinators {
     /// Tells the streams that a node which does not answer has failed, if its heartbeat has stopped too. A node that is
     /// only slow keeps its routes, since opening them all again would add to its load.
     async fn end_routes_if_failed(&self, node: NodeId, peer: &Peer) {
-        let Ok(heartbeat) = self.database().transaction(|tx| leases::latest_heartbeat(tx, node)).await else { return };
+        let read = self.database().transaction(|tx| leases::latest_heartbeat(tx, node));
+        let heartbeat = match timeout(ISOLATION_TIMEOUT, read).await {
+            Ok(Ok(heartbeat)) => heartbeat,
+            Ok(Err(_)) => return,
+            Err(_) => return self.shared.streams.send_to_all(&Command::Isolated(node)),
+        };
         let now = self.now().time;
         if heartbeat
             .is_none_or(|heartbeat| self.shared.heartbeats.lock().is_gone(now, heartbeat, ConnectFailure::Silent))

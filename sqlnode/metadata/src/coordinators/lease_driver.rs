@@ -10,6 +10,7 @@ use tokio::time::{sleep_until, timeout};
 
 use super::Coordinators;
 use super::host::HostMessage;
+use super::streams::Command;
 use crate::database::DbError;
 use crate::log_targets;
 use crate::meta::{leases, pool_changes};
@@ -89,6 +90,7 @@ impl Coordinators {
             }
             Err(_) => {
                 tracing::warn!(target: log_targets::LEASES, "the heartbeat of this node's coordinators timed out");
+                self.shared.streams.send_to_all(&Command::Isolated(self.shared.me.node));
                 return self.drive_leases(Input::Beaten(None));
             }
         };

@@ -167,6 +167,11 @@ impl StreamDriver {
                 self.feed(Input::FromCoordinator(convert::coordinator_message(message)));
             }
             Event::Command(Command::Redirect(address)) => self.machine.redirect(convert::redirect(&address)),
+            Event::Command(Command::Isolated(node)) => {
+                if self.target.as_ref().is_none_or(|target| target.node == node) {
+                    self.machine.send_elsewhere();
+                }
+            }
             Event::Command(Command::OwnerFailed(node)) => {
                 if self.target.as_ref().is_some_and(|target| target.node == node) {
                     self.feed(Input::RouteBroken);

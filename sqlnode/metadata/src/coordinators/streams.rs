@@ -12,6 +12,8 @@ use tokio::sync::Notify;
 pub(super) enum Command {
     /// That node's heartbeat has stopped, so a route to it is lost although it may look open.
     OwnerFailed(NodeId),
+    /// This node reaches neither the coordinators on that node nor the database, so it cannot resume their streams.
+    Isolated(NodeId),
     /// The device is to reconnect at this address.
     Redirect(Arc<str>),
 }

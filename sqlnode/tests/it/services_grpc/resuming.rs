@@ -128,3 +128,16 @@ async fn devices_are_given_different_nodes_to_fail_over_to() {
     let lists = Vec::from_iter(lists);
     assert!(lists.len() == 2 && lists[0][0] == lists[1][0], "{lists:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_without_a_majority_sends_its_devices_elsewhere() {
+    let cluster = Cluster::with_members(2).await;
+    let node = cluster.start(1).await;
+    let ann = node.sign_up("ann").await;
+    let pool = node.create_pool(&ann, &[]).await;
+    let mut stream = ann.open_stream(&node, &pool).await.unwrap();
+    stream.accept_features().await;
+    cluster.store.partition(2);
+    assert_eq!(stream.until_ended().await, wire::ended::Reason::Moved);
+    cluster.store.heal_partition().await;
+}

@@ -125,3 +125,18 @@ fn pacing_is_sent_when_it_changes_and_only_to_devices_that_know_it() {
     assert_eq!([10, 600, 700, 10].map(|devices| sent(&mut stream, devices)), [0, 1, 0, 1]);
     assert_eq!(sent(&mut Harness::relaying(), 600), 0);
 }
+
+#[test]
+fn stream_that_is_sent_to_another_node_keeps_its_presence() {
+    for mut stream in [Harness::resumable(), Harness::resuming()] {
+        stream.stream.send_elsewhere();
+        assert_eq!(stream.drain(), [MOVE]);
+    }
+    let mut stream = Harness::resumable();
+    stream.stream.redirect("redirect");
+    assert_eq!(stream.drain(), [Output::Deliver("redirect"), MOVE]);
+    let mut stream = Harness::attaching();
+    stream.stream.send_elsewhere();
+    stream.stream.redirect("redirect");
+    assert_eq!(stream.drain(), []);
+}
