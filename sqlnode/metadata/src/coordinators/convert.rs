@@ -9,7 +9,7 @@ use rockpool_directory::signalling::{CoordinatorMessage, DeviceMessage, OpenRequ
 use rockpool_overlay::Address;
 use rockpool_proto::limits::SIGNAL_BYTES_MAX;
 use rockpool_proto::meta::v1::{self as wire, from_cluster::Kind, to_cluster};
-use rockpool_proto::{AccountId, LeaseEpoch, PoolId};
+use rockpool_proto::{AccountId, DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
 use tonic::Status;
 
 use crate::database::{Refusal, RefusalKind};
@@ -22,6 +22,9 @@ use crate::meta::validate;
 /// The protocol features added since the first release. A device is told only those that both its node and the
 /// coordinator's node support.
 const SUPPORTED_FEATURES: u64 = wire::Feature::AnswersUnknown as u64;
+
+/// The protocol features that depend only on the device's own node.
+const NODE_FEATURES: u64 = wire::Feature::Resumes as u64 | wire::Feature::Redirects as u64;
 
 /// A member's protobuf description, built once and shared by all recipients.
 pub(super) type MemberInfo = Arc<wire::Member>;
@@ -80,6 +83,21 @@ pub(super) fn message_to_wire(pool: PoolId, message: Message<MemberInfo>) -> wir
     wire::FromCluster { kind: Some(kind) }
 }
 
+/// Adds devices without a seat to a message's whole roster, if it has one.
+pub(super) fn list_awaited(message: &mut wire::FromCluster, awaited: impl Iterator<Item = (DeviceId, PresenceEpoch)>) {
+    if let Some(
+        Kind::Welcome(wire::Welcome { roster: Some(roster), .. })
+        | Kind::Roster(wire::RosterEvent { whole: Some(roster), .. }),
+    ) = &mut message.kind
+    {
+        roster.nodes.extend(awaited.map(|(device, epoch)| wire::RosterNode {
+            device_id: id(device.as_bytes()),
+            presence_epoch: epoch.0,
+            ..Default::default()
+        }));
+    }
+}
+
 /// Builds the final message of a stream that this node ends itself.
 pub(super) fn stream_ended_message(reason: EndReason) -> wire::FromCluster {
     // The pool id is a placeholder, since an `Ended` message contains none.
@@ -120,7 +138,7 @@ pub(super) fn complete_welcome(
 ) -> wire::FromCluster {
     if let Some(Kind::Welcome(welcome)) = &mut message.kind {
         welcome.absence = report.map(absence_to_wire);
-        welcome.features &= SUPPORTED_FEATURES;
+        welcome.features = (welcome.features & SUPPORTED_FEATURES) | NODE_FEATURES;
         welcome.ice_servers = ice_servers;
     }
     message
@@ -157,6 +175,35 @@ pub(super) fn new_ice_servers(servers: Vec<wire::IceServer>) -> wire::FromCluste
     wire::FromCluster { kind: Some(Kind::IceServers(wire::IceServers { servers })) }
 }
 
+pub(super) fn pong(nonce: u64) -> wire::FromCluster {
+    wire::FromCluster { kind: Some(Kind::Pong(wire::Pong { nonce })) }
+}
+
+pub(super) fn pacing(reconnect_spread: Duration) -> wire::FromCluster {
+    let reconnect_spread_ms = u32::try_from(reconnect_spread.as_millis()).unwrap_or(u32::MAX);
+    wire::FromCluster { kind: Some(Kind::Pacing(wire::Pacing { reconnect_spread_ms })) }
+}
+
+pub(super) fn redirect(address: &str) -> wire::FromCluster {
+    wire::FromCluster { kind: Some(Kind::Redirect(wire::Redirect { address: address.to_owned() })) }
+}
+
+/// Returns the seat that a coordinator's message gives a device, if any.
+pub(super) fn seat_in(message: &wire::FromCluster, device: DeviceId) -> Option<SeatClaim> {
+    let (whole, joined, moved) = match &message.kind {
+        Some(Kind::Welcome(welcome)) => (welcome.roster.as_ref(), None, &[][..]),
+        Some(Kind::Roster(event)) => (event.whole.as_ref(), event.joined.as_ref(), &event.moved[..]),
+        _ => return None,
+    };
+    let mut nodes = whole.into_iter().flat_map(|roster| &roster.nodes).chain(joined).chain(moved);
+    seat_claim_from_wire(nodes.find(|node| node.device_id == device.0[..])?.place.as_ref())
+}
+
+/// Returns whether a coordinator's message only says that the device must attach again.
+pub(super) fn is_moved(message: &wire::FromCluster) -> bool {
+    matches!(&message.kind, Some(Kind::Ended(ended)) if ended.reason() == wire::ended::Reason::Moved)
+}
+
 /// Builds the reply to a message of a kind that this release does not know.
 pub(super) fn unsupported_message_reply(position: u64) -> wire::FromCluster {
     wire::FromCluster { kind: Some(Kind::Unsupported(wire::Unsupported { position })) }
@@ -191,7 +238,8 @@ pub(super) fn device_message(message: wire::ToCluster) -> DeviceMessage<wire::To
         Some(to_cluster::Kind::Signal(signal)) => {
             DeviceMessage::Signal { payload_bytes: signal.payload.len(), message }
         }
-        None => DeviceMessage::Unknown,
+        // The driver passes an `Accept` to the state machine by a method of its own.
+        Some(to_cluster::Kind::Accept(_)) | None => DeviceMessage::Unknown,
     }
 }
 

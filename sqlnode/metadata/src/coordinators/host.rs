@@ -25,11 +25,19 @@ const MAILBOX_CAPACITY: usize = 1_024;
 /// A message to a coordinator's task.
 pub(super) enum HostMessage {
     /// A device's stream has arrived.
-    Attach(DeviceArrival),
+    Attach(Box<DeviceArrival>),
     /// Any other input for the state machine.
-    Input(Input),
+    Input(Box<Input>),
+    /// A device has pinged the node that accepted its stream.
+    Keepalive { device: DeviceId, presence_epoch: PresenceEpoch },
     /// Disconnect all devices and stop the coordinator.
     Close,
+}
+
+impl From<Input> for HostMessage {
+    fn from(input: Input) -> Self {
+        HostMessage::Input(Box::new(input))
+    }
 }
 
 /// A request to attach a device's stream to a coordinator.
@@ -47,14 +55,14 @@ pub(super) struct DeviceArrival {
 pub(super) struct Attachment {
     connection: ConnectionId,
     mailbox: mpsc::Sender<HostMessage>,
-    inbox: mpsc::Receiver<FromCluster>,
+    inbox: mpsc::Receiver<Box<FromCluster>>,
     left: bool,
 }
 
 impl Attachment {
     /// Sends the coordinator an input from this device. Returns false if the coordinator has stopped.
     pub(super) async fn send(&self, input: impl FnOnce(ConnectionId) -> Input) -> bool {
-        self.mailbox.send(HostMessage::Input(input(self.connection))).await.is_ok()
+        self.mailbox.send(HostMessage::from(input(self.connection))).await.is_ok()
     }
 
     /// Tells the coordinator that the device closed its stream deliberately.
@@ -65,7 +73,7 @@ impl Attachment {
 
     /// Receives the next message for the device, or `None` once the coordinator has dropped it.
     pub(super) async fn next(&mut self) -> Option<FromCluster> {
-        self.inbox.recv().await
+        self.inbox.recv().await.map(|message| *message)
     }
 }
 
@@ -74,7 +82,7 @@ impl Drop for Attachment {
         if self.left {
             return;
         }
-        let mail = HostMessage::Input(Input::Detach { connection: self.connection, ending: DisconnectKind::Broken });
+        let mail = HostMessage::from(Input::Detach { connection: self.connection, ending: DisconnectKind::Broken });
         if let Err(mpsc::error::TrySendError::Full(mail)) = self.mailbox.try_send(mail) {
             let mailbox = self.mailbox.clone();
             // The mailbox is full, so send the `Detach` input from a task. Without a runtime, the coordinator's task is
@@ -105,7 +113,7 @@ struct Host {
     pool: PoolId,
     lease_epoch: LeaseEpoch,
     coordinator: Coordinator,
-    outboxes: HashMap<ConnectionId, mpsc::Sender<FromCluster>>,
+    outboxes: HashMap<ConnectionId, mpsc::Sender<Box<FromCluster>>>,
     last_connection: u64,
 }
 
@@ -115,8 +123,13 @@ impl Host {
             let due = self.coordinator.poll_timeout().map(|due| self.coordinators.to_instant(due));
             let over = tokio::select! {
                 received = mail.recv() => match received {
-                    Some(HostMessage::Attach(arrival)) => self.attach_device(&mailbox, arrival),
-                    Some(HostMessage::Input(input)) => self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, input)),
+                    Some(HostMessage::Attach(arrival)) => self.attach_device(&mailbox, *arrival),
+                    Some(HostMessage::Input(input)) => {
+                        self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, *input))
+                    }
+                    Some(HostMessage::Keepalive { device, presence_epoch }) => {
+                        self.drive_coordinator(|coordinator, now| coordinator.handle_keepalive(now, device, presence_epoch))
+                    }
                     Some(HostMessage::Close) | None => {
                         self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, Input::Close));
                         break false;
@@ -142,16 +155,14 @@ impl Host {
         let connection = ConnectionId(self.last_connection);
         let (outbox, inbox) = outbox::channel();
         self.outboxes.insert(connection, outbox);
-        let over = self.drive_coordinator(|coordinator, now| {
-            coordinator.handle_input(
-                now,
-                match update {
-                    PoolUpdate::All(facts) => Input::Facts(facts),
-                    PoolUpdate::Presence(fact) => Input::Presence { device: identity.device, fact },
-                },
-            );
-            coordinator.handle_input(now, Input::Attach { connection, identity, presence_epoch, claim, weak });
-        });
+        let update = match update {
+            PoolUpdate::All(facts) => Input::Facts(facts),
+            PoolUpdate::Presence(fact) => Input::Presence { device: identity.device, fact },
+        };
+        let mut over = false;
+        for input in [update, Input::Attach { connection, identity, presence_epoch, claim, weak }] {
+            over |= self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, input));
+        }
         // If the requester has gone, dropping the attachment detaches the device again.
         drop(reply.send(Attachment { connection, mailbox, inbox, left: false }));
         over
@@ -166,12 +177,13 @@ impl Host {
         while let Some(output) = self.coordinator.poll_output() {
             match output {
                 Output::Send { connections, message } => {
-                    let message = convert::message_to_wire(self.pool, message);
+                    let mut message = convert::message_to_wire(self.pool, message);
+                    convert::list_awaited(&mut message, self.coordinator.awaited());
                     for connection in connections {
                         let taken = self
                             .outboxes
                             .get(&connection)
-                            .is_none_or(|outbox| outbox::try_enqueue(outbox, message.clone(), std::convert::identity));
+                            .is_none_or(|outbox| outbox::try_enqueue(outbox, message.clone(), Box::new));
                         if !taken {
                             self.outboxes.remove(&connection);
                             self.coordinator

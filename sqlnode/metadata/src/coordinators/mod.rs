@@ -8,8 +8,9 @@
 //!
 //! The state machines are in `rockpool-directory`, and this module drives them: `host` runs one coordinator,
 //! `signalling` one device's stream, and `lease_driver` this node's leases. `node_service` accepts the streams that
-//! other nodes relay, and `pool_state` reads a coordinator's input from the tables. The tables in `meta` record who
-//! owns each coordinator and who is present.
+//! other nodes relay, and `pool_state` reads a coordinator's input from the tables. `keepalives` passes on the pings
+//! that a node answers itself, for which `peers` has the state of each owner and `streams` reaches each stream. The
+//! tables in `meta` record who owns each coordinator and who is present.
 //!
 //! A service's committed change reaches a live stream in two ways: immediately but best-effort, by
 //! [`Coordinators::evict_withdrawn`] and [`Coordinators::refresh`]; and reliably by the pool's change number, which the
@@ -17,13 +18,17 @@
 
 mod convert;
 mod host;
+mod join_gate;
+mod keepalives;
 mod lease_driver;
 mod node_service;
 pub mod nodes;
 mod outbox;
+mod peers;
 mod pool_state;
 mod route;
 mod signalling;
+mod streams;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,7 +36,9 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use rockpool_base::{Now, Time};
+use rockpool_directory::balance::Balancer;
 pub use rockpool_directory::coordinator::EndReason;
+use rockpool_directory::coordinator::PresenceRecord;
 use rockpool_directory::ownership::{
     self, Heartbeat, HeartbeatMonitor, Incarnation, LeaseManager, LeaseOutcome, Owner,
 };
@@ -39,7 +46,7 @@ use rockpool_directory::signalling::AttachRequest;
 use rockpool_proto::cluster::v1::rooms_client::RoomsClient;
 use rockpool_proto::cluster::v1::{EvictRequest, RefreshRequest};
 use rockpool_proto::limits::NODE_MESSAGE_BYTES_MAX;
-use rockpool_proto::{DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
+use rockpool_proto::{ChangeNumber, DeviceId, LeaseEpoch, PoolId, PresenceEpoch};
 use tokio::sync::{Notify, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
@@ -54,8 +61,12 @@ use crate::meta::presence::EndedPresence;
 use crate::rate_limits::RateLimits;
 use convert::Input;
 use host::{Attachment, DeviceArrival, HostMessage};
+use join_gate::JoinGate;
 pub use nodes::Nodes;
+use peers::Peers;
+use pool_state::{JoinHints, PoolUpdate};
 use route::Route;
+use streams::Streams;
 
 #[doc(hidden)]
 pub use crate::aliases::coordinators::*;
@@ -88,6 +99,10 @@ struct Shared {
     claiming: Vec<tokio::sync::Mutex<()>>,
     /// Tracks the heartbeats of other owners, to detect failures.
     heartbeats: Mutex<HeartbeatMonitor>,
+    balancer: Mutex<Balancer>,
+    joins: JoinGate,
+    peers: Peers,
+    streams: Arc<Streams>,
     lease_manager: Mutex<LeaseManager>,
     /// Notified when the lease state machine has had an input, so that its timer is reset.
     lease_changed: Notify,
@@ -118,12 +133,17 @@ impl Coordinators {
                 hosted: Mutex::default(),
                 claiming: (0..CLAIM_LOCK_STRIPES).map(|_| tokio::sync::Mutex::default()).collect(),
                 heartbeats: Mutex::default(),
+                balancer: Mutex::default(),
+                joins: JoinGate::default(),
+                peers: Peers::default(),
+                streams: Arc::default(),
                 lease_manager: Mutex::default(),
                 lease_changed: Notify::new(),
                 stopping: CancellationToken::new(),
             }),
         };
         lease_driver::spawn_lease_timer(&coordinators);
+        coordinators.spawn_keepalive_timer();
         coordinators
     }
 
@@ -256,7 +276,7 @@ impl Coordinators {
     ) {
         if let Some(coordinator) = self.hosted_coordinator(pool) {
             let input = Input::Evict { device, presence_epoch_max, reason };
-            coordinator.mailbox.send(HostMessage::Input(input)).await.ok();
+            coordinator.mailbox.send(HostMessage::from(input)).await.ok();
         }
     }
 
@@ -267,7 +287,7 @@ impl Coordinators {
                 // Record a pool's change number as delivered only after the send to the coordinator, which may be
                 // cancelled while the mailbox is full.
                 let change_number = facts.change_number;
-                if coordinator.mailbox.send(HostMessage::Input(Input::Facts(facts))).await.is_ok() {
+                if coordinator.mailbox.send(HostMessage::from(Input::Facts(facts))).await.is_ok() {
                     let lease_epoch = coordinator.lease_epoch;
                     self.drive_leases(ownership::Input::Told { pool, lease_epoch, change_number });
                 }
@@ -282,19 +302,33 @@ impl Coordinators {
     }
 
     /// Opens a route to a pool's coordinator, finding its owner or becoming it.
-    async fn open_route(&self, request: &AttachRequest) -> Result<Route, DbError> {
+    async fn open_route(&self, request: &AttachRequest, hints: JoinHints) -> Result<Route, DbError> {
+        let JoinHints { change_number, owner } = hints;
+        // An owner that is known to answer is asked without a look at its heartbeat.
+        if let Some(node) = owner.filter(|node| *node != self.shared.me.node && self.shared.peers.get(*node).answers())
+            && let Ok(route) = Route::open_remote(self, node, request, change_number).await
+        {
+            return Ok(route);
+        }
         let mut stopped = None;
         loop {
             let heartbeat = match self.find_owner(request.pool, stopped.take()).await? {
-                Location::Here(coordinator) => match self.attach_to_hosted(&coordinator, request).await? {
+                Location::Here(coordinator) => match self.attach_to_hosted(&coordinator, request, change_number).await?
+                {
                     Some(attachment) => return Ok(Route::Here(attachment)),
                     None => continue,
                 },
                 Location::There(heartbeat) => heartbeat,
             };
+            // Thousands of streams may look for a failed owner. Only the first ones wait for its answer.
+            let peer = self.shared.peers.get(heartbeat.owner.node);
+            if *peer.stalled_at.lock() == Some(heartbeat) {
+                stopped = Some(heartbeat);
+                continue;
+            }
             // Start watching the heartbeat now, so that it has time to advance while the owner is contacted.
             self.shared.heartbeats.lock().see(self.now().time, heartbeat);
-            let failure = match Route::open_remote(self, heartbeat.owner.node, request).await {
+            let failure = match Route::open_remote(self, heartbeat.owner.node, request, change_number).await {
                 Ok(route) => return Ok(route),
                 Err(failure) => failure,
             };
@@ -303,6 +337,7 @@ impl Coordinators {
                     target: log_targets::COORDINATORS, node = %heartbeat.owner.node, pool = %request.pool, ?failure,
                     "taking over a pool's coordinator"
                 );
+                *peer.stalled_at.lock() = Some(heartbeat);
                 stopped = Some(heartbeat);
             } else {
                 tokio::time::sleep(OWNER_RETRY_DELAY).await;
@@ -314,10 +349,10 @@ impl Coordinators {
     async fn attach_locally_or_claim(
         &self,
         request: &AttachRequest,
-        stopped: Option<Heartbeat>,
+        change_number: Option<ChangeNumber>,
     ) -> Result<Option<Attachment>, DbError> {
-        match self.find_owner(request.pool, stopped).await? {
-            Location::Here(coordinator) => self.attach_to_hosted(&coordinator, request).await,
+        match self.find_owner(request.pool, None).await? {
+            Location::Here(coordinator) => self.attach_to_hosted(&coordinator, request, change_number).await,
             Location::There(_) => Ok(None),
         }
     }
@@ -326,22 +361,22 @@ impl Coordinators {
         if self.stopping().is_cancelled() {
             return Err(DbError::Stopping);
         }
+        // The lease of a hosted coordinator is not read again. If it was lost, the next heartbeat closes the coordinator.
+        if let Some(coordinator) = self.hosted_coordinator(pool) {
+            return Ok(Location::Here(coordinator));
+        }
         let lock = usize::from(pool.as_bytes()[0]) % CLAIM_LOCK_STRIPES;
         let _claiming = self.shared.claiming[lock].lock().await;
-        let coordinator = self.hosted_coordinator(pool);
+        if let Some(coordinator) = self.hosted_coordinator(pool) {
+            return Ok(Location::Here(coordinator));
+        }
         let me = self.shared.me;
-        let hosted = coordinator.as_ref().map(|coordinator| coordinator.lease_epoch);
-        let holder = self.database().transaction(|tx| leases::claim(tx, me, pool, hosted, stopped)).await?;
-        match (holder, coordinator) {
-            (LeaseOutcome::There(heartbeat), _) => Ok(Location::There(heartbeat)),
-            (LeaseOutcome::Here, Some(coordinator)) => Ok(Location::Here(coordinator)),
-            (LeaseOutcome::Here, None) => {
+        match self.database().transaction(|tx| leases::claim(tx, me, pool, None, stopped)).await? {
+            LeaseOutcome::There(heartbeat) => Ok(Location::There(heartbeat)),
+            LeaseOutcome::Here => {
                 Err(DbError::Fatal("a lease is held for a coordinator that is not hosted here".into()))
             }
-            (LeaseOutcome::Taken { lease_epoch, succeeds }, older) => {
-                if let Some(older) = older {
-                    older.mailbox.send(HostMessage::Close).await.ok();
-                }
+            LeaseOutcome::Taken { lease_epoch, succeeds } => {
                 tracing::info!(
                     target: log_targets::COORDINATORS, %pool, %lease_epoch, succeeds,
                     "this node now hosts the pool's coordinator"
@@ -355,18 +390,24 @@ impl Coordinators {
         }
     }
 
-    /// Attaches a device to a local coordinator, or returns `None` if that is shutting down.
+    /// Attaches a device to a local coordinator, or returns `None` if that is shutting down. `seen` is the pool's change
+    /// number when the presence was opened.
     async fn attach_to_hosted(
         &self,
         coordinator: &HostedCoordinator,
         request: &AttachRequest,
+        seen: Option<ChangeNumber>,
     ) -> Result<Option<Attachment>, DbError> {
         // The pool's state up to the last delivered change number is already in the coordinator's mailbox, ahead of
         // this device's arrival.
         let delivered = self.shared.lease_manager.lock().delivered_change(request.pool);
         let device = request.identity.device;
-        let read = self.database().transaction(|tx| pool_state::read_pool_update(tx, request.pool, device, delivered));
-        let (change_number, update) = read.await?;
+        let (change_number, update) = if seen.is_some_and(|seen| seen <= delivered) {
+            // Whatever ends this presence raises the change number, so the coordinator learns of it in any case.
+            (delivered, PoolUpdate::Presence(PresenceRecord { epoch: request.presence_epoch, here: true }))
+        } else {
+            self.database().transaction(|tx| pool_state::read_pool_update(tx, request.pool, device, delivered)).await?
+        };
         let (reply, attached) = oneshot::channel();
         let arrival = DeviceArrival {
             identity: request.identity,
@@ -376,7 +417,7 @@ impl Coordinators {
             update,
             reply,
         };
-        if coordinator.mailbox.send(HostMessage::Attach(arrival)).await.is_err() {
+        if coordinator.mailbox.send(HostMessage::Attach(Box::new(arrival))).await.is_err() {
             return Ok(None);
         }
         self.drive_leases(ownership::Input::Told {

@@ -10,14 +10,14 @@ use rockpool_proto::cluster::v1::rooms_server::{Rooms as RoomsService, RoomsServ
 use rockpool_proto::cluster::v1::{EvictReply, EvictRequest, RefreshReply, RefreshRequest, RoomUp, room_up};
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::meta::v1::FromCluster;
-use rockpool_proto::{AccountId, DeviceId, IdError, PoolId, PresenceEpoch};
+use rockpool_proto::{AccountId, ChangeNumber, DeviceId, IdError, PoolId, PresenceEpoch};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::host::Attachment;
 use super::nodes::require_node;
+use super::outbox::Unboxed;
 use super::route::Route;
 use super::{Coordinators, convert};
 
@@ -35,7 +35,7 @@ impl Coordinators {
     }
 }
 
-fn malformed_id_status(error: IdError) -> Status {
+pub(super) fn malformed_id_status(error: IdError) -> Status {
     Status::invalid_argument(format!("A node sent {error}."))
 }
 
@@ -63,14 +63,15 @@ impl RoomsService for Coordinators {
             claim: convert::seat_claim_from_wire(open.last_place.as_ref()),
             weak: open.weak,
         };
-        let Some(attachment) = self.attach_locally_or_claim(&attach_request, None).await? else {
+        let change_number = (open.change_number > 0).then_some(ChangeNumber(open.change_number));
+        let Some(attachment) = self.attach_locally_or_claim(&attach_request, change_number).await? else {
             return Err(Status::failed_precondition(
                 "This node does not host that pool's coordinator. Look its owner up again.",
             ));
         };
         let (down, stream) = mpsc::channel(DOWNSTREAM_QUEUE_MAX);
-        tokio::spawn(relay(attachment, up, down));
-        Ok(Response::new(Box::pin(ReceiverStream::new(stream))))
+        tokio::spawn(relay(attachment, Box::new(up), down));
+        Ok(Response::new(Box::pin(Unboxed(stream))))
     }
 
     async fn evict(&self, request: Request<EvictRequest>) -> Result<Response<EvictReply>, Status> {
@@ -92,7 +93,11 @@ impl RoomsService for Coordinators {
 }
 
 /// Relays messages between a local coordinator and the node that accepted the device's stream.
-async fn relay(attachment: Attachment, mut up: Streaming<RoomUp>, down: mpsc::Sender<Result<FromCluster, Status>>) {
+async fn relay(
+    attachment: Attachment,
+    mut up: Box<Streaming<RoomUp>>,
+    down: mpsc::Sender<Box<Result<FromCluster, Status>>>,
+) {
     let mut route = Route::Here(attachment);
     loop {
         tokio::select! {
@@ -102,13 +107,13 @@ async fn relay(attachment: Attachment, mut up: Streaming<RoomUp>, down: mpsc::Se
                         return;
                     }
                 }
-                Some(room_up::Kind::Leave(_)) => return route.leave().await,
+                Some(room_up::Kind::Leave(_)) => return Box::pin(route.leave()).await,
                 // The stream broke, or the message is one that no node sends here.
                 Some(room_up::Kind::Open(_)) | None => return,
             },
             message = route.next() => match message {
                 Some(message) => {
-                    if down.send(Ok(message)).await.is_err() {
+                    if down.send(Box::new(Ok(message))).await.is_err() {
                         return;
                     }
                 }

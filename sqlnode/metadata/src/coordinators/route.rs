@@ -6,15 +6,15 @@ use rockpool_directory::ownership::ConnectFailure;
 use rockpool_directory::signalling::AttachRequest;
 use rockpool_proto::cluster::v1::{RoomLeave, RoomOpen, RoomUp, room_up};
 use rockpool_proto::meta::v1::{FromCluster, ToCluster, to_cluster};
-use rockpool_proto::{DeviceId, NodeId};
+use rockpool_proto::{ChangeNumber, DeviceId, NodeId};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
 use super::Coordinators;
 use super::convert::{self, Input};
 use super::host::Attachment;
+use super::outbox::Unboxed;
 use crate::log_targets;
 use crate::meta::convert::id;
 
@@ -29,8 +29,9 @@ pub(super) enum Route {
     Here(Attachment),
     /// The coordinator is on another node.
     There {
+        node: NodeId,
         /// Messages to the coordinator's node. Dropping this without a `leave` counts as a broken connection.
-        up: mpsc::Sender<RoomUp>,
+        up: mpsc::Sender<Box<RoomUp>>,
         /// Messages from the coordinator's node.
         down: Box<Streaming<FromCluster>>,
         /// The coordinator's first message, which was read while connecting and is not yet delivered.
@@ -44,6 +45,7 @@ impl Route {
         coordinators: &Coordinators,
         node: NodeId,
         request: &AttachRequest,
+        change_number: Option<ChangeNumber>,
     ) -> Result<Route, ConnectFailure> {
         let channel = coordinators.nodes().channel(node).ok_or(ConnectFailure::Gone)?;
         let (up, upward) = mpsc::channel(UPSTREAM_QUEUE_MAX);
@@ -54,17 +56,19 @@ impl Route {
             presence_epoch: request.presence_epoch.0,
             last_place: request.claim.map(convert::place),
             weak: request.weak,
+            change_number: change_number.unwrap_or_default().0,
         };
-        let open = RoomUp { kind: Some(room_up::Kind::Open(open)) };
-        up.try_send(open).expect("a new channel has capacity for one message");
+        up.try_send(upstream(room_up::Kind::Open(open))).expect("a new channel has capacity for one message");
         let answered = timeout(OWNER_RESPONSE_TIMEOUT, async {
             let mut client = coordinators.client(channel);
-            let mut down = client.attach(ReceiverStream::new(upward)).await?.into_inner();
+            let mut down = client.attach(Unboxed(upward)).await?.into_inner();
             let first = down.message().await?;
             Ok::<_, Status>((down, first))
         });
         match answered.await {
-            Ok(Ok((down, Some(first)))) => Ok(Route::There { up, down: Box::new(down), first: Some(Box::new(first)) }),
+            Ok(Ok((down, Some(first)))) => {
+                Ok(Route::There { node, up, down: Box::new(down), first: Some(Box::new(first)) })
+            }
             Ok(Ok((_, None))) => Err(ConnectFailure::NotOwner),
             Ok(Err(status)) if status.code() == Code::FailedPrecondition => Err(ConnectFailure::NotOwner),
             Ok(Err(status)) if is_connection_refused(&status) => Err(ConnectFailure::Gone),
@@ -76,6 +80,14 @@ impl Route {
                 Err(ConnectFailure::Silent)
             }
             Err(_) => Err(ConnectFailure::Silent),
+        }
+    }
+
+    /// Returns the coordinator's node, if that is another one.
+    pub(super) fn other_node(&self) -> Option<NodeId> {
+        match self {
+            Route::Here(_) => None,
+            Route::There { node, .. } => Some(*node),
         }
     }
 
@@ -91,9 +103,9 @@ impl Route {
                     let Ok(to) = DeviceId::try_from(&signal.to_device_id[..]) else { return true };
                     attachment.send(|connection| Input::Signal { connection, to, payload: signal.payload }).await
                 }
-                Some(to_cluster::Kind::Open(_)) | None => true,
+                Some(to_cluster::Kind::Open(_) | to_cluster::Kind::Accept(_)) | None => true,
             },
-            Route::There { up, .. } => up.send(RoomUp { kind: Some(room_up::Kind::Message(message)) }).await.is_ok(),
+            Route::There { up, .. } => up.send(upstream(room_up::Kind::Message(message))).await.is_ok(),
         }
     }
 
@@ -102,7 +114,7 @@ impl Route {
         match self {
             Route::Here(mut attachment) => attachment.leave().await,
             Route::There { up, mut down, .. } => {
-                if up.send(RoomUp { kind: Some(room_up::Kind::Leave(RoomLeave {})) }).await.is_ok() {
+                if up.send(upstream(room_up::Kind::Leave(RoomLeave {}))).await.is_ok() {
                     drop(up);
                     // Wait for the other node to close the call: cancelling it now could overtake the leave message.
                     let closed = async { while let Ok(Some(_)) = down.message().await {} };
@@ -122,6 +134,10 @@ impl Route {
             },
         }
     }
+}
+
+fn upstream(kind: room_up::Kind) -> Box<RoomUp> {
+    Box::new(RoomUp { kind: Some(kind) })
 }
 
 /// Returns whether a call failed because the connection was refused.

@@ -38,6 +38,10 @@ pub fn claim(
     let holder = ownership::claim(me, hosted, Some(stored), beat, stopped);
     let LeaseOutcome::Taken { lease_epoch, .. } = holder else { return Ok(holder) };
     ensure_heartbeat_row(tx, me)?;
+    if beat.is_some() {
+        // The previous owner may only have been presumed dead.
+        super::pool_changes::mark(tx, pool)?;
+    }
     let sql = if lease.is_some() {
         "UPDATE meta.coordinator_leases SET node_id = $2, incarnation = $3, lease_epoch = $4, acquired_at = $5 \
          WHERE pool_id = $1"
@@ -87,6 +91,13 @@ fn read_heartbeat(tx: &mut Tx<'_>, owner: Owner) -> Result<Option<(Heartbeat, i6
         }
         _ => Ok(None),
     }
+}
+
+/// Returns the heartbeat of a node's latest incarnation, or `None` if that has stopped cleanly.
+pub(crate) fn latest_heartbeat(tx: &mut Tx<'_>, node: NodeId) -> Result<Option<Heartbeat>, DbError> {
+    let row = tx.query_opt("SELECT incarnation, beat FROM meta.coordinators WHERE node_id = $1", &[count(node.0)])?;
+    let Some(row) = row else { return Ok(None) };
+    Ok(Some(Heartbeat { owner: Owner { node, incarnation: Incarnation(row.uuid(0)?) }, beat: row.count(1)? }))
 }
 
 /// Returns the time of the last heartbeat of a pool coordinator's owner, by its own clock, or `None` if that

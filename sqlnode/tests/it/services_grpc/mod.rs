@@ -6,6 +6,7 @@
 mod accounts;
 mod administration;
 mod auth;
+mod balance;
 mod broadcasts;
 mod coordinator_failover;
 mod coordinators;
@@ -20,6 +21,7 @@ mod pools;
 mod push_recorder;
 mod query_plans;
 mod reports;
+mod resuming;
 mod revocation;
 mod stored_messages;
 mod stream_forwarding;

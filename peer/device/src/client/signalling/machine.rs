@@ -12,6 +12,7 @@
 
 use super::ClusterEvent;
 use crate::api::{ApiError, ErrorCode};
+use crate::client::errors::overload_pause;
 use rockpool_base::{Backoff, Rng, Time, TimerTable};
 use rockpool_proto::meta::v1::{self as meta, ended::Reason, from_cluster};
 use rockpool_proto::{DeviceId, PoolId};
@@ -20,6 +21,10 @@ use std::time::Duration;
 use tonic::{Code, Status};
 
 const PING_INTERVAL: Duration = Duration::from_secs(2);
+/// The ping interval and idle timeout on a resumable stream. Its node answers pings itself, so fewer are needed to tell
+/// a slow answer from none. The interval is below that of the native transport's HTTP/2 pings, which it replaces.
+const RESUMABLE_PING_INTERVAL: Duration = Duration::from_secs(4);
+const RESUMABLE_SILENCE_MAX: Duration = Duration::from_secs(8);
 /// How often to refresh the node list, so that failover can use nodes that joined since.
 const NODE_LIST_REFRESH_INTERVAL: Duration = Duration::from_secs(60);
 /// How often to refresh the session's tokens while the stream is up.
@@ -34,6 +39,8 @@ const WELCOME_DEADLINE: Duration = Duration::from_secs(10);
 /// How long the cluster may take to close its half of the stream when this device leaves.
 pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+/// The longest pause before reconnecting that a node can ask for.
+const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(6);
 /// How late a periodic timer may fire without shifting its schedule.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
@@ -43,8 +50,13 @@ pub(super) struct Machine {
     /// The first message of every signalling stream. It holds this device's latest seat in the overlay tree.
     open: meta::Open,
     state: State,
+    /// Whether the current stream outlives the pool's coordinator.
+    is_resumable: bool,
+    redirects: Redirects,
     /// The number of failed attempts since a stream last worked.
     failures: u32,
+    /// The least pause before the next attempt, as the node has asked.
+    requested_pause: Duration,
     rng: Rng,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output>,
@@ -62,6 +74,16 @@ enum State {
     /// This device has closed its half of the stream, and waits for the cluster to close the other.
     Closing,
     Stopped,
+}
+
+/// Whether nodes may send this device to another one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Redirects {
+    /// The transport can't choose a node, or a redirect has failed: the nodes' own addresses may be out of reach.
+    Declined,
+    Accepted,
+    /// The device is connecting to the node that it was sent to.
+    Following,
 }
 
 /// The machine's timers. Each belongs to one state, and stops when that state ends.
@@ -107,10 +129,14 @@ pub(super) enum Input {
 pub(super) enum Output {
     /// Opens a stream that starts with this message.
     Connect(meta::Open),
+    /// Opens a stream at the node with this address, and at no other.
+    ConnectAt(String, meta::Open),
     /// Sends a signal, waiting while the stream's queue is full.
     Signal(meta::Signal),
     /// Sends a ping, unless the stream's queue is full.
     Ping(meta::Ping),
+    /// Switches on features that the node has offered.
+    Accept(meta::Accept),
     /// Closes the sending half of the stream.
     HalfClose,
     /// Drops the stream, or cancels the attempt to open one.
@@ -139,13 +165,21 @@ impl Machine {
             me,
             open: meta::Open { pool_id: pool.0.to_vec().into(), last_place: None, weak },
             state: State::Connecting,
+            is_resumable: false,
+            redirects: Redirects::Declined,
             failures: 0,
+            requested_pause: Duration::ZERO,
             rng: Rng::new(seed, "signalling backoff"),
             timers: TimerTable::default(),
             outputs: VecDeque::new(),
         };
         machine.connect();
         machine
+    }
+
+    /// Lets nodes send this device to another one.
+    pub(super) fn accept_redirects(&mut self) {
+        self.redirects = Redirects::Accepted;
     }
 
     pub(super) fn handle_input(&mut self, now: Time, input: Input) {
@@ -203,11 +237,16 @@ impl Machine {
 
     fn enter(&mut self, state: State) {
         self.state = state;
+        self.is_resumable = false;
+        if self.redirects == Redirects::Following {
+            self.redirects = Redirects::Accepted;
+        }
         self.timers = TimerTable::default();
     }
 
     fn connect(&mut self) {
         self.enter(State::Connecting);
+        self.requested_pause = Duration::ZERO;
         self.outputs.push_back(Output::Connect(self.open.clone()));
     }
 
@@ -226,7 +265,11 @@ impl Machine {
             // After a system suspend, a periodic timer fires once rather than once for each missed period.
             let period_start = if now.since(due) > TIMER_SLACK { now } else { due };
             match timer {
-                Timer::Silence | Timer::Probe => self.lose_stream(RetryAt::NextNode, "the node stopped responding"),
+                Timer::Silence | Timer::Probe => {
+                    // The devices of a silent node notice at different times anyway, and have little time left.
+                    self.requested_pause = Duration::ZERO;
+                    self.lose_stream(RetryAt::NextNode, "the node stopped responding");
+                }
                 Timer::Ping => self.ping(period_start),
                 Timer::RefreshNodes => self.refresh_nodes(period_start),
                 Timer::RefreshTokens => self.refresh_tokens(due),
@@ -240,7 +283,8 @@ impl Machine {
         if let State::Open { pings_sent, .. } = &mut self.state {
             *pings_sent += 1;
             self.outputs.push_back(Output::Ping(meta::Ping { nonce: *pings_sent }));
-            self.timers.set(Timer::Ping, period_start.after(PING_INTERVAL));
+            let interval = if self.is_resumable { RESUMABLE_PING_INTERVAL } else { PING_INTERVAL };
+            self.timers.set(Timer::Ping, period_start.after(interval));
         }
     }
 
@@ -265,12 +309,18 @@ impl Machine {
     fn handle_message(&mut self, now: Time, message: meta::FromCluster) {
         let State::Open { welcomed, .. } = &mut self.state else { return };
         *welcomed |= matches!(message.kind, Some(from_cluster::Kind::Welcome(_)));
-        self.timers.set(Timer::Silence, now.after(if *welcomed { SILENCE_MAX } else { WELCOME_DEADLINE }));
+        let silence_max = match (*welcomed, self.is_resumable) {
+            (false, _) => WELCOME_DEADLINE,
+            (true, false) => SILENCE_MAX,
+            (true, true) => RESUMABLE_SILENCE_MAX,
+        };
+        self.timers.set(Timer::Silence, now.after(silence_max));
         self.timers.stop(Timer::Probe);
         match message.kind {
             Some(from_cluster::Kind::Pong(_)) | None => {}
             Some(from_cluster::Kind::Welcome(welcome)) => {
                 self.failures = 0;
+                self.accept_features(welcome.features);
                 self.remember_place(welcome.roster.iter().flat_map(|roster| &roster.nodes));
                 self.deliver(ClusterEvent::Up(welcome));
             }
@@ -284,7 +334,31 @@ impl Machine {
                 Reason::Moved => self.lose_stream(RetryAt::NextNode, ended.text),
                 Reason::Expired | Reason::Unspecified => self.lose_stream(RetryAt::CurrentNode, ended.text),
             },
+            Some(from_cluster::Kind::Pacing(pacing)) => {
+                let spread_ms = u64::from(pacing.reconnect_spread_ms).min(REQUESTED_PAUSE_MAX.as_millis() as u64);
+                self.requested_pause = Duration::from_millis(self.rng.below(spread_ms + 1));
+            }
+            Some(from_cluster::Kind::Redirect(redirect)) => self.follow_redirect(redirect.address),
             Some(kind) => self.deliver(ClusterEvent::Message(kind)),
+        }
+    }
+
+    /// Accepts, once for each stream, the offered features that this device uses.
+    fn accept_features(&mut self, offered: u64) {
+        let resumes = meta::Feature::Resumes as u64;
+        let redirects = if self.redirects == Redirects::Accepted { meta::Feature::Redirects as u64 } else { 0 };
+        if offered & resumes != 0 && !self.is_resumable {
+            self.is_resumable = true;
+            self.outputs.push_back(Output::Accept(meta::Accept { features: offered & (resumes | redirects) }));
+        }
+    }
+
+    /// Reconnects at another node. The caller is told of no loss unless that fails.
+    fn follow_redirect(&mut self, address: String) {
+        if self.redirects == Redirects::Accepted {
+            self.enter(State::Connecting);
+            (self.redirects, self.requested_pause) = (Redirects::Following, Duration::ZERO);
+            self.outputs.extend([Output::Disconnect, Output::ConnectAt(address, self.open.clone())]);
         }
     }
 
@@ -297,6 +371,9 @@ impl Machine {
     }
 
     fn handle_connect_error(&mut self, error: ApiError) {
+        if self.redirects == Redirects::Following {
+            self.redirects = Redirects::Declined;
+        }
         match error.code {
             ErrorCode::Denied | ErrorCode::NotFound => self.end_presence(Reason::Expired, error.message),
             _ => self.lose_stream(RetryAt::CurrentNode, error.message),
@@ -312,6 +389,9 @@ impl Machine {
             }
             None => status.message(),
         };
+        if let Some(pause) = overload_pause(status, self.rng.next_u64()) {
+            self.requested_pause = pause.min(REQUESTED_PAUSE_MAX);
+        }
         match status.code() {
             Code::PermissionDenied | Code::NotFound => self.end_presence(Reason::Expired, text.into()),
             Code::Unavailable | Code::Unknown | Code::Cancelled => self.lose_stream(RetryAt::NextNode, text),
@@ -333,7 +413,8 @@ impl Machine {
     /// However slow the caller is, the signals that it queued for the old stream are therefore discarded.
     fn start_pause(&mut self, now: Time) {
         if self.timers.get(Timer::Reconnect).is_none() {
-            self.timers.set(Timer::Reconnect, now.after(RECONNECT.pause(self.failures, self.rng.next_u64())));
+            let backoff = RECONNECT.pause(self.failures, self.rng.next_u64());
+            self.timers.set(Timer::Reconnect, now.after(backoff.max(self.requested_pause)));
             self.failures = self.failures.saturating_add(1);
         }
     }

@@ -4,7 +4,7 @@
 //! logic and forwards what arrives as [`ClusterEvent`]s. Only a permanent end (fenced, revoked, left) stops it.
 //!
 //! ```text
-//!   Lost ----> Up(Welcome) ----> Message* ----> Lost ----> Up ...          or  ... ----> Ended
+//!   Lost ----> Up(Welcome) ----> (Message | Up)* ----> Lost ----> Up ...          or  ... ----> Ended
 //! ```
 //!
 //! `machine` is the sans-IO state machine that makes every decision, and `driver` is the task that does its I/O.
@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, watch};
 /// An event from the signalling stream.
 #[derive(Debug, PartialEq)]
 pub enum ClusterEvent {
-    /// The stream is connected. The welcome replaces all earlier roster state.
+    /// The stream is connected, or its pool has a new coordinator. The welcome replaces all earlier roster state.
     Up(meta::Welcome),
     /// Any other message from the cluster.
     Message(from_cluster::Kind),
@@ -70,7 +70,10 @@ impl Signalling {
         let (signals, queued_signals) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let (events, receiver) = mpsc::channel(QUEUE_MESSAGES_MAX);
         let (probes, probed) = watch::channel(());
-        let machine = Machine::new(pool, me, weak, getrandom::u64().unwrap_or_default());
+        let mut machine = Machine::new(pool, me, weak, getrandom::u64().unwrap_or_default());
+        if cluster.can_choose_node() {
+            machine.accept_redirects();
+        }
         let task = n0_future::task::spawn(Driver::new(machine, cluster, pool, queued_signals, probed, events).run());
         (SignallingHandle { signals, probes, task }, receiver)
     }
