@@ -1,6 +1,6 @@
 // The backup schedule, the backups that members have made, and how to take the next.
 
-import { For, Show, createMemo } from "solid-js";
+import { For, type JSX, Show, createMemo } from "solid-js";
 import { bytes, moment } from "../../proto/pages/format";
 import type { Backup, Cluster, Overview } from "./api";
 import { duration, micros, shown } from "./figures";
@@ -20,7 +20,22 @@ const COLUMNS: Column<Backup & { from: number }>[] = [
   { name: "Fingerprint", class: "wide", cell: (it) => <code>{it.fingerprint}</code> },
 ];
 
-export function Backups(props: { overview: Overview; cluster: Cluster }) {
+export function Backups(props: { overview: Overview; cluster: Cluster }): JSX.Element {
+  return (
+    <Show when={props.cluster.external_store} fallback={<NodeBackups {...props} />}>
+      {(url) => (
+        <Panel title="Backups" hint="The nodes are stateless, and take none.">
+          <p>
+            The data is in <code>{url()}</code>. Back it up with that database’s tools, and keep a copy of{" "}
+            <code>ca.crt</code>, <code>tls/ca.key</code> and <code>pgpass</code> from a node’s folder.
+          </p>
+        </Panel>
+      )}
+    </Show>
+  );
+}
+
+function NodeBackups(props: { overview: Overview; cluster: Cluster }): JSX.Element {
   const rows = createMemo(() =>
     props.cluster.members
       .flatMap((member) => member.backups.map((backup) => ({ ...backup, from: member.id })))

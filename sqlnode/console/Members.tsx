@@ -36,7 +36,13 @@ const CHARTS: Chart[] = [
   { title: "Greatest lag", lines: { lag: "entries" }, idle: "no sample saw a member behind" },
   { title: "Disk", lines: { disk: "data" }, format: bytes, idle: "the store was not measured" },
 ];
-const TONES: Record<string, string> = { leader: "leads", follower: "", unreachable: "bad" };
+const TONES: Record<string, string> = {
+  leader: "leads",
+  follower: "",
+  stateless: "",
+  unreachable: "bad",
+  disconnected: "bad",
+};
 
 const isLoopback = (address: string) => /^(localhost|127[.\d]+|\[::1\]):/.test(address);
 
@@ -108,12 +114,17 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
           bad={up() < members().length}
           hint={props.overview.not_ready ? "this node is not ready" : "this node is ready"}
         />
-        <Tile
-          name="Leader"
-          value={leader() ? `n${leader()!.id}` : "none"}
-          bad={!leader()}
-          hint={`term ${shown(figure(leader() ?? own(), "rockpool_member_term"))}`}
-        />
+        <Show
+          when={!props.cluster.external_store}
+          fallback={<Tile name="Store" value="PostgreSQL" hint="the nodes are stateless" />}
+        >
+          <Tile
+            name="Leader"
+            value={leader() ? `n${leader()!.id}` : "none"}
+            bad={!leader()}
+            hint={`term ${shown(figure(leader() ?? own(), "rockpool_member_term"))}`}
+          />
+        </Show>
         <Tile
           name="SQL connections"
           value={shown(props.cluster.figures.rockpool_sql_connections)}
@@ -139,7 +150,14 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
       <UserAddresses access={props.cluster.user_access} />
       <Plots charts={CHARTS} />
       <Show when={joining() && own()}>
-        {(own) => <Join through={own().grpc} members={members()} close={() => setJoining(false)} />}
+        {(own) => (
+          <Join
+            through={own().grpc}
+            members={members()}
+            store={props.cluster.external_store}
+            close={() => setJoining(false)}
+          />
+        )}
       </Show>
       <Show when={leaving()} keyed>
         {({ id, grpc }) => (
@@ -157,7 +175,7 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
             <Show when={id === props.overview.node}>
               <p class="note warn">This console ends with it. Go on at another member’s.</p>
             </Show>
-            <Show when={members().length === 3}>
+            <Show when={members().length === 3 && !props.cluster.external_store}>
               <p class="note warn">Two members will be left, and neither may fail until you add a third.</p>
             </Show>
           </Confirm>
@@ -167,7 +185,7 @@ export function Members(props: { overview: Overview; cluster: Cluster }) {
   );
 }
 
-function Join(props: { through: string; members: Member[]; close: () => void }) {
+function Join(props: { through: string; members: Member[]; store?: string | null; close: () => void }) {
   const [made, setMade] = createSignal<{ token: string; expires_at_us: number }>();
   const [host, setHost] = createSignal("");
   const make = createAction(async () => setMade(await ask<ReturnType<typeof made>>("POST", "tokens")));
@@ -178,6 +196,7 @@ function Join(props: { through: string; members: Member[]; close: () => void }) 
     local
       ? `--data rockpool-n${highest + 1} --grpc 127.0.0.1:${7400 + highest} --pg 127.0.0.1:${7432 + highest} --http 127.0.0.1:${7480 + highest}`
       : `--data /var/lib/rockpool --grpc 0.0.0.0:7400 --pg 0.0.0.0:7432 --http ${host().includes(":") ? `[${host()}]` : host()}:7480 --advertise ${host()}`;
+  const store = (): string => (props.store ? ` --store '${props.store.replaceAll("'", "%27")}'` : "");
   const Question = () => (
     <form class="stack" onSubmit={make.run}>
       <p>A token lets one node in, once, within an hour. That node gets all data and the cluster’s keys.</p>
@@ -210,7 +229,13 @@ function Join(props: { through: string; members: Member[]; close: () => void }) 
         {(made) => (
           <>
             <p>Start the new node:</p>
-            <Copyable name="Command" text={`rockpool-node start ${flags()} --join ${props.through} --token-file -`} />
+            <Copyable
+              name="Command"
+              text={`rockpool-node start ${flags()}${store()} --join ${props.through} --token-file -`}
+            />
+            <Show when={props.store}>
+              <p>Add the members’ other settings for the database, such as --store-password-file.</p>
+            </Show>
             <p>
               Then paste this token there. It is secret, shown only now, and good until{" "}
               {moment(made().expires_at_us / 1000)}.

@@ -25,6 +25,8 @@ export type Member = {
   http: string;
   version: string | null;
   error: string | null;
+  /** Why a stateless member can't use the database. */
+  store_problem?: string | null;
   backups: Backup[];
 };
 export type UserAccess = { address: string; web_url: string | null; stun: boolean; turn: boolean };
@@ -34,6 +36,8 @@ export type Cluster = {
   members: Member[];
   figures: Record<string, number | undefined>;
   backup_schedule: BackupSchedule | null;
+  /** The URL of the database, if the nodes are stateless. */
+  external_store?: string | null;
   user_access: UserAccess;
 };
 /** Only superusers are told of the cluster. */

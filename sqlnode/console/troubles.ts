@@ -21,12 +21,14 @@ export function troubles({ cluster, not_ready }: Overview): string[] {
     found.push("This node's data is damaged and not repaired yet; see its log.");
   for (const member of cluster.members) {
     if (member.error) found.push(sentence(`n${member.id} does not answer at ${member.grpc}: ${member.error}`));
+    if (member.store_problem) found.push(sentence(`n${member.id}: ${member.store_problem}`));
     if ((ofMember(cluster, member, "rockpool_member_disk_free_bytes") ?? Infinity) < FREE_BYTES_MIN)
       found.push(`The disk of n${member.id} is nearly full.`);
     if ((ofMember(cluster, member, "rockpool_member_lag_entries") ?? 0) > LAG_ENTRIES_MAX)
       found.push(`n${member.id} is far behind.`);
   }
-  if (cluster.members.length === 2) found.push("Of two members both are needed for a majority. Add a third.");
+  if (cluster.members.length === 2 && !cluster.external_store)
+    found.push("Of two members both are needed for a majority. Add a third.");
   if ((cluster.figures.rockpool_sql_longest_lock_wait_seconds ?? 0) > LOCK_WAIT_SECONDS_MAX)
     found.push("A session has waited long for a lock; Sessions shows who holds it.");
   return found;

@@ -330,6 +330,13 @@ impl Metrics {
         registry.register("ca_trusted", "CAs that this node trusts: 2 until a rotation is finished", trusted);
     }
 
+    pub(crate) fn add_external_store(&self, (retries, interrupted_commits): (Counter, Counter)) {
+        let mut registry = self.registry.lock();
+        registry.register("external_store_retries", "Transactions that were run again on the database", retries);
+        let help = "Commits whose reply from the database was lost, so that their outcome had to be looked up";
+        registry.register("external_store_interrupted_commits", help, interrupted_commits);
+    }
+
     /// Counts an internal retry of a statement.
     pub fn statement_retried(&self) {
         self.retries.inc();

@@ -122,12 +122,16 @@ impl AuditLog {
     ) -> Result<ReadAuditReply, DbError> {
         self.flush().await;
         let database = &self.0.database;
+        let since_us =
+            if within_us == 0 { 0 } else { database.environment().now_us().saturating_sub_unsigned(within_us) };
+        if let Some(store) = database.external() {
+            let records = store.report(|tx| table::read(tx, categories, since_us.max(0), limit)).await?;
+            return Ok(ReadAuditReply { records, stale: false });
+        }
         let (mut view, stale) = match tokio::time::timeout(MAJORITY_TIMEOUT, database.begin()).await {
             Ok(Ok(latest)) => (latest, false),
             Ok(Err(_)) | Err(_) => (database.begin_stale()?, true),
         };
-        let since_us =
-            if within_us == 0 { 0 } else { database.environment().now_us().saturating_sub_unsigned(within_us) };
         let read =
             || database.run_in_open_transaction(&mut view, |tx| table::read(tx, categories, since_us.max(0), limit));
         Ok(ReadAuditReply { records: tokio::task::block_in_place(read)?, stale })

@@ -14,7 +14,7 @@ use super::time::{format_time, unix_us};
 use super::{Progress, records};
 use crate::cluster::read_members;
 use crate::error::StartError;
-use crate::identity::{ClusterId, is_being_restored, read_identity};
+use crate::identity::{ClusterId, is_being_restored, is_stateless, read_identity};
 
 /// A backup from a data folder, and what was found while reading it.
 pub(crate) struct LocalBackup {
@@ -30,6 +30,9 @@ pub(crate) async fn take_local_backup(
     target: &BackupTarget,
     progress: Progress<'_>,
 ) -> Result<LocalBackup, StartError> {
+    if is_stateless(data) {
+        return Err(StartError::Foreign(super::external::REFUSAL.to_owned()));
+    }
     // A damaged identity file must not withhold the data, which does not depend on it.
     let identity = match read_identity(data) {
         Err(error) if is_being_restored(data) => return Err(error),

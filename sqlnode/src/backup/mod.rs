@@ -10,6 +10,7 @@
 //!   schedule      backups that the leader takes           history         the backups that a node has made
 //!   restore       creates a new data folder               restore_point   finds the files for a point in time
 //!   load          commits them to the new store           reset           clears what a new cluster must not inherit
+//!   external      a stateless node's answer: the database's own tools take the backups
 //! ```
 //!
 //! The formats and their reasons: `docs/decisions/0020-backup.md` and `docs/decisions/0033-continuous-backup.md`.
@@ -18,6 +19,7 @@ mod archive;
 mod batches;
 mod encryption;
 mod error;
+mod external;
 mod history;
 mod incremental;
 mod inventory;
@@ -39,6 +41,7 @@ mod time;
 pub(crate) use archive::{Archive, BackupTarget, read_manifest};
 pub(crate) use encryption::{Identities, Recipients, generate_key_files};
 pub(crate) use error::usage_error;
+pub(crate) use external::ExternalBackups;
 pub(crate) use history::BackupHistory;
 pub(crate) use inventory::{FullState, Inventory};
 pub(crate) use keys::BackupKeys;

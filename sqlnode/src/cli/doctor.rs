@@ -10,6 +10,7 @@ use super::{block_on, print_stdout};
 use crate::config::{Config, Sources, StartConfig};
 use crate::doctor::{Finding, Level, check_certificates, check_host, check_ice_servers, check_members};
 use crate::error::StartError;
+use crate::identity::is_stateless;
 
 pub(super) fn command(data: Arg) -> Command {
     let config = Arg::new("config").long("config").value_name("FILE").value_parser(value_parser!(PathBuf));
@@ -33,8 +34,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     findings.extend(check_certificates(&config, nodes.tls(), own, now_s));
     findings.extend(block_on(async {
         let members = nodes.members();
-        let (members, ice) =
-            tokio::join!(check_members(&members, nodes.tls()), check_ice_servers(&config, own, now_s * 1_000_000));
+        let (members, ice) = tokio::join!(
+            check_members(&members, nodes.tls(), is_stateless(&config.data)),
+            check_ice_servers(&config, own, now_s * 1_000_000)
+        );
         Ok([members, ice].concat())
     })?);
     findings.sort_by_key(|finding| finding.check);

@@ -26,6 +26,9 @@ const EXAMPLES: &[(&str, &str)] = &[
     ("join", "node1.example.org:7400"),
     ("token", "TOKEN"),
     ("token_file", "/etc/rockpool/token"),
+    ("store_password_file", "/etc/rockpool/store-password"),
+    ("store_password", "SECRET"),
+    ("ca_from", "/etc/rockpool/keys"),
     ("otlp", "http://127.0.0.1:4317"),
     ("sql_memory", "2GB"),
     ("passkey_origin", "https://chat.example.org"),
@@ -108,6 +111,7 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
             "ADDR|off" => "`HOST:PORT` or `off`",
             "HOST" => "host name or IP address",
             "URL" => "URL",
+            "URL|embedded" => "URL or `embedded`",
             "URLS" => "URLs separated by spaces or commas",
             "AUTHORITY" => "name or URL",
             "ADDRESS" => "email address",
@@ -119,7 +123,7 @@ Relative paths are relative to the working directory. Pass secrets in a file or 
             "COUNT" => "positive integer",
             "SIZE" => "size with unit",
             "DURATION" => "duration with unit",
-            "WHO" => "keyword",
+            "WHO" | "LEVEL" => "keyword",
             other => panic!("{}: add the type {other} to this list", setting.key),
         }
     }

@@ -60,7 +60,7 @@ With an empty data folder it creates a new cluster, or joins one with --join and
 the folder's data. It prints the address for devices (rockpool://...) and a psql command.
 
 Keep secrets out of flags, because every process on a host can read those: ROCKPOOL_TOKEN holds a token without a file, \
-ROCKPOOL_TURN_SECRET the secret of the TURN servers.
+ROCKPOOL_TURN_SECRET the secret of the TURN servers, ROCKPOOL_STORE_PASSWORD the password of the database.
 
 SIGTERM, SIGINT and SIGHUP stop the node within ten seconds: leadership is handed over, open requests finish. A second signal \
 stops it at once.";
@@ -184,7 +184,7 @@ fn command() -> Command {
         .subcommand(
             Command::new("status")
                 .about("Show members, leader, terms, applied indexes, lag and disk use")
-                .after_help("Exits with 4 if no node answers or the cluster has no leader.")
+                .after_help("Exits with 4 if no node answers or the cluster has no leader or no usable database.")
                 .arg(data())
                 .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON instead of a table")),
         )

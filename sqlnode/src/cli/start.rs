@@ -183,7 +183,10 @@ fn banner(node: &Node, config: &Config) -> String {
     let connection = if in_quotes { format!("\"{connection}\"") } else { shell_quote(&connection) };
     let scheme = if is_loopback(&host_of(&addresses.http)) { "http" } else { "https" };
     let console = format!("{scheme}://{}/ (role root; its password is the last field of pgpass)", addresses.http);
-    let pgpass = shell_quote(&in_folder("pgpass"));
+    let data = match &config.store.url {
+        Some(url) => format!("data in       {url}"),
+        None => format!("for SQL       PGPASSFILE={} psql {connection}", shell_quote(&in_folder("pgpass"))),
+    };
     let folder = shell_quote(&folder.display().to_string());
     let browsers = match node.web_url() {
         Some(url) => format!("  for browsers  {url}\n"),
@@ -194,7 +197,7 @@ fn banner(node: &Node, config: &Config) -> String {
     };
     format!(
         "node {} of cluster {} is ready\n\
-         \n  for people    rockpool://{}/#{}\n{browsers}  for SQL       PGPASSFILE={pgpass} psql {connection}\n\
+         \n  for people    rockpool://{}/#{}\n{browsers}  {data}\n\
          \x20 for watchers  http://{}/metrics\n  console       {console}\n  more nodes    rockpool-node token --data {folder}\n\n",
         node.identity().node_id,
         node.identity().cluster_id,

@@ -18,9 +18,10 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), StartError> {
     } else {
         print_stdout(&as_table(&report))?;
     }
-    match report.summary().leader {
-        Some(_) => Ok(()),
-        None => Err(StartError::Undecided("the cluster has no leader".to_owned())),
+    match report.external_store() {
+        Some(store) if store.problem.is_some() => Err(StartError::Undecided("no node can use the database".to_owned())),
+        None if report.summary().leader.is_none() => Err(StartError::Undecided("the cluster has no leader".to_owned())),
+        _ => Ok(()),
     }
 }
 
@@ -47,6 +48,9 @@ fn as_json(report: &StatusReport) -> Value {
                 member["sql_connections"] = json!(own.sql_connections);
             }
         }
+        if let Some(store) = node.external_store() {
+            member["store"] = json!({ "url": store.url, "problem": store.problem });
+        }
         if let Some(replica) = node.replica() {
             member["term"] = json!(replica.term);
             member["commit_index"] = json!(replica.commit_index);
@@ -70,6 +74,9 @@ fn as_json(report: &StatusReport) -> Value {
 fn as_table(report: &StatusReport) -> String {
     let summary = report.summary();
     let mut text = format!("cluster {}, as {} sees it\n", report.cluster_id, report.answered_by);
+    if let Some(store) = report.external_store() {
+        let _ = writeln!(text, "its data is in {}", store.url);
+    }
     let header = ["node", "role", "term", "applied", "lag", "disk", "free", "sql", "grpc", "pg"];
     let mut rows = vec![header.map(str::to_owned).to_vec()];
     for node in &report.nodes {
@@ -111,13 +118,16 @@ fn as_table(report: &StatusReport) -> String {
             }
             Ok(_) => {}
         }
+        if let Some(problem) = node.external_store().and_then(|store| store.problem.as_ref()) {
+            let _ = writeln!(text, "{id}: {problem}");
+        }
     }
     if let (Some(version), Some(newest)) = (summary.version, summary.newest_known)
         && version < newest
     {
         let _ = writeln!(text, "an upgrade to version {newest} is not finished: see `rockpool-node upgrade --check`");
     }
-    if summary.leader.is_none() {
+    if summary.leader.is_none() && report.external_store().is_none() {
         text += "no leader: too few members can reach each other to decide anything\n";
     }
     text
@@ -165,6 +175,7 @@ mod tests {
             log_syncs: 0,
             log_sync_us: 0,
             backups: Vec::new(),
+            external_store: None,
             sql_connections: 2,
             versions: VersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(2) },
             cluster_version: Some(ClusterVersion(1)),

@@ -11,6 +11,7 @@ use rockpool_proto::meta::v1::{DescribeReply, DescribeRequest};
 use rockpool_proto::{ClusterVersion, NodeId};
 use rockpool_runtime::ScrubReport;
 use rockpool_runtime::VersionRange;
+use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity as TlsIdentity};
 use tonic::{Code, Status};
 
@@ -30,6 +31,9 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The error message for a node that was removed from the cluster but is still a Raft voter.
 pub(crate) const REMOVED_BUT_VOTING: &str =
     "this node was removed, but votes until the others take it out of the Raft group";
+
+/// The header in which a stateless node that joins names the cluster that it has found in its database.
+pub(super) const STORE_CLUSTER_HEADER: &str = "rockpool-store-cluster";
 
 /// A gRPC client for one node.
 #[derive(Clone)]
@@ -191,14 +195,16 @@ pub(crate) async fn describe_anonymously(address: &str, tls: &NodeTls) -> Option
 
 /// Joins a cluster, exchanging a token for a node id and certificates.
 pub async fn join(address: &str, token: &JoinToken, key: &NodeKey, own: &Addresses) -> Result<JoinResult, StartError> {
-    Ok(join_with_keyring(address, token, key, own).await?.0)
+    Ok(join_with_keyring(address, token, key, own, None).await?.0)
 }
 
+/// `store_cluster` is the cluster in a stateless node's database.
 pub(crate) async fn join_with_keyring(
     address: &str,
     token: &JoinToken,
     key: &NodeKey,
     own: &Addresses,
+    store_cluster: Option<ClusterId>,
 ) -> Result<(JoinResult, Keyring), StartError> {
     let authority = trust::fetch_ca_certificate(address, token.fingerprint).await?;
     let pem = NodeTls::pem_of(&authority);
@@ -216,6 +222,10 @@ pub(crate) async fn join_with_keyring(
         version: env!("CARGO_PKG_VERSION").to_owned(),
         versions: Some(versions_to_wire(VersionRange::KNOWN)),
     };
+    let mut request = tonic::Request::new(request);
+    if let Some(cluster) = store_cluster.and_then(|cluster| AsciiMetadataValue::try_from(cluster.to_string()).ok()) {
+        request.metadata_mut().insert(STORE_CLUSTER_HEADER, cluster);
+    }
     let reply = MembershipClient::new(channel).join(request).await.map_err(|status| call_error(address, &status))?;
     let mut reply = reply.into_inner();
     let keyring = zeroize::Zeroizing::new(std::mem::take(&mut reply.keyring));

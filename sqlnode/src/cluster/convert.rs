@@ -109,6 +109,18 @@ pub struct NodeReport {
     pub log_sync_us: u64,
     /// The backups that the node sent most recently, oldest first.
     pub backups: Vec<ServedBackup>,
+    /// The database, if the node is stateless.
+    pub external_store: Option<ExternalStoreReport>,
+}
+
+/// A stateless node's view of its database.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExternalStoreReport {
+    /// The URL, which holds no password.
+    pub url: String,
+    /// Why the node can't use the database, if it can't.
+    pub problem: Option<String>,
 }
 
 /// Record of a backup that a node has sent. Only the `backup` command knows where it was stored.
@@ -239,7 +251,11 @@ impl From<wire::ReplicaReport> for ReplicaReport {
 
 impl From<NodeReport> for wire::NodeReport {
     fn from(report: NodeReport) -> Self {
+        let (store_url, store_problem) =
+            report.external_store.map(|store| (store.url, store.problem.unwrap_or_default())).unwrap_or_default();
         Self {
+            store_url,
+            store_problem,
             addresses: Some(report.addresses.into()),
             version: report.version,
             disk_bytes: report.disk_bytes,
@@ -262,7 +278,10 @@ impl TryFrom<wire::NodeReport> for NodeReport {
     type Error = String;
 
     fn try_from(wire: wire::NodeReport) -> Result<Self, String> {
+        let problem = Some(wire.store_problem).filter(|problem| !problem.is_empty());
         Ok(Self {
+            external_store: Some(ExternalStoreReport { url: wire.store_url, problem })
+                .filter(|store| !store.url.is_empty()),
             addresses: wire.addresses.ok_or("a report without addresses")?.into(),
             version: wire.version,
             disk_bytes: wire.disk_bytes,

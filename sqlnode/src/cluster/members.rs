@@ -51,6 +51,13 @@ const SCHEMA_SQL: &str = "
     );
 ";
 
+pub(crate) fn create_system_tables(tx: &mut Tx<'_>) -> Result<(), DbError> {
+    tx.execute_script(SCHEMA_SQL)?;
+    tx.execute_script(locks::SCHEMA)?;
+    rockpool_metadata::meta::audit::AUDIT_TABLES.iter().try_for_each(|sql| tx.execute_script(sql))?;
+    tx.execute_script(roles::SCHEMA)
+}
+
 /// Creates the system tables, the first node's row and the role `root`. It is idempotent, and the first node calls it
 /// at every start.
 pub async fn prepare_database(
@@ -59,14 +66,7 @@ pub async fn prepare_database(
     first: &Addresses,
     root: &Verifier,
 ) -> Result<(), DbError> {
-    database
-        .transaction(|tx| {
-            tx.execute_script(SCHEMA_SQL)?;
-            tx.execute_script(locks::SCHEMA)?;
-            rockpool_metadata::meta::audit::AUDIT_TABLES.iter().try_for_each(|sql| tx.execute_script(sql))?;
-            tx.execute_script(roles::SCHEMA)
-        })
-        .await?;
+    database.transaction(create_system_tables).await?;
     database
         .transaction(|tx| {
             roles::ensure_root(tx, root)?;
@@ -101,6 +101,10 @@ impl Members {
         self.cluster_id
     }
 
+    pub(super) fn is_stateless(&self) -> bool {
+        self.database.external().is_some()
+    }
+
     /// Returns whether this node's replica has a catalog in the current format. Needs no majority.
     pub(super) fn has_current_catalog(&self) -> bool {
         let format = |mut view| self.database.executor(&mut view).catalog_format();
@@ -131,8 +135,7 @@ impl Members {
                         "the last member can't be removed; to end a cluster, stop its nodes and delete their folders";
                     return Err(refusal_error(RefusalKind::FailedPrecondition, text));
                 }
-                let now = time(tx.now_us());
-                tx.execute("UPDATE system.nodes SET removed_at = $2 WHERE node_id = $1", &[count(node.0), now])?;
+                mark_removed(tx, node)?;
                 increment_revision(tx)?;
                 list_members(tx)
             })
@@ -198,37 +201,24 @@ impl Members {
             .transaction(|tx| {
                 check_join_token(tx, token_id, &hash)?;
                 tx.execute("DELETE FROM system.join_tokens WHERE token_id = $1", &[Value::bytes(token_id)])?;
-                let members = list_members(tx)?.nodes;
-                if members.len() >= NODES_MAX {
-                    return Err(refusal_error(
-                        RefusalKind::Exhausted,
-                        format!("a cluster has at most {NODES_MAX} nodes"),
-                    ));
+                insert_joining_node(tx, addresses, version)
+            })
+            .await
+    }
+
+    /// Like [`Members::admit`], for a node that has the CA's key in place of a token. Removes the member `replaced`.
+    pub(crate) async fn admit_without_token(
+        &self,
+        addresses: &Addresses,
+        replaced: Option<NodeId>,
+    ) -> Result<(NodeId, Vec<Addresses>), DbError> {
+        self.database
+            .transaction(|tx| {
+                if let Some(node) = replaced {
+                    mark_removed(tx, node)?;
+                    increment_revision(tx)?;
                 }
-                check_addresses_unused(tx, addresses, None)?;
-                let next: u64 = tx
-                    .query_one("SELECT value FROM system.cluster WHERE name = 'next_node'", &[])?
-                    .text(0)?
-                    .parse()
-                    .map_err(|_| DbError::Fatal("system.cluster holds no next node number".to_owned()))?;
-                tx.execute(
-                    "UPDATE system.cluster SET value = $1 WHERE name = 'next_node'",
-                    &[Value::text((next + 1).to_string())],
-                )?;
-                let now = time(tx.now_us());
-                tx.execute(
-                    "INSERT INTO system.nodes (node_id, grpc, pg, http, version, joined_at)
-                     VALUES ($1, $2, $3, $4, $5, $6)",
-                    &[
-                        count(next),
-                        Value::text(&addresses.grpc),
-                        Value::text(&addresses.pg),
-                        Value::text(&addresses.http),
-                        Value::text(version),
-                        now,
-                    ],
-                )?;
-                Ok((NodeId(next), members))
+                insert_joining_node(tx, addresses, env!("CARGO_PKG_VERSION"))
             })
             .await
     }
@@ -280,6 +270,42 @@ impl Members {
             })
             .await
     }
+}
+
+/// Assigns a joining node an id. Returns the id and the existing members.
+fn insert_joining_node(
+    tx: &mut Tx<'_>,
+    addresses: &Addresses,
+    version: &str,
+) -> Result<(NodeId, Vec<Addresses>), DbError> {
+    let members = list_members(tx)?.nodes;
+    if members.len() >= NODES_MAX {
+        return Err(refusal_error(RefusalKind::Exhausted, format!("a cluster has at most {NODES_MAX} nodes")));
+    }
+    check_addresses_unused(tx, addresses, None)?;
+    let next: u64 = tx
+        .query_one("SELECT value FROM system.cluster WHERE name = 'next_node'", &[])?
+        .text(0)?
+        .parse()
+        .map_err(|_| DbError::Fatal("system.cluster holds no next node number".to_owned()))?;
+    tx.execute(
+        "UPDATE system.cluster SET value = $1 WHERE name = 'next_node'",
+        &[Value::text((next + 1).to_string())],
+    )?;
+    let now = time(tx.now_us());
+    tx.execute(
+        "INSERT INTO system.nodes (node_id, grpc, pg, http, version, joined_at)
+                     VALUES ($1, $2, $3, $4, $5, $6)",
+        &[
+            count(next),
+            Value::text(&addresses.grpc),
+            Value::text(&addresses.pg),
+            Value::text(&addresses.http),
+            Value::text(version),
+            now,
+        ],
+    )?;
+    Ok((NodeId(next), members))
 }
 
 /// Returns the error message for a node that was removed or never was a member.
@@ -377,8 +403,12 @@ fn check_addresses_unused(tx: &mut Tx<'_>, addresses: &Addresses, own: Option<No
             );
             return Err(refusal_error(RefusalKind::FailedPrecondition, text));
         }
-        let now = time(tx.now_us());
-        tx.execute("UPDATE system.nodes SET removed_at = $2 WHERE node_id = $1", &[count(node.0), now])?;
+        mark_removed(tx, node)?;
     }
     Ok(())
+}
+
+fn mark_removed(tx: &mut Tx<'_>, node: NodeId) -> Result<(), DbError> {
+    let now = time(tx.now_us());
+    tx.execute("UPDATE system.nodes SET removed_at = $2 WHERE node_id = $1", &[count(node.0), now]).map(drop)
 }

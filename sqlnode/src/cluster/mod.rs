@@ -30,7 +30,8 @@ pub(crate) use ca_row::{read_ca_state, write_ca_state};
 pub use client::{NodeClient, join};
 pub(crate) use client::{REMOVED_BUT_VOTING, describe_anonymously, join_with_keyring, root_cause};
 pub use convert::{
-    Addresses, JoinResult, MemberList, NodeReport, NodeStatus, ReplicaReport, ReplicaRole, ServedBackup, StatusReport,
+    Addresses, ExternalStoreReport, JoinResult, MemberList, NodeReport, NodeStatus, ReplicaReport, ReplicaRole,
+    ServedBackup, StatusReport,
 };
 pub use members::{Members, prepare_database};
 pub(crate) use members::{TOKEN_TTL_MAX, not_a_member_message};

@@ -12,10 +12,10 @@ use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
 use rockpool_proto::{ClusterVersion, NodeId};
 use rockpool_runtime::ScrubReport;
 use tokio::sync::{Notify, watch};
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::audited_call::AuditedCall;
-use super::client::NodeClient;
+use super::client::{NodeClient, STORE_CLUSTER_HEADER};
 use super::convert::{Addresses, JoinResult, MemberList, NodeReport, NodeStatus, StatusReport, versions_from_wire};
 use super::members::{Members, not_a_member_message};
 use super::upgrade::Upgrade;
@@ -114,6 +114,19 @@ fn check_versions(node: &dyn LocalNode, members: &Members, versions: Option<wire
     versions_from_wire(versions).check(version).map_err(|unknown| Status::failed_precondition(unknown.to_string()))
 }
 
+/// Rejects a joining node that would store the data elsewhere than the members do.
+fn check_store<T>(members: &Members, request: &Request<T>) -> Result<(), Status> {
+    let stated = request.metadata().get(STORE_CLUSTER_HEADER).and_then(|cluster| cluster.to_str().ok());
+    let expected = members.is_stateless().then(|| members.cluster_id().to_string());
+    if stated == expected.as_deref() {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(match expected {
+        Some(_) => "its data is in an external database: start this node with the same --store as the members",
+        None => "its data is on its nodes: start this node without --store",
+    }))
+}
+
 fn validate_addresses(addresses: Option<wire::NodeAddresses>) -> Result<Addresses, Status> {
     let addresses = Addresses::from(addresses.ok_or_else(|| Status::invalid_argument("addresses are missing"))?);
     for address in [&addresses.grpc, &addresses.pg, &addresses.http] {
@@ -157,6 +170,7 @@ impl Membership for MembershipService {
         let (from, here) = (request.remote_addr(), request.local_addr());
         let is_remote =
             from.is_some_and(|from| !from.ip().is_loopback() && here.is_none_or(|here| here.ip() != from.ip()));
+        check_store(&self.members, &request)?;
         let request = request.into_inner();
         check_versions(&*self.node, &self.members, request.versions)?;
         let addresses = validate_addresses(request.addresses)?;
@@ -289,7 +303,9 @@ impl AdminService {
 
     /// Permanently removes a member from the cluster.
     pub(crate) async fn remove_member(&self, node: NodeId) -> Result<(), Status> {
-        self.check_majority_without(node).await?;
+        if !self.members.is_stateless() {
+            self.check_majority_without(node).await?;
+        }
         self.node.take_members(self.members.remove(node).await?);
         self.changed.notify_one();
         Ok(())
@@ -360,14 +376,16 @@ impl Admin for AdminService {
     }
 
     async fn scrub(&self, request: Request<wire::ScrubRequest>) -> Result<Response<wire::ScrubReply>, Status> {
+        let code = if self.members.is_stateless() { Code::FailedPrecondition } else { Code::Unavailable };
+        let failed = |why: String| Status::new(code, why);
         let (report, ended) = match request.get_ref().pass {
             0 => {
                 let call = self.begin_call(&request, "scrub.start", &self.node.identity().node_id.to_string())?;
-                call.finish(self.node.scrub(None).await.map_err(Status::unavailable)).await?
+                call.finish(self.node.scrub(None).await.map_err(failed)).await?
             }
             pass => {
                 require_member(&*self.node, &request)?;
-                self.node.scrub(Some(pass)).await.map_err(Status::unavailable)?
+                self.node.scrub(Some(pass)).await.map_err(failed)?
             }
         };
         let ScrubReport { pass, pairs, bytes, repairs, findings, failure } = report;

@@ -2,7 +2,7 @@
 
 use rockpool_proto::{ClusterVersion, NodeId};
 
-use super::convert::{NodeStatus, ReplicaReport, ReplicaRole, StatusReport};
+use super::convert::{ExternalStoreReport, NodeStatus, ReplicaReport, ReplicaRole, StatusReport};
 
 /// The state of the Raft group, aggregated from the members' reports.
 pub(crate) struct ClusterSummary {
@@ -15,6 +15,11 @@ pub(crate) struct ClusterSummary {
 }
 
 impl StatusReport {
+    /// Returns the database of a cluster of stateless nodes, as a member reports it that can use it, if one can.
+    pub(crate) fn external_store(&self) -> Option<&ExternalStoreReport> {
+        self.nodes.iter().filter_map(NodeStatus::external_store).min_by_key(|store| store.problem.is_some())
+    }
+
     pub(crate) fn summary(&self) -> ClusterSummary {
         let reports = || self.nodes.iter().filter_map(|node| node.report.as_ref().ok());
         let replicas = || self.nodes.iter().filter_map(|node| Some((node.addresses.node_id, node.replica()?)));
@@ -39,8 +44,15 @@ impl NodeStatus {
         self.report.as_ref().ok()?.replicas.first()
     }
 
-    /// Returns the node's Raft role as one word, for display.
+    pub(crate) fn external_store(&self) -> Option<&ExternalStoreReport> {
+        self.report.as_ref().ok()?.external_store.as_ref()
+    }
+
+    /// Returns the node's role as one word, for display.
     pub(crate) fn role(&self) -> &'static str {
+        if let Some(store) = self.external_store() {
+            return if store.problem.is_none() { "stateless" } else { "disconnected" };
+        }
         match (&self.report, self.replica().map(|replica| replica.role)) {
             (Err(_), _) => "unreachable",
             (_, Some(ReplicaRole::Leader)) => "leader",

@@ -69,6 +69,7 @@ mod tests {
                 log_syncs: 0,
                 log_sync_us: 0,
                 backups: Vec::new(),
+                external_store: None,
                 sql_connections: 0,
                 versions: VersionRange { oldest: ClusterVersion(1), newest: ClusterVersion(newest) },
                 cluster_version: Some(ClusterVersion(1)),

@@ -16,6 +16,7 @@
 mod file;
 mod remembered;
 mod settings;
+mod store;
 mod token;
 mod web;
 
@@ -34,6 +35,7 @@ use rockpool_metadata::ice::{TurnSecret, is_relay};
 use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_metadata::meta::webauthn::RelyingParty;
 
+use crate::database::StoreConfig;
 use crate::error::{ConfigError, Origin, StartError};
 use crate::identity::write_atomically;
 
@@ -59,6 +61,10 @@ pub struct Config {
     pub join: Option<String>,
     /// The source of the join token.
     pub token: Option<TokenSource>,
+    /// Where the metadata is stored.
+    pub store: StoreConfig,
+    /// A folder with a member's keys, with which a stateless node joins without a token.
+    pub ca_from: Option<PathBuf>,
     /// The log filter, in `tracing` syntax.
     pub log: String,
     /// URL of the OpenTelemetry collector that receives traces, if any.
@@ -120,6 +126,8 @@ impl Default for Config {
             web: WebConfig::default(),
             join: None,
             token: None,
+            store: StoreConfig::default(),
+            ca_from: None,
             log: "info".to_owned(),
             otlp: None,
             otlp_sample: 0.01,
@@ -205,7 +213,8 @@ impl Config {
         (setting.set)(self, value).map_err(|reason| ConfigError::BadValue {
             origin,
             key: setting.key,
-            value: if setting.secret { "(hidden)".to_owned() } else { value.to_owned() },
+            // A refused URL of a database may hold its password.
+            value: if setting.secret || setting.key == "store" { "(hidden)".to_owned() } else { value.to_owned() },
             reason,
         })
     }
@@ -220,8 +229,14 @@ impl Config {
                      `rockpool-node token --data ITS_FOLDER`",
                 );
             }
-            (None, Some(_)) => return refuse("a token needs --join HOST:PORT, the gRPC address of a member"),
+            // A stateless node finds the members in its database.
+            (None, Some(_)) if self.store.url.is_none() => {
+                return refuse("a token needs --join HOST:PORT, the gRPC address of a member");
+            }
             _ => {}
+        }
+        if self.ca_from.is_some() && (self.store.url.is_none() || self.token.is_some()) {
+            return refuse("--ca-from takes the place of a token, for a node with --store postgres://...");
         }
         if self.stun.is_some() && self.ice_servers.len() >= rockpool_proto::limits::ICE_SERVER_URLS_MAX {
             return refuse("--stun counts as one of --ice-servers, which exceeds the limit: list one server fewer");
@@ -324,6 +339,16 @@ mod tests {
     fn token_is_hidden_in_error_messages() {
         let error = load_config("", &[("join", "127.0.0.1:1")], &[("ROCKPOOL_TOKEN", "swordfish")]).unwrap_err();
         assert!(error.contains("(hidden)") && !error.contains("swordfish"), "{error}");
+    }
+
+    #[test]
+    fn store_password_is_hidden_wherever_it_is_given() {
+        let error = load_config("store = 'postgres://ann:swordfish@db/rockpool'", &[], &[]).unwrap_err();
+        assert!(error.contains("--store-password-file") && !error.contains("swordfish"), "{error}");
+        let password = [("ROCKPOOL_STORE_PASSWORD", "swordfish")];
+        let config = load_config("store = 'postgres://ann@db/rockpool'", &[], &password).unwrap();
+        assert!(config.store.url.is_some() && !format!("{config:?}").contains("swordfish"));
+        assert!(load_config("ca_from = '/keys'", &[], &[]).unwrap_err().contains("--store"));
     }
 
     #[test]

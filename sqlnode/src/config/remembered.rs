@@ -19,7 +19,7 @@ use crate::identity::{read_small_file, write_atomically};
 const FILE_NAME: &str = "remembered.toml";
 const FILE_HEADER: &str = "# Settings from earlier starts. To drop one, run `rockpool-node start --forget NAME`.\n";
 /// Settings that concern only one start.
-const PER_START: [&str; 4] = ["data", "join", "token", "token_file"];
+const PER_START: [&str; 5] = ["data", "join", "token", "token_file", "ca_from"];
 const LISTENERS: [&str; 5] = ["grpc", "pg", "http", "web", "stun"];
 
 /// What one start was told.

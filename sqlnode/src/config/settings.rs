@@ -10,7 +10,7 @@ use rockpool_proto::limits::ICE_SERVER_URLS_MAX;
 use rockpool_session::duration;
 
 use super::web::{WebAddress, WebUrl, acme_directory_url};
-use super::{Config, PlaintextPolicy, TokenSource};
+use super::{Config, PlaintextPolicy, TokenSource, store};
 use crate::address::{host_and_port, parse_host};
 use crate::identity::TokenError;
 use crate::memory::{parse_bytes, parse_size};
@@ -219,6 +219,12 @@ pub const SETTINGS: &[Setting] = &[
             Ok(())
         },
     },
+    store::URL,
+    store::PASSWORD_FILE,
+    store::PASSWORD,
+    store::DURABILITY,
+    store::CONNECTIONS_MAX,
+    store::CA_FROM,
     Setting {
         key: "log",
         value_name: "FILTER",
@@ -486,7 +492,7 @@ pub fn log_filter(text: &str) -> Result<tracing_subscriber::EnvFilter, String> {
 
 const SQL_PARSER_LOG_TARGET: &str = "sqlparser";
 
-fn non_empty(value: &str) -> Result<&str, String> {
+pub(super) fn non_empty(value: &str) -> Result<&str, String> {
     if value.is_empty() { Err("it must not be empty".to_owned()) } else { Ok(value) }
 }
 
@@ -528,7 +534,7 @@ fn parse_ice_url(url: &str) -> Result<String, String> {
     if query_fits && address_fits { Ok(url.to_owned()) } else { Err(expected()) }
 }
 
-fn parse_count_in_range(value: &str, least: usize, most: usize) -> Result<usize, String> {
+pub(super) fn parse_count_in_range(value: &str, least: usize, most: usize) -> Result<usize, String> {
     let parsed = value.parse().ok().filter(|count| (least..=most).contains(count));
     parsed.ok_or_else(|| format!("a whole number from {least} to {most} is expected"))
 }

@@ -169,6 +169,7 @@ async fn get_overview(State(console): Shared, Extension(operator): Extension<Ope
             "members": members,
             "figures": metric_values,
             "backup_schedule": backup_schedule,
+            "external_store": console.node.database.external().map(|store| store.url().to_string()),
             "user_access": console.node.user_access.to_json(&console.node.members),
         })
     });
@@ -192,6 +193,7 @@ fn member_json(status: &NodeStatus) -> Value {
         "http": status.addresses.http,
         "version": report.ok().map(|report| &report.version),
         "error": report.err(),
+        "store_problem": status.external_store().and_then(|store| store.problem.as_ref()),
         "backups": report.map_or(&[][..], |report| &report.backups),
     })
 }
@@ -250,9 +252,7 @@ async fn list_statements(
 
 async fn list_tables(State(console): Shared, Extension(operator): Extension<Operator>) -> ApiResult {
     operator.must_be_superuser()?;
-    let estimate = async {
-        tokio::task::block_in_place(|| estimate_table_sizes(&console.node.database)).map_err(|error| error.to_string())
-    };
+    let estimate = async { estimate_table_sizes(&console.node.database).await.map_err(|error| error.to_string()) };
     match &*console.table_sizes.get_or_refresh(estimate).await {
         Ok(sizes) => {
             let mut list = truncated_list(&sizes.largest_first);

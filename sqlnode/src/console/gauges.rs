@@ -32,7 +32,9 @@ pub(super) fn collect_gauges(
         .chain(resource_gauges(snapshot))
         .chain(session_gauges(node))
         .chain(lock_gauges(snapshot, node.now_us()));
-    all.chain(backup_gauges(snapshot)).chain(counts).collect()
+    // A stateless node knows nothing of its database's backups, and must not report that there are none.
+    let backups = node.database.external().is_none().then(|| backup_gauges(snapshot));
+    all.chain(backups.into_iter().flatten()).chain(counts).collect()
 }
 
 fn micros_to_seconds(us: i64) -> f64 {

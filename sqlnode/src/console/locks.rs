@@ -26,6 +26,10 @@ pub(super) struct LockGroup {
 
 /// Lists all lock groups: the longest waiter first, and granted locks last.
 pub(super) async fn list_lock_groups(node: &DataSources) -> Result<Vec<LockGroup>, DbError> {
+    // A stateless node has no SQL sessions.
+    if node.database.external().is_some() {
+        return Ok(Vec::new());
+    }
     let (advisory, rows) = tokio::try_join!(node.pg.advisory_locks(), node.database.list_row_locks())?;
     let group = |pid, kind, target, mode, count, waits_since_us| LockGroup {
         pid,

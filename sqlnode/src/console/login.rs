@@ -2,6 +2,7 @@
 //!
 //! The password verifiers and the throttling of failed logins are shared with the SQL listener. Every request looks up
 //! its role again. Without a majority this node's local copy of the roles is used, which allows reads but no changes.
+//! A stateless node has no such copy, so its console needs the database.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ use zeroize::Zeroizing;
 use super::DataSources;
 use super::tickets::Tickets;
 use crate::audit::{Category, Outcome, Record};
-use crate::database::{Database, DbError, Transaction};
+use crate::database::{Database, DbError, Transaction, Tx};
 use crate::pg::{WRONG_PASSWORD_PAUSE, too_many_failed_logins};
 use crate::roles::{self, Verifier};
 
@@ -93,7 +94,12 @@ impl Logins {
             record_failure("", "too many failed logins");
             Status::resource_exhausted(too_many_failed_logins(wait).message.clone())
         })?;
-        let (verifier, role_state) = {
+        let (verifier, role_state) = if let Some(store) = node.database.external() {
+            let secret = node.pg.decoy_secret();
+            store
+                .report(|tx| Ok((roles::read_login_verifier(tx, role, secret)?.0, query_role_state(tx, role)?)))
+                .await?
+        } else {
             let mut view = begin_read_view(&node.database, AccessKind::Read).await?;
             let (verifier, _) = node.database.run_in_open_transaction(&mut view, |tx| {
                 roles::read_login_verifier(tx, role, node.pg.decoy_secret())
@@ -139,9 +145,11 @@ impl Logins {
     ) -> Result<Operator, Status> {
         let shown = self.tickets.lock().validate(node.now_us(), ticket);
         let (role, proved) = shown.ok_or_else(|| Status::unauthenticated("your login has ended; log in again"))?;
-        let mut view = begin_read_view(&node.database, purpose).await?;
-        let Some((_, superuser)) = role_state(&node.database, &mut view, &role)?.filter(|(now, _)| *now == proved)
-        else {
+        let state = match node.database.external() {
+            Some(store) => store.report(|tx| query_role_state(tx, &role)).await?,
+            None => role_state(&node.database, &mut begin_read_view(&node.database, purpose).await?, &role)?,
+        };
+        let Some((_, superuser)) = state.filter(|(now, _)| *now == proved) else {
             self.log_out(ticket);
             return Err(Status::unauthenticated("your role or its password was changed; log in again"));
         };
@@ -176,6 +184,15 @@ fn role_state(database: &Database, view: &mut Transaction, name: &str) -> Result
     Ok(stored
         .zip(known)
         .map(|(stored, (verifier, superuser))| (Credentials { verifier, made: stored.made }, superuser)))
+}
+
+/// Like [`role_state`], for an external database, which has no catalog of ours.
+fn query_role_state(tx: &mut Tx<'_>, name: &str) -> Result<Option<(Credentials, bool)>, DbError> {
+    let sql =
+        "SELECT created_at FROM system.roles WHERE name = $1 AND (superuser OR coalesce(connection_limit <> 0, true))";
+    let Some(row) = tx.query_opt(sql, &[Value::text(name)])? else { return Ok(None) };
+    let made = row.value(0)?.clone();
+    Ok(roles::verifier_of(tx, name)?.map(|(verifier, superuser)| (Credentials { verifier, made }, superuser)))
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! Periodic counts of accounts, devices and pools. Counting scans whole tables, so it runs less often as they grow.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
 use crate::admission::thread_cpu_time;
-use crate::database::{Database, DbError};
+use crate::database::{Database, DbError, Tx};
 
 /// The pause between counts, as a multiple of the CPU time that the last count took.
 const RECOUNT_DELAY_CPU_MULTIPLE: u32 = 100;
@@ -36,20 +36,30 @@ pub(super) const USAGE_METRIC_QUERIES: [(&str, &str, &str); 7] = [
 /// One number for each of [`USAGE_METRIC_QUERIES`].
 pub(super) type UsageCounts = Vec<u64>;
 
-/// Recounts periodically from this node's replica, which needs no majority and no network traffic.
+fn count_usage(tx: &mut Tx<'_>) -> Result<UsageCounts, DbError> {
+    USAGE_METRIC_QUERIES.iter().map(|(.., sql)| tx.query_one(sql, &[])?.count(0)).collect()
+}
+
+/// Recounts periodically from this node's replica, which needs no majority and no network traffic, or from a snapshot of
+/// the external database.
 pub(super) async fn recount_forever(database: &Database, latest: &Mutex<Option<UsageCounts>>) {
     loop {
         let mut took = Duration::ZERO;
-        let counted: Result<UsageCounts, DbError> = database.begin_stale().and_then(|mut view| {
-            let began = thread_cpu_time();
-            let counted = tokio::task::block_in_place(|| {
-                database.run_in_open_transaction(&mut view, |tx| {
-                    USAGE_METRIC_QUERIES.iter().map(|(.., sql)| tx.query_one(sql, &[])?.count(0)).collect()
-                })
-            });
-            took = thread_cpu_time().saturating_sub(began);
-            counted
-        });
+        let counted = match database.external() {
+            Some(store) => {
+                let began = Instant::now();
+                let counted = store.report(count_usage).await;
+                // A failure may have waited for the database, which cost that nothing.
+                took = if counted.is_ok() { began.elapsed() } else { took };
+                counted
+            }
+            None => database.begin_stale().and_then(|mut view| {
+                let began = thread_cpu_time();
+                let counted = tokio::task::block_in_place(|| database.run_in_open_transaction(&mut view, count_usage));
+                took = thread_cpu_time().saturating_sub(began);
+                counted
+            }),
+        };
         let least = if counted.is_ok() { RECOUNT_DELAY_MIN } else { FAILED_COUNT_RETRY_DELAY };
         *latest.lock() = counted.inspect_err(|error| tracing::debug!(%error, "pools could not be counted")).ok();
         tokio::time::sleep((took * RECOUNT_DELAY_CPU_MULTIPLE).clamp(least, RECOUNT_DELAY_MAX)).await;

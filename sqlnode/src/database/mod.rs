@@ -12,9 +12,12 @@
 //! Only begin and commit use the network. The work in between is synchronous code over one consistent snapshot. It may
 //! run several times, so it must have no side effects: the caller performs those (notifying a device, closing a stream)
 //! after the commit.
+//!
+//! A stateless node has no engine, and runs the same transactions on an existing database (`external`).
 
 mod engine;
 mod executor;
+mod external;
 mod schema_jobs;
 mod sequences;
 mod sqlstate;
@@ -30,11 +33,13 @@ pub use rockpool_metadata::database::{
     DbError, Environment, Refusal, RefusalKind, Row, SystemEnvironment, Tx, count, time, uuid,
 };
 use rockpool_runtime::{ClusterVersion, Engine, Timestamp};
-use rockpool_sql::Caches;
+use rockpool_sql::{Caches, SqlError, SqlState};
 
 use crate::traces::Span;
 pub use engine::Transaction;
 use executor::{EngineExecutor, PlanCache};
+pub(crate) use external::{ConnectError, ExternalStore, StorePassword};
+pub use external::{Durability, StoreConfig, StoreUrl};
 pub(crate) use sqlstate::sql_error;
 
 /// How long a transaction is retried before a conflict or unavailability is reported.
@@ -48,8 +53,13 @@ pub struct Database {
     shared: Arc<Shared>,
 }
 
+enum Storage {
+    Embedded(Engine),
+    External(ExternalStore),
+}
+
 struct Shared {
-    engine: Engine,
+    storage: Storage,
     environment: Arc<dyn Environment>,
     caches: Caches,
     plans: PlanCache,
@@ -59,8 +69,51 @@ struct Shared {
 impl Database {
     /// Creates a database over a running engine. SQL sessions and the services share `caches`.
     pub fn new(engine: Engine, caches: Caches, environment: Arc<dyn Environment>) -> Self {
+        Self::over(Storage::Embedded(engine), caches, environment)
+    }
+
+    /// Creates a database over the external one that `config` names, if it names one. It connects on demand, needs a
+    /// multi-threaded runtime, and refuses [`Database::begin`]. Call [`Database::prepare_store`] before the first write.
+    pub fn with_external_store(config: &StoreConfig, environment: Arc<dyn Environment>) -> Option<Self> {
+        ExternalStore::new(config, environment).map(Self::from_external)
+    }
+
+    pub(crate) fn from_external(store: ExternalStore) -> Self {
+        let environment = Arc::clone(store.environment());
+        Self::over(Storage::External(store), Caches::default(), environment)
+    }
+
+    fn over(storage: Storage, caches: Caches, environment: Arc<dyn Environment>) -> Self {
         let plans = PlanCache::new(caches.clone());
-        Self { shared: Arc::new(Shared { engine, environment, caches, plans, numbers: Default::default() }) }
+        Self { shared: Arc::new(Shared { storage, environment, caches, plans, numbers: Default::default() }) }
+    }
+
+    /// Creates what the store needs to record commits, unless that exists. The embedded engine needs nothing.
+    pub async fn prepare_store(&self) -> Result<(), DbError> {
+        match self.external() {
+            Some(store) => store.create_outcome_table().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the external store, if this is a stateless node's database.
+    pub(crate) fn external(&self) -> Option<&ExternalStore> {
+        match &self.shared.storage {
+            Storage::Embedded(_) => None,
+            Storage::External(store) => Some(store),
+        }
+    }
+
+    /// Returns the embedded engine, or the error that a SQL client of a stateless node sees.
+    fn engine(&self) -> Result<&Engine, DbError> {
+        match &self.shared.storage {
+            Storage::Embedded(engine) => Ok(engine),
+            Storage::External(_) => {
+                let error =
+                    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "a node with an external store serves no SQL");
+                Err(DbError::Sql(error.with_hint("Connect to the database that `rockpool-node status` names.")))
+            }
+        }
     }
 
     /// Returns the caches shared by all SQL sessions of this node.
@@ -76,34 +129,46 @@ impl Database {
     /// Begins an explicit transaction, for SQL sessions. It sees everything committed before this call (strict
     /// serializability). The services use [`Database::transaction`].
     pub async fn begin(&self) -> Result<Transaction, DbError> {
-        Transaction::begin(&self.shared.engine).await
+        Transaction::begin(self.engine()?).await
     }
 
     /// Begins a transaction on the local replica, whose results are valid only if it commits a write. See
     /// [`Engine::begin_local`].
     pub(crate) async fn begin_local(&self, at_least: Timestamp) -> Result<Transaction, DbError> {
-        Transaction::from_begin_result(self.shared.engine.begin_local(at_least).await)
+        Transaction::from_begin_result(self.engine()?.begin_local(at_least).await)
     }
 
     /// Begins a possibly stale read of this node's replica, which needs no majority. See [`Engine::begin_stale`].
     pub(crate) fn begin_stale(&self) -> Result<Transaction, DbError> {
-        Transaction::from_begin_result(self.shared.engine.begin_stale())
+        Transaction::from_begin_result(self.engine()?.begin_stale())
+    }
+
+    /// Runs read-only `work` once, as cheaply as the store allows: on this node's replica, which may be stale, or on a
+    /// snapshot of the external database.
+    pub(crate) async fn read_snapshot<T: Send>(
+        &self,
+        work: impl FnMut(&mut Tx<'_>) -> Result<T, DbError> + Send,
+    ) -> Result<T, DbError> {
+        match self.external() {
+            Some(store) => store.report(work).await,
+            None => self.run_in_open_transaction(&mut self.begin_stale()?, work),
+        }
     }
 
     /// Estimates how much of this node's store a key range takes. May block on disk I/O.
     pub(crate) fn estimate_bytes(&self, keys: &std::ops::Range<Vec<u8>>) -> Result<u64, DbError> {
-        engine::estimate_bytes(&self.shared.engine, &keys.start, &keys.end)
+        engine::estimate_bytes(self.engine()?, &keys.start, &keys.end)
     }
 
     /// Returns the statistics of the statements that the node runs itself.
     pub(crate) fn service_statements(&self) -> &statement_stats::StatsTable {
-        &self.shared.plans.stats
+        self.external().map_or(&self.shared.plans.stats, ExternalStore::statistics)
     }
 
     /// Commits a transaction from [`Database::begin`]. [`DbError::Conflict`], [`DbError::Unavailable`] and
     /// [`DbError::Overloaded`] guarantee that nothing was written.
     pub async fn commit(&self, transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
-        transaction.commit(&self.shared.engine).await
+        transaction.commit(self.engine()?).await
     }
 
     /// Runs `work` in a strictly serializable transaction and commits it. After a conflict, or while the cluster has no
@@ -113,6 +178,9 @@ impl Database {
         &self,
         mut work: impl FnMut(&mut Tx<'_>) -> Result<T, DbError> + Send,
     ) -> Result<T, DbError> {
+        if let Some(store) = self.external() {
+            return store.backend().transaction(work).await;
+        }
         self.engine_transaction(|executor| work(&mut executor.tx())).await
     }
 
@@ -178,7 +246,10 @@ impl Backend for Database {
     }
 
     fn run_transaction<'a>(&'a self, work: &'a mut Work<'a>) -> BoxFuture<'a, Result<(), DbError>> {
-        Box::pin(self.transaction(work))
+        match self.external() {
+            Some(store) => store.run_transaction(work),
+            None => Box::pin(self.transaction(work)),
+        }
     }
 
     fn has_cluster_version(&self, version: ClusterVersion) -> bool {
@@ -186,6 +257,9 @@ impl Backend for Database {
     }
 
     fn change_schema<'a>(&'a self, sql: &'a str) -> BoxFuture<'a, Result<(), DbError>> {
-        Box::pin(self.change_schema_online(sql))
+        match self.external() {
+            Some(store) => store.change_schema(sql),
+            None => Box::pin(self.change_schema_online(sql)),
+        }
     }
 }

@@ -25,8 +25,11 @@ const CANCEL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Database {
     /// Returns the cluster version that this node has applied.
-    pub(super) fn applied_version(&self) -> Option<ClusterVersion> {
-        self.shared.engine.status().groups.first()?.version
+    pub(crate) fn applied_version(&self) -> Option<ClusterVersion> {
+        match self.external() {
+            Some(store) => Some(store.cluster_version()),
+            None => self.engine().ok()?.status().groups.first()?.version,
+        }
     }
 
     /// Returns the mode for a schema change. See [`SchemaChangeMode::for_statement`].
@@ -135,7 +138,8 @@ impl Database {
             next.observe(view, database.caches(), view.read_timestamp()).map(|()| next)
         });
         *reclaimer = observing.await??;
-        let (engine, status) = (&self.shared.engine, self.shared.engine.status());
+        let engine = self.engine().map_err(sql_error)?;
+        let status = engine.status();
         while status.groups.iter().any(|group| status.leads(group.group))
             && let Some(unused) = reclaimer.oldest_unused(RangeDrop::SPANS_MAX)
         {

@@ -6,7 +6,7 @@ use futures::future::join_all;
 
 use super::finding::{Finding, Level};
 use crate::address::host_of;
-use crate::cluster::{Addresses, NodeClient};
+use crate::cluster::{Addresses, NodeClient, NodeReport};
 use crate::identity::NodeTls;
 
 const DNS_SLOW: Duration = Duration::from_secs(1);
@@ -15,13 +15,15 @@ const CLOCK_OFFSET_WARNING: Duration = Duration::from_secs(3);
 /// The tolerance of login challenges.
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(60);
 
-pub(crate) async fn check_members(members: &[Addresses], tls: &NodeTls) -> Vec<Finding> {
+pub(crate) async fn check_members(members: &[Addresses], tls: &NodeTls, are_stateless: bool) -> Vec<Finding> {
     let (mut findings, mut answering) = (Vec::new(), 0);
     for (of_member, answers) in join_all(members.iter().map(|member| check_member(member, tls))).await {
         findings.extend(of_member);
         answering += usize::from(answers);
     }
-    findings.push(judge_majority(answering, members.len()));
+    if !are_stateless {
+        findings.push(judge_majority(answering, members.len()));
+    }
     findings
 }
 
@@ -36,10 +38,7 @@ async fn check_member(member: &Addresses, tls: &NodeTls) -> (Vec<Finding>, bool)
     };
     match &answer {
         Ok((report, time)) => {
-            let mean_sync = Duration::from_micros(report.log_sync_us.checked_div(report.log_syncs).unwrap_or(0));
-            let detail = format!("{node} answers at {address}; its log writes take {mean_sync:.1?} on average");
-            let level = Level::of(false, mean_sync > Duration::from_millis(25));
-            findings.push(Finding::new("members", level, detail, "Run `rockpool-node doctor` on that host"));
+            findings.push(judge_store(member, report));
             findings
                 .extend(time.map(|time| judge_clock(&node.to_string(), clock_offset(asked, time, SystemTime::now()))));
         }
@@ -49,6 +48,19 @@ async fn check_member(member: &Addresses, tls: &NodeTls) -> (Vec<Finding>, bool)
         }
     }
     (findings, answer.is_ok())
+}
+
+fn judge_store(member: &Addresses, report: &NodeReport) -> Finding {
+    let answers = format!("{} answers at {}", member.node_id, member.grpc);
+    if let Some(store) = &report.external_store {
+        let detail = format!("{answers}; {}", store.problem.as_deref().unwrap_or("it can use the database"));
+        let level = Level::of(store.problem.is_some(), false);
+        return Finding::new("members", level, detail, "Check the database, and that node's --store");
+    }
+    let mean_sync = Duration::from_micros(report.log_sync_us.checked_div(report.log_syncs).unwrap_or(0));
+    let detail = format!("{answers}; its log writes take {mean_sync:.1?} on average");
+    let level = Level::of(false, mean_sync > Duration::from_millis(25));
+    Finding::new("members", level, detail, "Run `rockpool-node doctor` on that host")
 }
 
 /// Times the lookup of a `host:port`, unless the host is an IP address.

@@ -10,8 +10,10 @@ use rockpool_proto::NodeId;
 use super::{ClusterId, Identity, permissions};
 use crate::error::StartError;
 
-/// Version of the data folder's layout. A newer one is refused.
+/// Version of the data folder's layout.
 const FOLDER_FORMAT_VERSION: u32 = 1;
+/// The layout of a stateless node, which has no store. Earlier releases refuse it, and this one refuses a newer one.
+const STATELESS_FORMAT_VERSION: u32 = 2;
 /// The name of the marker file that shows that a data folder's restore from a backup has not finished.
 const RESTORE_MARKER_FILE: &str = "RESTORING";
 /// Maximum size of the small metadata files in a data folder.
@@ -108,13 +110,19 @@ impl DataFolder {
 
     /// Atomically writes the node's identity to `identity.toml`.
     pub fn write_identity(&self, record: &IdentityRecord) -> Result<(), StartError> {
+        self.write_identity_as(record, false)
+    }
+
+    /// Like [`DataFolder::write_identity`], and records whether the node is stateless.
+    pub(crate) fn write_identity_as(&self, record: &IdentityRecord, is_stateless: bool) -> Result<(), StartError> {
+        let format = if is_stateless { STATELESS_FORMAT_VERSION } else { FOLDER_FORMAT_VERSION };
         let store = match record.store {
             StoreState::Absent => "absent",
             StoreState::Opened => "opened",
         };
         let text = format!(
             "# This folder belongs to one node of one cluster. Written by rockpool-node; do not edit, do not copy.\n\
-             format = {FOLDER_FORMAT_VERSION}\ncluster = \"{}\"\nnode = {}\nstore = \"{store}\"\n",
+             format = {format}\ncluster = \"{}\"\nnode = {}\nstore = \"{store}\"\n",
             record.identity.cluster_id, record.identity.node_id.0
         );
         write_atomically(&self.path.join("identity.toml"), text.as_bytes(), 0o644)
@@ -199,6 +207,10 @@ pub(crate) fn damage_error(folder: &Path, path: &Path, what: &str) -> StartError
          --from BACKUP --data NEW` with an empty folder. If too little can be read, restore your latest backup instead"
     );
     let advice = match count_members(folder) {
+        _ if is_stateless(folder) => {
+            "The cluster's data is in its database: start a node with an empty folder, and a token or --ca-from"
+                .to_owned()
+        }
         Some(1) => format!("This is the cluster's only node. If the folder can't be repaired, keep it and {rescue}"),
         Some(_) => format!("If the folder can't be repaired, the other nodes have its data. {replace}"),
         None => format!("{replace}. If the cluster has no other node, keep the folder and {rescue}"),
@@ -223,6 +235,13 @@ pub(crate) fn is_being_restored(folder: &Path) -> bool {
     folder.join(RESTORE_MARKER_FILE).exists()
 }
 
+/// Returns true if the folder belongs to a stateless node, whose cluster stores its data in an external database.
+pub(crate) fn is_stateless(folder: &Path) -> bool {
+    let format = |text: String| text.parse::<toml::Table>().ok()?.get("format")?.as_integer();
+    read_small_file(&folder.join("identity.toml")).ok().flatten().and_then(format)
+        == Some(i64::from(STATELESS_FORMAT_VERSION))
+}
+
 /// Reads a folder's `identity.toml` without locking, so it works while a node runs there.
 pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, StartError> {
     if read_small_file(&folder.join(RESTORE_MARKER_FILE))?.is_some() {
@@ -241,14 +260,14 @@ pub(crate) fn read_identity(folder: &Path) -> Result<Option<IdentityRecord>, Sta
     let damaged = |what: &str| damage_error(folder, &path, &format!("{what}; put the file back if you have a copy"));
     let table: toml::Table = text.parse().map_err(|_| damaged("it can't be read"))?;
     let format = table.get("format").and_then(toml::Value::as_integer);
-    if let Some(format) = format.filter(|format| *format > i64::from(FOLDER_FORMAT_VERSION)) {
+    if let Some(format) = format.filter(|format| *format > i64::from(STATELESS_FORMAT_VERSION)) {
         let reason = format!(
             "it has format {format}, which this program does not know. A later release wrote it: start the node with \
              that release. Nothing in the folder was changed"
         );
         return Err(StartError::Damaged { path, reason });
     }
-    if format != Some(i64::from(FOLDER_FORMAT_VERSION)) {
+    if format.is_none_or(|format| format < i64::from(FOLDER_FORMAT_VERSION)) {
         return Err(damaged("it names no known format"));
     }
     let cluster = table.get("cluster").and_then(toml::Value::as_str).and_then(|text| hex::decode(text).ok());
@@ -324,7 +343,10 @@ mod tests {
         assert_eq!(folder.read_identity().unwrap(), None);
         folder.write_identity(&record(StoreState::Opened)).unwrap();
         assert_eq!(folder.read_identity().unwrap(), Some(record(StoreState::Opened)));
-        for text in ["", "format = 2\n", "format = 1\ncluster = \"07\"\nnode = 3\nstore = \"opened\"\n", "\0"] {
+        assert!(!is_stateless(parent.path()));
+        folder.write_identity_as(&record(StoreState::Opened), true).unwrap();
+        assert!(is_stateless(parent.path()) && folder.read_identity().unwrap() == Some(record(StoreState::Opened)));
+        for text in ["", "format = 3\n", "format = 1\ncluster = \"07\"\nnode = 3\nstore = \"opened\"\n", "\0"] {
             fs::write(parent.path().join("identity.toml"), text).unwrap();
             assert!(matches!(folder.read_identity(), Err(StartError::Damaged { .. })), "{text:?}");
         }

@@ -9,7 +9,7 @@
 //!   DIR/tls/            ca.key, node.pem, node.key (0600)
 //!   DIR/RESTORING       present until a restore into the folder has finished
 //!   DIR/history         the console's plots; DIR/backups.json: the backups that it lists. Both may be deleted
-//!   DIR/store/          the engine's data
+//!   DIR/store/          the engine's data; a stateless node does not use it
 //! ```
 //!
 //! A folder belongs to one node of one cluster, and is refused if others can write to it (`permissions`). An existing
@@ -34,7 +34,7 @@ pub use authority::{Authority, Fingerprint, INTERNAL_NAME, NodeKey, NodeTls};
 pub(crate) use ca_state::{CaState, StepError, StoredCertificate};
 pub use folder::{DataFolder, IdentityRecord, StoreState};
 pub(crate) use folder::{
-    check_store_exists, damage_error, is_being_restored, read_identity, read_small_file, write_atomically,
+    check_store_exists, damage_error, is_being_restored, is_stateless, read_identity, read_small_file, write_atomically,
 };
 pub(crate) use keyring::Keyring;
 pub use password::{RootPassword, generate_password, read_pgpass, write_pgpass};

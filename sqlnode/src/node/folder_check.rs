@@ -8,7 +8,8 @@ use x509_parser::certificate::X509Certificate;
 use crate::compat;
 use crate::error::StartError;
 use crate::identity::{
-    DataFolder, IdentityRecord, Keyring, NodeTls, check_store_exists, damage_error, read_identity, read_pgpass,
+    DataFolder, IdentityRecord, Keyring, NodeTls, check_store_exists, damage_error, is_stateless, read_identity,
+    read_pgpass,
 };
 
 /// Refuses a folder that is damaged or of a later release. Its only changes are to write a lost `CURRENT` file again, and
@@ -16,6 +17,9 @@ use crate::identity::{
 pub(super) fn check_folder(folder: &Path) -> Result<(), StartError> {
     DataFolder::inspect_while_locked(folder, || {
         let Some(record) = read_identity(folder)? else { return Ok(()) };
+        if is_stateless(folder) {
+            return check_credentials(folder, &record);
+        }
         check_store_exists(folder, &record)?;
         let store = folder.join("store");
         let preview = rockpool_runtime::repair_stores(&store).and_then(|()| rockpool_runtime::preview(&store));
@@ -26,6 +30,21 @@ pub(super) fn check_folder(folder: &Path) -> Result<(), StartError> {
         rockpool_runtime::release_reserve_if_full(&store);
         Ok(())
     })
+}
+
+/// Refuses a node's folder if the settings put the cluster's data elsewhere than it is.
+pub(super) fn check_store_setting(folder: &Path, has_external_store: bool) -> Result<(), StartError> {
+    if read_identity(folder)?.is_none() || is_stateless(folder) == has_external_store {
+        return Ok(());
+    }
+    let (kind, advice) = match has_external_store {
+        true => ("a node that stores the cluster's data itself", "with --store embedded"),
+        false => ("a stateless node", "with the --store of its cluster"),
+    };
+    Err(StartError::Foreign(format!(
+        "{} belongs to {kind}: start it {advice}, or move the data with `rockpool-node migrate`",
+        folder.display()
+    )))
 }
 
 fn check_credentials(folder: &Path, record: &IdentityRecord) -> Result<(), StartError> {

@@ -7,12 +7,12 @@ use zeroize::Zeroizing;
 use super::folder_check::read_root_password;
 use crate::address::host_of;
 use crate::cluster::{Addresses, join_with_keyring};
-use crate::config::Config;
+use crate::config::{Config, TokenSource};
 use crate::database::{Environment, SystemEnvironment};
 use crate::error::StartError;
 use crate::identity::{
-    Authority, ClusterId, DataFolder, Identity, IdentityRecord, Keyring, NodeKey, NodeTls, RootPassword, StoreState,
-    generate_password, write_pgpass,
+    Authority, ClusterId, DataFolder, Identity, IdentityRecord, JoinToken, Keyring, NodeKey, NodeTls, RootPassword,
+    StoreState, generate_password, write_pgpass,
 };
 
 /// The id of a cluster's first node.
@@ -36,44 +36,63 @@ pub(super) async fn establish_identity(
     own: Addresses,
 ) -> Result<NodeIdentity, StartError> {
     match (folder.read_identity()?, &config.join, &config.token) {
-        (Some(record), _, token) => {
+        (Some(record), ..) => {
             folder.check_store(&record)?;
-            let keyring = Keyring::read(folder.path())?;
-            if let Some(source) = token.clone()
-                && let Some(token) = read_blocking(move || source.peek()).await?
-                && !keyring.descends_from(token.fingerprint)
-            {
-                return Err(StartError::Foreign(format!(
-                    "{} belongs to node {} of cluster {}, but the token lets into another cluster; choose an empty \
-                     folder with --data, or start without --join and a token",
-                    folder.path().display(),
-                    record.identity.node_id,
-                    record.identity.cluster_id
-                )));
-            }
-            if token.is_some() {
-                tracing::info!("this folder has joined already: --join and its token are not needed any more");
-            }
-            resume_identity(folder, record, keyring, own)
+            load_identity(config, folder, record, own).await
         }
         (None, Some(address), Some(source)) => {
-            let source = source.clone();
-            let token = read_blocking(move || source.read()).await??;
-            let (joined, keyring) = join_with_keyring(address, &token, &NodeKey::generate()?, &own).await?;
-            let tls = keyring.issue(joined.node_id, &host_of(&own.grpc))?;
+            let token = read_token(source).await?;
+            let (joined, keyring) = join_with_keyring(address, &token, &NodeKey::generate()?, &own, None).await?;
             let identity = Identity { cluster_id: joined.cluster_id, node_id: joined.node_id };
-            persist_identity(folder, identity, keyring, tls, joined.root_password, own, joined.nodes)
+            persist_identity(config, folder, identity, keyring, joined.root_password, own, joined.nodes)
         }
-        (None, ..) => {
-            let environment: &dyn Environment = &SystemEnvironment;
-            let cluster_id = ClusterId(environment.random());
-            let keyring = Keyring::from(Authority::generate(&cluster_id.to_string())?);
-            let tls = keyring.issue(FIRST_NODE, &host_of(&own.grpc))?;
-            let identity = Identity { cluster_id, node_id: FIRST_NODE };
-            let password = Zeroizing::new(generate_password(environment.random()));
-            persist_identity(folder, identity, keyring, tls, password, own, Vec::new())
-        }
+        (None, ..) => create_identity(config, folder, own),
     }
+}
+
+pub(super) async fn load_identity(
+    config: &Config,
+    folder: &DataFolder,
+    record: IdentityRecord,
+    own: Addresses,
+) -> Result<NodeIdentity, StartError> {
+    let keyring = Keyring::read(folder.path())?;
+    if let Some(source) = config.token.clone()
+        && let Some(token) = read_blocking(move || source.peek()).await?
+        && !keyring.descends_from(token.fingerprint)
+    {
+        return Err(StartError::Foreign(format!(
+            "{} belongs to node {} of cluster {}, but the token lets into another cluster; choose an empty folder \
+             with --data, or start without --join and a token",
+            folder.path().display(),
+            record.identity.node_id,
+            record.identity.cluster_id
+        )));
+    }
+    if config.token.is_some() {
+        tracing::info!("this folder has joined already: --join and its token are not needed any more");
+    }
+    resume_identity(folder, record, keyring, own)
+}
+
+/// Creates the identity of a new cluster's first node.
+pub(super) fn create_identity(
+    config: &Config,
+    folder: &DataFolder,
+    own: Addresses,
+) -> Result<NodeIdentity, StartError> {
+    let environment: &dyn Environment = &SystemEnvironment;
+    let cluster_id = ClusterId(environment.random());
+    let keyring = Keyring::from(Authority::generate(&cluster_id.to_string())?);
+    let identity = Identity { cluster_id, node_id: FIRST_NODE };
+    let password = Zeroizing::new(generate_password(environment.random()));
+    persist_identity(config, folder, identity, keyring, password, own, Vec::new())
+}
+
+pub(super) async fn read_token(source: &TokenSource) -> Result<JoinToken, StartError> {
+    let source = source.clone();
+    let token = read_blocking(move || source.read()).await??;
+    Ok(token)
 }
 
 /// Runs a read that may wait for user input on a blocking thread, so that signals are still handled.
@@ -98,20 +117,21 @@ fn resume_identity(
     Ok(NodeIdentity { record, keyring, tls, root_password, addresses, joined: Vec::new() })
 }
 
-fn persist_identity(
+pub(super) fn persist_identity(
+    config: &Config,
     folder: &DataFolder,
     identity: Identity,
     keyring: Keyring,
-    tls: NodeTls,
     root_password: Zeroizing<String>,
     own: Addresses,
     joined: Vec<Addresses>,
 ) -> Result<NodeIdentity, StartError> {
+    let tls = keyring.issue(identity.node_id, &host_of(&own.grpc))?;
     keyring.write(folder.path())?;
     tls.write(folder.path())?;
     write_pgpass(folder.path(), &root_password)?;
     let record = IdentityRecord { identity, store: StoreState::Absent };
-    folder.write_identity(&record)?;
+    folder.write_identity_as(&record, config.store.url.is_some())?;
     let addresses = Addresses { node_id: identity.node_id, ..own };
     let root_password = RootPassword::new(folder.path(), root_password);
     Ok(NodeIdentity { record, keyring, tls, root_password, addresses, joined })

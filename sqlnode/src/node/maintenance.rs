@@ -39,18 +39,18 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(3_600);
 const GUEST_EXPIRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Finishes the node's startup, then runs its background maintenance.
-pub(super) async fn run(context: Arc<NodeContext>) {
-    let locked_out = || wait_until_locked_out(&context.table, &context.engine, &context.folder);
+pub(super) async fn run(context: Arc<NodeContext>, engine: Engine) {
+    let locked_out = || wait_until_locked_out(&context.table, &engine, &context.folder);
     let brought_up = tokio::select! {
         () = context.stopping.cancelled() => return,
         brought_up = finish_startup(&context) => brought_up,
-        failure = engine_failure(&context.engine) => Err(failure),
+        failure = engine_failure(&engine) => Err(failure),
         refusal = locked_out() => Err(refusal),
     };
     let has_services = match brought_up {
         Ok(has_services) => has_services,
         Err(error) => {
-            context.stage.send_replace(NodeState::Failed(Arc::new(root_cause(&context.engine, error))));
+            context.stage.send_replace(NodeState::Failed(Arc::new(root_cause(&engine, error))));
             return;
         }
     };
@@ -58,7 +58,7 @@ pub(super) async fn run(context: Arc<NodeContext>) {
     context.stage.send_replace(NodeState::Ready);
     let reconciled = tokio::select! {
         biased;
-        reconciled = run_reconciler(&context) => reconciled,
+        reconciled = run_reconciler(&context, &engine) => reconciled,
         Err(error) = maintain_services(&context, has_services) => Err(error),
         refusal = locked_out() => Err(refusal),
     };
@@ -67,7 +67,7 @@ pub(super) async fn run(context: Arc<NodeContext>) {
         Err(failed) => failed,
     };
     context.ready.store(false, Ordering::SeqCst);
-    context.stage.send_replace(NodeState::Failed(Arc::new(root_cause(&context.engine, failed))));
+    context.stage.send_replace(NodeState::Failed(Arc::new(root_cause(&engine, failed))));
 }
 
 /// Runs the periodic work of the services for devices. During an upgrade from the first release, it first waits until
@@ -86,10 +86,17 @@ async fn maintain_services(context: &NodeContext, are_open: bool) -> Result<Infa
         tracing::info!("the cluster's data is migrated: this node serves devices and schema changes now");
     }
     tokio::select! {
-        never = sweep_forever(context) => Ok(never),
-        never = expire_guests_forever(context) => Ok(never),
+        never = maintain_tables(context) => Ok(never),
         never = context.database.maintain_schema() => Ok(never),
-        never = background_migrations::run_then_idle(&context.database) => Ok(never),
+    }
+}
+
+/// Runs the periodic work on the services' tables, which is the same in every store.
+pub(super) async fn maintain_tables(context: &NodeContext) -> Infallible {
+    tokio::select! {
+        never = sweep_forever(context) => never,
+        never = expire_guests_forever(context) => never,
+        never = background_migrations::run_then_idle(&context.database) => never,
     }
 }
 
@@ -113,12 +120,12 @@ async fn sweep_forever(context: &NodeContext) -> Infallible {
 
 /// Drives the cluster membership reconciler until the node stops. An error is fatal to the node: its store failed, or
 /// it was removed.
-async fn run_reconciler(context: &NodeContext) -> Result<(), StartError> {
+async fn run_reconciler(context: &NodeContext, engine: &Engine) -> Result<(), StartError> {
     let started = Instant::now();
     let now = || Now { time: Time::default().after(started.elapsed()), wall_ms: 0 };
     let mut reconciler = Reconciler::new(context.identity.node_id);
     let mut root = RootPasswordSync::default();
-    let mut status = context.engine.subscribe();
+    let mut status = engine.subscribe();
     loop {
         if let Some(failure) = &status.borrow_and_update().failure {
             return Err(StartError::Store(failure.to_string()));
@@ -128,7 +135,7 @@ async fn run_reconciler(context: &NodeContext) -> Result<(), StartError> {
             Some(output) => tokio::select! {
                 biased;
                 () = context.stopping.cancelled() => return Ok(()),
-                input = execute_reconciler_output(context, &mut root, output) => input?,
+                input = execute_reconciler_output(context, engine, &mut root, output) => input?,
             },
             None => {
                 let due = reconciler.poll_timeout().map_or(started, |due| started + due.since(Time::default()));
@@ -144,12 +151,13 @@ async fn run_reconciler(context: &NodeContext) -> Result<(), StartError> {
                 }
             }
         };
-        reconciler.handle_input(now(), Input::Replicas(replica_states(&context.engine)));
+        reconciler.handle_input(now(), Input::Replicas(replica_states(Some(engine))));
         reconciler.handle_input(now(), input);
     }
 }
 
-fn replica_states(engine: &Engine) -> Vec<Replica> {
+fn replica_states(engine: Option<&Engine>) -> Vec<Replica> {
+    let Some(engine) = engine else { return Vec::new() };
     let replica = |group: &GroupStatus| Replica {
         group: group.group,
         leads: group.role == Role::Leader,
@@ -159,12 +167,13 @@ fn replica_states(engine: &Engine) -> Vec<Replica> {
 }
 
 /// Returns whether a node is in the Raft group, according to this node's replica.
-pub(super) fn is_in_group(engine: &Engine, node: NodeId) -> bool {
+pub(super) fn is_in_group(engine: Option<&Engine>, node: NodeId) -> bool {
     replica_states(engine).iter().any(|replica| replica.nodes.contains(&node))
 }
 
 async fn execute_reconciler_output(
     context: &NodeContext,
+    engine: &Engine,
     root: &mut RootPasswordSync,
     output: Output,
 ) -> Result<Input, StartError> {
@@ -179,9 +188,9 @@ async fn execute_reconciler_output(
         Output::AskOthers => Input::OthersAnswered { removed: is_removed_per_peers(context).await },
         Output::Change(change) => {
             let changed = match &change {
-                Change::Add { node, address, .. } => context.engine.add_node(*node, address.clone()).await,
-                Change::Remove { node, .. } => context.engine.remove_node(*node).await,
-                Change::HandOver { .. } => context.engine.transfer_leadership(None).await,
+                Change::Add { node, address, .. } => engine.add_node(*node, address.clone()).await,
+                Change::Remove { node, .. } => engine.remove_node(*node).await,
+                Change::HandOver { .. } => engine.transfer_leadership(None).await,
             };
             match changed {
                 Ok(()) => tracing::info!(?change, "the group has changed"),
@@ -240,7 +249,7 @@ async fn prepare_tables(context: &NodeContext) -> Result<(), StartError> {
     Ok(())
 }
 
-async fn open_services(context: &NodeContext) -> Result<(), StartError> {
+pub(super) async fn open_services(context: &NodeContext) -> Result<(), StartError> {
     let coordinators =
         Coordinators::start(context.database.clone(), Arc::clone(&context.table) as _, context.ice.clone());
     let services = retry_until_majority(context, "the metadata services", || {
@@ -253,25 +262,29 @@ async fn open_services(context: &NodeContext) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Retries an operation until the cluster has a majority. Any other failure is returned.
-async fn retry_until_majority<T, F: Future<Output = Result<T, DbError>>>(
+/// Retries an operation until the cluster has a majority, or its external database answers. Any other failure is
+/// returned.
+pub(super) async fn retry_until_majority<T, F: Future<Output = Result<T, DbError>>>(
     context: &NodeContext,
     what: &str,
     work: impl Fn() -> F,
 ) -> Result<T, StartError> {
-    context.stage.send_replace(NodeState::Waiting(format!("waiting for a majority of the members, for {what}")));
+    let awaited = if context.engine.is_some() { "a majority of the members" } else { "the database" };
+    context.stage.send_replace(NodeState::Waiting(format!("waiting for {awaited}, for {what}")));
     loop {
         match work().await {
             Ok(done) => return Ok(done),
             Err(error) if error.is_retryable() || matches!(error, DbError::OutcomeUnknown(_)) => {
-                let why = format!("waiting for a majority of the members, for {what}: {error}");
+                let why = format!("waiting for {awaited}, for {what}: {error}");
                 tracing::info!("{why}");
                 context.stage.send_replace(NodeState::Waiting(why));
             }
             Err(DbError::Disk { why, .. }) => drop(context.stage.send_replace(NodeState::Waiting(why))),
             Err(error) => return Err(error.into()),
         }
-        if let Some(failure) = &context.engine.status().failure {
+        if let Some(engine) = &context.engine
+            && let Some(failure) = &engine.status().failure
+        {
             return Err(StartError::Store(failure.to_string()));
         }
         tokio::time::sleep(NO_MAJORITY_RETRY_DELAY).await;
@@ -304,7 +317,7 @@ async fn announce_self(context: &NodeContext) -> Result<MemberList, StartError> 
         match context.members.announce(cluster_id, own, env!("CARGO_PKG_VERSION")).await {
             Ok(members) => return Ok(members),
             Err(DbError::Refused(refusal)) if refusal.kind == RefusalKind::NotFound => {
-                if !is_in_group(&context.engine, own.node_id) {
+                if !is_in_group(context.engine.as_ref(), own.node_id) {
                     return Err(StartError::Removed(refusal.to_string()));
                 }
                 context.stage.send_replace(NodeState::Waiting(REMOVED_BUT_VOTING.to_owned()));
@@ -329,9 +342,9 @@ async fn announce_self(context: &NodeContext) -> Result<MemberList, StartError> 
 /// Only the leader removes nodes from the Raft group, but a removed node never runs that step. The target must be a
 /// member, since another removed node would only hand over again.
 async fn transfer_leadership(context: &NodeContext) {
-    let Ok((list, _)) = context.members.list().await else { return };
-    for member in list.nodes.iter().filter(|member| is_in_group(&context.engine, member.node_id)) {
-        match context.engine.transfer_leadership(Some(member.node_id)).await {
+    let (Some(engine), Ok((list, _))) = (&context.engine, context.members.list().await) else { return };
+    for member in list.nodes.iter().filter(|member| is_in_group(Some(engine), member.node_id)) {
+        match engine.transfer_leadership(Some(member.node_id)).await {
             Ok(()) => return,
             Err(error) => tracing::debug!(node = %member.node_id, %error, "the leadership transfer failed"),
         }
@@ -340,7 +353,11 @@ async fn transfer_leadership(context: &NodeContext) {
 
 /// Announces this node's addresses to all other members. Each must know them before another node fails, or the rest
 /// could not find each other. An unreachable member learns them from the others when it returns.
-async fn announce_to_others(context: &NodeContext, told: NodeId, members: &MemberList) -> Result<(), StartError> {
+pub(super) async fn announce_to_others(
+    context: &NodeContext,
+    told: NodeId,
+    members: &MemberList,
+) -> Result<(), StartError> {
     adopt_member_list(context, members.clone())?;
     let own = context.table.own();
     let others = members.nodes.iter().map(|member| member.node_id);
@@ -357,11 +374,15 @@ async fn announce_to_others(context: &NodeContext, told: NodeId, members: &Membe
 }
 
 fn adopt_member_list(context: &NodeContext, members: MemberList) -> Result<(), StartError> {
-    apply_member_list(&context.table, &context.engine, members)
+    apply_member_list(&context.table, context.engine.as_ref(), members)
 }
 
 /// Adopts the cluster's member list for this node's clients, data folder and engine.
-pub(super) fn apply_member_list(table: &MemberTable, engine: &Engine, members: MemberList) -> Result<(), StartError> {
+pub(super) fn apply_member_list(
+    table: &MemberTable,
+    engine: Option<&Engine>,
+    members: MemberList,
+) -> Result<(), StartError> {
     let count = members.nodes.len();
     if table.replace(members, |peers| set_engine_peers(engine, peers))? {
         tracing::info!(members = count, "the members have changed");
@@ -372,19 +393,23 @@ pub(super) fn apply_member_list(table: &MemberTable, engine: &Engine, members: M
 /// Records or withdraws a member's announced address. See [`MemberTable::set_announced_address`].
 pub(super) fn record_announced_address(
     table: &MemberTable,
-    engine: &Engine,
+    engine: Option<&Engine>,
     node: NodeId,
     grpc: Option<&str>,
 ) -> Result<(), StartError> {
     table.set_announced_address(node, grpc, is_in_group(engine, node), |peers| set_engine_peers(engine, peers))
 }
 
-fn set_engine_peers(engine: &Engine, peers: &BTreeMap<NodeId, String>) -> Result<(), StartError> {
+fn set_engine_peers(engine: Option<&Engine>, peers: &BTreeMap<NodeId, String>) -> Result<(), StartError> {
+    let Some(engine) = engine else { return Ok(()) };
     engine.set_peers(peers).map_err(|error| StartError::Store(error.to_string()))
 }
 
 /// Reads the member list and adopts it for this node's clients, data folder and engine. Also syncs root's password.
-async fn refresh_members(context: &NodeContext, root: &mut RootPasswordSync) -> Result<Membership, StartError> {
+pub(super) async fn refresh_members(
+    context: &NodeContext,
+    root: &mut RootPasswordSync,
+) -> Result<Membership, StartError> {
     let (list, former) = context.members.list().await?;
     let nodes = list.nodes.clone();
     let members: BTreeMap<_, _> = nodes.iter().map(|member| (member.node_id, member.grpc.clone())).collect();
@@ -393,8 +418,8 @@ async fn refresh_members(context: &NodeContext, root: &mut RootPasswordSync) -> 
         adopt_member_list(context, list)?;
         // A removed node's messages must be accepted while it is still in the Raft group.
         let counted: BTreeSet<NodeId> =
-            replica_states(&context.engine).into_iter().flat_map(|replica| replica.nodes).collect();
-        context.table.set_former(&former - &counted, |peers| set_engine_peers(&context.engine, peers))?;
+            replica_states(context.engine.as_ref()).into_iter().flat_map(|replica| replica.nodes).collect();
+        context.table.set_former(&former - &counted, |peers| set_engine_peers(context.engine.as_ref(), peers))?;
         root.sync(context, &nodes).await?;
     }
     Ok(Membership { members, former })

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Ports are bound first, so a node whose port is in use does not consume its join token. Steps that need a majority
-//! run after the listeners start, because Raft traffic uses them.
+//! run after the listeners start, because Raft traffic uses them. A node with an external store has no engine, and waits
+//! for its database in place of a majority (`stateless`).
 
 mod folder_check;
 mod identify;
@@ -16,6 +17,7 @@ mod maintenance;
 mod probe;
 mod push_client;
 mod root_password;
+mod stateless;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -27,7 +29,7 @@ use rockpool_metadata::ice::{CREDENTIAL_TTL, IceServers};
 use rockpool_metadata::meta::model::SignUpRule;
 use rockpool_metadata::services::PasswordlessSettings;
 use rockpool_metadata::web_push::PushSettings;
-use rockpool_runtime::{Engine, EngineOptions};
+use rockpool_runtime::{Engine, EngineOptions, GroupStatus};
 use rockpool_sql::Caches;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{Notify, watch};
@@ -38,11 +40,11 @@ use tonic::service::Routes;
 use crate::address::is_loopback;
 use crate::administration::AdministrationService;
 use crate::admission::DescriptorBudget;
-use crate::backup::{BackupHistory, BackupNode, BackupService, run_schedule};
+use crate::backup::{BackupHistory, BackupNode, BackupService, ExternalBackups, run_schedule};
 use crate::cluster::{Addresses, AdminService, AuditService, MemberTable, Members, MembershipService};
 use crate::config::{Config, WebUrl};
 use crate::console::{Console, DataSources, StatisticsService, UserAccess};
-use crate::database::{Database, SystemEnvironment};
+use crate::database::{Database, ExternalStore, SystemEnvironment};
 use crate::error::{ConfigError, StartError};
 use crate::identity::{DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState};
 use crate::listen::stun::serve_stun;
@@ -89,7 +91,7 @@ pub struct Node {
     table: Arc<MemberTable>,
     addresses: Addresses,
     web_url: Option<WebUrl>,
-    engine: Engine,
+    engine: Option<Engine>,
     database: Database,
     pg: Arc<PgServer>,
     coordinators: Arc<Mutex<Option<Coordinators>>>,
@@ -107,7 +109,8 @@ struct NodeContext {
     identity: Identity,
     table: Arc<MemberTable>,
     members: Members,
-    engine: Engine,
+    /// `None` on a stateless node.
+    engine: Option<Engine>,
     database: Database,
     late: LateRoutes,
     metrics: Arc<Metrics>,
@@ -138,6 +141,8 @@ impl Node {
         let checked = tokio::task::spawn_blocking(move || folder_check::check_folder(&data)).await;
         checked.map_err(|error| StartError::Store(error.to_string()))??;
         let folder = Arc::new(DataFolder::open(&config.data)?);
+        let external = ExternalStore::new(&config.store, Arc::new(SystemEnvironment));
+        folder_check::check_store_setting(folder.path(), external.is_some())?;
         let (listeners, own) = bind_listeners(&config).await?;
         let web = WebListener::open(&config).await?;
         let web_url = web.as_ref().map(|web| web.url.clone());
@@ -146,23 +151,35 @@ impl Node {
             web_url.as_ref().filter(|url| !is_loopback(&url.host) || is_loopback(&config.advertised_host()));
         let (stun, stun_url) = bind_stun_socket(&config).await?.unzip();
         let ice_servers: Vec<_> = stun_url.into_iter().chain(config.ice_servers.iter().cloned()).collect();
-        let NodeIdentity { record, keyring, tls, root_password, addresses, joined } =
-            identify::establish_identity(&config, &folder, own).await?;
+        let NodeIdentity { record, keyring, tls, root_password, addresses, joined } = match &external {
+            Some(store) => stateless::establish_identity(&config, &folder, store, own).await?,
+            None => identify::establish_identity(&config, &folder, own).await?,
+        };
         let identity = record.identity;
 
         let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
         let (tracer, exporter) = start_tracer(&config, identity, &closing)?.unzip();
-        let engine = open_engine(&folder, &record, &tls, &config).await?;
-        folder.write_identity(&IdentityRecord { identity, store: StoreState::Opened })?;
+        let (engine, database) = match external {
+            Some(store) => (None, Database::from_external(store)),
+            None => {
+                let engine = open_engine(&folder, &record, &tls, &config).await?;
+                (Some(engine.clone()), Database::new(engine, Caches::default(), Arc::new(SystemEnvironment)))
+            }
+        };
+        folder.write_identity_as(&IdentityRecord { identity, store: StoreState::Opened }, engine.is_none())?;
         let table = MemberTable::open(folder.path(), identity, addresses.clone(), tls.clone(), joined)?;
         let table = Arc::new(table);
-        engine.set_peers(&table.engine_peers()).map_err(engine_error)?;
+        if let Some(engine) = &engine {
+            engine.set_peers(&table.engine_peers()).map_err(engine_error)?;
+        }
 
-        let database = Database::new(engine.clone(), Caches::default(), Arc::new(SystemEnvironment));
         let root_password = Arc::new(root_password);
         let metrics = Arc::new(Metrics::new().with_tracer(tracer.unwrap_or_default()));
         if let Some(web) = &web {
             web.register_metrics(&metrics);
+        }
+        if let Some(store) = database.external() {
+            metrics.add_external_store(store.counters());
         }
         let shares = DescriptorBudget::of_process(config.pg_connections_max);
         let pg = Arc::new(PgServer::new(
@@ -191,7 +208,7 @@ impl Node {
             keyring,
             database.clone(),
             Arc::clone(&table),
-            engine.link_acceptor(),
+            engine.as_ref().map(Engine::link_acceptor),
             Arc::clone(&pg),
             &metrics,
         ));
@@ -238,14 +255,21 @@ impl Node {
             members: members.clone(),
             audit: pg.audit_log().clone(),
         };
-        let backup_node = BackupNode {
+        let backup_node = engine.clone().map(|engine| BackupNode {
             node: Arc::clone(&probe) as _,
-            engine: engine.clone(),
+            engine,
             database: database.clone(),
             history: served,
             data_folder: folder.path().to_owned(),
+        });
+        let store_routes = match &backup_node {
+            Some(local) => Routes::new(local.engine.grpc_service()).add_service(BackupService::server(
+                local.clone(),
+                context.stopping.clone(),
+                pg.audit_log().clone(),
+            )),
+            None => Routes::new(ExternalBackups::server()),
         };
-        let backups = BackupService::server(backup_node.clone(), context.stopping.clone(), pg.audit_log().clone());
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&context.changed))
                 .following(credentials.subscribe(), table.subscribe_tls())
@@ -265,17 +289,18 @@ impl Node {
             metrics,
         };
         let (console, http_tls) = (Console::open(sources, folder.path()), http_acceptor(table.subscribe_tls())?);
-        let routes = Routes::new(engine.grpc_service())
+        let routes = store_routes
             .add_service(membership.server())
             .add_service(admin.server())
             .add_service(administration.server())
             .add_service(AuditService::server(probe.clone(), pg.audit_log().clone()))
             .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
             .add_service(statistics.server())
-            .add_service(rotation.server())
-            .add_service(backups);
-        let grpc =
-            GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?.with_links(engine.link_acceptor());
+            .add_service(rotation.server());
+        let mut grpc = GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?;
+        if let Some(engine) = &engine {
+            grpc = grpc.with_links(engine.link_acceptor());
+        }
 
         let node = Node {
             folder,
@@ -309,9 +334,14 @@ impl Node {
         tasks.spawn(Arc::clone(&console).run_usage_counter(context.stopping.clone()));
         tasks.spawn(serve_http(probe, console.router(), http_tls, shares.http, listeners.http, closing));
         tasks.spawn(async move { pg.serve(listeners.pg).await });
-        tasks.spawn(run_schedule(backup_node, context.stopping.clone()));
+        if let Some(backup_node) = backup_node {
+            tasks.spawn(run_schedule(backup_node, context.stopping.clone()));
+        }
         tasks.spawn(follow_rotations(credentials, context.stopping.clone()));
-        tasks.spawn(maintenance::run(context));
+        match context.engine.clone() {
+            Some(engine) => tasks.spawn(maintenance::run(context, engine)),
+            None => tasks.spawn(stateless::run(context)),
+        };
         Ok(node)
     }
 
@@ -379,15 +409,11 @@ impl Node {
 
     /// Shuts the node down gracefully, always within ten seconds.
     pub async fn stop(self) {
-        let Node { engine, pg, coordinators, stopping, closing, tasks, .. } = self;
+        let Node { engine, database, pg, coordinators, stopping, closing, tasks, .. } = self;
         let in_order = async {
             stopping.cancel();
-            let leads = engine
-                .status()
-                .groups
-                .iter()
-                .any(|group| group.role == rockpool_runtime::Role::Leader && group.voters.len() > 1);
-            if leads {
+            let leads = |group: &GroupStatus| group.role == rockpool_runtime::Role::Leader && group.voters.len() > 1;
+            if let Some(engine) = engine.as_ref().filter(|engine| engine.status().groups.iter().any(leads)) {
                 match tokio::time::timeout(LEADER_TRANSFER_TIMEOUT, engine.transfer_leadership(None)).await {
                     Ok(Ok(())) => tracing::info!("leadership was handed over"),
                     Ok(Err(error)) => {
@@ -406,7 +432,12 @@ impl Node {
                 }
             };
             tokio::join!(pg.drained(SQL_DRAIN_TIMEOUT), drain_coordinators);
-            engine.shutdown().await;
+            if let Some(engine) = engine {
+                engine.shutdown().await;
+            }
+            if let Some(store) = database.external() {
+                store.close();
+            }
             closing.cancel();
             tasks.close();
             tasks.wait().await;

@@ -8,9 +8,11 @@ use rockpool_runtime::{ClusterVersion, Engine, GroupStatus, NodeId, Role, ScrubR
 use tokio::sync::watch;
 
 use super::maintenance::{apply_member_list, is_in_group, record_announced_address};
-use super::{NodeContext, NodeState};
+use super::{NodeContext, NodeState, stateless};
 use crate::backup::BackupHistory;
-use crate::cluster::{Addresses, LocalNode, MemberList, MemberTable, NodeReport, ReplicaReport, ReplicaRole};
+use crate::cluster::{
+    Addresses, ExternalStoreReport, LocalNode, MemberList, MemberTable, NodeReport, ReplicaReport, ReplicaRole,
+};
 use crate::database::Database;
 use crate::identity::{DataFolder, Identity};
 use crate::listen::{Probe, ReadyState};
@@ -26,7 +28,7 @@ const READY_CACHE_TTL: Duration = Duration::from_secs(1);
 pub(super) struct NodeProbe {
     identity: Identity,
     table: Arc<MemberTable>,
-    engine: Engine,
+    engine: Option<Engine>,
     database: Database,
     folder: Arc<DataFolder>,
     pg: Arc<PgServer>,
@@ -95,7 +97,7 @@ impl Probe for NodeProbe {
         if self.stopping.is_cancelled() {
             return ReadyState::NotReady("the node is stopping".to_owned());
         }
-        if let Some(cause) = self.engine.write_refusal() {
+        if let Some(cause) = self.engine.as_ref().and_then(Engine::write_refusal) {
             return ReadyState::NotReady(cause.to_string());
         }
         if !self.ready.load(Ordering::SeqCst) {
@@ -106,6 +108,9 @@ impl Probe for NodeProbe {
             });
         }
         let check = async {
+            if let Some(store) = self.database.external() {
+                return stateless::check_readiness(store, READY_TIMEOUT).await;
+            }
             match tokio::time::timeout(READY_TIMEOUT, self.database.begin()).await {
                 Ok(Ok(_)) => ReadyState::Ready,
                 Ok(Err(error)) => ReadyState::NotReady(error.to_string()),
@@ -118,16 +123,17 @@ impl Probe for NodeProbe {
     }
 
     fn failure(&self) -> Option<String> {
-        self.engine.status().failure.as_ref().map(|failure| failure.to_string())
+        self.engine.as_ref()?.status().failure.as_ref().map(|failure| failure.to_string())
     }
 
     fn metrics(&self) -> String {
-        let status = self.engine.status();
         self.metrics.set_connections(self.pg.connections());
-        let scrub = self.engine.scrub_status();
+        let Some(engine) = &self.engine else { return self.metrics.encode() };
+        let status = engine.status();
+        let scrub = engine.scrub_status();
         self.metrics.set_scrub(scrub.passes, scrub.repairs, scrub.damaged);
         self.metrics.set_disk(status.disk_bytes, status.log_writes.writes, status.log_writes.total_us);
-        self.metrics.set_disk_space(self.engine.disk_space());
+        self.metrics.set_disk_space(engine.disk_space());
         for group in &status.groups {
             self.metrics.set_replica(&ReplicaGauges {
                 group: group.group.0,
@@ -150,42 +156,52 @@ impl LocalNode for NodeProbe {
     }
 
     async fn report(&self) -> NodeReport {
-        let status = self.engine.status();
         let free = rustix::fs::statvfs(self.folder.path());
-        let space = self.engine.disk_space();
-        NodeReport {
+        let mut report = NodeReport {
             addresses: self.table.own().clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            disk_bytes: status.disk_bytes,
+            disk_bytes: 0,
             // If the free space is unknown, report the disk as full.
             disk_free_bytes: free.map_or(0, |free| free.f_bavail.saturating_mul(free.f_frsize)),
-            disk_full: space.full,
-            disk_reserve_bytes: space.reserve_bytes,
+            disk_full: false,
+            disk_reserve_bytes: 0,
             started_at_us: self.started_at_us,
-            replicas: status.groups.iter().map(|group| replica_report(group, self.identity)).collect(),
+            replicas: Vec::new(),
             sql_connections: self.pg.connections() as u64,
             versions: VersionRange::KNOWN,
             cluster_version: self.cluster_version(),
-            log_syncs: status.log_writes.writes,
-            log_sync_us: status.log_writes.total_us,
+            log_syncs: 0,
+            log_sync_us: 0,
             backups: self.served.recent_backups(),
+            external_store: self
+                .database
+                .external()
+                .map(|store| ExternalStoreReport { url: store.url().to_string(), problem: store.problem() }),
+        };
+        if let Some(engine) = &self.engine {
+            let (status, space) = (engine.status(), engine.disk_space());
+            (report.disk_bytes, report.disk_full) = (status.disk_bytes, space.full);
+            report.disk_reserve_bytes = space.reserve_bytes;
+            report.replicas = status.groups.iter().map(|group| replica_report(group, self.identity)).collect();
+            (report.log_syncs, report.log_sync_us) = (status.log_writes.writes, status.log_writes.total_us);
         }
+        report
     }
 
     fn take_members(&self, members: MemberList) {
-        if let Err(error) = apply_member_list(&self.table, &self.engine, members) {
+        if let Err(error) = apply_member_list(&self.table, self.engine.as_ref(), members) {
             tracing::warn!(%error, "the new member list could not be applied; the next refresh retries");
         }
     }
 
     fn hear(&self, node: NodeId, grpc: Option<&str>) {
-        if let Err(error) = record_announced_address(&self.table, &self.engine, node, grpc) {
+        if let Err(error) = record_announced_address(&self.table, self.engine.as_ref(), node, grpc) {
             tracing::warn!(%node, ?grpc, %error, "the address can't be used");
         }
     }
 
     fn is_in_group(&self, node: NodeId) -> bool {
-        is_in_group(&self.engine, node)
+        is_in_group(self.engine.as_ref(), node)
     }
 
     fn known_members(&self) -> Vec<Addresses> {
@@ -194,19 +210,24 @@ impl LocalNode for NodeProbe {
 
     async fn scrub(&self, pass: Option<u64>) -> Result<(ScrubReport, bool), String> {
         const PROGRESS_PERIOD: std::time::Duration = std::time::Duration::from_secs(1);
-        let pass = pass.unwrap_or_else(|| self.engine.begin_scrub());
-        match tokio::time::timeout(PROGRESS_PERIOD, self.engine.wait_for_scrub(pass)).await {
+        let engine =
+            self.engine.as_ref().ok_or("its data is in an external database: check it with that one's tools")?;
+        let pass = pass.unwrap_or_else(|| engine.begin_scrub());
+        match tokio::time::timeout(PROGRESS_PERIOD, engine.wait_for_scrub(pass)).await {
             Ok(ended) => ended.map(|report| (report, true)).map_err(|error| error.to_string()),
-            Err(_) => Ok((ScrubReport { pass, ..self.engine.scrub_status().current }, false)),
+            Err(_) => Ok((ScrubReport { pass, ..engine.scrub_status().current }, false)),
         }
     }
 
     fn cluster_version(&self) -> Option<ClusterVersion> {
-        self.engine.status().groups.first().and_then(|group| group.version)
+        self.database.applied_version()
     }
 
     async fn raise_version(&self, to: ClusterVersion) -> Result<(), String> {
-        self.engine.upgrade(to).await.map_err(|error| error.to_string())
+        match &self.engine {
+            Some(engine) => engine.upgrade(to).await.map_err(|error| error.to_string()),
+            None => stateless::raise_version(&self.database, to).await.map_err(|error| error.to_string()),
+        }
     }
 }
 

@@ -35,7 +35,8 @@ pub(crate) struct NodeCredentials {
     changing: Mutex<()>,
     pub(super) database: Database,
     pub(super) table: Arc<MemberTable>,
-    links: LinkAcceptor,
+    /// The links of Raft, which a stateless node lacks.
+    links: Option<LinkAcceptor>,
     pg: Arc<PgServer>,
     expiry: Gauge,
     trusted: Gauge,
@@ -47,7 +48,7 @@ impl NodeCredentials {
         keyring: Keyring,
         database: Database,
         table: Arc<MemberTable>,
-        links: LinkAcceptor,
+        links: Option<LinkAcceptor>,
         pg: Arc<PgServer>,
         metrics: &Metrics,
     ) -> NodeCredentials {
@@ -105,7 +106,9 @@ impl NodeCredentials {
             tls.write(&self.folder)?;
             self.pg.replace_tls(tls.server_config()?, tls.certificate_hash());
             self.table.replace_tls(tls.clone());
-            self.links.replace_tls(link_tls_options(&tls)).map_err(|error| StartError::Tls(error.to_string()))?;
+            if let Some(links) = &self.links {
+                links.replace_tls(link_tls_options(&tls)).map_err(|error| StartError::Tls(error.to_string()))?;
+            }
             let (current, trusted) = (new.current().fingerprint(), new.trusted().count());
             tracing::info!(%current, trusted, "the cluster's certificate authorities have changed");
         }

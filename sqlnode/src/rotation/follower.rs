@@ -37,8 +37,8 @@ async fn follow_state(local: &NodeCredentials) -> Infallible {
     loop {
         sleep(POLL_INTERVAL).await;
         // The replica only says when to look. After a restart it may be behind the keyring, so `follow` asks a majority.
-        let read = |mut view| database.run_in_open_transaction(&mut view, |tx| local.read_state(tx));
-        if !database.begin_stale().and_then(read).is_ok_and(|state| Some(&state) != followed.as_ref()) {
+        let seen = database.read_snapshot(|tx| local.read_state(tx)).await;
+        if !seen.is_ok_and(|state| Some(&state) != followed.as_ref()) {
             continue;
         }
         match local.follow(None).await {
@@ -93,13 +93,17 @@ pub(crate) async fn wait_until_locked_out(table: &MemberTable, engine: &Engine, 
         let mut replies = join_all(asked).await.into_iter().flatten().flatten();
         let own = Fingerprint::of(&table.tls().authority);
         if replies.any(|reply| reply.cluster_id[..] == table.cluster_id() && has_retired(&reply, own)) {
-            return StartError::Refused(format!(
-                "it retired the CA while this node was away. Copy ca.crt and tls/ca.key from the folder of a \
-                 running node into the folder {}, and start this node again",
-                folder.display()
-            ));
+            return locked_out_error(folder);
         }
     }
+}
+
+pub(crate) fn locked_out_error(folder: &Path) -> StartError {
+    StartError::Refused(format!(
+        "it retired the CA while this node was away. Copy ca.crt and tls/ca.key from the folder of a running node into \
+         the folder {}, and start this node again",
+        folder.display()
+    ))
 }
 
 fn has_retired(reply: &DescribeReply, authority: Fingerprint) -> bool {

@@ -16,6 +16,6 @@ mod members;
 mod service;
 
 pub(crate) use credentials::{NodeCredentials, link_tls_options};
-pub(crate) use follower::{follow_rotations, wait_until_locked_out};
+pub(crate) use follower::{follow_rotations, locked_out_error, wait_until_locked_out};
 pub(crate) use members::{Progress, member_progress};
 pub(crate) use service::RotationService;

@@ -76,6 +76,6 @@ async fn later_metadata_tables_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_later_folder_layout_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("identity.toml"), "format = 2\n").unwrap();
-    assert_refused_untouched(folder.path(), "it has format 2").await;
+    fs::write(folder.path().join("identity.toml"), "format = 3\n").unwrap();
+    assert_refused_untouched(folder.path(), "it has format 3").await;
 }

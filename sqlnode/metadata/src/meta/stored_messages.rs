@@ -76,7 +76,8 @@ pub fn save(tx: &mut Tx<'_>, account: AccountId, id: MessageId, sealed: &[u8]) -
 
 /// Lists all of an account's saved messages.
 pub fn saved(tx: &mut Tx<'_>, account: AccountId) -> Result<Vec<(MessageId, Vec<u8>)>, DbError> {
-    let sql = "SELECT pool_id, device_id, counter, sealed FROM meta.saved WHERE account_id = $1";
+    let sql = "SELECT pool_id, device_id, counter, sealed FROM meta.saved WHERE account_id = $1 \
+               ORDER BY account_id, pool_id, device_id, counter";
     let rows = tx.query(sql, &[uuid(&account.0)])?;
     rows.iter().map(|row| Ok((MessageId::from_row(row)?, row.bytes(3)?.to_vec()))).collect()
 }
@@ -163,7 +164,8 @@ pub fn notices(tx: &mut Tx<'_>, pool: PoolId, account: AccountId) -> Result<Vec<
 
 /// Lists the announcements that are stored for a pool.
 pub fn announcements(tx: &mut Tx<'_>, pool: PoolId) -> Result<Vec<MessageId>, DbError> {
-    let sql = "SELECT pool_id, device_id, counter FROM meta.deposits WHERE pool_id = $1 AND announced_epoch > 0";
+    let sql = "SELECT pool_id, device_id, counter FROM meta.deposits WHERE pool_id = $1 AND announced_epoch > 0 \
+               ORDER BY announced_epoch";
     tx.query(sql, &[uuid(&pool.0)])?.iter().map(MessageId::from_row).collect()
 }
 

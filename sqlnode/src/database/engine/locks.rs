@@ -11,7 +11,7 @@ use crate::database::{Database, DbError};
 impl Transaction {
     /// Waits for the row locks that the statement asked for, and releases those that were dropped.
     pub(crate) async fn acquire_pending_locks(&mut self, database: &Database) -> Result<LockResult, DbError> {
-        self.request_locks_from_leader(&database.shared.engine).await
+        self.request_locks_from_leader(database.engine()?).await
     }
 
     /// Moves the transaction to a newer read snapshot.
@@ -20,7 +20,7 @@ impl Transaction {
         database: &Database,
         to: AdvanceTarget,
     ) -> Result<(), DbError> {
-        let (engine, granted_at) = (&database.shared.engine, self.store.granted_at());
+        let (engine, granted_at) = (database.engine()?, self.store.granted_at());
         let advanced = match to {
             AdvanceTarget::LockGrant => engine.advance_to(self.store.transaction_mut(), granted_at).await,
             AdvanceTarget::Latest => engine.advance(self.store.transaction_mut()).await,
@@ -41,7 +41,7 @@ impl Transaction {
 impl Database {
     /// Lists the row locks of all sessions on all nodes.
     pub(crate) async fn list_row_locks(&self) -> Result<Vec<RowLockInfo>, DbError> {
-        let locks = self.shared.engine.locks().await.map_err(database_error)?;
+        let locks = self.engine()?.locks().await.map_err(database_error)?;
         let row = |lock: ListedLock| RowLockInfo {
             key_prefix: lock.region,
             strength: sql_lock_strength(lock.strength),
