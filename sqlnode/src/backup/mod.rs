@@ -47,9 +47,12 @@ pub(crate) use inventory::{FullState, Inventory};
 pub(crate) use keys::BackupKeys;
 pub(crate) use local::{LocalBackup, take_local_backup};
 pub(crate) use manifest::Manifest;
+pub(crate) use reset::reset_external_tables;
 pub(crate) use restore::restore;
 pub(crate) use restore_point::{RestorePoint, Source, verify_scheduled};
-pub(crate) use schedule::{BackupNode, Schedule, ScheduleState, request_full_backup, run_schedule};
+pub(crate) use schedule::{
+    BackupNode, Schedule, ScheduleState, request_full_backup, restart_backup_history, run_schedule,
+};
 pub(crate) use service::BackupService;
 pub(crate) use storage::{Destination, Storage};
 pub(crate) use take::{backups_client, take_backup};

@@ -83,7 +83,33 @@ pub(super) async fn reset_tables(
     // Leave the first node's addresses empty: it announces them when it starts.
     let first = Addresses { node_id: identity.node_id, grpc: String::new(), pg: String::new(), http: String::new() };
     prepare_database(database, identity.cluster_id, &first, &verifier).await?;
+    mark_restored(database, now_us).await?;
+    Ok((!fits).then_some(fresh))
+}
 
+/// Like [`reset_tables`], for an external database that its own tools have restored. The members stay. `highest` is the
+/// highest node id that is known to have been given.
+pub(crate) async fn reset_external_tables(
+    database: &Database,
+    keyring: &Keyring,
+    highest: NodeId,
+) -> Result<(), DbError> {
+    let environment = database.environment();
+    let authorities = keyring.state();
+    database
+        .transaction(|tx| {
+            write_ca_state(tx, Some(&authorities))?;
+            // Nodes that joined after the backup have certificates for ids that the database would give again.
+            let stored = NodeId(tx.query_one("SELECT coalesce(max(node_id), 0) FROM system.nodes", &[])?.count(0)?);
+            let next = first_node_id(highest.max(stored), &**environment).0.to_string();
+            tx.execute("UPDATE system.cluster SET value = $1 WHERE name = 'next_node'", &[Value::text(next)])?;
+            tx.execute("DELETE FROM system.join_tokens", &[])
+        })
+        .await?;
+    mark_restored(database, environment.now_us()).await
+}
+
+async fn mark_restored(database: &Database, now_us: i64) -> Result<(), DbError> {
     migrate(database).await?;
     database.transaction(|tx| tx.execute("DELETE FROM meta.coordinators", &[])).await?;
     // Advance the counters that devices have seen to the current time in milliseconds. No counter sustains 1,000
@@ -93,6 +119,5 @@ pub(super) async fn reset_tables(
     for (statement, parameters) in advances.into_iter().chain([(END_PRESENCES_SQL, [time(now_us)])]) {
         while database.transaction(|tx| tx.execute(statement, &parameters)).await? > 0 {}
     }
-    restore::mark(database, now_us).await?;
-    Ok((!fits).then_some(fresh))
+    restore::mark(database, now_us).await
 }

@@ -19,6 +19,7 @@ mod example_config;
 mod folder;
 mod join_folder;
 mod manual;
+mod migrate;
 mod ready;
 mod remove;
 mod scrub;
@@ -94,6 +95,8 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
             Err(error) => Err(error),
         },
         Some(("restore", matches)) => backup::restore(matches),
+        Some(("migrate", matches)) => migrate::run(matches),
+        Some(("mark-restored", matches)) => migrate::mark_restored(matches),
         Some(("status", matches)) => status::run(matches),
         Some(("doctor", matches)) => doctor::run(matches),
         Some(("ready", matches)) => ready::run(matches),
@@ -190,6 +193,7 @@ fn command() -> Command {
         )
         .subcommands([doctor::command(data()), ready::command(data()), address::command(data())])
         .subcommands(backup::commands(data()))
+        .subcommands(migrate::commands(data()))
         .subcommands(administration::commands(data()))
         .subcommands([audit::command(data()), ca::command(data())])
         .subcommands(manual::commands())

@@ -34,7 +34,7 @@ pub use convert::{
     ServedBackup, StatusReport,
 };
 pub use members::{Members, prepare_database};
-pub(crate) use members::{TOKEN_TTL_MAX, not_a_member_message};
+pub(crate) use members::{TOKEN_TTL_MAX, create_system_tables, not_a_member_message};
 pub(crate) use service::require_member;
 pub use service::{AdminService, LocalNode, MembershipService, require_node};
 pub use table::{MemberTable, read_members};

@@ -14,6 +14,7 @@
 mod folder_check;
 mod identify;
 mod maintenance;
+mod migration;
 mod probe;
 mod push_client;
 mod root_password;
@@ -59,6 +60,7 @@ use crate::traces::Tracer;
 
 use folder_check::engine_error;
 use identify::NodeIdentity;
+pub(crate) use migration::StoppedNode;
 use probe::NodeProbe;
 
 #[doc(hidden)]

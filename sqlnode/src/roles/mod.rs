@@ -262,7 +262,7 @@ fn set_connection_limit(tx: &mut Tx<'_>, name: &str, statement: &RoleStatement) 
     Ok(())
 }
 
-fn ensure_newer_columns(tx: &mut Tx<'_>) -> Result<(), DbError> {
+pub(crate) fn ensure_newer_columns(tx: &mut Tx<'_>) -> Result<(), DbError> {
     let known = "SELECT 1 FROM information_schema.columns
                  WHERE table_schema = 'system' AND table_name = 'roles' AND column_name = 'settings'";
     match tx.query_opt(known, &[])? {

@@ -14,5 +14,5 @@ mod scheduler;
 
 pub(crate) use driver::run_schedule;
 pub(crate) use jobs::BackupNode;
-pub(crate) use rows::{Schedule, ScheduleState, request_full_backup};
+pub(crate) use rows::{Schedule, ScheduleState, request_full_backup, restart_backup_history};
 pub(super) use rows::{delete_rows, read_state, set_schedule};

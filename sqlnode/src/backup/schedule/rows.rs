@@ -178,6 +178,14 @@ pub(crate) fn request_full_backup(tx: &mut Tx<'_>) -> Result<(), DbError> {
     write_row(tx, STATUS_ROW, &ScheduleStatus { round, ..status })
 }
 
+/// Makes the schedule, if there is one, begin with a full backup that continues none of the earlier ones.
+pub(crate) fn restart_backup_history(tx: &mut Tx<'_>) -> Result<(), DbError> {
+    let Some(ScheduleState { schedule, status }) = read_state(tx)? else { return Ok(()) };
+    let round = status.round + 1;
+    write_row(tx, SCHEDULE_ROW, &Schedule { set_in_round: round, ..schedule })?;
+    write_row(tx, STATUS_ROW, &ScheduleStatus { round, first_round: round, ..Default::default() })
+}
+
 /// Removes the schedule and its status.
 pub(in crate::backup) fn delete_rows(tx: &mut Tx<'_>) -> Result<(), DbError> {
     [SCHEDULE_ROW, STATUS_ROW].into_iter().try_for_each(|name| delete_row(tx, name))
