@@ -2,6 +2,7 @@
 
 import { ApiError, type ServedFile, type UploadLine, type UploadRequest } from "../api";
 import type { Device } from ".";
+import { t } from "../i18n";
 
 /** Files in one request: a browser holds them all open. */
 const BATCH_FILES_MAX = 128;
@@ -22,7 +23,10 @@ export function fileWays(
   async function post(path: string, init?: RequestInit) {
     const response = await request(path, { method: "POST", ...init });
     if (response.ok) return response;
-    const fallback = { code: "internal", message: `rockpool answered ${response.status}` };
+    const fallback = {
+      code: "internal",
+      message: t("rockpool answered with HTTP {status}", { status: response.status }),
+    };
     throw ApiError.from({ ...fallback, ...(await response.json().catch(() => ({}))) });
   }
 
@@ -61,7 +65,7 @@ export function fileWays(
       }
       throw new ApiError(
         "unavailable",
-        "nothing is shared: a file has changed or can't be read, or rockpool has ended",
+        t("nothing is shared: a file has changed or can't be read, or rockpool has ended"),
       );
     },
 

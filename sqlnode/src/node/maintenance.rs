@@ -257,6 +257,7 @@ pub(super) async fn open_services(context: &NodeContext) -> Result<(), StartErro
     })
     .await?;
     *context.coordinators.lock() = Some(coordinators);
+    let services = services.with_mailbox_limit(context.mailbox_disk);
     let routes = services.with_passwordless(context.passwordless.clone()).with_push(context.push.clone()).routes();
     context.late.put(with_instrumentation(routes, Arc::clone(&context.metrics)));
     Ok(())
