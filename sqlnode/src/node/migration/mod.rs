@@ -144,6 +144,8 @@ impl StoppedNode {
         for table in &tables {
             progress(&table.name, copy::copy_table(source, target, table).await?);
         }
+        // The background migrations have changed the source's schema only, so they must run again.
+        target.transaction(|tx| tx.execute("DELETE FROM system.settings WHERE name LIKE 'migration.%'", &[])).await?;
         // A node that has joined but never started has a folder for the other store.
         let sql = "UPDATE system.nodes SET removed_at = $2 WHERE node_id <> $1 AND removed_at IS NULL";
         let own = self.identity.node_id.0;
@@ -151,8 +153,9 @@ impl StoppedNode {
 
         let in_source = if to_external { in_embedded } else { in_external };
         let mut left_behind: Vec<String> = in_source.into_keys().collect();
-        left_behind
-            .retain(|name| (to_external || tables::is_metadata(name)) && tables.iter().all(|it| it.name != *name));
+        left_behind.retain(|name| !tables::describes_store(name) && tables.iter().all(|table| table.name != *name));
+        // An external database may also hold the tables of other programs.
+        left_behind.retain(|name| to_external || tables::is_metadata(name));
         Ok(left_behind)
     }
 

@@ -48,7 +48,12 @@ fn read_pairs(tx: &mut Tx<'_>, sql: &'static str) -> Result<Vec<(String, String)
 
 /// Returns true for a table in the schemas that the nodes create.
 pub(super) fn is_metadata(table: &str) -> bool {
-    (table.starts_with("meta.") || table.starts_with("system.")) && !OWN_TABLES.contains(&table)
+    table.starts_with("meta.") || table.starts_with("system.")
+}
+
+/// Returns true for a table that describes its own store, and so is neither copied nor emptied.
+pub(super) fn describes_store(table: &str) -> bool {
+    OWN_TABLES.contains(&table) || table == "meta.migrations"
 }
 
 #[derive(Debug)]
@@ -62,8 +67,10 @@ pub(super) struct Table {
 /// Returns the metadata tables that both stores have, each after those that it refers to.
 pub(super) fn plan(embedded: &Columns, external: &Columns, constraints: &Constraints) -> Result<Vec<Table>, DbError> {
     let refuse = |text: String| DbError::from(Refusal::new(RefusalKind::FailedPrecondition, text));
-    let mut waiting: BTreeSet<&String> =
-        external.keys().filter(|name| is_metadata(name) && embedded.contains_key(*name)).collect();
+    let mut waiting: BTreeSet<&String> = external
+        .keys()
+        .filter(|name| is_metadata(name) && !describes_store(name) && embedded.contains_key(*name))
+        .collect();
     let mut tables = Vec::new();
     while !waiting.is_empty() {
         let is_blocked = |name: &String| {
@@ -155,8 +162,8 @@ mod tests {
 
     #[test]
     fn shared_tables_are_copied_parents_first_and_in_key_order() {
-        let embedded = columns(&["meta.a", "meta.b", "meta.only_here", "public.notes", "system.external_store"]);
-        let external = columns(&["meta.a", "meta.b", "public.notes", "system.external_store"]);
+        let embedded = columns(&["meta.a", "meta.b", "meta.only_here", "public.notes", "meta.migrations"]);
+        let external = columns(&["meta.a", "meta.b", "public.notes", "meta.migrations"]);
         let tables = plan(&embedded, &external, &constraints(&[("meta.a", "meta.b")])).unwrap();
         assert_eq!(tables.iter().map(|table| table.name.as_str()).collect::<Vec<_>>(), ["meta.b", "meta.a"]);
         assert_eq!(
