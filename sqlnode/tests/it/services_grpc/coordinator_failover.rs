@@ -234,6 +234,10 @@ async fn coordinator_heartbeat_does_not_conflict_with_pool_changes() {
         beat.await.unwrap();
         tries
     };
-    assert_eq!(tries(false).await, 1);
-    assert_eq!(tries(true).await, 4, "a heartbeat that also reads the pools conflicts");
+    // Injected faults cause further attempts.
+    assert!(tries(false).await == 1 || cluster.store.proxy().is_some());
+    // PostgreSQL can order the heartbeat before the change, while the engine validates at the time of the commit.
+    if cluster.store.is_embedded() {
+        assert_eq!(tries(true).await, 4, "a heartbeat that also reads the pools conflicts");
+    }
 }

@@ -15,6 +15,7 @@ use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
 use super::support::{Cluster, PASSWORD, TestDevice, with_bearer_token};
+use super::test_store::TestStore;
 
 /// A tracing layer that collects the SQL statements that nodes plan.
 #[derive(Clone, Default)]
@@ -45,7 +46,8 @@ async fn service_statements_never_do_a_full_table_scan() {
     let wanted = Targets::new().with_target("rockpool_sqlnode::database", Level::DEBUG);
     let log = tracing_subscriber::registry().with(planned.clone()).with(wanted);
     tracing::subscriber::set_global_default(log).unwrap();
-    let (cluster, node) = Cluster::with_single_node().await;
+    let cluster = Cluster::on(TestStore::embedded(1).await);
+    let node = cluster.start(1).await;
     let (ann, bob) = (node.sign_up("ann").await, node.sign_up("bob").await);
     let pool = node.create_pool(&ann, &[&bob]).await;
     super::stored_messages::save_and_retract(&node, &ann, &bob).await;

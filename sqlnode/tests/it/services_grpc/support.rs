@@ -23,7 +23,6 @@ use rockpool_proto::meta::v1::kept_client::KeptClient;
 use rockpool_proto::meta::v1::pools_client::PoolsClient;
 use rockpool_proto::meta::v1::signalling_client::SignallingClient;
 use rockpool_proto::meta::v1::{self as wire, from_cluster::Kind, to_cluster};
-use rockpool_sql::{Caches, Direction, Store as _};
 use rockpool_sqlnode::database::{Database, Environment, SystemEnvironment, count};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -34,7 +33,7 @@ use tonic::transport::{Channel, Endpoint, Server};
 use tonic::{Request, Status, Streaming};
 
 use super::push_recorder::PushRecorder;
-use crate::store::Store;
+use super::test_store::TestStore;
 
 /// Timeout that is generous enough for a busy machine.
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
@@ -69,8 +68,7 @@ impl Environment for ShiftedClock {
 
 /// Nodes that share a store and a clock.
 pub(super) struct Cluster {
-    /// The shared store; all nodes use its first member.
-    pub store: Store,
+    pub store: TestStore,
     pub clock: Arc<ShiftedClock>,
     /// ICE servers advertised by nodes that are started later.
     pub ice: IceServers,
@@ -91,8 +89,12 @@ impl Cluster {
 
     /// Creates a cluster whose store has `members` replicas.
     pub(super) async fn with_members(members: u64) -> Self {
+        Self::on(TestStore::start(members).await)
+    }
+
+    pub(super) fn on(store: TestStore) -> Self {
         Self {
-            store: Store::start(members).await,
+            store,
             clock: Arc::default(),
             ice: IceServers::default(),
             sign_ups: SignUpRule::Open,
@@ -157,8 +159,8 @@ impl Cluster {
         Node { rooms, database, channel, runtime: Some(runtime) }
     }
 
-    fn database(&self) -> Database {
-        Database::new(self.store.engine(1).clone(), Caches::default(), self.clock.clone())
+    pub(super) fn database(&self) -> Database {
+        self.store.database(self.clock.clone())
     }
 
     /// Returns the number of pool coordinators that a node owns.
@@ -169,9 +171,7 @@ impl Cluster {
 
     /// Returns every key and value in the store.
     pub(super) async fn stored_bytes(&self) -> Vec<Vec<u8>> {
-        let transaction = self.database().begin().await.unwrap();
-        let pairs = transaction.scan(&[], &[0xff; 64], Direction::Forward).unwrap();
-        pairs.flat_map(|pair| <[Vec<u8>; 2]>::from(pair.unwrap())).collect()
+        self.store.stored_bytes().await
     }
 }
 
