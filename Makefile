@@ -14,6 +14,8 @@ MINUTES ?= 10
 CRATE ?=
 ONLY ?=
 MIB ?=
+# Only the command line may set these, because other tools export the same names.
+URL :=
 
 .PHONY: help setup build demo test lint unit pages web web-test web-bench crate simulate overlay history campaign storm squall convict fuzz audit upgrade clients interop nat fresh bench bench-engine clean
 
@@ -142,6 +144,11 @@ acme: build ## A node gets, keeps and renews its certificate for browsers from D
 backup-s3: build ## Back up to a real S3 server on loopback and restore from it; installs SeaweedFS with micromamba
 	@scripts/lab curl openssl
 	@scripts/backup-s3
+
+.PHONY: test-store
+test-store: export RUSTC_WRAPPER ?= $(CURDIR)/scripts/rustc-for-tests
+test-store: build ## Test the services and stateless nodes on PostgreSQL, which it installs, with faults; URL= tests the services on yours
+	@CARGO='$(CARGO)' scripts/test-store '$(URL)'
 
 interop: build ## Chat and move files with Chromium, node-datachannel and aiortc, also under 1 % loss; ONLY=aiortc, MIB=256
 	@scripts/lab iproute2 ethtool

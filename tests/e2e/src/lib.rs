@@ -6,6 +6,7 @@
 //!   cluster   several nodes of one cluster
 //!   device    rockpool: one home; commands with --json, an open pool whose events are read
 //!   sql       a PostgreSQL connection with the folder's pgpass and certificate authority
+//!   postgres  PostgreSQL servers with standbys, as the store of stateless nodes
 //!   files     generated test files and their hashes
 //!   disk      a small disk for disk-full tests
 //!   preload   LD_PRELOAD libraries that change a process's disk behaviour, such as slow syncs
@@ -27,6 +28,7 @@ pub mod lab;
 pub mod machine;
 pub mod namespace;
 pub mod node;
+pub mod postgres;
 pub mod preload;
 pub mod process;
 pub mod sql;
@@ -37,4 +39,5 @@ pub use device::{Device, OpenPool};
 pub use disk::SmallDisk;
 pub use machine::Machine;
 pub use node::Node;
+pub use postgres::Postgres;
 pub use process::{Process, wait_until};

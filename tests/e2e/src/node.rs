@@ -64,10 +64,16 @@ impl Node {
 
     /// Starts the process. `join` is the address of a member and a token.
     pub fn start(&mut self, join: Option<(&str, &str)>) -> Result<()> {
-        let mut command = self.start_command()?;
-        if let Some((address, token)) = join {
-            command.args(["--join", address]).env("ROCKPOOL_TOKEN", token);
+        match join {
+            Some((address, token)) => self.start_with(&["--join".to_owned(), address.to_owned()], Some(token)),
+            None => self.start_with(&[], None),
         }
+    }
+
+    /// Starts the process with more flags, and perhaps a join token.
+    pub fn start_with(&mut self, flags: &[String], token: Option<&str>) -> Result<()> {
+        let mut command = self.start_command()?;
+        command.args(flags).envs(token.map(|token| ("ROCKPOOL_TOKEN", token)));
         let name = self.data.file_name().unwrap_or_default().to_string_lossy().into_owned();
         self.process = Some(Process::start(&name, command, &self.log, false)?);
         Ok(())
