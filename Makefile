@@ -16,6 +16,7 @@ ONLY ?=
 MIB ?=
 # Only the command line may set these, because other tools export the same names.
 URL :=
+STORE :=
 
 .PHONY: help setup build demo test lint unit pages web web-test web-bench crate simulate overlay history campaign storm squall convict fuzz audit upgrade clients interop nat fresh bench bench-engine clean
 
@@ -40,10 +41,15 @@ programs: web ## Build only rockpool and rockpool-node, with their pages, into t
 build: pages ## Build rockpool-node, rockpool and rockpool-bench into target/release
 	$(CARGO) build --release --locked --workspace --bins
 
-demo: pages ## Show the whole product at work, in under a minute once built; KEEP=1 leaves it running
+demo: pages ## Show the whole product at work, in under a minute once built; KEEP=1 leaves it running, STORE=postgres
 	$(CARGO) build --release --locked --workspace --bin rockpool --bin rockpool-node --bin rockpool-demo
+ifeq ($(STORE),postgres)
+	@scripts/lab postgresql openssl
+	target/release/rockpool-demo --postgres
+else
 	@scripts/lab iproute2 nftables chromium || echo "Going on without them."
 	target/release/rockpool-demo $(if $(KEEP),--keep)
+endif
 
 test: lint unit web-test simulate squall ## Everything that CI checks
 

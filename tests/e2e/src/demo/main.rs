@@ -12,6 +12,7 @@
 mod large_pool;
 mod nat;
 mod outage;
+mod postgres;
 mod scenario;
 mod summary;
 mod tab;
@@ -31,6 +32,9 @@ pub struct Args {
     /// Leave everything running at the end, and say how to join it
     #[arg(long)]
     keep: bool,
+    /// Show stateless nodes on PostgreSQL instead: a migration there and back, and a failover
+    #[arg(long, conflicts_with = "keep")]
+    postgres: bool,
     /// Where data, homes and logs go; emptied at the start
     #[arg(long, value_name = "DIR", default_value = "demo-data")]
     data: PathBuf,
@@ -64,6 +68,9 @@ fn run(args: Args) -> Result<bool> {
         println!("\n   {}; nodes and devices have ended", if finished { "Done" } else { "Interrupted" });
         if finished { 0 } else { 130 }
     })?;
+    if args.postgres {
+        return Ok(postgres::run(&data)?.print());
+    }
     let demo = scenario::Demo::run(&args, &data)?;
     let passed = demo.summary.print();
     if args.keep {

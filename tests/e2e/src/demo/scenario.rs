@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 /// Name of the marker file that identifies a folder as created by the demo.
 pub(crate) const FOLDER_MARKER_FILE: &str = ".rockpool-demo";
-const PASSWORD: &str = "correct horse battery";
-const POOL: &str = "reef";
+pub(crate) const PASSWORD: &str = "correct horse battery";
+pub(crate) const POOL: &str = "reef";
 /// Number of acknowledged rows that show that writes work, and a timeout for them that suits any disk.
 const WRITES_TO_CONFIRM: usize = 10;
 const WRITES_DEADLINE: Duration = Duration::from_secs(60);
@@ -34,7 +34,7 @@ pub(crate) struct Demo {
     _open: Vec<OpenPool>,
 }
 
-fn print_step_heading(text: &str) {
+pub(crate) fn print_step_heading(text: &str) {
     println!("\n── {text}");
 }
 
@@ -250,7 +250,7 @@ fn copy_sources(root: &Path, folder: &Path, to: &Path, data: &Path) -> Result<()
 }
 
 /// Sends a message from one device and waits until another receives it.
-fn send_and_await_message(from: &Device, to: &mut OpenPool, text: &str) -> Result<()> {
+pub(crate) fn send_and_await_message(from: &Device, to: &mut OpenPool, text: &str) -> Result<()> {
     from.must(&["say", text])?;
     let message = to.wait_message(text)?;
     println!(
