@@ -295,7 +295,7 @@ fn insert_joining_node(
     let now = time(tx.now_us());
     tx.execute(
         "INSERT INTO system.nodes (node_id, grpc, pg, http, version, joined_at)
-                     VALUES ($1, $2, $3, $4, $5, $6)",
+         VALUES ($1, $2, $3, $4, $5, $6)",
         &[
             count(next),
             Value::text(&addresses.grpc),
