@@ -19,6 +19,7 @@ mod example_config;
 mod folder;
 mod join_folder;
 mod manual;
+mod migrate;
 mod ready;
 mod remove;
 mod scrub;
@@ -60,7 +61,7 @@ With an empty data folder it creates a new cluster, or joins one with --join and
 the folder's data. It prints the address for devices (rockpool://...) and a psql command.
 
 Keep secrets out of flags, because every process on a host can read those: ROCKPOOL_TOKEN holds a token without a file, \
-ROCKPOOL_TURN_SECRET the secret of the TURN servers.
+ROCKPOOL_TURN_SECRET the secret of the TURN servers, ROCKPOOL_STORE_PASSWORD the password of the database.
 
 SIGTERM, SIGINT and SIGHUP stop the node within ten seconds: leadership is handed over, open requests finish. A second signal \
 stops it at once.";
@@ -94,6 +95,8 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
             Err(error) => Err(error),
         },
         Some(("restore", matches)) => backup::restore(matches),
+        Some(("migrate", matches)) => migrate::run(matches),
+        Some(("mark-restored", matches)) => migrate::mark_restored(matches),
         Some(("status", matches)) => status::run(matches),
         Some(("doctor", matches)) => doctor::run(matches),
         Some(("ready", matches)) => ready::run(matches),
@@ -184,12 +187,13 @@ fn command() -> Command {
         .subcommand(
             Command::new("status")
                 .about("Show members, leader, terms, applied indexes, lag and disk use")
-                .after_help("Exits with 4 if no node answers or the cluster has no leader.")
+                .after_help("Exits with 4 if no node answers or the cluster has no leader or no usable database.")
                 .arg(data())
                 .arg(Arg::new("json").long("json").action(ArgAction::SetTrue).help("Print JSON instead of a table")),
         )
         .subcommands([doctor::command(data()), ready::command(data()), address::command(data())])
         .subcommands(backup::commands(data()))
+        .subcommands(migrate::commands(data()))
         .subcommands(administration::commands(data()))
         .subcommands([audit::command(data()), ca::command(data())])
         .subcommands(manual::commands())
