@@ -2,6 +2,7 @@
 
 mod changes;
 mod disk;
+mod history;
 mod locks;
 mod range_drop;
 mod staging;

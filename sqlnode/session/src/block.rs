@@ -19,6 +19,7 @@
 //! snapshot, so an empty block costs nothing. See `isolation` for the two isolation levels.
 
 mod isolation;
+mod system_time;
 
 use rockpool_sql::{
     CopyStatement, Discard, FetchCursor, MemoryReservation, RoleStatement, Savepoint, SessionInfo, SetValue, SqlError,
@@ -27,6 +28,7 @@ use rockpool_sql::{
 use rockpool_types::{CatalogLookup, IntervalStyle, TextContext, UNIX_OFFSET_MICROS};
 
 use crate::cursors::{Cursors, TransactionOutcome};
+use crate::past_time::PastTime;
 use crate::settings::{Settings, format_bool, parse_bool};
 
 /// The session's transaction status.
@@ -139,6 +141,8 @@ pub(crate) struct TransactionBlock {
     deferrable: bool,
     /// True if the isolation level is READ COMMITTED, false if it is SERIALIZABLE.
     reads_committed: bool,
+    /// The time at which the whole transaction reads, after `AS OF SYSTEM TIME`.
+    past_time: Option<PastTime>,
     /// True once the transaction has read or written, after which its modes cannot change.
     modes_fixed: bool,
     /// True after `AND CHAIN`: a new transaction opens as soon as this one ends.
@@ -169,6 +173,7 @@ impl TransactionBlock {
             read_only: false,
             deferrable: false,
             reads_committed: false,
+            past_time: None,
             modes_fixed: false,
             chain: false,
             notices: Vec::new(),
@@ -345,6 +350,10 @@ impl TransactionBlock {
 
     /// Changes the READ ONLY and DEFERRABLE modes, subject to the restrictions that apply after the first query.
     fn change_modes(&mut self, read_only: Option<bool>, deferrable: Option<bool>) -> Result<(), SqlError> {
+        if self.past_time.is_some() && read_only == Some(false) {
+            let message = "a transaction with AS OF SYSTEM TIME cannot be read-write";
+            return Err(SqlError::new(SqlState::READ_ONLY_SQL_TRANSACTION, message));
+        }
         if self.modes_fixed && self.read_only && read_only == Some(false) {
             let message = "transaction read-write mode must be set before any query";
             return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
@@ -598,6 +607,7 @@ impl TransactionBlock {
         self.cursors.on_transaction_ended(outcome);
         self.phase = TransactionStatus::Idle;
         let (read_only, deferrable, reads_committed) = (self.read_only, self.deferrable, self.reads_committed);
+        let past_time = self.past_time.take();
         self.apply_default_modes();
         self.modes_fixed = false;
         if std::mem::take(&mut self.chain) {
@@ -605,6 +615,7 @@ impl TransactionBlock {
             self.phase = TransactionStatus::Open;
             self.set_read_only(read_only);
             self.deferrable = deferrable;
+            self.past_time = past_time;
             self.store_isolation(reads_committed);
         }
     }

@@ -35,6 +35,8 @@
 //!   been sent (`retry`).
 //! * **Isolation.** The session decides when the snapshot advances, when row locks are requested, and when a statement
 //!   is undone and executed again (`isolation`).
+//! * **`AS OF SYSTEM TIME`.** The driver asks [`SqlSession::past_time`] before it prepares or runs a statement, and
+//!   then uses a snapshot of that time in place of the transaction's.
 //! * **Errors.** The rest of a query is dropped. In the extended protocol, all messages up to the next Sync are
 //!   skipped.
 //! * **Portals** end with their transaction. Unfetched rows are buffered in their portal or cursor, under one shared
@@ -49,6 +51,7 @@ mod format;
 mod frontend;
 mod isolation;
 mod output;
+mod past_time;
 mod portal;
 mod retry;
 mod session;
@@ -65,6 +68,7 @@ pub use isolation::{
     Action, AdvanceTarget, Event, IsolationInput, IsolationOutput, LockResult, LockingMode, TransactionState,
 };
 pub use output::{BufferedRows, CurrentStatement, Input, Now, Output, Reply, RowDestination, StatementResult};
+pub use past_time::PastTime;
 pub use portal::{Columns, PreparedStatement};
 pub use session::SqlSession;
 pub use settings::{DEFAULT_SEARCH_PATH, ReportedSetting, Settings};

@@ -59,10 +59,11 @@ pub(crate) async fn restore(
     let filled = async {
         let database = Database::new(engine.clone(), Caches::default(), Arc::new(SystemEnvironment));
         let fingerprint = load_store(&engine, point, progress).await?;
-        reset_tables(&database, identity, &keyring, root_password.as_deref().map(String::as_str))
-            .await
-            .map(|fresh_password| (fingerprint, fresh_password))
-            .map_err(restore_failed_error)
+        let reset = reset_tables(&database, identity, &keyring, root_password.as_deref().map(String::as_str));
+        let fresh_password = reset.await.map_err(restore_failed_error)?;
+        // The commits of the restore are partial states that the database never had, so nobody may read them.
+        engine.forget_history().await.map_err(restore_failed_error)?;
+        Ok::<_, StartError>((fingerprint, fresh_password))
     };
     let filled = filled.await;
     engine.shutdown().await;

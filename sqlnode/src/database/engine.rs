@@ -4,6 +4,7 @@
 mod locks;
 
 use rockpool_runtime::{Engine, EngineError, ErrorClass, LockOwner, Refusal, RetryReason, Timestamp, TransactionError};
+use rockpool_session::PastTime;
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 use rockpool_sqlstore::{CommitStep, EngineStore, store_error};
 use rockpool_types::{LockReason, RowLockStatus, RowLockStrength, Scratch};
@@ -15,6 +16,8 @@ pub struct Transaction {
     store: EngineStore,
     /// Releases the transaction's row locks when it is dropped. Created by the first lock call.
     owner: Option<LockOwner>,
+    /// The snapshot that the current statement reads instead of `store`, after `AS OF SYSTEM TIME`.
+    past: Option<Box<(PastTime, EngineStore)>>,
 }
 
 impl Transaction {
@@ -25,7 +28,7 @@ impl Transaction {
     pub(super) fn from_begin_result(
         begun: Result<rockpool_runtime::Transaction, EngineError>,
     ) -> Result<Transaction, DbError> {
-        begun.map(|inner| Transaction { store: EngineStore::new(inner), owner: None }).map_err(begin_error)
+        begun.map(|inner| Transaction { store: EngineStore::new(inner), owner: None, past: None }).map_err(begin_error)
     }
 
     /// Returns the timestamp up to which this transaction sees commits.
@@ -39,6 +42,29 @@ impl Transaction {
 
     pub(crate) fn store_mut(&mut self) -> &mut EngineStore {
         &mut self.store
+    }
+
+    /// Returns the time at which the current statement reads, or `None` for the transaction's own snapshot.
+    pub(crate) fn past_time(&self) -> Option<PastTime> {
+        self.past.as_ref().map(|past| past.0)
+    }
+
+    /// Makes statements read the snapshot of another transaction, or this one's own again.
+    pub(crate) fn set_past(&mut self, past: Option<(PastTime, Transaction)>) {
+        self.past = past.map(|(time, transaction)| Box::new((time, transaction.store)));
+    }
+
+    /// Returns the store that the current statement reads.
+    pub(crate) fn statement_store(&self) -> &EngineStore {
+        self.past.as_ref().map_or(&self.store, |past| &past.1)
+    }
+
+    /// Returns the store that the current statement runs on and, if that is of the past, the transaction's own.
+    pub(crate) fn statement_stores(&mut self) -> (&mut EngineStore, Option<&mut EngineStore>) {
+        match &mut self.past {
+            Some(past) => (&mut past.1, Some(&mut self.store)),
+            None => (&mut self.store, None),
+        }
     }
 
     pub(super) async fn commit(mut self, engine: &Engine) -> Result<Option<Timestamp>, DbError> {

@@ -15,6 +15,7 @@
 
 mod engine;
 mod executor;
+mod history;
 mod schema_jobs;
 mod sequences;
 mod sqlstate;

@@ -306,7 +306,10 @@ impl Connection {
                 let begun = self.begin_transaction(matches!(output, Output::BeginLocal)).await;
                 return answer(Input::Began(split_statement_error(begun)?));
             }
-            Output::Prepare { statement, hints } => return answer(Input::Prepared(self.prepare(&statement, &hints))),
+            Output::Prepare { statement, hints } => {
+                let selected = self.select_snapshot(Some(&*statement)).await;
+                return answer(Input::Prepared(selected.and_then(|()| self.prepare(&statement, &hints))));
+            }
             Output::Run => return self.run_current_statement().await.map(Some),
             Output::Fetch { rows, formats, describe } => {
                 if let Some(fetch) = rows.stream() {

@@ -17,6 +17,7 @@ use rockpool_types::{TextContext, encode_binary, encode_text};
 use tokio::runtime::Handle;
 
 use super::connection::Connection;
+use super::past_query::{check_only_reads, statement_info};
 use super::run::{RunError, RunOutcome, begun, execute_with_sequence_values, send_buffer};
 use super::{ConnectionEnd, Stream, privileges};
 
@@ -80,11 +81,15 @@ impl Connection {
         let Connection { transaction, session, shared, .. } = self;
         let store = begun(transaction)?;
         privileges::check_schema_access(&prepared, store, session.info(), shared.database.caches())?;
+        if store.past_time().is_some() {
+            check_only_reads(&prepared, store.statement_store())?;
+        }
         Ok(prepared)
     }
 
     /// Executes `COPY TO STDOUT`.
     pub(super) async fn copy_out(&mut self, copy: &CopyStatement) -> Result<RunOutcome<CommandTag>, RunError> {
+        self.select_snapshot(None).await?;
         let prepared = self.prepare_generated_statement(&copy.select_sql())?;
         if prepared.has_locking_clause() {
             return Err(SqlError::unsupported("FOR UPDATE or FOR SHARE in COPY").into());
@@ -105,8 +110,9 @@ impl Connection {
     ) -> Result<RunOutcome<CommandTag>, RunError> {
         let columns = prepared.columns().unwrap_or(&[]);
         let Connection { transaction, session, shared, output, stream, .. } = self;
-        let store = begun(transaction)?;
-        let info = session.info();
+        let (store, present) = begun(transaction)?.statement_stores();
+        let statement_info = statement_info(session.info(), present.is_some());
+        let info = &*statement_info;
         let names = prepared.names(info);
         let mut sink = CopySink {
             copy,
@@ -138,6 +144,7 @@ impl Connection {
 
     /// Starts `COPY FROM STDIN`, and tells the client to send its rows.
     pub(super) async fn start_copy_in(&mut self, copy: CopyStatement) -> Result<(), RunError> {
+        self.select_snapshot(None).await?;
         let target = self.prepare_generated_statement(&copy.select_sql())?;
         let columns = target.columns().map_or(0, <[Column]>::len);
         let batch_rows = (PARAMS_MAX / columns.max(1)).clamp(1, BATCH_ROWS_MAX);

@@ -24,6 +24,7 @@ mod copy;
 mod encoding;
 mod frontend;
 mod login_throttle;
+mod past_query;
 mod privileges;
 mod respond;
 mod run;

@@ -6,6 +6,7 @@
 
 mod isolation;
 mod schema_change;
+mod system_time;
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::runtime::Handle;
 
 use super::connection::Connection;
+use super::past_query::{PAST_LOCKING_MODE, check_only_reads, statement_info};
 use super::privileges;
 use super::respond::Outbox;
 use super::streamed::BUFFERED_BYTES_MAX;
@@ -82,7 +84,10 @@ impl Connection {
     pub(super) async fn run_current_statement(&mut self) -> Result<Event, ConnectionEnd> {
         self.set_schema_change_mode();
         let mut left = false;
-        let ran = self.execute_once(|connection, values| connection.execute_attempt(values, &mut left)).await;
+        let ran = match self.select_snapshot(None).await {
+            Ok(()) => self.execute_once(|connection, values| connection.execute_attempt(values, &mut left)).await,
+            Err(error) => Err(error.into()),
+        };
         self.report(ran, |ran| {
             let result = match ran {
                 Ok((tag, kept, memory)) => StatementResult { kept, memory, ..StatementResult::done(Ok(tag)) },
@@ -186,9 +191,11 @@ impl Connection {
         left: &mut bool,
     ) -> Result<RunOutcome<(CommandTag, BufferedRows, MemoryReservation)>, RunError> {
         let Connection { transaction, session, shared, output, stream, streams, .. } = self;
-        let (store, mode) = (begun(transaction)?.store_mut(), session.locking_mode());
+        let (store, mut present) = begun(transaction)?.statement_stores();
+        let mode = if present.is_some() { PAST_LOCKING_MODE } else { session.locking_mode() };
         let run = session.current_statement().ok_or_else(|| SqlError::internal("there is no current statement"))?;
-        let (info, caches) = (session.info(), shared.database.caches());
+        let statement_info = statement_info(session.info(), present.is_some());
+        let (info, caches) = (&*statement_info, shared.database.caches());
         let handle = Handle::current();
         let (mut broken, mut streamed) = (None, None);
         let is_short = run.prepared.is_some_and(|it| it.is_short() && it.is_stale(store).is_ok_and(|stale| !stale));
@@ -197,7 +204,13 @@ impl Connection {
                 Some(prepared) => rockpool_sql::replan_if_stale(prepared, store, info, caches)?,
                 None => rockpool_sql::prepare(run.statement, store, info, caches, &[])?,
             };
-            privileges::check_schema_access(&prepared, store, info, caches)?;
+            match present.as_deref_mut() {
+                Some(present) => {
+                    privileges::check_schema_access(&prepared, present, info, caches)?;
+                    check_only_reads(&prepared, store)?;
+                }
+                None => privileges::check_schema_access(&prepared, store, info, caches)?,
+            }
             let columns = prepared.columns().unwrap_or_default();
             if run.describe && prepared.columns().is_some() {
                 output.put_row_description(columns, run.formats);
@@ -253,6 +266,7 @@ impl Connection {
             true => work(store),
             false => tokio::task::block_in_place(|| work(store)),
         });
+        drop(statement_info);
         if let Some(handle) = streamed {
             self.session.stream_current_statement(handle);
         }
@@ -305,7 +319,8 @@ impl Connection {
 
     /// Prepares a statement in the store's transaction.
     pub(super) fn prepare(&self, statement: &Statement, hints: &[Option<Type>]) -> Result<Arc<Prepared>, SqlError> {
-        let store = self.transaction.as_ref().ok_or_else(|| SqlError::internal("no transaction was begun"))?;
+        let transaction = self.transaction.as_ref().ok_or_else(|| SqlError::internal("no transaction was begun"))?;
+        let store = transaction.statement_store();
         let (info, caches) = (self.session.info(), self.shared.database.caches());
         tokio::task::block_in_place(|| rockpool_sql::prepare(statement, store, info, caches, hints))
     }

@@ -20,6 +20,7 @@ use crate::block::{TransactionBlock, TransactionStatus};
 use crate::frontend::{Frontend, Target};
 use crate::isolation::Isolator;
 use crate::output::{CurrentStatement, Input, Now, Output, Reply, RowDestination, StatementResult};
+use crate::past_time::PastTime;
 use crate::portal::{Portal, PreparedStatement};
 use crate::settings::{ReportedSetting, Settings};
 use crate::streamed::StreamHandle;
@@ -388,6 +389,12 @@ impl SqlSession {
             }
             _ => self.close(Some(error)),
         }
+    }
+
+    /// Returns the time at which to prepare and run a statement, if it or its transaction has `AS OF SYSTEM TIME`.
+    /// Roles and privileges are still those of the transaction's own snapshot.
+    pub fn past_time(&self, statement: &Statement) -> Result<Option<PastTime>, SqlError> {
+        self.block.past_time_of(statement, self.now.wall_us)
     }
 
     /// Adds a warning for the client.

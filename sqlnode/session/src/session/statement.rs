@@ -61,7 +61,14 @@ impl SqlSession {
             TransactionStatus::Implicit => extended && !self.executed,
             TransactionStatus::Open | TransactionStatus::Failed => false,
         };
+        let past_time = self.block.parse_system_time(&statement, self.now.wall_us)?;
         let step = self.block.plan_statement(statement.kind())?;
+        if let Some(time) = past_time
+            && let StatementKind::Begin { read_only, .. } | StatementKind::SetTransaction { read_only, .. } =
+                statement.kind()
+        {
+            self.block.set_past_time(time, *read_only)?;
+        }
         let suspends = executed.as_ref().is_some_and(|executed| executed.has_row_limit());
         let bytes_max = self.row_buffer_bytes_left();
         let resumes = executed.as_ref().is_some_and(PortalExecution::is_streamed);

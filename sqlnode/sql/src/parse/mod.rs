@@ -18,6 +18,7 @@ mod fingerprint;
 mod kind;
 mod rewrite;
 mod size_estimate;
+mod system_time;
 
 use std::sync::{Arc, OnceLock};
 
@@ -122,6 +123,7 @@ pub struct Statement {
     /// Estimated memory of the statement and its plan.
     bytes: usize,
     shape: OnceLock<u64>,
+    system_time: Option<String>,
 }
 
 impl Statement {
@@ -138,6 +140,12 @@ impl Statement {
     /// Returns the statement's kind, which is all that a session needs to know about it.
     pub fn kind(&self) -> &StatementKind {
         &self.kind
+    }
+
+    /// Returns the literal of the statement's `AS OF SYSTEM TIME` clause. The caller must then prepare and execute the
+    /// statement on a [`Store`](crate::Store) of that time.
+    pub fn system_time(&self) -> Option<&str> {
+        self.system_time.as_deref()
     }
 
     /// Returns the statement's fingerprint, shared by statements that differ only in literal values. It is computed
@@ -190,6 +198,7 @@ pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statem
     held.resize(bytes_of_tokens + bytes)?;
     let (mut tokens, extracted) = rewrite_tokens(tokens, &source)?;
     source.1 = Arc::new(extracted);
+    let system_times = system_time::extract_system_times(&mut tokens, |location| source.char_position(location))?;
     let users = users_as_roles(&mut tokens);
     let mut statements = Vec::new();
     let mut parts = split_at_copy(tokens).into_iter().peekable();
@@ -198,12 +207,36 @@ pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statem
         let parser = Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX);
         parse_token_segment(parser.with_tokens_with_locations(part), behind, &users, &source, &mut statements)?;
     }
+    system_times.into_iter().try_for_each(|clause| attach_system_time(clause, &mut statements, &source))?;
     for statement in &mut statements {
         // Split the total estimate among the statements by text length.
         statement.bytes = bytes / sql.len().max(1) * (statement.end - statement.start) + STATEMENT_MEMORY_BYTES_MIN;
     }
     held.resize(bytes)?;
     Ok((statements, held))
+}
+
+fn attach_system_time(
+    clause: system_time::SystemTimeClause,
+    statements: &mut [Statement],
+    source: &Source,
+) -> Result<()> {
+    let offset = source.byte_offset(clause.location);
+    let at = statements.partition_point(|statement| statement.end <= offset);
+    let takes_clause = |kind: &StatementKind| match kind {
+        StatementKind::Query { locks } => !locks,
+        StatementKind::SetTransaction { session, .. } => !session,
+        StatementKind::Copy(copy) => !copy.is_from_client(),
+        StatementKind::Begin { .. } | StatementKind::Declare(_) | StatementKind::Explain => true,
+        _ => false,
+    };
+    match statements.get_mut(at) {
+        Some(statement) if statement.start <= offset && takes_clause(&statement.kind) => {
+            statement.system_time = Some(clause.value);
+            Ok(())
+        }
+        _ => Err(system_time::misplaced_error().at(source.char_position(clause.location))),
+    }
 }
 
 /// Parses the statements in one segment of the token stream.
@@ -254,6 +287,7 @@ fn parse_token_segment(
             kind,
             bytes: 0,
             shape: OnceLock::new(),
+            system_time: None,
         });
     }
 }

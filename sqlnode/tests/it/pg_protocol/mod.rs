@@ -12,4 +12,5 @@ mod raw_messages;
 mod schema_jobs;
 mod streaming;
 mod support;
+mod system_time;
 mod transactions;
