@@ -11,7 +11,7 @@
 //!   error         startup and command errors             backup       backup and restore
 //!   administration  accounts and pools, for the operator
 //!   console       the operator's web page                traces       OpenTelemetry spans
-//!   doctor        checks of the host and its network
+//!   doctor        checks of the host and its network     feed         the change feed
 //!   audit         the audit log                          rotation     replacing the cluster's CA
 //! ```
 //!
@@ -33,6 +33,7 @@ mod console;
 pub mod database;
 mod doctor;
 pub mod error;
+mod feed;
 pub mod identity;
 pub mod listen;
 pub mod locks;

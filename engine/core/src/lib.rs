@@ -106,7 +106,7 @@
 //! | `node` | the state machine: forwarding, leader, ReadIndex, snapshots, membership, recovery |
 //! | `raft` | the wrapper around raft-rs, which no other module uses |
 //! | `request` | request and refusal types shared by the other modules |
-//! | `state` | applying commands, MVCC, garbage collection |
+//! | `state` | applying commands, MVCC, garbage collection, the history in commit order |
 //! | `txn` | transactions and commit validation |
 //! | `locks` | row locks, per transaction, per node and on the leader |
 //! | `codec` | encoding of keys, values, log records and messages |
@@ -159,6 +159,7 @@ pub use rockpool_proto::{ClusterVersion, GroupId, LogIndex, NodeId, Term};
 pub use salvage::{DamagedRange, Salvage, SalvageError, SalvageReport, SalvagedLog};
 pub use state::{ApplyDone, ApplyTask, Fingerprint, MvccScan, MvccView, fingerprint};
 pub use state::{Change, ChangeIndex, Changes, StateBounds};
+pub use state::{CommittedKey, FoundWrites, History, WriteIndex, WritePosition, WriteQuery, WriteScan};
 pub use state::{GarbageFilter, GarbageRule, GarbageStatus, Sweep, SweptRange};
 pub use status::{ElectionCause, FollowerStatus, GroupStatus, ReadLease, Role, Status};
 pub use txn::{Savepoint, ScratchMap, SpillFile, SpillSpace, Transaction, TransactionScan};

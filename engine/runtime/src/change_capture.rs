@@ -1,9 +1,12 @@
-//! The shared state of change data capture: the index of recent writes, and the holds on the safe point.
+//! The shared state of change data capture: the indexes of recent writes, and the holds on the safe point.
 
 use parking_lot::Mutex;
 use rockpool_engine::kv::{Rebuild, StateStore, StoreError, View, WriteBatch};
-use rockpool_engine::{ChangeIndex, GroupId, Timestamp};
+use rockpool_engine::{ChangeIndex, GroupId, Timestamp, WriteIndex};
 use std::sync::{Arc, Weak};
+
+/// The memory for the change feed's index. A feed that is further behind scans the state.
+const FEED_INDEX_BYTES_MAX: usize = 64 << 20;
 
 /// Keeps the safe point at or before a timestamp while this node is the leader, until all its clones are dropped.
 #[derive(Clone, Debug)]
@@ -11,10 +14,19 @@ pub struct SafePointHold {
     _timestamp: Arc<Timestamp>,
 }
 
-#[derive(Default)]
 pub(crate) struct ChangeCapture {
+    /// Serves backups.
     pub(crate) index: Mutex<ChangeIndex>,
+    /// Serves change feeds.
+    pub(crate) feed_index: Mutex<WriteIndex>,
     holds: Mutex<Vec<Weak<Timestamp>>>,
+}
+
+impl Default for ChangeCapture {
+    fn default() -> Self {
+        let feed_index = Mutex::new(WriteIndex::new(FEED_INDEX_BYTES_MAX));
+        ChangeCapture { index: Mutex::default(), feed_index, holds: Mutex::default() }
+    }
 }
 
 impl ChangeCapture {
@@ -30,7 +42,7 @@ impl ChangeCapture {
         self.holds.lock().iter().filter_map(Weak::upgrade).fold(proposed, |limit, held| limit.min(*held))
     }
 
-    /// Wraps the store that log entries are applied to, so that the index sees its writes.
+    /// Wraps the store that log entries are applied to, so that the indexes see its writes.
     pub(crate) fn observe(self: &Arc<Self>, store: Arc<dyn StateStore>) -> Arc<dyn StateStore> {
         Arc::new(ObservedStore { store, capture: Arc::clone(self) })
     }
@@ -49,6 +61,7 @@ impl StateStore for ObservedStore {
 
     fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
         self.capture.index.lock().observe(batch);
+        self.capture.feed_index.lock().observe(batch);
         self.store.write(batch)
     }
 

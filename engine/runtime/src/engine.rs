@@ -7,6 +7,7 @@ mod locks;
 mod range_drop;
 mod staging;
 
+pub use history::HistoryHold;
 pub use locks::LockOwner;
 
 use crate::change_capture::ChangeCapture;

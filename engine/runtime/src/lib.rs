@@ -60,7 +60,7 @@ pub use aliases::*;
 pub use change_capture::SafePointHold;
 pub use compat::{TransportService, preview};
 pub use dry_run::repair_stores;
-pub use engine::{Engine, LockOwner};
+pub use engine::{Engine, HistoryHold, LockOwner};
 pub use error::{EngineError, ErrorClass};
 pub use folder::create_folder_durably;
 pub use options::EngineOptions;

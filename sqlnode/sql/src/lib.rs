@@ -57,10 +57,11 @@ mod plan;
 mod prepare;
 mod sequences;
 mod session;
+mod stored_table;
 mod system;
 
 pub use aliases::*;
-pub use catalog::{is_table_busy, table_key_range, table_of_key};
+pub use catalog::{VERSION_KEY as CATALOG_VERSION_KEY, is_table_busy, table_key_range, table_of_key};
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
 pub use copy::{CopyFormat, CopyReader, CopyRow, CopyStatement};
 pub use env::row_bytes;
@@ -86,4 +87,5 @@ pub use rockpool_types::{
     Role, Savepoint, Scan, SqlError, SqlState, Store, StoreError, Type, Value,
 };
 pub use session::SchemaChangeMode;
+pub use stored_table::{StoredColumn, StoredRow, StoredTable, stored_tables};
 pub use system::StoredRole;

@@ -14,6 +14,7 @@ mod administration;
 mod audit;
 mod backup;
 mod ca;
+mod changes;
 mod doctor;
 mod example_config;
 mod folder;
@@ -100,6 +101,7 @@ pub fn run_with_commit(commit: &str) -> ExitCode {
         Some(("address", matches)) => address::run(matches),
         Some(("ca", matches)) => ca::run(matches),
         Some(("audit", matches)) => audit::run(matches),
+        Some(("changes", matches)) => changes::run(matches),
         Some(("example-config", _)) => print_stdout(&example_config::example_config_text()),
         Some(("completions", matches)) => manual::print_completions(&command(), matches),
         Some(("man", matches)) => manual::man(command(), matches),
@@ -191,7 +193,7 @@ fn command() -> Command {
         .subcommands([doctor::command(data()), ready::command(data()), address::command(data())])
         .subcommands(backup::commands(data()))
         .subcommands(administration::commands(data()))
-        .subcommands([audit::command(data()), ca::command(data())])
+        .subcommands([audit::command(data()), changes::command(data()), ca::command(data())])
         .subcommands(manual::commands())
         .mut_subcommands(with_config_argument)
 }

@@ -44,6 +44,7 @@ use crate::config::{Config, WebUrl};
 use crate::console::{Console, DataSources, StatisticsService, UserAccess};
 use crate::database::{Database, SystemEnvironment};
 use crate::error::{ConfigError, StartError};
+use crate::feed::FeedService;
 use crate::identity::{DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState};
 use crate::listen::stun::serve_stun;
 use crate::listen::web::WebListener;
@@ -248,6 +249,8 @@ impl Node {
             data_folder: folder.path().to_owned(),
         };
         let backups = BackupService::server(backup_node.clone(), context.stopping.clone(), pg.audit_log().clone());
+        let (audit_log, stopping) = (pg.audit_log().clone(), context.stopping.clone());
+        let feeds = FeedService::server(probe.clone(), engine.clone(), database.clone(), audit_log, stopping);
         let admin =
             AdminService::new(Arc::clone(&probe) as _, members, authority, tls.clone(), Arc::clone(&context.changed))
                 .following(credentials.subscribe(), table.subscribe_tls())
@@ -275,6 +278,7 @@ impl Node {
             .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
             .add_service(statistics.server())
             .add_service(rotation.server())
+            .add_service(feeds)
             .add_service(backups);
         let grpc =
             GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?.with_links(engine.link_acceptor());

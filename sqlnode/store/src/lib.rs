@@ -4,11 +4,15 @@
 //! simulator. [`EngineStore`] carries out the local part of each output of a
 //! [`SqlSession`](rockpool_session::SqlSession). It does no I/O: the driver sends its lock calls and its commit to the
 //! engine, and passes the answers back.
+//!
+//! [`ChangeFeed`] translates the other way: from the engine's history to changes of rows.
 
 mod convert;
+mod feed;
 mod snapshot;
 mod store;
 
 pub use convert::{sql_lock_strength, store_error};
+pub use feed::{ChangeFeed, FeedBatch, FeedChange, FeedCursor, FeedEvent, FeedLimits, FeedStatus, TableFilter};
 pub use snapshot::{SnapshotReads, StoreSnapshot};
 pub use store::{CommitStep, EngineStore, UNLOCK_TIMEOUT};

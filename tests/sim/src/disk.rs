@@ -6,7 +6,7 @@
 use rockpool_engine::kv::{
     Direction, LogBatch, LogEntry, LogImage, LogReader, LogStore, Scan, StateStore, StoreError, View, WriteBatch,
 };
-use rockpool_engine::{GroupId, LogIndex};
+use rockpool_engine::{GroupId, LogIndex, WriteIndex};
 use rockpool_stores::{MemoryLog, MemoryState};
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -33,11 +33,17 @@ struct PendingFault {
 pub(crate) struct Disk<S = MemoryState> {
     inner: S,
     pending: Arc<Mutex<PendingFault>>,
+    /// The change feed's index, which sees every write as it does in production.
+    index: Arc<Mutex<WriteIndex>>,
 }
 
 impl<S> Disk<S> {
     pub(crate) fn new(inner: S) -> Self {
-        Disk { inner, pending: Arc::default() }
+        Disk { inner, pending: Arc::default(), index: Arc::new(Mutex::new(WriteIndex::new(0))) }
+    }
+
+    pub(crate) fn write_index(&self) -> MutexGuard<'_, WriteIndex> {
+        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn arm_fault(&self, storage_fault: StorageFault, good_calls: u64, bit: u64) {
@@ -92,10 +98,12 @@ pub(crate) fn with_bit_flipped(bytes: &[u8], bit: u64) -> Vec<u8> {
 
 impl StateStore for Disk {
     fn view(&self) -> Result<Arc<dyn View>, StoreError> {
-        Ok(Arc::new(Disk { inner: self.inner.view()?, pending: Arc::clone(&self.pending) }))
+        let (pending, index) = (Arc::clone(&self.pending), Arc::clone(&self.index));
+        Ok(Arc::new(Disk { inner: self.inner.view()?, pending, index }))
     }
 
     fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
+        self.write_index().observe(batch);
         self.fail_if_fault_fires(StorageFault::WriteError)?;
         self.inner.write(batch)
     }

@@ -8,7 +8,9 @@ use crate::plan::Plan;
 use crate::world::SimEvent;
 use rockpool_base::Rng;
 use rockpool_directory::reconciler::Reconciler;
-use rockpool_engine::{Config, Fatal, Fingerprint, GroupId, GroupStatus, Node, NodeId, Now, Time, fingerprint};
+use rockpool_engine::{
+    Config, Fatal, Fingerprint, GroupId, GroupStatus, Node, NodeId, Now, Time, WriteIndex, fingerprint,
+};
 use rockpool_stores::{MemoryLog, MemoryState};
 use std::collections::VecDeque;
 use std::fmt;
@@ -21,6 +23,8 @@ const CLOCK_RATES_PERMILLE: [u64; 6] = [920, 920, 999, 1_000, 1_080, 1_080];
 
 /// One start in this many is on a nearly full disk, which leaves the Raft log `SHORT_LOG_SPACE_BYTES`.
 const SHORT_OF_SPACE_PERIOD: u64 = 7;
+/// The sizes of the change feed's index, from a few keys to all.
+const WRITE_INDEX_BYTES: [usize; 3] = [1_000, 10_000, 1 << 20];
 const SHORT_LOG_SPACE_BYTES: u64 = 8_000;
 
 /// The unsynced batches that survived a crash, as (survived, total) for each store.
@@ -188,6 +192,8 @@ impl Host {
     pub(crate) fn start(&mut self, plan: &Plan, time: Time, flip_log_bit: bool) -> Result<(), Fatal> {
         self.incarnation += 1;
         self.last_lock_owner = 0;
+        let index_size = (plan.seed % 3 + self.id.0 + self.incarnation) as usize % WRITE_INDEX_BYTES.len();
+        *self.disk.write_index() = WriteIndex::new(WRITE_INDEX_BYTES[index_size]);
         self.had_storage_fault = flip_log_bit;
         // Clear the inbox: a wake-up from the previous incarnation may still be marked as pending, and would never
         // fire.

@@ -10,7 +10,7 @@ use crate::pool;
 use crate::sql;
 use crate::swarm;
 use crate::trace::Trace;
-use crate::world::{Failure, World};
+use crate::world::{Failure, World, WriteFollower};
 use clap::ValueEnum;
 use rockpool_engine::kv::Direction;
 use rockpool_engine::{GroupId, NodeId, Time};
@@ -113,6 +113,8 @@ pub(crate) fn catch_failure(play: impl FnOnce() -> Result<(), Failure>) -> Optio
 
 fn run_phases(world: &mut World) -> Result<(), Failure> {
     differential::run(world.plan.seed, &mut world.trace)?;
+    // The tests of the simulator's own mutants expect particular checks to fail.
+    world.follower = world.plan.mutant.is_none().then(|| WriteFollower::new(world.plan.seed));
     world.run_until(Time(world.plan.safety_phase_us), |_| false)?;
     world.heal()?;
     let deadline = world.now.plus_us(CONVERGENCE_TIMEOUT_US);
@@ -136,6 +138,7 @@ fn run_phases(world: &mut World) -> Result<(), Failure> {
     }
     world.plan.groups.iter().try_for_each(|group| run_final_checks(world, *group))?;
     world.plan.groups.clone().into_iter().try_for_each(|group| world.check_staged_data_is_gone(group))?;
+    world.check_follower_catches_up()?;
     if world.plan.locking_clients > 0 {
         world.plan.groups.clone().into_iter().try_for_each(|group| world.check_locks_are_released(group))?;
     }

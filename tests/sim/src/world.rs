@@ -9,6 +9,7 @@ mod readers;
 mod staged_commits;
 mod targeted_faults;
 mod upgrade;
+mod write_follower;
 mod wrong_stores;
 
 use crate::build::Build;
@@ -33,6 +34,7 @@ use rockpool_engine::{
 };
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+pub(crate) use write_follower::WriteFollower;
 
 /// The interval, in log entries, at which replica states are compared.
 const OBSERVED_INDEX_STEP: u64 = 64;
@@ -98,6 +100,8 @@ pub(crate) struct World {
     elected_at: Time,
     /// The end of the current period without writes.
     no_writes_until: Time,
+    /// The reader of the store's writes, in store runs only.
+    pub(crate) follower: Option<WriteFollower>,
 }
 
 /// The failure message of a run.
@@ -131,6 +135,7 @@ impl World {
             read_heavy_until: Time::default(),
             elected_at: Time::default(),
             no_writes_until: Time::default(),
+            follower: None,
             plan,
         };
         for number in 1..=world.plan.nodes {
@@ -251,6 +256,7 @@ impl World {
                 match done {
                     Ok(done) => {
                         self.queue_input(node, Some(incarnation), TrafficClass::Log, Input::Applied(done));
+                        self.follow_writes(node)?;
                         self.check_old_build_can_read(node)
                     }
                     Err(fatal) => self.handle_fatal(node, &fatal),

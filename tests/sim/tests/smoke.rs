@@ -30,6 +30,8 @@ fn store_seeds_commit_staged_transactions_under_faults() {
         "a staged transaction committed",
         "a fault was aimed at a transaction that was staging",
         "a fault was aimed at a merge of staged blocks",
+        "a change feed scanned the state",
+        "a change feed waited for the merge of a staged transaction",
         "rare branch: a publish was aborted because it wrote a contended key",
         "rare branch: a staged transaction moved to a newer snapshot before its publish",
     ];
@@ -54,6 +56,13 @@ fn pool_seeds_pass_deterministically() {
 fn sql_seeds_pass_deterministically() {
     let transactions = pass_and_repeat(Kind::Sql, 1..=8);
     assert!(transactions > 1_000, "the seeds did next to nothing: {transactions} transactions");
+}
+
+#[test]
+fn sql_seeds_resume_a_change_feed_inside_a_commit() {
+    let settings = Settings { kind: Some(Kind::Sql), ..Settings::default() };
+    let mark = "a change feed was resumed inside a commit or a snapshot";
+    assert!((1..=8).any(|seed| run(seed, settings).marks.get(mark).is_some_and(|count| *count > 0)));
 }
 
 #[test]

@@ -94,6 +94,12 @@ pub(crate) fn split_version(suffix: &[u8]) -> Option<(&[u8], Timestamp)> {
     }
 }
 
+/// Returns the timestamp in the store key of an MVCC version of any generation, or `None` for other kinds of key.
+pub(crate) fn version_timestamp(full: &[u8]) -> Option<Timestamp> {
+    let (_, suffix) = full.split_first_chunk::<16>()?;
+    Some(split_version(suffix)?.1)
+}
+
 /// Returns the transaction id if `suffix` is the key suffix of an outcome record.
 pub(crate) fn outcome_txn_id(suffix: &[u8]) -> Option<TxnId> {
     suffix.strip_prefix(&[KIND_OUTCOME])?.try_into().ok().map(TxnId)

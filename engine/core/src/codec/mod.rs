@@ -20,7 +20,9 @@ mod value;
 pub(crate) use block::{Block, append_write};
 pub(crate) use command::{Command, CommitCommand, LogRecord};
 pub(crate) use frame::checksum;
-pub(crate) use key::{StateKeys, decode_data_suffix, encode_data_suffix, meta_key, outcome_txn_id, split_version};
+pub(crate) use key::{
+    StateKeys, decode_data_suffix, encode_data_suffix, meta_key, outcome_txn_id, split_version, version_timestamp,
+};
 pub(crate) use locks::{LockAnswer, LockBody, LockMessage};
 pub(crate) use log_marker::LogMarker;
 pub(crate) use message::{

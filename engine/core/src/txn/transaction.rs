@@ -15,7 +15,7 @@ use crate::codec::{StateKeys, StateMeta};
 use crate::error::TransactionError;
 use crate::kv::{Direction, Pair, StoreError, View};
 use crate::request::{CommitRequest, LockTicket, Timestamp, TxnId, write_size_bytes};
-use crate::state::{MvccView, with_published_writes};
+use crate::state::{History, MvccView, with_published_writes};
 use rockpool_proto::{ClusterVersion, GroupId, limits};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, btree_map};
@@ -85,6 +85,11 @@ impl Transaction {
             version: meta.version,
             spill: None,
         })
+    }
+
+    /// Creates a transaction that reads a history at a timestamp.
+    pub fn in_history(history: &History, at: Timestamp) -> Result<Self, TransactionError> {
+        Transaction::new(Arc::clone(&history.stored), history.keys.group, at)
     }
 
     /// Sets a callback for store errors during reads. The reader also gets the error, but the callback lets the replica

@@ -2,7 +2,14 @@
 
 use super::{Engine, expect_done};
 use crate::error::EngineError;
-use rockpool_engine::{Input, Timestamp, Transaction};
+use rockpool_engine::{FoundWrites, History, Input, Timestamp, Transaction, WriteQuery};
+use tokio_util::sync::DropGuard;
+
+/// Keeps the cluster's safe point at or before a timestamp until it is dropped, whichever node is the leader.
+#[derive(Debug)]
+pub struct HistoryHold {
+    _renewal: DropGuard,
+}
 
 impl Engine {
     /// Begins a transaction that sees the commits up to `at`. Fails with
@@ -10,6 +17,30 @@ impl Engine {
     /// and the read timestamp of a transaction on this node.
     pub fn begin_at(&self, at: Timestamp) -> Result<Transaction, EngineError> {
         self.transaction_at(at)
+    }
+
+    /// Returns this replica's history as it is now. It pins a view of the store, so it should not be kept for long.
+    pub fn history(&self) -> Result<History, EngineError> {
+        let store = self.shared.store.lock().clone().ok_or(EngineError::ShuttingDown)?;
+        let view = store.view().map_err(|error| self.stop_on_store_error(&error))?;
+        History::read(view, self.shared.group).map_err(|error| self.handle_begin_error(error))
+    }
+
+    /// Answers a query from the index of this replica's latest writes, which the first call starts. Returns `None` if
+    /// only a scan can answer it.
+    pub fn find_indexed_writes(&self, history: &History, query: &WriteQuery) -> Option<FoundWrites> {
+        self.shared.capture.feed_index.lock().find(history, query)
+    }
+
+    /// Frees the index that [`Engine::find_indexed_writes`] started.
+    pub fn stop_indexing_writes(&self) {
+        self.shared.capture.feed_index.lock().stop();
+    }
+
+    /// Asks the leader to keep the history from `at` on. This has no effect if the safe point has passed `at`, or
+    /// before cluster version 4, so a reader must still check the safe point.
+    pub fn hold_history(&self, at: Timestamp) -> HistoryHold {
+        HistoryHold { _renewal: self.hold(self.new_txn_id(), at) }
     }
 
     /// Advances the safe point to the last commit, so that nothing earlier can be read. Open transactions that began

@@ -38,7 +38,7 @@ impl Engine {
     }
 
     /// Renews a [hold](StagedRequest::hold) in the background, and releases it once the guard is dropped.
-    fn hold(&self, txn: TxnId, read_timestamp: Timestamp) -> DropGuard {
+    pub(super) fn hold(&self, txn: TxnId, read_timestamp: Timestamp) -> DropGuard {
         let (ended, engine) = (self.shared.stop.child_token(), Arc::downgrade(&self.shared));
         let (guard, period) = (ended.clone().drop_guard(), self.shared.staging.hold_period);
         self.shared.staging.runtime.spawn(async move {
@@ -48,7 +48,7 @@ impl Engine {
             };
             while !ended.is_cancelled() {
                 let held = send(StagedRequest::hold(txn, read_timestamp)).await;
-                tracing::debug!(%txn, ?held, "renewed the hold of a large transaction");
+                tracing::debug!(%txn, ?held, "renewed a hold on the safe point");
                 ended.run_until_cancelled(tokio::time::sleep(period)).await;
             }
             // If the release is lost, the leader ends the hold after a timeout.

@@ -37,7 +37,7 @@ pub(crate) use storage::{
     dependency_keys, index_prefix, read_version, require_no_job, scan_raw_entries, sequence_epoch_key,
     sequence_value_key, table_busy_error, write_sequence_epoch,
 };
-pub use storage::{is_table_busy, table_key_range, table_of_key};
+pub use storage::{VERSION_KEY, is_table_busy, table_key_range, table_of_key};
 
 /// The first OID for user objects. Lower OIDs are reserved for built-in objects, as in PostgreSQL.
 pub(crate) const FIRST_USER_OID: u32 = 16_384;

@@ -26,7 +26,8 @@ use rockpool_types::{Direction, Pair, Result, Scan, SqlError, SqlState, Store, S
 use super::codec::{decode_schema, decode_sequence, decode_table, encode_schema, encode_sequence, encode_table};
 use super::{Catalog, Schema, Sequence, Table};
 
-const VERSION_KEY: &[u8] = &[1, 0];
+/// The key that every schema change writes. It sorts before all rows.
+pub const VERSION_KEY: &[u8] = &[1, 0];
 const SCHEMA_KEY_TAG: u8 = 1;
 const TABLE_KEY_TAG: u8 = 2;
 const SEQUENCE_KEY_TAG: u8 = 3;

@@ -24,6 +24,7 @@ pub(crate) use affected::affected_relations;
 pub(crate) use alter::{check_violation_error, contains_nulls_error};
 pub(crate) use index::duplicate_key_error;
 pub(crate) use job::{abandon_job, publish_job};
+pub(crate) use rekey::only_widens;
 
 use rockpool_types::{Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, ObjectType, Statement as Ast};

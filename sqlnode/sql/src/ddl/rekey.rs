@@ -25,7 +25,7 @@ fn is_integer(ty: &Type) -> bool {
 }
 
 /// Returns true if every stored value and key of a string type is also one of the new type.
-fn only_widens(from: &Type, to: &Type) -> bool {
+pub(crate) fn only_widens(from: &Type, to: &Type) -> bool {
     match (from, to) {
         (Type::Text | Type::Varchar(_), Type::Text | Type::Varchar(None)) => true,
         (Type::Varchar(Some(from)), Type::Varchar(Some(to))) => from <= to,

@@ -5,6 +5,7 @@ mod accounts;
 mod administration;
 mod backup;
 mod certificates;
+mod change_feed;
 mod clients;
 mod conversation;
 mod damaged_folder;

@@ -26,6 +26,8 @@ pub(crate) struct LogModel {
     denied: BTreeSet<TxnId>,
     /// The commit timestamps of each key's writes, in order.
     writes: BTreeMap<Bytes, Vec<Timestamp>>,
+    /// Every write with its value, by commit and key.
+    changes: BTreeMap<(Timestamp, Bytes), Option<Bytes>>,
     staged: StagedModel,
 }
 
@@ -38,6 +40,7 @@ impl Default for LogModel {
             outcomes: BTreeMap::new(),
             denied: BTreeSet::new(),
             writes: BTreeMap::new(),
+            changes: BTreeMap::new(),
             staged: StagedModel::default(),
         }
     }
@@ -70,6 +73,11 @@ impl LogModel {
     pub(super) fn first_write_after(&self, key: &[u8], since: Timestamp) -> Option<Timestamp> {
         let writes = self.writes.get(key)?;
         writes.get(writes.partition_point(|at| *at <= since)).copied()
+    }
+
+    /// Returns the writes of the commits from `from` on, in the change feed's order.
+    pub(crate) fn changes_from(&self, from: Timestamp) -> impl Iterator<Item = (Timestamp, &[u8], Option<&[u8]>)> {
+        self.changes.range((from, Bytes::new())..).map(|((at, key), value)| (*at, &key[..], value.as_deref()))
     }
 
     /// Applies the next committed entry to the model.
@@ -127,6 +135,7 @@ impl LogModel {
         for write in commit.writes {
             let unseen = self.first_write_after(&write.key, Timestamp(commit.read_timestamp));
             ensure!(unseen.is_none(), "first writer wins: {txn} overwrites what it has not seen");
+            self.changes.insert((at, write.key.clone()), write.value);
             self.writes.entry(write.key).or_default().push(at);
         }
         self.outcomes.insert(txn, Some(at));

@@ -19,7 +19,7 @@ use consensus::Consensus;
 use leases::LeaseModel;
 use locks::LockHistory;
 pub(crate) use locks::{GrantedLock, LockClaim, modes_conflict};
-use log_model::LogModel;
+pub(crate) use log_model::LogModel;
 use reads::Reads;
 use rockpool_engine::{
     Fingerprint, GroupId, GroupStatus, Input, LockOutcome, LogIndex, NodeId, Output, Reply, RequestId, Role, Term,

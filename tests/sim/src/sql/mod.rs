@@ -16,6 +16,7 @@
 //! | `workload`, `effects` | the transactions, and the reads, writes and locks inferred from their results |
 //! | `connection`, `requests` | a session's driver, and its requests to the engine |
 //! | `schema_clients`, `schema_checks` | schema jobs and dropped tables under writes, and the audits of their table |
+//! | `feed_consumer` | a copy of the tables, kept from the change feed |
 //! | `isolation` | what each isolation level and row lock must guarantee |
 //!
 //! Not simulated: wire encoding, logins and roles (see `sqlnode/tests`), COPY, cursors, advisory locks, and sequence
@@ -23,6 +24,7 @@
 
 mod connection;
 mod effects;
+mod feed_consumer;
 mod isolation;
 mod requests;
 mod schema_checks;
@@ -42,6 +44,8 @@ pub(crate) fn run(seed: u64, settings: Settings) -> Outcome {
     plan.add_targeted_faults();
     let mut sessions = Sessions::new(&mut plan);
     sessions.schema = Some(schema_clients::SchemaClients::new(seed));
+    // The tests of the simulator's own mutants expect particular checks to fail.
+    sessions.feed = settings.mutant.is_none().then(|| feed_consumer::FeedConsumer::new(seed));
     let mut cluster = crate::world::World::new(plan, settings.print);
     let failure = catch_failure(|| run_phases(&mut sessions.with_cluster(&mut cluster)));
     Outcome::new(seed, failure, &cluster.trace, cluster.history.len())
@@ -67,6 +71,7 @@ pub(crate) fn run_final_checks(world: &mut World) -> Result<(), Failure> {
     let expected = world.sessions.isolation.check(&world.cluster.history)?;
     for node in world.cluster.members() {
         world.sessions.schema.iter().try_for_each(|schema| schema.check_node(world.cluster, node))?;
+        world.sessions.feed.iter_mut().try_for_each(|feed| feed.finish(world.cluster, node))?;
         let holds = world.read_all_rows(node)?;
         if holds != expected {
             let other = holds.iter().find(|(key, value)| expected.get(*key) != Some(value));

@@ -2,6 +2,7 @@
 
 use super::connection::{Connection, ServerResponse, TxnInfo, Wakeup};
 use super::effects::{ObservedEffects, StatementTimes};
+use super::feed_consumer::FeedConsumer;
 use super::isolation::{EndedTransaction, IsolationChecker, LockRelease};
 use super::schema_clients::SchemaClients;
 use super::workload::{Program, Step, Table, TextRow, to_protocol_messages};
@@ -122,6 +123,8 @@ pub(crate) struct Sessions {
     pub(super) isolation: IsolationChecker,
     /// The clients that change a schema, in SQL runs only.
     pub(super) schema: Option<SchemaClients>,
+    /// The change feed's consumer, in SQL runs only.
+    pub(super) feed: Option<FeedConsumer>,
     /// Whether the tables have been created.
     opened: bool,
     lists: u64,
@@ -149,6 +152,7 @@ impl Sessions {
             next_number: clients,
             isolation: IsolationChecker::default(),
             schema: None,
+            feed: None,
             opened: false,
             lists,
             accounts,
@@ -219,6 +223,7 @@ impl World<'_> {
     pub(crate) fn process_cluster_events(&mut self) -> Result<(), Failure> {
         self.close_lost_connections()?;
         self.sessions.schema.iter_mut().try_for_each(|schema| schema.take_answers(self.cluster))?;
+        self.sessions.feed.iter_mut().try_for_each(|feed| feed.poll(self.cluster))?;
         self.take_answers()
     }
 
