@@ -181,8 +181,8 @@ impl LockTable {
                 && owner.is_some_and(|owner| lock.holders.contains(&(owner, LockStrength::NoKeyUpdate)));
             lock.holders.iter().all(|&(holder, strength)| match strength {
                 _ if Some(holder) == owner => true,
-                // Another transaction's claim on a unique value does not block a lock owner's write: an update rewrites
-                // the row's unique index entries while holding only the row lock.
+                // Another transaction's claim on a unique value does not block a lock owner's write: an update may
+                // rewrite the row's unique index entries while holding only the row lock.
                 LockStrength::Claim => owner.is_some(),
                 LockStrength::KeyShare => keeps_keys,
                 _ => false,

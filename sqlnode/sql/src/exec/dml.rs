@@ -159,6 +159,37 @@ pub(super) fn remove_row(store: &mut dyn Store, table: &Table, row: &Row) -> Res
     super::job_rows::row_removed(store, table, row, &suffix)
 }
 
+/// Returns true if only a change of its key columns can make a row need another row's index entry. That does not hold
+/// for a partial or deferrable unique index, or one that is being built.
+fn only_keys_compete(table: &Table) -> bool {
+    let mut unique_indexes = table.indexes.iter().filter(|index| index.unique);
+    table.job.is_none() && unique_indexes.all(|index| index.is_immediately_unique() && index.predicate.is_none())
+}
+
+/// Writes an update that changes no unique key, in a table where [`only_keys_compete`]. An index entry holds only the
+/// row's keys, so it is left alone unless they change.
+fn update_in_place(
+    store: &mut dyn Store,
+    table: &Table,
+    checks: &RowChecks,
+    (old, new): (&Row, &Row),
+    runtime: &Runtime<'_>,
+) -> Result<()> {
+    let suffix = encode_primary_key_columns(table, new)?;
+    let row_key = [index_prefix(table.id, table.primary_index().id).as_slice(), &suffix].concat();
+    store.put(row_key, encode_stored_row(table, new)?)?;
+    for (at, index) in table.indexes.iter().enumerate().skip(1) {
+        if index.predicate.is_none() && index.columns.iter().all(|&column| old[column] == new[column]) {
+            continue;
+        }
+        store.delete(index_entry_key(table, index, old, &suffix)?.0)?;
+        if belongs_in_index(checks, at, new, &Context::new(&*store, runtime))? {
+            store.put(index_entry_key(table, index, new, &suffix)?.0, suffix.clone())?;
+        }
+    }
+    Ok(())
+}
+
 /// Checks and writes an update of one row, for foreign key actions and ON CONFLICT DO UPDATE.
 pub(super) fn replace_row(
     store: &mut dyn Store,
@@ -171,6 +202,9 @@ pub(super) fn replace_row(
     check_row_constraints(table, checks, new, &Context::new(&*store, runtime))?;
     let rekeyed = changes_unique_key(table, old, new);
     lock_for_change(store, &row_storage_key(table, old)?, rekeyed)?;
+    if !rekeyed && only_keys_compete(table) {
+        return update_in_place(store, table, checks, (old, new), runtime);
+    }
     remove_row(store, table, old)?;
     put_row(store, table, checks, new, rekeyed.then_some(LockReason::Constraint), runtime)
 }
@@ -381,28 +415,21 @@ pub(crate) fn run_update(
         }
     }
     let mut foreign = ForeignChecks::new(&update.referrers);
-    // In a partial or deferrable unique index, or one that is being built, a row may need another's entry although no
-    // key column changes.
-    let mut unique_indexes = table.indexes.iter().filter(|index| index.unique);
-    let only_keys_compete =
-        table.job.is_none() && unique_indexes.all(|index| index.is_immediately_unique() && index.predicate.is_none());
-    let mut put = |store: &mut dyn Store, old: Row, new: Row| {
-        let claim = changes_unique_key(table, &old, &new).then_some(LockReason::Constraint);
-        put_row(store, table, &update.checks, &new, claim, runtime)?;
-        foreign.record_update(table, old, &new, store, runtime)
-    };
-    let mut moving = RowQueue::default();
+    let (mut moving, may_stay) = (RowQueue::default(), only_keys_compete(table));
     while let Some(QueuedRow { row: old, new: Some(new), .. }) = changes.pop(runtime)? {
-        remove_row(store, table, &old)?;
-        if only_keys_compete && !changes_unique_key(table, &old, &new) {
-            put(store, old, new)?;
+        if may_stay && !changes_unique_key(table, &old, &new) {
+            update_in_place(store, table, &update.checks, (&old, &new), runtime)?;
+            foreign.record_update(table, old, &new, store, runtime)?;
         } else {
+            remove_row(store, table, &old)?;
             moving.push(table, (old, Some(new)), store, runtime)?;
         }
     }
     drop(changes);
     while let Some(QueuedRow { row: old, new: Some(new), .. }) = moving.pop(runtime)? {
-        put(store, old, new)?;
+        let claim = changes_unique_key(table, &old, &new).then_some(LockReason::Constraint);
+        put_row(store, table, &update.checks, &new, claim, runtime)?;
+        foreign.record_update(table, old, &new, store, runtime)?;
     }
     foreign.run_checks_and_actions(store, runtime)?;
     returned.send(sink)?;

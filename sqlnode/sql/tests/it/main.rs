@@ -2,6 +2,7 @@
 
 mod cancellation;
 mod index_lookups;
+mod index_updates;
 mod limits;
 mod memory;
 mod schema_jobs;
