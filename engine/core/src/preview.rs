@@ -39,7 +39,10 @@ impl Preview {
             let Ok(record) = LogRecord::decode(entry.data) else { return };
             for command in record.commands {
                 match command {
-                    Command::Commit(commit) => self.unapplied.push(commit.writes),
+                    Command::Commit(commit) => {
+                        let writes = commit.writes.into_iter();
+                        self.unapplied.push(writes.map(|(key, value)| (key.into(), value.map(Vec::from))).collect());
+                    }
                     Command::Upgrade { version } => self.version = self.version.max(version),
                     Command::DropRanges(_) => {}
                     Command::Resolve { .. } | Command::Collect { .. } | Command::CollectStep { .. } => {}
@@ -90,7 +93,7 @@ mod tests {
     fn write(key: u8, value: Option<u8>) -> Command {
         let writes = [(vec![key], value.map(|value| vec![value]))].into();
         let (timestamp, read_timestamp) = (Timestamp(9), Timestamp(8));
-        Command::Commit(CommitCommand { txn: TxnId([key; 16]), timestamp, read_timestamp, writes })
+        Command::Commit(CommitCommand::new(TxnId([key; 16]), timestamp, read_timestamp, writes))
     }
 
     #[test]

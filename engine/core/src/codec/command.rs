@@ -1,7 +1,7 @@
 //! The commands stored in Raft log entries, and their encoding.
 
 use super::CodecError;
-use super::commit::{decode_txn_id, write_from_wire, write_to_wire};
+use super::commit::decode_txn_id;
 use super::staging::{PublishCommand, StageRequest};
 use crate::request::{Timestamp, TxnId};
 use crate::version::VERSION_4;
@@ -9,7 +9,6 @@ use bytes::Bytes;
 use prost::Message;
 use rockpool_proto::ClusterVersion;
 use rockpool_proto::engine::v1 as wire;
-use std::collections::BTreeMap;
 
 /// A transaction that passed validation.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,8 +17,21 @@ pub(crate) struct CommitCommand {
     /// The commit timestamp.
     pub(crate) timestamp: Timestamp,
     pub(crate) read_timestamp: Timestamp,
-    /// The write set. `None` deletes the key.
-    pub(crate) writes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// The write set in key order, as slices of the log entry. `None` deletes the key.
+    pub(crate) writes: Vec<(Bytes, Option<Bytes>)>,
+}
+
+#[cfg(test)]
+impl CommitCommand {
+    pub(crate) fn new(
+        txn: TxnId,
+        timestamp: Timestamp,
+        read_timestamp: Timestamp,
+        writes: std::collections::BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    ) -> CommitCommand {
+        let writes = writes.into_iter().map(|(key, value)| (key.into(), value.map(Bytes::from))).collect();
+        CommitCommand { txn, timestamp, read_timestamp, writes }
+    }
 }
 
 /// A deterministic state change that every replica applies.
@@ -89,7 +101,7 @@ fn to_wire(command: Command) -> wire::Command {
             txn: Bytes::copy_from_slice(&commit.txn.0),
             timestamp: commit.timestamp.0,
             read_timestamp: commit.read_timestamp.0,
-            writes: commit.writes.into_iter().map(write_to_wire).collect(),
+            writes: commit.writes.into_iter().map(|(key, value)| wire::Write { key, value }).collect(),
         }),
         Command::Resolve { txn, read_timestamp } => Kind::Resolve(wire::ResolveCommand {
             txn: Bytes::copy_from_slice(&txn.0),
@@ -113,7 +125,7 @@ fn from_wire(command: wire::Command) -> Result<Command, CodecError> {
             txn: decode_txn_id(&commit.txn)?,
             timestamp: Timestamp(commit.timestamp),
             read_timestamp: Timestamp(commit.read_timestamp),
-            writes: commit.writes.into_iter().map(write_from_wire).collect(),
+            writes: commit.writes.into_iter().map(|write| (write.key, write.value)).collect(),
         })),
         Some(Kind::Resolve(resolve)) => Ok(Command::Resolve {
             txn: decode_txn_id(&resolve.txn)?,
@@ -139,12 +151,12 @@ mod tests {
     fn log_records_round_trip() {
         let record = LogRecord {
             commands: vec![
-                Command::Commit(CommitCommand {
-                    txn: TxnId([3; 16]),
-                    timestamp: Timestamp(9),
-                    read_timestamp: Timestamp(8),
-                    writes: BTreeMap::from([(b"a".to_vec(), Some(b"1".to_vec())), (b"b".to_vec(), None)]),
-                }),
+                Command::Commit(CommitCommand::new(
+                    TxnId([3; 16]),
+                    Timestamp(9),
+                    Timestamp(8),
+                    [(b"a".to_vec(), Some(b"1".to_vec())), (b"b".to_vec(), None)].into(),
+                )),
                 Command::Resolve { txn: TxnId([4; 16]), read_timestamp: Timestamp(7) },
                 Command::Collect { safe_point: Timestamp(5) },
                 Command::CollectStep { versions_max: 100 },

@@ -12,11 +12,11 @@ pub(super) fn decode_txn_id(bytes: &[u8]) -> Result<TxnId, CodecError> {
     Ok(TxnId(id))
 }
 
-pub(super) fn write_to_wire((key, value): (Vec<u8>, Option<Vec<u8>>)) -> wire::Write {
+fn write_to_wire((key, value): (Vec<u8>, Option<Vec<u8>>)) -> wire::Write {
     wire::Write { key: key.into(), value: value.map(Into::into) }
 }
 
-pub(super) fn write_from_wire(write: wire::Write) -> (Vec<u8>, Option<Vec<u8>>) {
+fn write_from_wire(write: wire::Write) -> (Vec<u8>, Option<Vec<u8>>) {
     (write.key.into(), write.value.map(Into::into))
 }
 

@@ -11,12 +11,14 @@ use crate::version::VersionRange;
 use bytes::Bytes;
 use rockpool_proto::engine::v1 as wire;
 use rockpool_proto::{ClusterVersion, GroupId, NodeId, Term, limits};
+use std::sync::Arc;
 
 /// A request forwarded to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ForwardedRequest {
     /// Validates and commits a transaction.
-    Commit(CommitRequest),
+    /// Shared, so that the sender can keep the request for a retry without copying it.
+    Commit(Arc<CommitRequest>),
     Stage(StageRequest),
     Publish(PublishRequest),
     /// Determines a transaction's outcome, aborting it if it has not committed.
@@ -253,7 +255,7 @@ fn meta_from_wire(meta: Option<wire::StateMeta>) -> Result<Option<StateMeta>, Co
 fn forwarded_to_wire(request: ForwardedRequest) -> wire::forward::Request {
     use wire::forward::Request;
     match request {
-        ForwardedRequest::Commit(commit) => Request::Commit(commit_to_wire(commit)),
+        ForwardedRequest::Commit(commit) => Request::Commit(commit_to_wire(Arc::unwrap_or_clone(commit))),
         ForwardedRequest::Stage(stage) => Request::Stage(stage.into_wire()),
         ForwardedRequest::Publish(publish) => Request::Publish(publish.into_wire()),
         ForwardedRequest::Resolve { txn, read_timestamp } => Request::Resolve(wire::ResolveRequest {
@@ -280,7 +282,7 @@ fn forwarded_from_wire(
 ) -> Result<ForwardedRequest, CodecError> {
     use wire::forward::Request;
     match request {
-        Some(Request::Commit(commit)) => commit_from_wire(group, commit).map(ForwardedRequest::Commit),
+        Some(Request::Commit(commit)) => commit_from_wire(group, commit).map(Arc::new).map(ForwardedRequest::Commit),
         Some(Request::Stage(stage)) => StageRequest::from_wire(stage).map(ForwardedRequest::Stage),
         Some(Request::Publish(publish)) => PublishRequest::from_wire(group, publish).map(ForwardedRequest::Publish),
         Some(Request::Resolve(resolve)) => Ok(ForwardedRequest::Resolve {
@@ -389,7 +391,7 @@ mod tests {
             writes: BTreeMap::from([(b"x".to_vec(), None), (b"y".to_vec(), Some(Vec::new()))]),
         };
         for request in [
-            ForwardedRequest::Commit(commit),
+            ForwardedRequest::Commit(Arc::new(commit)),
             ForwardedRequest::Resolve { txn: TxnId([2; 16]), read_timestamp: Timestamp(5) },
             ForwardedRequest::Membership(MembershipChange::Add(NodeId(4))),
             ForwardedRequest::Membership(MembershipChange::Remove(NodeId(4))),
@@ -441,7 +443,7 @@ mod tests {
                 writes,
             };
             let counted = commit.writes_size_bytes();
-            let request = Box::new(ForwardedRequest::Commit(commit));
+            let request = Box::new(ForwardedRequest::Commit(Arc::new(commit)));
             let most = u64::MAX;
             let forward = NodeMessage::Forward { boot: most, id: most, term: Term(most), sending: most, request };
             let sent = encode(GroupId(1), VersionRange::KNOWN, forward).len();
@@ -459,7 +461,7 @@ mod tests {
             reads: ReadSet::default(),
             writes: BTreeMap::from([(vec![0; limits::KEY_BYTES_MAX + 1], None)]),
         };
-        let request = Box::new(ForwardedRequest::Commit(commit));
+        let request = Box::new(ForwardedRequest::Commit(Arc::new(commit)));
         let forward = NodeMessage::Forward { boot: 1, id: 1, term: Term(1), sending: 1, request };
         decode(encode(GroupId(1), VersionRange::KNOWN, forward)).unwrap_err();
     }

@@ -6,6 +6,7 @@
 mod block;
 mod command;
 mod commit;
+mod commit_record;
 mod frame;
 mod key;
 mod locks;
@@ -19,6 +20,7 @@ mod value;
 
 pub(crate) use block::{Block, append_write};
 pub(crate) use command::{Command, CommitCommand, LogRecord};
+pub(crate) use commit_record::encode_commit_record;
 pub(crate) use frame::checksum;
 pub(crate) use key::{
     StateKeys, decode_data_suffix, encode_data_suffix, meta_key, outcome_txn_id, split_version, version_timestamp,

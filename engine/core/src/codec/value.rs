@@ -40,6 +40,16 @@ impl<'a> Version<'a> {
         write.map_or(Version::Tombstone, Version::Value)
     }
 
+    /// Returns the value to store under `key`: the payload with its checksum, in one allocation.
+    pub(crate) fn stored_under(self, key: &[u8]) -> Vec<u8> {
+        let (tag, value): (&[u8], &[u8]) = match self {
+            Version::Tombstone => (&[0], &[]),
+            Version::Value(value) => (&[1], value),
+        };
+        [&checksum(&[key, tag, value]).to_le_bytes()[..], tag, value].concat()
+    }
+
+    #[cfg(test)]
     pub(crate) fn encode(self) -> Vec<u8> {
         match self {
             Version::Tombstone => vec![0],
@@ -94,6 +104,13 @@ mod tests {
         assert!(what.contains("\"k\""), "{what}");
         assert!(verify_checksum(b"k", b"").is_err());
         assert!(Version::decode(b"k", b"\x02").is_err());
+    }
+
+    #[test]
+    fn stored_version_is_its_payload_with_a_checksum() {
+        for version in [Version::Tombstone, Version::Value(b""), Version::Value(b"v")] {
+            assert_eq!(version.stored_under(b"k"), add_checksum(b"k", &version.encode()));
+        }
     }
 
     #[test]

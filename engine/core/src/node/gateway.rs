@@ -196,14 +196,14 @@ mod tests {
     const RETRY_US: u64 = 100;
 
     fn commit(value_bytes: usize) -> ForwardedRequest {
-        ForwardedRequest::Commit(CommitRequest {
+        ForwardedRequest::Commit(std::sync::Arc::new(CommitRequest {
             ticket: None,
             group: GroupId(1),
             txn: TxnId([1; 16]),
             read_timestamp: Timestamp(1),
             reads: ReadSet::default(),
             writes: BTreeMap::from([(b"key".to_vec(), Some(vec![0; value_bytes]))]),
-        })
+        }))
     }
 
     fn garbage_collect_request() -> ForwardedRequest {

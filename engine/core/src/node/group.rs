@@ -247,7 +247,7 @@ impl Group {
         if let Some(ticket) = commit.ticket {
             self.lock_client.on_commit_started(request, ticket.owner);
         }
-        self.queue_for_leader(context, request, ForwardedRequest::Commit(commit));
+        self.queue_for_leader(context, request, ForwardedRequest::Commit(commit.into()));
     }
 
     /// Queues a request for forwarding to the leader.

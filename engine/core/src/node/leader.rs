@@ -8,7 +8,7 @@
 use super::Context;
 use super::group::Group;
 use super::leader_state::{Admission, RequestKind, RequestOrigin};
-use crate::codec::{Command, CommitCommand, ForwardedRequest, LeaderAnswer, LogRecord, NodeMessage};
+use crate::codec::{Command, ForwardedRequest, LeaderAnswer, LogRecord, NodeMessage, encode_commit_record};
 use crate::error::Fatal;
 use crate::input::RequestId;
 use crate::locks::LockOwnerId;
@@ -22,6 +22,7 @@ use crate::txn::{ValidationResult, build_validation_lookup, validate, validate_a
 use crate::version::VERSION_2;
 use rockpool_base::Time;
 use rockpool_proto::{ClusterVersion, LogIndex, NodeId, Term};
+use std::sync::Arc;
 
 /// The number of pairs that one garbage collection step examines.
 const COLLECT_VERSIONS_PER_STEP: u32 = 4_096;
@@ -133,7 +134,7 @@ impl Group {
         &mut self,
         context: &mut Context<'_>,
         origin: RequestOrigin,
-        commit: CommitRequest,
+        commit: Arc<CommitRequest>,
         found: Option<LookupResult>,
     ) -> Option<LeaderAnswer> {
         let (Some(leader), Some(meta)) = (&mut self.leader, &self.meta) else { return Some(LeaderAnswer::Again) };
@@ -168,10 +169,8 @@ impl Group {
                 let Some(timestamp) = leader.timestamp(meta.last_commit, commit.read_timestamp, wall_ms) else {
                     return Some(LeaderAnswer::Aborted);
                 };
-                let CommitRequest { txn, read_timestamp, writes, ticket, .. } = commit;
-                let keys = writes.keys().cloned().collect();
-                let command = Command::Commit(CommitCommand { txn, timestamp, read_timestamp, writes });
-                if let Err(why) = propose_if_supported(&mut self.replica, meta.version, command) {
+                let (txn, ticket, keys) = (commit.txn, commit.ticket, commit.writes.keys().cloned().collect());
+                if let Err(why) = self.replica.propose(encode_commit_record(&commit, timestamp)) {
                     return Some(propose_error_answer(origin, why));
                 }
                 self.window.add_proposed_commit(timestamp, keys);

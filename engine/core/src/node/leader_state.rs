@@ -21,6 +21,7 @@ use crate::state::{CommandEffect, Outcome, StageResult};
 use rockpool_base::Time;
 use rockpool_proto::{LogIndex, NodeId, Term};
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 /// Identifies a request by node, node incarnation and request id. Retries of a request compare equal.
 #[derive(Clone, Copy, Debug)]
@@ -163,7 +164,7 @@ impl LeaderState {
     }
 
     /// Queues a transaction to wait for a store lookup. Returns false if it is already queued.
-    pub(super) fn queue_for_store_lookup(&mut self, origin: RequestOrigin, commit: CommitRequest) -> bool {
+    pub(super) fn queue_for_store_lookup(&mut self, origin: RequestOrigin, commit: Arc<CommitRequest>) -> bool {
         self.lookups.push(origin, ForwardedRequest::Commit(commit))
     }
 

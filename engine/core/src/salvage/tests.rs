@@ -13,7 +13,7 @@ const GROUP: GroupId = GroupId(1);
 fn entry(index: u8, txn: u8) -> LogEntry {
     let (timestamp, read_timestamp) = (Timestamp(index.into()), Timestamp(1));
     let writes = [(vec![index], Some(vec![index]))].into();
-    let commit = CommitCommand { txn: TxnId([txn; 16]), timestamp, read_timestamp, writes };
+    let commit = CommitCommand::new(TxnId([txn; 16]), timestamp, read_timestamp, writes);
     let data = LogRecord { commands: vec![Command::Commit(commit)] }.encode();
     LogEntry { index: LogIndex(index.into()), term: Term(1), kind: EntryKind::Normal, data, context: Bytes::new() }
 }

@@ -64,7 +64,7 @@ impl World {
         let (read_timestamp, txn) = (self.last_commit, TxnId(self.rng.random()));
         self.last_commit.0 += 1;
         let writes = [(key.to_vec(), value.map(<[u8]>::to_vec))].into();
-        self.append(Command::Commit(CommitCommand { txn, timestamp: self.last_commit, read_timestamp, writes }));
+        self.append(Command::Commit(CommitCommand::new(txn, self.last_commit, read_timestamp, writes)));
     }
 
     /// Appends a staged transaction that writes one key, and leaves it unmerged.

@@ -8,7 +8,7 @@ mod staging;
 use super::garbage::GarbageRule;
 use super::log_driven_gc::run_gc_step;
 use super::outcome::{Outcome, read_outcome_record, write_outcome};
-use crate::codec::{Command, CommitCommand, LogRecord, Membership, StateKeys, StateMeta, Version, add_checksum};
+use crate::codec::{Command, CommitCommand, LogRecord, Membership, StateKeys, StateMeta, Version};
 use crate::error::Fatal;
 use crate::kv::{View, WriteBatch};
 use crate::rare_branches::RareBranch;
@@ -249,12 +249,12 @@ impl Applier<'_> {
         }
         for (key, value) in &writes {
             let full = self.keys.version_key(key, timestamp);
-            let stored = add_checksum(&full, &Version::of(value.as_deref()).encode());
+            let stored = Version::of(value.as_deref()).stored_under(&full);
             self.batch.put(full, stored);
         }
         self.record(&txn, Outcome::Committed(timestamp), timestamp);
         self.meta.last_commit = timestamp;
-        Ok(CommandEffect::Committed { txn, timestamp, keys: writes.into_keys().collect() })
+        Ok(CommandEffect::Committed { txn, timestamp, keys: writes.iter().map(|(key, _)| key.to_vec()).collect() })
     }
 
     fn outcome(&self, txn: &TxnId) -> Result<Option<Outcome>, Fatal> {

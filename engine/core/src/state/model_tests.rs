@@ -120,7 +120,7 @@ proptest! {
                     let keys = writes.keys().cloned().collect();
                     model.commits.push((timestamp, writes.clone()));
                     expected.push((index, CommandEffect::Committed { txn: txn(timestamp.0), timestamp, keys }));
-                    Command::Commit(CommitCommand { txn: txn(timestamp.0), timestamp, read_timestamp, writes })
+                    Command::Commit(CommitCommand::new(txn(timestamp.0), timestamp, read_timestamp, writes))
                 }
                 Op::Again(ago) => {
                     let Some((timestamp, writes)) = model.commits.iter().rev().nth(ago).cloned() else { continue };
@@ -130,7 +130,7 @@ proptest! {
                     let outcome = Outcome::Committed(timestamp);
                     expected.push((index, CommandEffect::Ended { txn: txn(timestamp.0), outcome }));
                     let again = Timestamp(read_timestamp.0 + 10);
-                    Command::Commit(CommitCommand { txn: txn(timestamp.0), timestamp: again, read_timestamp, writes })
+                    Command::Commit(CommitCommand::new(txn(timestamp.0), again, read_timestamp, writes))
                 }
                 Op::Resolve => {
                     let id = txn(1_000_000 + number);
@@ -213,7 +213,7 @@ proptest! {
                 _ if items.len() == upgrade_at => Command::Upgrade { version: VERSION_2 },
                 Op::Commit(pairs) => {
                     let writes = pairs.into_iter().map(|(name, value)| (key(name), value.map(|value| vec![value]))).collect();
-                    commits.push(Command::Commit(CommitCommand { txn: txn(timestamp.0), timestamp, read_timestamp, writes }));
+                    commits.push(Command::Commit(CommitCommand::new(txn(timestamp.0), timestamp, read_timestamp, writes)));
                     commits[commits.len() - 1].clone()
                 }
                 Op::Again(ago) if 3 * ago < commits.len() => commits[commits.len() - 1 - 3 * ago].clone(),
@@ -251,7 +251,7 @@ proptest! {
         start(&store);
         let pairs: BTreeMap<Vec<u8>, Vec<u8>> = stored.into_iter().map(|(name, value)| (key(name), vec![value])).collect();
         let writes = pairs.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect();
-        let commit = CommitCommand { txn: txn(1), timestamp: Timestamp(10), read_timestamp: Timestamp::ZERO, writes };
+        let commit = CommitCommand::new(txn(1), Timestamp(10), Timestamp::ZERO, writes);
         apply_all(&store, &[entry(2, Command::Commit(commit))], &[1]);
 
         let mut transaction = Transaction::new(store.view().unwrap(), GROUP, Timestamp(10)).unwrap();
@@ -297,7 +297,7 @@ fn garbage_collection_finishes_while_safe_point_advances() {
         let (read_timestamp, timestamp) = (last, Timestamp(last.0 + 10));
         last = timestamp;
         let writes = BTreeMap::from([(vec![name], Some(Vec::new()))]);
-        (timestamp, Command::Commit(CommitCommand { txn: txn(timestamp.0), timestamp, read_timestamp, writes }))
+        (timestamp, Command::Commit(CommitCommand::new(txn(timestamp.0), timestamp, read_timestamp, writes)))
     };
     // Write more keys than one garbage collection step examines. The transaction outcome records sort after those keys.
     (0..20).for_each(|name| apply(commit(name).1));

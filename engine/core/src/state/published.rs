@@ -5,7 +5,7 @@
 
 use super::merge_sorted::merge_sorted;
 use super::mvcc::decode_version_key;
-use crate::codec::{Block, StagedTxn, StateKeys, StateMeta, Version, add_checksum, decode_stored_block};
+use crate::codec::{Block, StagedTxn, StateKeys, StateMeta, Version, decode_stored_block};
 use crate::kv::{Direction, Pair, Scan, StoreError, View};
 use crate::request::Timestamp;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ pub(crate) fn with_published_writes(view: Arc<dyn View>, keys: StateKeys, meta: 
 /// Returns the stored pair of the version that a write creates.
 pub(super) fn version_pair(keys: StateKeys, key: &[u8], timestamp: Timestamp, value: Option<&[u8]>) -> Pair {
     let full = keys.version_key(key, timestamp);
-    let stored = add_checksum(&full, &Version::of(value).encode());
+    let stored = Version::of(value).stored_under(&full);
     (full, stored)
 }
 
