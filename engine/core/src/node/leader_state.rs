@@ -20,7 +20,7 @@ use crate::request::{CommitRequest, MembershipChange, Refusal, Timestamp, TxnId}
 use crate::state::{CommandEffect, Outcome, StageResult};
 use rockpool_base::Time;
 use rockpool_proto::{LogIndex, NodeId, Term};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 /// Identifies a request by node, node incarnation and request id. Retries of a request compare equal.
@@ -36,11 +36,16 @@ pub(super) struct RequestOrigin {
 
 impl PartialEq for RequestOrigin {
     fn eq(&self, other: &Self) -> bool {
-        (self.node, self.boot, self.id) == (other.node, other.boot, other.id)
+        self.request() == other.request()
     }
 }
 
 impl RequestOrigin {
+    /// Returns what all attempts of the request have in common.
+    fn request(&self) -> (NodeId, u64, u64) {
+        (self.node, self.boot, self.id)
+    }
+
     /// Returns the answer that definitively rejects this send attempt.
     pub(super) fn rejection(&self) -> LeaderAnswer {
         if self.sending > 0 { LeaderAnswer::NotTaken(self.sending) } else { LeaderAnswer::Again }
@@ -170,7 +175,7 @@ impl LeaderState {
 
     /// Dequeues the transaction that has waited longest for a store lookup.
     pub(super) fn take_pending_lookup(&mut self) -> Option<(RequestOrigin, ForwardedRequest)> {
-        self.lookups.requests.pop_front().inspect(|(_, wanted)| self.lookups.bytes -= wanted.size_bytes())
+        self.lookups.pop()
     }
 
     /// Dequeues all blocked transactions, for revalidation after proposals were applied.
@@ -259,18 +264,26 @@ impl LeaderState {
 #[derive(Default)]
 struct RequestQueue {
     requests: VecDeque<(RequestOrigin, ForwardedRequest)>,
+    queued: BTreeSet<(NodeId, u64, u64)>,
     bytes: usize,
 }
 
 impl RequestQueue {
     /// Appends a request. Returns false if it is already queued.
     fn push(&mut self, origin: RequestOrigin, wanted: ForwardedRequest) -> bool {
-        let new = !self.requests.iter().any(|(waiting, _)| *waiting == origin);
+        let new = self.queued.insert(origin.request());
         if new {
             self.bytes += wanted.size_bytes();
             self.requests.push_back((origin, wanted));
         }
         new
+    }
+
+    fn pop(&mut self) -> Option<(RequestOrigin, ForwardedRequest)> {
+        let (origin, wanted) = self.requests.pop_front()?;
+        self.queued.remove(&origin.request());
+        self.bytes -= wanted.size_bytes();
+        Some((origin, wanted))
     }
 }
 
