@@ -21,6 +21,7 @@ branches! {
     CommitBehindSafePoint: "a commit was applied with a read timestamp before the safe point",
     DiskStalled: "a leader with a stalled disk transferred leadership",
     EntryChanged: "an entry had changed in the leader's memory",
+    EntryShared: "two commits shared a log entry",
     GatewayBusy: "a gateway's queue was full",
     HandOverHeld: "a leadership transfer waited for a follower lease",
     LeaderBusy: "a leader's queue was full",

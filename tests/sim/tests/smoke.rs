@@ -31,6 +31,7 @@ fn store_seeds_commit_staged_transactions_under_faults() {
         "a fault was aimed at a transaction that was staging",
         "a fault was aimed at a merge of staged blocks",
         "a change feed scanned the state",
+        "rare branch: two commits shared a log entry",
         "a change feed waited for the merge of a staged transaction",
         "rare branch: a publish was aborted because it wrote a contended key",
         "rare branch: a staged transaction moved to a newer snapshot before its publish",

@@ -170,7 +170,7 @@ impl Group {
                     return Some(LeaderAnswer::Aborted);
                 };
                 let (txn, ticket, keys) = (commit.txn, commit.ticket, commit.writes.keys().cloned().collect());
-                if let Err(why) = self.replica.propose(encode_commit_record(&commit, timestamp)) {
+                if let Err(why) = self.replica.propose_in_batch(encode_commit_record(&commit, timestamp)) {
                     return Some(propose_error_answer(origin, why));
                 }
                 self.window.add_proposed_commit(timestamp, keys);

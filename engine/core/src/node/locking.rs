@@ -110,7 +110,7 @@ impl Group {
             };
             let Some((owner, step, ended)) = leader.locks.next_finished_request(leader.term(), written) else { break };
             let index = match &ended {
-                Ok(grant) if proposed || grant.waited => self.replica.last_index(),
+                Ok(grant) if proposed || grant.waited => self.replica.last_proposed_index(),
                 Ok(grant) if grant.changed => applied,
                 _ => LogIndex(0),
             };

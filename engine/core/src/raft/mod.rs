@@ -18,6 +18,7 @@
 //! * Where a faulty disk or wiped node would make raft-rs panic, the wrapper checks first and returns an error.
 
 mod accessors;
+mod batch;
 mod catch_up;
 mod commit_notice;
 mod convert;
@@ -132,7 +133,10 @@ pub(crate) struct Replica {
     leaving: (Vec<NodeId>, u64),
     /// The index of the snapshot being installed. The replica must not campaign meanwhile.
     installing: Option<LogIndex>,
+    /// The log records that will form the next entry. Only a leader has any.
+    batch: Vec<u8>,
     append_bytes_max: u64,
+    uncommitted_bytes_max: u64,
     log_bytes_max: usize,
 }
 
@@ -176,7 +180,9 @@ impl Replica {
             questions: 0,
             leaving: (Vec::new(), 0),
             installing: None,
+            batch: Vec::new(),
             append_bytes_max: limits.append_bytes_max,
+            uncommitted_bytes_max: limits.uncommitted_bytes_max,
             log_bytes_max: limits.log_bytes_max,
         };
         if replica.raw.raft.prs().is_singleton() && replica.raw.raft.promotable() {
@@ -188,6 +194,7 @@ impl Replica {
 
     /// Advances Raft's logical clock by one tick.
     pub(crate) fn tick(&mut self) {
+        self.close_batch();
         if !self.elections.before_tick(&mut self.raw.raft) {
             return;
         }
@@ -287,6 +294,7 @@ impl Replica {
     }
 
     fn step_message(&mut self, message: ::raft::prelude::Message) {
+        self.close_batch();
         let (before, kind, from) = (PreviousRole::of(&self.raw.raft), message.get_msg_type(), NodeId(message.from));
         self.elections.before_step(&mut self.raw.raft, &message);
         // Errors from raft-rs's `step` need no handling. They report only a response from a non-member or a dropped
@@ -303,6 +311,7 @@ impl Replica {
 
     /// Proposes a command and returns its log index.
     pub(crate) fn propose(&mut self, data: Bytes) -> Result<LogIndex, ProposeError> {
+        self.close_batch();
         if self.role() != Role::Leader || self.is_transferring_leadership() {
             return Err(ProposeError::NotNow);
         }
@@ -318,6 +327,7 @@ impl Replica {
     /// Proposes a membership step and returns its log index. raft-rs may replace it with an empty entry, so the caller
     /// must check what is applied.
     pub(crate) fn propose_membership(&mut self, step: MembershipStep) -> Option<LogIndex> {
+        self.close_batch();
         if self.role() != Role::Leader {
             return None;
         }
@@ -421,6 +431,7 @@ impl Replica {
     }
 
     pub(crate) fn transfer_leadership(&mut self, to: NodeId) {
+        self.close_batch();
         self.raw.transfer_leader(to.0);
     }
 
@@ -437,6 +448,7 @@ impl Replica {
 
     /// Returns the next batch of work from raft-rs, if any.
     pub(crate) fn next_ready(&mut self) -> Result<Option<ReplicaReady>, Fatal> {
+        self.close_batch();
         while let Some(ack) = self.leases.poll_delayed_ack() {
             self.step_message(ack);
         }

@@ -1,5 +1,6 @@
 //! The engine's integration tests, in one binary because linking dominates the build time.
 
+mod batches;
 mod catch_up;
 mod chaos;
 mod common;

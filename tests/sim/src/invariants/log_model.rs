@@ -64,9 +64,9 @@ impl LogModel {
         self.outcomes.get(&txn).copied().flatten()
     }
 
-    /// Returns the state after the entry that committed at `at`.
+    /// Returns the state after the commit at `at`, without the later commits of its entry.
     pub(super) fn at_commit(&self, at: Timestamp) -> ModelState {
-        self.states[self.states.partition_point(|state| state.last_commit < at)]
+        ModelState { last_commit: at, ..self.states[self.states.partition_point(|state| state.last_commit < at)] }
     }
 
     /// Returns the timestamp of the first commit after `since` that wrote `key`.
