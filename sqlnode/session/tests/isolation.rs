@@ -8,6 +8,7 @@
 //! | `query SQL`, `parse SQL`, `data`, `done` | Query; Parse and Sync; CopyData; CopyDone |
 //! | `grant waited`, `changed`, `incomplete`, `deadlock` | the answer to the next lock request; by default, unchanged |
 //! | `fail advance`, `role`, `commit`, `allocate` | the next such request fails |
+//! | `stale` | the next advance goes to a stale snapshot, if the session allows it |
 //! | `advisory` | the next execution takes an advisory lock |
 //! | `uncommitted` | the next sequence is visible only in the session's transaction |
 //! | `short` | the next COPY output runs out of sequence values |
@@ -18,7 +19,7 @@ use std::error::Error;
 use std::path::Path;
 
 use rockpool_session::{
-    Action, Event, Frontend, Input, IsolationInput, IsolationOutput, LockResult, LockingMode, Now, Output, Reply,
+    Action, Bind, Event, Frontend, Input, IsolationInput, IsolationOutput, LockResult, LockingMode, Now, Output, Reply,
     Settings, SqlSession, StatementResult, TransactionState,
 };
 use rockpool_sql::{
@@ -194,6 +195,9 @@ impl Driver {
             }
             IsolationOutput::UndoStatement => self.store.rollback_to(self.statement_start),
             IsolationOutput::Advance { drop_reads, .. } => {
+                if self.is_scripted("stale") && self.session.try_stale_snapshot() {
+                    self.log("stale");
+                }
                 let dropped_reads = drop_reads && !self.state().wrote;
                 let result = self.result_of("advance", SqlState::SERIALIZATION_FAILURE);
                 return Some(IsolationInput::Advanced { result, dropped_reads });
@@ -327,4 +331,38 @@ fn isolation_scripts_match_golden_output() {
         println!("{}", path.display());
         goldenscript::run(&mut Driver::new(), path).unwrap();
     }
+}
+
+/// Runs a prepared statement as the second of a transaction, and returns the steps that concern its snapshot.
+fn snapshot_steps(level: &str, sql: &str, script: &[&str]) -> String {
+    let mut driver = Driver::new();
+    driver.send(Frontend::Query(format!("BEGIN ISOLATION LEVEL {level}; UPDATE t SET n = 0 WHERE id = 2")));
+    driver.send(Frontend::Parse { name: String::new(), sql: sql.to_owned(), types: Vec::new() });
+    driver.send(Frontend::Bind(Bind::default()));
+    driver.transcript.clear();
+    driver.scripted.extend(script.iter().map(ToString::to_string));
+    driver.send(Frontend::Execute { portal: String::new(), rows_max: 0 });
+    let steps = ["LockGrant", "Latest", "stale", "[run", "[Lock", "Complete", "Error"];
+    let steps = driver.transcript.iter().filter_map(|line| steps.into_iter().find(|step| line.contains(step)));
+    steps.map(|step| step.trim_start_matches('[')).collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn only_a_lock_grant_confirms_a_stale_snapshot() {
+    let (update, level) = ("UPDATE t SET n = n + 1 WHERE id = 1", "READ COMMITTED");
+    let cases: [(&str, &[&str], &str); 9] = [
+        (update, &["stale"], "Latest stale run Lock Complete"),
+        (update, &["stale", "grant changed"], "Latest stale run Lock LockGrant run Complete"),
+        (update, &["stale", "grant incomplete", "stale"], "Latest stale run Lock Latest run Lock Complete"),
+        ("DELETE FROM t WHERE id = 3", &["stale", "stale"], "Latest stale run Latest run Complete"),
+        ("DELETE FROM t WHERE id = 2", &["stale"], "Latest stale run Latest run Complete"),
+        ("UPDATE t SET n = n / 0 WHERE id = 1", &["stale"], "Latest stale run Latest run Lock Error"),
+        ("UPDATE t SET n = 1 WHERE n = 10", &["stale"], "Latest run Lock Complete"),
+        ("INSERT INTO t VALUES (3, 30)", &["stale"], "Latest run Lock Complete"),
+        ("SELECT n FROM t WHERE id = 1", &["stale"], "Latest run Complete"),
+    ];
+    for (sql, script, steps) in cases {
+        assert_eq!(snapshot_steps(level, sql, script), steps, "{sql}, {script:?}");
+    }
+    assert_eq!(snapshot_steps("SERIALIZABLE", update, &["stale"]), "run Lock Complete");
 }

@@ -246,6 +246,11 @@ impl Prepared {
         self.is_short
     }
 
+    /// Returns true for a short UPDATE or DELETE. Besides its row, it reads only what its constraints depend on.
+    pub fn is_point_change(&self) -> bool {
+        self.is_short && matches!(self.action, Action::Update(_) | Action::Delete(_))
+    }
+
     /// Predicts the sequence values that the statement will need. If it needs more, it requests them when it runs out.
     pub fn sequences(&self, store: &dyn Store) -> Result<Vec<SequenceRequest>> {
         self.sequences.iter().map(|(sequence, count)| SequenceRequest::new(sequence, *count, store)).collect()

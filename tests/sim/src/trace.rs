@@ -162,6 +162,7 @@ marks! {
     STATEMENT_DEADLOCKED: "a statement was the victim of a deadlock",
     STATEMENT_LOCK_REFUSED: "a statement failed on NOWAIT or its lock timeout",
     STATEMENT_READ_COMMITTED: "a transaction committed under READ COMMITTED",
+    STATEMENT_ON_STALE_SNAPSHOT: "a statement left it to its lock grant to confirm a stale snapshot",
     STATEMENT_RERUN_LOCKED: "a statement ran again on the snapshot of its lock grant",
     STATEMENT_RETRIED: "a session ran a statement again",
     STAGED_COMMITTED: "a staged transaction committed",

@@ -1,6 +1,7 @@
 //! The engine's row lock API, and refreshing a transaction to see the previous holder's writes.
 
 use super::{Engine, reply_to_error};
+use crate::clock;
 use crate::error::EngineError;
 use crate::inbox::Inbox;
 use rockpool_engine::{
@@ -71,6 +72,17 @@ impl Engine {
     pub async fn advance(&self, transaction: &mut Transaction) -> Result<(), EngineError> {
         let newer = self.begin().await?;
         self.refresh_transaction(transaction, newer).await
+    }
+
+    /// Refreshes a transaction to this replica's applied state, which may be stale.
+    pub async fn advance_locally(&self, transaction: &mut Transaction) -> Result<(), EngineError> {
+        let newer = self.begin_local(Timestamp::ZERO).await?;
+        self.refresh_transaction(transaction, newer).await
+    }
+
+    /// Returns true if [`Engine::begin`] and [`Engine::advance`] need no other node at present.
+    pub fn has_read_lease(&self) -> bool {
+        self.shared.position.lock().lease.is_some_and(|lease| clock::now().time < lease.until)
     }
 
     /// Refreshes a transaction to a timestamp returned by [`Engine::lock`].

@@ -12,6 +12,9 @@
 //!                                  └────────┘
 //! ```
 //!
+//! A lock grant also says whether its rows have changed since the snapshot. So a statement that changes one row by its
+//! key may run on a stale snapshot, which spares a round trip. Unless a grant confirms its result, it runs again.
+//!
 //! A statement that needs neither locks nor sequence values takes only `BeginStatement` and `Run`. Retrying a whole
 //! single-statement transaction after a conflict is the session's job (`retry`).
 
@@ -52,10 +55,21 @@ struct LockingStatement {
     profile: StatementProfile,
     /// The number of times that the statement was undone because of row locks.
     reruns: u32,
+    freshness: Freshness,
     /// True once any execution has sent rows to the client.
     rows_sent: bool,
     /// The numbers of notices and of setting changes that were queued before the statement.
     session_output: (usize, usize),
+}
+
+/// Whether a statement's snapshot has every commit that was acknowledged before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Freshness {
+    Required,
+    /// It has, unless the driver chooses a stale one.
+    Optional,
+    /// It may not, so only a lock grant can confirm the result.
+    Stale,
 }
 
 impl Isolator {
@@ -82,15 +96,25 @@ impl Isolator {
         self.push(IsolationOutput::Advance { to: AdvanceTarget::Latest, drop_reads: true });
     }
 
+    /// Returns true if the pending advance may go to any snapshot, and then expects a stale one.
+    pub(crate) fn try_stale_snapshot(&mut self) -> bool {
+        let optional = self.statement.as_mut().filter(|statement| statement.freshness == Freshness::Optional);
+        let Some(statement) = optional else { return false };
+        statement.freshness = Freshness::Stale;
+        true
+    }
+
     /// Schedules an output that takes no row locks.
     pub(crate) fn forward(&mut self, output: Output) {
         self.agenda.push_back(Action::Session(output));
     }
 
-    /// Schedules the first execution of a statement.
-    pub(crate) fn run(&mut self, profile: StatementProfile, info: &SessionInfo) {
+    /// Schedules the first execution of a statement. `is_point_change` says that it changes one row by its key.
+    pub(crate) fn run(&mut self, profile: StatementProfile, is_point_change: bool, info: &SessionInfo) {
+        let locks_its_row = is_point_change && profile.locking_mode(0).loose;
+        let freshness = if locks_its_row { Freshness::Optional } else { Freshness::Required };
         let session_output = count_session_output(info);
-        self.statement = Some(LockingStatement { profile, reruns: 0, rows_sent: false, session_output });
+        self.statement = Some(LockingStatement { profile, reruns: 0, freshness, rows_sent: false, session_output });
         self.push(IsolationOutput::BeginStatement { single: profile.single });
         self.forward(Output::Run);
     }
@@ -139,6 +163,11 @@ impl Isolator {
         let loose = self.locking_mode().loose;
         let Some(statement) = &mut self.statement else { return Some(result) };
         statement.rows_sent |= result.left;
+        let locks_a_row = self.transaction.wants_locks && result.done.as_ref().is_ok_and(|tag| tag.rows() == 1);
+        if statement.freshness == Freshness::Stale && !locks_a_row {
+            self.rerun_on_latest_snapshot(block.session_info());
+            return None;
+        }
         if loose && result.done.is_err() {
             self.push(IsolationOutput::ForgetStatementReads);
         }
@@ -155,6 +184,20 @@ impl Isolator {
             self.push(IsolationOutput::DropTransaction);
         }
         Some(self.finish(StatementResult { unbegun, ..result }))
+    }
+
+    /// Undoes an execution on a stale snapshot that no lock grant can confirm, and starts the statement anew.
+    fn rerun_on_latest_snapshot(&mut self, info: &SessionInfo) {
+        let Some(statement) = &mut self.statement else { return };
+        statement.freshness = Freshness::Required;
+        let single = statement.profile.single;
+        truncate_session_output(info, statement.session_output);
+        self.forward(Output::Unsay);
+        self.push(IsolationOutput::UndoStatement);
+        self.advance_to_latest();
+        self.push(IsolationOutput::BeginStatement { single });
+        self.push(IsolationOutput::UndoAdvisoryLocks);
+        self.forward(Output::Run);
     }
 
     fn allocate_and_rerun(&mut self, requests: Vec<SequenceRequest>, rerun: Output) {
@@ -197,6 +240,12 @@ impl Isolator {
         if is_valid {
             return Some(self.finish(result));
         }
+        if statement.freshness == Freshness::Stale && matches!(locked, Ok(LockResult::Incomplete)) {
+            self.rerun_on_latest_snapshot(info);
+            return None;
+        }
+        // The snapshot of a grant has every acknowledged commit.
+        statement.freshness = Freshness::Required;
         statement.reruns += 1;
         truncate_session_output(info, statement.session_output);
         self.forward(Output::Unsay);

@@ -42,6 +42,13 @@ impl SqlSession {
         self.isolator.locking_mode()
     }
 
+    /// Returns true if the pending advance to [`AdvanceTarget::Latest`](crate::AdvanceTarget::Latest) may go to a stale
+    /// snapshot instead, provided that the statement's plan is still valid there. The session then has a lock grant
+    /// confirm the result, or runs the statement again. Call it only if the latest snapshot would take a round trip.
+    pub fn try_stale_snapshot(&mut self) -> bool {
+        self.isolator.try_stale_snapshot()
+    }
+
     fn isolate_statement(&mut self) {
         let profile = StatementProfile {
             single: self.is_single_statement(),
@@ -52,7 +59,9 @@ impl SqlSession {
         if !profile.single {
             self.refresh_snapshot();
         }
-        self.isolator.run(profile, self.block.session_info());
+        let prepared = self.current_statement().and_then(|run| run.prepared);
+        let is_point_change = prepared.is_some_and(|prepared| prepared.is_point_change());
+        self.isolator.run(profile, is_point_change, self.block.session_info());
     }
 
     /// Under READ COMMITTED, advances the snapshot so that the statement sees all earlier commits.

@@ -2,6 +2,7 @@
 
 use rockpool_runtime::{Engine, EngineError, ListedLock};
 use rockpool_session::{AdvanceTarget, LockResult};
+use rockpool_sql::Prepared;
 use rockpool_sqlstore::sql_lock_strength;
 use rockpool_types::RowLockInfo;
 
@@ -25,10 +26,16 @@ impl Transaction {
             AdvanceTarget::LockGrant => engine.advance_to(self.store.transaction_mut(), granted_at).await,
             AdvanceTarget::Latest => engine.advance(self.store.transaction_mut()).await,
         };
-        advanced.map_err(|error| match error {
-            EngineError::Conflict { .. } => database_error(error),
-            _ => begin_error(error),
-        })
+        advanced.map_err(advance_error)
+    }
+
+    /// Moves the transaction to this node's applied state if `plan` is valid there, and otherwise to the latest one.
+    pub(crate) async fn advance_locally(&mut self, database: &Database, plan: &Prepared) -> Result<(), DbError> {
+        database.shared.engine.advance_locally(self.store.transaction_mut()).await.map_err(advance_error)?;
+        if plan.is_stale(&self.store).map_err(DbError::Sql)? {
+            self.advance_read_snapshot(database, AdvanceTarget::Latest).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn request_locks_from_leader(&mut self, engine: &Engine) -> Result<LockResult, DbError> {
@@ -38,7 +45,19 @@ impl Transaction {
     }
 }
 
+fn advance_error(error: EngineError) -> DbError {
+    match error {
+        EngineError::Conflict { .. } => database_error(error),
+        _ => begin_error(error),
+    }
+}
+
 impl Database {
+    /// Returns true if this node can read the latest state without asking another.
+    pub(crate) fn has_read_lease(&self) -> bool {
+        self.shared.engine.has_read_lease()
+    }
+
     /// Lists the row locks of all sessions on all nodes.
     pub(crate) async fn list_row_locks(&self) -> Result<Vec<RowLockInfo>, DbError> {
         let locks = self.shared.engine.locks().await.map_err(database_error)?;

@@ -108,10 +108,19 @@ impl Connection {
     }
 
     async fn advance(&mut self, to: AdvanceTarget) -> Result<(), SqlError> {
+        let database = &self.shared.database;
+        let is_local = to == AdvanceTarget::Latest && !database.has_read_lease() && self.session.try_stale_snapshot();
+        let plan = self.session.current_statement().and_then(|run| run.prepared).filter(|_| is_local).cloned();
         let (transaction, slot) = (begun(&mut self.transaction)?, &self.registered.slot);
+        let advance = async {
+            match plan {
+                Some(plan) => transaction.advance_locally(database, &plan).await,
+                None => transaction.advance_read_snapshot(database, to).await,
+            }
+        };
         tokio::select! {
             biased;
-            advanced = transaction.advance_read_snapshot(&self.shared.database, to) => advanced.map_err(sql_error),
+            advanced = advance => advanced.map_err(sql_error),
             () = slot.cancelled() => Err(slot.cancellation_error()),
         }
     }

@@ -34,6 +34,8 @@ pub(super) enum WaitingFor {
     LatestSnapshot,
     /// A snapshot of the node's applied state, without asking the leader.
     LocalSnapshot,
+    /// The same, for a statement whose lock grant is to confirm its result.
+    StaleSnapshot,
     /// The snapshot at which row locks were granted.
     GrantedSnapshot(Timestamp),
     /// The keys that were written between two snapshots.
@@ -107,6 +109,8 @@ pub(super) struct Connection {
     pub(super) txn_info: Option<TxnInfo>,
     /// Whether the latest transaction may have read stale state.
     pub(super) tentative: bool,
+    /// The newest commit when the current statement took a stale snapshot. Its result must hold there too.
+    pub(super) confirmed_at: Timestamp,
     session: SqlSession,
     suspended: Suspended,
     store: Option<EngineStore>,
@@ -140,6 +144,7 @@ impl Connection {
             incarnation,
             txn_info: None,
             tentative: false,
+            confirmed_at: Timestamp::ZERO,
             session: SqlSession::new("root", true, "rockpool", settings, seed),
             suspended: Suspended::Idle,
             store: None,
@@ -186,6 +191,11 @@ impl Connection {
     /// Returns the responses not yet delivered to the client.
     pub(super) fn responses(&self) -> &[ServerResponse] {
         &self.responses
+    }
+
+    /// Returns the timestamp at which the current statement's result must hold.
+    pub(super) fn statement_timestamp(&self) -> Timestamp {
+        self.txn_info.map_or(Timestamp::ZERO, |txn_info| txn_info.read_timestamp).max(self.confirmed_at)
     }
 
     /// Returns whether the session's isolation level is READ COMMITTED.
@@ -255,7 +265,9 @@ impl Connection {
     fn execute_output(&mut self, output: Output, caches: &Caches) -> Result<Next, SqlError> {
         match output {
             Output::Reply(reply) => self.buffer_reply(reply),
-            Output::Start { .. } => self.responses_before_statement = self.responses.len(),
+            Output::Start { .. } => {
+                (self.responses_before_statement, self.confirmed_at) = (self.responses.len(), Timestamp::ZERO);
+            }
             Output::Flush | Output::Stop | Output::Finished { .. } | Output::Unlock => {}
             Output::LookAhead => return answer(Input::SyncFollows(self.messages.front() == Some(&Frontend::Sync))),
             Output::Begin => {
@@ -303,9 +315,14 @@ impl Connection {
     fn isolate(&mut self, output: IsolationOutput) -> Result<Next, SqlError> {
         let store = self.store.as_mut().ok_or_else(no_transaction_error)?;
         match output {
+            // Clients parse each statement anew. Without a new snapshot for that, it is as if they had done so earlier.
+            IsolationOutput::Advance { .. } if self.session.current_statement().is_none() => {
+                return answer(IsolationInput::Advanced { result: Ok(()), dropped_reads: false });
+            }
             IsolationOutput::Advance { to, drop_reads } => {
                 let dropped_reads = drop_reads && store.try_drop_reads();
                 let snapshot = match to {
+                    AdvanceTarget::Latest if self.session.try_stale_snapshot() => WaitingFor::StaleSnapshot,
                     AdvanceTarget::Latest => WaitingFor::LatestSnapshot,
                     AdvanceTarget::LockGrant => WaitingFor::GrantedSnapshot(store.granted_at()),
                 };
@@ -393,7 +410,7 @@ impl Connection {
     }
 
     fn buffer_reply(&mut self, reply: Reply) {
-        let snapshot = self.txn_info.map_or(Timestamp::ZERO, |txn_info| txn_info.read_timestamp);
+        let snapshot = self.statement_timestamp();
         self.responses.extend(match reply {
             Reply::Complete(_) => Some(ServerResponse::Done(snapshot)),
             Reply::Error(error) => Some(ServerResponse::Error(error)),

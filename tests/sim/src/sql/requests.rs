@@ -24,6 +24,10 @@ impl World<'_> {
         for owner in connection.take_ended_owners() {
             self.cluster.send_request(node, incarnation, |_| Input::Unlock { group, owner });
         }
+        if matches!(waiting, WaitingFor::StaleSnapshot) {
+            self.cluster.trace.count_coverage(mark::STATEMENT_ON_STALE_SNAPSHOT);
+            connection.confirmed_at = self.cluster.invariants.log_model(group).newest_state().last_commit;
+        }
         match waiting {
             WaitingFor::Client => {
                 let responses = connection.take_responses();
@@ -32,7 +36,7 @@ impl World<'_> {
             WaitingFor::LatestSnapshot => {
                 self.request(client, RequestKind::Begin, |request| Input::Begin { request, group })
             }
-            WaitingFor::LocalSnapshot => {
+            WaitingFor::LocalSnapshot | WaitingFor::StaleSnapshot => {
                 let status = self.cluster.hosts.get(&node).and_then(|host| host.status(&self.cluster.plan));
                 let last_commit = status.filter(|status| status.initialized).map(|status| status.last_commit);
                 let snapshot = last_commit.ok_or_else(|| unavailable(&Reply::Refused(Refusal::NoGroup)));

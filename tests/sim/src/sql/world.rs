@@ -406,7 +406,7 @@ impl World<'_> {
         let (now, it) = (self.cluster.now, &mut self.sessions.clients[client]);
         let (ClientState::Transaction(work), Some(connection)) = (&mut it.state, &it.connection) else { return Ok(()) };
         // The session sends the last statement's completion only after the commit, so add that response here.
-        let done = connection.txn_info.map(|txn_info| ServerResponse::Done(txn_info.read_timestamp));
+        let done = connection.txn_info.map(|_| ServerResponse::Done(connection.statement_timestamp()));
         let (mut effects, responses) = (work.effects.clone(), connection.responses().iter().chain(&done));
         let sent = freshness_bound(work.sent, Some(connection));
         record_responses(&mut effects, &work.program.batches[work.at], responses, (sent, now))
