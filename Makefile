@@ -1,7 +1,7 @@
 # Rockpool's commands. `make help` lists them.
 #
 # Everything is built with the release profile, so that what is shown, tested and measured is what ships, and nothing
-# is compiled twice (docs/decisions/0002-one-build.md).
+# is compiled twice. Only `dist` adds link-time optimisation (docs/decisions/0002-one-build.md).
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -180,12 +180,18 @@ install: $(PROGRAMS) ## Install both programs with man pages, completions and do
 uninstall: ## Remove what `make install` installed, but no data; PREFIX=/usr/local, DESTDIR=
 	@scripts/packaging/files/install.sh --uninstall
 
-DIST_PROGRAMS := $(PROGRAMS) $(if $(PROGRAMS),$(if $(filter no,$(DESKTOP)),,desktop))
+.PHONY: programs-lto
+programs-lto: web ## Build rockpool and rockpool-node with link-time optimisation, as for `make dist`, into target/lto
+	$(CARGO) build --profile lto --locked --workspace --bin rockpool --bin rockpool-node
+
+DIST_BIN := $(or $(BIN),$(TARGET)/lto)
+DIST_PROGRAMS := $(if $(PROGRAMS),programs-lto $(if $(filter no,$(DESKTOP)),,desktop))
 dist: $(DIST_PROGRAMS) ## Debian packages, a tarball, the node's image, a Compose file and checksums, into target/dist; DESKTOP=no
-	@scripts/packaging/dist
+	$(if $(filter desktop,$(DIST_PROGRAMS)),install -t '$(DIST_BIN)' $(TARGET)/release/rockpool-desktop)
+	@BIN='$(DIST_BIN)' scripts/packaging/dist
 
 dist-test: dist ## Install and use each of those on minimal Debian 12 machines (root or sudo); ONLY=packages,containers or ec2
-	@tests/dist/run $$(tr , ' ' <<<'$(ONLY)')
+	@BIN='$(DIST_BIN)' tests/dist/run $$(tr , ' ' <<<'$(ONLY)')
 
 fresh: ## The README's two commands on a minimal Debian 12 made for it (root, debootstrap; as long as a first build)
 	@scripts/fresh
