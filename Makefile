@@ -199,7 +199,7 @@ fresh: ## The README's two commands on a minimal Debian 12 made for it (root, de
 bench: build ## Measure what docs/reference/performance.md states
 	target/release/rockpool-bench all
 
-bench-engine: build ## The store against its goals, beside Debian's postgresql and etcd-server: 15 minutes, into target/bench
+bench-engine: build ## The store against its goals, beside Debian's postgresql and etcd-server: 25 minutes, into target/bench
 	target/release/rockpool-bench engine --against etcd,postgres
 
 .PHONY: bench-transfer

@@ -100,6 +100,16 @@ impl GoalRow {
             .then(|| min_median_max(&self.ours).1 / min_median_max(theirs).1)
     }
 
+    /// Returns the ratio in each round. Its two runs are close in time, so a machine's slow phases largely cancel out.
+    fn round_ratios(&self) -> Vec<f64> {
+        match &self.goal {
+            Goal::Times { theirs, .. } if theirs.len() == self.ours.len() && theirs.iter().all(|rate| *rate > 0.0) => {
+                self.ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     fn verdict(&self) -> &'static str {
         let met = match self.goal {
             Goal::Times { least, .. } => self.ratio_to_baseline().map(|ratio| ratio >= least),
@@ -123,8 +133,12 @@ impl GoalRow {
         let (goal, theirs) = self.goal_and_theirs();
         let failed = if self.failed > 0 { format!(", {} failed", self.failed) } else { String::new() };
         // Rounds down, so that a ratio just below its goal is never printed as the goal.
-        let ratio =
-            self.ratio_to_baseline().map_or("-".into(), |ratio| format!("{:.2}", (ratio * 100.0).floor() / 100.0));
+        let format_ratio = |ratio: f64| format!("{:.2}", (ratio * 100.0).floor() / 100.0);
+        let (mut ratio, rounds) = (self.ratio_to_baseline().map_or("-".into(), format_ratio), self.round_ratios());
+        if rounds.len() > 1 {
+            let (least, _, largest) = min_median_max(&rounds);
+            ratio += &format!(" ({} .. {})", format_ratio(least), format_ratio(largest));
+        }
         let ours = format_values(&self.ours, self.unit) + &failed;
         vec![self.what.clone(), goal, ours, format_values(theirs, self.unit), ratio, self.verdict().into()]
     }
@@ -138,6 +152,7 @@ impl GoalRow {
             "ours": rounds_summary_json(&self.ours),
             "rival": rounds_summary_json(theirs),
             "ratio": self.ratio_to_baseline(),
+            "ratio_by_round": rounds_summary_json(&self.round_ratios()),
             "failed": self.failed,
             "verdict": self.verdict(),
         })
@@ -256,6 +271,7 @@ mod tests {
         };
         assert_eq!(judged(&[1.0, 1000.0, 1001.0], &[1000.0], 0), "1.00 met");
         assert_eq!(judged(&[998.0, 999.0, 9000.0], &[1000.0], 0), "0.99 missed");
+        assert_eq!(judged(&[750.0, 1500.0, 2500.0], &[1000.0, 1000.0, 2000.0], 0), "1.50 (0.75 .. 1.50) met");
         assert_eq!(judged(&[2000.0], &[1000.0], 1), "2.00 missed");
         assert_eq!(judged(&[2000.0], &[], 0), "- not measured");
         assert_eq!(judged(&[], &[1000.0], 0), "- not measured");

@@ -10,7 +10,7 @@ use std::time::Duration;
 pub(crate) const HELP_EXAMPLES: &str = "\
 Examples:
   rockpool-bench engine --against etcd,postgres
-      everything: about 15 minutes, and 15 GB of disk
+      everything: about 25 minutes, and 15 GB of disk
   rockpool-bench engine --against postgres --only inserts,selects --seconds 1 --rounds 1
       a quick look
 
@@ -56,10 +56,10 @@ pub(crate) struct Settings {
     #[arg(long, value_delimiter = ',', value_name = "PARTS")]
     only: Vec<Part>,
     /// How long each run lasts
-    #[arg(long, default_value_t = 2, value_parser = value_parser!(u64).range(1..=3600))]
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u64).range(1..=3600))]
     seconds: u64,
     /// How often each run is repeated
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=1000))]
+    #[arg(long, default_value_t = 5, value_parser = value_parser!(u32).range(1..=1000))]
     pub(super) rounds: u32,
     /// How many connections insert and select, one run each
     #[arg(long, value_delimiter = ',', default_values_t = [1, 16, 64], value_parser = value_parser!(u16).range(1..=256))]

@@ -14,9 +14,10 @@ use std::time::Duration;
 
 /// The insert throughput goals by connection count, as multiples of the rate of PostgreSQL with quorum commit. The
 /// other goals are also multiples of a baseline's rate.
-const INSERT_RATIO_GOALS: [(u16, f64); 3] = [(1, 0.7), (16, 1.0), (64, 1.3)];
+const INSERT_RATIO_GOALS: [(u16, f64); 3] = [(1, 1.1), (16, 1.3), (64, 1.5)];
 const ETCD_RATIO_GOAL: f64 = 2.5;
 const SELECT_RATIO_GOAL: f64 = 0.7;
+const SINGLE_SELECT_RATIO_GOAL: f64 = 1.0;
 const TPCB_RATIO_GOAL: f64 = 1.0;
 const SLOW_SYNC_GOAL: f64 = 1.0;
 const FIVE_NODES_GOAL: f64 = 0.7;
@@ -64,7 +65,11 @@ pub(super) async fn compare_selects(context: &mut PartContext<'_>) -> Result<()>
         work: WorkloadKind::Sql(Load::Select { rows: SELECT_ROWS }),
         connections: count.into(),
         ours: rockpool_targets(&cluster, count),
-        baselines: vec![Baseline { name: "PostgreSQL alone", target, least: Some(SELECT_RATIO_GOAL) }],
+        baselines: vec![Baseline {
+            name: "PostgreSQL alone",
+            target,
+            least: Some(if count == 1 { SINGLE_SELECT_RATIO_GOAL } else { SELECT_RATIO_GOAL }),
+        }],
     });
     context.compare_workloads("Linearizable point selects a second", &workloads.collect::<Vec<_>>()).await
 }
