@@ -31,6 +31,7 @@ branches! {
     LogReadBack: "a leader read evicted entries for a follower",
     LogUnreadable: "a leader truncated entries that it could not read back",
     OpeningTwice: "a snapshot resumed from data lost in a crash",
+    OutcomeShared: "two commits shared an outcome record",
     PublishAdvanced: "a staged transaction moved to a newer snapshot before its publish",
     PublishContended: "a publish was aborted because it wrote a contended key",
     ReadsGathered: "a large read set was coalesced into spans",

@@ -96,10 +96,10 @@ impl Client {
         self.id * 1_000_000 + self.next_value
     }
 
-    /// Returns a new, deterministic transaction id.
-    pub(crate) fn next_txn_id(&mut self) -> TxnId {
+    /// Returns a new, deterministic transaction id. As in production, it begins with a recent commit timestamp.
+    pub(crate) fn next_txn_id(&mut self, read_timestamp: Timestamp) -> TxnId {
         let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&self.id.to_be_bytes());
+        bytes[..8].copy_from_slice(&read_timestamp.0.to_be_bytes());
         bytes[8..].copy_from_slice(&self.next_unique_value().to_be_bytes());
         TxnId(bytes)
     }

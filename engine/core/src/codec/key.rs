@@ -5,6 +5,7 @@
 //!   [group: 8][0: 8]['I' or 'L']                            local markers for this replica's log
 //!   [group: 8][generation: 8]['d'][escaped key][!time: 8]   an MVCC version of a key
 //!   [group: 8][generation: 8]['o'][transaction id: 16]      a transaction's outcome
+//!   [group: 8][generation: 8]['o'][time: 8]                 the outcomes of the commits of one log entry
 //!   [group: 8][generation: 8]['r']                          progress of a snapshot that is being received
 //!   [group: 8][generation: 8]['z'][transaction id][bound]   a block of a staged transaction's writes
 //! ```
@@ -105,6 +106,11 @@ pub(crate) fn outcome_txn_id(suffix: &[u8]) -> Option<TxnId> {
     suffix.strip_prefix(&[KIND_OUTCOME])?.try_into().ok().map(TxnId)
 }
 
+/// Returns true if `suffix` is the key suffix of an outcome record, for one transaction or for several.
+pub(crate) fn is_outcome(suffix: &[u8]) -> bool {
+    matches!(suffix.strip_prefix(&[KIND_OUTCOME]).map(<[u8]>::len), Some(8 | 16))
+}
+
 /// Builds the store keys for one generation (complete copy) of a Raft group's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StateKeys {
@@ -154,6 +160,13 @@ impl StateKeys {
     pub(crate) fn outcome(&self, txn: &TxnId) -> Vec<u8> {
         let mut full = self.outcomes_start();
         full.extend_from_slice(&txn.0);
+        full
+    }
+
+    /// Returns the key of the outcome record that the commits of a log entry share. `anchor` is the commit before them.
+    pub(crate) fn shared_outcome(&self, anchor: Timestamp) -> Vec<u8> {
+        let mut full = self.outcomes_start();
+        full.extend_from_slice(&anchor.0.to_be_bytes());
         full
     }
 

@@ -23,7 +23,8 @@ pub(crate) use command::{Command, CommitCommand, LogRecord};
 pub(crate) use commit_record::encode_commit_record;
 pub(crate) use frame::checksum;
 pub(crate) use key::{
-    StateKeys, decode_data_suffix, encode_data_suffix, meta_key, outcome_txn_id, split_version, version_timestamp,
+    StateKeys, decode_data_suffix, encode_data_suffix, is_outcome, meta_key, outcome_txn_id, split_version,
+    version_timestamp,
 };
 pub(crate) use locks::{LockAnswer, LockBody, LockMessage};
 pub(crate) use log_marker::LogMarker;
@@ -35,7 +36,10 @@ pub(crate) use scrub::{Digest, Payloads, RangeSummary, ScrubAnswer, ScrubMessage
 pub(crate) use staging::{
     PublishCommand, PublishRequest, StageRequest, StagedTxn, decode_stored_block, encode_stored_block,
 };
-pub(crate) use value::{Version, add_checksum, corruption_error, decode_outcome, encode_outcome, verify_checksum};
+pub(crate) use value::{
+    Version, add_checksum, corruption_error, decode_outcome, decode_shared_outcome, encode_outcome,
+    encode_shared_outcome, verify_checksum,
+};
 
 /// An error from decoding malformed bytes.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -3,7 +3,10 @@
 
 use super::frame::checksum;
 use crate::kv::StoreError;
-use crate::request::Timestamp;
+use crate::request::{Timestamp, TxnId};
+
+/// The size of a transaction's id and commit timestamp in a shared outcome record.
+const SHARED_COMMIT_BYTES: usize = 24;
 
 /// Prefixes `payload` with its checksum, for storing under `key`.
 pub(crate) fn add_checksum(key: &[u8], payload: &[u8]) -> Vec<u8> {
@@ -82,12 +85,35 @@ pub(crate) fn encode_outcome(committed: Option<Timestamp>, marked: Timestamp) ->
 /// Decodes an outcome record into the commit timestamp (`None` if aborted) and the timestamp that the safe point must
 /// pass before the record is garbage-collected.
 pub(crate) fn decode_outcome(key: &[u8], payload: &[u8]) -> Result<(Option<Timestamp>, Timestamp), StoreError> {
-    let (Some((at, marked)), 16) = (payload.split_first_chunk::<8>(), payload.len()) else {
-        return Err(corruption_error(key, "not an outcome"));
-    };
-    let at = Timestamp(u64::from_be_bytes(*at));
-    let marked = Timestamp(u64::from_be_bytes(marked.try_into().expect("the payload has exactly 16 bytes")));
+    let header = u128::from_be_bytes(*split_outcome(key, payload)?.0);
+    let (at, marked) = (Timestamp((header >> 64) as u64), Timestamp(header as u64));
     Ok(((at != Timestamp::ZERO).then_some(at), marked))
+}
+
+/// Splits an outcome record into its two timestamps and, if it is shared, its list of commits.
+fn split_outcome<'a>(key: &[u8], payload: &'a [u8]) -> Result<(&'a [u8; 16], &'a [u8]), StoreError> {
+    let parts =
+        payload.split_first_chunk::<16>().filter(|(_, commits)| commits.len().is_multiple_of(SHARED_COMMIT_BYTES));
+    parts.ok_or_else(|| corruption_error(key, "not an outcome"))
+}
+
+/// Encodes the outcome record of several commits. It begins like that of the last, so it is collected, compared and
+/// copied like that one.
+pub(crate) fn encode_shared_outcome(commits: &[(TxnId, Timestamp)]) -> Vec<u8> {
+    let last = commits.last().map_or(Timestamp::ZERO, |(_, timestamp)| *timestamp);
+    let mut payload = encode_outcome(Some(last), last);
+    payload.reserve(commits.len() * SHARED_COMMIT_BYTES);
+    for (txn, timestamp) in commits {
+        payload.extend_from_slice(&txn.0);
+        payload.extend_from_slice(&timestamp.0.to_be_bytes());
+    }
+    payload
+}
+
+pub(crate) fn decode_shared_outcome(key: &[u8], payload: &[u8]) -> Result<Vec<(TxnId, Timestamp)>, StoreError> {
+    let commit =
+        |bytes: &[u8]| Some((TxnId(*bytes.first_chunk()?), Timestamp(u64::from_be_bytes(*bytes.last_chunk()?))));
+    Ok(split_outcome(key, payload)?.1.chunks(SHARED_COMMIT_BYTES).filter_map(commit).collect())
 }
 
 #[cfg(test)]

@@ -5,7 +5,8 @@ use rockpool_proto::GroupId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// A random transaction id, chosen by the caller. It makes a retried commit idempotent.
+/// A unique transaction id, chosen by the caller. It makes a retried commit idempotent. Its outcome is cheapest to
+/// store if the id begins with a recent commit timestamp, in big-endian order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId(pub [u8; 16]);
 

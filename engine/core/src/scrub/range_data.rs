@@ -2,7 +2,7 @@
 
 use crate::codec::{
     Digest, Payloads, RangeSummary, ScrubRange, StateKeys, Version, add_checksum, decode_data_suffix, decode_outcome,
-    outcome_txn_id, split_version, verify_checksum,
+    is_outcome, outcome_txn_id, split_version, verify_checksum,
 };
 use crate::kv::{StoreError, View, WriteBatch, after_stem};
 use crate::request::Timestamp;
@@ -40,18 +40,16 @@ pub(super) fn name(key: &[u8]) -> String {
 
 /// Returns the commit timestamp if this pair is the outcome record of a committed transaction.
 fn committed_at(key: &[u8], payload: &[u8]) -> Option<Timestamp> {
-    outcome_txn_id(key).and_then(|_| decode_outcome(key, payload).ok()?.0)
+    if is_outcome(key) { decode_outcome(key, payload).ok()?.0 } else { None }
 }
 
 /// Returns true if every replica must have this pair. That excludes a tombstone at or before the safe point, which may
 /// have been collected, and an abort record, which has no log index. Both are copied in repairs but not compared.
 fn must_match_across_replicas(key: &[u8], payload: &[u8], safe_point: Timestamp) -> bool {
-    match outcome_txn_id(key) {
-        Some(_) => committed_at(key, payload).is_some(),
-        None => {
-            stem_before_safe_point(key, safe_point).is_none() || Version::decode(key, payload) != Ok(Version::Tombstone)
-        }
+    if is_outcome(key) {
+        return committed_at(key, payload).is_some();
     }
+    stem_before_safe_point(key, safe_point).is_none() || Version::decode(key, payload) != Ok(Version::Tombstone)
 }
 
 pub(super) fn compute_digest(pairs: &Payloads, safe_point: Timestamp) -> Digest {

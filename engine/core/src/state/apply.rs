@@ -8,6 +8,7 @@ mod staging;
 use super::garbage::GarbageRule;
 use super::log_driven_gc::run_gc_step;
 use super::outcome::{Outcome, read_outcome_record, write_outcome};
+use super::shared_outcomes::{SharedOutcomes, may_share, write_shared_outcome};
 use crate::codec::{Command, CommitCommand, LogRecord, Membership, StateKeys, StateMeta, Version};
 use crate::error::Fatal;
 use crate::kv::{View, WriteBatch};
@@ -91,6 +92,11 @@ pub(super) struct Applier<'a> {
     batch: WriteBatch,
     /// Outcome records in `batch`, which are not yet visible in `view`.
     fresh: BTreeMap<TxnId, (Outcome, Timestamp)>,
+    shared: SharedOutcomes,
+    /// The last commit before the current entry.
+    anchor: Timestamp,
+    /// The current entry's commits whose outcome record is not written yet.
+    sharing: Vec<(TxnId, Timestamp)>,
 }
 
 /// The result of applying entries: the writes, the new metadata, and each effect with its log index.
@@ -154,7 +160,9 @@ pub(super) fn apply(
     items: Vec<DecodedItem>,
 ) -> Result<AppliedBatch, Fatal> {
     let keys = StateKeys { group, generation: meta.generation };
-    let mut applier = Applier { view, group, keys, meta, batch: WriteBatch::new(), fresh: BTreeMap::new() };
+    let (shared, anchor, fresh) = (SharedOutcomes::new(&meta), meta.last_commit, BTreeMap::new());
+    let mut applier =
+        Applier { view, group, keys, meta, batch: WriteBatch::new(), fresh, shared, anchor, sharing: Vec::new() };
     let mut effects = Vec::new();
     for item in items {
         let expected = applier.meta.applied_index.next();
@@ -171,6 +179,7 @@ pub(super) fn apply(
                 }
             }
         }
+        applier.finish_outcomes();
         applier.meta.applied_index = item.index;
         applier.meta.applied_term = item.term;
     }
@@ -257,10 +266,10 @@ impl Applier<'_> {
         Ok(CommandEffect::Committed { txn, timestamp, keys: writes.iter().map(|(key, _)| key.to_vec()).collect() })
     }
 
-    fn outcome(&self, txn: &TxnId) -> Result<Option<Outcome>, Fatal> {
+    fn outcome(&mut self, txn: &TxnId) -> Result<Option<Outcome>, Fatal> {
         let record = match self.fresh.get(txn) {
             Some(&record) => Some(record),
-            None => read_outcome_record(self.view, self.keys, txn)?,
+            None => read_outcome_record(self.view, self.keys, &mut self.shared, txn)?,
         };
         // Treat an outcome record that is garbage as deleted, since another replica may already have dropped it.
         let kept_from = GarbageRule::of(self.group, &self.meta).safe_point;
@@ -268,7 +277,26 @@ impl Applier<'_> {
     }
 
     fn record(&mut self, txn: &TxnId, outcome: Outcome, marked: Timestamp) {
-        write_outcome(&mut self.batch, self.keys, txn, outcome, marked);
+        match outcome {
+            Outcome::Committed(timestamp) if may_share(self.meta.version, txn, self.anchor) => {
+                self.sharing.push((*txn, timestamp));
+            }
+            _ => write_outcome(&mut self.batch, self.keys, txn, outcome, marked),
+        }
         self.fresh.insert(*txn, (outcome, marked));
+    }
+
+    /// Writes the outcome record of the entry that ends.
+    fn finish_outcomes(&mut self) {
+        match self.sharing[..] {
+            [] => {}
+            [(txn, at)] => write_outcome(&mut self.batch, self.keys, &txn, Outcome::Committed(at), at),
+            _ => {
+                RareBranch::OutcomeShared.reached();
+                write_shared_outcome(&mut self.batch, self.keys, self.anchor, &self.sharing);
+            }
+        }
+        self.sharing.clear();
+        self.anchor = self.meta.last_commit;
     }
 }

@@ -14,7 +14,7 @@
 //! rule applies to one generation, so it does not touch an incoming snapshot.
 
 use crate::codec::{
-    StateKeys, StateMeta, Version, decode_outcome, meta_key, outcome_txn_id, split_version, verify_checksum,
+    StateKeys, StateMeta, Version, decode_outcome, is_outcome, meta_key, split_version, verify_checksum,
 };
 use crate::kv::{StateStore, StoreError, View, WriteBatch, stem};
 use crate::request::Timestamp;
@@ -78,7 +78,7 @@ impl GarbageFilter {
     /// Classifies the next pair.
     pub fn classify(&mut self, key: &[u8], value: &[u8]) -> GarbageStatus {
         let Ok(suffix) = self.rule.keys.suffix(key) else { return GarbageStatus::Live };
-        if outcome_txn_id(suffix).is_some() {
+        if is_outcome(suffix) {
             return match verify_checksum(key, value).and_then(|payload| decode_outcome(key, payload)) {
                 Ok((_, marked)) if marked < self.rule.safe_point => GarbageStatus::Dead,
                 _ => GarbageStatus::Live,

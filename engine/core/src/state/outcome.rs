@@ -1,7 +1,8 @@
 //! Transaction outcome records, which make commits idempotent.
 
 use super::garbage::GarbageRule;
-use crate::codec::{StateKeys, add_checksum, decode_outcome, encode_outcome, verify_checksum};
+use super::shared_outcomes::SharedOutcomes;
+use crate::codec::{StateKeys, StateMeta, add_checksum, decode_outcome, encode_outcome, verify_checksum};
 use crate::kv::{StoreError, View, WriteBatch};
 use crate::request::{Timestamp, TxnId};
 
@@ -16,9 +17,10 @@ pub(crate) enum Outcome {
 
 /// Reads a transaction's outcome, ignoring a record that is already garbage.
 pub(crate) fn read_outcome(view: &dyn View, keys: StateKeys, txn: &TxnId) -> Result<Option<Outcome>, StoreError> {
-    let Some((outcome, marked)) = read_outcome_record(view, keys, txn)? else { return Ok(None) };
-    let rule = GarbageRule::read(keys.group, |key| view.get(key))?;
-    Ok(rule.is_none_or(|rule| rule.safe_point <= marked).then_some(outcome))
+    let Some(meta) = StateMeta::read(view, keys.group)? else { return Ok(None) };
+    let record = read_outcome_record(view, keys, &mut SharedOutcomes::new(&meta), txn)?;
+    let kept_from = GarbageRule::of(keys.group, &meta).safe_point;
+    Ok(record.filter(|(_, marked)| kept_from <= *marked).map(|(outcome, _)| outcome))
 }
 
 /// Reads a transaction's outcome record even if it is garbage. Also returns the timestamp that the safe point must pass
@@ -26,12 +28,16 @@ pub(crate) fn read_outcome(view: &dyn View, keys: StateKeys, txn: &TxnId) -> Res
 pub(super) fn read_outcome_record(
     view: &dyn View,
     keys: StateKeys,
+    shared: &mut SharedOutcomes,
     txn: &TxnId,
 ) -> Result<Option<(Outcome, Timestamp)>, StoreError> {
+    let in_shared = shared.find(view, keys, txn)?.map(|timestamp| (Outcome::Committed(timestamp), timestamp));
     let key = keys.outcome(txn);
-    let Some(value) = view.get(&key)? else { return Ok(None) };
+    let Some(value) = view.get(&key)? else { return Ok(in_shared) };
     let (committed, marked) = decode_outcome(&key, verify_checksum(&key, &value)?)?;
-    Ok(Some((committed.map_or(Outcome::Aborted, Outcome::Committed), marked)))
+    let own = (committed.map_or(Outcome::Aborted, Outcome::Committed), marked);
+    // If there are two records, the earlier was garbage when the later was written, and some replicas have dropped it.
+    Ok(in_shared.into_iter().chain([own]).max_by_key(|(_, marked)| *marked))
 }
 
 /// Records an outcome, to be collected once the safe point has passed `marked`.

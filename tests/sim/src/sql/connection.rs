@@ -360,7 +360,8 @@ impl Connection {
     }
 
     fn begin(&mut self, snapshot: Transaction, number: u64) {
-        let (txn, read_timestamp) = (TxnId(u128::from(number).to_be_bytes()), snapshot.read_timestamp());
+        let read_timestamp = snapshot.read_timestamp();
+        let txn = TxnId(((u128::from(read_timestamp.0) << 64) | u128::from(number)).to_be_bytes());
         self.txn_info = Some(TxnInfo { txn, read_timestamp, fate: TxnOutcome::Aborted });
         self.store = Some(EngineStore::new(snapshot));
         self.owner = number;

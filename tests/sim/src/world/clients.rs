@@ -231,7 +231,7 @@ impl World {
         let incarnation = self.hosts.get(&node).map_or(0, |host| host.incarnation);
         let it = &mut self.clients[client];
         let only_reads = transaction.is_read_only();
-        let txn = if only_reads { TxnId([0xff; 16]) } else { it.next_txn_id() };
+        let txn = if only_reads { TxnId([0xff; 16]) } else { it.next_txn_id(read_timestamp) };
         let event = Event {
             client: it.id,
             what: work.name(),

@@ -48,7 +48,7 @@ impl World {
         let event = Event {
             client: it.id,
             what: "locking",
-            txn: it.next_txn_id(),
+            txn: it.next_txn_id(read_timestamp),
             read_timestamp,
             invoked,
             returned: None,
