@@ -67,9 +67,10 @@ impl WriteIndex {
         }
     }
 
-    /// Frees the index until the next [`find`](Self::find).
-    pub fn stop(&mut self) {
-        *self = WriteIndex { newest: self.newest, ..WriteIndex::new(self.bytes_max) };
+    /// Empties the index until the next [`find`](Self::find). Returns its content, which takes a while to drop.
+    pub fn stop(&mut self) -> WriteIndex {
+        let empty = WriteIndex { newest: self.newest, ..WriteIndex::new(self.bytes_max) };
+        std::mem::replace(self, empty)
     }
 
     /// Returns the next writes up to the history's last commit, or `None` if only a scan can find them. The answer

@@ -34,7 +34,8 @@ impl Engine {
 
     /// Frees the index that [`Engine::find_indexed_writes`] started.
     pub fn stop_indexing_writes(&self) {
-        self.shared.capture.feed_index.lock().stop();
+        let content = self.shared.capture.feed_index.lock().stop();
+        drop(content);
     }
 
     /// Asks the leader to keep the history from `at` on. This has no effect if the safe point has passed `at`, or
