@@ -35,7 +35,8 @@ pub const VERSION_3: ClusterVersion = ClusterVersion(3);
 /// Cluster version 4, which added staged transactions, range drops, schema jobs and CA rotation.
 pub const VERSION_4: ClusterVersion = ClusterVersion(4);
 
-/// Cluster version 5, from which every node marks the pools that it changes for their coordinators.
+/// Cluster version 5, from which every node marks the pools that it changes for their coordinators, and the
+/// commits of a log entry share one outcome record.
 pub const VERSION_5: ClusterVersion = ClusterVersion(5);
 
 /// The cluster versions that a build can run.

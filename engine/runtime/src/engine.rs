@@ -2,10 +2,12 @@
 
 mod changes;
 mod disk;
+mod history;
 mod locks;
 mod range_drop;
 mod staging;
 
+pub use history::HistoryHold;
 pub use locks::LockOwner;
 
 use crate::change_capture::ChangeCapture;

@@ -18,6 +18,7 @@
 mod engine;
 mod executor;
 mod external;
+mod history;
 mod schema_jobs;
 mod sequences;
 mod sqlstate;

@@ -47,6 +47,7 @@ use crate::config::{Config, WebUrl};
 use crate::console::{Console, DataSources, StatisticsService, UserAccess};
 use crate::database::{Database, ExternalStore, SystemEnvironment};
 use crate::error::{ConfigError, StartError};
+use crate::feed::FeedService;
 use crate::identity::{DataFolder, Fingerprint, Identity, IdentityRecord, NodeTls, RootPassword, StoreState};
 use crate::listen::stun::serve_stun;
 use crate::listen::web::WebListener;
@@ -267,11 +268,18 @@ impl Node {
             data_folder: folder.path().to_owned(),
         });
         let store_routes = match &backup_node {
-            Some(local) => Routes::new(local.engine.grpc_service()).add_service(BackupService::server(
-                local.clone(),
-                context.stopping.clone(),
-                pg.audit_log().clone(),
-            )),
+            Some(local) => {
+                let (engine, audit_log, stopping) = (&local.engine, pg.audit_log(), &context.stopping);
+                let backups = BackupService::server(local.clone(), stopping.clone(), audit_log.clone());
+                let feeds = FeedService::server(
+                    probe.clone(),
+                    engine.clone(),
+                    database.clone(),
+                    audit_log.clone(),
+                    stopping.clone(),
+                );
+                Routes::new(engine.grpc_service()).add_service(backups).add_service(feeds)
+            }
             None => Routes::new(ExternalBackups::server()),
         };
         let admin =

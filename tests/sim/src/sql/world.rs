@@ -2,6 +2,7 @@
 
 use super::connection::{Connection, ServerResponse, TxnInfo, Wakeup};
 use super::effects::{ObservedEffects, StatementTimes};
+use super::feed_consumer::FeedConsumer;
 use super::isolation::{EndedTransaction, IsolationChecker, LockRelease};
 use super::schema_clients::SchemaClients;
 use super::workload::{Program, Step, Table, TextRow, to_protocol_messages};
@@ -122,6 +123,8 @@ pub(crate) struct Sessions {
     pub(super) isolation: IsolationChecker,
     /// The clients that change a schema, in SQL runs only.
     pub(super) schema: Option<SchemaClients>,
+    /// The change feed's consumer, in SQL runs only.
+    pub(super) feed: Option<FeedConsumer>,
     /// Whether the tables have been created.
     opened: bool,
     lists: u64,
@@ -149,6 +152,7 @@ impl Sessions {
             next_number: clients,
             isolation: IsolationChecker::default(),
             schema: None,
+            feed: None,
             opened: false,
             lists,
             accounts,
@@ -219,6 +223,7 @@ impl World<'_> {
     pub(crate) fn process_cluster_events(&mut self) -> Result<(), Failure> {
         self.close_lost_connections()?;
         self.sessions.schema.iter_mut().try_for_each(|schema| schema.take_answers(self.cluster))?;
+        self.sessions.feed.iter_mut().try_for_each(|feed| feed.poll(self.cluster))?;
         self.take_answers()
     }
 
@@ -401,7 +406,7 @@ impl World<'_> {
         let (now, it) = (self.cluster.now, &mut self.sessions.clients[client]);
         let (ClientState::Transaction(work), Some(connection)) = (&mut it.state, &it.connection) else { return Ok(()) };
         // The session sends the last statement's completion only after the commit, so add that response here.
-        let done = connection.txn_info.map(|txn_info| ServerResponse::Done(txn_info.read_timestamp));
+        let done = connection.txn_info.map(|_| ServerResponse::Done(connection.statement_timestamp()));
         let (mut effects, responses) = (work.effects.clone(), connection.responses().iter().chain(&done));
         let sent = freshness_bound(work.sent, Some(connection));
         record_responses(&mut effects, &work.program.batches[work.at], responses, (sent, now))
