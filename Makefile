@@ -43,7 +43,10 @@ demo: pages ## Show the whole product at work, in under a minute once built; KEE
 	@scripts/lab iproute2 nftables chromium || echo "Going on without them."
 	target/release/rockpool-demo $(if $(KEEP),--keep)
 
-test: lint unit web-test simulate squall ## Everything that CI checks
+# The pages mostly build on one core, and the simulator needs none of them.
+test: setup ## Everything that CI checks
+	scripts/web & pages=$$!; $(MAKE) --no-print-directory simulate; wait $$pages
+	$(MAKE) --no-print-directory lint unit web-test squall
 
 lint: web
 	npm run --silent check
@@ -54,12 +57,13 @@ lint: web
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --release --locked --workspace --no-deps --lib
 	@scripts/audit
 
-# cargo-nextest runs the tests in parallel, if it is installed.
+# cargo-nextest runs the tests in parallel, if it is installed: more than one a core, since many wait for other processes.
 unit: export RUSTC_WRAPPER ?= $(CURDIR)/scripts/rustc-for-tests
-unit: build
+unit: pages
+	$(CARGO) build --release --locked --workspace --bins --tests
 	@scripts/lab iproute2 ethtool || echo "Going on without them."
 	@if $(CARGO) nextest --version >/dev/null 2>&1; then \
-	  $(CARGO) nextest run --release --locked --workspace --tests; \
+	  $(CARGO) nextest run --release --locked --workspace --tests --test-threads $$(($$(nproc) + 1)); \
 	else \
 	  $(CARGO) test --release --locked --workspace --tests; \
 	fi
@@ -77,7 +81,8 @@ crate: setup ## Test one crate after a change to it: make crate CRATE=rockpool-s
 	@test -n "$(CRATE)" || { echo "Which? make crate CRATE=rockpool-sql (ARCHITECTURE.md lists them)" >&2; exit 2; }
 	$(CARGO) test --locked -p $(CRATE) --tests
 
-simulate: build ## The simulator's smoke seeds, every seventh twice; SEEDS=200
+simulate: setup ## The simulator's smoke seeds, every seventh twice; SEEDS=200
+	$(CARGO) build --release --locked --workspace --bin rockpool-sim
 	target/release/rockpool-sim --seeds $(SEEDS) --twice 7
 	target/release/rockpool-sim --kind overlay --seeds $(SEEDS) --twice 7
 	target/release/rockpool-sim --kind downloads --seeds $(SEEDS) --twice 7
