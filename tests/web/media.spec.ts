@@ -107,13 +107,13 @@ test("an album goes out with a caption and without its location", async ({ world
   await test.step("a phone's photo from the terminal has a preview, and its caption expires", async () => {
     const large = await draw(anns, "image/jpeg", 4000, 3000, 24);
     expect(large.length).toBeGreaterThan(4 << 20);
-    await ann.run("pool", "keep", "reef", "1h", "--yes");
     await ann.run("send", put(ann, "large.jpg", large), "--caption", "First try");
     await ann.run("send", join(ann.folder, "large.jpg"), "--caption", "From the ferry");
     await expect(bobs.getByRole("img", { name: "large.jpg" })).toHaveJSProperty("naturalWidth", 4000);
     for (const page of [anns, bobs]) await expect(card(page, "large.jpg")).toContainText("From the ferry");
-    await ann.run("pool", "keep", "reef", "1s", "--yes");
-    await expect(card(bobs, "large.jpg")).toHaveCount(0);
+    // `pool keep` applies only to the device that runs it.
+    for (const device of [ann, bob]) await device.run("pool", "keep", "reef", "1s", "--yes");
+    for (const page of [anns, bobs]) await expect(card(page, "large.jpg")).toHaveCount(0);
   });
 });
 
