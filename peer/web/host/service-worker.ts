@@ -1,6 +1,7 @@
 // The service worker: starts the app from a cache, receives shares, and shows push notifications.
 //
-// It serves the files of exactly one build, and takes over from an older worker only when a page asks (updates.ts).
+// It serves the files of one build: its own, until a page asks a newer worker to take over (updates.ts). That worker
+// deletes the other builds at once, and this one serves the remaining build until the browser replaces it.
 
 import type { FromServiceWorker, ToServiceWorker } from "./messages";
 import { SHARE_PATH, storeShare } from "./share-inbox";
@@ -12,6 +13,8 @@ declare const BUILD: { id: string; files: Record<string, string> };
 
 const { id, files } = BUILD;
 const CACHE_PREFIX = "rockpool-build-";
+/** Matches the files of any build, whose names end in a hash. */
+const HASHED_FILE = /^\/[^/]+-[^/]+\.\w+$/;
 const cacheName = CACHE_PREFIX + id;
 const pathOf = (prefix: string) => Object.keys(files).find((path) => path.startsWith(prefix));
 
@@ -28,15 +31,37 @@ async function install() {
   await Promise.all(responses.map(([path, response]) => cache.put(path, response)));
 }
 
+/** Returns the caches of the other builds, oldest first. */
+const otherBuilds = async () =>
+  (await caches.keys()).filter((name) => name.startsWith(CACHE_PREFIX) && name !== cacheName);
+
+const deleteOtherBuilds = async () => Promise.all((await otherBuilds()).map((name) => caches.delete(name)));
+
 async function activate() {
-  const others = (await caches.keys()).filter((name) => name.startsWith(CACHE_PREFIX) && name !== cacheName);
-  await Promise.all(others.map((name) => caches.delete(name)));
+  await deleteOtherBuilds();
   await self.clients.claim();
 }
 
+/** Makes this build the one that pages load, and answers whether it is. */
+async function takeOver(answer: MessagePort) {
+  try {
+    if (!(await caches.match("/", { cacheName, ignoreVary: true }))) await install();
+    await deleteOtherBuilds();
+  } catch {
+    return answer.postMessage(false);
+  }
+  // Not awaited: Chromium postpones it by up to five minutes if the old worker gets a request while it stops.
+  void self.skipWaiting();
+  answer.postMessage(true);
+}
+
+async function findCached(path: string) {
+  const current = (await caches.has(cacheName)) ? cacheName : (await otherBuilds()).at(0);
+  return current ? caches.match(path, { cacheName: current, ignoreVary: true }) : undefined;
+}
+
 async function serve(path: string, request: Request) {
-  const cached = await caches.match(path, { cacheName, ignoreVary: true }).catch(() => undefined);
-  return cached ?? fetch(request);
+  return (await findCached(path).catch(() => undefined)) ?? fetch(request);
 }
 
 async function receiveShare(request: Request) {
@@ -72,7 +97,8 @@ self.addEventListener("fetch", (event) => {
   if (origin !== self.origin) return;
   if (request.method === "POST" && pathname === SHARE_PATH) return event.respondWith(receiveShare(request));
   const path = pathname === "/index.html" ? "/" : pathname;
-  if (request.method === "GET" && Object.hasOwn(files, path)) event.respondWith(serve(path, request));
+  const isOfBuild = Object.hasOwn(files, path) || HASHED_FILE.test(path);
+  if (request.method === "GET" && isOfBuild) event.respondWith(serve(path, request));
 });
 
 self.addEventListener("notificationclick", (event) => {
@@ -82,6 +108,6 @@ self.addEventListener("notificationclick", (event) => {
 
 self.addEventListener("message", (event) => {
   const message: ToServiceWorker = event.data;
-  if (message.type === "activate") event.waitUntil(self.skipWaiting());
+  if (message.type === "activate") event.waitUntil(takeOver(event.ports[0]));
   if (message.type === "has-file") event.ports[0].postMessage(Object.hasOwn(files, message.path));
 });

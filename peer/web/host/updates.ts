@@ -8,9 +8,7 @@ import type { FromServiceWorker, ToServiceWorker } from "./messages";
 
 const CHECK_INTERVAL_MS = 3_600_000;
 const CHECK_PAUSE_MS = 60_000;
-const ANSWER_TIMEOUT_MS = 5_000;
-/** A new worker takes over once the old one is idle. After a fetch, Chromium may take 30 s to see that. */
-const ACTIVATION_TIMEOUT_MS = 40_000;
+const ANSWER_TIMEOUT_MS = 10_000;
 
 /** Missing in some private windows. The app then needs the network to start. */
 const container = navigator.serviceWorker as ServiceWorkerContainer | undefined;
@@ -23,21 +21,27 @@ container?.addEventListener("message", ({ data }: MessageEvent<FromServiceWorker
   if (data.type === "notification-clicked") go("talk");
 });
 
-function hasOwnBuild(worker: ServiceWorker) {
+function ask(worker: ServiceWorker, message: ToServiceWorker) {
   return new Promise<boolean>((resolve) => {
     const { port1, port2 } = new MessageChannel();
     port1.onmessage = ({ data }) => resolve(data === true);
-    setTimeout(resolve, ANSWER_TIMEOUT_MS, false);
-    worker.postMessage({ type: "has-file", path: OWN_FILE } satisfies ToServiceWorker, [port2]);
+    worker.postMessage(message, [port2]);
   });
 }
 
-function activate(worker: ServiceWorker) {
-  return new Promise<void>((resolve) => {
-    container?.addEventListener("controllerchange", () => resolve(), { once: true });
-    setTimeout(resolve, ACTIVATION_TIMEOUT_MS);
-    worker.postMessage({ type: "activate" } satisfies ToServiceWorker);
-  });
+const hasOwnBuild = (worker: ServiceWorker) => ask(worker, { type: "has-file", path: OWN_FILE });
+
+/** Returns whether a reload now loads this worker's build. */
+const activate = (worker: ServiceWorker) => ask(worker, { type: "activate" });
+
+/** Switches to the waiting build, if there is one. Returns whether a reload would load another build than this page's. */
+async function isOutdated() {
+  const registration = await container?.getRegistration().catch(() => undefined);
+  const waiting = registration?.waiting;
+  if (waiting && (await activate(waiting))) return !(await hasOwnBuild(waiting));
+  const active = registration?.active;
+  const hasChanged = hasWorkerChanged || active?.state === "activating";
+  return !!active && hasChanged && !(await hasOwnBuild(active));
 }
 
 /**
@@ -45,14 +49,9 @@ function activate(worker: ServiceWorker) {
  * old build never opens what a newer one has written.
  */
 export async function switchToNewestBuild(): Promise<void> {
-  const registration = await container?.getRegistration().catch(() => undefined);
-  if (registration?.waiting) await activate(registration.waiting);
-  // An activation that comes too late deletes this build's files under the running device.
-  if (registration?.waiting) container?.addEventListener("controllerchange", () => location.reload(), { once: true });
-  if (hasWorkerChanged && container?.controller && !(await hasOwnBuild(container.controller))) {
-    location.reload();
-    await new Promise(() => {});
-  }
+  const switched = isOutdated().then((outdated) => outdated && new Promise(() => location.reload()));
+  // A worker that answers later still reloads the page, since it has deleted this build's files.
+  await Promise.race([switched, new Promise((resolve) => setTimeout(resolve, ANSWER_TIMEOUT_MS))]);
 }
 
 let isWatching = false;
@@ -65,7 +64,7 @@ export async function watchForUpdates(holdsLock: () => boolean): Promise<void> {
 
   async function offerUpdate({ waiting, active }: ServiceWorkerRegistration) {
     if (!waiting || !active || !holdsLock()) return;
-    // After a forced reload, the page is newer than the active worker.
+    // After a switch or a forced reload, the page is newer than the active worker.
     if (await hasOwnBuild(waiting)) return activate(waiting);
     // The reloaded page activates the worker, once it has the lock.
     setUpdate({ apply: () => location.reload() });
