@@ -110,10 +110,20 @@ test("an old cached build works with a new node, and updates only to a whole bui
   await expect(page.getByText("A new version is ready.")).toBeVisible();
   expect(await build()).toBe("first");
   await inspect(page, "update");
+
+  // The switch needs neither the node nor the end of the old worker, which an unanswered request keeps busy.
+  const isBusy = new Promise((resolve) => void phone.route("**/never-answered.js", resolve));
+  const other = await openPage(world, phone, new URL("/cluster.json", page.url()).href);
+  await other.evaluate(() => void fetch("/never-answered.js").catch(() => {}));
+  await isBusy;
+  await node.kill();
+  await page.bringToFront();
   await press(page, "Reload");
-  await expect.poll(build, { timeout: 400_000 }).toBe("second");
+  await expect.poll(build).toBe("second");
   await expect(message(page, "in the first build")).toBeVisible();
-  await expect.poll(() => page.evaluate(() => caches.keys())).toEqual(["rockpool-build-second"]);
+  expect(await page.evaluate(async () => !!(await navigator.serviceWorker.ready).waiting)).toBe(true);
+  expect(await page.evaluate(() => caches.keys())).toEqual(["rockpool-build-second"]);
+  await expect(page.getByText("A new version is ready.")).toBeHidden();
 });
 
 test("the first form works while the WebAssembly loads", async ({ world }) => {
@@ -126,6 +136,8 @@ test("the first form works while the WebAssembly loads", async ({ world }) => {
   await page.getByLabel("Login name").fill("ann");
   await page.getByLabel("Password").fill(PASSWORD);
   await inspect(page, "loading");
+  // A bar in the flow would move the buttons when it goes, and a tap at that moment would miss.
+  await expect(page.getByRole("progressbar")).toHaveCSS("position", "fixed");
   await press(page, "Create account");
   release();
   await expect(heading(page, "Keep your recovery key")).toBeVisible();

@@ -9,10 +9,7 @@ import { invite } from "./route";
 
 export const LoadProgress = (): JSX.Element => (
   <Show when={loadProgress() !== undefined}>
-    <p class="muted small">
-      {t("Loading the app: {percent}%", { percent: Math.floor((loadProgress() ?? 0) * 100) })}
-      <progress aria-label={t("Loading the app")} value={loadProgress() ?? 0} />
-    </p>
+    <progress class="shell-loading" aria-label={t("Loading the app")} value={loadProgress() ?? 0} />
   </Show>
 );
 
