@@ -61,9 +61,9 @@ test("a tab and a daemon talk, whisper, and pass on files of every awkward size 
   expect(bob.daemon!.said.split("fleeting.bin")[1]).not.toContain('"warning"');
 });
 
-// 256 MiB would not fit beside what a tab needs anyway; `make web-test MIB=1024` is the long form.
+// An idle tab has about 100 MiB, so one that held the file would pass the limit. `make web-test MIB=1024` is the long form.
 test("a large file goes both ways in little memory, and goes on after the tab is killed", async ({ world }) => {
-  const mib = Number(process.env.ROCKPOOL_TAB_MIB || 256);
+  const mib = Number(process.env.ROCKPOOL_TAB_MIB || 128);
   test.setTimeout((test.info().timeout * mib) / Math.min(mib, 256));
   await serve(world);
   const [ann] = await world.pool("ann");
@@ -107,7 +107,7 @@ test("a large file goes both ways in little memory, and goes on after the tab is
   console.log(
     `${mib} MiB: ${kept.toFixed(0)} outlived the kill; the tab had ${before} and ${after} MiB receiving, ${sending} sending`,
   );
-  expect(Math.max(before, after, sending)).toBeLessThan(256);
+  expect(Math.max(before, after, sending)).toBeLessThan(208);
 });
 
 test("one account in a tab and a daemon has one history, also after a sleep", async ({ world }) => {
