@@ -19,6 +19,9 @@ const test = base.extend<object, { pushService: PushService }>({
     },
     { scope: "worker" },
   ],
+});
+
+test.use({
   launchOptions: [
     async ({ launchOptions, pushService }, use) => {
       const firefoxUserPrefs = {
@@ -26,8 +29,6 @@ const test = base.extend<object, { pushService: PushService }>({
         "dom.push.serverURL": `ws://${pushService.host}/`,
         "dom.push.connection.enabled": true,
         "dom.push.testing.allowInsecureServerURL": true,
-        "dom.push.testing.ignorePermission": true,
-        "permissions.default.desktop-notification": 1,
         "alerts.useSystemBackend": false,
       };
       await use({ ...launchOptions, firefoxUserPrefs });
@@ -42,6 +43,7 @@ test("a push wakes a closed app, which then reads the mailbox @firefox-only", as
   await ann.run("pool", "settings", "reef", "--mailbox", "on");
   await bob.run("close");
   const page = await world.visit(url);
+  await page.context().grantPermissions(["notifications"], { origin: new URL(url).origin });
   await bob.run("device", "confirm", "--yes", await askToLink(page));
   await isIn(page);
   const present = async () => (await ann.run("status")).present;
