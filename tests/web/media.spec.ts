@@ -133,6 +133,7 @@ test("voice notes and videos play in the conversation", async ({ world }) => {
   await expect(anns.getByRole("timer")).toHaveText(/Recording 0:(0[1-9]|[1-5])/);
   await press(anns.getByRole("dialog"), "Send");
   await expect(play).toBeVisible();
+  await expect(card(bobs, /^Voice note/).locator("strong")).toHaveText(["Voice note", "Voice note"]);
   await inspect(bobs, "voice-notes");
 
   const film = await anns.evaluate(async () => {

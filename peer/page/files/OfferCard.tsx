@@ -7,7 +7,7 @@ import { Icon } from "../ui/Icon";
 import { Contents } from "./Contents";
 import { Download } from "./Download";
 import { Lifetime } from "./Lifetime";
-import { playableType } from "./media";
+import { isVoiceNote, playableType } from "./media";
 import { ICONS, Name, keepFocus, plain } from "./parts";
 import { Player } from "./Player";
 import { Preview } from "./Preview";
@@ -35,6 +35,7 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
     previews.enabled() &&
     !isGone() &&
     (hasPictures() || (offer().files === 1 && !!playableType(offer().name)));
+  const showsAll = () => isMedia() && offer().files === (offer().thumbnails || 1);
   const isAway = () => !offer().this_device && offer().seeders === 0 && !transfers.isOffererHere(offer());
   const canGet = () => !offer().this_device && !download() && !isGone();
   const canGetMore = () => !isGone() && download()?.state === "finished" && download()!.total_bytes < offer().bytes;
@@ -91,11 +92,14 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
         </span>
         <div class="grow">
           <strong>
-            <Name of={offer().name} />
+            <Name of={isMedia() && isVoiceNote(offer().name) ? t("Voice note") : offer().name} />
           </strong>
           <p class="small muted">
             {bytes(offer().bytes)}
-            <Show when={offer().files !== 1}> · {tn(offer().files, "{count} file", "{count} files")}</Show>
+            <Show when={offer().files !== 1 && !showsAll()}>
+              {" "}
+              · {tn(offer().files, "{count} file", "{count} files")}
+            </Show>
             <Show when={props.listed}>
               {" "}
               · <bdi>{offer().author}</bdi> · {moment(offer().at_ms)}
@@ -154,16 +158,17 @@ export function OfferCard(props: { offer: OfferView; listed?: boolean; withDownl
               <Match when={canGet()}>
                 <button
                   classList={{ primary: !isMedia() }}
+                  title={t("Download")}
                   aria-label={t("Download {name}", { name: name() })}
                   onClick={(event) => (keepFocus(event), begin())}
                 >
-                  <Icon path={ICONS.down} /> {t("Download")}
+                  <Icon path={ICONS.down} /> {!isMedia() && t("Download")}
                 </button>
               </Match>
             </Switch>
             <button
               class="quiet"
-              hidden={isMedia() && offer().files === (offer().thumbnails || 1)}
+              hidden={showsAll()}
               aria-label={t("Contents of {name}", { name: name() })}
               onClick={(event) => (keepFocus(event), look().then(setContents))}
             >

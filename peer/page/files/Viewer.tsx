@@ -6,10 +6,11 @@ import type { HeldFile } from "../device";
 import { RIGHTWARD, t } from "../i18n";
 import { Words } from "../talk/Words";
 import { Dialog } from "../ui/Dialog";
+import { Icon } from "../ui/Icon";
 import { sentence } from "../ui/sentence";
 import { isPictureName } from "./media";
 import { createOpener } from "./opening";
-import { plain } from "./parts";
+import { ICONS, plain } from "./parts";
 import { PIXELS_MAX, fitsPixels } from "./thumbnails";
 
 const SWIPE_PX = 60;
@@ -70,11 +71,15 @@ export function Viewer(props: { offer: OfferView; small: Picture[]; first: strin
         </Show>
         <div class="row">
           <Show when={names().length > 1}>
-            <button onClick={() => step(-1)}>{t("Previous")}</button>
+            <button aria-label={t("Previous")} onClick={() => step(-1)}>
+              <Icon path={ICONS.previous} />
+            </button>
             <span aria-live="polite">
               {t("{part} of {total}", { part: names().indexOf(name()) + 1, total: names().length })}
             </span>
-            <button onClick={() => step(1)}>{t("Next")}</button>
+            <button aria-label={t("Next")} onClick={() => step(1)}>
+              <Icon path={ICONS.next} />
+            </button>
           </Show>
           <span class="grow small muted" role="status">
             {status()}

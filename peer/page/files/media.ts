@@ -28,6 +28,10 @@ export const isPictureName = (name: string): boolean => /\.(png|jpe?g|jfif|gif|w
 export const playableType = (name: string): string | undefined =>
   PLAYABLE.get(/\.(\w+)$/.exec(name)?.[1].toLowerCase() ?? "");
 
+/** Matches the names that VoiceNote.tsx gives, whatever the sender's language. */
+export const isVoiceNote = (name: string): boolean =>
+  / \d{4}-\d\d-\d\d \d\d\.\d\d\.\d\d\.\w+$/.test(name) && !!playableType(name)?.startsWith("audio/");
+
 /** Returns whether cameras make such files, which may then say where they were taken. */
 const isFromCamera = ({ name, type }: Pick<File, "name" | "type">): boolean =>
   isPictureName(name) ||

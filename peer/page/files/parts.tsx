@@ -1,5 +1,7 @@
 // What the cards of offers and downloads share.
 
+import { directional } from "../ui/Icon";
+
 export const ICONS = {
   file: "M14 3H6v18h12V7zM14 3v4h4",
   folder: "M3 6v13h18V8h-9l-2-3H3z",
@@ -7,6 +9,8 @@ export const ICONS = {
   play: "M7 4l13 8-13 8z",
   down: "M12 4v11M7 11l5 5 5-5M5 20h14",
   up: "M12 16V5M7 9l5-5 5 5M5 20h14",
+  previous: directional("M15 5l-7 7 7 7"),
+  next: directional("M9 5l7 7-7 7"),
 };
 
 /** Without the characters that turn `gpj.exe` around. */

@@ -14,7 +14,7 @@ const Permission = () => (
   <Switch>
     <Match when={settings.permission() === "default"}>
       <p class="note row">
-        <span class="grow">{t("The browser has not allowed notifications yet.")}</span>
+        <span class="ui-wide">{t("The browser has not allowed notifications yet.")}</span>
         <button class="primary" onClick={settings.enableNotifications}>
           {t("Allow notifications")}
         </button>
