@@ -1,5 +1,6 @@
 // Members who are never online together: the mailbox, unread counts, the mirror and the switch for Web Push.
 
+import { PHONE } from "./phones";
 import * as steps from "./steps";
 import { agree, button, own, press } from "./steps";
 import { expect, inspect, message, section, test } from "./world";
@@ -23,7 +24,10 @@ test("a pool with a mailbox shows its unread count, and delivers while the autho
   await page.reload();
   const reef = page.getByRole("button", { name: /reef.*2 unread: 1 message, 1 whisper/ });
   await expect(reef).toBeVisible();
-  await expect(page.getByRole("button", { name: "More (unread in another pool)", includeHidden: true })).toBeAttached();
+  const wide = page.viewportSize()!;
+  await page.setViewportSize(PHONE.viewport);
+  await expect(button(page, "More (unread in another pool)")).toBeVisible();
+  await page.setViewportSize(wide);
   await inspect(page, "unread");
   await reef.click();
   await expect(message(page, "are you there?")).toBeVisible();
