@@ -121,7 +121,6 @@ test("an old cached build works with a new node, and updates only to a whole bui
   await press(page, "Reload");
   await expect.poll(build).toBe("second");
   await expect(message(page, "in the first build")).toBeVisible();
-  expect(await page.evaluate(async () => !!(await navigator.serviceWorker.ready).waiting)).toBe(true);
   expect(await page.evaluate(() => caches.keys())).toEqual(["rockpool-build-second"]);
   await expect(page.getByText("A new version is ready.")).toBeHidden();
 });

@@ -1,7 +1,8 @@
 // The service worker: starts the app from a cache, receives shares, and shows push notifications.
 //
-// It serves the files of one build: its own, until a page asks a newer worker to take over (updates.ts). That worker
-// deletes the other builds at once, and this one serves the remaining build until the browser replaces it.
+// It serves the oldest cached build. That is its own, until a page asks a newer worker to delete the other builds
+// (updates.ts). The browser replaces the worker itself once all tabs are closed. `skipWaiting` is not used: Chromium
+// postpones it by up to five minutes if the old worker is busy, and a page that loads meanwhile can hang.
 
 import type { FromServiceWorker, ToServiceWorker } from "./messages";
 import { SHARE_PATH, storeShare } from "./share-inbox";
@@ -31,11 +32,13 @@ async function install() {
   await Promise.all(responses.map(([path, response]) => cache.put(path, response)));
 }
 
-/** Returns the caches of the other builds, oldest first. */
-const otherBuilds = async () =>
-  (await caches.keys()).filter((name) => name.startsWith(CACHE_PREFIX) && name !== cacheName);
+/** Returns the names of the builds' caches, oldest first. */
+const cachedBuilds = async () => (await caches.keys()).filter((name) => name.startsWith(CACHE_PREFIX));
 
-const deleteOtherBuilds = async () => Promise.all((await otherBuilds()).map((name) => caches.delete(name)));
+async function deleteOtherBuilds() {
+  const others = (await cachedBuilds()).filter((name) => name !== cacheName);
+  await Promise.all(others.map((name) => caches.delete(name)));
+}
 
 async function activate() {
   await deleteOtherBuilds();
@@ -50,13 +53,11 @@ async function takeOver(answer: MessagePort) {
   } catch {
     return answer.postMessage(false);
   }
-  // Not awaited: Chromium postpones it by up to five minutes if the old worker gets a request while it stops.
-  void self.skipWaiting();
   answer.postMessage(true);
 }
 
 async function findCached(path: string) {
-  const current = (await caches.has(cacheName)) ? cacheName : (await otherBuilds()).at(0);
+  const current = (await cachedBuilds()).at(0);
   return current ? caches.match(path, { cacheName: current, ignoreVary: true }) : undefined;
 }
 
