@@ -172,3 +172,18 @@ test("a damaged picture is cleaned or refused, and never passed with its locatio
     }
   }
 });
+
+test("the conversation keeps following new messages after an album makes it scroll", async ({ world }) => {
+  const [ann, bob] = await world.pool("ann", "bob");
+  const page = await world.pageOf(bob);
+  await ann.run("say", "Any pictures?");
+  await message(page, "Any pictures?").press("Enter");
+  await page.getByRole("menuitem", { name: "👍" }).click();
+  const jpeg = await draw(page, "image/jpeg", 600, 800);
+  await page.getByLabel("Share files").setInputFiles([put(bob, "bay.jpg", jpeg), put(bob, "shore.jpg", jpeg)]);
+  await page.getByLabel("Caption").fill("Last week");
+  await press(page.getByRole("dialog"), "Share");
+  await expect(card(page, "2 items").getByRole("img")).toHaveCount(2);
+  await ann.run("say", "Lovely");
+  await expect(message(page, "Lovely")).toBeInViewport();
+});

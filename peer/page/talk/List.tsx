@@ -83,6 +83,8 @@ export function List() {
     if (offset < lastOffset && !isAtEnd()) setFollowing(false);
     else if (offset > lastOffset && isAtEnd() && !sought()) setFollowing(true);
     if (!following()) settle();
+    // The browser scrolls up a list that shrinks for a moment, which must not count as the reader leaving the end.
+    else if (isAtEnd()) lastOffset = scroller.scrollTop;
   }
   createEffect(on([shown, following, talk.visible], () => queueMicrotask(settle)));
 
