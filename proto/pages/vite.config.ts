@@ -19,7 +19,15 @@ export default defineConfig(({ mode }) => {
     plugins: [solid(), mode === "tab" && installable(root), compress(outDir)],
     define: mode === "tab" ? { WASM_BYTES: statSync(".build/tab/rockpool_web_bg.wasm").size } : {},
     worker: { format: "es" },
-    // The content security policy allows nothing inline.
-    build: { outDir, emptyOutDir: true, target: "es2022", assetsDir: "", assetsInlineLimit: 0, modulePreload: false },
+    build: {
+      outDir,
+      emptyOutDir: true,
+      target: "es2022",
+      assetsDir: "",
+      // The content security policy allows nothing inline.
+      assetsInlineLimit: 0,
+      // Without it, the chunks that the entry imports cost another round trip.
+      modulePreload: { polyfill: false },
+    },
   };
 });
