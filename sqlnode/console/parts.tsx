@@ -42,7 +42,7 @@ export const Tile = (props: { name: string; value: string; hint?: string; bad?: 
   </div>
 );
 
-export type Column<Row> = { name: string; cell: (row: Row) => JSX.Element; class?: "number" | "wide" };
+export type Column<Row> = { name: string; cell: (row: Row) => JSX.Element; class?: "number" | "wide" | "fill" };
 
 /** `count` is how many rows there are where the node has sent only the first. */
 export function Table<Row>(props: {
