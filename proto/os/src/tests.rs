@@ -27,7 +27,7 @@ fn preallocated_file_is_written_in_any_order() {
     let mut read = [1; 10];
     part.read_exact_at(&mut read, 0).unwrap();
     assert_eq!(&read, b"\0ab\0\0cdef\0");
-    assert_eq!(part.read_exact_at(&mut read, 1).unwrap_err().kind(), ErrorKind::UnexpectedEof);
+    assert_eq!(part.read_exact_at(&mut [0; 10], 1).unwrap_err().kind(), ErrorKind::UnexpectedEof);
     assert_eq!(file::next_data_offset(&part, 1), 1);
     let is_punched = file::punch_hole(&part, 0, 10).unwrap();
     assert_eq!(dir.read("part").unwrap(), if is_punched { [0; 10] } else { read });
@@ -119,18 +119,22 @@ fn component_is_never_a_path_a_drive_or_a_stream() {
 
 #[cfg(windows)]
 #[test]
-fn home_that_everybody_can_read_is_exposed() {
+fn home_that_everybody_can_read_is_closed_if_empty_and_else_exposed() {
     use windows_permissions::constants::{SeObjectType, SecurityInformation};
     use windows_permissions::{LocalBox, SecurityDescriptor, utilities, wrappers};
     let root = tempfile::tempdir().unwrap();
     let home = root.path().join("home");
-    private::create_home(&home).and_then(|()| fs::write(home.join("device.key"), "key")).unwrap();
+    fs::create_dir(&home).unwrap();
     let list = format!("D:(A;OICI;FA;;;{})(A;OICI;FR;;;WD)", utilities::current_process_sid().unwrap());
     let open: LocalBox<SecurityDescriptor> = list.parse().unwrap();
     let (kind, changed) = (SeObjectType::SE_FILE_OBJECT, SecurityInformation::Dacl);
-    wrappers::SetNamedSecurityInfo(&home, kind, changed, None, None, open.dacl(), None).unwrap();
-    private::create_home(&home).unwrap();
-    assert!(matches!(private::exposure(&home).unwrap(), Some(crate::Exposure::Shared { .. })));
+    let open_and_prepare = || {
+        wrappers::SetNamedSecurityInfo(&home, kind, changed, None, None, open.dacl(), None).unwrap();
+        private::create_home(&home).and_then(|()| private::exposure(&home)).unwrap()
+    };
+    assert_eq!(open_and_prepare(), None);
+    fs::write(home.join("device.key"), "key").unwrap();
+    assert!(matches!(open_and_prepare(), Some(crate::Exposure::Shared { .. })));
 }
 
 #[tokio::test]
