@@ -197,7 +197,11 @@ pub(crate) async fn close_other_pool(
                 Ok(Reply::Status(status)) if status.pool_id == pool_id => return Ok(Some(status)),
                 Ok(Reply::Status(status)) => {
                     leaving(&status.pool);
-                    local.request_and_wait(Request::Close, drop).await?;
+                    match local.request_and_wait(Request::Close, drop).await {
+                        Err(error) if error.code != ErrorCode::Unavailable => return Err(error),
+                        // It has closed the pool, or had begun to end since it answered.
+                        _ => {}
+                    }
                 }
                 // The daemon is shutting down.
                 _ => {}

@@ -161,3 +161,14 @@ async fn local_socket_replaces_a_stale_file_and_delivers_the_last_reply() {
     };
     tokio::time::timeout(Duration::from_secs(120), exchange).await.unwrap();
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn listener_that_ends_before_it_accepts_has_refused() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().join("s");
+    let listener = Listener::bind(path.clone()).unwrap();
+    // The first poll queues the connection, and waits for the reactor.
+    let (connected, ()) = tokio::join!(Stream::connect(&path), async { drop(listener) });
+    assert_eq!(connected.unwrap_err().kind(), ErrorKind::ConnectionRefused);
+}

@@ -53,7 +53,13 @@ pub struct Stream(UnixStream);
 impl Stream {
     /// Connects to a [`Listener`]. Without one, the error is `NotFound` or `ConnectionRefused`.
     pub async fn connect(path: &Path) -> io::Result<Stream> {
-        UnixStream::connect(path).await.map(Stream)
+        match UnixStream::connect(path).await {
+            // The listener has ended while this connection was in its queue.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+                Err(io::ErrorKind::ConnectionRefused.into())
+            }
+            other => other.map(Stream),
+        }
     }
 
     /// Returns whether the other end belongs to this user or to root.
