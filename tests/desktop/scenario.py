@@ -83,7 +83,7 @@ def joins_by_web_invite(world: World) -> None:
     assert not (world.ann.home / "server.json").exists(), "the cluster was added before the user agreed"
     assert code not in Path(f"/proc/{world.app.process.pid}/cmdline").read_text()
     click("button", "Use it")
-    click("button", "Sign up instead")
+    find("button", "Create account")
     focus("Rockpool")
     type_into("entry", "Login name", "ann", then="Tab")
     type_into("password", "Password", "a test password of ann", then="Return")
@@ -128,7 +128,7 @@ def notifies_while_hidden(world: World) -> None:
     bob("whisper", "ann", "a secret")
     assert desktop.notification("2 new messages in reef").endswith("\nbob whispered: a secret")
     bob("announce", "low tide at six")
-    assert desktop.notification("3 new messages in reef").endswith("\nbob announced: low tide at six")
+    assert desktop.notification("3 new messages in reef").endswith("\nbob pinned a message: low tide at six")
     assert desktop.notifications_shown() == 1 and "ordinary" not in desktop.dunst.output()
     eventually("the unread count", lambda: "Show Rockpool (4 unread)" in desktop.tray_menu())
     assert desktop.tray_image() != plain_icon

@@ -177,7 +177,7 @@ fn summarize(pool: &str, messages: &[&mut Unread], previews: bool) -> Notificati
     let heading = |Unread { author, kind, .. }: &Unread| match kind {
         Kind::Ordinary => author.clone(),
         Kind::Mention => format!("{author} mentioned you"),
-        Kind::Announcement => format!("{author} announced"),
+        Kind::Announcement => format!("{author} pinned a message"),
         Kind::Whisper => format!("{author} whispered"),
     };
     let (title, body) = match messages {
@@ -262,7 +262,7 @@ mod tests {
                 vec![PoolEvent::Notice(Post { text: None, ..post("hi") }), message("hi")],
                 "Bob mentioned you in reef | hi",
             ),
-            (vec![message("hi"), PoolEvent::Announcement(post("hi"))], "Bob announced in reef | hi"),
+            (vec![message("hi"), PoolEvent::Announcement(post("hi"))], "Bob pinned a message in reef | hi"),
             (vec![whisper("hi")], "Bob whispered in reef | hi"),
             (vec![PoolEvent::Offer(file)], "Bob whispered in reef | 📎 a.txt"),
         ] {
