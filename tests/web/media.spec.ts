@@ -107,13 +107,13 @@ test("an album goes out with a caption and without its location", async ({ world
   await test.step("a phone's photo from the terminal has a preview, and its caption expires", async () => {
     const large = await draw(anns, "image/jpeg", 4000, 3000, 24);
     expect(large.length).toBeGreaterThan(4 << 20);
-    await ann.run("pool", "keep", "reef", "1h", "--yes");
     await ann.run("send", put(ann, "large.jpg", large), "--caption", "First try");
     await ann.run("send", join(ann.folder, "large.jpg"), "--caption", "From the ferry");
     await expect(bobs.getByRole("img", { name: "large.jpg" })).toHaveJSProperty("naturalWidth", 4000);
     for (const page of [anns, bobs]) await expect(card(page, "large.jpg")).toContainText("From the ferry");
-    await ann.run("pool", "keep", "reef", "1s", "--yes");
-    await expect(card(bobs, "large.jpg")).toHaveCount(0);
+    // `pool keep` applies only to the device that runs it.
+    for (const device of [ann, bob]) await device.run("pool", "keep", "reef", "1s", "--yes");
+    for (const page of [anns, bobs]) await expect(card(page, "large.jpg")).toHaveCount(0);
   });
 });
 
@@ -133,6 +133,7 @@ test("voice notes and videos play in the conversation", async ({ world }) => {
   await expect(anns.getByRole("timer")).toHaveText(/Recording 0:(0[1-9]|[1-5])/);
   await press(anns.getByRole("dialog"), "Send");
   await expect(play).toBeVisible();
+  await expect(card(bobs, /^Voice note/).locator("strong")).toHaveText(["Voice note", "Voice note"]);
   await inspect(bobs, "voice-notes");
 
   const film = await anns.evaluate(async () => {
@@ -170,4 +171,19 @@ test("a damaged picture is cleaned or refused, and never passed with its locatio
       await withoutMetadata(new Blob([Buffer.from(picture).fill(0xff, length, length + 1)]));
     }
   }
+});
+
+test("the conversation keeps following new messages after an album makes it scroll", async ({ world }) => {
+  const [ann, bob] = await world.pool("ann", "bob");
+  const page = await world.pageOf(bob);
+  await ann.run("say", "Any pictures?");
+  await message(page, "Any pictures?").press("Enter");
+  await page.getByRole("menuitem", { name: "👍" }).click();
+  const jpeg = await draw(page, "image/jpeg", 600, 800);
+  await page.getByLabel("Share files").setInputFiles([put(bob, "bay.jpg", jpeg), put(bob, "shore.jpg", jpeg)]);
+  await page.getByLabel("Caption").fill("Last week");
+  await press(page.getByRole("dialog"), "Share");
+  await expect(card(page, "2 items").getByRole("img")).toHaveCount(2);
+  await ann.run("say", "Lovely");
+  await expect(message(page, "Lovely")).toBeInViewport();
 });

@@ -1,6 +1,8 @@
 // The service worker: starts the app from a cache, receives shares, and shows push notifications.
 //
-// It serves the files of exactly one build, and takes over from an older worker only when a page asks (updates.ts).
+// It serves the oldest cached build. That is its own, until a page asks a newer worker to delete the other builds
+// (updates.ts). The browser replaces the worker itself once all tabs are closed. `skipWaiting` is not used: Chromium
+// postpones it by up to five minutes if the old worker is busy, and a page that loads meanwhile can hang.
 
 import type { FromServiceWorker, ToServiceWorker } from "./messages";
 import { SHARE_PATH, storeShare } from "./share-inbox";
@@ -12,6 +14,8 @@ declare const BUILD: { id: string; files: Record<string, string> };
 
 const { id, files } = BUILD;
 const CACHE_PREFIX = "rockpool-build-";
+/** Matches the files of any build, whose names end in a hash. */
+const HASHED_FILE = /^\/[^/]+-[^/]+\.\w+$/;
 const cacheName = CACHE_PREFIX + id;
 const pathOf = (prefix: string) => Object.keys(files).find((path) => path.startsWith(prefix));
 
@@ -28,15 +32,37 @@ async function install() {
   await Promise.all(responses.map(([path, response]) => cache.put(path, response)));
 }
 
-async function activate() {
-  const others = (await caches.keys()).filter((name) => name.startsWith(CACHE_PREFIX) && name !== cacheName);
+/** Returns the names of the builds' caches, oldest first. */
+const cachedBuilds = async () => (await caches.keys()).filter((name) => name.startsWith(CACHE_PREFIX));
+
+async function deleteOtherBuilds() {
+  const others = (await cachedBuilds()).filter((name) => name !== cacheName);
   await Promise.all(others.map((name) => caches.delete(name)));
+}
+
+async function activate() {
+  await deleteOtherBuilds();
   await self.clients.claim();
 }
 
+/** Makes this build the one that pages load, and answers whether it is. */
+async function takeOver(answer: MessagePort) {
+  try {
+    if (!(await caches.match("/", { cacheName, ignoreVary: true }))) await install();
+    await deleteOtherBuilds();
+  } catch {
+    return answer.postMessage(false);
+  }
+  answer.postMessage(true);
+}
+
+async function findCached(path: string) {
+  const current = (await cachedBuilds()).at(0);
+  return current ? caches.match(path, { cacheName: current, ignoreVary: true }) : undefined;
+}
+
 async function serve(path: string, request: Request) {
-  const cached = await caches.match(path, { cacheName, ignoreVary: true }).catch(() => undefined);
-  return cached ?? fetch(request);
+  return (await findCached(path).catch(() => undefined)) ?? fetch(request);
 }
 
 async function receiveShare(request: Request) {
@@ -72,7 +98,8 @@ self.addEventListener("fetch", (event) => {
   if (origin !== self.origin) return;
   if (request.method === "POST" && pathname === SHARE_PATH) return event.respondWith(receiveShare(request));
   const path = pathname === "/index.html" ? "/" : pathname;
-  if (request.method === "GET" && Object.hasOwn(files, path)) event.respondWith(serve(path, request));
+  const isOfBuild = Object.hasOwn(files, path) || HASHED_FILE.test(path);
+  if (request.method === "GET" && isOfBuild) event.respondWith(serve(path, request));
 });
 
 self.addEventListener("notificationclick", (event) => {
@@ -82,6 +109,6 @@ self.addEventListener("notificationclick", (event) => {
 
 self.addEventListener("message", (event) => {
   const message: ToServiceWorker = event.data;
-  if (message.type === "activate") event.waitUntil(self.skipWaiting());
+  if (message.type === "activate") event.waitUntil(takeOver(event.ports[0]));
   if (message.type === "has-file") event.ports[0].postMessage(Object.hasOwn(files, message.path));
 });
