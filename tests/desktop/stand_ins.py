@@ -11,7 +11,7 @@ from typing import Any
 import gi
 
 gi.require_versions({"Gdk": "3.0", "Gtk": "3.0"})
-from gi.repository import Gio, GLib
+from gi.repository import Gio, GLib  # noqa: E402
 
 WATCHER = """<method name="RegisterStatusNotifierItem"><arg type="s"/></method>
     <property name="IsStatusNotifierHostRegistered" type="b" access="read"/>"""
