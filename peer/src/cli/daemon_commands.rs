@@ -164,7 +164,9 @@ fn read_message(from: impl Read) -> Result<String, ApiError> {
 }
 
 pub(super) async fn retract_message(context: &Context, args: RetractArgs) -> Result<(), ApiError> {
-    request_and_print_done(context, Request::Retract { message: args.message }, "Retracted").await
+    request_and_print_done(context, Request::Retract { message: args.message }, "Retracted").await?;
+    delivery::note_if_alone(context).await;
+    Ok(())
 }
 
 pub(super) async fn print_history(context: &Context, args: HistoryArgs) -> Result<(), ApiError> {

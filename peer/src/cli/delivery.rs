@@ -157,5 +157,8 @@ pub(super) async fn wait_for_delivery(context: &Context, signals: &mut Signals) 
 }
 
 fn leaving_text(count: usize) -> String {
-    format!("{}, and cannot be delivered until you open this pool again", undelivered_text(count))
+    format!(
+        "{} (edits and retractions count too), and cannot be delivered until you open this pool again",
+        undelivered_text(count)
+    )
 }

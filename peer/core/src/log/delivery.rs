@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use rockpool_proto::DeviceId;
 
 use super::MessageLog;
-use crate::entry::{EntryHash, EntryId, Kind};
+use crate::entry::{Body, EntryHash, EntryId, Kind};
 
 impl MessageLog {
     /// Returns the number of the write batch that holds the latest change.
@@ -61,6 +61,14 @@ impl MessageLog {
         let is_text =
             self.kind(message) == Some(Kind::Text) || self.whisper_info(message).is_some_and(|it| it.files.is_none());
         (is_text && self.has_body(id) && self.has_body(message)).then_some(message)
+    }
+
+    /// Returns the message or whisper of the same chain that an entry retracts. Receipts confirm only such retractions
+    /// without delay.
+    pub(crate) fn message_retracted_by(&self, id: EntryId) -> Option<EntryId> {
+        self.kind(id).filter(|kind| *kind == Kind::Retract)?;
+        let Body::Retract(target) = self.entry(id)?.body else { return None };
+        (target.device == id.device && matches!(self.kind(target), Some(Kind::Text | Kind::Whisper))).then_some(target)
     }
 
     /// Returns whether an abandoned branch of our own chain has an entry with this counter.

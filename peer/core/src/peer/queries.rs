@@ -100,6 +100,11 @@ impl Peer {
         self.delivery.undelivered(self.conversation())
     }
 
+    /// Returns this device's messages that have left it while their retraction has not, oldest first.
+    pub fn undelivered_retractions(&self) -> Vec<EntryId> {
+        self.delivery.undelivered_retractions(self.conversation(), self.mailbox.counter())
+    }
+
     /// Returns the devices whose users are typing.
     pub fn typists(&self) -> impl Iterator<Item = DeviceId> {
         self.typing.typists()

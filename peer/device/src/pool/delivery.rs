@@ -77,9 +77,13 @@ fn typing_event(peer: &Peer) -> Event {
     Event::Typing { devices: others.map(|device| view::device_view(peer, device)).collect() }
 }
 
-/// Counts the messages that only this device has, unless it is the pool's only device.
+/// Counts the messages and retractions that only this device has, unless it is the pool's only device.
 pub(super) fn undelivered_count(peer: &Peer) -> usize {
-    if other_devices(peer).next().is_some() { peer.undelivered().len() } else { 0 }
+    if other_devices(peer).next().is_some() {
+        peer.undelivered().len() + peer.undelivered_retractions().len()
+    } else {
+        0
+    }
 }
 
 /// Lists the devices that have a message, furthest first, and then its recipients' other devices.

@@ -114,3 +114,17 @@ async fn leaving_the_chat_waits_for_delivery_until_ctrl_c() {
     pty.type_keys("\x04").wait_for_text(&["1 message is only on this device. The pool stays open"]).await;
     pty.type_keys("\x03").wait_for_text(&["ended with 0"]).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unsent_retraction_counts_as_undelivered() {
+    let hub = Hub::start().await;
+    let (ann, mut bob) = open_pair(&hub).await;
+    let id = ann.send_text("oops").await.id;
+    ann.wait_for_state("oops", DeliveryState::Delivered).await;
+    bob.close().await;
+    ann.wait_for_links(0).await;
+    ann.expect(&["retract", &id], 0, &["No other device has this yet"]).await;
+    ann.expect(&["status", "--json"], 0, &[r#""undelivered":1"#]).await;
+    bob.reopen(&hub).await;
+    wait_until(async || ann.send_request(Request::Undelivered).await == Ok(Reply::Undelivered(0))).await;
+}

@@ -78,6 +78,10 @@ impl DeliveryMarks {
         self.tracker.undelivered(conversation)
     }
 
+    pub(super) fn undelivered_retractions(&self, conversation: Conversation<'_>, mailbox_counter: u64) -> Vec<EntryId> {
+        self.tracker.undelivered_retractions(conversation, mailbox_counter)
+    }
+
     pub(super) fn poll_timeout(&self) -> Option<Time> {
         self.issuer.poll_timeout().into_iter().chain(self.outgoing.poll_timeout()).min()
     }

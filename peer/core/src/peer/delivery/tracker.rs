@@ -194,10 +194,13 @@ impl Tracker {
         }
     }
 
-    /// Returns the newest messages whose delivery has changed since the last call.
+    /// Returns the newest messages whose delivery, or that of their retraction, has changed since the last call.
     pub(super) fn take_changed_messages(&mut self, log: &MessageLog) -> Vec<EntryId> {
         let changed = std::mem::take(&mut self.unreported);
-        Vec::from_iter(own_messages(log, changed.counters().rev().take(REPORTED_ENTRIES_MAX)))
+        let newest = || changed.counters().rev().take(REPORTED_ENTRIES_MAX);
+        let mut messages = own_messages(log, newest());
+        messages.extend(retracted_messages(log, newest()));
+        Vec::from_iter(messages)
     }
 
     // ---- Queries -----------------------------------------------------------------------------------------------------
@@ -239,15 +242,36 @@ impl Tracker {
     /// Returns the own messages that neither another device nor the mailbox is known to have, oldest first.
     pub(super) fn undelivered(&self, conversation: Conversation<'_>) -> Vec<EntryId> {
         let log = conversation.log;
-        let retained = log.retained_counters(log.local_device_id());
-        let tracked = Ranges::span(self.untracked.saturating_add(1).max(*retained.start()), *retained.end());
-        let unheld =
-            self.readers.values().fold(self.mailed.unmailed(&tracked), |unheld, reader| unheld.without(&reader.held()));
         let is_local = |id: &EntryId| {
             self.delivery(conversation, *id).is_some_and(|delivery| delivery.state == DeliveryState::Local)
         };
-        own_messages(log, unheld.counters()).into_iter().filter(is_local).collect()
+        own_messages(log, self.unheld(log).counters()).into_iter().filter(is_local).collect()
     }
+
+    /// Returns the own messages that have left this device while their retraction has not, oldest first. The mailbox has
+    /// taken our entries up to `mailbox_counter`.
+    pub(super) fn undelivered_retractions(&self, conversation: Conversation<'_>, mailbox_counter: u64) -> Vec<EntryId> {
+        let log = conversation.log;
+        let unheld = self.unheld(log);
+        // A chain is delivered in order, so whoever has a later entry also has the retraction.
+        let newest_first = (mailbox_counter.saturating_add(1)..=log.chain_length(log.local_device_id())).rev();
+        let unsent = newest_first.take_while(|counter| unheld.contains(*counter));
+        let has_left = |id: &EntryId| !unheld.contains(id.counter) || conversation.is_announced(*id);
+        retracted_messages(log, unsent).into_iter().filter(has_left).collect()
+    }
+
+    /// Returns the counters of our entries that neither another device nor the mailbox is known to have.
+    fn unheld(&self, log: &MessageLog) -> Ranges {
+        let retained = log.retained_counters(log.local_device_id());
+        let tracked = Ranges::span(self.untracked.saturating_add(1).max(*retained.start()), *retained.end());
+        self.readers.values().fold(self.mailed.unmailed(&tracked), |unheld, reader| unheld.without(&reader.held()))
+    }
+}
+
+/// Returns the own messages that our entries with these counters retract.
+fn retracted_messages(log: &MessageLog, counters: impl Iterator<Item = u64>) -> BTreeSet<EntryId> {
+    let device = log.local_device_id();
+    counters.filter_map(|counter| log.message_retracted_by(EntryId { device, counter })).collect()
 }
 
 /// Returns the messages that our entries with these counters are or edit.

@@ -91,6 +91,21 @@ fn message_is_local_then_delivered_then_read_across_restarts_and_edits() {
 }
 
 #[test]
+fn retraction_is_undelivered_until_a_reader_has_it_unless_its_message_never_left() {
+    let mut world = pool(&[1, 2], &[ANN, BOB]);
+    let sent = say(&mut world, "sent");
+    run_only(&mut world, &[ANN]);
+    let unsent = say(&mut world, "unsent");
+    append(&mut world, Command::Retract(sent));
+    append(&mut world, Command::Retract(unsent));
+    assert_eq!(world.peer(ANN).undelivered_retractions(), [sent]);
+    world.nodes[ANN].events.clear();
+    run_only(&mut world, &[ANN, BOB]);
+    assert_eq!(world.peer(ANN).undelivered_retractions(), []);
+    assert!(world.nodes[ANN].events.iter().any(|it| matches!(it, Event::Delivery(ids) if ids.contains(&sent))));
+}
+
+#[test]
 fn message_that_a_crash_takes_from_the_reader_was_never_marked() {
     let mut world = pool(&[1, 2], &[ANN, BOB]);
     let id = append(&mut world, Command::Say("hello".into()));

@@ -354,6 +354,20 @@ fn mark_follows_a_message_through_the_mailbox_and_survives_a_start_without_the_c
 }
 
 #[test]
+fn retraction_is_undelivered_until_the_mailbox_has_it() {
+    let mut world = pool_with_mailbox(&[1, 2]);
+    start(&mut world, ANN);
+    run(&mut world, ANN, [say("oops")]);
+    let oops = entry_of(&world, ANN, 1);
+    world.stop_cluster();
+    run(&mut world, ANN, [Command::Retract(oops)]);
+    assert_eq!(world.peer(ANN).undelivered_retractions(), [oops]);
+    world.start_cluster();
+    world.run_for(SETTLE_US);
+    assert_eq!(world.peer(ANN).undelivered_retractions(), []);
+}
+
+#[test]
 fn mark_falls_back_when_the_mailbox_expires_a_message_or_is_switched_off() {
     let mut world = pool_with_mailbox(&[1, 2]);
     visit(&mut world, ANN, [say("one")]);
