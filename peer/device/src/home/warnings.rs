@@ -33,14 +33,16 @@ struct Versioned<T> {
 }
 
 impl Home {
-    /// Stores a warning until [`Home::take_warnings`], unless it is stored already. In a full list, only a warning with
-    /// a remedy is stored, in place of the oldest without one.
+    /// Stores a warning until [`Home::take_warnings`]. One that is stored already moves to the end, since it may undo
+    /// those after it. In a full list, only a warning with a remedy is stored, in place of the oldest without one.
     pub fn store_warning(&self, at_ms: u64, pool: &str, warning: WarningView) -> Result<(), ApiError> {
         let _held = self.files.lock(LOCK_FILE)?;
         let mut items = self.read_warnings()?;
-        if items.iter().any(|stored| stored.pool == pool && stored.warning == warning) {
+        let is_same = |stored: &StoredWarning| stored.pool == pool && stored.warning == warning;
+        if items.last().is_some_and(is_same) {
             return Ok(());
         }
+        items.retain(|stored| !is_same(stored));
         if items.len() >= WARNINGS_MAX {
             let minor = items.iter().position(|stored| stored.warning.remedy.is_none());
             let Some(minor) = minor.filter(|_| warning.remedy.is_some()) else { return Ok(()) };

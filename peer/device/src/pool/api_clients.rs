@@ -41,7 +41,9 @@ impl ApiClients {
     pub(super) fn warn_or_buffer(&mut self, warning: WarningView) {
         self.publish(warning.clone().into());
         let unheard = &mut self.buffered_warnings;
-        if self.subscribers.is_empty() && unheard.len() < BUFFERED_WARNINGS_MAX && !unheard.contains(&warning) {
+        // A repeated warning moves to the end, since it may undo those after it.
+        unheard.retain(|earlier| *earlier != warning);
+        if self.subscribers.is_empty() && unheard.len() < BUFFERED_WARNINGS_MAX {
             unheard.push(warning);
             self.has_new_warning = true;
         }

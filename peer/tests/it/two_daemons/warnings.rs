@@ -62,3 +62,14 @@ async fn stored_warnings_are_bounded_and_go_to_the_next_subscriber() {
     assert_eq!(texts[31], "while reef was open: warning 31");
     assert!(ann.home.take_warnings().unwrap().is_empty());
 }
+
+#[test]
+fn repeated_warning_moves_to_the_end() {
+    let folder = tempfile::tempdir().unwrap();
+    let home = HomeFolder::open(Some(&folder.path().join("home"))).unwrap();
+    for (at_ms, text) in [(1, "on"), (2, "off"), (3, "on")] {
+        home.store_warning(at_ms, "reef", text.to_owned().into()).unwrap();
+    }
+    let stored = home.take_warnings().unwrap();
+    assert_eq!(Vec::from_iter(stored.iter().map(|it| (it.at_ms, it.warning.text.as_str()))), [(2, "off"), (3, "on")]);
+}
