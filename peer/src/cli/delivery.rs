@@ -12,7 +12,7 @@ use super::daemon_commands::unexpected_reply_error;
 use super::local_client::LocalClient;
 use super::signals::Signals;
 use super::{Context, print};
-use crate::api::{ApiError, DeliveryState, Reply, Request};
+use crate::api::{ApiError, DeliveryState, DeliveryView, MessageView, Reply, Request};
 use crate::home::HomeFolder;
 
 /// How long to wait for a linked device's receipt before calling a message undelivered.
@@ -20,6 +20,8 @@ const RECEIPT_WAIT: Duration = Duration::from_millis(1_500);
 /// How long to wait for the mailbox to take a message.
 const MAILBOX_WAIT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The messages per request when `receipts` looks for its message's mark.
+const HISTORY_PAGE_MESSAGES: usize = 200;
 
 #[derive(Args, Debug)]
 pub(super) struct ReceiptsArgs {
@@ -51,9 +53,12 @@ pub(super) fn privacy(context: &Context, args: &PrivacyArgs) -> Result<(), ApiEr
 }
 
 pub(super) async fn receipts(context: &Context, ReceiptsArgs { message }: ReceiptsArgs) -> Result<(), ApiError> {
-    let reply =
-        LocalClient::connect(&context.home).await?.request_and_wait(Request::Receipts { message }, drop).await?;
+    let mut local = LocalClient::connect(&context.home).await?;
+    let reply = local.request_and_wait(Request::Receipts { message: message.clone() }, drop).await?;
     let Reply::Receipts(receipts) = reply else { return Err(unexpected_reply_error(&reply)) };
+    // Without a receipt, only the mark tells whether the message has left this device.
+    let is_unconfirmed = receipts.iter().all(|receipt| receipt.state == DeliveryState::Local);
+    let mark = if is_unconfirmed && !context.json { find_mark(&mut local, &message).await } else { None };
     context.print(&receipts, |receipts| {
         if receipts.is_empty() {
             say!("There is no other device to deliver it to");
@@ -67,8 +72,38 @@ pub(super) async fn receipts(context: &Context, ReceiptsArgs { message }: Receip
             };
             say!("{state:<9}  {}, {}", print::sanitize_line(&receipt.author), print::sanitize_line(&receipt.device));
         }
+        if let Some(text) = mark.as_ref().and_then(explain_unconfirmed) {
+            say!("{text}");
+        }
     });
     Ok(())
+}
+
+/// Returns the mark of this device's message with a full or short id.
+async fn find_mark(local: &mut LocalClient, id: &str) -> Option<DeliveryView> {
+    let counter = format!(":{}", id.rsplit_once([':', '.'])?.1);
+    let is_it = |message: &&MessageView| message.from.this_device && message.id.ends_with(&counter);
+    let mut before = None;
+    loop {
+        let request = Request::History { limit: HISTORY_PAGE_MESSAGES, before };
+        let Ok(Reply::History(page)) = local.request_and_wait(request, drop).await else { return None };
+        if let Some(message) = page.iter().find(is_it) {
+            return message.marks.delivery.clone();
+        }
+        before = Some(page.first()?.id.clone());
+    }
+}
+
+/// Says where a message is that no device has confirmed, if it has left this device.
+fn explain_unconfirmed(mark: &DeliveryView) -> Option<String> {
+    let place = match mark.state {
+        DeliveryState::Sent if mark.in_mailbox => "It is in the pool's mailbox",
+        DeliveryState::Sent => "It was passed on: a device fetched it from the mailbox, or it is an announcement",
+        _ => return None,
+    };
+    Some(format!(
+        "{place}. A device confirms it only when it is online with this one, or with a third that meets both."
+    ))
 }
 
 /// Returns the sentence that says how many messages no other device has.
@@ -161,4 +196,22 @@ fn leaving_text(count: usize) -> String {
         "{} (edits and retractions count too), and cannot be delivered until you open this pool again",
         undelivered_text(count)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn receipts_mention_the_mailbox_once_a_message_has_left() {
+        let explain = |state: &str, in_mailbox: bool| {
+            let mark = serde_json::json!({
+                "state": state, "in_mailbox": in_mailbox, "delivered": 0, "read": 0, "delivered_to": [], "read_by": [],
+            });
+            explain_unconfirmed(&serde_json::from_value(mark).unwrap())
+        };
+        assert_eq!(explain("local", false), None);
+        assert!(explain("sent", true).unwrap().starts_with("It is in the pool's mailbox"));
+        assert!(explain("sent", false).unwrap().contains("fetched it from the mailbox"));
+    }
 }
