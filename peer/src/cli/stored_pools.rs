@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use rockpool_device::operations::pools::stored_new_name;
 use rockpool_device::pool::StoredPool;
 use rockpool_peer_core::{Member, RestoredState};
 use rockpool_proto::PoolId;
@@ -96,11 +97,12 @@ impl Snapshot {
         let known = self.home.known_pools().unwrap_or_default();
         let describe = |id: PoolId| {
             let known = known.iter().find(|known| known.pool_id == id.to_string());
-            let name =
-                match known.map(|known| known.name.clone()).or(store.pool_name(id).map_err(|it| self.error(it))?) {
-                    Some(name) => name,
-                    None => self.load(id)?.name().unwrap_or_default().to_owned(),
-                };
+            // The store has the name from when the pool was last opened, which a rename may have followed.
+            let newest = known.map(|known| known.name.clone()).or_else(|| stored_new_name(&self.home, id));
+            let name = match newest.or(store.pool_name(id).map_err(|it| self.error(it))?) {
+                Some(name) => name,
+                None => self.load(id)?.name().unwrap_or_default().to_owned(),
+            };
             Ok(PoolOnDisk { id, pool_id: id.to_string(), name, member: known.is_some() })
         };
         store.pools().map_err(|error| self.error(error))?.into_iter().map(describe).collect()

@@ -96,7 +96,7 @@ pub(super) async fn with_current_names(cluster: &Cluster, listed: &[Pool]) -> Ve
 }
 
 /// Returns a pool's name by its stored ledger, if it was renamed.
-fn stored_new_name(home: &Home, pool: PoolId) -> Option<String> {
+pub fn stored_new_name(home: &Home, pool: PoolId) -> Option<String> {
     let mut ledger = Ledger::new(pool);
     home.commits(pool).ok()?.iter().try_for_each(|commit| ledger.restore(commit).map(drop)).ok()?;
     ledger.renames().last().map(|rename| rename.name.clone())

@@ -99,9 +99,14 @@ fn only_the_sole_owner_deletes_a_pool() -> Result<()> {
     ann.must(&["pool", "role", "reef", "bob", "owner"])?;
     assert_refused(ann, &delete, "", "bob owns this pool too")?;
     bob.must(&["pool", "role", "reef", "bob", "admin"])?;
+    let open = ann.open("reef")?;
+    ann.must(&["say", "hello"])?;
+    ann.must(&["close"])?;
+    drop(open);
     ann.must(&["pool", "rename", "reef", "Reef"])?;
 
     assert_eq!(ann.must(&delete)?["deleted"], true);
+    assert_eq!(column(&ann.must(&["pool", "ls", "--local"])?, "name"), json!(["Reef"]));
     assert_eq!(bob.must(&["pool", "ls"])?, json!([]));
     assert_refused(bob, &["join", "-"], &link, "not known")?;
     for table in ["pools", "pool_names"] {
