@@ -46,6 +46,11 @@ fn role_of(directory: &Directory, device: DeviceId) -> Option<Role> {
     }
 }
 
+/// Returns whether `by` belongs to an owner or admin with a higher role than that of `author`.
+fn outranks(directory: &Directory, by: DeviceId, author: DeviceId) -> bool {
+    directory.moderates(by) && role_of(directory, by) > role_of(directory, author)
+}
+
 impl MessageLog {
     /// Returns whether owners and admins may retract messages of lower roles.
     pub fn is_moderation_on(&self, directory: &Directory) -> bool {
@@ -86,6 +91,14 @@ impl MessageLog {
         self.retractions.contains_key(&id) && self.kind(id).is_some_and(|kind| self.is_moderated(directory, id, kind))
     }
 
+    /// Returns whether an entry lacks its body and a moderator has retracted it, even if moderation is off by now.
+    pub fn was_deleted_by_moderator(&self, directory: &Directory, id: EntryId) -> bool {
+        let mut retracted_by = self.retractions.get(&id).into_iter().flatten();
+        retracted_by.any(|by| outranks(directory, *by, id.device))
+            && matches!(self.kind(id), Some(Kind::Text | Kind::FileOffer))
+            && !self.has_body(id)
+    }
+
     /// Returns whether a moderator has retracted the entry, which need not be in the log yet.
     pub(super) fn is_moderated(&self, directory: &Directory, id: EntryId, kind: Kind) -> bool {
         self.retractions.get(&id).into_iter().flatten().any(|by| self.may_moderate(directory, *by, id, kind))
@@ -103,8 +116,7 @@ impl MessageLog {
     /// Whispers are exempt, since a moderator cannot know what they say.
     fn may_moderate(&self, directory: &Directory, by: DeviceId, id: EntryId, kind: Kind) -> bool {
         matches!(kind, Kind::Text | Kind::FileOffer)
-            && directory.moderates(by)
-            && role_of(directory, by) > role_of(directory, id.device)
+            && outranks(directory, by, id.device)
             && self.is_moderation_on(directory)
     }
 

@@ -4,6 +4,9 @@ use rockpool_peer_core::{CallError, Refusal, StoredMessageError};
 
 use crate::api::{ApiError, ErrorCode, Remedy};
 
+const DELETION_ADVICE: &str =
+    "Others can delete it by a vote or, while moderation is on, as an owner or admin of a higher role";
+
 pub(super) fn refusal_to_error(refusal: &Refusal) -> ApiError {
     let error = |code| ApiError::new(code, refusal.to_string());
     match refusal {
@@ -14,11 +17,11 @@ pub(super) fn refusal_to_error(refusal: &Refusal) -> ApiError {
         Refusal::NotKept(StoredMessageError::OldKey)
         | Refusal::OnAir(_)
         | Refusal::NoSpeaker
-        | Refusal::NotYours
         | Refusal::NotYourStroke
         | Refusal::NotAbove
         | Refusal::Forked(_)
         | Refusal::Cluster(CallError::Refused(_)) => error(ErrorCode::Denied),
+        Refusal::NotYours => ApiError::new(ErrorCode::Denied, format!("{refusal}. {DELETION_ADVICE}")),
         Refusal::LedgerForked => error(ErrorCode::Denied).with_remedy(Remedy::ResumePool, " (see: rockpool status)"),
         Refusal::Breach(breach) => (*breach).into(),
         // The recipient may lack a key to encrypt to: the first release published no exchange keys, and a device
@@ -50,6 +53,12 @@ mod tests {
     use rockpool_peer_core::Quota;
 
     use super::*;
+
+    #[test]
+    fn refusal_of_a_foreign_message_names_moderation_and_votes() {
+        let error = refusal_to_error(&Refusal::NotYours);
+        assert!(error.code == ErrorCode::Denied && error.message.contains("vote or, while moderation is on"));
+    }
 
     #[test]
     fn commands_appear_only_in_the_terminal_message() {

@@ -65,7 +65,8 @@ pub(super) fn message_view(peer: &Peer, entry: &StoredEntry, now_ms: u64) -> Opt
     if is_blocked(peer, entry.id) {
         return None;
     }
-    let retracted = peer.log().is_retracted(peer.directory(), entry.id);
+    let retracted = peer.log().is_retracted(peer.directory(), entry.id)
+        || peer.log().was_deleted_by_moderator(peer.directory(), entry.id);
     let said = match retracted {
         true => (entry.kind == Kind::Text).then(Message::default)?,
         false => peer.log().message(peer.directory(), entry)?,

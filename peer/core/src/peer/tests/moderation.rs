@@ -65,6 +65,8 @@ fn admin_deletes_spam_everywhere_once_an_owner_allows_it() {
     let more = append(&mut world, MEMBER, Command::Say("more".into()));
     write_unchecked(&mut world, ADMIN, Body::Retract(more));
     assert_eq!(holders(&world, more), 4);
+    let owner = world.peer(OWNER);
+    assert_eq!([spam, more].map(|id| owner.log().was_deleted_by_moderator(owner.directory(), id)), [true, false]);
 }
 
 #[test]
