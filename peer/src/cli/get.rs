@@ -13,8 +13,8 @@ use super::progress::Progress;
 use super::signals::Signals;
 use super::{Context, paths, print};
 use crate::api::{
-    Allowed, ApiError, ContentsView, DownloadView, ErrorCode, Event, FilePage, ListedDownload, OfferedFile, Reply,
-    Request,
+    Allowed, ApiError, ContentsView, DownloadView, ErrorCode, Event, FilePage, ListedDownload, OfferView, OfferedFile,
+    Reply, Request,
 };
 use clap::Args;
 use std::io::IsTerminal;
@@ -89,7 +89,7 @@ pub(super) async fn list_offers(context: &Context, args: OffersArgs) -> Result<(
     let mut local = LocalClient::connect(&context.home).await?;
     let Some(offer) = args.offer else {
         match local.request_and_wait(Request::Offers, drop).await? {
-            Reply::Offers(offers) => context.print(&offers, |offers| {
+            Reply::Offers(offers) => context.print(&with_whispered_copies(&mut local, offers).await, |offers| {
                 for offer in offers {
                     let time = format!("  {}", print::format_local_time(offer.at_ms));
                     say!("{}", print::format_offer_with(offer, &time));
@@ -107,6 +107,22 @@ pub(super) async fn list_offers(context: &Context, args: OffersArgs) -> Result<(
         print::format_offer_contents(contents, None).iter().for_each(|line| say!("{line}"))
     });
     Ok(())
+}
+
+/// Adds the whispers that the daemon leaves out because another device offers the same files.
+async fn with_whispered_copies(local: &mut LocalClient, mut offers: Vec<OfferView>) -> Vec<OfferView> {
+    let request = Request::PastOffers { words: Vec::new(), from: None };
+    // The daemon of an earlier release refuses this request.
+    let Ok(Reply::PastOffers(past)) = local.request_and_wait(request, drop).await else { return offers };
+    for whisper in past.into_iter().rev().filter(|it| it.open && it.offer.whispered_to.is_some()).map(|it| it.offer) {
+        let same_files = || offers.iter().filter(|listed| listed.id == whisper.id);
+        let is_left_out = same_files().count() > 0 && same_files().all(|listed| listed.from != whisper.from);
+        if is_left_out && !whisper.from.this_device {
+            let place = offers.iter().position(|listed| listed.at_ms > whisper.at_ms).unwrap_or(offers.len());
+            offers.insert(place, whisper);
+        }
+    }
+    offers
 }
 
 async fn list_files(
