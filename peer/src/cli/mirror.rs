@@ -16,6 +16,9 @@ use super::{Context, open, print};
 use crate::api::{ApiError, ErrorCode, Reply, Request};
 use crate::client::cluster_of;
 
+/// A mirror counts this much for each file, so a smaller limit holds nothing.
+const DISK_BYTES_MIN: u64 = 4 * 1024;
+
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  rockpool mirror reef --disk 20GB\n  rockpool mirror reef\n  rockpool mirror reef --off\n\nTo have the pool open from login on, run first: rockpool service install reef"
@@ -24,11 +27,20 @@ pub(super) struct MirrorArgs {
     /// The pool's name, id or unique id prefix
     pool: String,
     /// The most disk space to use, such as 500MB or 20GB; beyond it, the oldest offers are deleted
-    #[arg(long, value_name = "SIZE", value_parser = parse_size)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_disk_limit)]
     disk: Option<u64>,
     /// Stop, and delete the mirrored files
     #[arg(long, conflicts_with = "disk")]
     off: bool,
+}
+
+fn parse_disk_limit(text: &str) -> Result<u64, String> {
+    match parse_size(text)? {
+        bytes if bytes < DISK_BYTES_MIN => {
+            Err(format!("no file fits in {bytes} bytes: write a unit, such as 500MB or 20GB"))
+        }
+        bytes => Ok(bytes),
+    }
 }
 
 pub(super) async fn run(context: &Context, args: MirrorArgs) -> Result<(), ApiError> {
@@ -81,4 +93,15 @@ async fn connect_if_open(context: &Context, pool_id: &str) -> Result<Option<Loca
     let Some(mut local) = LocalClient::try_connect(&context.home).await? else { return Ok(None) };
     let status = local.request_and_wait(Request::Status, drop).await?;
     Ok(matches!(status, Reply::Status(status) if status.pool_id == pool_id).then_some(local))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_disk_limit;
+
+    #[test]
+    fn disk_limit_that_holds_nothing_is_refused() {
+        assert!(parse_disk_limit("20").is_err_and(|why| why.contains("write a unit")));
+        assert_eq!(["20GB", "250000"].map(|text| parse_disk_limit(text).unwrap()), [20_000_000_000, 250_000]);
+    }
 }

@@ -15,6 +15,10 @@ use crate::home::KnownPool;
 pub(super) async fn rename(context: &Context, cluster: &Cluster, pool: &str, name: &str) -> Result<(), ApiError> {
     let pool = find_pool(cluster, pool).await?;
     let name = pool_changes::rename(cluster, PoolId(id_bytes(&pool)?), name, &print::warn).await?;
+    let known = context.home.known_pools().unwrap_or_default();
+    if known.iter().any(|other| other.pool_id != pool.pool_id && other.name == name) {
+        note!("Warning: another of your pools has this name. Commands now need this one's id: {:.12}", pool.pool_id);
+    }
     context
         .print(&KnownPool { name, ..pool }, |pool| say!("The pool is now named {}", print::sanitize_line(&pool.name)));
     Ok(())

@@ -350,7 +350,8 @@ fn format_route(path: &PathView) -> String {
 
 /// Formats the warning that messages from these devices may be missing.
 fn may_have_missed(devices: &[DeviceView]) -> String {
-    let named: Vec<String> = devices.iter().take(3).map(format_device).collect();
+    let name = |it: &DeviceView| format!("{} ({})", sanitize_line(&it.author), sanitize_line(&it.device));
+    let named: Vec<String> = devices.iter().take(3).map(name).collect();
     let more = devices.len() - named.len();
     let more = if more > 0 { format!(" and {more} more") } else { String::new() };
     let were = plural(devices.len(), "was", "were");
@@ -486,6 +487,17 @@ mod tests {
         let mut lines = shown.lines();
         assert!(lines.next().unwrap().ends_with("<mal, laptop> hi"));
         assert!(lines.all(|line| line.starts_with("      ")), "{shown}");
+    }
+
+    #[test]
+    fn missed_messages_name_each_device_in_brackets() {
+        let device = |author: &str| DeviceView {
+            device_id: "aa".into(),
+            device: "vm".into(),
+            author: author.into(),
+            this_device: false,
+        };
+        assert!(may_have_missed(&[device("ann"), device("cy")]).contains("of ann (vm), cy (vm), who were here"));
     }
 
     #[test]

@@ -86,6 +86,9 @@ fn renamed_pool_has_its_signed_name_in_lists_invites_and_the_log() -> Result<()>
     let log = ann.must(&["pool", "log", "lagoon"])?;
     assert_eq!(column(&log["changes"], "what"), json!(["created", "joined", "renamed", "joined", "left", "removed"]));
     assert_eq!(column(&log["changes"], "login_name"), json!(["ann", "bob", "ann", "cid", "cid", "bob"]));
+
+    ann.must(&["pool", "create", "cove"])?;
+    assert!(ann.run(&["pool", "rename", "cove", "lagoon"])?.stderr.contains("another of your pools has this name"));
     Ok(())
 }
 
