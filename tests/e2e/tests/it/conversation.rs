@@ -94,6 +94,23 @@ fn whispered_messages_and_files_are_relayed_without_trace_on_the_relay() -> Resu
 }
 
 #[test]
+fn whisper_of_files_that_the_recipient_offers_too_is_listed() -> Result<()> {
+    let (folder, _cluster, [ann, bob]) = start_pool_with_users(["ann", "bob"])?;
+    let (mut at_ann, _at_bob) = (ann.open(POOL)?, bob.open(POOL)?);
+    at_ann.wait_linked("bob")?;
+    let file = folder.path().join("a.txt");
+    std::fs::write(&file, "the same")?;
+    let own = bob.must(&["send", &file.to_string_lossy()])?;
+    let whispered = ann.must(&["whisper", "bob", "--file", &file.to_string_lossy(), "--caption", "for you"])?;
+    assert_eq!(own["id"], whispered["id"]);
+    wait_until("both offers are listed", DEADLINE, || {
+        let offers = bob.must(&["offers"]).ok()?;
+        let offers = offers.as_array()?;
+        (offers.len() == 2 && offers.iter().any(|offer| offer["caption"] == "for you")).then_some(())
+    })
+}
+
+#[test]
 fn messages_support_replies_edits_reactions_search_and_export() -> Result<()> {
     let (folder, _cluster, [ann, bob]) = start_pool_with_users(["ann", "bob"])?;
     let (mut at_ann, mut at_bob) = (ann.open(POOL)?, bob.open(POOL)?);

@@ -248,8 +248,8 @@ impl Tracker {
         own_messages(log, self.unheld(log).counters()).into_iter().filter(is_local).collect()
     }
 
-    /// Returns the own messages that have left this device while their retraction has not, oldest first. The mailbox has
-    /// taken our entries up to `mailbox_counter`.
+    /// Returns the own messages that have left this device while their retraction has not, oldest first. The mailbox
+    /// has taken our entries up to `mailbox_counter`.
     pub(super) fn undelivered_retractions(&self, conversation: Conversation<'_>, mailbox_counter: u64) -> Vec<EntryId> {
         let log = conversation.log;
         let unheld = self.unheld(log);
