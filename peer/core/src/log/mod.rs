@@ -102,6 +102,8 @@ pub(crate) enum InsertOutcome {
 
 /// The maximum number of future-dated entries whose sort times are recomputed in one call.
 const RESORTS_PER_CALL: usize = 1_000;
+/// Twice what a device may offer at once, so that recently withdrawn offers keep their names.
+const CACHED_OFFERS_PER_DEVICE_MAX: usize = 2 * limits::OFFERS_PER_DEVICE_MAX;
 
 /// All entries of a pool that this device knows.
 #[derive(Debug)]
@@ -199,6 +201,7 @@ impl MessageLog {
     fn restore(&mut self, directory: &Directory, wall_ms: u64) {
         // A second handle, so that the disk can be read while `self` indexes entries.
         let disk = LogStorage::new(self.pool, self.disk.view());
+        let mut separate_offers = Vec::new();
         disk.for_each_entry(|entry, place| {
             let entry = self.unseal(entry);
             let chain = self.chains.entry(entry.id.device).or_default();
@@ -210,6 +213,9 @@ impl MessageLog {
             if chain.check_next(&entry).is_ok() {
                 let apart = if let BodyLocation::Separate(bytes) = place { bytes as usize } else { 0 };
                 self.index(&entry, place != BodyLocation::Dropped, quota_cost(entry.wire_bytes() + apart), wall_ms);
+                if entry.kind == Kind::FileOffer && matches!(place, BodyLocation::Separate(_)) {
+                    separate_offers.push(entry.id);
+                }
             }
         });
         let cut_off = self.chains.iter().filter(|(_, chain)| chain.deleted_up_to() >= chain.first_retained_counter());
@@ -218,6 +224,7 @@ impl MessageLog {
             self.forget_before(device, u64::MAX);
             self.chains.remove(&device);
         }
+        self.restore_offers(&separate_offers);
         for fork in disk.load_forks() {
             let device = fork.at().device;
             if directory.device(device).is_some_and(|author| !fork.is_valid_proof(&author.key)) {
@@ -227,6 +234,22 @@ impl MessageLog {
             self.chains.entry(device).or_default().fork = Some(Box::new(fork));
         }
         self.own_durable = self.chain_length(self.me);
+    }
+
+    /// Caches the offers whose bodies are stored separately: those with a preview, and those that arrived before their key.
+    fn restore_offers(&mut self, ids: &[EntryId]) {
+        for of_device in ids.chunk_by(|one, next| one.device == next.device) {
+            for (index, id) in of_device.iter().enumerate() {
+                // Thumbnails are large, so those that the cache would evict are not read.
+                let is_evicted = self.withdrawn.contains(id) && of_device.len() - index > CACHED_OFFERS_PER_DEVICE_MAX;
+                if !is_evicted
+                    && let Some(entry) = self.entry(*id)
+                    && let Body::FileOffer(offer) = &entry.body
+                {
+                    self.cache_offer(*id, offer);
+                }
+            }
+        }
     }
 
     /// Appends an entry to this device's chain. It is shown and sent once durable.
@@ -472,7 +495,7 @@ impl MessageLog {
     fn cache_offer(&mut self, id: EntryId, offer: &FileOffer) {
         self.offers.insert(id, FileOffer { preview: None, ..offer.clone() });
         let of_device = EntryId { counter: 0, ..id }..=EntryId { counter: u64::MAX, ..id };
-        if self.offers.range(of_device.clone()).count() > 2 * limits::OFFERS_PER_DEVICE_MAX {
+        if self.offers.range(of_device.clone()).count() > CACHED_OFFERS_PER_DEVICE_MAX {
             let mut known = self.offers.range(of_device).map(|(id, _)| *id);
             let oldest = known.clone().next();
             let gone = known.find(|id| self.withdrawn.contains(id)).or(oldest);

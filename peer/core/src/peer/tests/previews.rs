@@ -68,6 +68,22 @@ fn offer_takes_reactions_but_no_edits_and_retraction_erases_its_preview() {
 }
 
 #[test]
+fn offer_with_a_preview_outlives_a_restart() {
+    let mut world = start_pool();
+    let photo = offer_photo(&mut world);
+    for node in 0..2 {
+        world.kill(node);
+        world.start(node);
+    }
+    world.run_until(MINUTE_US, World::all_linked);
+    for node in 0..2 {
+        let peer = world.peer(node);
+        assert_eq!(Vec::from_iter(peer.offers().into_iter().map(|(id, _)| id)), [photo]);
+        assert_eq!(peer.log().offer_preview(peer.directory(), photo), Some(preview()));
+    }
+}
+
+#[test]
 fn retention_ends_an_offer_with_a_preview_but_not_a_plain_one() {
     let mut world = start_pool();
     let photo = offer_photo(&mut world);
