@@ -86,6 +86,9 @@ fn renamed_pool_has_its_signed_name_in_lists_invites_and_the_log() -> Result<()>
     let log = ann.must(&["pool", "log", "lagoon"])?;
     assert_eq!(column(&log["changes"], "what"), json!(["created", "joined", "renamed", "joined", "left", "removed"]));
     assert_eq!(column(&log["changes"], "login_name"), json!(["ann", "bob", "ann", "cid", "cid", "bob"]));
+
+    ann.must(&["pool", "create", "cove"])?;
+    assert!(ann.run(&["pool", "rename", "cove", "lagoon"])?.stderr.contains("another of your pools has this name"));
     Ok(())
 }
 
@@ -99,9 +102,14 @@ fn only_the_sole_owner_deletes_a_pool() -> Result<()> {
     ann.must(&["pool", "role", "reef", "bob", "owner"])?;
     assert_refused(ann, &delete, "", "bob owns this pool too")?;
     bob.must(&["pool", "role", "reef", "bob", "admin"])?;
+    let open = ann.open("reef")?;
+    ann.must(&["say", "hello"])?;
+    ann.must(&["close"])?;
+    drop(open);
     ann.must(&["pool", "rename", "reef", "Reef"])?;
 
     assert_eq!(ann.must(&delete)?["deleted"], true);
+    assert_eq!(column(&ann.must(&["pool", "ls", "--local"])?, "name"), json!(["Reef"]));
     assert_eq!(bob.must(&["pool", "ls"])?, json!([]));
     assert_refused(bob, &["join", "-"], &link, "not known")?;
     for table in ["pools", "pool_names"] {
