@@ -61,6 +61,9 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// The first cluster version that has commits.
+    pub(crate) const COMMITS_FROM: ClusterVersion = ClusterVersion(1);
+
     /// Returns the cluster version that introduced this command. Nodes in an older cluster may be unable to decode it.
     pub(crate) fn min_version(&self) -> ClusterVersion {
         match self {
@@ -69,7 +72,7 @@ impl Command {
             Command::Upgrade { .. } => ClusterVersion(0),
             Command::Stage(_) | Command::Publish(_) | Command::Merge | Command::DropRanges(_) => VERSION_4,
             Command::Commit(_) | Command::Resolve { .. } | Command::Collect { .. } | Command::CollectStep { .. } => {
-                ClusterVersion(1)
+                Command::COMMITS_FROM
             }
         }
     }

@@ -169,6 +169,9 @@ impl Group {
                 let Some(timestamp) = leader.timestamp(meta.last_commit, commit.read_timestamp, wall_ms) else {
                     return Some(LeaderAnswer::Aborted);
                 };
+                if meta.version < Command::COMMITS_FROM {
+                    return Some(propose_error_answer(origin, ProposeError::NotYet));
+                }
                 let (txn, ticket, keys) = (commit.txn, commit.ticket, commit.writes.keys().cloned().collect());
                 if let Err(why) = self.replica.propose_in_batch(encode_commit_record(&commit, timestamp)) {
                     return Some(propose_error_answer(origin, why));
