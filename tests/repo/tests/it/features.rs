@@ -19,7 +19,10 @@ fn packages(edges: &str) -> Result<BTreeSet<String>> {
 fn tests_enable_no_further_features_in_the_programs_dependencies() -> Result<()> {
     let (programs, tests) = (packages("normal,build")?, packages("normal,build,dev")?);
     assert!(programs.iter().any(|package| package.starts_with("tokio ")));
-    let compiled_twice: Vec<_> = programs.difference(&tests).collect();
+    // `cargo tree` may omit a build dependency that it has shown as a normal one, so a missing line alone proves nothing.
+    let package = |line: &String| line.rsplit_once(' ').map(|(package, _)| package.to_owned());
+    let changed: BTreeSet<_> = tests.difference(&programs).map(package).collect();
+    let compiled_twice: Vec<_> = programs.difference(&tests).filter(|line| changed.contains(&package(line))).collect();
     assert!(compiled_twice.is_empty(), "enable the tests' features in tests/e2e/Cargo.toml: {compiled_twice:?}");
     Ok(())
 }
