@@ -117,7 +117,7 @@ mod tests {
         assert_eq!(encoded(Value::Int8(1 << 40), WireType::INT4), None);
         assert_eq!(encoded(Value::Int8(7), WireType::TIMESTAMPTZ), None);
         assert_eq!(encoded(Value::text("7"), WireType::BYTEA), None);
-        let latest = encoded(rockpool_metadata::database::time(i64::MAX), WireType::TIMESTAMPTZ);
+        let latest = encoded(Value::Timestamptz(i64::MAX), WireType::TIMESTAMPTZ);
         assert_eq!(latest, Some(TIMESTAMP_MAX.to_be_bytes().to_vec()));
     }
 
