@@ -1,6 +1,6 @@
 // The tables and their estimated sizes.
 
-import { createMemo, createSignal } from "solid-js";
+import { type JSX, createMemo, createSignal } from "solid-js";
 import { bytes } from "../../proto/pages/format";
 import { type Listed, poll } from "./api";
 import { type Column, Loaded, Panel, Table } from "./parts";
@@ -9,7 +9,7 @@ type TableSize = { id: number; schema: string; name: string; bytes: number };
 
 const EVERY_MS = 5000;
 
-export function Tables() {
+export function Tables(): JSX.Element {
   const tables = poll<Listed<TableSize>>(() => "tables", EVERY_MS);
   const [sought, setSought] = createSignal("");
   const all = () => tables.answer?.rows ?? [];

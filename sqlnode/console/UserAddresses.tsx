@@ -1,6 +1,6 @@
 // What to hand out to users, and what would keep them from connecting.
 
-import { Show } from "solid-js";
+import { type JSX, Show } from "solid-js";
 import type { UserAccess } from "./api";
 import { Copyable, Panel } from "./parts";
 
@@ -14,7 +14,7 @@ function iceWarning({ stun, turn }: UserAccess): string | undefined {
         "Start it with --stun 0.0.0.0:3478, and name a TURN server with --ice-servers.";
 }
 
-export function UserAddresses(props: { access: UserAccess }) {
+export function UserAddresses(props: { access: UserAccess }): JSX.Element {
   return (
     <Panel title="Addresses for users" hint="Hand these out. They are not secret.">
       <Show
