@@ -9,9 +9,6 @@ use super::port::ClusterReply;
 use crate::api::{ApiError, ErrorCode, Event, Remedy};
 use crate::client::ClusterEvent;
 
-const NO_LONGER_A_MEMBER: &str =
-    "the pool was deleted, or you left it or were removed. If it still exists, a new invite lets you join again";
-
 impl OpenPool {
     /// Handles a change of this device's addresses, or a wake from sleep.
     pub fn network_changed(&mut self) {
@@ -106,8 +103,6 @@ impl OpenPool {
                     Reason::Left => "left",
                     _ => "expired",
                 };
-                // The cluster gives the same reason for a deleted pool, for which its advice to join again is wrong.
-                let text = if reason == Reason::Left { NO_LONGER_A_MEMBER.to_owned() } else { text };
                 let error = ApiError::new(ErrorCode::Denied, text.clone());
                 let error = match reason {
                     Reason::Fenced | Reason::Left => error,

@@ -73,13 +73,3 @@ fn repeated_warning_moves_to_the_end() {
     let stored = home.take_warnings().unwrap();
     assert_eq!(Vec::from_iter(stored.iter().map(|it| (it.at_ms, it.warning.text.as_str()))), [(2, "off"), (3, "on")]);
 }
-
-#[tokio::test(flavor = "multi_thread")]
-async fn end_of_membership_names_deletion_as_a_cause() {
-    let hub = Hub::start().await;
-    let mut ann = TestDevice::open(&hub, "ann").await;
-    wait_until(async || ann.status().await.cluster_connected).await;
-    hub.end_presence(&ann.status().await.me.device_id, Reason::Left);
-    ann.daemon.take().unwrap().wait().await.unwrap_err();
-    ann.expect(&["status"], 5, &["test was closed at", "the pool was deleted, or you left it"]).await;
-}

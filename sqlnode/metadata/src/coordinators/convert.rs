@@ -269,7 +269,7 @@ fn end_reason_text(reason: EndReason) -> &'static str {
         }
         EndReason::Fenced => "This device connected again elsewhere, so this connection was ended.",
         EndReason::Revoked => "This device was revoked, so it can't be in any pool. Log in with a new device key.",
-        EndReason::Left => "This account does not belong to the pool (any more). Ask for an invite to join.",
+        EndReason::Left => "The pool was deleted, or you left it or were removed. If it exists, ask for a new invite.",
         EndReason::Moved => "This connection has to be made again, to any node.",
         EndReason::Expired => "The login session of this device ended. Refresh it or log in, then connect again.",
     }
