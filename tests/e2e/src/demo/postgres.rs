@@ -76,6 +76,10 @@ pub(crate) fn run(data: &Path) -> Result<Summary> {
     second.start_with(&postgres.node_flags(), Some(&first.token()?))?;
     second.wait_ready()?;
     people.add("cid", &second)?;
+    // Devices would learn of the new node by themselves, but only within a minute.
+    for (device, _) in &people.members {
+        device.must(&["server", "show"])?;
+    }
     first.kill9()?;
     operate(&second, &["status"])?;
     people.add("dan", &second)?;
