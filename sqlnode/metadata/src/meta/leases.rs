@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use rockpool_directory::ownership::{self, Heartbeat, HeldLease, Incarnation, Lease, LeaseOutcome, Owner};
 use rockpool_proto::{ChangeNumber, LeaseEpoch, NodeId, PoolId};
 
+use super::restrictions::{self, Subject};
 use crate::database::{DbError, Refusal, RefusalKind, Tx, count, time, uuid};
 
 #[doc(hidden)]
@@ -47,6 +48,8 @@ pub fn claim(
          WHERE pool_id = $1"
     } else {
         if tx.query_opt("SELECT pool_id FROM meta.pools WHERE pool_id = $1", &[uuid(pool.as_bytes())])?.is_none() {
+            // A resuming stream opens no presence, so only here can it learn that the operator deleted the pool.
+            restrictions::must_be_unrestricted(tx, Subject::Pool(pool))?;
             let text = "There is no such pool (any more).";
             return Err(Refusal::new(RefusalKind::Forbidden, text).into());
         }
