@@ -186,7 +186,7 @@ impl Isolator {
         Some(self.finish(StatementResult { unbegun, ..result }))
     }
 
-    /// Undoes an execution on a stale snapshot that no lock grant can confirm, and starts the statement anew.
+    /// Undoes an execution on a stale snapshot that no lock grant can confirm, and restarts the statement.
     fn rerun_on_latest_snapshot(&mut self, info: &SessionInfo) {
         let Some(statement) = &mut self.statement else { return };
         statement.freshness = Freshness::Required;

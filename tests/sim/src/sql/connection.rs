@@ -315,7 +315,7 @@ impl Connection {
     fn isolate(&mut self, output: IsolationOutput) -> Result<Next, SqlError> {
         let store = self.store.as_mut().ok_or_else(no_transaction_error)?;
         match output {
-            // Clients parse each statement anew. Without a new snapshot for that, it is as if they had done so earlier.
+            // Clients parse each statement again. Without a new snapshot for that, it is as if they had done so earlier.
             IsolationOutput::Advance { .. } if self.session.current_statement().is_none() => {
                 return answer(IsolationInput::Advanced { result: Ok(()), dropped_reads: false });
             }
