@@ -39,6 +39,9 @@ pub const VERSION_4: ClusterVersion = ClusterVersion(4);
 /// commits of a log entry share one outcome record.
 pub const VERSION_5: ClusterVersion = ClusterVersion(5);
 
+/// Cluster version 6, which added SQL catalog entries that older nodes can't read, such as views.
+pub const VERSION_6: ClusterVersion = ClusterVersion(6);
+
 /// The cluster versions that a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
@@ -50,7 +53,7 @@ pub struct VersionRange {
 
 impl VersionRange {
     /// The versions that this build supports.
-    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_5 };
+    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_6 };
 
     /// Returns true if `version` is in the range.
     pub fn contains(&self, version: ClusterVersion) -> bool {

@@ -26,6 +26,8 @@ pub struct SessionState {
     /// The current transaction's deferred constraint state.
     pub(crate) deferred: Deferred,
     pub(crate) schema_changes: SchemaChanges,
+    /// The version of the session's cluster, or `None` for a store that no other program shares.
+    pub(crate) cluster_version: Option<u64>,
 }
 
 /// A non-error message for the client (PostgreSQL's NOTICE).
