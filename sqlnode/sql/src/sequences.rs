@@ -18,6 +18,7 @@
 //! ```text
 //!   02 <sequence id>       the last reserved value
 //!   02 <sequence id> 00    the epoch: a random number, replaced by CREATE, RESTART and setval()
+//!   02 <sequence id> 01    the last value again, if RESTART or setval(..., false) wrote it
 //! ```
 //!
 //! A request reads the epoch in the statement's transaction, and values are valid only for their epoch. So a statement
@@ -30,7 +31,7 @@ use std::sync::Arc;
 
 use rockpool_types::{Result, SqlError, SqlState, Store};
 
-use crate::catalog::{Sequence, sequence_epoch_key, sequence_value_key};
+use crate::catalog::{Sequence, sequence_epoch_key, sequence_uncalled_key, sequence_value_key};
 
 /// A statement's request for values of a sequence.
 #[derive(Clone, Debug)]
@@ -230,12 +231,36 @@ pub(crate) fn write_last_value(store: &mut dyn Store, id: u32, last: i64) -> Res
     Ok(store.put(sequence_value_key(id), last.to_be_bytes().to_vec())?)
 }
 
+/// Writes the last value of a sequence that is being reset. `called` is false if it merely precedes the next value.
+pub(crate) fn write_position(store: &mut dyn Store, id: u32, last: i64, called: bool) -> Result<()> {
+    write_last_value(store, id, last)?;
+    let key = sequence_uncalled_key(id);
+    Ok(if called { store.delete(key) } else { store.put(key, last.to_be_bytes().to_vec()) }?)
+}
+
+/// Returns a sequence's `last_value` and `is_called`. The reads stay out of the read set, so that they don't conflict
+/// with the reservation of values.
+pub(crate) fn read_position(store: &dyn Store, sequence: &Sequence) -> Result<(i64, bool)> {
+    let peek = |key: Vec<u8>| Ok::<_, SqlError>(eight_bytes(store.peek(&key)?)?.map(i64::from_be_bytes));
+    let Some(last) = peek(sequence_value_key(sequence.id))? else { return Ok((sequence.start, false)) };
+    // Earlier releases left no mark on a value that was never returned. Within the bounds, that makes no difference.
+    let precedes_range = if sequence.increment > 0 { last < sequence.min } else { last > sequence.max };
+    match precedes_range || peek(sequence_uncalled_key(sequence.id))? == Some(last) {
+        true => Ok((last.saturating_add(sequence.increment), false)),
+        false => Ok((last, true)),
+    }
+}
+
 fn read_epoch(store: &dyn Store, id: u32) -> Result<u64> {
     Ok(read_eight_bytes(store, &sequence_epoch_key(id))?.map_or(0, u64::from_be_bytes))
 }
 
 fn read_eight_bytes(store: &dyn Store, key: &[u8]) -> Result<Option<[u8; 8]>> {
-    let Some(bytes) = store.get(key)? else { return Ok(None) };
+    eight_bytes(store.get(key)?)
+}
+
+fn eight_bytes(stored: Option<Vec<u8>>) -> Result<Option<[u8; 8]>> {
+    let Some(bytes) = stored else { return Ok(None) };
     bytes.as_slice().try_into().map(Some).map_err(|_| SqlError::corrupted("a sequence is damaged"))
 }
 

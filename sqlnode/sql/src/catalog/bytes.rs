@@ -9,6 +9,8 @@ pub(crate) const CATALOG_FORMAT_VERSION: u8 = 3;
 /// The format of a table that has a job, or a column with a value for older rows: the fields of the current format,
 /// followed by those. It is written only from cluster version 4, and only for such tables.
 pub(crate) const EXTENDED_TABLE_FORMAT: u8 = 4;
+/// The format of a table that needs cluster version 6: the extended format, followed by the newer fields.
+pub(crate) const VERSION_6_TABLE_FORMAT: u8 = 5;
 
 pub(crate) struct Writer(Vec<u8>);
 
@@ -92,7 +94,7 @@ impl<'a> Reader<'a> {
         match bytes.split_first() {
             Some((&CATALOG_FORMAT_VERSION, rest)) => Ok(Reader { rest }),
             Some((format, _)) => Err(SqlError::corrupted(format!(
-                "a catalog entry has format {format}, and this program reads formats up to {EXTENDED_TABLE_FORMAT}: use a later release"
+                "a catalog entry has format {format}, and this program reads formats up to {VERSION_6_TABLE_FORMAT}: use a later release"
             ))),
             None => Err(SqlError::corrupted("empty catalog entry")),
         }
@@ -101,6 +103,10 @@ impl<'a> Reader<'a> {
     /// Creates a reader for the bytes after the format byte, which the caller has checked.
     pub(crate) fn after_format_byte(rest: &'a [u8]) -> Self {
         Reader { rest }
+    }
+
+    pub(crate) fn is_at_end(&self) -> bool {
+        self.rest.is_empty()
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8]> {

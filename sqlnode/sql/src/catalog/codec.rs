@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{Result, SqlError, Value};
+use rockpool_types::{Result, SqlError, Type, Value};
 
 use super::{
-    CATALOG_FORMAT_VERSION, Check, ColumnConversion, Deferral, EXTENDED_TABLE_FORMAT, ForeignKey, Identity, Index,
-    IndexColumnOptions, JobSession, Reader, ReferentialAction, Schema, Sequence, StoredExpr, Table, TableColumn,
-    TableJob, Writer,
+    CATALOG_FORMAT_VERSION, Check, ColumnConversion, DEFAULT_OWNER, Deferral, EXTENDED_TABLE_FORMAT, ForeignKey,
+    Identity, Index, IndexColumnOptions, JobSession, Reader, ReferentialAction, Schema, Sequence, StoredExpr, Table,
+    TableColumn, TableJob, VERSION_6_TABLE_FORMAT, View, Writer,
 };
 
 pub(crate) fn write_expression(w: &mut Writer, expression: &StoredExpr) {
@@ -68,8 +68,14 @@ fn read_column_options(r: &mut Reader<'_>) -> Result<IndexColumnOptions> {
 }
 
 pub(super) fn encode_table(table: &Table) -> Result<Vec<u8>> {
-    let extended = table.job.is_some() || table.columns.iter().any(|column| !column.missing.is_null());
-    let mut w = Writer::with_format(if extended { EXTENDED_TABLE_FORMAT } else { CATALOG_FORMAT_VERSION });
+    let format = match () {
+        () if table.version_6_feature().is_some() => VERSION_6_TABLE_FORMAT,
+        () if table.job.is_some() || table.columns.iter().any(|column| !column.missing.is_null()) => {
+            EXTENDED_TABLE_FORMAT
+        }
+        () => CATALOG_FORMAT_VERSION,
+    };
+    let mut w = Writer::with_format(format);
     w.write_u32(table.id);
     w.write_text(&table.schema);
     w.write_text(&table.name);
@@ -123,12 +129,32 @@ pub(super) fn encode_table(table: &Table) -> Result<Vec<u8>> {
         w.write_text(&check.name);
         write_expression(&mut w, &check.condition);
     }
-    if extended {
+    if format >= EXTENDED_TABLE_FORMAT {
         table.columns.iter().try_for_each(|column| w.write_value(&column.missing))?;
         w.write_bool(table.job.is_some());
         table.job.iter().try_for_each(|job| write_job(&mut w, job))?;
     }
+    if format >= VERSION_6_TABLE_FORMAT {
+        write_version_6_fields(&mut w, table);
+    }
     Ok(w.finish())
+}
+
+fn write_version_6_fields(w: &mut Writer, table: &Table) {
+    table.indexes.iter().for_each(|index| w.write_bool(index.nulls_not_distinct));
+    table.foreign_keys.iter().for_each(|key| w.write_bool(key.valid));
+    table.checks.iter().for_each(|check| w.write_bool(check.valid));
+    w.write_optional(table.view.as_deref(), |w, view| view.write(w));
+}
+
+fn read_version_6_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
+    let indexes = table.indexes.iter_mut().map(|index| &mut index.nulls_not_distinct);
+    let keys = table.foreign_keys.iter_mut().map(|key| &mut key.valid);
+    for flag in indexes.chain(keys).chain(table.checks.iter_mut().map(|check| &mut check.valid)) {
+        *flag = r.read_bool()?;
+    }
+    table.view = r.read_optional(View::read)?.map(Arc::new);
+    Ok(())
 }
 
 fn write_job(w: &mut Writer, job: &TableJob) -> Result<()> {
@@ -191,9 +217,11 @@ pub(super) fn decode_table(bytes: &[u8]) -> Result<Table> {
 
 /// Decodes a table. The definitions inside a job have no job of their own, which bounds the recursion.
 fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
-    let (mut r, extended) = match bytes.split_first() {
-        Some((&EXTENDED_TABLE_FORMAT, fields)) => (Reader::after_format_byte(fields), true),
-        _ => (Reader::new(bytes)?, false),
+    let (mut r, format) = match bytes.split_first() {
+        Some((&format @ (EXTENDED_TABLE_FORMAT | VERSION_6_TABLE_FORMAT), fields)) => {
+            (Reader::after_format_byte(fields), format)
+        }
+        _ => (Reader::new(bytes)?, CATALOG_FORMAT_VERSION),
     };
     let (id, schema, name, owner) = (r.read_u32()?, r.read_text()?, r.read_text()?, r.read_text()?);
     let columns = r.read_list(|r| {
@@ -213,25 +241,41 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
         let predicate = r.read_optional(read_expression)?;
         let (forms, included) = (r.read_list(read_column_options)?, r.read_column_positions()?);
         let deferral = read_deferral(r)?;
-        Ok(Index { id, name, columns, unique, primary, constraint, predicate, forms, included, deferral })
+        Ok(Index {
+            id,
+            name,
+            columns,
+            unique,
+            primary,
+            constraint,
+            predicate,
+            forms,
+            included,
+            deferral,
+            nulls_not_distinct: false,
+        })
     })?;
     let foreign_keys = r.read_list(|r| {
         let (id, name, columns, parent, parent_columns) =
             (r.read_u32()?, r.read_text()?, r.read_column_positions()?, r.read_u32()?, r.read_column_positions()?);
         let (on_delete, on_update) = (read_referential_action(r)?, read_referential_action(r)?);
         let deferral = read_deferral(r)?;
-        Ok(ForeignKey { id, name, columns, parent, parent_columns, on_delete, on_update, deferral })
+        Ok(ForeignKey { id, name, columns, parent, parent_columns, on_delete, on_update, deferral, valid: true })
     })?;
-    let checks =
-        r.read_list(|r| Ok(Check { id: r.read_u32()?, name: r.read_text()?, condition: read_expression(r)? }))?;
-    let mut table = Table { id, schema, name, columns, indexes, foreign_keys, checks, owner, job: None };
-    if extended {
+    let checks = r.read_list(|r| {
+        Ok(Check { id: r.read_u32()?, name: r.read_text()?, condition: read_expression(r)?, valid: true })
+    })?;
+    let mut table = Table { id, schema, name, columns, indexes, foreign_keys, checks, owner, job: None, view: None };
+    if format >= EXTENDED_TABLE_FORMAT {
         for column in &mut table.columns {
             column.missing = r.read_value(&column.ty)?;
         }
         if r.read_bool()? && may_have_job {
             table.job = Some(Arc::new(read_job(&mut r, &table)?));
         }
+    }
+    if format >= VERSION_6_TABLE_FORMAT {
+        read_version_6_fields(&mut r, &mut table)?;
     }
     let in_range = |positions: &[usize]| positions.iter().all(|&position| position < table.columns.len());
     let sound = !table.indexes.is_empty()
@@ -257,6 +301,10 @@ pub(super) fn encode_sequence(sequence: &Sequence) -> Vec<u8> {
         w.write_u32(table);
         w.write_count(column);
     }
+    // Earlier releases ignore the remaining fields, and don't write them.
+    w.write_type(&sequence.ty);
+    w.write_i64(sequence.cache);
+    w.write_text(&sequence.owner);
     w.finish()
 }
 
@@ -266,17 +314,36 @@ pub(super) fn decode_sequence(bytes: &[u8]) -> Result<Sequence> {
     let (increment, min, max, start, cycle) =
         (r.read_i64()?, r.read_i64()?, r.read_i64()?, r.read_i64()?, r.read_bool()?);
     let owned_by = if r.read_bool()? { Some((r.read_u32()?, r.read_count()?)) } else { None };
-    Ok(Sequence { id, schema, name, increment, min, max, start, cycle, owned_by })
+    let (ty, cache, owner) = match r.is_at_end() {
+        true => (sequence_type_from_bounds([min, max]), 1, DEFAULT_OWNER.to_owned()),
+        false => (r.read_type()?, r.read_i64()?, r.read_text()?),
+    };
+    Ok(Sequence { id, schema, name, increment, min, max, start, cycle, owned_by, ty, cache, owner })
+}
+
+/// Infers the type of a sequence that was stored without one: the type whose range holds both bounds and ends at one.
+fn sequence_type_from_bounds(bounds: [i64; 2]) -> Type {
+    let fits = |low: i64, high: i64| {
+        bounds.iter().all(|bound| (low..=high).contains(bound)) && (bounds[0] == low || bounds[1] == high)
+    };
+    match () {
+        () if fits(i16::MIN.into(), i16::MAX.into()) => Type::Int2,
+        () if fits(i32::MIN.into(), i32::MAX.into()) => Type::Int4,
+        () => Type::Int8,
+    }
 }
 
 pub(super) fn encode_schema(schema: &Schema) -> Vec<u8> {
     let mut w = Writer::new();
     w.write_u32(schema.id);
     w.write_text(&schema.name);
+    // Earlier releases ignore the owner, and don't write it.
+    w.write_text(&schema.owner);
     w.finish()
 }
 
 pub(super) fn decode_schema(bytes: &[u8]) -> Result<Schema> {
     let mut r = Reader::new(bytes)?;
-    Ok(Schema { id: r.read_u32()?, name: r.read_text()? })
+    let (id, name) = (r.read_u32()?, r.read_text()?);
+    Ok(Schema { id, name, owner: if r.is_at_end() { DEFAULT_OWNER.to_owned() } else { r.read_text()? } })
 }

@@ -1,4 +1,4 @@
-//! The catalog: definitions of schemas, tables, indexes, constraints and sequences.
+//! The catalog: definitions of schemas, tables, views, indexes, constraints and sequences.
 //!
 //! It lives in the same store as the rows, one value per object, so schema changes are transactional. Every statement
 //! reads a *version key* and every schema change rewrites it. A transaction can't commit if the definitions that it was
@@ -19,13 +19,14 @@ mod expression;
 mod job_progress;
 mod rows;
 mod storage;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value};
+use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value, quote_identifier};
 
-pub(crate) use bytes::{CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, Writer};
+pub(crate) use bytes::{CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VERSION_6_TABLE_FORMAT, Writer};
 pub(crate) use codec::write_expression;
 pub(crate) use expression::{StoredExpr, read_node_tree};
 pub(crate) use job_progress::{JobPhase, JobProgress};
@@ -35,15 +36,18 @@ pub(crate) use rows::{
 pub(crate) use storage::{
     CONSTRAINT_COMMENT_COLUMN, CatalogVersion, CatalogWriter, Entry, ROWS_KEY_TAG, depend_on_whole_catalog,
     dependency_keys, index_prefix, read_version, require_no_job, scan_raw_entries, sequence_epoch_key,
-    sequence_value_key, table_busy_error, write_sequence_epoch,
+    sequence_uncalled_key, sequence_value_key, table_busy_error, write_sequence_epoch,
 };
 pub use storage::{VERSION_KEY, is_table_busy, table_key_range, table_of_key};
+pub(crate) use view::{CheckOption, View, ViewSource};
 
 /// The first OID for user objects. Lower OIDs are reserved for built-in objects, as in PostgreSQL.
 pub(crate) const FIRST_USER_OID: u32 = 16_384;
 /// The built-in schemas and their OIDs.
 const BUILT_IN_SCHEMAS: &[(&str, u32)] =
     &[(PG_CATALOG, 11), ("public", 2_200), (INFORMATION_SCHEMA, 13_000), ("meta", 13_100), ("system", 13_101)];
+/// The owner of built-in objects, and of those that were stored without one.
+pub(crate) const DEFAULT_OWNER: &str = "root";
 /// Maximum number of columns in a table, including dropped ones.
 pub(crate) const TABLE_COLUMNS_MAX: usize = 1_600;
 /// Maximum identifier length in bytes. PostgreSQL truncates at this length.
@@ -83,7 +87,7 @@ pub(crate) struct Index {
     pub name: String,
     /// Positions of the key columns in the table, in key order.
     pub columns: Vec<usize>,
-    /// True if no two rows may have the same key. Keys that contain a NULL never conflict.
+    /// True if no two rows may have the same key.
     pub unique: bool,
     /// True for the index on the primary key or the hidden row id.
     pub primary: bool,
@@ -97,6 +101,8 @@ pub(crate) struct Index {
     pub included: Vec<usize>,
     /// When the index's unique constraint is checked.
     pub deferral: Deferral,
+    /// True for `NULLS NOT DISTINCT`, under which keys that contain a NULL conflict too.
+    pub nulls_not_distinct: bool,
 }
 
 impl Index {
@@ -167,6 +173,8 @@ pub(crate) struct ForeignKey {
     pub on_update: ReferentialAction,
     /// When the foreign key is checked.
     pub deferral: Deferral,
+    /// False for `NOT VALID`: rows from before the constraint may violate it.
+    pub valid: bool,
 }
 
 /// A CHECK constraint.
@@ -176,6 +184,8 @@ pub(crate) struct Check {
     pub id: u32,
     pub name: String,
     pub condition: StoredExpr,
+    /// False for `NOT VALID`: rows from before the constraint may violate it.
+    pub valid: bool,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -194,6 +204,8 @@ pub(crate) struct Table {
     pub owner: String,
     /// The schema change that is running on this table. Its result is invisible until it ends.
     pub job: Option<Arc<TableJob>>,
+    /// Set for a materialized view, and for a plain view, whose entry is that of a table without rows.
+    pub view: Option<Arc<View>>,
 }
 
 /// The definition of an online schema change. It is part of the table's entry, so every write to the table either knows
@@ -257,6 +269,31 @@ impl TableJob {
 }
 
 impl Table {
+    pub(crate) fn is_plain_view(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| !view.materialized)
+    }
+
+    /// Returns PostgreSQL's word for this kind of relation, for error messages.
+    pub(crate) fn kind_name(&self) -> &'static str {
+        match &self.view {
+            None => "table",
+            Some(view) if view.materialized => "materialized view",
+            Some(_) => "view",
+        }
+    }
+
+    /// Names a feature of this definition that a node below cluster version 6 would misread, if there is one.
+    pub(crate) fn version_6_feature(&self) -> Option<&'static str> {
+        let not_valid = self.checks.iter().any(|check| !check.valid) || self.foreign_keys.iter().any(|key| !key.valid);
+        let features = [
+            (self.view.is_some(), "a view"),
+            (not_valid, "a NOT VALID constraint"),
+            (self.indexes.iter().any(|index| index.nulls_not_distinct), "NULLS NOT DISTINCT"),
+        ];
+        let own = features.into_iter().find_map(|(present, name)| present.then_some(name));
+        own.or_else(|| self.job.as_ref()?.target.version_6_feature())
+    }
+
     /// Returns the primary index, which stores the rows.
     pub(crate) fn primary_index(&self) -> &Index {
         &self.indexes[0]
@@ -304,6 +341,12 @@ pub(crate) struct Sequence {
     pub cycle: bool,
     /// The table OID and position of the owning column. Dropping that column drops the sequence.
     pub owned_by: Option<(u32, usize)>,
+    /// The declared integer type, which limits `min` and `max`.
+    pub ty: Type,
+    /// The declared CACHE option, stored only for display.
+    pub cache: i64,
+    /// The role that owns the sequence, unless a column does.
+    pub owner: String,
 }
 
 /// A schema, either built in or created by CREATE SCHEMA.
@@ -312,22 +355,34 @@ pub(crate) struct Schema {
     /// The schema's OID.
     pub id: u32,
     pub name: String,
+    pub owner: String,
 }
 
-/// The table, index or sequence that a name resolves to.
+/// The table, view, index or sequence that a name resolves to.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Relation {
+    /// A table or a materialized view.
     Table(Arc<Table>),
+    /// A plain view.
+    View(Arc<Table>),
     /// An index, given as its table and its position among the table's indexes.
     Index(Arc<Table>, usize),
     Sequence(Arc<Sequence>),
 }
 
 impl Relation {
+    pub(crate) fn id(&self) -> u32 {
+        match self {
+            Relation::Table(table) | Relation::View(table) => table.id,
+            Relation::Index(table, at) => table.indexes[*at].id,
+            Relation::Sequence(sequence) => sequence.id,
+        }
+    }
+
     /// Returns PostgreSQL's word for this kind of relation, for error messages.
     pub(crate) fn kind_name(&self) -> &'static str {
         match self {
-            Relation::Table(_) => "table",
+            Relation::Table(table) | Relation::View(table) => table.kind_name(),
             Relation::Index(..) => "index",
             Relation::Sequence(_) => "sequence",
         }
@@ -359,7 +414,8 @@ impl Catalog {
     ) -> Self {
         let mut catalog = Catalog { version, next_id: next_id.max(FIRST_USER_OID), ..Catalog::default() };
         for (name, id) in BUILT_IN_SCHEMAS {
-            catalog.schemas.insert(name.to_string(), Schema { id: *id, name: name.to_string() });
+            let schema = Schema { id: *id, name: name.to_string(), owner: DEFAULT_OWNER.to_owned() };
+            catalog.schemas.insert(name.to_string(), schema);
         }
         catalog.schemas.extend(schemas.into_iter().map(|schema| (schema.name.clone(), schema)));
         for table in tables {
@@ -370,7 +426,8 @@ impl Catalog {
                     catalog.names.insert(key(&index.name), Relation::Index(table.clone(), at));
                 }
             }
-            catalog.names.insert(key(&table.name), Relation::Table(table.clone()));
+            let relation = if table.is_plain_view() { Relation::View } else { Relation::Table };
+            catalog.names.insert(key(&table.name), relation(table.clone()));
             catalog.tables.insert(table.id, table.clone());
         }
         for sequence in sequences {
@@ -395,9 +452,51 @@ impl Catalog {
         self.schemas.values()
     }
 
-    /// Returns all tables, ordered by OID.
+    /// Returns all tables and materialized views, ordered by OID.
     pub(crate) fn tables(&self) -> impl Iterator<Item = &Arc<Table>> {
+        self.tables.values().filter(|table| !table.is_plain_view())
+    }
+
+    /// Returns all tables, materialized views and plain views, ordered by OID.
+    pub(crate) fn tables_and_views(&self) -> impl Iterator<Item = &Arc<Table>> {
         self.tables.values()
+    }
+
+    /// Returns all plain and materialized views with their definitions, ordered by OID.
+    pub(crate) fn views(&self) -> impl Iterator<Item = (&Arc<Table>, &View)> {
+        self.tables.values().filter_map(|table| Some((table, table.view.as_deref()?)))
+    }
+
+    /// Returns the schema and name of a table, view, sequence or index.
+    pub(crate) fn name_by_id(&self, id: u32) -> Option<(&str, &str)> {
+        if let Some(table) = self.tables.get(&id) {
+            return Some((&table.schema, &table.name));
+        }
+        if let Some(sequence) = self.sequences.get(&id) {
+            return Some((&sequence.schema, &sequence.name));
+        }
+        self.tables().find_map(|table| {
+            Some((table.schema.as_str(), table.indexes.iter().find(|index| index.id == id)?.name.as_str()))
+        })
+    }
+
+    /// Returns a `regclass` constant that names a relation under any search path.
+    pub(crate) fn regclass_constant(&self, id: u32) -> Option<String> {
+        let (schema, name) = self.name_by_id(id)?;
+        let name = format!("{}.{}", quote_identifier(schema), quote_identifier(name));
+        Some(format!("'{}'::regclass", name.replace('\'', "''")))
+    }
+
+    /// Returns the text of a view's query, with the current names in its `regclass` constants.
+    pub(crate) fn view_query(&self, view: &View) -> String {
+        let (mut text, mut rest) = (String::new(), view.query.as_str());
+        for (written, id) in &view.constants {
+            if let (Some((before, after)), Some(current)) = (rest.split_once(written), self.regclass_constant(*id)) {
+                text.extend([before, &current]);
+                rest = after;
+            }
+        }
+        text + rest
     }
 
     /// Returns all sequences, ordered by OID.

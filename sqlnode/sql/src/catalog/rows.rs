@@ -6,7 +6,8 @@
 //!   other entry   <table, index> indexed columns, primary key   ->  primary key
 //! ```
 //!
-//! A unique index entry that contains a NULL can't conflict, so it is stored like a non-unique entry.
+//! A unique index entry that contains a NULL can't conflict, so it is stored like a non-unique entry, unless the index
+//! is `NULLS NOT DISTINCT`.
 
 use rockpool_types::codec::{ColumnId, KeyOrder, RowReader, encode_key, encode_row};
 use rockpool_types::{Result, Value};
@@ -37,7 +38,7 @@ pub(crate) fn index_entry_key(table: &Table, index: &Index, row: &[Value], suffi
         has_null |= row[column].is_null();
         encode_key(&row[column], KeyOrder::ASCENDING, &mut key)?;
     }
-    let exclusive = index.is_immediately_unique() && !has_null;
+    let exclusive = index.is_immediately_unique() && (!has_null || index.nulls_not_distinct);
     if !exclusive {
         key.extend(suffix);
     }

@@ -319,6 +319,7 @@ impl<'a> CatalogWriter<'a> {
         self.drop_comments(id)?;
         self.store.delete(sequence_value_key(id))?;
         self.store.delete(sequence_epoch_key(id))?;
+        self.store.delete(sequence_uncalled_key(id))?;
         Ok(self.store.delete(object_key(SEQUENCE_KEY_TAG, id))?)
     }
 
@@ -348,6 +349,13 @@ pub(crate) fn sequence_value_key(id: u32) -> Vec<u8> {
 pub(crate) fn sequence_epoch_key(id: u32) -> Vec<u8> {
     let mut key = sequence_value_key(id);
     key.push(0);
+    key
+}
+
+/// Returns the key that repeats a sequence's last value if that was never returned, but only precedes the next one.
+pub(crate) fn sequence_uncalled_key(id: u32) -> Vec<u8> {
+    let mut key = sequence_value_key(id);
+    key.push(1);
     key
 }
 

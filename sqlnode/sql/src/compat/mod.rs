@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use rockpool_types::{Result, SqlError, SqlState, Store};
 
 use crate::catalog::{
-    CATALOG_FORMAT_VERSION, Catalog, CatalogWriter, EXTENDED_TABLE_FORMAT, Entry, Table, depend_on_whole_catalog,
-    scan_raw_entries,
+    CATALOG_FORMAT_VERSION, Catalog, CatalogWriter, EXTENDED_TABLE_FORMAT, Entry, Table, VERSION_6_TABLE_FORMAT,
+    depend_on_whole_catalog, scan_raw_entries,
 };
 pub use backfill::backfill;
 pub(crate) use backfill::run_deferring_backfill;
@@ -44,7 +44,7 @@ pub fn catalog_format(store: &dyn Store) -> Result<CatalogFormat> {
     for entry in scan_raw_entries(store)? {
         match entry?.1.first() {
             // An empty entry is corrupt, which decoding will report.
-            Some(&(CATALOG_FORMAT_VERSION | EXTENDED_TABLE_FORMAT)) | None => {}
+            Some(&(CATALOG_FORMAT_VERSION | EXTENDED_TABLE_FORMAT | VERSION_6_TABLE_FORMAT)) | None => {}
             Some(&format) if entries::is_old_format(format) => found = CatalogFormat::Outdated,
             Some(&format) => return Ok(CatalogFormat::Unknown(format)),
         }
@@ -69,7 +69,7 @@ pub(crate) fn read_catalog(store: &dyn Store) -> Result<Catalog> {
         true => expressions::bind_table_expressions(table, &catalog),
         false => table.clone(),
     };
-    let tables = catalog.tables().map(|table| bound(table)).collect();
+    let tables = catalog.tables_and_views().map(|table| bound(table)).collect();
     Ok(catalog.with_converted_tables(tables, outdated))
 }
 

@@ -93,7 +93,9 @@ impl AccessCollector<'_> {
     fn add_existing(&mut self, name: &ast::ObjectName) {
         let Ok(parts) = name_parts(name) else { return };
         match self.catalog.resolve_relation(&parts, &self.path) {
-            Ok(Some(Relation::Table(table) | Relation::Index(table, _))) => self.add(&table.schema, &table.name),
+            Ok(Some(Relation::Table(table) | Relation::View(table) | Relation::Index(table, _))) => {
+                self.add(&table.schema, &table.name)
+            }
             Ok(Some(Relation::Sequence(sequence))) => self.add(&sequence.schema, &sequence.name),
             Ok(None) | Err(_) => {}
         }

@@ -227,6 +227,7 @@ impl Ddl<'_> {
             forms,
             included,
             deferral,
+            nulls_not_distinct: false,
         });
         Ok(())
     }
@@ -256,7 +257,7 @@ impl Ddl<'_> {
         };
         let name = self.choose_constraint_name(table, name, &columns, "check")?;
         let id = self.writer.allocate_oid();
-        table.checks.push(Check { id, name, condition });
+        table.checks.push(Check { id, name, condition, valid: true });
         Ok(())
     }
 
@@ -340,6 +341,7 @@ impl Ddl<'_> {
             on_delete: referential_action_from_ast(key.on_delete),
             on_update: referential_action_from_ast(key.on_update),
             deferral,
+            valid: true,
         });
         Ok(())
     }

@@ -119,7 +119,19 @@ impl Ddl<'_> {
         let id = self.writer.allocate_oid();
         let (unique, primary, constraint) = (create.unique, false, false);
         let deferral = Deferral::Never;
-        let index = Index { id, name, columns, unique, primary, constraint, predicate, forms, included, deferral };
+        let index = Index {
+            id,
+            name,
+            columns,
+            unique,
+            primary,
+            constraint,
+            predicate,
+            forms,
+            included,
+            deferral,
+            nulls_not_distinct: false,
+        };
         self.change_table(&table, "CREATE INDEX", |ddl, table| {
             table.indexes.push(index.clone());
             ddl.build_index(table, table.indexes.len() - 1)

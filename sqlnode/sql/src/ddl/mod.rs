@@ -29,6 +29,7 @@ pub(crate) use rekey::only_widens;
 use rockpool_types::{Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, ObjectType, Statement as Ast};
 
+use crate::bind::Binder;
 use crate::catalog::{
     CONSTRAINT_COMMENT_COLUMN, Catalog, CatalogWriter, Relation, Schema, Sequence, Table, check_identifier_length,
 };
@@ -100,6 +101,16 @@ fn run_with_catalog(
         }
     };
     ddl.run_and_finish(|ddl| ddl.run(ast, only))
+}
+
+/// Binds the query that a schema change contains, if any, so that the tables it reads are known before execution.
+pub(crate) fn bind_embedded_query(tree: &SyntaxTree, binder: &mut Binder<'_>) -> Result<()> {
+    match tree {
+        SyntaxTree::Sql(Ast::CreateTable(ast::CreateTable { query: Some(query), .. })) => {
+            binder.bind_query(query, None).map(|_| ())
+        }
+        _ => Ok(()),
+    }
 }
 
 impl<'a> Ddl<'a> {
@@ -309,7 +320,7 @@ impl Ddl<'_> {
             return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
         }
         let id = self.writer.allocate_oid();
-        self.writer.put_schema(&Schema { id, name })?;
+        self.writer.put_schema(&Schema { id, name, owner: self.runtime.session.user.clone() })?;
         Ok("CREATE SCHEMA")
     }
 

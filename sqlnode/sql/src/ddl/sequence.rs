@@ -149,7 +149,21 @@ impl Ddl<'_> {
         let start = given.start.unwrap_or(if up { min } else { max });
         let cycle = given.cycle.unwrap_or(false);
         let id = self.writer.allocate_oid();
-        let sequence = Sequence { id, schema, name, increment, min, max, start, cycle, owned_by: None };
+        let (cache, owner) = (1, self.runtime.session.user.clone());
+        let sequence = Sequence {
+            id,
+            schema,
+            name,
+            increment,
+            min,
+            max,
+            start,
+            cycle,
+            owned_by: None,
+            ty: ty.clone(),
+            cache,
+            owner,
+        };
         validate_sequence(&sequence, ty)?;
         Ok(sequence)
     }

@@ -60,6 +60,7 @@ impl Ddl<'_> {
             checks: vec![],
             owner,
             job: None,
+            view: None,
         };
         // The primary index is always first, regardless of declaration order.
         table.indexes.push(Index {
@@ -73,6 +74,7 @@ impl Ddl<'_> {
             forms: vec![],
             included: vec![],
             deferral: Deferral::Never,
+            nulls_not_distinct: false,
         });
         table
     }

@@ -7,7 +7,7 @@ use rockpool_types::{
 };
 
 use super::Definitions;
-use crate::catalog::{Catalog, Relation};
+use crate::catalog::{Catalog, FIRST_USER_OID, Relation};
 use crate::session::{SessionInfo, search_path};
 
 pub(super) struct NameResolver<'a> {
@@ -38,19 +38,9 @@ impl NameResolver<'_> {
     }
 
     fn relation_name_by_oid(&self, oid: u32) -> Option<(String, String)> {
-        if let Some(table) = self.catalog.table_by_id(oid) {
-            return Some((table.schema.clone(), table.name.clone()));
-        }
-        if let Some(sequence) = self.catalog.sequence_by_id(oid) {
-            return Some((sequence.schema.clone(), sequence.name.clone()));
-        }
-        if let Some(table) = crate::system::TABLES.iter().find(|table| table.oid == oid) {
-            return Some((table.schema.to_string(), table.name.to_string()));
-        }
-        self.catalog.tables().find_map(|table| {
-            let index = table.indexes.iter().find(|index| index.id == oid)?;
-            Some((table.schema.clone(), index.name.clone()))
-        })
+        let system = || crate::system::TABLES.iter().find(|table| table.oid == oid).map(|it| (it.schema, it.name));
+        let (schema, name) = if oid < FIRST_USER_OID { system()? } else { self.catalog.name_by_id(oid)? };
+        Some((schema.to_owned(), name.to_owned()))
     }
 }
 
@@ -63,14 +53,6 @@ pub(super) fn interval_style(session: &SessionInfo) -> IntervalStyle {
 pub(crate) fn text_context<'a>(session: &'a SessionInfo, catalog: &'a dyn CatalogLookup) -> TextContext<'a> {
     let time_zone = session.settings.get("timezone").map_or("UTC", String::as_str);
     TextContext { time_zone, interval_style: interval_style(session), now: 0, catalog }
-}
-
-fn relation_id(relation: &Relation) -> u32 {
-    match relation {
-        Relation::Table(table) => table.id,
-        Relation::Index(table, at) => table.indexes[*at].id,
-        Relation::Sequence(sequence) => sequence.id,
-    }
 }
 
 /// Splits a qualified name such as `a."B c"` into case-folded parts.
@@ -86,7 +68,7 @@ impl CatalogLookup for NameResolver<'_> {
             if !matches!(relation, Relation::Sequence(_)) {
                 self.catalog_with_dependency();
             }
-            return Some(relation_id(relation));
+            return Some(relation.id());
         }
         self.catalog_with_dependency();
         let parts = split_qualified_name(name)?;

@@ -8,7 +8,7 @@ use sqlparser::tokenizer::Token;
 
 use super::cursor;
 use super::dialect::{SequenceOption, parse_sequence_option, peek_word_uppercase};
-use super::kind::StatementKind;
+use super::kind::{StatementKind, changes_rows};
 
 /// A statement's syntax tree.
 #[derive(Clone, Debug)]
@@ -85,7 +85,7 @@ const UNSUPPORTED_OBJECT_TAGS: [&str; 30] = [
 ];
 
 /// Leading keywords of other unsupported statements.
-const UNSUPPORTED_STATEMENTS: [&str; 22] = [
+const UNSUPPORTED_STATEMENTS: [&str; 21] = [
     "ALTER DEFAULT PRIVILEGES",
     "ALTER GROUP",
     "ALTER LARGE OBJECT",
@@ -101,7 +101,6 @@ const UNSUPPORTED_STATEMENTS: [&str; 22] = [
     "IMPORT FOREIGN SCHEMA",
     "LISTEN",
     "LOAD",
-    "MERGE",
     "NOTIFY",
     "PREPARE TRANSACTION",
     "REASSIGN OWNED",
@@ -186,11 +185,9 @@ fn parse_declare_cursor(parser: &mut Parser<'_>) -> Result<(SyntaxTree, Statemen
     parser.advance_token();
     let cursor = cursor::parse_declare_header(parser)?;
     let query = parser.parse_query()?;
-    let kind = match query.body.as_ref() {
-        ast::SetExpr::Insert(_) | ast::SetExpr::Update(_) | ast::SetExpr::Delete(_) => {
-            StatementKind::Unsupported("DECLARE CURSOR for a statement that changes rows".to_string())
-        }
-        _ => StatementKind::Declare(cursor),
+    let kind = match changes_rows(&query) {
+        true => StatementKind::Unsupported("DECLARE CURSOR for a statement that changes rows".to_string()),
+        false => StatementKind::Declare(cursor),
     };
     Ok((SyntaxTree::Sql(ast::Statement::Query(query)), kind))
 }

@@ -97,6 +97,11 @@ impl Dialect for RockpoolDialect {
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        if starts_subquery_with_bracketed_operand(parser) {
+            parser.advance_token();
+            let query = parser.parse_query();
+            return Some(query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| Expr::Subquery(query))));
+        }
         // `sqlparser` drops the precision of `INTERVAL(3) '...'`, so parse that form here.
         if !parser.peek_keyword(Keyword::INTERVAL) || parser.peek_nth_token_ref(1).token != Token::LParen {
             return None;
@@ -177,6 +182,30 @@ impl Dialect for RockpoolDialect {
             generated_keyword: true,
         }))))
     }
+}
+
+/// Detects a subquery such as `((SELECT 1) UNION SELECT 2)`, which `sqlparser` takes for a nested expression.
+fn starts_subquery_with_bracketed_operand(parser: &Parser<'_>) -> bool {
+    // The tokens have no whitespace left, so they can be indexed directly.
+    let token = |at: usize| &parser.token_at(parser.index() + at).token;
+    let has_keyword =
+        |at: usize, keywords: &[Keyword]| matches!(token(at), Token::Word(word) if keywords.contains(&word.keyword));
+    let brackets = (0..).take_while(|at| *token(*at) == Token::LParen).count();
+    if brackets < 2 || !has_keyword(brackets, &[Keyword::SELECT, Keyword::VALUES, Keyword::WITH]) {
+        return false;
+    }
+    let (mut at, mut depth) = (brackets, brackets);
+    while depth > 1 {
+        match token(at) {
+            Token::LParen => depth += 1,
+            Token::RParen => depth -= 1,
+            Token::EOF => return false,
+            _ => {}
+        }
+        at += 1;
+    }
+    use Keyword as K;
+    has_keyword(at, &[K::UNION, K::INTERSECT, K::EXCEPT, K::ORDER, K::LIMIT, K::OFFSET])
 }
 
 fn parse_between_bounds(parser: &mut Parser<'_>) -> Result<(Expr, Expr), ParserError> {

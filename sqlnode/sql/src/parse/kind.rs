@@ -156,7 +156,7 @@ pub enum StatementKind {
         /// True if the top-level query has a locking clause such as `FOR UPDATE`.
         locks: bool,
     },
-    /// `INSERT`, `UPDATE` or `DELETE`.
+    /// `INSERT`, `UPDATE`, `DELETE` or `MERGE`, or a query that has one of them in its WITH clause.
     Dml,
     /// A schema change: `CREATE`, `ALTER`, `DROP`, `TRUNCATE` or `COMMENT`.
     Ddl,
@@ -382,6 +382,13 @@ fn classify_alter_role(name: &Ident, operation: &ast::AlterRoleOperation) -> Res
     Ok(StatementKind::Role(role))
 }
 
+/// Returns true if a query's body, or one of its WITH queries, is an INSERT, UPDATE, DELETE or MERGE.
+pub(super) fn changes_rows(query: &ast::Query) -> bool {
+    use ast::SetExpr::{Delete, Insert, Merge, Update};
+    let ctes = query.with.iter().flat_map(|with| &with.cte_tables).map(|cte| cte.query.as_ref());
+    ctes.chain([query]).any(|query| matches!(*query.body, Insert(_) | Update(_) | Delete(_) | Merge(_)))
+}
+
 pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<StatementKind> {
     use StatementKind as Kind;
     Ok(match statement {
@@ -411,17 +418,9 @@ pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<St
             ast::Reset::SessionAuthorization => Kind::Reset(Some("session_authorization".to_string())),
             ast::Reset::ConfigurationParameter(name) => Kind::Reset(Some(setting_name(name)?)),
         },
-        // An INSERT, UPDATE or DELETE with a WITH clause parses as a query.
-        Ast::Query(query)
-            if matches!(
-                query.body.as_ref(),
-                ast::SetExpr::Insert(_) | ast::SetExpr::Update(_) | ast::SetExpr::Delete(_)
-            ) =>
-        {
-            Kind::Dml
-        }
+        Ast::Query(query) if changes_rows(query) => Kind::Dml,
         Ast::Query(query) => Kind::Query { locks: !query.locks.is_empty() },
-        Ast::Insert(_) | Ast::Update(_) | Ast::Delete(_) => Kind::Dml,
+        Ast::Insert(_) | Ast::Update(_) | Ast::Delete(_) | Ast::Merge(_) => Kind::Dml,
         Ast::CreateTable(_)
         | Ast::CreateIndex(_)
         | Ast::AlterTable(_)

@@ -16,6 +16,7 @@ mod dialect;
 mod errors;
 mod fingerprint;
 mod kind;
+mod respell;
 mod rewrite;
 mod size_estimate;
 mod system_time;

@@ -11,6 +11,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Whitespace};
 
 use super::dialect::RockpoolDialect;
+use super::respell::respell;
 use super::{PARSE_DEPTH_MAX, Source, errors};
 
 /// Marks `NO KEY` or `KEY` in a rewritten locking clause, as a table name that no statement can spell.
@@ -58,7 +59,12 @@ impl ExtractedClauses {
 
     /// Returns an INSERT's OVERRIDING clause.
     pub(crate) fn overriding_clause(&self, insert: &ast::Insert) -> Option<Overriding> {
-        self.overriding.get(&insert.insert_token.0.span.start).copied()
+        self.overriding_at(insert.insert_token.0.span.start)
+    }
+
+    /// Returns the OVERRIDING clause that follows the INSERT keyword at this location.
+    pub(crate) fn overriding_at(&self, insert: Location) -> Option<Overriding> {
+        self.overriding.get(&insert).copied()
     }
 }
 
@@ -79,7 +85,7 @@ const UNSUPPORTED_ALTER_CLAUSES: [&str; 13] = [
     "SET WITHOUT OIDS",
 ];
 const UNSUPPORTED_CTE_CLAUSES: [&str; 2] = ["SEARCH BREADTH FIRST", "SEARCH DEPTH FIRST"];
-const UNSUPPORTED_CLAUSES: [&str; 4] = ["CURRENT OF", "EXCLUDE CURRENT ROW", "EXCLUDE NO OTHERS", "EXCLUDE TIES"];
+const UNSUPPORTED_CLAUSES: [&str; 1] = ["CURRENT OF"];
 
 struct Rewriter<'a> {
     tokens: &'a [TokenWithSpan],
@@ -102,7 +108,7 @@ pub(super) fn rewrite_tokens(
     tokens: Vec<TokenWithSpan>,
     source: &Source,
 ) -> Result<(Vec<TokenWithSpan>, ExtractedClauses)> {
-    let tokens = strip_whitespace(tokens);
+    let tokens = respell(&strip_whitespace(tokens));
     let mut rewriter = Rewriter {
         tokens: &tokens,
         source,
@@ -332,9 +338,6 @@ impl Rewriter<'_> {
             K::ROWS if self.keyword_at(at + 1) == K::FROM && self.is_token_at(at + 2, &Token::LParen) => {
                 return Err(self.unsupported_error("ROWS FROM", at));
             }
-            _ if self.is_word_named(at, "variadic") && self.begins_list_item(at) && !self.ends_list_item(at + 1) => {
-                return Err(self.unsupported_error("VARIADIC", at));
-            }
             _ if self.insert.is_some() && self.is_word_named(at, "overriding") => {
                 return Ok(self.extract_overriding(at));
             }
@@ -416,10 +419,6 @@ impl Rewriter<'_> {
     /// Returns true if the token follows an opening parenthesis or a comma.
     fn begins_list_item(&self, at: usize) -> bool {
         at > self.begins && matches!(self.tokens[at - 1].token, Token::LParen | Token::Comma)
-    }
-
-    fn ends_list_item(&self, at: usize) -> bool {
-        self.tokens.get(at).is_none_or(|token| matches!(token.token, Token::RParen | Token::Comma | Token::SemiColon))
     }
 
     /// Returns the name of the unsupported clause that starts at this token, if any.

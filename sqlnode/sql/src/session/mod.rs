@@ -2,6 +2,7 @@
 //!
 //! Time and randomness are inputs. The crate reads no clock or system RNG, so a run can be reproduced from its seed.
 
+mod cluster_version;
 mod deferred;
 mod memory;
 mod schema_changes;
@@ -120,6 +121,8 @@ pub enum CommandTag {
     Update(u64),
     /// The number of rows deleted.
     Delete(u64),
+    /// The number of rows that MERGE inserted, updated or deleted.
+    Merge(u64),
     /// The number of rows copied to or from the client.
     Copy(u64),
     /// The number of rows fetched from a cursor.
@@ -138,6 +141,7 @@ impl CommandTag {
             | CommandTag::Insert(rows)
             | CommandTag::Update(rows)
             | CommandTag::Delete(rows)
+            | CommandTag::Merge(rows)
             | CommandTag::Copy(rows)
             | CommandTag::Fetch(rows)
             | CommandTag::Move(rows) => *rows,
@@ -153,6 +157,7 @@ impl fmt::Display for CommandTag {
             CommandTag::Insert(rows) => write!(f, "INSERT 0 {rows}"),
             CommandTag::Update(rows) => write!(f, "UPDATE {rows}"),
             CommandTag::Delete(rows) => write!(f, "DELETE {rows}"),
+            CommandTag::Merge(rows) => write!(f, "MERGE {rows}"),
             CommandTag::Copy(rows) => write!(f, "COPY {rows}"),
             CommandTag::Fetch(rows) => write!(f, "FETCH {rows}"),
             CommandTag::Move(rows) => write!(f, "MOVE {rows}"),

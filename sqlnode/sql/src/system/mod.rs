@@ -130,6 +130,19 @@ static TABLE_FUNCTIONS: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     list.into_iter().map(table).collect()
 });
 
+/// Returns the table with one row for each sequence, which a query reads when it selects from a sequence.
+pub(crate) fn sequence_states() -> &'static SystemTable {
+    static STATES: LazyLock<SystemTable> = LazyLock::new(|| SystemTable {
+        schema: PG_CATALOG,
+        name: "sequence",
+        oid: 0,
+        is_view: true,
+        columns: parse_column_list("last_value int8, log_cnt int8, is_called bool, oid oid"),
+        rows: relations::sequence_state_rows,
+    });
+    &STATES
+}
+
 static TABLE_INDEX_BY_NAME: LazyLock<BTreeMap<(&'static str, &'static str), usize>> =
     LazyLock::new(|| TABLES.iter().enumerate().map(|(at, table)| ((table.schema, table.name), at)).collect());
 

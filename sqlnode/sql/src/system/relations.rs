@@ -13,6 +13,7 @@ use crate::catalog::{
     CONSTRAINT_COMMENT_COLUMN, Catalog, Deferral, FIRST_USER_OID, ForeignKey, Identity, Index, ReferentialAction,
     Sequence, StoredExpr, Table, TableColumn,
 };
+use crate::sequences::read_position;
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[
@@ -533,4 +534,13 @@ fn pg_sequences(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         ]
     });
     Ok(rows.collect())
+}
+
+pub(super) fn sequence_state_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let Some(store) = context.store else { return Ok(vec![]) };
+    let row = |sequence: &Arc<Sequence>| {
+        let (last, called) = read_position(store, sequence)?;
+        Ok(vec![Value::Int8(last), Value::Int8(0), boolean(called), oid(sequence.id)])
+    };
+    catalog.sequences().map(row).collect()
 }

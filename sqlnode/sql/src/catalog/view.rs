@@ -1,0 +1,100 @@
+//! The stored definition of a view or materialized view.
+//!
+//! The query is stored as text, together with what its names meant when the view was created. So later renames, new
+//! columns and the reader's search path don't change its meaning.
+
+use rockpool_types::{Result, SqlError};
+
+use super::bytes::{Reader, Writer};
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct View {
+    /// The query as it was written. Read it through [`Catalog::view_query`](super::Catalog::view_query).
+    pub query: String,
+    pub sources: Vec<ViewSource>,
+    /// The `regclass` constants in `query`, in order, each as its exact text with the relation's OID.
+    pub constants: Vec<(String, u32)>,
+    pub check: CheckOption,
+    /// True if the query's rows are stored, like those of a table.
+    pub materialized: bool,
+    /// False for a materialized view that was created or refreshed `WITH NO DATA`.
+    pub populated: bool,
+}
+
+/// A table, view or sequence that a view's query names, as it was when the view was created.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct ViewSource {
+    /// The case-folded parts of the name in the query.
+    pub written: Vec<String>,
+    pub id: u32,
+    /// The positions and names of the visible columns.
+    pub columns: Vec<(usize, String)>,
+    /// The positions of the columns that the query reads.
+    pub used: Vec<usize>,
+}
+
+/// Whether rows that are written through a view must be visible in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CheckOption {
+    None,
+    /// The view's own condition is checked.
+    Local,
+    /// The conditions of the views below it are checked too.
+    Cascaded,
+}
+
+const CHECK_OPTIONS: [CheckOption; 3] = [CheckOption::None, CheckOption::Local, CheckOption::Cascaded];
+
+impl View {
+    /// Returns the OIDs of the relations that the query names, which may repeat.
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = u32> {
+        self.sources.iter().map(|source| source.id).chain(self.constants.iter().map(|(_, id)| *id))
+    }
+
+    pub(crate) fn reads_column(&self, relation: u32, column: usize) -> bool {
+        self.sources.iter().any(|source| source.id == relation && source.used.contains(&column))
+    }
+
+    pub(super) fn write(&self, w: &mut Writer) {
+        w.write_text(&self.query);
+        w.write_count(self.sources.len());
+        for source in &self.sources {
+            w.write_count(source.written.len());
+            source.written.iter().for_each(|part| w.write_text(part));
+            w.write_u32(source.id);
+            w.write_count(source.columns.len());
+            for (position, name) in &source.columns {
+                w.write_count(*position);
+                w.write_text(name);
+            }
+            w.write_column_positions(&source.used);
+        }
+        w.write_count(self.constants.len());
+        for (text, id) in &self.constants {
+            w.write_text(text);
+            w.write_u32(*id);
+        }
+        w.write_count(CHECK_OPTIONS.iter().position(|check| *check == self.check).unwrap_or_default());
+        w.write_bool(self.materialized);
+        w.write_bool(self.populated);
+    }
+
+    pub(super) fn read(r: &mut Reader<'_>) -> Result<View> {
+        let source = |r: &mut Reader<'_>| {
+            Ok(ViewSource {
+                written: r.read_list(Reader::read_text)?,
+                id: r.read_u32()?,
+                columns: r.read_list(|r| Ok((r.read_count()?, r.read_text()?)))?,
+                used: r.read_column_positions()?,
+            })
+        };
+        Ok(View {
+            query: r.read_text()?,
+            sources: r.read_list(source)?,
+            constants: r.read_list(|r| Ok((r.read_text()?, r.read_u32()?)))?,
+            check: *CHECK_OPTIONS.get(r.read_count()?).ok_or_else(|| SqlError::corrupted("unknown check option"))?,
+            materialized: r.read_bool()?,
+            populated: r.read_bool()?,
+        })
+    }
+}

@@ -1,0 +1,208 @@
+//! Replaces single words and short phrases with spellings that `sqlparser` accepts. This runs before `rewrite`, and
+//! keeps the source positions too.
+//!
+//! Where the syntax tree has no place for a clause, it becomes a *marker*: a quoted name that starts with a zero byte,
+//! which no statement can spell.
+
+use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
+
+/// The frame exclusions of a window, with their markers.
+const FRAME_EXCLUSIONS: [(&str, Option<&str>); 4] =
+    [("CURRENT ROW", Some("\0current row")), ("GROUP", Some("\0group")), ("TIES", Some("\0ties")), ("NO OTHERS", None)];
+
+/// The words after which a table's name may have ONLY before it.
+const WORDS_BEFORE_ONLY: [&str; 10] =
+    ["ON", "FROM", "JOIN", "UPDATE", "TABLE", "EXISTS", "TRUNCATE", "LOCK", "USING", "INTO"];
+
+pub(super) fn is_word(token: Option<&TokenWithSpan>, wanted: &str) -> bool {
+    matches!(token.map(|token| &token.token),
+        Some(Token::Word(word)) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(wanted))
+}
+
+/// Returns the number of words in `phrase` if the tokens start with it.
+pub(super) fn starts_with(tokens: &[TokenWithSpan], phrase: &str) -> Option<usize> {
+    phrase.split(' ').try_fold(0, |at, word| is_word(tokens.get(at), word).then_some(at + 1))
+}
+
+fn is_token(token: Option<&TokenWithSpan>, wanted: &Token) -> bool {
+    token.is_some_and(|token| token.token == *wanted)
+}
+
+/// Returns the number of tokens in the dotted name that the tokens start with.
+fn name_length(tokens: &[TokenWithSpan]) -> usize {
+    let is_name = |at: usize| matches!(tokens.get(at).map(|token| &token.token), Some(Token::Word(_)));
+    let mut length = usize::from(is_name(0));
+    while length > 0 && is_token(tokens.get(length), &Token::Period) && is_name(length + 1) {
+        length += 2;
+    }
+    length
+}
+
+#[derive(Default)]
+struct Respeller {
+    out: Vec<TokenWithSpan>,
+    brackets: Vec<Bracket>,
+}
+
+/// An open parenthesis.
+struct Bracket {
+    /// Its index in the output, or `None` if it was left out, as its closing one will be.
+    at: Option<usize>,
+    holds_grouping_sets: bool,
+}
+
+/// Respells tokens, which must not include whitespace.
+pub(super) fn respell(tokens: &[TokenWithSpan]) -> Vec<TokenWithSpan> {
+    let mut respeller = Respeller { out: Vec::with_capacity(tokens.len()), ..Respeller::default() };
+    let mut rest = tokens;
+    while !rest.is_empty() {
+        let taken = respeller.replace(rest).unwrap_or_else(|| respeller.copy(&rest[0]));
+        rest = &rest[taken..];
+    }
+    respeller.out
+}
+
+impl Respeller {
+    fn copy(&mut self, token: &TokenWithSpan) -> usize {
+        match token.token {
+            Token::LParen => {
+                let before = &self.out[self.out.len().saturating_sub(2)..];
+                let holds_grouping_sets = starts_with(before, "GROUPING SETS").is_some();
+                self.brackets.push(Bracket { at: Some(self.out.len()), holds_grouping_sets });
+            }
+            Token::RParen if self.brackets.pop().is_some_and(|bracket| bracket.at.is_none()) => return 1,
+            Token::SemiColon => self.brackets.clear(),
+            _ => {}
+        }
+        self.out.push(token.clone());
+        1
+    }
+
+    fn emit(&mut self, span: Span, tokens: impl IntoIterator<Item = Token>) {
+        self.out.extend(tokens.into_iter().map(|token| TokenWithSpan { token, span }));
+    }
+
+    fn follows_word(&self, words: &[&str]) -> bool {
+        words.iter().any(|word| is_word(self.out.last(), word))
+    }
+
+    fn begins_list_item(&self) -> bool {
+        is_token(self.out.last(), &Token::LParen) || is_token(self.out.last(), &Token::Comma)
+    }
+
+    /// Replaces the phrase that `rest` starts with, if it needs that, and returns its number of tokens.
+    fn replace(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        if !matches!(rest[0].token, Token::Word(_)) {
+            return None;
+        }
+        self.remove_only(rest)
+            .or_else(|| self.remove_table_star(rest))
+            .or_else(|| self.replace_operator_call(rest))
+            .or_else(|| self.replace_quantified_like(rest))
+            .or_else(|| self.replace_variadic(rest))
+            .or_else(|| self.replace_frame_exclusion(rest))
+            .or_else(|| self.flatten_grouping_sets(rest))
+    }
+
+    /// Removes ONLY from `ONLY name` and `ONLY (name)`. Without inheritance it has no effect.
+    fn remove_only(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        starts_with(rest, "ONLY")?;
+        if !self.follows_word(&WORDS_BEFORE_ONLY) && !self.begins_list_item() {
+            return None;
+        }
+        if name_length(&rest[1..]) > 0 {
+            return Some(1);
+        }
+        let length = name_length(rest.get(2..)?);
+        if length == 0 || !is_token(rest.get(1), &Token::LParen) || !is_token(rest.get(2 + length), &Token::RParen) {
+            return None;
+        }
+        self.out.extend_from_slice(&rest[2..2 + length]);
+        Some(length + 3)
+    }
+
+    /// Removes the star from `UPDATE name *` and the like, which is the opposite of ONLY.
+    fn remove_table_star(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let after_from = self.follows_word(&["FROM"])
+            && self.brackets.is_empty()
+            && !is_word(self.out.iter().nth_back(1), "DISTINCT");
+        if !after_from && !self.follows_word(&["JOIN", "UPDATE", "TABLE", "TRUNCATE"]) {
+            return None;
+        }
+        let length = name_length(rest);
+        is_token(rest.get(length), &Token::Mul).then(|| self.out.extend_from_slice(&rest[..length]))?;
+        Some(length + 1)
+    }
+
+    /// Replaces `OPERATOR(pg_catalog.=)` before ANY, SOME or ALL with the plain operator.
+    fn replace_operator_call(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        starts_with(rest, "OPERATOR")?;
+        let qualified = is_word(rest.get(2), "pg_catalog") && is_token(rest.get(3), &Token::Period);
+        let operator = if qualified { 4 } else { 2 };
+        let bracketed = is_token(rest.get(1), &Token::LParen) && is_token(rest.get(operator + 1), &Token::RParen);
+        (bracketed && starts_with_quantifier(&rest[operator + 2..])).then(|| self.copy(&rest[operator]))?;
+        Some(operator + 2)
+    }
+
+    /// Replaces `[NOT] LIKE` and `[NOT] ILIKE` before ANY, SOME or ALL with their operators.
+    fn replace_quantified_like(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let operators = [
+            ("LIKE", Token::DoubleTilde),
+            ("ILIKE", Token::DoubleTildeAsterisk),
+            ("NOT LIKE", Token::ExclamationMarkDoubleTilde),
+            ("NOT ILIKE", Token::ExclamationMarkDoubleTildeAsterisk),
+        ];
+        let (length, operator) =
+            operators.into_iter().find_map(|(phrase, operator)| Some((starts_with(rest, phrase)?, operator)))?;
+        starts_with_quantifier(&rest[length..]).then(|| self.emit(rest[0].span, [operator]))?;
+        Some(length)
+    }
+
+    /// Turns `VARIADIC argument` into a named argument.
+    fn replace_variadic(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        starts_with(rest, "VARIADIC")?;
+        let ends_item = matches!(rest.get(1)?.token, Token::RParen | Token::Comma | Token::SemiColon);
+        (self.begins_list_item() && !ends_item)
+            .then(|| self.emit(rest[0].span, [marker("\0variadic"), Token::RArrow]))?;
+        Some(1)
+    }
+
+    /// Moves a window's EXCLUDE clause to the start of its PARTITION BY list, as a marker.
+    fn replace_frame_exclusion(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        starts_with(rest, "EXCLUDE")?;
+        let (length, name) =
+            FRAME_EXCLUSIONS.iter().find_map(|(phrase, name)| Some((starts_with(&rest[1..], phrase)?, *name)))?;
+        let mut at = self.brackets.last()?.at.filter(|_| is_token(rest.get(1 + length), &Token::RParen))? + 1;
+        let Some(name) = name else { return Some(1 + length) };
+        if !["PARTITION", "ORDER", "ROWS", "RANGE", "GROUPS"].iter().any(|word| is_word(self.out.get(at), word)) {
+            // Skip the name of the window that this one extends.
+            at += 1;
+        }
+        let inserted = match starts_with(self.out.get(at..)?, "PARTITION BY") {
+            Some(words) => {
+                at += words;
+                vec![marker(name), Token::Comma]
+            }
+            None => vec![Token::make_keyword("PARTITION"), Token::make_keyword("BY"), marker(name)],
+        };
+        let span = rest[0].span;
+        self.out.splice(at..at, inserted.into_iter().map(|token| TokenWithSpan { token, span }));
+        Some(1 + length)
+    }
+
+    /// Merges GROUPING SETS into the GROUPING SETS that directly contains it.
+    fn flatten_grouping_sets(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let length = starts_with(rest, "GROUPING SETS")?;
+        let nested = self.brackets.last()?.holds_grouping_sets && is_token(rest.get(length), &Token::LParen);
+        nested.then(|| self.brackets.push(Bracket { at: None, holds_grouping_sets: true }))?;
+        Some(length + 1)
+    }
+}
+
+fn marker(name: &str) -> Token {
+    Token::make_word(name, Some('"'))
+}
+
+fn starts_with_quantifier(tokens: &[TokenWithSpan]) -> bool {
+    ["ANY", "SOME", "ALL"].iter().any(|word| is_word(tokens.first(), word)) && is_token(tokens.get(1), &Token::LParen)
+}
