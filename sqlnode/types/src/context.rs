@@ -57,6 +57,36 @@ pub trait CatalogLookup {
     fn relation_size(&self, oid: u32) -> Option<i64>;
     /// Returns the comment on an object, or on a table's 1-based column.
     fn comment(&self, oid: u32, column: u32) -> Option<String>;
+    /// Returns a setting of the session by its lower-case name. `DateStyle`, `extra_float_digits`, `bytea_output` and
+    /// `client_encoding` are read from here, and have their defaults for `None`.
+    fn setting(&self, _name: &str) -> Option<&str> {
+        None
+    }
+    /// True if values of type `json` keep their text. Otherwise they are normalized like `jsonb`, the only form that
+    /// nodes below cluster version 6 can read.
+    fn keeps_json_text(&self) -> bool {
+        false
+    }
+    /// Returns a view's query as SQL.
+    fn view_definition(&self, _oid: u32) -> Option<String> {
+        None
+    }
+    /// Returns the last value that a sequence has handed out or reserved, or `None` if it has not been used.
+    fn sequence_last_value(&self, _oid: u32, _store: Option<&dyn Store>) -> Result<Option<i64>> {
+        Ok(None)
+    }
+    /// Returns a function's argument types, separated by commas.
+    fn function_arguments(&self, _oid: u32) -> Option<String> {
+        None
+    }
+    /// Returns a function's result type.
+    fn function_result(&self, _oid: u32) -> Option<String> {
+        None
+    }
+    /// Returns the size of a relation's rows, of its indexes, or of both.
+    fn stored_bytes(&self, oid: u32, _rows: bool, _indexes: bool, _context: &EvalContext<'_>) -> Result<Option<i64>> {
+        Ok(self.relation_size(oid))
+    }
 }
 
 /// A database role and its attributes.

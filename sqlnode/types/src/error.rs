@@ -82,7 +82,10 @@ states! {
     b"2200H" SEQUENCE_EXHAUSTED
     b"22011" SUBSTRING_ERROR
     b"22012" DIVISION_BY_ZERO
+    b"22013" INVALID_PRECEDING_OR_FOLLOWING_SIZE
+    b"22014" INVALID_ARGUMENT_FOR_NTILE
     b"22015" INTERVAL_FIELD_OVERFLOW
+    b"22016" INVALID_ARGUMENT_FOR_NTH_VALUE
     b"2201B" INVALID_REGULAR_EXPRESSION
     b"2201E" INVALID_ARGUMENT_FOR_LOG
     b"2201F" INVALID_ARGUMENT_FOR_POWER_FUNCTION
@@ -156,6 +159,7 @@ states! {
     b"42P17" INVALID_OBJECT_DEFINITION
     b"42P18" INDETERMINATE_DATATYPE
     b"42P19" INVALID_RECURSION
+    b"42P20" WINDOWING_ERROR
     b"42P22" INDETERMINATE_COLLATION
     b"44000" WITH_CHECK_OPTION_VIOLATION
     b"53000" INSUFFICIENT_RESOURCES
@@ -181,7 +185,7 @@ states! {
 
 /// A SQL error. Its [`ErrorFields`] are boxed to keep `Result` small on the success path.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SqlError(Box<ErrorFields>);
+pub struct SqlError(Box<(ErrorFields, Option<String>)>);
 
 /// The fields of a SQL error, as in PostgreSQL's ErrorResponse.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -213,7 +217,7 @@ pub type Result<T, E = SqlError> = std::result::Result<T, E>;
 
 impl SqlError {
     pub fn new(state: SqlState, message: impl Into<String>) -> Self {
-        Self(Box::new(ErrorFields {
+        let fields = ErrorFields {
             state,
             message: message.into(),
             detail: None,
@@ -224,7 +228,8 @@ impl SqlError {
             column: None,
             constraint: None,
             routine: None,
-        }))
+        };
+        Self(Box::new((fields, None)))
     }
 
     /// Creates an error for an unsupported PostgreSQL feature (0A000).
@@ -261,6 +266,17 @@ impl SqlError {
     pub fn at(mut self, position: Option<usize>) -> Self {
         self.position = self.position.or(position);
         self
+    }
+
+    /// Sets what the server was doing, such as the line of COPY data that it was reading.
+    pub fn with_context(mut self, context: impl Into<String>) -> Self {
+        self.0.1 = Some(context.into());
+        self
+    }
+
+    /// Returns the text that clients show as `CONTEXT`.
+    pub fn context(&self) -> Option<&str> {
+        self.0.1.as_deref()
     }
 
     /// Sets the affected schema and table.
@@ -303,13 +319,13 @@ impl std::ops::Deref for SqlError {
     type Target = ErrorFields;
 
     fn deref(&self) -> &ErrorFields {
-        &self.0
+        &self.0.0
     }
 }
 
 impl std::ops::DerefMut for SqlError {
     fn deref_mut(&mut self) -> &mut ErrorFields {
-        &mut self.0
+        &mut self.0.0
     }
 }
 

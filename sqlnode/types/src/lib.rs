@@ -35,11 +35,11 @@ pub use context::{
     RelationKind, Role, Settings, TextContext,
 };
 pub use datum::{
-    ARRAY_DIMENSIONS_MAX, Array, CastContext, DAY_MICROS, Interval, JSON_DEPTH_MAX, Json, KEY_WORDS,
+    ARRAY_DIMENSIONS_MAX, Array, CastContext, DAY_MICROS, Encoding, Interval, JSON_DEPTH_MAX, Json, KEY_WORDS,
     NUMERIC_INTEGER_DIGITS_MAX, NUMERIC_SCALE_MAX, Numeric, Record, SECOND_MICROS, Type, TypeCategory,
-    UNIX_OFFSET_MICROS, Value, calendar, can_cast, cast, common_type, decode_binary, decode_text, encode_binary,
-    encode_text, find_cast, interval, is_immutable_cast, name_parts, quote_identifier, time_zone_of_offset,
-    time_zone_setting,
+    UNIX_OFFSET_MICROS, Value, calendar, can_cast, cast, common_type, date_style_setting, decode_binary,
+    decode_from_client, decode_text, encode_binary, encode_for_client, encode_text, find_cast, interval,
+    is_immutable_cast, name_parts, quote_identifier, time_zone_of_offset, time_zone_setting,
 };
 pub use error::{ErrorClass, ErrorFields, Result, SqlError, SqlState};
 pub use locks::{AdvisoryLockInfo, AdvisoryLocks, LockKey, LockMode, LockScope, RowLockInfo};

@@ -114,8 +114,11 @@ fn encode_non_null_value(value: &Value, out: &mut Vec<u8>) -> Result<()> {
         Value::Array(array) => {
             for value in &array.values {
                 out.push(if value.is_null() { 3 } else { 2 });
-                if !value.is_null() {
-                    encode_non_null_value(value, out)?;
+                match value {
+                    Value::Null => {}
+                    // A key holds `json` as a tree, whichever form the value has.
+                    Value::Text(text) if array.element == Type::Json => encode_json(&Json::parse(text)?, out),
+                    value => encode_non_null_value(value, out)?,
                 }
             }
             out.push(1);

@@ -1,5 +1,6 @@
 //! Encoding and decoding of PostgreSQL's binary wire format.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use num_bigint::{BigInt, Sign};
@@ -20,6 +21,13 @@ const NUMERIC_NEGATIVE_INFINITY: u16 = 0xf000;
 
 /// Appends a value in binary format. NULL appends nothing, since the protocol marks it with a length of -1.
 pub fn encode_binary(value: &Value, ty: &Type, out: &mut Vec<u8>) {
+    write_binary(value, ty, &TextContext::utc(), out).expect("UTF-8 has every character");
+}
+
+/// Appends a value in binary format, with its text in the client's encoding.
+pub(super) fn write_binary(value: &Value, ty: &Type, context: &TextContext<'_>, out: &mut Vec<u8>) -> Result<()> {
+    let encode =
+        |text: String| if text.is_ascii() { Ok(text.into_bytes()) } else { context.client_encoding().encode(text) };
     match value {
         Value::Null => {}
         Value::Bool(value) => out.push(u8::from(*value)),
@@ -32,7 +40,7 @@ pub fn encode_binary(value: &Value, ty: &Type, out: &mut Vec<u8>) {
         Value::Float4(value) => out.extend(value.to_be_bytes()),
         Value::Float8(value) => out.extend(value.to_be_bytes()),
         Value::Numeric(value) => encode_numeric(value, out),
-        Value::Text(_) => out.extend(encode_text(value, ty, &TextContext::utc()).as_bytes()),
+        Value::Text(_) => out.extend(encode(encode_text(value, ty, context))?),
         Value::Bytea(bytes) => out.extend(bytes.iter()),
         Value::Uuid(value) => out.extend(value.as_bytes()),
         Value::Date(days) => out.extend(days.to_be_bytes()),
@@ -45,7 +53,7 @@ pub fn encode_binary(value: &Value, ty: &Type, out: &mut Vec<u8>) {
             if *ty != Type::Json {
                 out.push(1);
             }
-            out.extend(json.to_string().as_bytes());
+            out.extend(encode(json.to_string())?);
         }
         Value::Oid(oid) => out.extend(oid.to_be_bytes()),
         Value::Array(array) => {
@@ -57,29 +65,31 @@ pub fn encode_binary(value: &Value, ty: &Type, out: &mut Vec<u8>) {
                 out.extend(lower.to_be_bytes());
             }
             for value in &array.values {
-                encode_length_prefixed(value, &array.element, out);
+                encode_length_prefixed(value, &array.element, context, out)?;
             }
         }
         Value::Record(fields) => {
             out.extend((fields.len() as u32).to_be_bytes());
             for (ty, value) in fields.iter() {
                 out.extend(ty.oid().to_be_bytes());
-                encode_length_prefixed(value, ty, out);
+                encode_length_prefixed(value, ty, context, out)?;
             }
         }
     }
+    Ok(())
 }
 
-fn encode_length_prefixed(value: &Value, ty: &Type, out: &mut Vec<u8>) {
+fn encode_length_prefixed(value: &Value, ty: &Type, context: &TextContext<'_>, out: &mut Vec<u8>) -> Result<()> {
     if value.is_null() {
         out.extend((-1i32).to_be_bytes());
-        return;
+        return Ok(());
     }
     let at = out.len();
     out.extend([0; 4]);
-    encode_binary(value, ty, out);
+    write_binary(value, ty, context, out)?;
     let length = (out.len() - at - 4) as u32;
     out[at..at + 4].copy_from_slice(&length.to_be_bytes());
+    Ok(())
 }
 
 fn encode_numeric(value: &Numeric, out: &mut Vec<u8>) {
@@ -122,6 +132,7 @@ fn malformed_binary_error(ty: &Type) -> SqlError {
 struct BinaryReader<'a> {
     bytes: &'a [u8],
     ty: &'a Type,
+    context: &'a TextContext<'a>,
     expansion: ExpansionLimit,
 }
 
@@ -154,10 +165,8 @@ impl<'a> BinaryReader<'a> {
         std::mem::take(&mut self.bytes)
     }
 
-    fn read_rest_as_text(&mut self) -> Result<&'a str> {
-        std::str::from_utf8(self.take_rest()).map_err(|_| {
-            SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\"")
-        })
+    fn read_rest_as_text(&mut self) -> Result<Cow<'a, str>> {
+        self.context.client_encoding().decode(self.take_rest())
     }
 
     fn read_length_prefixed(&mut self, ty: &Type) -> Result<Value> {
@@ -166,7 +175,7 @@ impl<'a> BinaryReader<'a> {
             return Ok(Value::Null);
         }
         let length = usize::try_from(length).map_err(|_| malformed_binary_error(self.ty))?;
-        let value = decode_binary(self.take_slice(length)?, ty)?;
+        let value = read_binary(self.take_slice(length)?, ty, self.context)?;
         self.expansion.count_element(value, length)
     }
 }
@@ -178,7 +187,12 @@ fn check_timestamp(micros: i64) -> Result<i64> {
 
 /// Decodes a value from binary format. Trailing bytes are an error.
 pub fn decode_binary(bytes: &[u8], ty: &Type) -> Result<Value> {
-    let mut reader = BinaryReader { bytes, ty, expansion: ExpansionLimit::default() };
+    read_binary(bytes, ty, &TextContext::utc())
+}
+
+/// Decodes a value from binary format, with its text in the client's encoding.
+pub(super) fn read_binary(bytes: &[u8], ty: &Type, context: &TextContext<'_>) -> Result<Value> {
+    let mut reader = BinaryReader { bytes, ty, context, expansion: ExpansionLimit::default() };
     let value = match ty {
         Type::Bool => Value::Bool(reader.take_array::<1>()?[0] != 0),
         Type::CharByte => Value::CharByte(reader.take_array::<1>()?[0]),
@@ -195,9 +209,9 @@ pub fn decode_binary(bytes: &[u8], ty: &Type) -> Result<Value> {
             })
         }
         Type::Varchar(Some(length)) | Type::Char(Some(length)) => {
-            Value::Text(fit_text_to_length(reader.read_rest_as_text()?, *length, ty, false)?)
+            Value::Text(fit_text_to_length(&reader.read_rest_as_text()?, *length, ty, false)?)
         }
-        ty if ty.is_text() => decode_text(reader.read_rest_as_text()?, ty, &TextContext::utc())?,
+        ty if ty.is_text() => decode_text(&reader.read_rest_as_text()?, ty, &TextContext::utc())?,
         Type::Bytea => Value::bytes(reader.take_rest()),
         Type::Uuid => Value::Uuid(Uuid::from_bytes(reader.take_array()?)),
         Type::Timestamptz(_) => Value::Timestamptz(check_timestamp(reader.read_int8()?)?),
@@ -222,9 +236,9 @@ pub fn decode_binary(bytes: &[u8], ty: &Type) -> Result<Value> {
             if version != 1 {
                 return Err(malformed_binary_error(ty));
             }
-            Value::json(Json::parse(reader.read_rest_as_text()?)?)
+            Value::json(Json::parse(&reader.read_rest_as_text()?)?)
         }
-        Type::Json => Value::json(Json::parse(reader.read_rest_as_text()?)?),
+        Type::Json => decode_text(&reader.read_rest_as_text()?, ty, context)?,
         ty if ty.is_oid() => Value::Oid(u32::from_be_bytes(reader.take_array()?)),
         Type::Array(element) => decode_array(&mut reader, element)?,
         Type::Int2vector | Type::Oidvector => decode_array(&mut reader, ty.element().unwrap_or(&Type::Int2))?,

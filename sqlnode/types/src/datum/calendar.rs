@@ -157,7 +157,7 @@ const ZONE_ABBREVIATIONS: [(i32, &str); 36] = [
 const GREGORIAN_CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
 /// Maps a timestamp into the range that `jiff` supports, to an instant with the same time zone offsets.
-fn to_jiff_timestamp(timestamptz: i64) -> jiff::Timestamp {
+pub(super) fn to_jiff_timestamp(timestamptz: i64) -> jiff::Timestamp {
     let seconds = timestamptz.div_euclid(SECOND_MICROS).saturating_add(UNIX_OFFSET_SECONDS);
     let (first, last) = (jiff::Timestamp::MIN.as_second(), jiff::Timestamp::MAX.as_second());
     let cycles = if seconds > last { (seconds - last).div_euclid(GREGORIAN_CYCLE_SECONDS) + 1 } else { 0 };
@@ -233,7 +233,11 @@ impl Zone {
     pub(crate) fn to_utc(&self, local: i64) -> i64 {
         match self {
             Zone::Fixed(offset) => local.saturating_sub(i64::from(*offset) * SECOND_MICROS),
-            Zone::Rules(_) | Zone::Abbreviation(..) => {
+            // The region's own rules give the instant at which the abbreviation's meaning is looked up.
+            Zone::Abbreviation(zone, _) => {
+                Zone::Fixed(self.offset_at(Zone::Rules(zone.clone()).to_utc(local))).to_utc(local)
+            }
+            Zone::Rules(_) => {
                 let shift = |offset: i32| local.saturating_sub(i64::from(offset) * SECOND_MICROS);
                 // The UTC offsets before and after any daylight saving transition near this local time.
                 let before = self.offset_at(local.saturating_sub(DAY_MICROS));

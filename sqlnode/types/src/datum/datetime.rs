@@ -1,13 +1,14 @@
 //! Parsing of dates and times in the many input formats that PostgreSQL accepts.
 //!
 //! The text is split into tokens, classified by their shape. Each token sets some of the year, month, day, time and
-//! zone. Numbers are read as month, day, year, unless the first has three or more digits and is therefore a year.
-//! Setting a part twice, or omitting a required one, is an error.
+//! zone. Numbers are read in the order that `DateStyle` gives, unless the first has three or more digits and is therefore
+//! a year. Setting a part twice, or omitting a required one, is an error.
 
 use super::calendar::{
     DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, check_date_range, check_timestamp_range, date_from_days,
     days_from_date, days_in_month, parse_offset,
 };
+use super::date_style::{DateOrder, DateStyle};
 use super::time_tokens::{
     Keyword, ParseError, ParseResult, Token, TokenKind, fraction_to_micros, parse_clock, parse_digits,
     parse_digits_i32, split_fraction, tokenize,
@@ -52,6 +53,7 @@ enum SpecialValue {
 /// The parts parsed from a date or time string.
 #[derive(Default)]
 struct ParsedDateTime {
+    order: DateOrder,
     set: PartSet,
     special: Option<SpecialValue>,
     year: i64,
@@ -79,7 +81,7 @@ impl ParsedDateTime {
             || kinds.len() >= 2
                 && (kinds.last() == Some(&TokenKind::Date)
                     || kinds[0] == TokenKind::Date && kinds[1] == TokenKind::Time);
-        let mut parsed = ParsedDateTime::default();
+        let mut parsed = ParsedDateTime { order: DateStyle::of(context).order, ..ParsedDateTime::default() };
         let mut next = None;
         for (at, Token { kind, text }) in tokens.iter().enumerate() {
             let announced = next.take();
@@ -271,10 +273,11 @@ impl ParsedDateTime {
             return Ok(DAY_OF_YEAR | PART_MONTH | PART_DAY);
         }
         let part = match known {
-            0 if long => PART_YEAR,
+            0 if long || self.order == DateOrder::YearFirst => PART_YEAR,
+            0 if self.order == DateOrder::DayFirst => PART_DAY,
             0 => PART_MONTH,
             PART_YEAR | PART_DAY => PART_MONTH,
-            PART_MONTH if self.named_month && long => PART_YEAR,
+            PART_MONTH if self.named_month && (long || self.order == DateOrder::YearFirst) => PART_YEAR,
             PART_MONTH => PART_DAY,
             _ if known == PART_YEAR | PART_MONTH => {
                 if self.named_month && long && self.short_year {

@@ -28,10 +28,7 @@ pub enum Json {
 impl Json {
     /// Parses JSON text.
     pub fn parse(text: &str) -> Result<Json> {
-        let mut parser = Parser { text, at: 0, expansion: ExpansionLimit::default(), size: SizeCounter::default() };
-        let value = parser.parse_value(0)?;
-        parser.skip_whitespace();
-        if parser.at < text.len() { Err(parser.syntax_error()) } else { Ok(value) }
+        Parser::run(text, Purpose::Tree)
     }
 
     /// Builds an object from key-value pairs. For duplicate keys, the last value wins.
@@ -267,7 +264,26 @@ pub(crate) fn write_string(out: &mut String, text: &str) {
     out.push('"');
 }
 
+/// Checks the syntax of JSON text. Numbers of any size and Unicode escapes of any value pass.
+pub(super) fn check_syntax(text: &str) -> Result<()> {
+    Parser::run(text, Purpose::Syntax).map(drop)
+}
+
+/// Checks that all strings in JSON text can be converted to SQL text.
+pub(crate) fn check_escapes(text: &str) -> Result<()> {
+    if text.contains("\\u") { Parser::run(text, Purpose::Escapes).map(drop) } else { Ok(()) }
+}
+
+/// What a parse is for. Only [`Purpose::Tree`] gives a meaningful value.
+#[derive(Clone, Copy, PartialEq)]
+enum Purpose {
+    Tree,
+    Syntax,
+    Escapes,
+}
+
 struct Parser<'a> {
+    purpose: Purpose,
     text: &'a str,
     at: usize,
     expansion: ExpansionLimit,
@@ -275,6 +291,13 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
+    fn run(text: &str, purpose: Purpose) -> Result<Json> {
+        let mut parser = Parser { purpose, text, at: 0, expansion: Default::default(), size: SizeCounter::default() };
+        let value = parser.parse_value(0)?;
+        parser.skip_whitespace();
+        if parser.at < text.len() { Err(parser.syntax_error()) } else { Ok(value) }
+    }
+
     fn syntax_error(&self) -> SqlError {
         let rest: String = self.text[self.at..].chars().take_while(|c| !c.is_whitespace()).take(20).collect();
         let detail = if rest.is_empty() {
@@ -314,7 +337,10 @@ impl Parser<'_> {
         if depth > JSON_DEPTH_MAX {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "JSON is nested too deeply"));
         }
-        self.size.add(size_of::<Json>().max(4 * depth))?;
+        let builds = self.purpose == Purpose::Tree;
+        if builds {
+            self.size.add(size_of::<Json>().max(4 * depth))?;
+        }
         self.skip_whitespace();
         match self.peek() {
             Some(b'n') => self.parse_keyword("null", Json::Null),
@@ -329,7 +355,7 @@ impl Parser<'_> {
                     return Ok(Json::Array(values));
                 }
                 loop {
-                    values.push(self.parse_value(depth + 1)?);
+                    values.extend(Some(self.parse_value(depth + 1)?).filter(|_| builds));
                     if self.consume_if(b']') {
                         return Ok(Json::Array(values));
                     }
@@ -353,7 +379,7 @@ impl Parser<'_> {
                     if !self.consume_if(b':') {
                         return Err(self.syntax_error());
                     }
-                    pairs.push((key, self.parse_value(depth + 1)?));
+                    pairs.extend(Some((key, self.parse_value(depth + 1)?)).filter(|_| builds));
                     if self.consume_if(b'}') {
                         return Ok(Json::object(pairs));
                     }
@@ -394,6 +420,9 @@ impl Parser<'_> {
             if digits(self) == 0 {
                 return Err(self.syntax_error());
             }
+        }
+        if self.purpose != Purpose::Tree {
+            return Ok(Json::Null);
         }
         let number = Numeric::parse(&self.text[start..self.at])?;
         let number = number.ok_or_else(|| self.syntax_error())?;
@@ -450,6 +479,9 @@ impl Parser<'_> {
 
     fn parse_unicode_escape(&mut self) -> Result<char> {
         let first = self.parse_hex4()?;
+        if self.purpose == Purpose::Syntax {
+            return Ok(char::REPLACEMENT_CHARACTER);
+        }
         let code = if (0xd800..0xdc00).contains(&first) {
             if !self.text[self.at..].starts_with("\\u") {
                 return Err(self.syntax_error());

@@ -84,7 +84,9 @@ impl Numeric {
         if scale > NUMERIC_SCALE_MAX {
             return Finite { digits, scale }.round(NUMERIC_SCALE_MAX as i32);
         }
-        if decimal_digit_count(digits.magnitude()) - i64::from(scale) > NUMERIC_INTEGER_DIGITS_MAX {
+        // Counting digits is slow, and each takes more than three bits.
+        let may_overflow = digits.bits() > 3 * NUMERIC_INTEGER_DIGITS_MAX as u64;
+        if may_overflow && decimal_digit_count(digits.magnitude()) - i64::from(scale) > NUMERIC_INTEGER_DIGITS_MAX {
             return Err(overflow_error());
         }
         Ok(Finite { digits, scale })

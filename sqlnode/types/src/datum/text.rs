@@ -6,7 +6,9 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::array_text::{parse_array, print_array};
-use super::calendar::{self, Zone};
+use super::calendar;
+use super::date_style::DateStyle;
+use super::json_text::json_value;
 use super::{Json, Numeric, Type, Value, datetime, quote_identifier};
 use crate::context::TextContext;
 use crate::error::{Result, SqlError, SqlState};
@@ -90,7 +92,8 @@ pub fn decode_text(text: &str, ty: &Type, context: &TextContext<'_>) -> Result<V
         Type::Interval(_) => {
             round_fractional_seconds(Value::Interval(context.interval_style.parse_interval(text)?), ty)?
         }
-        Type::Jsonb | Type::Json => Value::json(Json::parse(text)?),
+        Type::Jsonb => Value::json(Json::parse(text)?),
+        Type::Json => json_value(text, context.catalog)?,
         Type::Regclass => Value::Oid(parse_reg_oid(trimmed, SqlState::UNDEFINED_TABLE, "relation", |name| {
             context.catalog.relation_oid(name)
         })?),
@@ -283,8 +286,10 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
         Value::Int2(value) => value.to_string(),
         Value::Int4(value) => value.to_string(),
         Value::Int8(value) => value.to_string(),
-        Value::Float4(value) => print_float(f64::from(*value), &shortest_float4(*value), 6),
-        Value::Float8(value) => print_float(*value, &shortest_float8(*value), 15),
+        Value::Float4(value) => print_rounded_float(f64::from(*value), 6, context)
+            .unwrap_or_else(|| print_float(f64::from(*value), &shortest_float4(*value), 6)),
+        Value::Float8(value) => print_rounded_float(*value, 15, context)
+            .unwrap_or_else(|| print_float(*value, &shortest_float8(*value), 15)),
         Value::Numeric(value) => value.to_string(),
         Value::Text(text) => match ty {
             Type::Char(Some(length)) => {
@@ -293,11 +298,12 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
             }
             _ => text.to_string(),
         },
+        Value::Bytea(bytes) if context.catalog.setting("bytea_output") == Some("escape") => print_escaped_bytes(bytes),
         Value::Bytea(bytes) => format!("\\x{}", hex::encode(bytes)),
         Value::Uuid(value) => value.hyphenated().to_string(),
-        Value::Timestamptz(value) => calendar::print_timestamp(*value, Some(&Zone::session(context.time_zone))),
-        Value::Timestamp(value) => calendar::print_timestamp(*value, None),
-        Value::Date(value) => calendar::print_date(*value),
+        Value::Timestamptz(value) => DateStyle::of(context).print_timestamp(*value, Some(context.time_zone)),
+        Value::Timestamp(value) => DateStyle::of(context).print_timestamp(*value, None),
+        Value::Date(value) => DateStyle::of(context).print_date(*value),
         Value::Time(value) => calendar::print_time(*value),
         Value::Interval(value) => context.interval_style.format_interval(value),
         Value::Jsonb(value) => value.to_string(),
@@ -325,6 +331,24 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
             out
         }
     }
+}
+
+fn print_escaped_bytes(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut out, &byte| {
+        let _ = match byte {
+            b'\\' => write!(out, "\\\\"),
+            b' '..=b'~' => write!(out, "{}", char::from(byte)),
+            _ => write!(out, "\\{byte:03o}"),
+        };
+        out
+    })
+}
+
+/// Formats a float with its type's `digits` plus `extra_float_digits`, unless that setting is positive.
+fn print_rounded_float(value: f64, digits: i32, context: &TextContext<'_>) -> Option<String> {
+    let extra: i32 = context.catalog.setting("extra_float_digits")?.parse().ok().filter(|extra| *extra <= 0)?;
+    let digits = (digits + extra).max(1);
+    Some(print_float(value, &trim_mantissa_zeros(&format!("{value:.*e}", digits as usize - 1)), digits))
 }
 
 fn print_oid(oid: u32, ty: &Type, context: &TextContext<'_>) -> String {

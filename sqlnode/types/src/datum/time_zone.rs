@@ -8,6 +8,8 @@ use std::fmt::Write;
 
 use jiff::tz::TimeZone;
 
+use super::calendar::to_jiff_timestamp;
+
 /// Exclusive limit on a POSIX zone's UTC offset. PostgreSQL allows up to 167:59:59.
 const OFFSET_SECONDS_MAX: i32 = 168 * 3600;
 
@@ -36,6 +38,17 @@ pub fn time_zone_of_offset(seconds_east: i32) -> String {
     }
     let (east, west) = if seconds_east < 0 { ('-', '+') } else { ('+', '-') };
     format!("<{east}{clock}>{west}{clock}")
+}
+
+/// Returns the abbreviation that the session's time zone has at an instant.
+pub(super) fn zone_abbreviation(setting: &str, timestamptz: i64) -> String {
+    match TimeZone::get(setting).ok().or_else(|| parse_posix_dst_rules(setting)) {
+        Some(zone) => zone.to_offset_info(to_jiff_timestamp(timestamptz)).abbreviation().to_owned(),
+        None => match setting.strip_prefix('<').and_then(|rest| rest.split_once('>')) {
+            Some((quoted, _)) => quoted.to_owned(),
+            None => setting.chars().take_while(char::is_ascii_alphabetic).map(|c| c.to_ascii_uppercase()).collect(),
+        },
+    }
 }
 
 /// Parses a POSIX zone without daylight saving time into seconds east of UTC. `UTC-05:00` is five hours east.

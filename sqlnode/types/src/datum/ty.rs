@@ -47,7 +47,7 @@ pub enum Type {
     /// SQL's `interval`, with an optional number of fractional digits.
     Interval(Option<u8>),
     Jsonb,
-    /// The `json` type, stored as the same tree as `jsonb`.
+    /// The `json` type, which keeps its text.
     Json,
     Oid,
     /// `regclass`: the oid of a relation.

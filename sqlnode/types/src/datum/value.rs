@@ -23,7 +23,8 @@ pub enum Value {
     Float4(f32),
     Float8(f64),
     Numeric(Numeric),
-    /// A `text`, `varchar`, `char(n)` (without padding) or `name` value, or an untyped literal.
+    /// A `text`, `varchar`, `char(n)` (without padding) or `name` value, an untyped literal, or a `json` value whose
+    /// text differs from what its tree would print.
     Text(Arc<str>),
     Bytea(Arc<[u8]>),
     Uuid(Uuid),
@@ -36,7 +37,7 @@ pub enum Value {
     /// Microseconds since midnight.
     Time(i64),
     Interval(Interval),
-    /// A `jsonb` or `json` value.
+    /// A `jsonb` value, or a `json` value whose text is what this tree prints.
     Jsonb(Arc<Json>),
     /// A value of `oid` or an alias type such as `regclass`.
     Oid(u32),

@@ -13,9 +13,14 @@ use crate::datum::{ARRAY_DIMENSIONS_MAX, Array, Interval, Json, Numeric, Type, V
 use crate::error::{Result, SqlError, SqlState};
 
 /// Accumulator for `count`: counts all rows, or the rows with a non-NULL argument.
+#[derive(Clone)]
 struct Count(i64);
 
 impl Accumulator for Count {
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn update(&mut self, arguments: &[Value], _: &EvalContext<'_>) -> Result<()> {
         if arguments.first().is_none_or(|value| !value.is_null()) {
             self.0 += 1;
@@ -29,6 +34,7 @@ impl Accumulator for Count {
 }
 
 /// The running total of a sum, in a representation that suits the input type.
+#[derive(Clone)]
 enum RunningTotal {
     Integer(i128),
     Float(f64),
@@ -37,6 +43,7 @@ enum RunningTotal {
 }
 
 /// Accumulator for `sum` and `avg`.
+#[derive(Clone)]
 struct Sum {
     total: RunningTotal,
     count: i64,
@@ -57,6 +64,10 @@ impl Sum {
 }
 
 impl Accumulator for Sum {
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn update(&mut self, arguments: &[Value], _: &EvalContext<'_>) -> Result<()> {
         let value = &arguments[0];
         if value.is_null() {
@@ -106,12 +117,17 @@ impl Accumulator for Sum {
 }
 
 /// Accumulator for `min` and `max`.
+#[derive(Clone)]
 struct MinMax {
     best: Value,
     largest: bool,
 }
 
 impl Accumulator for MinMax {
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn update(&mut self, arguments: &[Value], _: &EvalContext<'_>) -> Result<()> {
         let value = &arguments[0];
         let better = self.best.is_null() || if self.largest { *value > self.best } else { *value < self.best };
@@ -127,12 +143,17 @@ impl Accumulator for MinMax {
 }
 
 /// Accumulator for `bool_and` and `bool_or`.
+#[derive(Clone)]
 struct BoolAgg {
     so_far: Option<bool>,
     any: bool,
 }
 
 impl Accumulator for BoolAgg {
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn update(&mut self, arguments: &[Value], _: &EvalContext<'_>) -> Result<()> {
         if !arguments[0].is_null() {
             let value = bool_arg(&arguments[0]);
@@ -151,12 +172,17 @@ impl Accumulator for BoolAgg {
 }
 
 /// Accumulator for `bit_and`, `bit_or` and `bit_xor`.
+#[derive(Clone)]
 struct BitAgg {
     so_far: Option<Value>,
     join: fn(i64, i64) -> i64,
 }
 
 impl Accumulator for BitAgg {
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn update(&mut self, arguments: &[Value], _: &EvalContext<'_>) -> Result<()> {
         let value = &arguments[0];
         if !value.is_null() {
@@ -173,7 +199,7 @@ impl Accumulator for BitAgg {
     }
 
     fn finish(&mut self, _: &EvalContext<'_>) -> Result<Value> {
-        Ok(self.so_far.take().unwrap_or(Value::Null))
+        Ok(self.so_far.clone().unwrap_or(Value::Null))
     }
 }
 
@@ -256,11 +282,10 @@ impl Accumulator for ArrayAgg {
         if self.values.is_empty() {
             return Ok(Value::Null);
         }
-        let values = std::mem::take(&mut self.values);
         if self.arrays {
-            stack_arrays(self.element.clone(), &values)
+            stack_arrays(self.element.clone(), &self.values)
         } else {
-            Ok(Value::array(self.element.clone(), values))
+            Ok(Value::array(self.element.clone(), self.values.clone()))
         }
     }
 }
@@ -294,7 +319,7 @@ pub fn stack_arrays(element: Type, values: &[Value]) -> Result<Value> {
     Ok(Value::Array(std::sync::Arc::new(Array { element, dimensions, values: flat })))
 }
 
-/// Accumulator for `json_agg` and `jsonb_agg`.
+/// Accumulator for `jsonb_agg`.
 struct JsonArrayAgg {
     values: Vec<Json>,
     ty: Type,
@@ -309,7 +334,7 @@ impl Accumulator for JsonArrayAgg {
     fn update(&mut self, arguments: &[Value], context: &EvalContext<'_>) -> Result<()> {
         self.empty = false;
         check_result_size(self.values.len().saturating_mul(std::mem::size_of::<Json>()))?;
-        self.values.push(to_json(&arguments[0], &self.ty, context));
+        self.values.push(to_json(&arguments[0], &self.ty, context)?);
         Ok(())
     }
 
@@ -318,7 +343,7 @@ impl Accumulator for JsonArrayAgg {
     }
 }
 
-/// Accumulator for `json_object_agg` and `jsonb_object_agg`.
+/// Accumulator for `jsonb_object_agg`.
 struct JsonObjectAgg {
     pairs: Vec<(String, Json)>,
     types: Vec<Type>,
@@ -331,17 +356,16 @@ impl Accumulator for JsonObjectAgg {
 
     fn update(&mut self, arguments: &[Value], context: &EvalContext<'_>) -> Result<()> {
         if arguments[0].is_null() {
-            return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "field name must not be null"));
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, "field name must not be null"));
         }
         check_result_size(self.pairs.len() * 64)?;
         let key = to_json_key(&arguments[0], &self.types[0], context)?;
-        self.pairs.push((key, to_json(&arguments[1], &self.types[1], context)));
+        self.pairs.push((key, to_json(&arguments[1], &self.types[1], context)?));
         Ok(())
     }
 
     fn finish(&mut self, _: &EvalContext<'_>) -> Result<Value> {
-        let pairs = std::mem::take(&mut self.pairs);
-        Ok(if pairs.is_empty() { Value::Null } else { Value::json(Json::object(pairs)) })
+        Ok(if self.pairs.is_empty() { Value::Null } else { Value::json(Json::object(self.pairs.clone())) })
     }
 }
 
@@ -353,6 +377,7 @@ struct VarianceKind {
 }
 
 /// Accumulator for the variance and standard deviation of exact numbers, using sums of values and squares.
+#[derive(Clone)]
 struct ExactVariance {
     which: VarianceKind,
     count: i64,
@@ -361,6 +386,10 @@ struct ExactVariance {
 }
 
 impl Accumulator for ExactVariance {
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn update(&mut self, arguments: &[Value], _: &EvalContext<'_>) -> Result<()> {
         if arguments[0].is_null() {
             return Ok(());
@@ -389,6 +418,7 @@ impl Accumulator for ExactVariance {
 
 /// Accumulator for the variance and standard deviation of floats. Uses the Youngs-Cramer algorithm to avoid
 /// cancellation.
+#[derive(Clone)]
 struct FloatVariance {
     which: VarianceKind,
     count: f64,
@@ -397,6 +427,10 @@ struct FloatVariance {
 }
 
 impl Accumulator for FloatVariance {
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        Some(Box::new(self.clone()))
+    }
+
     fn update(&mut self, arguments: &[Value], _: &EvalContext<'_>) -> Result<()> {
         if arguments[0].is_null() {
             return Ok(());
@@ -506,9 +540,7 @@ pub(super) const FUNCTIONS: &[Entry] = table! {
     "string_agg" "text text" -> "text" = |_, _| Box::new(StringAgg(None));
     "string_agg" "bytea bytea" -> "bytea" = |_, _| Box::new(BytesAgg(None));
     "array_agg" "anyelement" -> "anyarray", "anyarray" -> "anyarray" = array_agg_accumulator;
-    "json_agg" "any" -> "json" = json_agg_accumulator;
     "jsonb_agg" "any" -> "jsonb" = json_agg_accumulator;
-    "json_object_agg" "any any" -> "json" = json_object_agg_accumulator;
     "jsonb_object_agg" "any any" -> "jsonb" = json_object_agg_accumulator;
     "variance" "int2" -> "numeric", "int4" -> "numeric", "int8" -> "numeric", "numeric" -> "numeric",
         "float4" -> "float8", "float8" -> "float8" = |types, _| variance_accumulator(types, false, false);

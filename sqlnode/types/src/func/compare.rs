@@ -81,6 +81,7 @@ pub(super) fn comparison_operators() -> Vec<Function> {
                 volatility: Volatility::Immutable,
                 strict: true,
                 body: Implementation::Scalar(*body),
+                needs_version_6: false,
             });
         }
     };

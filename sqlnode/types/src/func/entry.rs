@@ -150,6 +150,7 @@ pub(super) enum Parameter {
 }
 
 /// A function declaration with its type names parsed.
+#[derive(Clone)]
 pub(super) struct Function {
     pub(super) name: &'static str,
     pub(super) parameters: Vec<Parameter>,
@@ -159,6 +160,8 @@ pub(super) struct Function {
     pub(super) volatility: Volatility,
     pub(super) strict: bool,
     pub(super) body: Implementation,
+    /// True if nodes below cluster version 6 lack this overload.
+    pub(super) needs_version_6: bool,
 }
 
 impl Function {
@@ -181,6 +184,7 @@ impl Function {
             volatility: entry.volatility,
             strict: entry.strict,
             body: entry.body,
+            needs_version_6: false,
         }
     }
 }
@@ -206,6 +210,10 @@ pub trait Accumulator {
     fn keeps_rows(&self) -> bool {
         false
     }
-    /// Returns the aggregate of the rows accumulated so far.
+    /// Returns a copy of the state, if it has a fixed size and the order of the rows does not matter.
+    fn fork(&self) -> Option<Box<dyn Accumulator>> {
+        None
+    }
+    /// Returns the aggregate of the rows accumulated so far. More rows may follow, as in a window.
     fn finish(&mut self, context: &EvalContext<'_>) -> Result<Value>;
 }

@@ -1,4 +1,4 @@
-//! JSON operators and functions.
+//! The operators and functions of `jsonb`.
 
 use super::arguments::{array_arg, bool_arg, int_arg, int4_value, invalid_parameter_error, json_arg, text_arg};
 use super::convert::{json_to_sql_text, to_json, to_json_key};
@@ -268,7 +268,8 @@ fn array_length(a: &[Value], _: &Call<'_>) -> Result<Value> {
 
 fn build_array(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let a = SizeCounter::collect_within_limit(a.iter().cloned())?;
-    Ok(Value::json(Json::Array(a.iter().zip(call.types).map(|(value, ty)| to_json(value, ty, call.context)).collect())))
+    let values = a.iter().zip(call.types).map(|(value, ty)| to_json(value, ty, call.context));
+    Ok(Value::json(Json::Array(values.collect::<Result<_>>()?)))
 }
 
 fn build_object(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -282,44 +283,53 @@ fn build_object(a: &[Value], call: &Call<'_>) -> Result<Value> {
             return Err(invalid_parameter_error(format!("argument {}: key must not be null", i * 2 + 1)));
         }
         let key = to_json_key(&pair[0], &call.types[i * 2], call.context)?;
-        pairs.push((key, to_json(&pair[1], &call.types[i * 2 + 1], call.context)));
+        pairs.push((key, to_json(&pair[1], &call.types[i * 2 + 1], call.context)?));
     }
     Ok(Value::json(Json::object(pairs)))
 }
 
-fn object_from_keys_and_values(keys: &[Value], values: &[Value]) -> Result<Value> {
-    let pair = |(key, value): (&Value, &Value)| match key.as_str() {
+/// Returns the keys and values in the arguments of `json_object`: an array of alternating keys and values, a two-column
+/// array, or two arrays.
+pub(super) fn object_pairs(a: &[Value]) -> Result<Vec<(String, Json)>> {
+    let (first, second) = (array_arg(&a[0]), a.get(1).map(array_arg));
+    let error = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
+    let pair = |key: &Value, value: &Value| match key.as_str() {
         Some(key) => Ok((key.to_string(), value.as_str().map_or(Json::Null, |text| Json::String(text.to_string())))),
         None => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key")),
     };
-    Ok(Value::json(Json::object(keys.iter().zip(values).map(pair).collect::<Result<_>>()?)))
+    match (first.dimensions.as_slice(), &second) {
+        ([] | [_], Some(second)) if second.dimensions.len() == first.dimensions.len() => {
+            if first.values.len() != second.values.len() {
+                return error("mismatched array dimensions");
+            }
+            first.values.iter().zip(&second.values).map(|(key, value)| pair(key, value)).collect()
+        }
+        ([(length, _)], None) if length % 2 == 1 => error("array must have even number of elements"),
+        ([] | [_] | [_, (2, _)], None) => first.values.chunks(2).map(|two| pair(&two[0], &two[1])).collect(),
+        ([_, _], None) => error("array must have two columns"),
+        _ => error("wrong number of array subscripts"),
+    }
 }
 
-/// Builds a JSON object from an array of alternating keys and values, or from a two-column array.
-fn object_of_pairs(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let list = array_arg(&a[0]);
-    let error = |message: &str| Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message));
-    match list.dimensions.as_slice() {
-        [] => {}
-        [(length, _)] if length % 2 == 0 => {}
-        [_] => return error("array must have even number of elements"),
-        [_, (2, _)] => {}
-        [_, _] => return error("array must have two columns"),
-        _ => return error("wrong number of array subscripts"),
-    }
-    let of_parity = |parity: usize| -> Vec<Value> { list.values.iter().skip(parity).step_by(2).cloned().collect() };
-    object_from_keys_and_values(&of_parity(0), &of_parity(1))
+fn object(a: &[Value], _: &Call<'_>) -> Result<Value> {
+    Ok(Value::json(Json::object(object_pairs(a)?)))
 }
 
-fn object_of_lists(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let (keys, values) = (array_arg(&a[0]), array_arg(&a[1]));
-    if keys.dimensions.len() > 1 || values.dimensions.len() > 1 {
-        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "wrong number of array subscripts"));
+/// Implements `jsonb_set_lax`, whose last argument says what a new value of NULL means.
+fn set_lax(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    if a[0].is_null() || a[1].is_null() || a.get(3).is_some_and(Value::is_null) {
+        return Ok(Value::Null);
     }
-    if keys.values.len() != values.values.len() {
-        return Err(SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, "mismatched array dimensions"));
+    match a.get(4).map_or(Some("use_json_null"), Value::as_str) {
+        Some(_) if !a[2].is_null() => set(a, call),
+        Some("use_json_null") => set(a, call),
+        Some("delete_key") => delete_path(a, call),
+        Some("return_target") => Ok(a[0].clone()),
+        Some("raise_exception") => Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "JSON value must not be null")),
+        _ => Err(invalid_parameter_error(
+            "null_value_treatment must be \"delete_key\", \"return_target\", \"use_json_null\", or \"raise_exception\"",
+        )),
     }
-    object_from_keys_and_values(&keys.values, &values.values)
 }
 
 fn empty_object(_: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -333,25 +343,14 @@ fn empty_array(_: &[Value], _: &Call<'_>) -> Result<Value> {
 pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("jsonb_build_array", "", "jsonb", empty_array),
     Entry::scalar("jsonb_build_array", "variadic any", "jsonb", build_array).stable().non_strict(),
-    Entry::scalar("json_build_array", "", "json", empty_array),
-    Entry::scalar("json_build_object", "", "json", empty_object),
-    Entry::scalar("json_build_array", "variadic any", "json", build_array).stable().non_strict(),
     Entry::scalar("jsonb_build_object", "", "jsonb", empty_object),
     Entry::scalar("jsonb_build_object", "variadic any", "jsonb", build_object).stable().non_strict(),
-    Entry::scalar("json_build_object", "variadic any", "json", build_object).stable().non_strict(),
     Entry::scalar("jsonb_typeof", "jsonb", "text", type_name),
-    Entry::scalar("json_typeof", "json", "text", type_name),
     Entry::scalar("jsonb_array_length", "jsonb", "int4", array_length),
-    Entry::scalar("json_array_length", "json", "int4", array_length),
     Entry::scalar("jsonb_extract_path", "jsonb variadic text", "jsonb", extract_path),
     Entry::scalar("jsonb_extract_path_text", "jsonb variadic text", "text", extract_path_text),
-    Entry::scalar("json_extract_path", "json variadic text", "json", extract_path),
-    Entry::scalar("json_extract_path_text", "json variadic text", "text", extract_path_text),
-    Entry::scalar("json_strip_nulls", "json", "json", strip_nulls),
-    Entry::scalar("jsonb_object", "text[]", "jsonb", object_of_pairs),
-    Entry::scalar("jsonb_object", "text[] text[]", "jsonb", object_of_lists),
-    Entry::scalar("json_object", "text[]", "json", object_of_pairs),
-    Entry::scalar("json_object", "text[] text[]", "json", object_of_lists),
+    Entry::scalar("jsonb_object", "text[]", "jsonb", object),
+    Entry::scalar("jsonb_object", "text[] text[]", "jsonb", object),
     Entry::scalar("jsonb_set", "jsonb text[] jsonb", "jsonb", set),
     Entry::scalar("jsonb_set", "jsonb text[] jsonb bool", "jsonb", set),
     Entry::scalar("jsonb_insert", "jsonb text[] jsonb", "jsonb", insert),
@@ -359,17 +358,17 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("jsonb_strip_nulls", "jsonb", "jsonb", strip_nulls),
 ];
 
+pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[
+    Entry::scalar("jsonb_set_lax", "jsonb text[] jsonb", "jsonb", set_lax).non_strict(),
+    Entry::scalar("jsonb_set_lax", "jsonb text[] jsonb bool", "jsonb", set_lax).non_strict(),
+    Entry::scalar("jsonb_set_lax", "jsonb text[] jsonb bool text", "jsonb", set_lax).non_strict(),
+];
+
 pub(super) const OPERATORS: &[Entry] = &[
     Entry::scalar("->", "jsonb text", "jsonb", get_member),
     Entry::scalar("->", "jsonb int4", "jsonb", get_element),
     Entry::scalar("->>", "jsonb text", "text", get_member_as_text),
     Entry::scalar("->>", "jsonb int4", "text", get_element_as_text),
-    Entry::scalar("->", "json text", "json", get_member),
-    Entry::scalar("->", "json int4", "json", get_element),
-    Entry::scalar("->>", "json text", "text", get_member_as_text),
-    Entry::scalar("->>", "json int4", "text", get_element_as_text),
-    Entry::scalar("#>", "json text[]", "json", get_path),
-    Entry::scalar("#>>", "json text[]", "text", get_path_as_text),
     Entry::scalar("#>", "jsonb text[]", "jsonb", get_path),
     Entry::scalar("#>>", "jsonb text[]", "text", get_path_as_text),
     Entry::scalar("@>", "jsonb jsonb", "bool", contains),

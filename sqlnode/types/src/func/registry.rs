@@ -5,8 +5,9 @@ use std::sync::LazyLock;
 
 use super::entry::{Accumulator, Call, Entry, Function, FunctionKind, Implementation, Parameter, Rows, Volatility};
 use super::{
-    aggregate, arithmetic, array, array_assign, backends, compare, convert, datetime, datetime_fields, format, json,
-    locks, math, number_template, pattern, privilege, series, string, system, time_template, to_number,
+    aggregate, arithmetic, array, array_assign, backends, catalog, compare, convert, datetime, datetime_fields, format,
+    json, json_output, json_text, locks, math, number_template, pattern, privilege, series, string, system,
+    time_template, to_number,
 };
 use crate::context::EvalContext;
 use crate::datum::{Type, Value};
@@ -14,54 +15,74 @@ use crate::error::{Result, SqlError};
 
 type Table = BTreeMap<&'static str, Vec<Function>>;
 
-fn build_table(tables: &[&[Entry]]) -> Table {
+/// Builds a table from the overloads that every node has, and those that came with cluster version 6.
+fn build_table(tables: &[&[Entry]], since_version_6: &[&[Entry]]) -> Table {
     let mut table = Table::new();
-    for entry in tables.iter().copied().flatten() {
-        table.entry(entry.name).or_default().push(Function::from_declaration(entry));
+    for (tables, needs_version_6) in [(tables, false), (since_version_6, true)] {
+        for entry in tables.iter().copied().flatten() {
+            table
+                .entry(entry.name)
+                .or_default()
+                .push(Function { needs_version_6, ..Function::from_declaration(entry) });
+        }
     }
     table
 }
 
 /// All overloads of the built-in functions, by name.
 pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
-    build_table(&[
-        aggregate::FUNCTIONS,
-        array::FUNCTIONS,
-        array_assign::FUNCTIONS,
-        backends::FUNCTIONS,
-        convert::FUNCTIONS,
-        datetime::FUNCTIONS,
-        datetime_fields::FUNCTIONS,
-        format::FUNCTIONS,
-        json::FUNCTIONS,
-        locks::FUNCTIONS,
-        math::FUNCTIONS,
-        to_number::FUNCTIONS,
-        number_template::FUNCTIONS,
-        pattern::FUNCTIONS,
-        privilege::FUNCTIONS,
-        series::FUNCTIONS,
-        string::FUNCTIONS,
-        system::FUNCTIONS,
-        time_template::FUNCTIONS,
-    ])
+    build_table(
+        &[
+            aggregate::FUNCTIONS,
+            array::FUNCTIONS,
+            array_assign::FUNCTIONS,
+            backends::FUNCTIONS,
+            convert::FUNCTIONS,
+            datetime::FUNCTIONS,
+            datetime_fields::FUNCTIONS,
+            format::FUNCTIONS,
+            json::FUNCTIONS,
+            json_output::FUNCTIONS,
+            json_text::FUNCTIONS,
+            locks::FUNCTIONS,
+            math::FUNCTIONS,
+            to_number::FUNCTIONS,
+            number_template::FUNCTIONS,
+            pattern::FUNCTIONS,
+            privilege::FUNCTIONS,
+            series::FUNCTIONS,
+            string::FUNCTIONS,
+            system::FUNCTIONS,
+            time_template::FUNCTIONS,
+        ],
+        &[
+            catalog::VERSION_6_FUNCTIONS,
+            json::VERSION_6_FUNCTIONS,
+            json_output::VERSION_6_FUNCTIONS,
+            json_text::VERSION_6_FUNCTIONS,
+        ],
+    )
 });
 
 /// Operators by name; prefix operators have one argument.
 pub(super) static OPERATORS: LazyLock<Table> = LazyLock::new(|| {
     let [int2, int4, int8, others] = arithmetic::OPERATORS;
-    let mut table = build_table(&[
-        int2,
-        int4,
-        int8,
-        others,
-        array::OPERATORS,
-        datetime::OPERATORS,
-        json::OPERATORS,
-        math::OPERATORS,
-        pattern::OPERATORS,
-        string::OPERATORS,
-    ]);
+    let mut table = build_table(
+        &[
+            int2,
+            int4,
+            int8,
+            others,
+            array::OPERATORS,
+            datetime::OPERATORS,
+            json::OPERATORS,
+            json_text::OPERATORS,
+            math::OPERATORS,
+            pattern::OPERATORS,
+            string::OPERATORS,
+        ],
+        &[],
+    );
     for function in compare::comparison_operators() {
         table.entry(function.name).or_default().push(function);
     }
@@ -82,9 +103,15 @@ pub struct ResolvedFunction {
     /// True if any NULL argument makes the result NULL. [`ResolvedFunction::call`] applies this itself.
     pub strict: bool,
     pub(super) body: Implementation,
+    pub(super) needs_version_6: bool,
 }
 
 impl ResolvedFunction {
+    /// Returns whether nodes below cluster version 6 lack this overload, so that no stored expression may call it.
+    pub fn needs_version_6(&self) -> bool {
+        self.needs_version_6
+    }
+
     fn call_context<'a>(&'a self, context: &'a EvalContext<'a>) -> Call<'a> {
         Call { context, types: &self.arguments, result: &self.result }
     }

@@ -196,19 +196,10 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::set_returning("jsonb_object_keys", "jsonb", "text", json_keys),
     Entry::set_returning("jsonb_object_values", "jsonb", "jsonb", json_values),
     Entry::set_returning("jsonb_object_values_text", "jsonb", "text", json_values_text),
-    Entry::set_returning("json_object_values", "json", "json", json_values),
-    Entry::set_returning("json_object_values_text", "json", "text", json_values_text),
     Entry::set_returning("jsonb_each", "jsonb", "record", |a, _| {
         json_each(a, Type::Jsonb, |json| Value::json(json.clone()))
     }),
     Entry::set_returning("jsonb_each_text", "jsonb", "record", |a, _| json_each(a, Type::Text, json_to_sql_text)),
-    Entry::set_returning("json_each", "json", "record", |a, _| {
-        json_each(a, Type::Json, |json| Value::json(json.clone()))
-    }),
-    Entry::set_returning("json_each_text", "json", "record", |a, _| json_each(a, Type::Text, json_to_sql_text)),
-    Entry::set_returning("json_array_elements", "json", "json", json_elements),
-    Entry::set_returning("json_array_elements_text", "json", "text", json_elements_text),
-    Entry::set_returning("json_object_keys", "json", "text", json_keys),
     Entry::set_returning("regexp_split_to_table", "text text", "text", split_rows),
     Entry::set_returning("regexp_split_to_table", "text text text", "text", split_rows),
     Entry::set_returning("string_to_table", "text text", "text", string_rows).non_strict(),

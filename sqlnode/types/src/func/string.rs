@@ -12,7 +12,7 @@ use super::arguments::{
 };
 use super::entry::{Call, Entry};
 use crate::datum::size_limits::SizeCounter;
-use crate::datum::{Type, Value, encode_text, quote_identifier};
+use crate::datum::{Encoding, Type, Value, encode_text, quote_identifier};
 use crate::error::{Result, SqlError, SqlState};
 
 fn map_text_arg(a: &[Value], f: impl Fn(&str) -> String) -> Result<Value> {
@@ -37,14 +37,14 @@ fn bytea_length(a: &[Value], _: &Call<'_>) -> Result<Value> {
 
 /// Upper-cases one character. A character that would expand to several (`ß`) is unchanged, as in the C library that
 /// PostgreSQL uses.
-fn uppercase_char(c: char) -> char {
+pub(super) fn uppercase_char(c: char) -> char {
     let mut mapped = c.to_uppercase();
     if mapped.len() == 1 { mapped.next().unwrap_or(c) } else { c }
 }
 
-fn lowercase_char(c: char) -> char {
-    let mut mapped = c.to_lowercase();
-    if mapped.len() == 1 { mapped.next().unwrap_or(c) } else { c }
+/// Lower-cases one character. Only `İ` would expand to several, and becomes `i`.
+pub(super) fn lowercase_char(c: char) -> char {
+    c.to_lowercase().next().unwrap_or(c)
 }
 
 /// Implements `initcap`: upper-cases the first letter of each word and lower-cases the rest.
@@ -371,25 +371,18 @@ fn concat_bytea(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::bytes([bytes_arg(&a[0]), bytes_arg(&a[1])].concat()))
 }
 
-/// Rejects every encoding except UTF-8, the only one supported.
-fn check_encoding(name: &str) -> Result<()> {
-    match name.to_ascii_lowercase().replace(['-', '_'], "").as_str() {
-        "utf8" | "unicode" => Ok(()),
-        _ => Err(SqlError::unsupported(format!("the encoding \"{name}\""))),
-    }
+pub(super) fn encoding_arg(name: &Value, role: &str) -> Result<Encoding> {
+    let name = text_arg(name);
+    Encoding::by_name(name)?.ok_or_else(|| invalid_parameter_error(format!("invalid {role} encoding name \"{name}\"")))
 }
 
-fn convert_from(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    check_encoding(text_arg(&a[1]))?;
-    let valid = std::str::from_utf8(bytes_arg(&a[0])).ok().filter(|text| !text.contains('\0'));
-    valid.map(Value::text).ok_or_else(|| {
-        SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\"")
-    })
+pub(super) fn convert_from(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let text = encoding_arg(&a[1], "source")?.decode(bytes_arg(&a[0]))?;
+    crate::datum::decode_text(&text, &Type::Text, &call.context.text())
 }
 
-fn convert_to(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    check_encoding(text_arg(&a[1]))?;
-    Ok(Value::bytes(text_arg(&a[0]).as_bytes()))
+pub(super) fn convert_to(a: &[Value], _: &Call<'_>) -> Result<Value> {
+    encoding_arg(&a[1], "destination")?.encode(text_arg(&a[0]).to_owned()).map(Value::bytes)
 }
 
 fn get_byte(a: &[Value], _: &Call<'_>) -> Result<Value> {

@@ -3,7 +3,7 @@
 use super::arguments::{bool_arg, int_arg, numeric_arg, text_arg};
 use super::entry::{Call, Entry};
 use crate::context::PG_CATALOG;
-use crate::datum::{Type, Value};
+use crate::datum::{Encoding, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
 
 /// The PostgreSQL version whose dialect and catalog are emulated.
@@ -92,13 +92,16 @@ fn serial_sequence(a: &[Value], call: &Call<'_>) -> Result<Value> {
     text_or_null(catalog.sequence_of(table, text_arg(&a[1]))?)
 }
 
-/// Implements `pg_get_viewdef`. The result is NULL, because the only views are built in and have no SQL definition.
+/// Implements `pg_get_viewdef`, given a view's name or OID.
 fn view_definition(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    if call.types[0].is_text() && call.context.catalog.relation_oid(text_arg(&a[0])).is_none() {
-        let message = format!("relation \"{}\" does not exist", text_arg(&a[0]));
-        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
-    }
-    Ok(Value::Null)
+    let oid =
+        match a[0].as_str() {
+            Some(name) => call.context.catalog.relation_oid(name).ok_or_else(|| {
+                SqlError::new(SqlState::UNDEFINED_TABLE, format!("relation \"{name}\" does not exist"))
+            })?,
+            None => int_arg(&a[0]) as u32,
+        };
+    text_or_null(call.context.catalog.view_definition(oid))
 }
 
 /// Returns the error for recovery control functions, which work only on a standby.
@@ -141,8 +144,17 @@ fn constraint_definition(a: &[Value], call: &Call<'_>) -> Result<Value> {
     text_or_null(call.context.catalog.constraint_definition(int_arg(&a[0]) as u32, pretty))
 }
 
-fn relation_size(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    Ok(call.context.catalog.relation_size(int_arg(&a[0]) as u32).map_or(Value::Null, Value::Int8))
+fn relation_size(a: &[Value], rows: bool, indexes: bool, call: &Call<'_>) -> Result<Value> {
+    let bytes = call.context.catalog.stored_bytes(int_arg(&a[0]) as u32, rows, indexes, call.context)?;
+    Ok(bytes.map_or(Value::Null, Value::Int8))
+}
+
+fn function_arguments(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    text_or_null(call.context.catalog.function_arguments(int_arg(&a[0]) as u32))
+}
+
+fn function_result(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    text_or_null(call.context.catalog.function_result(int_arg(&a[0]) as u32))
 }
 
 fn to_regclass(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -193,7 +205,11 @@ fn set_config(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn encoding_name(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    name_value(if int_arg(&a[0]) == 6 { "UTF8" } else { "" })
+    name_value(Encoding::by_number(int_arg(&a[0])).map_or("", Encoding::name))
+}
+
+fn encoding_number(a: &[Value], _: &Call<'_>) -> Result<Value> {
+    Ok(Value::Int4(Encoding::by_name(text_arg(&a[0]))?.map_or(-1, Encoding::number)))
 }
 
 fn client_encoding(_: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -258,9 +274,9 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("pg_get_partkeydef", "oid", "text", always_null).stable(),
     Entry::scalar("pg_get_statisticsobjdef_columns", "oid", "text", always_null).stable(),
     Entry::scalar("pg_get_serial_sequence", "text text", "text", serial_sequence).stable(),
-    Entry::scalar("pg_get_function_result", "oid", "text", always_null).stable(),
-    Entry::scalar("pg_get_function_arguments", "oid", "text", always_null).stable(),
-    Entry::scalar("pg_get_function_identity_arguments", "oid", "text", always_null).stable(),
+    Entry::scalar("pg_get_function_result", "oid", "text", function_result).stable(),
+    Entry::scalar("pg_get_function_arguments", "oid", "text", function_arguments).stable(),
+    Entry::scalar("pg_get_function_identity_arguments", "oid", "text", function_arguments).stable(),
     Entry::scalar("pg_relation_is_publishable", "regclass", "bool", always_false).stable(),
     Entry::scalar("pg_relation_is_updatable", "regclass bool", "int4", always_zero).stable(),
     Entry::scalar("pg_is_in_recovery", "", "bool", always_false).stable(),
@@ -273,10 +289,10 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("obj_description", "oid", "text", comment).stable(),
     Entry::scalar("col_description", "oid int4", "text", column_comment).stable(),
     Entry::scalar("shobj_description", "oid name", "text", always_null).stable(),
-    Entry::scalar("pg_relation_size", "regclass", "int8", relation_size).stable(),
-    Entry::scalar("pg_table_size", "regclass", "int8", relation_size).stable(),
-    Entry::scalar("pg_total_relation_size", "regclass", "int8", relation_size).stable(),
-    Entry::scalar("pg_indexes_size", "regclass", "int8", relation_size).stable(),
+    Entry::scalar("pg_relation_size", "regclass", "int8", |a, call| relation_size(a, true, false, call)).stable(),
+    Entry::scalar("pg_table_size", "regclass", "int8", |a, call| relation_size(a, true, false, call)).stable(),
+    Entry::scalar("pg_total_relation_size", "regclass", "int8", |a, call| relation_size(a, true, true, call)).stable(),
+    Entry::scalar("pg_indexes_size", "regclass", "int8", |a, call| relation_size(a, false, true, call)).stable(),
     Entry::scalar("pg_database_size", "name", "int8", always_null).stable(),
     Entry::scalar("pg_database_size", "oid", "int8", always_null).stable(),
     Entry::scalar("pg_tablespace_size", "oid", "int8", always_null).stable(),
@@ -290,7 +306,7 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("current_setting", "text bool", "text", current_setting).stable(),
     Entry::scalar("set_config", "text text bool", "text", set_config).volatile().non_strict(),
     Entry::scalar("pg_encoding_to_char", "int4", "name", encoding_name).stable(),
-    Entry::scalar("pg_char_to_encoding", "name", "int4", |_, _| Ok(Value::Int4(6))).stable(),
+    Entry::scalar("pg_char_to_encoding", "name", "int4", encoding_number).stable(),
     Entry::scalar("pg_ts_config_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_ts_dict_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_conversion_is_visible", "oid", "bool", always_true).stable(),
