@@ -1,10 +1,6 @@
 //! COPY format options, and encoding of rows as text, CSV or binary.
 
-use rockpool_types::{Result, SqlError, SqlState};
-use sqlparser::ast;
-
-use super::unsupported_option_error;
-use crate::name::case_fold_ident;
+use rockpool_types::{Encoding, Result, SqlError, SqlState};
 
 /// The signature that starts binary COPY data. It is followed by 32 bits of flags and the header extension's length.
 pub(super) const BINARY_SIGNATURE: &[u8; 11] = b"PGCOPY\n\xff\r\n\0";
@@ -17,100 +13,208 @@ pub(super) enum Layout {
     Binary,
 }
 
+/// The value of COPY's HEADER option.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Header {
+    Absent,
+    Present,
+    /// The line must name the copied columns.
+    Match,
+}
+
+/// The columns that a FORCE option applies to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ColumnSet {
+    All,
+    Named(Vec<String>),
+}
+
+/// What follows the name of a COPY option.
+pub(super) enum OptionValue {
+    Absent,
+    Text(String),
+    Columns(ColumnSet),
+}
+
 /// The format options of a COPY statement.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyFormat {
     pub(super) layout: Layout,
-    pub(super) header: bool,
+    pub(super) header: Header,
     pub(super) delimiter: u8,
     pub(super) null: String,
     pub(super) quote: u8,
     pub(super) escape: u8,
+    /// The encoding of the data, if it is not the client's.
+    pub(super) encoding: Option<Encoding>,
+    pub(super) force_quote: ColumnSet,
+    pub(super) force_null: ColumnSet,
+    pub(super) force_not_null: ColumnSet,
 }
+
+const OPTION_NAMES: [&str; 11] = [
+    "format",
+    "freeze",
+    "delimiter",
+    "null",
+    "header",
+    "quote",
+    "escape",
+    "encoding",
+    "force_quote",
+    "force_null",
+    "force_not_null",
+];
 
 fn invalid_parameter_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message)
 }
 
-fn single_byte_option(c: char, what: &str) -> Result<u8> {
-    match u8::try_from(c) {
-        Ok(byte) if byte.is_ascii() && !matches!(byte, b'\n' | b'\r' | 0) => Ok(byte),
-        _ => Err(invalid_parameter_error(format!("COPY {what} must be a single one-byte character"))),
+fn syntax_error(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, message)
+}
+
+fn unavailable_error(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+}
+
+/// The options of one statement, each known and given once.
+struct Options(Vec<(String, OptionValue)>);
+
+impl Options {
+    fn new(options: Vec<(String, OptionValue)>) -> Result<Options> {
+        for (at, (name, _)) in options.iter().enumerate() {
+            if !OPTION_NAMES.contains(&name.as_str()) {
+                return Err(syntax_error(format!("option \"{name}\" not recognized")));
+            }
+            if options[..at].iter().any(|(earlier, _)| earlier == name) {
+                return Err(syntax_error("conflicting or redundant options"));
+            }
+        }
+        Ok(Options(options))
+    }
+
+    fn get(&self, name: &str) -> Option<&OptionValue> {
+        self.0.iter().find(|option| option.0 == name).map(|option| &option.1)
+    }
+
+    fn text(&self, name: &str) -> Result<Option<&str>> {
+        match self.get(name) {
+            None => Ok(None),
+            Some(OptionValue::Text(text)) => Ok(Some(text)),
+            Some(_) => Err(syntax_error(format!("{name} requires a parameter"))),
+        }
+    }
+
+    fn byte(&self, name: &str) -> Result<Option<u8>> {
+        match self.text(name)?.map(str::as_bytes) {
+            None => Ok(None),
+            Some([b'\n' | b'\r']) => {
+                Err(invalid_parameter_error(format!("COPY {name} cannot be newline or carriage return")))
+            }
+            Some([byte]) => Ok(Some(*byte)),
+            Some(_) => Err(unavailable_error(format!("COPY {name} must be a single one-byte character"))),
+        }
+    }
+
+    fn boolean(&self, name: &str) -> Result<bool> {
+        let is = |text: &str, words: [&str; 3]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
+        match self.get(name) {
+            None => Ok(false),
+            Some(OptionValue::Absent) => Ok(true),
+            Some(OptionValue::Text(text)) if is(text, ["true", "on", "1"]) => Ok(true),
+            Some(OptionValue::Text(text)) if is(text, ["false", "off", "0"]) => Ok(false),
+            Some(_) => Err(syntax_error(format!("{name} requires a Boolean value"))),
+        }
+    }
+
+    fn header(&self, from_client: bool) -> Result<Header> {
+        match self.get("header") {
+            Some(OptionValue::Text(text)) if text.eq_ignore_ascii_case("match") => match from_client {
+                true => Ok(Header::Match),
+                false => Err(unavailable_error("cannot use \"match\" with HEADER in COPY TO")),
+            },
+            _ => Ok(if self.boolean("header")? { Header::Present } else { Header::Absent }),
+        }
+    }
+
+    fn columns(&self, name: &str, is_available: bool, direction: &str) -> Result<ColumnSet> {
+        match self.get(name) {
+            None => Ok(ColumnSet::Named(Vec::new())),
+            Some(OptionValue::Columns(columns)) if *columns != ColumnSet::All || name == "force_quote" => {
+                let message = format!("COPY {} only available using COPY {direction}", name.replace('_', " "));
+                if is_available { Ok(columns.clone()) } else { Err(unavailable_error(message)) }
+            }
+            Some(_) => {
+                Err(invalid_parameter_error(format!("argument to option \"{name}\" must be a list of column names")))
+            }
+        }
+    }
+
+    fn encoding(&self) -> Result<Option<Encoding>> {
+        let invalid = || invalid_parameter_error("argument to option \"encoding\" must be a valid encoding name");
+        self.text("encoding")?.map(|name| Encoding::by_name(name)?.ok_or_else(invalid)).transpose()
     }
 }
 
 impl CopyFormat {
-    pub(super) fn from_options(options: &[ast::CopyOption], legacy: &[ast::CopyLegacyOption]) -> Result<Self> {
-        use ast::{CopyLegacyCsvOption as Csv, CopyLegacyOption as Old, CopyOption as Option_};
-        let mut layout = Layout::Text;
-        let (mut header, mut delimiter, mut null, mut quote, mut escape) = (false, None, None, None, None);
-        for option in options {
-            match option {
-                Option_::Format(_) if options.iter().filter(|one| matches!(one, Option_::Format(_))).count() > 1 => {
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options"));
-                }
-                Option_::Format(name) => match case_fold_ident(name).as_str() {
-                    "csv" => layout = Layout::Csv,
-                    "text" => layout = Layout::Text,
-                    "binary" => layout = Layout::Binary,
-                    other => return Err(unsupported_option_error(&format!("the format {other}"))),
-                },
-                // FREEZE is accepted and ignored, since the storage engine has no tuple freezing.
-                Option_::Freeze(_) => {}
-                Option_::Delimiter(c) => delimiter = Some(single_byte_option(*c, "delimiter")?),
-                Option_::Null(text) => null = Some(text.clone()),
-                Option_::Header(on) => header = *on,
-                Option_::Quote(c) => quote = Some(single_byte_option(*c, "quote")?),
-                Option_::Escape(c) => escape = Some(single_byte_option(*c, "escape")?),
-                Option_::Encoding(name) if matches!(name.to_lowercase().as_str(), "utf8" | "utf-8" | "unicode") => {}
-                other => return Err(unsupported_option_error(&other.to_string())),
-            }
-        }
-        for option in legacy {
-            match option {
-                Old::Binary => layout = Layout::Binary,
-                Old::Csv(details) => {
-                    layout = Layout::Csv;
-                    for detail in details {
-                        match detail {
-                            Csv::Header => header = true,
-                            Csv::Quote(c) => quote = Some(single_byte_option(*c, "quote")?),
-                            Csv::Escape(c) => escape = Some(single_byte_option(*c, "escape")?),
-                            other => return Err(unsupported_option_error(&other.to_string())),
-                        }
-                    }
-                }
-                Old::Delimiter(c) => delimiter = Some(single_byte_option(*c, "delimiter")?),
-                Old::Null(text) => null = Some(text.clone()),
-                Old::Header => header = true,
-                other => return Err(unsupported_option_error(&other.to_string())),
-            }
+    pub(super) fn from_options(options: Vec<(String, OptionValue)>, from_client: bool) -> Result<Self> {
+        let options = Options::new(options)?;
+        let layout = match options.text("format")? {
+            None | Some("text") => Layout::Text,
+            Some("csv") => Layout::Csv,
+            Some("binary") => Layout::Binary,
+            Some(other) => return Err(invalid_parameter_error(format!("COPY format \"{other}\" not recognized"))),
+        };
+        // FREEZE is accepted and ignored, since the storage engine has no tuple freezing.
+        options.boolean("freeze")?;
+        let given = |names: &[&'static str]| names.iter().copied().find(|name| options.get(name).is_some());
+        if let Some(name) = given(&["delimiter", "null"]).filter(|_| layout == Layout::Binary) {
+            return Err(syntax_error(format!("cannot specify {} in BINARY mode", name.to_uppercase())));
         }
         let csv = layout == Layout::Csv;
-        if layout == Layout::Binary && (header || delimiter.is_some() || null.is_some()) {
-            let message = "cannot specify HEADER, DELIMITER or NULL in BINARY mode";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        if let Some(name) = given(&["quote", "escape", "force_quote", "force_null", "force_not_null"]).filter(|_| !csv)
+        {
+            return Err(unavailable_error(format!("COPY {} available only in CSV mode", name.replace('_', " "))));
         }
-        if !csv && (quote.is_some() || escape.is_some()) {
-            return Err(invalid_parameter_error("COPY quote and escape available only in CSV mode"));
-        }
-        let delimiter = delimiter.unwrap_or(if csv { b',' } else { b'\t' });
-        let quote = quote.unwrap_or(b'"');
-        let null = null.unwrap_or_else(|| if csv { String::new() } else { "\\N".to_string() });
-        if (csv && delimiter == quote) || (!csv && (delimiter.is_ascii_alphanumeric() || b"\\.".contains(&delimiter))) {
-            return Err(invalid_parameter_error(format!("COPY delimiter cannot be \"{}\"", char::from(delimiter))));
-        }
-        if null.contains(['\n', '\r']) || null.contains(char::from(delimiter)) {
-            return Err(invalid_parameter_error(
-                "COPY null representation cannot use newline, carriage return or the delimiter",
-            ));
-        }
-        Ok(CopyFormat { layout, header, delimiter, null, quote, escape: escape.unwrap_or(quote) })
+        let quote = options.byte("quote")?.unwrap_or(b'"');
+        let format = CopyFormat {
+            layout,
+            header: options.header(from_client)?,
+            delimiter: options.byte("delimiter")?.unwrap_or(if csv { b',' } else { b'\t' }),
+            null: options.text("null")?.unwrap_or(if csv { "" } else { "\\N" }).to_owned(),
+            quote,
+            escape: options.byte("escape")?.unwrap_or(quote),
+            encoding: options.encoding()?,
+            force_quote: options.columns("force_quote", !from_client, "TO")?,
+            force_null: options.columns("force_null", from_client, "FROM")?,
+            force_not_null: options.columns("force_not_null", from_client, "FROM")?,
+        };
+        format.check_unambiguous().map(|()| format)
+    }
+
+    fn check_unambiguous(&self) -> Result<()> {
+        let (csv, delimiter) = (self.layout == Layout::Csv, char::from(self.delimiter));
+        Err(if self.is_binary() && self.has_header() {
+            unavailable_error("cannot specify HEADER in BINARY mode")
+        } else if self.null.contains(['\n', '\r']) {
+            invalid_parameter_error("COPY null representation cannot use newline or carriage return")
+        } else if !csv && matches!(delimiter, 'a'..='z' | '0'..='9' | '\\' | '.') {
+            invalid_parameter_error(format!("COPY delimiter cannot be \"{delimiter}\""))
+        } else if csv && self.delimiter == self.quote {
+            invalid_parameter_error("COPY delimiter and quote must be different")
+        } else if self.null.contains(delimiter) {
+            unavailable_error("COPY delimiter must not appear in the NULL specification")
+        } else if csv && self.null.contains(char::from(self.quote)) {
+            unavailable_error("CSV quote character must not appear in the NULL specification")
+        } else {
+            return Ok(());
+        })
     }
 
     /// Returns true if a line of column names precedes the rows.
     pub fn has_header(&self) -> bool {
-        self.header
+        self.header != Header::Absent
     }
 
     /// Returns true if fields use the binary encoding of their types.
@@ -130,6 +234,10 @@ impl CopyFormat {
 
     /// Writes one row, with a newline in the text and CSV formats. Fields must already be encoded as text or binary.
     pub fn write_row(&self, fields: &[Option<&[u8]>], out: &mut Vec<u8>) {
+        self.write_fields(fields, &[], out);
+    }
+
+    pub(super) fn write_fields(&self, fields: &[Option<&[u8]>], force_quote: &[bool], out: &mut Vec<u8>) {
         if self.is_binary() {
             // The casts can't overflow: column counts are limited, and a field fits in the statement's memory budget.
             out.extend((fields.len() as i16).to_be_bytes());
@@ -145,16 +253,19 @@ impl CopyFormat {
             }
             match field {
                 None => out.extend(self.null.as_bytes()),
-                Some(text) if self.layout == Layout::Csv => self.write_quoted(text, out),
+                Some(text) if self.layout == Layout::Csv => {
+                    let looks_like_the_end = fields.len() == 1 && *text == b"\\.";
+                    self.write_quoted(text, looks_like_the_end || force_quote.get(at) == Some(&true), out);
+                }
                 Some(text) => self.write_escaped(text, out),
             }
         }
         out.push(b'\n');
     }
 
-    fn write_quoted(&self, text: &[u8], out: &mut Vec<u8>) {
+    fn write_quoted(&self, text: &[u8], force: bool, out: &mut Vec<u8>) {
         let special = |byte: &u8| [self.delimiter, self.quote, b'\n', b'\r'].contains(byte);
-        if text != self.null.as_bytes() && text != b"\\." && !text.iter().any(special) {
+        if !force && text != self.null.as_bytes() && !text.iter().any(special) {
             return out.extend(text);
         }
         out.push(self.quote);

@@ -1,8 +1,7 @@
 //! The COPY statement and its text, CSV and binary row formats.
 //!
 //! This module does no I/O. The protocol layer runs [`CopyStatement::select_sql`] and writes its rows with
-//! [`CopyFormat::write_row`], or reads rows with a [`CopyReader`] and inserts them in batches with
-//! [`CopyStatement::insert_sql`].
+//! a [`CopyEncoder`], or reads rows with a [`CopyDecoder`] and inserts them in batches.
 //!
 //! ```text
 //!   text    1<TAB>ann<TAB>\N        backslash escapes special characters; \N is NULL; \. ends the data
@@ -12,22 +11,30 @@
 
 mod format;
 mod reader;
+mod rows;
+mod syntax;
 
-use rockpool_types::{Result, SqlError, SqlState};
+use rockpool_types::{Result, SqlError};
 use sqlparser::ast;
 
 pub use format::CopyFormat;
 pub use reader::{CopyReader, CopyRow};
+pub use rows::{CopyDecoder, CopyEncoder};
+pub(crate) use syntax::parse_copy;
 
 /// A COPY between a table or query and the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopyStatement {
     /// The table name or the parenthesized query, as SQL text.
     source: String,
+    /// The table's name without its schema. Empty for a query.
+    table: String,
     /// The column list as SQL text. Empty if the statement has none.
     columns: Vec<String>,
     from_client: bool,
     format: CopyFormat,
+    /// The WHERE condition as SQL text.
+    condition: Option<String>,
 }
 
 fn unsupported_option_error(what: &str) -> SqlError {
@@ -43,21 +50,12 @@ impl CopyStatement {
         options: &[ast::CopyOption],
         legacy: &[ast::CopyLegacyOption],
     ) -> Result<Self> {
-        if matches!(target, ast::CopyTarget::File { .. } | ast::CopyTarget::Program { .. }) {
-            return Err(unsupported_option_error("a file or program of the server")
-                .with_hint("Use STDIN or STDOUT, as psql's \\copy does."));
-        }
-        let (source, columns) = match source {
-            ast::CopySource::Table { table_name, columns } => {
-                (table_name.to_string(), columns.iter().map(ToString::to_string).collect::<Vec<String>>())
-            }
-            ast::CopySource::Query(query) => (format!("({query})"), vec![]),
-        };
-        if let Some(twice) = columns.iter().enumerate().find(|(at, column)| columns[..*at].contains(column)) {
-            let message = format!("column \"{}\" specified more than once", twice.1.trim_matches('"'));
-            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-        }
-        Ok(CopyStatement { source, columns, from_client: !to, format: CopyFormat::from_options(options, legacy)? })
+        let (source, target, options, legacy_options) =
+            (source.clone(), target.clone(), options.to_vec(), legacy.to_vec());
+        let sql = ast::Statement::Copy { source, to, target, options, legacy_options, values: vec![] }.to_string();
+        let parser = sqlparser::parser::Parser::new(&sqlparser::dialect::PostgreSqlDialect {}).try_with_sql(&sql);
+        let parsed = parser.and_then(|mut parser| parse_copy(&mut parser)).ok().flatten();
+        parsed.unwrap_or_else(|| Err(unsupported_option_error("these options")))
     }
 
     /// True for `COPY ... FROM STDIN`.
@@ -80,14 +78,23 @@ impl CopyStatement {
 
     /// Returns an INSERT for `rows` rows of `width` values each, passed as parameters in row order.
     pub fn insert_sql(&self, rows: usize, width: usize) -> String {
-        let row = |row: usize| {
-            let values: Vec<String> = (0..width).map(|at| format!("${}", row * width + at + 1)).collect();
-            format!("({})", values.join(", "))
-        };
-        let columns = if self.columns.is_empty() { String::new() } else { format!(" ({})", self.columns.join(", ")) };
-        let rows: Vec<String> = (0..rows).map(row).collect();
-        format!("INSERT INTO {}{columns} VALUES {}", self.source, rows.join(", "))
+        format!("{} {}", self.insert_head(), values_sql(rows, width, |_| String::new()))
     }
+
+    /// Returns an INSERT up to its source of rows. COPY stores the given values even in an identity column.
+    fn insert_head(&self) -> String {
+        let columns = if self.columns.is_empty() { String::new() } else { format!(" ({})", self.columns.join(", ")) };
+        format!("INSERT INTO {}{columns} OVERRIDING SYSTEM VALUE", self.source)
+    }
+}
+
+/// Returns a VALUES list of parameters, each followed by the `suffix` of its column.
+fn values_sql(rows: usize, width: usize, suffix: impl Fn(usize) -> String) -> String {
+    let row = |row: usize| {
+        let values: Vec<String> = (0..width).map(|at| format!("${}{}", row * width + at + 1, suffix(at))).collect();
+        format!("({})", values.join(", "))
+    };
+    format!("VALUES {}", (0..rows).map(row).collect::<Vec<_>>().join(", "))
 }
 
 #[cfg(test)]

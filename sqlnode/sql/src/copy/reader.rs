@@ -1,6 +1,9 @@
 //! Incremental parser for COPY data that arrives in arbitrary chunks.
 
-use rockpool_types::{Result, SqlError, SqlState};
+use std::borrow::Cow;
+use std::ops::Range;
+
+use rockpool_types::{Encoding, Result, SqlError, SqlState};
 
 use super::format::{BINARY_SIGNATURE, CopyFormat, Layout};
 
@@ -9,6 +12,14 @@ const ROW_BYTES_MAX: usize = 16 << 20;
 
 /// The fields of one COPY row, encoded as text or binary. `None` is NULL.
 pub type CopyRow = Vec<Option<Vec<u8>>>;
+
+/// The end of a line. The first line decides which one the data uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LineEnd {
+    Lf,
+    Cr,
+    CrLf,
+}
 
 /// Parses COPY data into rows, regardless of chunk boundaries.
 #[derive(Debug)]
@@ -25,6 +36,17 @@ pub struct CopyReader {
     header: bool,
     ended: bool,
     line: u64,
+    line_end: Option<LineEnd>,
+    /// The line feeds and carriage returns inside quotes in the row being scanned.
+    quoted_breaks: (u64, u64),
+    /// The part of `pending` with the last row, or `None` while the next one is being read.
+    last_row: Option<Range<usize>>,
+    pub(super) encoding: Encoding,
+    /// For each column, whether the NULL string means NULL even in quotes.
+    pub(super) force_null: Vec<bool>,
+    /// For each column, whether the NULL string is data even without quotes.
+    pub(super) force_not_null: Vec<bool>,
+    pub(super) expected_header: Option<Vec<String>>,
 }
 
 impl CopyReader {
@@ -35,15 +57,31 @@ impl CopyReader {
             consumed: 0,
             scanned: 0,
             quoted: false,
-            header: format.header || format.is_binary(),
+            header: format.has_header() || format.is_binary(),
             ended: false,
             line: 0,
+            line_end: None,
+            quoted_breaks: (0, 0),
+            last_row: None,
+            encoding: format.encoding.unwrap_or_default(),
+            force_null: Vec::new(),
+            force_not_null: Vec::new(),
+            expected_header: None,
         }
     }
 
     /// Returns the line number of the last row read, counting a header line.
     pub fn line(&self) -> u64 {
         self.line
+    }
+
+    /// Returns the line that an error belongs to, and its text if that was read to the end.
+    pub(super) fn error_place(&self) -> (u64, Option<&[u8]>) {
+        match &self.last_row {
+            Some(_) if self.format.is_binary() => (self.line, None),
+            Some(range) => (self.line, self.pending.get(range.clone())),
+            None => (self.line + 1, None),
+        }
     }
 
     /// Appends a chunk of input.
@@ -62,28 +100,55 @@ impl CopyReader {
 
     /// Returns the next complete row. With `last` (end of input), an unterminated final line counts as a row.
     pub fn next_row(&mut self, last: bool) -> Result<Option<CopyRow>> {
+        self.last_row = None;
         if self.format.is_binary() {
             return self.next_binary_row(last);
         }
-        loop {
-            let Some(mut line) = self.next_line(last)? else { return Ok(None) };
-            if line.last() == Some(&b'\r') {
-                line.pop();
+        while let Some(range) = self.next_line(last)? {
+            let line = &self.pending[range.clone()];
+            let line = match self.encoding.is_utf8() {
+                true => Cow::Borrowed(line),
+                false => Cow::Owned(self.encoding.decode(line)?.into_owned().into_bytes()),
+            };
+            let row =
+                if self.format.layout == Layout::Csv { self.parse_csv_row(&line) } else { self.parse_text_row(&line) };
+            let (line_feeds, returns) = std::mem::take(&mut self.quoted_breaks);
+            self.line += 1 + if self.line_end == Some(LineEnd::Lf) { line_feeds } else { returns };
+            self.last_row = Some(range);
+            if self.quoted {
+                return Err(format_error("unterminated CSV quoted field"));
             }
-            if line == b"\\." {
-                self.mark_end_of_data();
-                return Ok(None);
+            if !std::mem::take(&mut self.header) {
+                return Ok(Some(row));
             }
-            self.line += 1;
-            if std::mem::take(&mut self.header) {
-                continue;
-            }
-            return Ok(Some(if self.format.layout == Layout::Csv {
-                self.parse_csv_row(&line)
-            } else {
-                self.parse_text_row(&line)
-            }));
+            self.check_header(&row)?;
+            self.last_row = None;
         }
+        if last && std::mem::take(&mut self.header) {
+            self.check_header(&self.parse_csv_row(b""))?;
+        }
+        Ok(None)
+    }
+
+    fn check_header(&self, row: &CopyRow) -> Result<()> {
+        let Some(names) = &self.expected_header else { return Ok(()) };
+        if row.len() != names.len() {
+            let (found, expected) = (row.len(), names.len());
+            return Err(format_error(format!(
+                "wrong number of fields in header line: got {found}, expected {expected}"
+            )));
+        }
+        let Some(at) = row.iter().zip(names).position(|(field, name)| field.as_deref() != Some(name.as_bytes())) else {
+            return Ok(());
+        };
+        let found = match &row[at] {
+            Some(field) => format!("\"{}\"", String::from_utf8_lossy(field)),
+            None => format!("null value (\"{}\")", self.format.null),
+        };
+        let (number, expected) = (at + 1, &names[at]);
+        Err(format_error(format!(
+            "column name mismatch in header line field {number}: got {found}, expected \"{expected}\""
+        )))
     }
 
     fn mark_end_of_data(&mut self) {
@@ -107,7 +172,7 @@ impl CopyReader {
                 (self.header, self.consumed, self.scanned) = (false, self.consumed + used, self.consumed + used);
                 match row {
                     Some(row) => {
-                        self.line += 1;
+                        (self.line, self.last_row) = (self.line + 1, Some(0..0));
                         Ok(Some(row))
                     }
                     None if rest.is_empty() => {
@@ -124,41 +189,69 @@ impl CopyReader {
         }
     }
 
-    /// Consumes the next complete line and returns it without its newline.
-    fn next_line(&mut self, last: bool) -> Result<Option<Vec<u8>>> {
+    /// Consumes the next complete line, and returns where it is in `pending`, without its end.
+    fn next_line(&mut self, last: bool) -> Result<Option<Range<usize>>> {
         let CopyFormat { layout, quote, escape, .. } = self.format;
-        let csv = layout == Layout::Csv;
-        let mut at = self.scanned;
-        while at < self.pending.len() {
-            let byte = self.pending[at];
-            // Skip escaped characters. A doubled quote needs no handling, because it toggles the quoted state twice.
-            let escapes = if csv { self.quoted && byte == escape && escape != quote } else { byte == b'\\' };
-            match byte {
-                _ if escapes && at + 1 == self.pending.len() && !last => break,
-                _ if escapes && self.pending.get(at + 1) != Some(&b'\n') => at += 1,
-                b'\n' if !self.quoted => {
-                    let line = self.pending[self.consumed..at].to_vec();
-                    (self.consumed, self.scanned) = (at + 1, at + 1);
-                    return Ok(Some(line));
+        let (csv, start, mut at) = (layout == Layout::Csv, self.consumed, self.scanned);
+        while !self.ended && at < self.pending.len() {
+            let rest = &self.pending[at..];
+            let may_end_data = rest[0] == b'\\' && (!csv || at == start);
+            let escapes = if csv { self.quoted && rest[0] == escape && escape != quote } else { rest[0] == b'\\' };
+            // The meaning of these bytes depends on the next ones.
+            let is_open = match rest {
+                [b'\r'] => self.line_end.is_none_or(|end| end == LineEnd::CrLf),
+                [_] => escapes || may_end_data,
+                [_, b'.'] => may_end_data,
+                _ => false,
+            };
+            match rest {
+                _ if is_open && !last => break,
+                [_, b'.'] | [_, b'.', b'\n' | b'\r', ..] if may_end_data => {
+                    self.ended = true;
+                    return Ok((at > start).then_some(start..at));
                 }
-                byte if csv && byte == quote => self.quoted = !self.quoted,
+                [_, b'.', ..] if may_end_data && !csv => return Err(format_error("end-of-copy marker corrupt")),
+                // A doubled quote needs no handling, because it toggles the quoted state twice.
+                [_, next, ..] if escapes && (!csv || [quote, escape].contains(next)) => at += 1,
+                [b'\n', ..] if self.quoted => self.quoted_breaks.0 += 1,
+                [b'\r', ..] if self.quoted => self.quoted_breaks.1 += 1,
+                [b'\n' | b'\r', ..] => {
+                    let end = self.check_line_end(rest)?;
+                    self.consumed = at + if end == LineEnd::CrLf { 2 } else { 1 };
+                    (self.scanned, self.line_end) = (self.consumed, Some(end));
+                    return Ok(Some(start..at));
+                }
+                [byte, ..] if csv && *byte == quote => self.quoted = !self.quoted,
                 _ => {}
             }
             at += 1;
         }
-        self.scanned = at.min(self.pending.len());
-        if self.pending.len() - self.consumed > ROW_BYTES_MAX {
+        self.scanned = at;
+        if !self.ended && self.pending.len() - start > ROW_BYTES_MAX {
             return Err(row_too_long_error());
         }
-        if !last || self.pending.len() == self.consumed {
+        if !last || self.ended || at == start {
             return Ok(None);
         }
-        if self.quoted {
-            return Err(format_error("unterminated CSV quoted field"));
-        }
-        let line = self.pending.split_off(self.consumed);
-        (self.consumed, self.scanned) = (self.pending.len(), self.pending.len());
-        Ok(Some(line))
+        self.consumed = at;
+        Ok(Some(start..at))
+    }
+
+    /// Returns the line end that `rest` starts with, if it is the one that the data uses.
+    fn check_line_end(&self, rest: &[u8]) -> Result<LineEnd> {
+        let (name, escaped) = match (rest, self.line_end) {
+            ([b'\n', ..], None | Some(LineEnd::Lf)) => return Ok(LineEnd::Lf),
+            ([b'\r', b'\n', ..], None | Some(LineEnd::CrLf)) => return Ok(LineEnd::CrLf),
+            ([b'\r', ..], None | Some(LineEnd::Cr)) => return Ok(LineEnd::Cr),
+            ([b'\n', ..], _) => ("newline", "\\n"),
+            _ => ("carriage return", "\\r"),
+        };
+        Err(match self.format.layout {
+            Layout::Csv => format_error(format!("unquoted {name} found in data"))
+                .with_hint(format!("Use quoted CSV field to represent {name}.")),
+            _ => format_error(format!("literal {name} found in data"))
+                .with_hint(format!("Use \"{escaped}\" to represent {name}.")),
+        })
     }
 
     fn parse_text_row(&self, text: &[u8]) -> CopyRow {
@@ -182,7 +275,7 @@ impl CopyReader {
                 continue;
             }
             let Some(letter) = bytes.next() else {
-                field.push(b'\\');
+                raw.pop();
                 break;
             };
             raw.push(letter);
@@ -221,7 +314,10 @@ impl CopyReader {
         let (mut field, mut quoted, mut was_quoted) = (Vec::new(), false, false);
         let mut finish = |field: &mut Vec<u8>, was_quoted: &mut bool| {
             let value = std::mem::take(field);
-            let is_null = !std::mem::take(was_quoted) && value == self.format.null.as_bytes();
+            let is_forced = |columns: &[bool]| !self.header && columns.get(row.len()) == Some(&true);
+            let may_be_null =
+                if std::mem::take(was_quoted) { is_forced(&self.force_null) } else { !is_forced(&self.force_not_null) };
+            let is_null = may_be_null && value == self.format.null.as_bytes();
             row.push((!is_null).then_some(value));
         };
         let mut bytes = text.iter().copied().peekable();
@@ -240,7 +336,7 @@ impl CopyReader {
     }
 }
 
-fn format_error(message: impl Into<String>) -> SqlError {
+pub(super) fn format_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message)
 }
 
