@@ -78,6 +78,8 @@ pub(crate) enum Step {
     RollbackTo(String, Savepoint),
     /// Release this savepoint and all later ones.
     Release(String),
+    /// Plan a statement, and keep it under this name.
+    Prepare(String),
     /// Drop prepared statements and portals: one by name, or all.
     Deallocate(Option<String>),
     /// Drop all session state, without rolling anything back.
@@ -250,10 +252,7 @@ impl TransactionBlock {
                 self.cursors.check_can_declare(&cursor.name)?;
                 Ok(self.enter_for_data_access(Step::Declare))
             }
-            Kind::Fetch(fetch) => {
-                self.cursors.get(&fetch.name)?;
-                Ok(Step::Fetch(fetch.clone()))
-            }
+            Kind::Fetch(fetch) => Ok(Step::Fetch(fetch.clone())),
             Kind::Close(name) => self.cursors.close(name.as_deref()).map(Step::Done),
             Kind::Lock if !self.in_block() => Err(no_transaction_block_error("LOCK TABLE")),
             Kind::Dml | Kind::Ddl | Kind::Role(_) if self.read_only => {
@@ -276,10 +275,12 @@ impl TransactionBlock {
             | Kind::Lock
             | Kind::Upkeep(_)
             | Kind::Unsupported(_) => Ok(self.enter_for_data_access(Step::Query)),
-            Kind::Prepare(_) => Err(SqlError::unsupported("PREPARE as a statement")
-                .with_hint("Prepare with the protocol's Parse message, as drivers do.")),
-            Kind::Execute(_) => Err(SqlError::unsupported("EXECUTE as a statement")
-                .with_hint("Execute with the protocol's Bind and Execute messages, as drivers do.")),
+            Kind::Prepare(name) => {
+                self.enter_transaction();
+                Ok(Step::Prepare(name.clone()))
+            }
+            // The session replaces an EXECUTE with its statement, which a Parse message can make another EXECUTE.
+            Kind::Execute(_) => Err(SqlError::unsupported("EXECUTE of an EXECUTE")),
         }
     }
 
@@ -639,7 +640,9 @@ impl TransactionBlock {
 
     /// Removes and returns the queued notices.
     pub(crate) fn take_notices(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.notices)
+        let notices = std::mem::take(&mut self.notices);
+        let is_quiet = || matches!(self.settings.get("client_min_messages"), Some("error" | "fatal" | "panic"));
+        if notices.is_empty() || is_quiet() { Vec::new() } else { notices }
     }
 
     /// Returns the session context that statements see. The driver fills in the time and the random seed.

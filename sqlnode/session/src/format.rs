@@ -1,6 +1,6 @@
 //! The text and binary format codes of PostgreSQL's protocol. The encodings themselves are in `rockpool-types`.
 
-use rockpool_types::{SqlError, SqlState, TextContext, Type, Value, decode_binary, decode_text};
+use rockpool_types::{SqlError, SqlState, TextContext, Type, Value, decode_from_client};
 
 /// The wire format of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,13 +25,5 @@ impl Format {
 
 /// Decodes a text or binary value sent by a client.
 pub fn decode(bytes: &[u8], ty: &Type, format: Format, context: &TextContext<'_>) -> Result<Value, SqlError> {
-    match format {
-        Format::Binary => decode_binary(bytes, ty),
-        Format::Text => {
-            let text = std::str::from_utf8(bytes).map_err(|_| {
-                SqlError::new(SqlState::CHARACTER_NOT_IN_REPERTOIRE, "invalid byte sequence for encoding \"UTF8\"")
-            })?;
-            decode_text(text, ty, context)
-        }
-    }
+    decode_from_client(bytes, ty, format == Format::Binary, context)
 }

@@ -53,10 +53,12 @@ mod isolation;
 mod output;
 mod past_time;
 mod portal;
+mod prepare_text;
 mod retry;
 mod session;
 mod settings;
 mod streamed;
+mod transcode;
 
 pub use aliases::*;
 pub use block::{Notice, NoticeLevel, TransactionStatus};
@@ -73,3 +75,4 @@ pub use portal::{Columns, PreparedStatement};
 pub use session::SqlSession;
 pub use settings::{DEFAULT_SEARCH_PATH, ReportedSetting, Settings};
 pub use streamed::{RowBatches, StreamCursor, StreamFetch, StreamHandle, StreamKey};
+pub use transcode::{transcode_client_frame, transcode_server_frame};

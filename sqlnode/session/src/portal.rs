@@ -25,7 +25,13 @@ pub enum Columns {
 impl Columns {
     /// Returns the result columns of `SHOW name`.
     pub(crate) fn for_show(name: &str) -> Self {
-        let names: &[&str] = if name == "all" { &["name", "setting", "description"] } else { &[name] };
+        let names: &[&str] = match name {
+            "all" => &["name", "setting", "description"],
+            "datestyle" => &["DateStyle"],
+            "intervalstyle" => &["IntervalStyle"],
+            "timezone" => &["TimeZone"],
+            _ => &[name],
+        };
         Columns::Texts(names.iter().map(|name| (*name).to_owned()).collect())
     }
 

@@ -3,14 +3,17 @@
 //! A name that contains a dot is a custom setting and accepts any value. Other unknown names are rejected, as in
 //! PostgreSQL, so that a mistyped SET does not appear to succeed.
 
+mod quantity;
+
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rockpool_sql::{SetValue, SqlError, SqlState};
-use rockpool_types::{IntervalStyle, time_zone_setting};
+use rockpool_types::{Encoding, IntervalStyle, date_style_setting, time_zone_setting};
 
 use crate::duration::{duration, format_duration};
+use quantity::Quantity;
 
 /// The default schemas searched for unqualified names.
 pub const DEFAULT_SEARCH_PATH: &str = "\"$user\", public";
@@ -35,16 +38,16 @@ enum SettingType {
     Text,
     /// Accepts a Boolean, shown as `on` or `off`.
     Bool,
-    /// An integer in this inclusive range.
-    Number(i64, i64),
+    Number(Quantity),
     /// A duration, shown in the largest unit that divides it.
     Duration,
-    /// UTF-8 under any of its names, or `SQL_ASCII`, which asks for no conversion and so means UTF-8 too. Some client
-    /// libraries send `'utf-8'` with the quotes.
+    /// A character encoding under any of its names. Some client libraries send `'utf-8'` with the quotes.
     Encoding,
+    /// An output style, an order of day and month, or both.
+    DateStyle,
     /// A time zone name or offset.
     TimeZone,
-    /// One of the listed values, compared case-insensitively.
+    /// One of the listed values, compared case-insensitively. Any Boolean stands for `on` or `off`.
     OneOf(&'static [&'static str]),
 }
 
@@ -67,11 +70,16 @@ const fn reported_setting(name: &'static str, default: &'static str, ty: Setting
 /// The version that client libraries check before using a feature. The SQL dialect follows PostgreSQL 15.
 const SERVER_VERSION: &str = concat!("15.0 (Rockpool ", env!("CARGO_PKG_VERSION"), ")");
 const ISOLATION_LEVELS: &[&str] = &["serializable", "repeatable read", "read committed", "read uncommitted"];
+const MESSAGE_LEVELS: &[&str] = &[
+    "debug5", "debug4", "debug3", "debug2", "debug1", "debug", "log", "info", "notice", "warning", "error", "fatal",
+    "panic",
+];
+const FLOAT_DIGITS: Quantity = Quantity { is_integer: true, unit: "", least: -15.0, most: 3.0 };
 
 const KNOWN_SETTINGS: &[SettingDefinition] = &[
     reported_setting("application_name", "", SettingType::Text),
     reported_setting("client_encoding", "UTF8", SettingType::Encoding),
-    reported_setting("DateStyle", "ISO, MDY", SettingType::OneOf(&["ISO", "ISO, MDY", "ISO,MDY"])),
+    reported_setting("DateStyle", "ISO, MDY", SettingType::DateStyle),
     reported_setting("default_transaction_read_only", "off", SettingType::Bool),
     reported_setting("in_hot_standby", "off", SettingType::Fixed),
     reported_setting("integer_datetimes", "on", SettingType::Fixed),
@@ -82,16 +90,22 @@ const KNOWN_SETTINGS: &[SettingDefinition] = &[
     reported_setting("session_authorization", "", SettingType::Fixed),
     reported_setting("standard_conforming_strings", "on", SettingType::OneOf(&["on"])),
     reported_setting("TimeZone", "UTC", SettingType::TimeZone),
-    unreported_setting("bytea_output", "hex", SettingType::OneOf(&["hex"])),
+    unreported_setting("array_nulls", "on", SettingType::OneOf(&["on"])),
+    unreported_setting("backslash_quote", "safe_encoding", SettingType::OneOf(&["safe_encoding", "on"])),
+    unreported_setting("block_size", "8192", SettingType::Fixed),
+    unreported_setting("bytea_output", "hex", SettingType::OneOf(&["hex", "escape"])),
     unreported_setting("check_function_bodies", "on", SettingType::Bool),
-    unreported_setting("client_min_messages", "notice", SettingType::Text),
+    unreported_setting("client_min_messages", "notice", SettingType::OneOf(MESSAGE_LEVELS)),
     unreported_setting("default_table_access_method", "heap", SettingType::Text),
     unreported_setting("default_tablespace", "", SettingType::Text),
+    unreported_setting("default_text_search_config", "pg_catalog.simple", SettingType::Text),
     unreported_setting("default_transaction_deferrable", "off", SettingType::Bool),
     unreported_setting("default_transaction_isolation", "serializable", SettingType::OneOf(ISOLATION_LEVELS)),
+    unreported_setting("default_with_oids", "off", SettingType::OneOf(&["off"])),
     unreported_setting("escape_string_warning", "on", SettingType::Bool),
-    unreported_setting("extra_float_digits", "1", SettingType::Number(1, 3)),
+    unreported_setting("extra_float_digits", "1", SettingType::Number(FLOAT_DIGITS)),
     unreported_setting("idle_in_transaction_session_timeout", "0", SettingType::Duration),
+    unreported_setting("idle_session_timeout", "0", SettingType::OneOf(&["0"])),
     unreported_setting("jit", "off", SettingType::Bool),
     unreported_setting("lc_collate", "C", SettingType::Fixed),
     unreported_setting("lc_ctype", "C.UTF-8", SettingType::Fixed),
@@ -100,27 +114,63 @@ const KNOWN_SETTINGS: &[SettingDefinition] = &[
     unreported_setting("lc_numeric", "C", SettingType::Text),
     unreported_setting("lc_time", "C", SettingType::Text),
     unreported_setting("lock_timeout", "0", SettingType::Duration),
+    unreported_setting("max_connections", "100", SettingType::Fixed),
     unreported_setting("max_identifier_length", "63", SettingType::Fixed),
     unreported_setting("max_index_keys", "32", SettingType::Fixed),
+    unreported_setting("max_prepared_transactions", "0", SettingType::Fixed),
+    unreported_setting("password_encryption", "scram-sha-256", SettingType::OneOf(&["scram-sha-256"])),
+    unreported_setting("quote_all_identifiers", "off", SettingType::OneOf(&["off"])),
     unreported_setting("role", "none", SettingType::OneOf(&["none"])),
     unreported_setting("row_security", "on", SettingType::Bool),
     unreported_setting("search_path", DEFAULT_SEARCH_PATH, SettingType::Text),
     unreported_setting("server_version_num", "150000", SettingType::Fixed),
+    unreported_setting("session_replication_role", "origin", SettingType::OneOf(&["origin", "local"])),
     unreported_setting("statement_timeout", "0", SettingType::Duration),
     unreported_setting(
         "synchronous_commit",
         "on",
-        SettingType::OneOf(&["on", "remote_apply", "remote_write", "local"]),
+        SettingType::OneOf(&["on", "remote_apply", "remote_write", "local", "off"]),
     ),
     unreported_setting("synchronize_seqscans", "on", SettingType::Bool),
+    unreported_setting("temp_tablespaces", "", SettingType::Text),
+    unreported_setting("timezone_abbreviations", "Default", SettingType::OneOf(&["Default"])),
     unreported_setting("transaction_isolation", "serializable", SettingType::OneOf(ISOLATION_LEVELS)),
     unreported_setting("transaction_timeout", "0", SettingType::Duration),
-    unreported_setting("work_mem", "4MB", SettingType::Text),
-    unreported_setting("xmloption", "content", SettingType::Text),
+    unreported_setting("transform_null_equals", "off", SettingType::OneOf(&["off"])),
 ];
 
+/// The lines of the table of settings without effect: the fields, and the choices that the last field lists.
+static TABLE_LINES: LazyLock<Vec<[Vec<&str>; 2]>> = LazyLock::new(|| {
+    let lines = include_str!("settings/without_effect").lines().filter(|line| !line.starts_with('#'));
+    let choices = |line: &'static str| line.rsplit('|').next().unwrap_or_default().split(',').collect();
+    lines.map(|line| [line.split('|').collect(), choices(line)]).collect()
+});
+
+/// The settings that tune parts of PostgreSQL which this server does not have.
+static SETTINGS_WITHOUT_EFFECT: LazyLock<Vec<SettingDefinition>> = LazyLock::new(|| {
+    let definition = |[fields, choices]: &'static [Vec<&'static str>; 2]| {
+        let [name, default, ty, unit, least, most, _] = fields[..] else { return None };
+        let ty = match ty {
+            "bool" => SettingType::Bool,
+            "enum" => SettingType::OneOf(choices),
+            number => SettingType::Number(Quantity {
+                is_integer: number == "integer",
+                unit,
+                least: least.parse().ok()?,
+                most: most.parse().ok()?,
+            }),
+        };
+        Some(unreported_setting(name, default, ty))
+    };
+    TABLE_LINES.iter().filter_map(definition).collect()
+});
+
+fn definitions() -> impl Iterator<Item = &'static SettingDefinition> {
+    KNOWN_SETTINGS.iter().chain(SETTINGS_WITHOUT_EFFECT.iter())
+}
+
 fn find_definition(name: &str) -> Option<&'static SettingDefinition> {
-    KNOWN_SETTINGS.iter().find(|known| known.name.eq_ignore_ascii_case(name))
+    definitions().find(|known| known.name.eq_ignore_ascii_case(name))
 }
 
 fn unrecognized_setting_error(name: &str) -> SqlError {
@@ -143,7 +193,7 @@ pub(crate) fn format_bool(on: bool) -> String {
 
 impl SettingType {
     /// Returns the canonical form of a value, or a hint that explains why it is invalid.
-    fn normalize(&self, text: &str) -> Result<String, String> {
+    fn normalize(&self, text: &str, settings: &Settings) -> Result<String, String> {
         match self {
             SettingType::Fixed => Err("it cannot be changed".to_owned()),
             SettingType::Text => Ok(text.to_owned()),
@@ -151,27 +201,28 @@ impl SettingType {
                 Some(on) => Ok(format_bool(on)),
                 None => Err("on or off is expected".to_owned()),
             },
-            SettingType::Number(least, most) => match text.parse::<i64>() {
-                Ok(number) if (least..=most).contains(&&number) => Ok(number.to_string()),
-                _ => Err(format!("a number from {least} to {most} is expected")),
-            },
+            SettingType::Number(quantity) => quantity.normalize(text),
             SettingType::Duration => duration(text).map(format_duration),
-            SettingType::Encoding => {
-                // Like PostgreSQL, compare only the letters and digits of encoding names.
-                let letters = text.chars().filter(char::is_ascii_alphanumeric);
-                match letters.collect::<String>().to_ascii_lowercase().as_str() {
-                    "utf8" | "unicode" => Ok("UTF8".to_owned()),
-                    "sqlascii" => Ok("SQL_ASCII".to_owned()),
-                    _ => Err("UTF8 or SQL_ASCII is expected; with psql, set PGCLIENTENCODING=UTF8".to_owned()),
-                }
+            SettingType::Encoding => match Encoding::by_name(text) {
+                Ok(Some(encoding)) => Ok(encoding.name().to_owned()),
+                _ => Err("UTF8 or a single-byte encoding is expected; with psql, set PGCLIENTENCODING=UTF8".to_owned()),
+            },
+            SettingType::DateStyle => {
+                let initial = settings.initial.get("datestyle").map_or("", String::as_str);
+                date_style_setting(text, settings.get("datestyle").unwrap_or_default(), initial).ok_or_else(|| {
+                    "one of ISO, SQL, Postgres and German, and one of MDY, DMY and YMD are expected".to_owned()
+                })
             }
             SettingType::TimeZone => time_zone_setting(text).ok_or_else(|| {
                 "a name such as UTC or Europe/Berlin, or hours east of Greenwich, is expected".to_owned()
             }),
-            SettingType::OneOf(choices) => match choices.iter().find(|choice| choice.eq_ignore_ascii_case(text)) {
-                Some(choice) => Ok((*choice).to_owned()),
-                None => Err(format!("{} is expected", choices.join(" or "))),
-            },
+            SettingType::OneOf(choices) => {
+                let boolean = parse_bool(text).map(format_bool);
+                match choices.iter().find(|it| it.eq_ignore_ascii_case(text) || boolean.as_deref() == Some(**it)) {
+                    Some(choice) => Ok((*choice).to_owned()),
+                    None => Err(format!("{} is expected", choices.join(" or "))),
+                }
+            }
         }
     }
 }
@@ -198,6 +249,17 @@ impl Settings {
         }
         settings.initial = std::mem::take(&mut settings.session);
         Ok(settings)
+    }
+
+    /// Sets the read-only setting `max_connections`.
+    pub fn with_max_connections(mut self, count: usize) -> Settings {
+        Arc::make_mut(&mut self.initial).insert("max_connections".to_owned(), count.to_string());
+        self
+    }
+
+    /// Returns the encoding of the text that the client sends and receives.
+    pub fn client_encoding(&self) -> Encoding {
+        Encoding::of_setting(self.overridden_value("client_encoding"))
     }
 
     /// Sets the read-only settings `session_authorization` and `is_superuser`.
@@ -240,7 +302,7 @@ impl Settings {
         }
         let text = match known {
             Some(SettingDefinition { ty: SettingType::Fixed, .. }) => return Err(read_only_error(&name)),
-            Some(known) => known.ty.normalize(&text).map_err(|reason| {
+            Some(known) => known.ty.normalize(&text, self).map_err(|reason| {
                 SqlError::new(
                     SqlState::INVALID_PARAMETER_VALUE,
                     format!("invalid value for parameter \"{}\": \"{text}\"", known.name),
@@ -305,10 +367,7 @@ impl Settings {
 
     /// Returns the names and values listed by `SHOW ALL`.
     pub fn all(&self) -> Vec<(String, String)> {
-        let known = KNOWN_SETTINGS.iter().map(|known| known.name.to_lowercase());
-        let own = [&self.initial, &self.session, &self.local].into_iter().flat_map(|values| values.keys().cloned());
-        let names: std::collections::BTreeSet<String> = known.chain(own).collect();
-        names.into_iter().map(|name| (name.clone(), self.get(&name).unwrap_or_default().to_owned())).collect()
+        self.exported().into_iter().collect()
     }
 
     /// Returns the settings that are reported to clients in ParameterStatus messages.
@@ -323,7 +382,9 @@ impl Settings {
 
     /// Returns all settings by lower-case name, for `current_setting()`.
     pub fn exported(&self) -> BTreeMap<String, String> {
-        self.all().into_iter().collect()
+        let mut all: BTreeMap<_, _> = definitions().map(|it| (it.name.to_lowercase(), it.default.to_owned())).collect();
+        all.extend([&self.initial, &self.session, &self.local].into_iter().flat_map(|values| BTreeMap::clone(values)));
+        all
     }
 
     /// Returns the schemas searched for unqualified names.
@@ -364,4 +425,60 @@ fn read_only_error(name: &str) -> SqlError {
 fn quote_schema(schema: &str) -> String {
     let plain = schema.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_');
     if plain && !schema.is_empty() { schema.to_owned() } else { format!("\"{}\"", schema.replace(['"', ','], "")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_default_is_valid_and_canonical() {
+        assert_eq!(SETTINGS_WITHOUT_EFFECT.len(), TABLE_LINES.len());
+        assert_eq!(Settings::default().all().len(), definitions().count());
+        for known in definitions().filter(|known| !matches!(known.ty, SettingType::Fixed)) {
+            let normal = known.ty.normalize(known.default, &Settings::default());
+            assert_eq!(normal.as_deref(), Ok(known.default), "{}", known.name);
+        }
+    }
+
+    /// The expected values are those that PostgreSQL 15 shows after these changes, made in this order.
+    #[test]
+    fn values_are_validated_and_shown_as_in_postgresql() {
+        let mut settings = Settings::default();
+        for (name, value, shown) in [
+            ("datestyle", "german", "German, DMY"),
+            ("datestyle", "sql", "SQL, DMY"),
+            ("datestyle", "us", "SQL, MDY"),
+            ("datestyle", "YMD, postgres", "Postgres, YMD"),
+            ("datestyle", "default, european", "ISO, DMY"),
+            ("datestyle", "iso, sql", "22023"),
+            ("datestyle", "x", "22023"),
+            ("work_mem", "65536", "64MB"),
+            ("work_mem", "1.5 GB", "1536MB"),
+            ("work_mem", "1kB", "22023"),
+            ("work_mem", "4mb", "22023"),
+            ("effective_cache_size", "100", "800kB"),
+            ("deadlock_timeout", "120s", "2min"),
+            ("random_page_cost", "1.10", "1.1"),
+            ("jit_above_cost", "1e7", "1e+07"),
+            ("jit_above_cost", "-1", "-1"),
+            ("cpu_tuple_cost", "-1", "22023"),
+            ("cpu_tuple_cost", "nan", "22023"),
+            ("enable_seqscan", "false", "off"),
+            ("enable_sort", "2", "22023"),
+            ("constraint_exclusion", "true", "on"),
+            ("synchronous_commit", "0", "off"),
+            ("extra_float_digits", "-15", "-15"),
+            ("extra_float_digits", "4", "22023"),
+            ("client_encoding", "iso-8859-15", "LATIN9"),
+            ("client_encoding", "x", "22023"),
+            ("max_connections", "1", "55P02"),
+            ("default_with_oids", "false", "off"),
+            ("xmloption", "DOCUMENT", "document"),
+        ] {
+            let result = settings.set(name, &SetValue::Values(vec![value.to_owned()]), false);
+            let result = result.and_then(|()| settings.show(name)).unwrap_or_else(|error| error.state.to_string());
+            assert_eq!(result, shown, "{name} = {value}");
+        }
+    }
 }

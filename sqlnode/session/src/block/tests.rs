@@ -131,7 +131,7 @@ fn validates_setting_names_and_values() {
     assert_eq!(plan(&mut session, "SET no_such_thing = 1"), Err(SqlState::UNDEFINED_OBJECT));
     assert_eq!(plan(&mut session, "SHOW no_such_thing"), Err(SqlState::UNDEFINED_OBJECT));
     assert_eq!(plan(&mut session, "SET server_version = '1'"), Err(SqlState::CANT_CHANGE_RUNTIME_PARAM));
-    assert_eq!(plan(&mut session, "SET client_encoding = 'LATIN1'"), Err(SqlState::INVALID_PARAMETER_VALUE));
+    assert_eq!(plan(&mut session, "SET client_encoding = 'SJIS'"), Err(SqlState::INVALID_PARAMETER_VALUE));
     assert_eq!(plan(&mut session, "SET statement_timeout = 'soon'"), Err(SqlState::INVALID_PARAMETER_VALUE));
     assert_eq!(plan(&mut session, "SET timezone = 'Mars/Phobos'"), Err(SqlState::INVALID_PARAMETER_VALUE));
     plan(&mut session, "SET timezone = 'Europe/Berlin'").unwrap();
@@ -237,13 +237,10 @@ fn shown_value(step: Step) -> String {
 fn rejects_unsupported_setting_values() {
     let mut session = session();
     for sql in [
-        "SET datestyle = 'ISO, DMY'",
-        "SET datestyle = 'ISO, YMD'",
-        "SET datestyle = german",
-        "SET extra_float_digits = 0",
+        "SET session_replication_role = replica",
         "SET intervalstyle = german",
         "SET timezone = 'Nowhere'",
-        "SET bytea_output = escape",
+        "SET array_nulls = off",
         "SET standard_conforming_strings = off",
     ] {
         assert_eq!(plan(&mut session, sql), Err(SqlState::INVALID_PARAMETER_VALUE), "{sql}");

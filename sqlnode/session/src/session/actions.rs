@@ -54,7 +54,9 @@ impl SqlSession {
             single: self.is_single_statement(),
             retry: self.is_retry(),
             read_committed: self.reads_committed(),
-            about_rows: self.work.as_ref().is_some_and(|work| StatementProfile::is_about_rows(work.statement.kind())),
+            about_rows: self
+                .current_statement()
+                .is_some_and(|run| StatementProfile::is_about_rows(run.statement.kind())),
         };
         if !profile.single {
             self.refresh_snapshot();

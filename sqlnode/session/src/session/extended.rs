@@ -13,16 +13,22 @@ use crate::output::{Output, Reply};
 use crate::portal::{Columns, PortalState, PreparedStatement};
 
 impl SqlSession {
-    pub(super) fn handle_parse(&mut self, name: String, sql: &str, types: &[u32]) -> Result<(), SqlError> {
-        if !name.is_empty() && self.statements.contains_key(&name) {
+    /// Checks that a statement's name is unused and the session is below its limit.
+    pub(super) fn check_can_prepare(&self, name: &str) -> Result<(), SqlError> {
+        if !name.is_empty() && self.statements.contains_key(name) {
             let message = format!("prepared statement \"{name}\" already exists");
             return Err(SqlError::new(SqlState::DUPLICATE_PREPARED_STATEMENT, message));
         }
         // Replacing the unnamed statement is allowed even at the limit on prepared statements.
-        if self.statements.len() >= PG_PREPARED_MAX && !self.statements.contains_key(&name) {
+        if self.statements.len() >= PG_PREPARED_MAX && !self.statements.contains_key(name) {
             let message = format!("a session may hold {PG_PREPARED_MAX} prepared statements");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
         }
+        Ok(())
+    }
+
+    pub(super) fn handle_parse(&mut self, name: String, sql: &str, types: &[u32]) -> Result<(), SqlError> {
+        self.check_can_prepare(&name)?;
         if name.is_empty() {
             self.statements.remove("");
         }
@@ -60,7 +66,11 @@ impl SqlSession {
             memory.resize(memory.bytes().max(prepared.bytes() + name.len()))?;
         }
         self.statements.insert(name, Arc::new(PreparedStatement { statement, prepared, _memory: memory }));
-        self.reply(Reply::Parsed);
+        // Only the statement PREPARE is a current statement; a Parse message is not.
+        match self.work {
+            Some(_) => self.complete_with_tag(CommandTag::Command("PREPARE")),
+            None => self.reply(Reply::Parsed),
+        }
         Ok(())
     }
 
@@ -107,13 +117,14 @@ impl SqlSession {
         Ok(())
     }
 
-    /// Returns a statement's result columns. For FETCH these are the cursor's columns.
-    fn result_columns(&self, statement: &PreparedStatement) -> Option<Columns> {
+    /// Returns a statement's result columns. FETCH and EXECUTE have those of what they name.
+    pub(super) fn result_columns(&self, statement: &PreparedStatement) -> Option<Columns> {
         match statement.statement.as_ref()?.kind() {
-            StatementKind::Fetch(fetch) if !fetch.only_move => {
-                let cursor = self.block.cursors().get(&fetch.name).ok()?;
-                Some(Columns::Of(Arc::clone(&cursor.query)))
-            }
+            StatementKind::Fetch(fetch) if !fetch.only_move => match self.block.cursors().get(&fetch.name) {
+                Ok(cursor) => Some(Columns::Of(Arc::clone(&cursor.query))),
+                Err(_) => self.portals.get(&fetch.name)?.statement.columns(),
+            },
+            StatementKind::Execute(name) => self.statements.get(name)?.columns(),
             _ => statement.columns(),
         }
     }
@@ -138,7 +149,9 @@ impl SqlSession {
                     Reply::Suspended
                 }
             }
-            (_, PortalState::Done) if portal.statement.columns().is_some() => Reply::Complete(CommandTag::Select(0)),
+            (_, PortalState::Done) if self.result_columns(&portal.statement).is_some() => {
+                Reply::Complete(CommandTag::Select(0))
+            }
             (_, PortalState::Done) => {
                 let message = format!("portal \"{name}\" cannot be run");
                 return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));

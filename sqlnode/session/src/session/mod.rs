@@ -3,6 +3,8 @@
 
 mod actions;
 mod extended;
+mod portal_fetch;
+mod prepare_execute;
 mod statement;
 mod transaction;
 
@@ -150,7 +152,9 @@ impl SqlSession {
             }
             (WaitState::Begin(then), Input::Began(began)) => self.handle_transaction_began(then, began),
             (WaitState::Prepare(name, statement), Input::Prepared(prepared)) => prepared.and_then(|prepared| {
-                self.outputs.push_back(Output::Stop);
+                if self.work.is_none() {
+                    self.outputs.push_back(Output::Stop);
+                }
                 self.store_prepared(name, Some(statement), Some(prepared))
             }),
             (WaitState::Run, Input::Ran(ran)) => self.handle_result(ran),
@@ -294,6 +298,7 @@ impl SqlSession {
 
     /// Sends an error to the client, and rolls back an implicit transaction or marks an explicit one as aborted.
     fn handle_failure(&mut self, error: SqlError) {
+        let error = self.reposition_error(error);
         (self.work, self.parsing) = (None, MemoryReservation::default());
         self.send_notices();
         self.reply(Reply::Error(Box::new(error)));
@@ -345,7 +350,8 @@ impl SqlSession {
 
     /// Returns the statement that [`Output::Run`] refers to.
     pub fn current_statement(&self) -> Option<CurrentStatement<'_>> {
-        let StatementState { statement, executed, rows, tentative, .. } = self.work.as_ref()?;
+        let StatementState { statement, executed, rows, tentative, invocation, opening_portal, .. } =
+            self.work.as_ref()?;
         let describe = executed.is_none() && !matches!(rows, RowDestination::Cursor { .. });
         let run = CurrentStatement {
             statement,
@@ -356,15 +362,26 @@ impl SqlSession {
             rows: *rows,
             tentative: *tentative,
         };
-        Some(match executed {
-            None => run,
-            Some(PortalExecution { portal, .. }) => CurrentStatement {
-                prepared: portal.statement.prepared.as_ref(),
-                params: &portal.params,
-                formats: &portal.formats,
-                ..run
-            },
-        })
+        if let Some(statement) = invocation.as_ref().and_then(|invocation| invocation.arguments_query.as_ref()) {
+            let rows = RowDestination::Cursor { bytes_max: PG_PORTAL_BYTES_MAX };
+            return Some(CurrentStatement { statement, describe: false, rows, ..run });
+        }
+        let (run, portal) = match opening_portal {
+            Some(name) => {
+                let portal = self.portals.get(name)?;
+                let rows = RowDestination::Portal { bytes_max: self.row_buffer_bytes_left() };
+                let statement = portal.statement.statement.as_deref()?;
+                (CurrentStatement { statement, describe: false, rows, ..run }, Some(portal))
+            }
+            None => (run, executed.as_ref().map(|executed| &executed.portal)),
+        };
+        let (prepared, params) = match (invocation, portal) {
+            (Some(invocation), _) => (&invocation.prepared, &invocation.params),
+            (None, Some(portal)) => (&portal.statement, &portal.params),
+            (None, None) => return Some(run),
+        };
+        let formats = portal.map_or(&[][..], |portal| &portal.formats);
+        Some(CurrentStatement { prepared: prepared.prepared.as_ref(), params, formats, ..run })
     }
 
     /// Hands over the rows of the current statement as a stream, for a cursor without `WITH HOLD` or a portal with a

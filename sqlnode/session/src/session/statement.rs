@@ -7,6 +7,7 @@ use rockpool_sql::{
     CommandTag, FetchCursor, FetchDirection, MemoryReservation, SqlError, SqlState, Statement, StatementKind,
 };
 
+use super::prepare_execute::Invocation;
 use super::transaction::{CommitTrigger, CompletedStatement, PendingAction};
 use super::{MessageKind, SqlSession, WaitState, unknown_statement_error};
 use crate::block::{Step, TransactionStatus};
@@ -36,6 +37,10 @@ pub(super) struct StatementState {
     pub(super) attempts: RetryState,
     /// Set if the driver streams the rows, until a cursor or portal takes the handle.
     pub(super) stream: Option<StreamHandle>,
+    /// Set if the statement has taken the place of an EXECUTE.
+    pub(super) invocation: Option<Invocation>,
+    /// The portal that must run before this FETCH or MOVE can go on.
+    pub(super) opening_portal: Option<String>,
 }
 
 /// A portal that is being executed.
@@ -61,15 +66,24 @@ impl SqlSession {
             TransactionStatus::Implicit => extended && !self.executed,
             TransactionStatus::Open | TransactionStatus::Failed => false,
         };
+        let (statement, invocation) = self.resolve_execute(statement)?;
         let past_time = self.block.parse_system_time(&statement, self.now.wall_us)?;
-        let step = self.block.plan_statement(statement.kind())?;
+        let step = match statement.kind() {
+            StatementKind::Close(Some(name)) if self.names_portal(name) => {
+                self.block.reject_if_aborted(statement.kind())?;
+                self.portals.remove(name);
+                Step::Done("CLOSE CURSOR")
+            }
+            kind => self.block.plan_statement(kind)?,
+        };
         if let Some(time) = past_time
             && let StatementKind::Begin { read_only, .. } | StatementKind::SetTransaction { read_only, .. } =
                 statement.kind()
         {
             self.block.set_past_time(time, *read_only)?;
         }
-        let suspends = executed.as_ref().is_some_and(|executed| executed.has_row_limit());
+        let suspends =
+            executed.as_ref().is_some_and(|it| it.rows_max > 0 && self.result_columns(&it.portal.statement).is_some());
         let bytes_max = self.row_buffer_bytes_left();
         let resumes = executed.as_ref().is_some_and(PortalExecution::is_streamed);
         let (rows, alone) = match step {
@@ -81,7 +95,7 @@ impl SqlSession {
         };
         let attempts = RetryState::new(self.now.time);
         self.work = Some(StatementState {
-            statement,
+            statement: Arc::clone(&statement),
             executed,
             alone,
             rows,
@@ -90,6 +104,8 @@ impl SqlSession {
             tried: false,
             attempts,
             stream: None,
+            invocation,
+            opening_portal: None,
         });
         match step {
             _ if resumes => self.fetch_from_streamed_portal(),
@@ -111,10 +127,17 @@ impl SqlSession {
                 self.wait_state = WaitState::Run;
                 self.outputs.push_back(Output::Role(role));
             }
+            Step::Fetch(fetch) if self.names_portal(&fetch.name) => self.fetch_from_portal(&fetch)?,
             Step::Fetch(fetch) => self.execute_fetch(&fetch)?,
+            Step::Prepare(name) => self.start_prepare(name, statement.text())?,
             step => self.run_control_statement(step)?,
         }
         Ok(())
+    }
+
+    /// Returns whether a cursor's name in a statement refers to a portal of the protocol.
+    fn names_portal(&self, name: &str) -> bool {
+        self.portals.contains_key(name) && self.block.cursors().get(name).is_err()
     }
 
     /// Executes a statement that controls the session or transaction and accesses no data.
@@ -165,7 +188,7 @@ impl SqlSession {
                 self.outputs.push_back(Output::Unlock);
                 "DISCARD ALL"
             }
-            Step::Query | Step::Declare | Step::Copy(_) | Step::Role(_) | Step::Fetch(_) => {
+            Step::Query | Step::Declare | Step::Copy(_) | Step::Role(_) | Step::Fetch(_) | Step::Prepare(_) => {
                 return Err(SqlError::internal("a data statement was dispatched as a control statement"));
             }
         };
@@ -213,6 +236,15 @@ impl SqlSession {
     }
 
     pub(super) fn handle_result(&mut self, ran: StatementResult) -> Result<(), SqlError> {
+        if let Some(invocation) = self.work.as_mut().and_then(|work| work.invocation.as_mut())
+            && invocation.arguments_query.is_some()
+            && ran.done.is_ok()
+        {
+            self.begun &= !ran.unbegun;
+            invocation.bind(ran)?;
+            self.run_in_transaction(PendingAction::Run);
+            return Ok(());
+        }
         let is_unchecked =
             ran.done.as_ref().map_or_else(|error| error.state != SqlState::QUERY_CANCELED, |_| !ran.wrote);
         if is_unchecked && self.work.as_ref().is_some_and(|work| work.tentative) {
@@ -227,6 +259,12 @@ impl SqlSession {
         work.left |= ran.left;
         if ran.done.is_ok() && matches!(work.statement.kind(), StatementKind::Lock) {
             self.block.on_table_locked();
+        }
+        if let (Some(_), Ok(_), StatementKind::Fetch(fetch)) = (&work.opening_portal, &ran.done, work.statement.kind())
+        {
+            let fetch = fetch.clone();
+            self.executed = true;
+            return changed.and_then(|()| self.resume_portal_fetch(&fetch, ran));
         }
         let (alone, extended) = (work.alone, work.executed.is_some());
         match ran.done.and_then(|tag| changed.map(|()| tag)) {
@@ -345,10 +383,5 @@ impl SqlSession {
 impl PortalExecution {
     fn is_streamed(&self) -> bool {
         matches!(self.portal.state, PortalState::Streamed(..))
-    }
-
-    /// Returns whether the client set a row limit, so that the portal may suspend.
-    fn has_row_limit(&self) -> bool {
-        self.rows_max > 0 && self.portal.statement.columns().is_some()
     }
 }
