@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type, Value};
-use sqlparser::ast::{self, SetExpr, Statement as Ast};
+use sqlparser::ast::Statement as Ast;
 
-use crate::bind::{Binder, BoundQuery};
+use crate::bind::{Binder, has_analyze_option};
 use crate::catalog::{
     Catalog, CatalogVersion, Relation, Sequence, depend_on_whole_catalog, dependency_keys, read_version,
 };
@@ -23,12 +23,12 @@ use crate::exec;
 use crate::optimize::{Optimizer, Rules, enabled_rules};
 use crate::parse::{Statement, StatementKind, SyntaxTree};
 use crate::plan::{
-    Column, ConflictAction, Delete, Expr, Insert, OutputColumn, Plan, SequenceCall, TableAccess, Update, explain,
-    resolve_column_slots, resolve_exprs,
+    Change, Column, Expr, MainPlan, OutputColumn, RowCounts, SequenceCall, StatementPlan, TableAccess,
+    explain_statement,
 };
 use crate::sequences::{SequenceRequest, SequenceValues};
 use crate::session::{
-    CommandTag, RowSink, SessionInfo, count_session_output, lock_session_state, truncate_session_output,
+    CommandTag, Row, RowSink, SessionInfo, count_session_output, lock_session_state, truncate_session_output,
 };
 use crate::system;
 
@@ -40,6 +40,10 @@ const CACHED_PLANS_MAX: usize = 1_024;
 const PLAN_TEXT_BYTES_MAX: usize = 8 * 1024;
 /// Maximum total memory of cached plans.
 const PLANS_BYTES_MAX: usize = 64 << 20;
+
+/// The settings that can affect how a literal is read or folded while a statement is planned.
+const LITERAL_SETTINGS: [&str; 6] =
+    ["intervalstyle", "datestyle", "timezone", "extra_float_digits", "bytea_output", "standard_conforming_strings"];
 
 /// The bounded catalog and plan caches shared by all sessions of a node. Clones share the same caches.
 #[derive(Clone, Debug, Default)]
@@ -62,6 +66,9 @@ struct PlanKey {
     search_path: Vec<String>,
     user: String,
     rules: Rules,
+    cluster_version: Option<u64>,
+    /// The values of [`LITERAL_SETTINGS`].
+    settings: [Option<String>; LITERAL_SETTINGS.len()],
     hints: Vec<Option<Type>>,
 }
 
@@ -123,10 +130,9 @@ impl Caches {
 /// The executable form of a prepared statement.
 #[derive(Debug)]
 enum Action {
-    Query(Box<Plan>),
-    Insert(Box<Insert>),
-    Update(Box<Update>),
-    Delete(Box<Delete>),
+    Run(Box<StatementPlan>),
+    /// EXPLAIN ANALYZE, which runs the statement and discards its rows.
+    Analyze(Box<StatementPlan>),
     Ddl,
     /// `SET CONSTRAINTS`: the constraint names (empty for all), and whether to defer them.
     SetConstraints(Vec<Vec<String>>, bool),
@@ -166,6 +172,16 @@ pub enum Outcome {
     /// The statement ran out of sequence values. It has written nothing and returned no rows, and must be rerun with
     /// the requested values added.
     NeedNumbers(SequenceRequest),
+}
+
+impl Action {
+    /// Returns the main part of a statement that has no data-modifying WITH.
+    fn only_part(&self) -> Option<&MainPlan> {
+        match self {
+            Action::Run(plan) if plan.ctes.is_empty() => Some(&plan.main),
+            _ => None,
+        }
+    }
 }
 
 impl Prepared {
@@ -248,7 +264,8 @@ impl Prepared {
 
     /// Returns true for a short UPDATE or DELETE. Besides its row, it reads only what its constraints depend on.
     pub fn is_point_change(&self) -> bool {
-        self.is_short && matches!(self.action, Action::Update(_) | Action::Delete(_))
+        self.is_short
+            && matches!(self.action.only_part(), Some(MainPlan::Change(Change::Update(_) | Change::Delete(_))))
     }
 
     /// Predicts the sequence values that the statement will need. If it needs more, it requests them when it runs out.
@@ -264,12 +281,16 @@ impl Prepared {
     /// Returns true for a query without side effects that gives the same rows whenever it runs on the same snapshot
     /// with the same [`SessionInfo`].
     pub fn is_repeatable(&self) -> bool {
-        matches!(&self.action, Action::Query(plan) if plan.is_repeatable())
+        matches!(self.action.only_part(), Some(MainPlan::Query(plan)) if plan.is_repeatable())
     }
 
     /// Returns true if the statement writes nothing, except that it may advance sequences.
     pub fn is_read_only(&self) -> bool {
-        matches!(self.action, Action::Query(_) | Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..))
+        match &self.action {
+            Action::Run(plan) | Action::Analyze(plan) => plan.changes().next().is_none(),
+            Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..) => true,
+            Action::Ddl => false,
+        }
     }
 }
 
@@ -297,9 +318,11 @@ pub fn prepare(
     let key = PlanKey {
         text: statement.text().to_string(),
         version: catalog.version,
-        search_path: session.search_path.clone(),
+        search_path: crate::session::search_path(session),
+        settings: LITERAL_SETTINGS.map(|name| session.settings.get(name).cloned()),
         user: session.user.clone(),
         rules: enabled_rules(session),
+        cluster_version: session.cluster_version(),
         hints: param_hints.to_vec(),
     };
     if let Some(plan) = caches.cached_plan(&key) {
@@ -351,12 +374,12 @@ fn prepare_with_catalog(
     // only through the catalog version key.
     let reads_all = asked || matches!(action, Action::Ddl) || !catalog.outdated.is_empty();
     let is_referred_to = |table| catalog.referencing_foreign_keys(table).next().is_some();
-    let is_short = match &action {
-        Action::Query(plan) => plan.has_bounded_cost(),
-        Action::Insert(insert) => insert.has_bounded_cost(),
-        Action::Update(update) => update.has_bounded_cost() && !is_referred_to(update.table.id),
-        Action::Delete(delete) => delete.has_bounded_cost() && !is_referred_to(delete.table.id),
-        _ => false,
+    let is_short = match action.only_part() {
+        Some(MainPlan::Query(plan)) => plan.has_bounded_cost(),
+        Some(MainPlan::Change(Change::Insert(insert))) => insert.has_bounded_cost(),
+        Some(MainPlan::Change(Change::Update(update))) => update.has_bounded_cost() && !is_referred_to(update.table.id),
+        Some(MainPlan::Change(Change::Delete(delete))) => delete.has_bounded_cost() && !is_referred_to(delete.table.id),
+        Some(MainPlan::Change(Change::Merge(_))) | None => false,
     };
     let statement = statement.clone();
     Ok(Prepared {
@@ -379,9 +402,9 @@ fn prepare_with_catalog(
 /// Counts the `nextval` calls per constant sequence name. For INSERT ... VALUES, that is the exact number of values
 /// needed.
 fn predict_sequence_use(action: &Action, runtime: &Runtime<'_>) -> Vec<(Arc<Sequence>, u32)> {
-    let plan = match action {
-        Action::Query(plan) => plan,
-        Action::Insert(insert) => &insert.source,
+    let plan = match action.only_part() {
+        Some(MainPlan::Query(plan)) => plan.as_ref(),
+        Some(MainPlan::Change(Change::Insert(insert))) => &insert.source,
         _ => return vec![],
     };
     let mut counts = BTreeMap::<u32, u32>::new();
@@ -405,12 +428,10 @@ fn plan_statement(
 ) -> Result<(Option<Vec<Column>>, Action)> {
     let ast = match (statement.kind(), statement.tree()) {
         (StatementKind::Unsupported(what), _) => return Err(SqlError::unsupported(what).at(Some(1))),
-        (StatementKind::Ddl, SyntaxTree::Sql(Ast::CreateTable(ast::CreateTable { query: Some(query), .. }))) => {
-            // Bind the query now, so that the tables it reads are known before execution.
-            binder.bind_query(query, None)?;
+        (StatementKind::Ddl, tree) => {
+            ddl::bind_embedded_query(tree, binder)?;
             return Ok((None, Action::Ddl));
         }
-        (StatementKind::Ddl, _) => return Ok((None, Action::Ddl)),
         (StatementKind::Nothing(tag), _) => return Ok((None, Action::Nothing(tag))),
         (StatementKind::Upkeep(tag), SyntaxTree::Upkeep(tables)) => {
             tables.iter().try_for_each(|(name, columns)| binder.check_columns_exist(name, columns))?;
@@ -423,143 +444,59 @@ fn plan_statement(
         _ => return Err(SqlError::internal("session-level statement was passed to the planner")),
     };
     match (statement.kind(), ast) {
-        (_, Ast::Query(query)) => {
-            // A WITH clause before INSERT, UPDATE or DELETE belongs to that statement.
-            if let SetExpr::Insert(inner) | SetExpr::Update(inner) | SetExpr::Delete(inner) = query.body.as_ref() {
-                binder.bind_dml_with(query)?;
-                return plan_dml(inner, binder, runtime);
-            }
-            let (plan, columns) = plan_query(query, binder, runtime)?;
-            Ok((Some(columns), Action::Query(Box::new(plan))))
+        (_, Ast::Query(_)) | (StatementKind::Dml, _) => {
+            let (plan, columns) = plan_rows_statement(ast, binder, runtime)?;
+            let columns = columns.map(|columns| columns.iter().map(OutputColumn::to_public_column).collect());
+            Ok((columns, Action::Run(Box::new(plan))))
         }
-        (StatementKind::Dml, change) => plan_dml(change, binder, runtime),
         (StatementKind::Lock, Ast::Lock(lock)) => {
             // LOCK TABLE only checks that the tables exist. Reads are validated at COMMIT anyway, so nothing needs to
             // block.
             lock.tables.iter().try_for_each(|target| binder.check_lockable(&target.name))?;
             Ok((None, Action::Nothing("LOCK TABLE")))
         }
-        (_, Ast::Explain { analyze, verbose, statement: inner, format, options, estimate, query_plan, .. }) => {
-            let other = format.is_some() || options.is_some() || *estimate || *query_plan || *verbose;
-            if *analyze || other {
+        (_, Ast::Explain { analyze, statement: inner, format, options, estimate, query_plan, .. }) => {
+            if format.is_some() || *estimate || *query_plan {
                 return Err(SqlError::unsupported("an option of EXPLAIN"));
             }
-            let lines = explain_statement(inner, binder, runtime)?;
+            let analyze = has_analyze_option(options.as_deref().unwrap_or_default())? || *analyze;
+            if !matches!(
+                inner.as_ref(),
+                Ast::Query(_) | Ast::Insert(_) | Ast::Update(_) | Ast::Delete(_) | Ast::Merge(_)
+            ) {
+                return Err(SqlError::unsupported("EXPLAIN of this statement"));
+            }
+            let (plan, _) = plan_rows_statement(inner, binder, runtime)?;
+            let action =
+                if analyze { Action::Analyze(Box::new(plan)) } else { Action::Explain(explain_statement(&plan, None)) };
             let column = Column { name: "QUERY PLAN".to_string(), ty: Type::Text, table_oid: 0, column_number: 0 };
-            Ok((Some(vec![column]), Action::Explain(lines)))
+            Ok((Some(vec![column]), action))
         }
         _ => Err(SqlError::internal("session-level statement was passed to the planner")),
     }
 }
 
-fn plan_dml(statement: &Ast, binder: &mut Binder<'_>, runtime: &Runtime<'_>) -> Result<(Option<Vec<Column>>, Action)> {
-    match statement {
-        Ast::Insert(insert) => {
-            let insert = plan_insert(insert, binder, runtime)?;
-            let columns = returning_columns(&insert.returning);
-            Ok((columns, Action::Insert(Box::new(insert))))
-        }
-        Ast::Update(update) => {
-            let update = plan_update(update, binder, runtime)?;
-            let columns = returning_columns(&update.returning);
-            Ok((columns, Action::Update(Box::new(update))))
-        }
-        Ast::Delete(delete) => {
-            let delete = plan_delete(delete, binder, runtime)?;
-            let columns = returning_columns(&delete.returning);
-            Ok((columns, Action::Delete(Box::new(delete))))
-        }
-        _ => Err(SqlError::unsupported("this data-modifying statement")),
-    }
-}
-
-type Returning = Option<Vec<(OutputColumn, Expr)>>;
-
-fn returning_columns(returning: &Returning) -> Option<Vec<Column>> {
-    let items = returning.as_ref()?;
-    Some(items.iter().map(|(column, _)| column.to_public_column()).collect())
-}
-
-/// Creates the optimizer for a bound statement, taking over the binder's CTEs.
-fn build_optimizer<'r>(binder: &mut Binder<'_>, runtime: &'r Runtime<'r>) -> Result<Optimizer<'r>> {
-    Optimizer::new(std::mem::take(&mut binder.shared), runtime, &mut binder.once)
-}
-
-fn plan_query(query: &ast::Query, binder: &mut Binder<'_>, runtime: &Runtime<'_>) -> Result<(Plan, Vec<Column>)> {
-    let BoundQuery { plan, columns } = binder.bind_query(query, None)?;
-    let mut plan = build_optimizer(binder, runtime)?.optimize_plan(plan);
-    resolve_column_slots(&mut plan, &mut [], &mut binder.once)?;
-    Ok((plan, columns.iter().map(|column| column.to_public_column()).collect()))
-}
-
-fn returning_exprs(returning: &mut Returning) -> Vec<&mut Expr> {
-    returning.iter_mut().flatten().map(|(_, expr)| expr).collect()
-}
-
-fn plan_insert(insert: &ast::Insert, binder: &mut Binder<'_>, runtime: &Runtime<'_>) -> Result<Insert> {
-    let mut insert = binder.bind_insert(insert)?;
-    let optimizer = build_optimizer(binder, runtime)?;
-    insert.source = optimizer.optimize_plan(insert.source);
-    resolve_column_slots(&mut insert.source, &mut [], &mut binder.once)?;
-    insert.checks.resolve_slots()?;
-    insert.referrers.resolve_slots()?;
-    if let Some(conflict) = &mut insert.conflict
-        && let ConflictAction::Update { assignments, condition } = &mut conflict.action
-    {
-        let values = assignments.iter_mut().map(|assignment| &mut assignment.value);
-        let mut exprs: Vec<&mut Expr> = values.chain(condition).collect();
-        optimizer.optimize_expr_subqueries(exprs.iter_mut().map(|expr| &mut **expr));
-        resolve_exprs(&mut exprs, &conflict.columns, &mut binder.once)?;
-    }
-    optimizer.optimize_expr_subqueries(returning_exprs(&mut insert.returning));
-    resolve_exprs(&mut returning_exprs(&mut insert.returning), &insert.row, &mut binder.once)?;
-    Ok(insert)
-}
-
-fn plan_update(update: &ast::Update, binder: &mut Binder<'_>, runtime: &Runtime<'_>) -> Result<Update> {
-    let mut update = binder.bind_update(update)?;
-    let optimizer = build_optimizer(binder, runtime)?;
-    update.source = optimizer.optimize_plan(update.source);
-    let mut exprs: Vec<&mut Expr> = update.assignments.iter_mut().map(|assignment| &mut assignment.value).collect();
-    exprs.extend(returning_exprs(&mut update.returning));
-    optimizer.optimize_expr_subqueries(exprs.iter_mut().map(|expr| &mut **expr));
-    resolve_column_slots(&mut update.source, &mut exprs, &mut binder.once)?;
-    update.checks.resolve_slots()?;
-    update.referrers.resolve_slots()?;
-    Ok(update)
-}
-
-fn plan_delete(delete: &ast::Delete, binder: &mut Binder<'_>, runtime: &Runtime<'_>) -> Result<Delete> {
-    let mut delete = binder.bind_delete(delete)?;
-    let optimizer = build_optimizer(binder, runtime)?;
-    delete.source = optimizer.optimize_plan(delete.source);
-    optimizer.optimize_expr_subqueries(returning_exprs(&mut delete.returning));
-    resolve_column_slots(&mut delete.source, &mut returning_exprs(&mut delete.returning), &mut binder.once)?;
-    delete.referrers.resolve_slots()?;
-    Ok(delete)
-}
-
-fn explain_statement(statement: &Ast, binder: &mut Binder<'_>, runtime: &Runtime<'_>) -> Result<Vec<String>> {
-    let under = |title: String, plan: &Plan| {
-        let inner = explain(plan).into_iter().map(|line| format!("  {line}"));
-        std::iter::once(title).chain(inner).collect::<Vec<_>>()
+/// Binds and optimizes a query or a data-modifying statement. Also returns its result columns, if it has any.
+fn plan_rows_statement(
+    statement: &Ast,
+    binder: &mut Binder<'_>,
+    runtime: &Runtime<'_>,
+) -> Result<(StatementPlan, Option<Vec<OutputColumn>>)> {
+    binder.is_top_level = true;
+    let changing = |change: Change| (change.returning_columns(), MainPlan::Change(change));
+    let (columns, main) = match statement {
+        Ast::Query(query) => match binder.bind_change_query(query)? {
+            Some(change) => changing(change),
+            None => binder
+                .bind_query(query, None)
+                .map(|query| (Some(query.columns), MainPlan::Query(Box::new(query.plan))))?,
+        },
+        other => changing(binder.bind_change(other)?),
     };
-    Ok(match statement {
-        Ast::Query(query) => explain(&plan_query(query, binder, runtime)?.0),
-        Ast::Insert(insert) => {
-            let insert = plan_insert(insert, binder, runtime)?;
-            under(format!("Insert on {}", insert.table.name), &insert.source)
-        }
-        Ast::Update(update) => {
-            let update = plan_update(update, binder, runtime)?;
-            under(format!("Update on {}", update.table.name), &update.source)
-        }
-        Ast::Delete(delete) => {
-            let delete = plan_delete(delete, binder, runtime)?;
-            under(format!("Delete on {}", delete.table.name), &delete.source)
-        }
-        _ => return Err(SqlError::unsupported("EXPLAIN of this statement")),
-    })
+    let mut plan = StatementPlan { ctes: std::mem::take(&mut binder.changes), main };
+    Optimizer::new(std::mem::take(&mut binder.shared), runtime, &mut binder.once)?
+        .finish(&mut plan, &mut binder.once)?;
+    Ok((plan, columns))
 }
 
 /// Returns the plan that [`execute`] would run now, replanning if the catalog has changed. The new plan is cached for
@@ -620,7 +557,7 @@ pub fn execute_without_backfill(
     store: &mut dyn Store,
     session: &SessionInfo,
 ) -> Result<CommandTag> {
-    let mut rows = Vec::<crate::session::Row>::new();
+    let mut rows = Vec::<Row>::new();
     compat::run_deferring_backfill(store, &prepared.catalog, |store| execute(prepared, &[], store, session, &mut rows))
 }
 
@@ -687,13 +624,12 @@ fn run_prepared(
     sink: &mut dyn RowSink,
 ) -> Result<CommandTag> {
     let tag = match &prepared.action {
-        Action::Query(plan) => {
-            let ctx = Context::new(&*store, runtime);
-            CommandTag::Select(exec::run_query(plan, prepared.calls_nextval, &ctx, sink)?)
+        Action::Run(plan) => exec::run_statement(plan, prepared.calls_nextval, store, runtime, sink)?,
+        Action::Analyze(plan) => {
+            runtime.row_counts.replace(Some(RowCounts::new()));
+            exec::run_statement(plan, false, store, runtime, &mut DiscardedRows)?;
+            send_lines(&explain_statement(plan, runtime.row_counts.take().as_ref()), sink)?
         }
-        Action::Insert(insert) => CommandTag::Insert(exec::run_insert(insert, store, runtime, sink)?),
-        Action::Update(update) => CommandTag::Update(exec::run_update(update, store, runtime, sink)?),
-        Action::Delete(delete) => CommandTag::Delete(exec::run_delete(delete, store, runtime, sink)?),
         Action::Ddl => {
             compat::require_migrated(&prepared.catalog)?;
             ddl::run(&prepared.statement, &prepared.catalog, store, runtime)?
@@ -702,15 +638,24 @@ fn run_prepared(
             exec::set_constraints(names, *deferred, &Context::new(&*store, runtime))?;
             CommandTag::Command("SET CONSTRAINTS")
         }
-        Action::Explain(lines) => {
-            let rows = lines.iter().map(|line| vec![Value::text(line)]).collect();
-            let _ = sink.rows(rows)?;
-            CommandTag::Command("EXPLAIN")
-        }
+        Action::Explain(lines) => send_lines(lines, sink)?,
         Action::Nothing(tag) => CommandTag::Command(tag),
     };
     exec::store_changed_sequences(store, runtime)?;
     Ok(tag)
+}
+
+fn send_lines(lines: &[String], sink: &mut dyn RowSink) -> Result<CommandTag> {
+    let _ = sink.rows(lines.iter().map(|line| vec![Value::text(line)]).collect())?;
+    Ok(CommandTag::Command("EXPLAIN"))
+}
+
+struct DiscardedRows;
+
+impl RowSink for DiscardedRows {
+    fn rows(&mut self, _: Vec<Row>) -> Result<std::ops::ControlFlow<()>> {
+        Ok(std::ops::ControlFlow::Continue(()))
+    }
 }
 
 /// Checks deferred constraints. Call this before committing a transaction, and don't commit if it fails.

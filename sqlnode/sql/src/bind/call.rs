@@ -1,12 +1,15 @@
 //! Binds calls to scalar, aggregate and set-returning functions, and function-like syntax such as `COALESCE`.
 
-use rockpool_types::func::{FunctionKind, function_exists, function_kind, resolve_function};
+use std::borrow::Cow;
+
+use rockpool_types::func::{FunctionKind, Signature, all_functions, function_exists, function_kind, resolve_function};
 use rockpool_types::{CastContext, INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value};
+use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::{Aggregates, Binder, SetFunctions};
 use crate::name::{case_fold_ident, name_parts};
-use crate::plan::{AggregateCall, Expr, FunctionCall, Position, SequenceCall, SortKey, SubqueryKind};
+use crate::plan::{AggregateCall, Expr, FunctionCall, Intrinsic, Position, SequenceCall, SortKey, SubqueryKind};
 
 /// SQL functions that are called without parentheses.
 const FUNCTIONS_WITHOUT_PARENTHESES: [&str; 10] = [
@@ -25,14 +28,19 @@ const FUNCTIONS_WITHOUT_PARENTHESES: [&str; 10] = [
 /// The parts of a function call's syntax that the binder supports.
 pub(super) struct CallParts<'a> {
     pub(super) name: String,
-    args: Vec<&'a ast::Expr>,
+    pub(super) args: Vec<&'a ast::Expr>,
     /// Named arguments, which follow the positional ones.
     named: Vec<(String, &'a ast::Expr)>,
-    star: bool,
-    distinct: bool,
-    order: &'a [ast::OrderByExpr],
-    filter: Option<&'a ast::Expr>,
+    /// True if the last argument is marked VARIADIC.
+    variadic: bool,
+    pub(super) star: bool,
+    pub(super) distinct: bool,
+    pub(super) order: &'a [ast::OrderByExpr],
+    pub(super) filter: Option<&'a ast::Expr>,
 }
+
+/// The name that the parser gives an argument marked VARIADIC.
+const VARIADIC_MARKER: &str = "\0variadic";
 
 impl Binder<'_> {
     /// Splits a function call into its parts, rejecting unsupported syntax.
@@ -48,11 +56,8 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(pos.get()));
             }
         };
-        if function.over.is_some() {
-            return refuse("a window function");
-        }
-        if !function.within_group.is_empty() || function.null_treatment.is_some() {
-            return refuse("WITHIN GROUP or IGNORE NULLS");
+        if function.null_treatment.is_some() {
+            return refuse("IGNORE NULLS or RESPECT NULLS");
         }
         if !matches!(function.parameters, FunctionArguments::None) || function.uses_odbc_syntax {
             return refuse("this form of call");
@@ -61,6 +66,7 @@ impl Binder<'_> {
             name,
             args: vec![],
             named: vec![],
+            variadic: false,
             star: false,
             distinct: false,
             order: &[],
@@ -98,6 +104,15 @@ impl Binder<'_> {
                 }
             }
         }
+        if let [(name, array)] = call.named.as_slice()
+            && name == VARIADIC_MARKER
+        {
+            call.args.push(*array);
+            (call.named, call.variadic) = (vec![], true);
+            if function_kind(&call.name).is_some_and(|kind| kind != FunctionKind::Scalar) || function.over.is_some() {
+                return refuse("VARIADIC with this function");
+            }
+        }
         if call.named.is_empty() || call.name == "make_interval" { Ok(call) } else { refuse("a named argument") }
     }
 
@@ -121,7 +136,16 @@ impl Binder<'_> {
             let ty = Type::array_of(element.clone());
             return Ok(self.subquery_expr(SubqueryKind::Array(element), query.plan, ty, pos));
         }
+        let function = &*with_stars_as_rows(function);
         let call = self.call_parts(function, pos)?;
+        if !function.within_group.is_empty() {
+            return self.bind_ordered_set_aggregate(function, &call, pos);
+        }
+        if let Some(over) = &function.over {
+            return self.bind_window_call(&call, over, pos);
+        }
+        super::table_function::reject_outside_from(&call.name).map_err(|error| error.at(pos.get()))?;
+        super::ordered_set::reject_missing_clause(&call).map_err(|error| error.at(pos.get()))?;
         let brackets = matches!(&function.args, FunctionArguments::List(list) if list.args.is_empty());
         if brackets && FUNCTIONS_WITHOUT_PARENTHESES.contains(&call.name.as_str()) {
             let message = "syntax error at or near \")\"";
@@ -144,10 +168,40 @@ impl Binder<'_> {
                 }
             });
         }
-        if !call.named.is_empty() {
-            return self.bind_make_interval(&call, pos);
+        match call.name.as_str() {
+            _ if call.variadic => self.bind_variadic_call(&call, pos),
+            _ if !call.named.is_empty() => self.bind_make_interval(&call, pos),
+            "row" => self.bind_row_constructor(&call.args),
+            "grouping" => self.bind_grouping_call(&call.args, pos),
+            name => self.bind_plain_call(name, &call.args, whole),
         }
-        self.bind_plain_call(&call.name, &call.args, whole)
+    }
+
+    /// Binds `f(a, VARIADIC array)`, which passes the array's elements as the last arguments.
+    fn bind_variadic_call(&mut self, call: &CallParts<'_>, pos: Position) -> Result<Expr> {
+        let mut args = call.args.iter().map(|arg| self.bind_expr(arg)).collect::<Result<Vec<_>>>()?;
+        let is_variadic =
+            |known: &Signature| known.name == call.name && known.variadic && known.arguments.len() == args.len();
+        let (Some(signature), Some(array)) = (all_functions().find(is_variadic), args.pop()) else {
+            let message = format!("function {} with VARIADIC does not exist", call.name);
+            return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(pos.get()));
+        };
+        let element = match (array.ty().element(), signature.arguments.last().and_then(|name| Type::by_name(name))) {
+            (Some(element), _) => element.clone(),
+            (None, Some(declared)) if array.ty() == Type::Unknown => declared,
+            (None, _) => {
+                return Err(
+                    SqlError::new(SqlState::DATATYPE_MISMATCH, "VARIADIC argument must be an array").at(pos.get())
+                );
+            }
+        };
+        let types: Vec<Type> = args.iter().map(Expr::ty).chain([element]).collect();
+        let function = resolve_function(&call.name, &types).map_err(|error| error.at(pos.get()))?;
+        let mut wanted = function.arguments.clone();
+        wanted.last_mut().into_iter().for_each(|last| *last = Type::array_of(last.clone()));
+        args.push(array);
+        let (args, ty) = (self.coerce_args(args, &wanted, &[], pos)?, function.result.clone());
+        Ok(Expr::intrinsic(Intrinsic::Variadic(function.into()), args, ty))
     }
 
     /// Binds `make_interval(days => 10)`, the only function that accepts named arguments.
@@ -239,10 +293,6 @@ impl Binder<'_> {
             ("nextval" | "currval", 1) | ("lastval", 0) | ("setval", 2 | 3) => {
                 self.bind_sequence_call(name, bound, pos)
             }
-            ("row", _) => {
-                let list = bound.into_iter().map(|field| self.default_to_text(field)).collect::<Result<_>>()?;
-                Ok(Expr::Record(list, None))
-            }
             _ => self.resolve_call(name, bound, &positions, pos),
         }
     }
@@ -286,7 +336,7 @@ impl Binder<'_> {
         Ok(coerced)
     }
 
-    fn coerce_to_common_type(
+    pub(super) fn coerce_to_common_type(
         &mut self,
         args: Vec<Expr>,
         positions: &[Position],
@@ -326,13 +376,22 @@ impl Binder<'_> {
         Ok(Expr::Sequence { call, args: list, position: pos })
     }
 
-    /// Binds an aggregate call. It belongs to the innermost query level whose columns it reads, or to the current level
-    /// if it reads none.
     fn bind_aggregate(&mut self, call: CallParts<'_>, pos: Position) -> Result<Expr> {
+        let bound = self.within_aggregate(|binder| binder.bind_aggregate_call(&call, pos))?;
+        self.add_aggregate(bound, pos)
+    }
+
+    /// Calls `run` to bind the arguments of an aggregate.
+    pub(super) fn within_aggregate<T>(&mut self, run: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
         let outer = std::mem::replace(&mut self.aggregates, Aggregates::Refused(""));
-        let bound = self.without_set_functions("", |binder| binder.bind_aggregate_call(&call, pos));
+        let bound = self.without_set_functions("", run);
         self.aggregates = outer;
-        let bound = bound?;
+        bound
+    }
+
+    /// Adds an aggregate to the innermost query level whose columns it reads, or to the current level if it reads none.
+    /// Returns its result column.
+    pub(super) fn add_aggregate(&mut self, bound: AggregateCall, pos: Position) -> Result<Expr> {
         let mut level = None;
         let exprs = bound.args.iter().chain(&bound.filter).chain(bound.order.iter().map(|key| &key.expr));
         exprs.for_each(|expr| self.find_innermost_scope(expr, &mut level));
@@ -406,7 +465,7 @@ impl Binder<'_> {
         });
     }
 
-    fn bind_aggregate_call(&mut self, call: &CallParts<'_>, pos: Position) -> Result<AggregateCall> {
+    pub(super) fn bind_aggregate_call(&mut self, call: &CallParts<'_>, pos: Position) -> Result<AggregateCall> {
         if call.star && !call.args.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \",\"").at(pos.get()));
         }
@@ -448,7 +507,7 @@ impl Binder<'_> {
                     SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(self.expr_position(&key.expr).get())
                 );
             }
-            order.push(sort_key(expr, &key.options));
+            order.push(self.sort_key(expr, key)?);
         }
         Ok(AggregateCall { function: function.into(), args, distinct: call.distinct, filter, order })
     }
@@ -464,6 +523,7 @@ impl Binder<'_> {
         }
         let bound = self.bind_function_call(&call, pos)?;
         let ty = bound.function.result.clone();
+        self.remember_fields(bound.column, super::table_function::output_fields(&bound.function));
         let SetFunctions::Allowed(list) = &mut self.set_functions else {
             return Err(SqlError::internal("set-returning function state changed while binding arguments"));
         };
@@ -482,7 +542,7 @@ impl Binder<'_> {
         Ok(Expr::column(column, ty))
     }
 
-    /// Binds a call that is used as a row source, in FROM or in a select list. A scalar function yields one row.
+    /// Binds a call that is used as a row source, in FROM or in a select list.
     pub(super) fn bind_function_call(&mut self, call: &CallParts<'_>, pos: Position) -> Result<FunctionCall> {
         if call.star || call.distinct || call.filter.is_some() || !call.order.is_empty() {
             let message = format!("{} is not an aggregate function", call.name);
@@ -503,10 +563,43 @@ impl Binder<'_> {
         let args = self.coerce_args(args, &function.arguments, &positions, pos)?;
         Ok(FunctionCall { function: function.into(), args, column: self.new_column_id() })
     }
+
+    /// Builds a sort key from a bound expression and the `ASC`, `DESC`, `USING` and `NULLS ...` options.
+    pub(super) fn sort_key(&self, expr: Expr, key: &ast::OrderByExpr) -> Result<SortKey> {
+        if key.with_fill.is_some() {
+            return Err(SqlError::unsupported("WITH FILL"));
+        }
+        let ty = expr.ty();
+        rockpool_types::func::resolve_operator("<", Some(&ty), &ty).map_err(|_| {
+            let message = format!("could not identify an ordering operator for type {ty}");
+            SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(self.expr_position(&key.expr).get())
+        })?;
+        let descending = match &key.options.sort {
+            None | Some(ast::OrderBySort::Asc) => false,
+            Some(ast::OrderBySort::Desc) => true,
+            Some(ast::OrderBySort::Using(operator)) => match name_parts(operator)?.last().map(String::as_str) {
+                Some("<") => false,
+                Some(">") => true,
+                _ => return Err(self.unsupported_error("ORDER BY USING an operator other than < and >", &key.expr)),
+            },
+        };
+        Ok(SortKey { expr, descending, nulls_first: key.options.nulls_first.unwrap_or(descending) })
+    }
 }
 
-/// Builds a sort key from the `ASC`, `DESC` and `NULLS ...` options.
-pub(super) fn sort_key(expr: Expr, options: &ast::OrderByOptions) -> SortKey {
-    let descending = matches!(options.sort, Some(ast::OrderBySort::Desc));
-    SortKey { expr, descending, nulls_first: options.nulls_first.unwrap_or(descending) }
+/// Turns each argument of the form `t.*` into an expression.
+pub(super) fn with_stars_as_rows(function: &ast::Function) -> Cow<'_, ast::Function> {
+    let is_star = |arg: &FunctionArg| matches!(arg, FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(_)));
+    let mut function = Cow::Borrowed(function);
+    if matches!(&function.args, FunctionArguments::List(list) if list.args.iter().any(is_star))
+        && let FunctionArguments::List(list) = &mut function.to_mut().args
+    {
+        for arg in &mut list.args {
+            if let FunctionArg::Unnamed(FunctionArgExpr::QualifiedWildcard(name)) = arg {
+                let row = ast::Expr::QualifiedWildcard(name.clone(), AttachedToken::empty());
+                *arg = FunctionArg::Unnamed(FunctionArgExpr::Expr(row));
+            }
+        }
+    }
+    function
 }

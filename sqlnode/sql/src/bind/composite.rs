@@ -181,32 +181,6 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds a field selection, `(t).a`, on a row with named fields.
-    fn bind_field(&mut self, row: Expr, field: &ast::Expr, whole: &ast::Expr) -> Result<Expr> {
-        let ast::Expr::Identifier(field) = field else {
-            return Err(self.unsupported_error("this kind of field", whole));
-        };
-        let (name, pos) = (crate::name::case_fold_ident(field), self.ident_position(field));
-        match row {
-            Expr::Record(fields, Some(names)) => {
-                let Some(at) = names.iter().position(|other| *other == name) else {
-                    let message = format!("column \"{name}\" not found in data type record");
-                    return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos));
-                };
-                Ok(fields.into_iter().nth(at).unwrap_or_else(|| Expr::null(Type::Unknown)))
-            }
-            row if row.ty() == Type::Record => {
-                let field = Expr::Constant(Value::text(&name), Type::Text);
-                self.resolve_scalar_function("_pg_expanded_number", vec![row, field], self.expr_position(whole))
-            }
-            row => {
-                let ty = row.ty();
-                let message = format!("column notation .{name} applied to type {ty}, which is not a composite type");
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos))
-            }
-        }
-    }
-
     /// Binds an array slice such as `array[2:3][:]`. If one subscript is a slice, all are, and a plain `n` means `1:n`.
     fn bind_slice(&mut self, array: Expr, chain: &[ast::AccessExpr], whole: &ast::Expr) -> Result<Expr> {
         let mut subscripts = Vec::new();
@@ -354,9 +328,6 @@ impl Binder<'_> {
         position: Position,
     ) -> Result<Expr> {
         if let Some(fields) = row_fields(left) {
-            if symbol != "=" && symbol != "<>" {
-                return Err(self.unsupported_error("comparing a row with a subquery other than by = or <>", left));
-            }
             return self.bind_row_in_subquery(&fields, symbol, query, all, position);
         }
         let left = self.bind_expr(left)?;
@@ -377,7 +348,7 @@ impl Binder<'_> {
         position: Position,
     ) -> Result<Expr> {
         let (left, plan) = self.bind_row_and_query_as_records(fields, query, position)?;
-        let (left, comparison) = self.bind_any_all_comparison(symbol, left, position, Type::Record)?;
+        let comparison = compare_by_field(symbol, Expr::Element(0, Type::Record), Expr::Element(1, Type::Record))?;
         let kind = SubqueryKind::Quantified { left: Box::new(left), comparison: Box::new(comparison), all };
         Ok(self.subquery_expr(kind, plan, Type::Bool, position))
     }
@@ -392,7 +363,7 @@ impl Binder<'_> {
     ) -> Result<Expr> {
         let (left, plan) = self.bind_row_and_query_as_records(fields, query, position)?;
         let right = self.subquery_expr(SubqueryKind::Scalar, plan, Type::Record, position);
-        self.resolve_binary_operator(symbol, (left, position), (right, position))
+        compare_by_field(symbol, left, right)
     }
 
     /// Binds a row constructor and a subquery as records, casting each pair of fields to the operand types of `=`.
@@ -426,6 +397,12 @@ impl Binder<'_> {
     pub(super) fn subquery_expr(&self, kind: SubqueryKind, plan: Plan, ty: Type, position: Position) -> Expr {
         Expr::Subquery(Box::new(Subquery { kind, plan, ty, once: None, memo: None, position }))
     }
+}
+
+/// Compares two records as row constructors are compared, where a NULL field can make the result unknown.
+fn compare_by_field(symbol: &str, left: Expr, right: Expr) -> Result<Expr> {
+    let function = rockpool_types::func::resolve_operator(symbol, Some(&Type::Record), &Type::Record)?;
+    Ok(Expr::Call { function: function.into(), args: vec![left, right], position: Position::default() })
 }
 
 pub(super) fn single_column_type(columns: &[super::OutputColumn], position: Position, many: &str) -> Result<Type> {

@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{CastContext, Direction, Result, SqlError, SqlState, Type};
-use sqlparser::ast::{self, AssignmentTarget, FromTable, SelectItem, SetExpr, TableFactor, TableObject};
+use rockpool_types::{CastContext, Result, SqlError, SqlState, Type};
+use sqlparser::ast::{self, AssignmentTarget, FromTable, SelectItem, SetExpr, TableObject};
 
+use super::expr::row_fields;
 use super::foreign_key_actions::RowEvent;
-use super::{Aggregates, Binder, Scope, ScopeTable};
-use crate::catalog::{Identity, Relation, Table};
+use super::target::Target;
+use super::{Aggregates, Binder, Scope};
+use crate::catalog::{Identity, Table};
 use crate::name::{case_fold_ident, name_parts};
 use crate::parse::Overriding;
 use crate::plan::{
-    Access, Assignment, ColumnId, ConflictAction, Delete, Expr, ForeignKeyActions, Insert, JoinKind, OnConflict,
-    OutputColumn, Plan, RowChecks, Scan, SequenceCall, Update, decode_stored_expr,
+    Assignment, Change, ConflictAction, Delete, Expr, ForeignKeyActions, Insert, JoinKind, OnConflict, Plan, Returning,
+    RowChecks, SequenceCall, Update, decode_stored_expr,
 };
 
 /// An INSERT target: a column, or an element or slice of an array column.
@@ -21,38 +23,47 @@ struct InsertTarget {
     part: Option<Vec<ast::Subscript>>,
 }
 
+/// The columns that an INSERT gives values for.
+pub(super) struct InsertTargets {
+    list: Vec<InsertTarget>,
+    /// True if the statement has a column list.
+    named: bool,
+    /// Without a column list, the error for a value beyond `list`, if a view has further columns.
+    beyond: Option<SqlError>,
+}
+
+impl InsertTargets {
+    /// Returns the targets for rows of `width` values.
+    fn take(mut self, width: usize) -> Result<Vec<InsertTarget>> {
+        let syntax_error = |message| SqlError::new(SqlState::SYNTAX_ERROR, message);
+        if width > self.list.len() {
+            return Err(self.beyond.unwrap_or_else(|| syntax_error("INSERT has more expressions than target columns")));
+        }
+        if width < self.list.len() && self.named {
+            return Err(syntax_error("INSERT has more target columns than expressions"));
+        }
+        self.list.truncate(width);
+        Ok(self.list)
+    }
+}
+
+/// The right side of one assignment.
+enum AssignedValue<'v> {
+    Written(&'v ast::Expr),
+    /// A column of the subquery in `SET (a, b) = (SELECT ...)`.
+    Bound(Expr),
+}
+
 impl Binder<'_> {
-    /// Checks that a name in LOCK refers to a stored table.
-    pub(crate) fn check_lockable(&mut self, name: &ast::ObjectName) -> Result<()> {
-        self.resolve_target_table(name).map(|_| ())
-    }
-
-    /// Checks that a table and the given columns exist. Columns of system tables are not checked.
-    pub(crate) fn check_columns_exist(&mut self, name: &ast::ObjectName, columns: &[ast::Ident]) -> Result<()> {
-        if self.find_system_table(&name_parts(name)?).is_some() {
-            return Ok(());
-        }
-        let table = self.resolve_target_table(name)?;
-        columns.iter().try_for_each(|column| table.column_or_error(&case_fold_ident(column)).map(|_| ()))
-    }
-
-    /// Resolves the stored table that a statement modifies.
-    fn resolve_target_table(&mut self, name: &ast::ObjectName) -> Result<Arc<Table>> {
-        let pos = name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident));
-        let parts = name_parts(name)?;
-        self.check_database(&parts).map_err(|error| error.at(pos))?;
-        match self.catalog.resolve_relation(&parts, &self.search_path()).map_err(|error| error.at(pos))? {
-            Some(Relation::Table(table)) => {
-                let table = table.clone();
-                self.record_table_access(&table, true);
-                Ok(table)
-            }
-            Some(other) => {
-                let message = format!("cannot change {} \"{}\"", other.kind_name(), parts.join("."));
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos))
-            }
-            None => Err(self.undefined_relation_error(&parts, pos)),
-        }
+    pub(crate) fn bind_change(&mut self, statement: &ast::Statement) -> Result<Change> {
+        self.is_top_level = false;
+        Ok(match statement {
+            ast::Statement::Insert(insert) => Change::Insert(Box::new(self.bind_insert(insert)?)),
+            ast::Statement::Update(update) => Change::Update(Box::new(self.bind_update(update)?)),
+            ast::Statement::Delete(delete) => Change::Delete(Box::new(self.bind_delete(delete)?)),
+            ast::Statement::Merge(merge) => Change::Merge(Box::new(self.bind_merge(merge)?)),
+            _ => return Err(SqlError::unsupported("this data-modifying statement")),
+        })
     }
 
     /// Returns a column's default expression, or NULL if it has none.
@@ -72,7 +83,7 @@ impl Binder<'_> {
         }
     }
 
-    pub(crate) fn bind_insert(&mut self, insert: &ast::Insert) -> Result<Insert> {
+    fn bind_insert(&mut self, insert: &ast::Insert) -> Result<Insert> {
         let extras = [
             (insert.or.is_some() || insert.ignore || insert.replace_into, "INSERT OR, IGNORE or REPLACE"),
             (insert.overwrite || insert.partitioned.is_some(), "INSERT OVERWRITE"),
@@ -88,44 +99,51 @@ impl Binder<'_> {
         let TableObject::TableName(name) = &insert.table else {
             return Err(SqlError::unsupported("INSERT into anything but a table"));
         };
-        let table = self.resolve_target_table(name)?;
-        let alias =
-            insert.table_alias.as_ref().map_or_else(|| table.name.clone(), |alias| case_fold_ident(&alias.alias));
-        let mut targets: Vec<InsertTarget> = Vec::new();
-        for column in &insert.columns {
-            let pos = column.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident));
-            let [name] = name_parts(column)?.try_into().map_err(|_| SqlError::unsupported("a qualified target"))?;
-            let at = table.column_or_error(&name).map_err(|error| error.at(pos))?;
-            let ident = column.0.first().and_then(|part| part.as_ident());
-            let part =
-                ident.and_then(|ident| self.source.extracted_clauses().target_subscripts(ident)).map(<[_]>::to_vec);
-            if targets.iter().any(|target| target.column == at && (part.is_none() || target.part.is_none())) {
-                let message = format!("column \"{name}\" specified more than once");
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(pos));
-            }
-            targets.push(InsertTarget { column: at, part });
-        }
+        let target = self.bind_target(name, insert.table_alias.as_ref().map(|alias| case_fold_ident(&alias.alias)))?;
+        let (table, targets) = (target.table().clone(), self.bind_insert_targets(&insert.columns, &target)?);
         let source = self.bind_insert_source(insert, &table, targets)?;
         let checks = RowChecks::for_table(&table)?;
-        let (entry, columns) = self.table_scope(&table, &alias);
         let conflict = match &insert.on {
             None => None,
-            Some(ast::OnInsert::OnConflict(conflict)) => {
-                Some(self.bind_on_conflict(conflict, &table, &entry, &columns)?)
-            }
+            Some(ast::OnInsert::OnConflict(conflict)) => Some(self.bind_on_conflict(conflict, &target, name)?),
             Some(_) => return Err(SqlError::unsupported("ON DUPLICATE KEY UPDATE")),
         };
         let referrers = match &conflict {
             Some(OnConflict { action: ConflictAction::Update { assignments, .. }, .. }) => {
-                self.plan_foreign_key_actions(&table, update_event(assignments))?
+                self.plan_foreign_key_actions(&table, [update_event(assignments)])?
             }
             _ => ForeignKeyActions::default(),
         };
-        let row = columns.iter().map(|(id, _)| *id).collect();
-        self.scopes.push(Scope { tables: vec![entry] });
+        let (row, view_checks) = (target.row(), target.view_checks());
+        self.scopes.push(Scope { tables: vec![target.entry] });
         let returning = self.bind_returning(insert.returning.as_deref());
         self.scopes.pop();
-        Ok(Insert { table, source, checks, conflict, referrers, row, returning: returning? })
+        Ok(Insert { table, source, checks, conflict, referrers, row, view_checks, returning: returning? })
+    }
+
+    pub(super) fn bind_insert_targets(&self, columns: &[ast::ObjectName], target: &Target) -> Result<InsertTargets> {
+        let mut targets = InsertTargets { list: vec![], named: !columns.is_empty(), beyond: None };
+        let add = |list: &mut Vec<InsertTarget>, name: &str, part: Option<Vec<ast::Subscript>>| {
+            let at = target.position(name)?;
+            if list.iter().any(|other| other.column == at && (part.is_none() || other.part.is_none())) {
+                let message = format!("column \"{name}\" specified more than once");
+                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
+            }
+            list.push(InsertTarget { column: at, part });
+            Ok(())
+        };
+        for column in columns {
+            let [name] = name_parts(column)?.try_into().map_err(|_| SqlError::unsupported("a qualified target"))?;
+            let ident = column.0.first().and_then(|part| part.as_ident());
+            let part =
+                ident.and_then(|ident| self.source.extracted_clauses().target_subscripts(ident)).map(<[_]>::to_vec);
+            add(&mut targets.list, &name, part).map_err(|error| error.at(self.name_position(column)))?;
+        }
+        if !targets.named {
+            targets.beyond =
+                target.entry.columns.iter().find_map(|column| add(&mut targets.list, &column.name, None).err());
+        }
+        Ok(targets)
     }
 
     /// Binds the INSERT that fills a new table from a query, for CREATE TABLE AS.
@@ -139,35 +157,32 @@ impl Binder<'_> {
         let checks = RowChecks::for_table(&table)?;
         let row = table.columns.iter().map(|_| self.new_column_id()).collect();
         let referrers = ForeignKeyActions::default();
-        Ok(Insert { table, source, checks, conflict: None, referrers, row, returning: None })
+        Ok(Insert { table, source, checks, conflict: None, referrers, row, view_checks: vec![], returning: None })
     }
 
     /// Binds the source of an INSERT as a plan that yields complete rows of the table.
-    fn bind_insert_source(&mut self, insert: &ast::Insert, table: &Table, targets: Vec<InsertTarget>) -> Result<Plan> {
-        let all: Vec<InsertTarget> =
-            table.visible_columns().map(|(column, _)| InsertTarget { column, part: None }).collect();
+    fn bind_insert_source(&mut self, insert: &ast::Insert, table: &Table, targets: InsertTargets) -> Result<Plan> {
         let overriding = self.source.extracted_clauses().overriding_clause(insert);
         let Some(query) = &insert.source else {
             // An INSERT without a source is `INSERT ... DEFAULT VALUES`.
             return self.fill_defaults(table, Plan::single_empty_row(), &[]);
         };
-        let named = !targets.is_empty();
-        let mut targets = if named { targets } else { all };
         if let SetExpr::Values(values) = query.body.as_ref()
             && query.order_by.is_none()
             && query.limit_clause.is_none()
+            && query.fetch.is_none()
             && query.with.is_none()
         {
-            return self.bind_insert_values(table, &values.rows, targets, named, overriding);
+            let rows = self.bind_insert_values(table, &values.rows, targets, overriding)?;
+            return Ok(Plan::Rows { columns: table.columns.iter().map(|_| self.new_column_id()).collect(), rows });
         }
-        if let Some(target) = targets.iter().find(|target| target.part.is_some()) {
+        if let Some(target) = targets.list.iter().find(|target| target.part.is_some()) {
             let name = &table.columns[target.column].name;
             return Err(SqlError::unsupported(format!("INSERT ... SELECT into a subscript of column {name}")));
         }
-        let types: Vec<Type> = targets.iter().map(|target| table.columns[target.column].ty.clone()).collect();
+        let types: Vec<Type> = targets.list.iter().map(|target| table.columns[target.column].ty.clone()).collect();
         let query = self.bind_query(query, Some(&types))?;
-        check_insert_column_count(query.columns.len(), targets.len(), named)?;
-        targets.truncate(query.columns.len());
+        let targets = targets.take(query.columns.len())?;
         let mut given = Vec::new();
         for (&InsertTarget { column: at, .. }, column) in targets.iter().zip(&query.columns) {
             let target = &table.columns[at];
@@ -183,17 +198,16 @@ impl Binder<'_> {
         self.fill_defaults(table, query.plan, &given)
     }
 
-    fn bind_insert_values(
+    /// Binds VALUES as complete rows of the table.
+    pub(super) fn bind_insert_values(
         &mut self,
         table: &Table,
         rows: &[ast::Parens<Vec<ast::Expr>>],
-        mut targets: Vec<InsertTarget>,
-        named: bool,
+        targets: InsertTargets,
         overriding: Option<Overriding>,
-    ) -> Result<Plan> {
+    ) -> Result<Vec<Vec<Expr>>> {
         let width = rows.first().map_or(0, |row| row.content.len());
-        check_insert_column_count(width, targets.len(), named)?;
-        targets.truncate(width);
+        let targets = targets.take(width)?;
         let mut bound = Vec::new();
         // Omitted columns use the same default expression in every row.
         let mut rest = Vec::new();
@@ -225,8 +239,7 @@ impl Binder<'_> {
             let complete: Option<Vec<Expr>> = values.into_iter().collect();
             bound.push(complete.ok_or_else(|| SqlError::internal("INSERT row is missing a column value"))?);
         }
-        let columns = table.columns.iter().map(|_| self.new_column_id()).collect();
-        Ok(Plan::Rows { columns, rows: bound })
+        Ok(bound)
     }
 
     /// Binds an expression that is assigned to a column, casting it to the column's type.
@@ -271,26 +284,24 @@ impl Binder<'_> {
     fn bind_on_conflict(
         &mut self,
         conflict: &ast::OnConflict,
-        table: &Arc<Table>,
-        entry: &ScopeTable,
-        columns: &[(ColumnId, usize)],
+        target: &Target,
+        relation: &ast::ObjectName,
     ) -> Result<OnConflict> {
+        let table = target.table();
         let indexes = match &conflict.conflict_target {
             None => vec![],
             Some(ast::ConflictTarget::Columns(names)) => {
                 let given = match names
                     .first()
-                    .and_then(|first| self.source.extracted_clauses().on_conflict_condition(first))
+                    .and_then(|first| self.source.extracted_clauses().on_conflict_condition(first).cloned())
                 {
-                    Some(condition) => self.bind_arbiter_predicate(condition, table)?,
+                    Some(condition) => self.bind_arbiter_predicate(&condition, table)?,
                     None => vec![],
                 };
                 let mut wanted = Vec::new();
                 for name in names {
                     wanted.push(
-                        table
-                            .column_or_error(&case_fold_ident(name))
-                            .map_err(|error| error.at(self.ident_position(name)))?,
+                        target.position(&case_fold_ident(name)).map_err(|error| error.at(self.ident_position(name)))?,
                     );
                 }
                 wanted.sort_unstable();
@@ -336,7 +347,7 @@ impl Binder<'_> {
                 vec![found]
             }
         };
-        let mut all: Vec<ColumnId> = columns.iter().map(|(id, _)| *id).collect();
+        let mut all = target.row();
         let action = match &conflict.action {
             ast::OnConflictAction::DoNothing => ConflictAction::Nothing,
             ast::OnConflictAction::DoUpdate(update) => {
@@ -344,14 +355,14 @@ impl Binder<'_> {
                     let message = "ON CONFLICT DO UPDATE requires inference specification or constraint name";
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                 }
-                let (mut excluded, ids) = self.table_scope(table, "excluded");
-                excluded.schema = None;
-                all.extend(ids.iter().map(|(id, _)| *id));
+                let excluded = self.bind_target(relation, Some("excluded".to_string()))?;
+                all.extend(excluded.row());
+                let mut excluded = super::ScopeTable { oid: None, ..excluded.entry };
                 // In `ON CONFLICT DO UPDATE`, an unqualified column name refers to the existing row, as in Rockpool's
                 // first release. PostgreSQL rejects it as ambiguous.
                 excluded.columns.iter_mut().for_each(|column| column.bare = false);
-                self.scopes.push(Scope { tables: vec![entry.clone(), excluded] });
-                let assignments = self.bind_assignments(&update.assignments, table);
+                self.scopes.push(Scope { tables: vec![target.entry.clone(), excluded] });
+                let assignments = self.bind_assignments(&update.assignments, target);
                 let condition =
                     update.selection.as_ref().map(|ast| self.bind_condition(ast, "ON CONFLICT ... WHERE")).transpose();
                 self.scopes.pop();
@@ -366,34 +377,56 @@ impl Binder<'_> {
         Ok(self.bind_stored_expr(condition, Some(table), &Type::Bool)?.into_conjuncts())
     }
 
-    fn bind_assignments(&mut self, assignments: &[ast::Assignment], table: &Table) -> Result<Vec<Assignment>> {
+    pub(super) fn bind_assignments(
+        &mut self,
+        assignments: &[ast::Assignment],
+        target: &Target,
+    ) -> Result<Vec<Assignment>> {
         let outer = std::mem::replace(&mut self.aggregates, Aggregates::Refused("UPDATE"));
-        let result = self.bind_assignment_list(assignments, table);
+        let result = self.bind_assignment_list(assignments, target);
         self.aggregates = outer;
         result
     }
 
-    fn bind_assignment_list(&mut self, assignments: &[ast::Assignment], table: &Table) -> Result<Vec<Assignment>> {
+    /// Pairs each column of an assignment with its value.
+    fn split_assignment<'v>(
+        &mut self,
+        assignment: &'v ast::Assignment,
+    ) -> Result<Vec<(&'v ast::ObjectName, AssignedValue<'v>)>> {
+        let (names, value) = match &assignment.target {
+            AssignmentTarget::ColumnName(name) => return Ok(vec![(name, AssignedValue::Written(&assignment.value))]),
+            AssignmentTarget::Tuple(names) => (names, &assignment.value),
+        };
+        let values: Vec<AssignedValue<'v>> = match (value, row_fields(value)) {
+            (_, Some(fields)) => fields.into_iter().map(AssignedValue::Written).collect(),
+            (ast::Expr::Subquery(query), _) => self
+                .bind_subquery_fields(query, self.expr_position(value))?
+                .into_iter()
+                .map(AssignedValue::Bound)
+                .collect(),
+            _ if names.len() == 1 => vec![AssignedValue::Written(value)],
+            _ => return Err(self.unsupported_error("this form of multiple assignment", value)),
+        };
+        if values.len() != names.len() {
+            let message = "number of columns does not match number of values";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(self.expr_position(value).get()));
+        }
+        Ok(names.iter().zip(values).collect())
+    }
+
+    fn bind_assignment_list(&mut self, assignments: &[ast::Assignment], target: &Target) -> Result<Vec<Assignment>> {
+        let table = target.table();
         let mut bound: Vec<Assignment> = Vec::new();
         let mut parts_of: Vec<usize> = Vec::new();
-        let target = self.scopes.last().and_then(|scope| scope.tables.first()).and_then(|table| table.name.clone());
         for assignment in assignments {
-            let pairs: Vec<(&ast::ObjectName, &ast::Expr)> = match (&assignment.target, &assignment.value) {
-                (AssignmentTarget::ColumnName(name), value) => vec![(name, value)],
-                (AssignmentTarget::Tuple(names), ast::Expr::Tuple(values)) if names.len() == values.len() => {
-                    names.iter().zip(values).collect()
-                }
-                (AssignmentTarget::Tuple(names), value) if names.len() == 1 => vec![(&names[0], value)],
-                (_, value) => return Err(self.unsupported_error("this form of multiple assignment", value)),
-            };
-            for (name, value) in pairs {
+            for (name, value) in self.split_assignment(assignment)? {
                 let pos = name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident));
                 let parts = name_parts(name)?;
                 let [column] = parts.as_slice() else {
-                    let message = format!("column \"{}\" of relation \"{}\" does not exist", parts[0], table.name);
+                    let message = format!("column \"{}\" of relation \"{}\" does not exist", parts[0], target.name);
                     return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos));
                 };
-                let at = table.column_or_error(column).map_err(|error| error.at(pos))?;
+                let at = target.position(column).map_err(|error| error.at(pos))?;
                 let first = name.0.first().and_then(|part| part.as_ident());
                 let part =
                     first.and_then(|ident| self.source.extracted_clauses().target_subscripts(ident)).map(<[_]>::to_vec);
@@ -402,11 +435,20 @@ impl Binder<'_> {
                     let message = format!("multiple assignments to same column \"{column}\"");
                     return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos));
                 }
+                let value = match value {
+                    AssignedValue::Written(value) => value,
+                    AssignedValue::Bound(value) => {
+                        self.reject_generated_always(table, at, true)?;
+                        let value = self.coerce_for_assignment(value, &table.columns[at].ty, column)?;
+                        bound.push(Assignment { column: at, value });
+                        continue;
+                    }
+                };
                 if let Some(part) = part {
                     // Several assignments to elements of one column are applied in order.
                     let before = match earlier {
                         Some(earlier) => bound[earlier].value.clone(),
-                        None => self.bind_expr(&ast::Expr::CompoundIdentifier(qualify_target_column(&target, name)))?,
+                        None => Expr::column(target.scan.columns[at].0, table.columns[at].ty.clone()),
                     };
                     let value = self.bind_subscript_assignment((before, &table.columns[at]), &part, value)?;
                     match earlier {
@@ -430,37 +472,22 @@ impl Binder<'_> {
         Ok(bound)
     }
 
-    /// Returns the target table of an UPDATE or DELETE, a scan of it, and its scope entry.
-    fn bind_target_scan(&mut self, item: &ast::TableWithJoins) -> Result<(Arc<Table>, Plan, ScopeTable)> {
-        let plain = item.joins.is_empty();
-        let TableFactor::Table { name, alias, args: None, sample: None, version: None, .. } = &item.relation else {
-            return Err(SqlError::unsupported("a target other than a table"));
-        };
-        if !plain {
+    fn bind_target_item(&mut self, item: &ast::TableWithJoins) -> Result<Target> {
+        if !item.joins.is_empty() {
             return Err(SqlError::unsupported("a join as the target table"));
         }
-        let table = self.resolve_target_table(name)?;
-        let alias = match alias {
-            Some(alias) if alias.columns.is_empty() => case_fold_ident(&alias.name),
-            Some(_) => return Err(SqlError::unsupported("a column alias list on the target table")),
-            None => table.name.clone(),
-        };
-        let (entry, columns) = self.table_scope(&table, &alias);
-        let (conditions, access, direction) = (vec![], Access::Full, Direction::Forward);
-        let scan = Scan { table: table.clone(), alias, columns, conditions, access, direction };
-        Ok((table, Plan::Scan(scan), entry))
+        self.bind_target_factor(&item.relation)
     }
 
     /// Plans the rows to modify: the target table joined with the FROM or USING items, filtered by WHERE.
     fn bind_dml_source(
         &mut self,
-        target: Plan,
-        entry: ScopeTable,
+        target: &Target,
         others: &[ast::TableWithJoins],
         selection: Option<&ast::Expr>,
     ) -> Result<(Plan, Scope)> {
-        let mut scope = Scope { tables: vec![entry] };
-        let mut plan = target;
+        let mut scope = Scope { tables: vec![target.entry.clone()] };
+        let mut plan = target.rows();
         if !others.is_empty() {
             let (other, names) = self.bind_from(others)?;
             scope.merge(names)?;
@@ -475,7 +502,7 @@ impl Binder<'_> {
         Ok((plan, scope))
     }
 
-    pub(crate) fn bind_update(&mut self, update: &ast::Update) -> Result<Update> {
+    fn bind_update(&mut self, update: &ast::Update) -> Result<Update> {
         let extras = [
             (update.or.is_some() || update.output.is_some(), "this form of UPDATE"),
             (!update.order_by.is_empty() || update.limit.is_some(), "UPDATE with ORDER BY or LIMIT"),
@@ -483,23 +510,32 @@ impl Binder<'_> {
         if let Some((_, what)) = extras.iter().find(|(present, _)| *present) {
             return Err(SqlError::unsupported(what));
         }
-        let (table, target, entry) = self.bind_target_scan(&update.table)?;
+        let target = self.bind_target_item(&update.table)?;
+        let table = target.table().clone();
         let others: &[ast::TableWithJoins] = match &update.from {
             None => &[],
             Some(ast::UpdateTableFromKind::AfterSet(others)) => others,
             Some(_) => return Err(SqlError::unsupported("FROM before SET")),
         };
-        let (source, scope) = self.bind_dml_source(target, entry, others, update.selection.as_ref())?;
+        let (source, scope) = self.bind_dml_source(&target, others, update.selection.as_ref())?;
         self.scopes.push(scope);
-        let assignments = self.bind_assignments(&update.assignments, &table);
+        let assignments = self.bind_assignments(&update.assignments, &target);
         let returning = self.bind_returning(update.returning.as_deref());
         self.scopes.pop();
         let (assignments, checks) = (assignments?, RowChecks::for_table(&table)?);
-        let referrers = self.plan_foreign_key_actions(&table, update_event(&assignments))?;
-        Ok(Update { table, source, assignments, checks, referrers, returning: returning? })
+        let referrers = self.plan_foreign_key_actions(&table, [update_event(&assignments)])?;
+        Ok(Update {
+            table,
+            source,
+            assignments,
+            checks,
+            referrers,
+            view_checks: target.view_checks(),
+            returning: returning?,
+        })
     }
 
-    pub(crate) fn bind_delete(&mut self, delete: &ast::Delete) -> Result<Delete> {
+    fn bind_delete(&mut self, delete: &ast::Delete) -> Result<Delete> {
         let extras = [
             (!delete.tables.is_empty() || delete.output.is_some(), "this form of DELETE"),
             (!delete.order_by.is_empty() || delete.limit.is_some(), "DELETE with ORDER BY or LIMIT"),
@@ -513,17 +549,18 @@ impl Binder<'_> {
         let [item] = from.as_slice() else {
             return Err(SqlError::unsupported("DELETE from several tables"));
         };
-        let (table, target, entry) = self.bind_target_scan(item)?;
+        let target = self.bind_target_item(item)?;
+        let table = target.table().clone();
         let others = delete.using.as_deref().unwrap_or_default();
-        let (source, scope) = self.bind_dml_source(target, entry, others, delete.selection.as_ref())?;
+        let (source, scope) = self.bind_dml_source(&target, others, delete.selection.as_ref())?;
         self.scopes.push(scope);
         let returning = self.bind_returning(delete.returning.as_deref());
         self.scopes.pop();
-        let referrers = self.plan_foreign_key_actions(&table, RowEvent::Removed)?;
+        let referrers = self.plan_foreign_key_actions(&table, [RowEvent::Removed])?;
         Ok(Delete { table, source, referrers, returning: returning? })
     }
 
-    fn bind_returning(&mut self, items: Option<&[SelectItem]>) -> Result<Option<Vec<(OutputColumn, Expr)>>> {
+    fn bind_returning(&mut self, items: Option<&[SelectItem]>) -> Result<Returning> {
         let Some(items) = items else { return Ok(None) };
         let outer = std::mem::replace(&mut self.aggregates, Aggregates::Refused("RETURNING"));
         let items = self.bind_returning_items(items);
@@ -532,26 +569,8 @@ impl Binder<'_> {
     }
 }
 
-fn update_event(assignments: &[Assignment]) -> RowEvent {
+pub(super) fn update_event(assignments: &[Assignment]) -> RowEvent {
     RowEvent::Changed(assignments.iter().map(|assignment| assignment.column).collect())
-}
-
-/// Qualifies a column with the target table's name, because joined tables may have a column of the same name.
-fn qualify_target_column(target: &Option<String>, name: &ast::ObjectName) -> Vec<ast::Ident> {
-    let column = name.0.iter().filter_map(|part| part.as_ident().cloned());
-    target.iter().map(|table| ast::Ident::with_quote('"', table)).chain(column).collect()
-}
-
-fn check_insert_column_count(given: usize, targets: usize, named: bool) -> Result<()> {
-    if given > targets {
-        let message = "INSERT has more expressions than target columns";
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-    }
-    if given < targets && named {
-        let message = "INSERT has more target columns than expressions";
-        return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-    }
-    Ok(())
 }
 
 fn is_default_keyword(ast: &ast::Expr) -> bool {

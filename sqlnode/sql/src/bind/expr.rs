@@ -7,7 +7,7 @@ use sqlparser::ast::{self, BinaryOperator, Spanned, UnaryOperator, Value as Lite
 use super::composite::single_column_type;
 use super::types::{parse_qualified_interval, with_fraction_digits};
 use super::{Aggregates, Binder, position_of};
-use crate::name::{case_fold_ident, name_parts};
+use crate::name::name_parts;
 use crate::plan::{CompareOp, Expr, Position, SubqueryKind};
 
 impl Binder<'_> {
@@ -22,6 +22,7 @@ impl Binder<'_> {
             Ast::Nested(inner) => self.bind_expr(inner),
             Ast::Identifier(ident) => self.bind_column_name(std::slice::from_ref(ident)),
             Ast::CompoundIdentifier(parts) => self.bind_column_name(parts),
+            Ast::QualifiedWildcard(name, _) => self.bind_star_as_row(name),
             Ast::Value(value) => self.bind_literal(&value.value, self.position(value.span).into()),
             Ast::TypedString(typed) => {
                 let ty = super::bind_type(&typed.data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
@@ -31,13 +32,7 @@ impl Binder<'_> {
             Ast::BinaryOp { .. } => self.bind_binary_chain(ast),
             Ast::UnaryOp { op, expr } => self.bind_unary(op, expr, ast),
             Ast::IsNull(expr) => Ok(Expr::IsNull(Box::new(self.bind_defaulting_to_text(expr)?))),
-            Ast::IsNotNull(expr) => Ok(match self.bind_defaulting_to_text(expr)? {
-                // A row IS NOT NULL only if every field is non-null, so this is not the negation of IS NULL.
-                Expr::Record(fields, _) => {
-                    Expr::And(fields.into_iter().map(|field| not(Expr::IsNull(Box::new(field)))).collect())
-                }
-                other => not(Expr::IsNull(Box::new(other))),
-            }),
+            Ast::IsNotNull(expr) => self.bind_is_not_null(expr),
             Ast::IsTrue(expr) => self.bind_truth_test(expr, true, "IS TRUE"),
             Ast::IsNotTrue(expr) => self.bind_truth_test(expr, true, "IS NOT TRUE").map(not),
             Ast::IsFalse(expr) => self.bind_truth_test(expr, false, "IS FALSE"),
@@ -107,10 +102,7 @@ impl Binder<'_> {
                 let ty = single_column_type(&query.columns, position, "subquery must return only one column")?;
                 Ok(self.subquery_expr(SubqueryKind::Scalar, query.plan, ty, position))
             }
-            Ast::Tuple(items) => {
-                let items = items.iter().map(|item| self.bind_defaulting_to_text(item)).collect::<Result<_>>()?;
-                Ok(Expr::Record(items, None))
-            }
+            Ast::Tuple(items) => self.bind_row_constructor(&items.iter().collect::<Vec<_>>()),
             Ast::Array(array) => self.bind_array(&array.elem, None),
             Ast::CompoundFieldAccess { root, access_chain } => self.bind_subscript(root, access_chain, ast),
             Ast::Collate { expr, collation } => {
@@ -199,13 +191,16 @@ impl Binder<'_> {
     }
 
     fn bind_literal(&mut self, literal: &Literal, position: Position) -> Result<Expr> {
-        let text = |text: &str| Ok(Expr::Constant(Value::text(text), Type::Unknown));
+        let text = |text: &str| Ok::<_, SqlError>(Expr::Constant(Value::text(text), Type::Unknown));
         match literal {
             Literal::Null => Ok(Expr::null(Type::Unknown)),
             Literal::Boolean(truth) => Ok(Expr::boolean(*truth)),
             Literal::Number(digits, false) => self.bind_number(digits, position),
             Literal::SingleQuotedString(s) | Literal::EscapedStringLiteral(s) | Literal::UnicodeStringLiteral(s) => {
                 text(s)
+            }
+            Literal::NationalStringLiteral(s) => {
+                self.coerce(text(s)?, &Type::Char(None), CastContext::Explicit, position)
             }
             Literal::DollarQuotedString(quoted) => text(&quoted.value),
             Literal::Placeholder(name) => self.bind_param(name, position),
@@ -250,63 +245,6 @@ impl Binder<'_> {
                 Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message).at(position.get()))
             }
         }
-    }
-
-    /// Resolves a column name, qualified or not, searching from the innermost scope outwards.
-    fn bind_column_name(&mut self, parts: &[ast::Ident]) -> Result<Expr> {
-        let position = parts.first().and_then(|ident| self.ident_position(ident));
-        let names: Vec<String> = parts.iter().map(case_fold_ident).collect();
-        let (schema, table, column) = match names.as_slice() {
-            [column] => (None, None, column),
-            [table, column] => (None, Some(table), column),
-            [schema, table, column] | [_, schema, table, column] => (Some(schema.as_str()), Some(table), column),
-            _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "improper qualified name").at(position)),
-        };
-        for scope in self.scopes.iter().rev() {
-            match table {
-                None => {
-                    if let Some(found) = scope.find_column(column).map_err(|error| error.at(position))? {
-                        return Ok(found.to_expr(position.into()));
-                    }
-                    // A table name alone refers to the whole row.
-                    if let Some(found) = scope.find_table(None, column).map_err(|error| error.at(position))? {
-                        let fields = found.columns.iter().map(|field| field.to_expr(position.into())).collect();
-                        let names = found.columns.iter().map(|field| field.name.clone()).collect();
-                        return Ok(Expr::Record(fields, Some(names)));
-                    }
-                }
-                Some(table) => {
-                    if let Some(found) = scope.find_table(schema, table).map_err(|error| error.at(position))? {
-                        let column_found = found.columns.iter().find(|candidate| candidate.name == *column);
-                        return match column_found {
-                            Some(found) => Ok(found.to_expr(position.into())),
-                            None => {
-                                let message = format!("column {table}.{column} does not exist");
-                                Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position))
-                            }
-                        };
-                    }
-                }
-            }
-        }
-        // The parser treats `current_schema` and `current_role` as identifiers, because they are called without
-        // parentheses.
-        if let [ident] = parts
-            && ident.quote_style.is_none()
-            && matches!(column.as_str(), "current_schema" | "current_role")
-        {
-            return self.resolve_scalar_function(column, vec![], position.into());
-        }
-        Err(match table {
-            Some(table) => {
-                let message = format!("missing FROM-clause entry for table \"{table}\"");
-                SqlError::new(SqlState::UNDEFINED_TABLE, message).at(position)
-            }
-            None => {
-                let message = format!("column \"{column}\" does not exist");
-                SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(position)
-            }
-        })
     }
 
     /// Binds a left-deep chain of binary operators iteratively, to avoid deep recursion.
@@ -389,9 +327,7 @@ impl Binder<'_> {
         right: (Expr, Position),
     ) -> Result<Expr> {
         let position = if left.1.get().is_some() { left.1 } else { right.1 };
-        if let (Expr::Record(lefts, _), Expr::Record(rights, _)) = (&left.0, &right.0) {
-            check_row_types_match(lefts, rights).map_err(|error| error.at(position.get()))?;
-        }
+        self.check_record_types_match(&left.0, &right.0).map_err(|error| error.at(position.get()))?;
         let function =
             resolve_operator(symbol, Some(&left.0.ty()), &right.0.ty()).map_err(|error| error.at(position.get()))?;
         let [left_ty, right_ty] = function.arguments.as_slice() else {
@@ -400,7 +336,9 @@ impl Binder<'_> {
         let (left_ty, right_ty) = (left_ty.clone(), right_ty.clone());
         let left = self.coerce(left.0, &left_ty, CastContext::Implicit, left.1)?;
         let right = self.coerce(right.0, &right_ty, CastContext::Implicit, right.1)?;
-        let plain = left_ty.same_base(&right_ty) && !matches!(left_ty, Type::Char(_) | Type::Record);
+        // In row constructors a NULL field makes the result unknown. In other records it equals NULL, and sorts last.
+        let constructors = matches!((&left, &right), (Expr::Record(_, None), Expr::Record(_, None)));
+        let plain = left_ty.same_base(&right_ty) && !matches!(left_ty, Type::Char(_)) && !constructors;
         match CompareOp::parse(symbol) {
             Some(op) if plain && function.result == Type::Bool => {
                 Ok(Expr::Compare { op, left: Box::new(left), right: Box::new(right) })
@@ -591,26 +529,13 @@ impl Binder<'_> {
     }
 }
 
-/// Checks that two nested rows have the same field types, since their fields are compared without casts.
-fn check_row_types_match(lefts: &[Expr], rights: &[Expr]) -> Result<()> {
-    if lefts.len() != rights.len() {
-        let message = "cannot compare record types with different numbers of columns";
-        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message));
-    }
-    let mut pairs = lefts.iter().zip(rights).map(|(left, right)| (left.ty(), right.ty()));
-    match pairs.find(|(left, right)| !left.same_base(right)) {
-        None => Ok(()),
-        Some((left, right)) => {
-            let message = format!("cannot compare dissimilar column types {left} and {right}");
-            Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message))
-        }
-    }
-}
-
 /// Returns the fields of a row constructor: `(a, b)` or `ROW(a, b)`.
 pub(super) fn row_fields(ast: &ast::Expr) -> Option<Vec<&ast::Expr>> {
     match ast {
         ast::Expr::Nested(inner) => row_fields(inner),
+        ast::Expr::Tuple(fields) if fields.iter().any(|field| matches!(field, ast::Expr::QualifiedWildcard(..))) => {
+            None
+        }
         ast::Expr::Tuple(fields) => Some(fields.iter().collect()),
         ast::Expr::Function(function) if name_parts(&function.name).is_ok_and(|parts| parts == ["row"]) => {
             let ast::FunctionArguments::List(list) = &function.args else { return None };
@@ -656,11 +581,12 @@ pub(super) fn operator_symbol(op: &BinaryOperator) -> Option<String> {
         Op::BitwiseXor | Op::PGBitwiseXor => "#",
         Op::PGExp => "^",
         Op::PGCustomBinaryOperator(parts) => {
-            return match parts.as_slice() {
-                [symbol] => Some(symbol.clone()),
-                [schema, symbol] if schema == rockpool_types::PG_CATALOG => Some(symbol.clone()),
-                _ => None,
+            let symbol = match parts.as_slice() {
+                [symbol] => symbol,
+                [schema, symbol] if schema.eq_ignore_ascii_case(rockpool_types::PG_CATALOG) => symbol,
+                _ => return None,
             };
+            if symbol == "!=" { "<>" } else { symbol }
         }
         Op::Custom(symbol) => symbol,
         Op::And | Op::Or | Op::Xor | Op::Spaceship | Op::DuckIntegerDivide | Op::MyIntegerDivide => return None,

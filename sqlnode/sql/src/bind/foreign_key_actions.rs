@@ -21,10 +21,14 @@ pub(super) enum RowEvent {
 
 impl Binder<'_> {
     /// Collects the tables whose rows a change can update through any chain of foreign key actions.
-    pub(super) fn plan_foreign_key_actions(&mut self, table: &Table, event: RowEvent) -> Result<ForeignKeyActions> {
+    pub(super) fn plan_foreign_key_actions(
+        &mut self,
+        table: &Table,
+        events: impl IntoIterator<Item = RowEvent>,
+    ) -> Result<ForeignKeyActions> {
         let (catalog, mut found) = (self.catalog, ForeignKeyActions::default());
-        let mut seen = BTreeSet::from([(table.id, event.clone())]);
-        let mut open = vec![(table.id, event)];
+        let mut open: Vec<_> = events.into_iter().map(|event| (table.id, event)).collect();
+        let mut seen: BTreeSet<_> = open.iter().cloned().collect();
         while let Some((parent, event)) = open.pop() {
             for (child, key) in catalog.referencing_foreign_keys(parent) {
                 let action = match &event {

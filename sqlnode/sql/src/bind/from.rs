@@ -1,13 +1,11 @@
 //! Binds the FROM clause: tables, subqueries, functions and joins.
 
-use rockpool_types::{CastContext, Direction, Result, SqlError, SqlState, Type, common_type};
+use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, common_type};
 use sqlparser::ast::{self, JoinConstraint, JoinOperator, TableFactor};
 
-use super::{Binder, BoundQuery, Scope, ScopeColumn, ScopeTable, SharedRows};
-use crate::catalog::Relation;
+use super::{Binder, BoundQuery, Scope, ScopeColumn, ScopeTable};
 use crate::name::{case_fold_ident, name_parts};
-use crate::plan::{Access, ColumnId, Expr, Join, JoinKind, Plan, Position, Scan, Strategy};
-use crate::system::SystemTable;
+use crate::plan::{Expr, Join, JoinKind, Plan, Position, Strategy};
 
 /// Maximum number of tables in one FROM clause. Each join uses stack space during execution.
 const FROM_TABLES_MAX: usize = 64;
@@ -46,7 +44,7 @@ impl Binder<'_> {
             }
             let mut visible = left.clone().unwrap_or_default();
             visible.tables.extend(scope.tables.iter().cloned());
-            let (right, names, right_lateral) = self.bind_table_factor(&step.relation, Some(&visible))?;
+            let (mut right, mut names, mut right_lateral) = self.bind_table_factor(&step.relation, Some(&visible))?;
             let none = JoinConstraint::None;
             let (kind, constraint) = match &step.join_operator {
                 JoinOperator::Join(constraint) | JoinOperator::Inner(constraint) => (JoinKind::Inner, constraint),
@@ -60,14 +58,40 @@ impl Binder<'_> {
             if matches!(constraint, JoinConstraint::None) && !cross {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "JOIN needs ON, USING or NATURAL"));
             }
-            if right_lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
-                let message = "the combining JOIN type must be INNER or LEFT for a LATERAL reference";
-                return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
-            }
             lateral |= right_lateral;
+            if right_lateral && matches!(kind, JoinKind::Right | JoinKind::Full) {
+                if right.outer_columns().keys().any(|id| scope.contains_column(*id)) {
+                    let message = "the combining JOIN type must be INNER or LEFT for a LATERAL reference";
+                    return Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message));
+                }
+                right_lateral = false;
+            }
+            if matches!(kind, JoinKind::Right | JoinKind::Full) {
+                plan = self.make_nullable(plan, &mut scope);
+            }
+            if matches!(kind, JoinKind::Left | JoinKind::Full) {
+                right = self.make_nullable(right, &mut names);
+            }
             (plan, scope) = self.bind_join(kind, (plan, scope), (right, names), constraint, right_lateral)?;
         }
         Ok((plan, scope, lateral))
+    }
+
+    /// Prepares the nullable side of an outer join: gives each of its tables a column that tells a missing row from a
+    /// row of NULLs. The optimizer removes that column unless something reads it.
+    fn make_nullable(&mut self, plan: Plan, scope: &mut Scope) -> Plan {
+        let mut added = None;
+        for table in &mut scope.tables {
+            table.nullable = true;
+            if table.marker.is_none() && table.name.is_some() {
+                let id = *added.get_or_insert_with(|| self.new_column_id());
+                table.marker = Some(ScopeColumn::new("*", id, Type::Bool));
+            }
+        }
+        match added {
+            Some(id) => plan.with_columns(vec![(id, Expr::boolean(true))]),
+            None => plan,
+        }
     }
 
     fn bind_join(
@@ -106,7 +130,7 @@ impl Binder<'_> {
                     // `USING (...) AS alias` exposes the merged columns under the alias. `*` already includes them.
                     let merged = scope.tables.first().map_or(vec![], |merged| merged.columns.clone());
                     let columns = merged.into_iter().map(|column| ScopeColumn { bare: false, ..column }).collect();
-                    let entry = ScopeTable { name: Some(alias), schema: None, columns, key: vec![] };
+                    let entry = ScopeTable { name: Some(alias), columns, ..ScopeTable::default() };
                     scope.merge(Scope { tables: vec![entry] })?;
                 }
                 return Ok((plan, scope));
@@ -167,16 +191,16 @@ impl Binder<'_> {
                         self.coerce(side, &ty, CastContext::Implicit, pos)?
                     };
                     computed.push((id, expr));
-                    ScopeColumn { name: name.clone(), id, ty, source: None, bare: true }
+                    ScopeColumn::new(name, id, ty)
                 }
             });
         }
         let mut plan = build_join(kind, left, right, on, lateral);
         if !computed.is_empty() {
-            plan = append_columns(plan, computed, &[&left_scope, &right_scope]);
+            plan = plan.with_columns(computed);
         }
         let columns = merged.into_iter().map(|column| ScopeColumn { bare: true, ..column }).collect();
-        let mut scope = Scope { tables: vec![ScopeTable { name: None, schema: None, columns, key: vec![] }] };
+        let mut scope = Scope { tables: vec![ScopeTable { columns, ..ScopeTable::default() }] };
         scope.merge(left_scope)?;
         scope.merge(right_scope)?;
         Ok((plan, scope))
@@ -213,26 +237,8 @@ impl Binder<'_> {
                 self.bind_function_factor(name, list, alias.as_ref(), *with_ordinality, left)
             }
             TableFactor::UNNEST { alias, array_exprs, with_offset: false, with_ordinality, .. } => {
-                let (plan, scope) = self.with_lateral(left, |binder| {
-                    let mut functions = Vec::new();
-                    for array in array_exprs {
-                        let pos = binder.expr_position(array);
-                        let arg = binder.bind_expr(array)?;
-                        let function = rockpool_types::func::resolve_function("unnest", &[arg.ty()])
-                            .map_err(|error| error.at(pos.get()))?;
-                        let arg = match function.arguments.first().cloned() {
-                            Some(ty) => binder.coerce(arg, &ty, CastContext::Implicit, pos)?,
-                            None => arg,
-                        };
-                        let column = binder.new_column_id();
-                        functions.push(crate::plan::FunctionCall {
-                            function: function.into(),
-                            args: vec![arg],
-                            column,
-                        });
-                    }
-                    binder.bind_table_function("unnest", functions, &[], alias.as_ref(), *with_ordinality)
-                })?;
+                let (plan, scope) = self
+                    .with_lateral(left, |binder| binder.bind_unnest(array_exprs, alias.as_ref(), *with_ordinality))?;
                 Ok((plan, scope, true))
             }
             // A subquery's alias is optional, as in PostgreSQL 16.
@@ -246,12 +252,22 @@ impl Binder<'_> {
             TableFactor::NestedJoin { table_with_joins, alias: None } => {
                 self.bind_table_with_joins(table_with_joins, left.cloned())
             }
+            // An alias on a join hides the tables inside it.
+            TableFactor::NestedJoin { table_with_joins, alias } => {
+                let (plan, scope, lateral) = self.bind_table_with_joins(table_with_joins, left.cloned())?;
+                let entry = ScopeTable { columns: scope.star_columns().cloned().collect(), ..ScopeTable::default() };
+                Ok((plan, Scope { tables: vec![self.apply_alias(entry, alias.as_ref())?] }, lateral))
+            }
             other => Err(SqlError::unsupported(format!("the FROM item {other}"))),
         }
     }
 
     /// Calls `run` with the earlier FROM items visible as an outer scope.
-    fn with_lateral<T>(&mut self, left: Option<&Scope>, run: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    pub(super) fn with_lateral<T>(
+        &mut self,
+        left: Option<&Scope>,
+        run: impl FnOnce(&mut Self) -> Result<T>,
+    ) -> Result<T> {
         let pushed = left.is_some();
         self.scopes.extend(left.cloned());
         let outer = std::mem::replace(&mut self.aggregates, super::Aggregates::Refused("FROM"));
@@ -263,92 +279,8 @@ impl Binder<'_> {
         result
     }
 
-    fn bind_table(&mut self, name: &ast::ObjectName, alias: Option<&ast::TableAlias>) -> Result<(Plan, Scope)> {
-        let pos = name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident));
-        let parts = name_parts(name)?;
-        if let [cte] = parts.as_slice()
-            && let Some(at) = self.ctes.iter().rposition(|candidate| candidate.name == *cte)
-        {
-            return self.bind_cte(at, alias);
-        }
-        self.check_database(&parts).map_err(|error| error.at(pos))?;
-        if let Some(table) = self.find_system_table(&parts) {
-            let (plan, entry) = self.bind_system_table(table);
-            return Ok((plan, Scope { tables: vec![self.apply_alias(entry, alias)?] }));
-        }
-        let path = self.search_path();
-        let table = match self.catalog.resolve_relation(&parts, &path).map_err(|error| error.at(pos))? {
-            Some(Relation::Table(table)) => table.clone(),
-            Some(other) => {
-                let message = format!("cannot read from {} \"{}\"", other.kind_name(), parts.join("."));
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos));
-            }
-            None => return Err(self.undefined_relation_error(&parts, pos)),
-        };
-        self.record_table_access(&table, false);
-        let (entry, columns) = self.table_scope(&table, &table.name);
-        let entry = self.apply_alias(entry, alias)?;
-        let alias = entry.name.clone().unwrap_or_default();
-        let (conditions, access, direction) = (vec![], Access::Full, Direction::Forward);
-        let plan = Plan::Scan(Scan { table, alias, columns, conditions, access, direction });
-        Ok((plan, Scope { tables: vec![entry] }))
-    }
-
-    /// Returns the plan that reads a system table, and the table's scope entry.
-    fn bind_system_table(&mut self, table: &'static SystemTable) -> (Plan, ScopeTable) {
-        let ids: Vec<ColumnId> = table.columns.iter().map(|_| self.new_column_id()).collect();
-        let source = |at: usize| (table.oid != 0).then_some((table.oid, at as i16 + 1));
-        let columns = table.columns.iter().zip(&ids).enumerate().map(|(at, ((name, ty), id))| ScopeColumn {
-            name: name.to_string(),
-            id: *id,
-            ty: ty.clone(),
-            source: source(at),
-            bare: true,
-        });
-        let entry = ScopeTable {
-            name: Some(table.name.to_string()),
-            schema: Some(table.schema.to_string()),
-            columns: columns.collect(),
-            key: vec![],
-        };
-        (Plan::System { table, columns: ids }, entry)
-    }
-
-    /// Rejects cross-database references.
-    pub(super) fn check_database(&self, parts: &[String]) -> Result<()> {
-        match parts {
-            [database, _, _] if *database != self.session.database => {
-                let message = format!("cross-database references are not implemented: \"{}\"", parts.join("."));
-                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message))
-            }
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) fn undefined_relation_error(&self, parts: &[String], pos: Option<usize>) -> SqlError {
-        let message = format!("relation \"{}\" does not exist", parts.join("."));
-        SqlError::new(SqlState::UNDEFINED_TABLE, message).at(pos)
-    }
-
-    /// Returns the schemas that are searched for unqualified names, in order.
-    pub(crate) fn search_path(&self) -> Vec<String> {
-        crate::session::search_path(self.session)
-    }
-
-    pub(super) fn find_system_table(&self, parts: &[String]) -> Option<&'static SystemTable> {
-        match parts {
-            [name] => {
-                let path = self.search_path();
-                let before = path.iter().take_while(|schema| self.catalog.relation(schema, name).is_none());
-                before.into_iter().find_map(|schema| crate::system::find_table(schema, name))
-            }
-            [schema, name] | [_, schema, name] => crate::system::find_table(schema, name),
-            _ => None,
-        }
-    }
-
     /// Applies `AS alias (column, ...)`.
-    fn apply_alias(&self, mut entry: ScopeTable, alias: Option<&ast::TableAlias>) -> Result<ScopeTable> {
+    pub(super) fn apply_alias(&self, mut entry: ScopeTable, alias: Option<&ast::TableAlias>) -> Result<ScopeTable> {
         let Some(alias) = alias else { return Ok(entry) };
         if alias.at.is_some() {
             return Err(SqlError::unsupported("AT"));
@@ -379,147 +311,12 @@ impl Binder<'_> {
             .columns
             .iter()
             .map(|column| ScopeColumn {
-                name: column.name.clone(),
-                id: column.id,
-                ty: column.ty.clone(),
                 source: column.source,
-                bare: true,
+                ..ScopeColumn::new(&column.name, column.id, column.ty.clone())
             })
             .collect();
-        let entry = ScopeTable { name: None, schema: None, columns, key: vec![] };
+        let entry = ScopeTable { columns, ..ScopeTable::default() };
         Ok(Scope { tables: vec![self.apply_alias(entry, alias)?] })
-    }
-
-    fn bind_cte(&mut self, at: usize, alias: Option<&ast::TableAlias>) -> Result<(Plan, Scope)> {
-        let cte = self.ctes[at].clone();
-        let mut query = match &cte.shared {
-            Some(shared) => {
-                // Each reference to a CTE gets its own column ids, so that the CTE can be joined with itself.
-                let mut columns = shared.columns.clone();
-                for column in &mut columns {
-                    column.id = self.new_column_id();
-                }
-                let ids = columns.iter().map(|column| column.id).collect();
-                let (number, name) = (shared.number, cte.name.clone());
-                let plan = match &shared.rows {
-                    SharedRows::Plan(plan) => Plan::With { number, name, plan: plan.clone(), rows: 0.0, columns: ids },
-                    SharedRows::Recursion(recursion) => {
-                        Plan::Recursive { name, recursion: recursion.clone(), columns: ids }
-                    }
-                    SharedRows::Work { depth } if *depth == self.depth => {
-                        self.recursive.insert(number);
-                        Plan::Work { number, columns: ids }
-                    }
-                    SharedRows::Work { .. } => {
-                        let message =
-                            format!("recursive reference to query \"{name}\" must not appear within a subquery");
-                        return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
-                    }
-                };
-                BoundQuery { plan, columns }
-            }
-            None => {
-                let hidden = self.ctes.split_off(cte.visible);
-                let query = self.bind_correlated_cte(&cte);
-                self.ctes.extend(hidden);
-                query?
-            }
-        };
-        for (column, name) in query.columns.iter_mut().zip(&cte.aliases) {
-            column.name = name.clone();
-        }
-        let mut scope = self.derived_table_scope(&query, None)?;
-        for table in &mut scope.tables {
-            table.name = Some(cte.name.clone());
-        }
-        let tables = scope.tables.into_iter().map(|table| self.apply_alias(table, alias)).collect::<Result<_>>()?;
-        Ok((query.plan, Scope { tables }))
-    }
-
-    fn bind_function_factor(
-        &mut self,
-        name: &ast::ObjectName,
-        list: ast::FunctionArgumentList,
-        alias: Option<&ast::TableAlias>,
-        ordinality: bool,
-        left: Option<&Scope>,
-    ) -> Result<(Plan, Scope, bool)> {
-        let pos: Position =
-            name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident)).into();
-        let function = ast::Function {
-            name: name.clone(),
-            uses_odbc_syntax: false,
-            parameters: ast::FunctionArguments::None,
-            args: ast::FunctionArguments::List(list),
-            filter: None,
-            null_treatment: None,
-            over: None,
-            within_group: vec![],
-        };
-        let (plan, scope) = self.with_lateral(left, |binder| {
-            let mut parts = binder.call_parts(&function, pos)?;
-            let name = parts.name.clone();
-            if let Some(table) = crate::system::find_table_function(&name)
-                && matches!(&function.args, ast::FunctionArguments::List(list) if list.args.is_empty())
-                && !ordinality
-            {
-                let (plan, entry) = binder.bind_system_table(table);
-                return Ok((plan, Scope { tables: vec![binder.apply_alias(entry, alias)?] }));
-            }
-            // `jsonb_each` and similar functions return two columns. Each column is produced by a separate internal
-            // function.
-            let (columns, makers): (&[&str], [&str; 2]) = match name.as_str() {
-                "jsonb_each" => (&["key", "value"], ["jsonb_object_keys", "jsonb_object_values"]),
-                "jsonb_each_text" => (&["key", "value"], ["jsonb_object_keys", "jsonb_object_values_text"]),
-                "_pg_expandarray" => (&["x", "n"], ["_pg_expandarray_x", "_pg_expandarray_n"]),
-                "json_each" => (&["key", "value"], ["json_object_keys", "json_object_values"]),
-                "json_each_text" => (&["key", "value"], ["json_object_keys", "json_object_values_text"]),
-                _ => {
-                    let call = binder.bind_function_call(&parts, pos)?;
-                    return binder.bind_table_function(&name, vec![call], &[], alias, ordinality);
-                }
-            };
-            let mut calls = Vec::new();
-            for maker in makers {
-                parts.name = maker.to_string();
-                calls.push(binder.bind_function_call(&parts, pos)?);
-            }
-            binder.bind_table_function(&name, calls, columns, alias, ordinality)
-        })?;
-        Ok((plan, scope, true))
-    }
-
-    fn bind_table_function(
-        &mut self,
-        name: &str,
-        functions: Vec<crate::plan::FunctionCall>,
-        names: &[&str],
-        alias: Option<&ast::TableAlias>,
-        ordinality: bool,
-    ) -> Result<(Plan, Scope)> {
-        // If a single-column function has a table alias but no column alias, the column takes the alias's name.
-        let single = match (functions.len(), alias) {
-            (1, Some(alias)) => case_fold_ident(&alias.name),
-            _ => name.to_string(),
-        };
-        let mut columns: Vec<ScopeColumn> = functions
-            .iter()
-            .enumerate()
-            .map(|(at, call)| ScopeColumn {
-                name: names.get(at).map_or_else(|| single.clone(), |name| name.to_string()),
-                id: call.column,
-                ty: call.function.result.clone(),
-                source: None,
-                bare: true,
-            })
-            .collect();
-        let ordinality = ordinality.then(|| self.new_column_id());
-        if let Some(id) = ordinality {
-            columns.push(ScopeColumn { name: "ordinality".to_string(), id, ty: Type::Int8, source: None, bare: true });
-        }
-        let entry = ScopeTable { name: Some(name.to_string()), schema: None, columns, key: vec![] };
-        let scope = Scope { tables: vec![self.apply_alias(entry, alias)?] };
-        Ok((Plan::Functions { functions, ordinality }, scope))
     }
 }
 
@@ -533,20 +330,4 @@ pub(super) fn build_join(kind: JoinKind, left: Plan, right: Plan, on: Vec<Expr>,
     }
     let strategy = if lateral { Strategy::Lateral } else { Strategy::Nested };
     Plan::Join(Box::new(Join { kind, left, right, on, strategy }))
-}
-
-/// Appends computed columns to a plan's output.
-fn append_columns(plan: Plan, computed: Vec<(ColumnId, Expr)>, scopes: &[&Scope]) -> Plan {
-    let types: std::collections::BTreeMap<ColumnId, Type> = scopes
-        .iter()
-        .flat_map(|scope| scope.tables.iter().flat_map(|table| &table.columns))
-        .map(|column| (column.id, column.ty.clone()))
-        .collect();
-    let mut columns: Vec<(ColumnId, Expr)> = plan
-        .output_columns()
-        .into_iter()
-        .map(|id| (id, Expr::column(id, types.get(&id).cloned().unwrap_or(Type::Unknown))))
-        .collect();
-    columns.extend(computed);
-    Plan::Project { input: Box::new(plan), columns }
 }

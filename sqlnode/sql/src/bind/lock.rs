@@ -53,10 +53,15 @@ fn project_primary_keys(plan: &mut Plan, names: &[String]) -> Result<Vec<LockedT
                 }
             }
         }
-        Plan::Aggregate { .. } | Plan::Distinct { .. } | Plan::SetOperation { .. } | Plan::Recursive { .. }
+        Plan::Aggregate { .. }
+        | Plan::Window { .. }
+        | Plan::Distinct { .. }
+        | Plan::SetOperation { .. }
+        | Plan::Recursive { .. }
             if !tables.is_empty() =>
         {
-            let message = "rows cannot be locked through DISTINCT, GROUP BY, aggregate functions or set operations";
+            let message =
+                "rows cannot be locked through DISTINCT, GROUP BY, aggregate or window functions or set operations";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
         }
         _ => {}

@@ -3,13 +3,25 @@
 //! ```text
 //!   scope                name resolution
 //!   types                type names
+//!   names                references to columns and whole rows
 //!   expr                 scalar expressions
 //!   call                 functions and aggregates
+//!   ordered_set          aggregates with WITHIN GROUP
+//!   window               window functions
 //!   composite            rows, arrays and subqueries
+//!   record               the fields of row values
 //!   from                 FROM and joins
+//!   relation             tables, views and sequences in FROM
+//!   table_function       functions in FROM
+//!   grouping             GROUP BY and grouping sets
 //!   select               one SELECT
-//!   query                WITH, set operations, ORDER BY, LIMIT
+//!   output_name          the default names of output columns
+//!   with                 common table expressions
+//!   query                set operations, ORDER BY, LIMIT
+//!   target               the table or view that a statement modifies
 //!   dml                  INSERT, UPDATE, DELETE
+//!   merge                MERGE
+//!   explain              the options of EXPLAIN
 //!   foreign_key_actions  cascades and other referential actions
 //!   stored               expressions stored in the catalog: defaults, checks, index predicates
 //! ```
@@ -20,21 +32,34 @@
 mod call;
 mod composite;
 mod dml;
+mod explain;
 mod expr;
 mod foreign_key_actions;
 mod from;
+mod grouping;
 mod lock;
+mod merge;
+mod names;
+mod ordered_set;
+mod output_name;
 mod query;
+mod record;
+mod relation;
 mod scope;
 mod select;
 mod stored;
+mod table_function;
+mod target;
 mod types;
+mod window;
+mod with;
 
 use std::sync::Arc;
 
 use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Span;
 
+pub(crate) use explain::has_analyze_option;
 pub(crate) use types::{bind_type, check_collation};
 
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
@@ -43,7 +68,7 @@ use crate::catalog::{Catalog, Table};
 use crate::env::Runtime;
 use crate::parse::Source;
 use crate::plan::{
-    CacheIdAllocator, ColumnId, Expr, OutputColumn, Plan, Position, Recursion, SharedCtePlan, TableAccess,
+    CacheIdAllocator, Change, ColumnId, Expr, OutputColumn, Plan, Position, Recursion, SharedCtePlan, TableAccess,
 };
 use crate::session::SessionInfo;
 use scope::{Scope, ScopeColumn, ScopeTable};
@@ -55,6 +80,9 @@ const PARAMS_MAX: usize = 65_535;
 /// Maximum number of CTE bindings per statement. CTEs that each reference the previous one twice would otherwise expand
 /// exponentially.
 const CTE_BINDINGS_MAX: usize = 1_000;
+
+/// Estimated memory per node of an expression that is copied.
+const EXPR_MEMORY_BYTES: usize = 128;
 
 /// A bound query, whose plan yields exactly `columns`, in order.
 #[derive(Clone, Debug)]
@@ -95,6 +123,8 @@ enum SharedRows {
     Recursion(Arc<Recursion>),
     /// The working table of a recursive CTE that is being bound. It may be referenced only at this subquery depth.
     Work { depth: usize },
+    /// The RETURNING rows of a data-modifying statement, if it has that clause.
+    Change { returns: bool },
 }
 
 /// Estimated memory per column in scopes and plans.
@@ -104,7 +134,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) catalog: &'a Catalog,
     pub(crate) session: &'a SessionInfo,
     runtime: &'a Runtime<'a>,
-    source: &'a Source,
+    /// The text being bound: the statement's, or that of a view.
+    source: Source,
     params: Vec<Type>,
     next_column: u32,
     /// Number of columns already charged to the statement's memory budget.
@@ -116,6 +147,10 @@ pub(crate) struct Binder<'a> {
     recursive: std::collections::BTreeSet<usize>,
     /// Uncorrelated CTEs, in binding order.
     pub(crate) shared: Vec<SharedCtePlan>,
+    /// The data-modifying statements in the top-level WITH clause, with their CTE ids.
+    pub(crate) changes: Vec<(usize, Change)>,
+    /// True if the next query is the statement itself, whose WITH clause may modify data.
+    pub(crate) is_top_level: bool,
     /// Id allocator for results that are computed once per statement.
     pub(crate) once: CacheIdAllocator,
     /// Scopes of the enclosing query levels, innermost last.
@@ -128,6 +163,13 @@ pub(crate) struct Binder<'a> {
     depth: usize,
     /// Set-returning functions found in the current select list.
     set_functions: SetFunctions,
+    /// Window function calls found at the current query level.
+    windows: window::WindowCalls,
+    /// The placeholder column and the arguments of each `GROUPING()` call at the current query level.
+    grouping_calls: Vec<(ColumnId, Vec<Expr>)>,
+    /// The fields of the computed columns that hold records, where they are known.
+    record_fields: std::collections::BTreeMap<ColumnId, record::Fields>,
+    views: relation::ViewContext,
     /// Stored tables referenced anywhere in the statement.
     touched: Vec<TableAccess>,
     /// True if the statement calls `nextval` anywhere.
@@ -167,7 +209,7 @@ impl<'a> Binder<'a> {
             catalog,
             session,
             runtime,
-            source,
+            source: source.clone(),
             params: hints.iter().map(|hint| hint.clone().unwrap_or(Type::Unknown)).collect(),
             next_column: 0,
             columns_charged: 0,
@@ -175,6 +217,12 @@ impl<'a> Binder<'a> {
             ctes_bound: 0,
             recursive: Default::default(),
             shared: vec![],
+            changes: vec![],
+            is_top_level: false,
+            windows: window::WindowCalls::Refused("this clause"),
+            grouping_calls: vec![],
+            record_fields: Default::default(),
+            views: Default::default(),
             once: CacheIdAllocator::default(),
             scopes: vec![],
             ctes: vec![],
@@ -257,23 +305,13 @@ impl<'a> Binder<'a> {
     /// Returns the scope entry for a stored table, and each column's id with its position in the table.
     fn table_scope(&mut self, table: &Table, alias: &str) -> (ScopeTable, Vec<(ColumnId, usize)>) {
         let ids: Vec<ColumnId> = table.columns.iter().map(|_| self.new_column_id()).collect();
-        let columns = table
-            .visible_columns()
-            .map(|(at, column)| ScopeColumn {
-                name: column.name.clone(),
-                id: ids[at],
-                ty: column.ty.clone(),
-                source: Some((table.id, at as i16 + 1)),
-                bare: true,
-            })
-            .collect();
-        let key = match table.has_primary_key() {
-            true => table.primary_index().columns.iter().map(|&at| ids[at]).collect(),
-            false => vec![],
-        };
-        let schema = (alias == table.name).then(|| table.schema.clone());
-        let all = ids.into_iter().enumerate().map(|(at, id)| (id, at)).collect();
-        (ScopeTable { name: Some(alias.to_string()), schema, columns, key }, all)
+        let entry = relation::scope_entry(table, alias, &ids, relation::visible_column_names(table));
+        (entry, ids.into_iter().enumerate().map(|(at, id)| (id, at)).collect())
+    }
+
+    /// Charges a copy of an expression to the memory budget. A short name can stand for a large expression.
+    fn charge_expr_memory(&self, expr: &Expr) -> Result<()> {
+        self.runtime.charge_memory_bytes(expr.node_count() * EXPR_MEMORY_BYTES)
     }
 
     /// Casts an expression to a type, if the cast context allows it.

@@ -1,15 +1,14 @@
-//! Binds whole queries: WITH, set operations, VALUES, ORDER BY and LIMIT.
+//! Binds whole queries: set operations, VALUES, ORDER BY and LIMIT.
 
-use std::sync::Arc;
-
-use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, common_type};
+use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value, common_type};
 use sqlparser::ast::{self, LimitClause, OrderByKind, SetExpr, SetOperator, SetQuantifier};
 
-use super::call::sort_key;
 use super::select::BoundSelect;
-use super::{Aggregates, Binder, BoundQuery, CTE_BINDINGS_MAX, Cte, OuterQuery, OutputColumn, SharedCte, SharedRows};
-use crate::name::case_fold_ident;
-use crate::plan::{Expr, JoinKind, LimitBounds, Plan, Position, Recursion, SetOperation, SharedCtePlan, SortKey};
+use super::{Aggregates, Binder, BoundQuery, OuterQuery, OutputColumn};
+use crate::plan::{
+    Expr, LimitBounds, Plan, Position, Ranking, SetOperation, SortKey, Window, WindowBuiltin, WindowCall,
+    WindowFunction,
+};
 
 /// Maximum number of locking clauses (such as `FOR UPDATE`) per query. Each one makes the plan deeper.
 const LOCK_CLAUSES_MAX: usize = 4;
@@ -23,36 +22,6 @@ struct SetOpChain {
     op: SetOperation,
     all: bool,
     arms: Vec<BoundQuery>,
-}
-
-/// Turns "relation does not exist" into a clearer error for a recursive CTE that lacks the form `base UNION step`.
-fn malformed_recursion_error(name: &str, recursive: bool, error: SqlError) -> SqlError {
-    let itself =
-        error.state == SqlState::UNDEFINED_TABLE && error.message == format!("relation \"{name}\" does not exist");
-    if !recursive || !itself {
-        return error;
-    }
-    let message =
-        format!("recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term");
-    SqlError::new(SqlState::INVALID_RECURSION, message).at(error.position)
-}
-
-/// Returns true if a recursive CTE's working table is on the nullable side of an outer join.
-fn work_table_is_nullable(plan: &Plan, number: usize, nullable: bool) -> bool {
-    match plan {
-        Plan::Work { number: own, .. } => nullable && *own == number,
-        Plan::Join(join) => {
-            let (left, right) = match join.kind {
-                JoinKind::Inner => (false, false),
-                JoinKind::Left | JoinKind::Semi | JoinKind::Anti => (false, true),
-                JoinKind::Right => (true, false),
-                JoinKind::Full => (true, true),
-            };
-            work_table_is_nullable(&join.left, number, nullable || left)
-                || work_table_is_nullable(&join.right, number, nullable || right)
-        }
-        other => other.inputs().into_iter().any(|input| work_table_is_nullable(input, number, nullable)),
-    }
 }
 
 impl Binder<'_> {
@@ -84,8 +53,9 @@ impl Binder<'_> {
         if let Some((_, what)) = extras.iter().find(|(present, _)| *present) {
             return Err(SqlError::unsupported(what));
         }
+        let is_top_level = std::mem::take(&mut self.is_top_level);
         if let Some(with) = &query.with {
-            self.bind_with(with)?;
+            self.bind_with(with, is_top_level)?;
         }
         let order: &[ast::OrderByExpr] = match &query.order_by {
             None => &[],
@@ -102,7 +72,10 @@ impl Binder<'_> {
         }
         let bound = self.bind_query_body(&query.body, order, expected)?;
         let BoundSelect { mut plan, columns, order } = bound;
-        if !order.is_empty() {
+        let mut bounds = self.bind_limit(query)?;
+        if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) {
+            plan = self.keep_ties(plan, order, &mut bounds)?;
+        } else if !order.is_empty() {
             plan = Plan::Sort { input: Box::new(plan), keys: order, top: None };
         }
         if query.locks.len() > LOCK_CLAUSES_MAX {
@@ -111,7 +84,7 @@ impl Binder<'_> {
         }
         self.has_locking_clause |= !query.locks.is_empty();
         plan = query.locks.iter().try_fold(plan, super::lock::add_lock_node)?;
-        if let Some(bounds) = self.bind_limit(query)? {
+        if let Some(bounds) = bounds {
             plan = Plan::Limit { input: Box::new(plan), bounds };
         }
         // Drop the columns that were only needed for sorting, and duplicate those selected more than once.
@@ -124,220 +97,34 @@ impl Binder<'_> {
         Ok(BoundQuery { plan, columns })
     }
 
-    /// Binds the WITH clause of an INSERT, UPDATE or DELETE, rejecting ORDER BY, LIMIT and locking clauses.
-    pub(crate) fn bind_dml_with(&mut self, query: &ast::Query) -> Result<()> {
-        let bare = query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
-        if !bare || !query.locks.is_empty() {
-            return Err(SqlError::unsupported("ORDER BY, LIMIT or FOR UPDATE on a data-modifying statement"));
+    /// Plans `FETCH FIRST n ROWS WITH TIES`: sorts the rows and keeps those whose rank is at most the offset plus `n`.
+    fn keep_ties(&mut self, plan: Plan, order: Vec<SortKey>, bounds: &mut Option<LimitBounds>) -> Result<Plan> {
+        if order.is_empty() {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "WITH TIES cannot be specified without ORDER BY clause"));
         }
-        query.with.as_ref().map_or(Ok(()), |with| self.bind_with(with))
-    }
-
-    fn bind_with(&mut self, with: &ast::With) -> Result<()> {
-        let mut names = Vec::new();
-        for cte in &with.cte_tables {
-            let name = case_fold_ident(&cte.alias.name);
-            if cte.from.is_some() {
-                return Err(SqlError::unsupported("FROM in WITH"));
-            }
-            let aliases: Vec<String> = cte.alias.columns.iter().map(|column| case_fold_ident(&column.name)).collect();
-            let visible = self.ctes.len();
-            if names.contains(&name) {
-                let message = format!("WITH query name \"{name}\" specified more than once");
-                return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(self.ident_position(&cte.alias.name)));
-            }
-            names.push(name.clone());
-            let shared = self.bind_uncorrelated_cte(&name, &aliases, &cte.query, with.recursive)?;
-            if let Some(shared) = &shared
-                && aliases.len() > shared.columns.len()
-            {
-                let message = format!(
-                    "WITH query \"{name}\" has {} columns available but {} columns specified",
-                    shared.columns.len(),
-                    aliases.len()
-                );
-                return Err(
-                    SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(self.ident_position(&cte.alias.name))
-                );
-            }
-            let (query, recursive) = ((*cte.query).clone(), with.recursive);
-            self.ctes.push(Cte { name, query, aliases, shared, visible, recursive });
-        }
-        Ok(())
-    }
-
-    /// Counts one CTE binding against the statement's limit.
-    pub(super) fn charge_cte_limit(&mut self) -> Result<()> {
-        self.ctes_bound += 1;
-        if self.ctes_bound > CTE_BINDINGS_MAX {
-            let message =
-                format!("a statement may have at most {CTE_BINDINGS_MAX} WITH queries, counting each reference");
-            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
-        }
-        Ok(())
-    }
-
-    /// Binds an uncorrelated CTE, which is computed once for all references. Returns `None` if the CTE may be
-    /// correlated, which a top-level one never is.
-    fn bind_uncorrelated_cte(
-        &mut self,
-        name: &str,
-        aliases: &[String],
-        query: &ast::Query,
-        recursive: bool,
-    ) -> Result<Option<SharedCte>> {
-        let at_top = self.scopes.is_empty();
-        let bound = self.without_outer_scopes(|binder| {
-            if recursive && let Some((recursion, columns)) = binder.try_bind_recursive_cte(name, aliases, query)? {
-                let (number, recursion) = (recursion.number, Arc::new(recursion));
-                binder.shared.push(SharedCtePlan::Recursion(Arc::clone(&recursion)));
-                return Ok(SharedCte { number, rows: SharedRows::Recursion(recursion), columns });
-            }
-            binder.charge_cte_limit()?;
-            let bound = binder.with_subquery_depth(|binder| binder.bind_subquery(query));
-            let BoundQuery { plan, columns } =
-                bound.map_err(|error| malformed_recursion_error(name, recursive, error))?;
-            binder.next_cte += 1;
-            let (number, plan) = (binder.next_cte, Arc::new(plan));
-            binder.shared.push(SharedCtePlan::Plan(number, Arc::clone(&plan)));
-            Ok(SharedCte { number, rows: SharedRows::Plan(plan), columns })
-        });
-        match bound {
-            Ok(shared) => Ok(Some(shared)),
-            Err(error) if at_top => Err(error),
-            // A CTE that fails to bind without outer scopes is either correlated or invalid. Binding it at each
-            // reference will show which.
-            Err(_) => Ok(None),
-        }
-    }
-
-    /// Binds a correlated CTE at one of its references.
-    pub(super) fn bind_correlated_cte(&mut self, cte: &Cte) -> Result<BoundQuery> {
-        if cte.recursive
-            && let Some((recursion, mut columns)) = self.try_bind_recursive_cte(&cte.name, &cte.aliases, &cte.query)?
-        {
-            for column in &mut columns {
-                column.id = self.new_column_id();
-            }
-            let (name, ids) = (cte.name.clone(), columns.iter().map(|column| column.id).collect());
-            let plan = Plan::Recursive { name, recursion: Arc::new(recursion), columns: ids };
-            return Ok(BoundQuery { plan, columns });
-        }
-        self.charge_cte_limit()?;
-        let bound = self.with_subquery_depth(|binder| binder.bind_subquery(&cte.query));
-        bound.map_err(|error| malformed_recursion_error(&cte.name, cte.recursive, error))
-    }
-
-    /// Plans a recursive CTE, `base UNION [ALL] step`. Returns `None` if the step does not reference the CTE.
-    fn try_bind_recursive_cte(
-        &mut self,
-        name: &str,
-        aliases: &[String],
-        query: &ast::Query,
-    ) -> Result<Option<(Recursion, Vec<OutputColumn>)>> {
-        let plain = |query: &ast::Query| {
-            query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
+        let Some(LimitBounds { limit: Some(limit), offset }) = bounds else {
+            let message = "row count cannot be null in FETCH FIRST ... WITH TIES clause";
+            return Err(SqlError::new(SqlState::INVALID_ROW_COUNT_IN_LIMIT_CLAUSE, message));
         };
-        let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right } = query.body.as_ref() else {
-            return Ok(None);
+        let (id, pos, zero) = (self.new_column_id(), Position::default(), Expr::Constant(Value::Int8(0), Type::Int8));
+        let function = WindowFunction::Builtin(WindowBuiltin::Rank(Ranking::Rank), vec![]);
+        let window =
+            Window { partition: vec![], order, calls: vec![(id, WindowCall { function, frame: Default::default() })] };
+        let skipped = Expr::Coalesce(offset.iter().cloned().chain([zero.clone()]).collect(), Type::Int8);
+        let place = self.resolve_binary_operator("-", (Expr::column(id, Type::Int8), pos), (skipped, pos))?;
+        let is_beyond = self.resolve_binary_operator(">", (place, pos), (limit.clone(), pos))?;
+        // The limit stays in force only where it returns no row, or fails.
+        let is_positive = self.resolve_binary_operator(">", (limit.clone(), pos), (zero, pos))?;
+        *limit = Expr::Case {
+            branches: vec![(is_positive, Expr::null(Type::Int8))],
+            otherwise: Box::new(limit.clone()),
+            ty: Type::Int8,
         };
-        if !plain(query) {
-            return Ok(None);
-        }
-        let mut right = right.as_ref();
-        while let SetExpr::Query(inner) = right
-            && plain(inner)
-        {
-            right = inner.body.as_ref();
-        }
-        self.charge_cte_limit()?;
-        self.next_cte += 1;
-        let number = self.next_cte;
-        let aggregates = std::mem::replace(&mut self.aggregates, Aggregates::Refused("VALUES"));
-        self.outer_queries.push(OuterQuery { aggregates, scopes: self.scopes.len() });
-        let bound = self.without_set_functions("VALUES", |binder| {
-            binder.bind_recursive_union(number, name, aliases, query, (left, right))
-        });
-        if let Some(outer_query) = self.outer_queries.pop() {
-            self.aggregates = outer_query.aggregates;
-        }
-        let (base, step) = bound?;
-        if !self.recursive.contains(&number) {
-            return Ok(None);
-        }
-        let columns = base.columns.clone();
-        let (base, step) = (self.project_base_term(base), self.project_recursive_term(name, step, &columns)?);
-        if work_table_is_nullable(&step, number, false) {
-            let message = format!("recursive reference to query \"{name}\" must not appear within an outer join");
-            return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
-        }
-        let all = *set_quantifier == SetQuantifier::All;
-        let correlated = !self.scopes.is_empty();
-        Ok(Some((Recursion { number, base, step, all, correlated }, columns)))
+        let ranked = Plan::Window { input: Box::new(plan), window: Box::new(window) };
+        Ok(ranked.with_filter(vec![super::expr::not(Expr::IsTruth(Box::new(is_beyond), true))]))
     }
 
-    fn bind_recursive_union(
-        &mut self,
-        number: usize,
-        name: &str,
-        aliases: &[String],
-        query: &ast::Query,
-        (left, right): (&SetExpr, &SetExpr),
-    ) -> Result<(BoundQuery, BoundQuery)> {
-        let arm = |binder: &mut Self, body: &SetExpr, expected: Option<&[Type]>| {
-            let bound = binder.with_subquery_depth(|binder| binder.bind_query_body(body, &[], expected))?;
-            Ok::<_, SqlError>(BoundQuery { plan: bound.plan, columns: bound.columns })
-        };
-        let base = arm(self, left, None)?;
-        let types: Vec<Type> = base.columns.iter().map(|column| column.ty.clone()).collect();
-        let rows = SharedRows::Work { depth: self.depth + 1 };
-        let shared = Some(SharedCte { number, rows, columns: base.columns.clone() });
-        let (visible, aliases) = (self.ctes.len(), aliases.to_vec());
-        let (name, query) = (name.to_string(), query.clone());
-        self.ctes.push(Cte { name, query, aliases, shared, visible, recursive: true });
-        let step = arm(self, right, Some(&types));
-        self.ctes.truncate(visible);
-        Ok((base, step?))
-    }
-
-    /// Projects the non-recursive term of a CTE to exactly its output columns, in order.
-    fn project_base_term(&mut self, base: BoundQuery) -> Plan {
-        let column = |column: &OutputColumn| Expr::column(column.id, column.ty.clone());
-        let columns = base.columns.iter().map(|output| (self.new_column_id(), column(output))).collect();
-        Plan::Project { input: Box::new(base.plan), columns }
-    }
-
-    /// Casts the columns of a CTE's recursive term to the types of its non-recursive term.
-    fn project_recursive_term(&mut self, name: &str, step: BoundQuery, wanted: &[OutputColumn]) -> Result<Plan> {
-        if step.columns.len() != wanted.len() {
-            let message = "each UNION query must have the same number of columns";
-            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
-        }
-        let mut columns = Vec::new();
-        for (number, (column, wanted)) in step.columns.iter().zip(wanted).enumerate() {
-            let both = match wanted.ty == column.ty {
-                true => wanted.ty.clone(),
-                false => common_type(&[wanted.ty.clone(), column.ty.clone()], "UNION")?.base(),
-            };
-            // If a CTE's recursive and non-recursive terms differ in length or precision, the overall type has no
-            // modifier.
-            if both != wanted.ty {
-                let message = format!(
-                    "recursive query \"{name}\" column {} has type {} in non-recursive term but type {both} overall",
-                    number + 1,
-                    wanted.ty
-                );
-                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                    .with_hint("Cast the output of the non-recursive term to the correct type."));
-            }
-            let expr = Expr::column(column.id, column.ty.clone());
-            let expr = self.coerce(expr, &wanted.ty, CastContext::Implicit, Position::default())?;
-            columns.push((self.new_column_id(), expr));
-        }
-        Ok(Plan::Project { input: Box::new(step.plan), columns })
-    }
-
-    fn bind_query_body(
+    pub(super) fn bind_query_body(
         &mut self,
         body: &SetExpr,
         order: &[ast::OrderByExpr],
@@ -358,7 +145,7 @@ impl Binder<'_> {
                 self.bind_order_by_output(query, order)
             }
             SetExpr::Insert(_) | SetExpr::Update(_) | SetExpr::Delete(_) | SetExpr::Merge(_) => {
-                Err(SqlError::unsupported("a data-modifying statement in WITH"))
+                Err(SqlError::unsupported("a data-modifying statement in a subquery"))
             }
             SetExpr::Table(_) => Err(SqlError::unsupported("TABLE name")),
         }
@@ -400,7 +187,7 @@ impl Binder<'_> {
                     }
                 }
             };
-            keys.push(sort_key(expr, &key.options));
+            keys.push(self.sort_key(expr, key)?);
         }
         Ok(BoundSelect { plan: query.plan, columns: query.columns, order: keys })
     }
@@ -471,6 +258,14 @@ impl Binder<'_> {
     /// Combines a chain of set operands into one plan, casting their columns to `types`.
     fn combine_set_operands(&mut self, run: SetOpChain, types: &[Type]) -> Result<BoundQuery> {
         let names: Vec<String> = run.arms[0].columns.iter().map(|column| column.name.clone()).collect();
+        let fields_at = |at: usize| {
+            let columns = run.arms.iter().map(|arm| &arm.columns[at]);
+            self.common_fields(
+                columns.map(|column| Expr::column(column.id, column.ty.clone())).collect::<Vec<_>>().iter(),
+            )
+        };
+        let fields: Vec<_> =
+            types.iter().enumerate().map(|(at, ty)| fields_at(at).filter(|_| *ty == Type::Record)).collect();
         let mut arms = Vec::new();
         for arm in run.arms {
             let mut columns = Vec::new();
@@ -482,6 +277,7 @@ impl Binder<'_> {
             arms.push(Plan::Project { input: Box::new(arm.plan), columns });
         }
         let plan = self.build_balanced_tree(run.op, run.all, arms, types.len());
+        plan.output_columns().into_iter().zip(fields).for_each(|(id, fields)| self.remember_fields(id, fields));
         let column = |((name, ty), id): ((String, &Type), _)| OutputColumn { name, id, ty: ty.clone(), source: None };
         let columns = names.into_iter().zip(types).zip(plan.output_columns()).map(column).collect();
         Ok(BoundQuery { plan, columns })
@@ -558,23 +354,21 @@ impl Binder<'_> {
         };
         let one = ast::Expr::Value(ast::Value::Number("1".to_string(), false).into());
         if let Some(fetch) = &query.fetch {
-            if fetch.with_ties || fetch.percent || limit.is_some() {
+            if fetch.percent || limit.is_some() {
                 return Err(SqlError::unsupported("this form of FETCH"));
             }
             limit = Some(fetch.quantity.as_ref().unwrap_or(&one));
         }
         // LIMIT ALL and LIMIT NULL mean no limit.
-        let bounds = self.without_outer_scopes(|binder| {
-            let mut bind = |ast: Option<&ast::Expr>, clause: &'static str| -> Result<Option<Expr>> {
-                let Some(ast) = ast else { return Ok(None) };
-                let pos = binder.expr_position(ast);
-                binder.aggregates = Aggregates::Refused(clause);
-                let expr = binder.without_set_functions(clause, |binder| binder.bind_expr(ast))?;
-                let expr = binder.coerce(expr, &Type::Int8, CastContext::Assignment, pos)?;
-                Ok((!matches!(expr, Expr::Constant(rockpool_types::Value::Null, _))).then_some(expr))
-            };
-            Ok::<_, SqlError>(LimitBounds { limit: bind(limit, "LIMIT")?, offset: bind(offset, "OFFSET")? })
-        })?;
+        let mut bind = |ast: Option<&ast::Expr>, clause: &'static str| -> Result<Option<Expr>> {
+            let Some(ast) = ast else { return Ok(None) };
+            let pos = self.expr_position(ast);
+            self.aggregates = Aggregates::Refused(clause);
+            let expr = self.without_set_functions(clause, |binder| binder.bind_expr(ast))?;
+            let expr = self.coerce(expr, &Type::Int8, CastContext::Assignment, pos)?;
+            Ok((!matches!(expr, Expr::Constant(Value::Null, _))).then_some(expr))
+        };
+        let bounds = LimitBounds { limit: bind(limit, "LIMIT")?, offset: bind(offset, "OFFSET")? };
         Ok((bounds.limit.is_some() || bounds.offset.is_some()).then_some(bounds))
     }
 }

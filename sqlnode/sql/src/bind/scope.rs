@@ -1,5 +1,7 @@
 //! Scopes for name resolution: the tables and columns that are visible at each query level.
 
+use std::sync::Arc;
+
 use rockpool_types::{Result, SqlError, SqlState, Type};
 
 use crate::plan::{ColumnId, Expr, Position, Slot};
@@ -14,10 +16,12 @@ pub(super) struct ScopeColumn {
     pub(super) source: Option<(u32, i16)>,
     /// True if an unqualified name can refer to the column. False once JOIN ... USING has merged it.
     pub(super) bare: bool,
+    /// The expression that stands for a computed column of a view that the statement modifies.
+    pub(super) value: Option<Arc<Expr>>,
 }
 
 /// A scope entry: a table, a subquery, or the merged columns of a join.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct ScopeTable {
     /// The table's alias or name. `None` for the merged columns of a join.
     pub(super) name: Option<String>,
@@ -26,6 +30,14 @@ pub(super) struct ScopeTable {
     pub(super) columns: Vec<ScopeColumn>,
     /// Columns of the declared primary key, on which all other columns functionally depend.
     pub(super) key: Vec<ColumnId>,
+    /// The value of the system column `tableoid`, for a stored or system table.
+    pub(super) oid: Option<u32>,
+    /// A column that is NULL only if an outer join found no row of this table.
+    pub(super) marker: Option<ScopeColumn>,
+    /// True if the table is on the nullable side of an outer join.
+    pub(super) nullable: bool,
+    /// True for a function with one output, whose whole row is that value.
+    pub(super) scalar: bool,
 }
 
 /// The tables that are visible at one query level.
@@ -85,12 +97,38 @@ impl Scope {
 
     /// Returns the table that the column belongs to.
     pub(super) fn table_of_column(&self, id: ColumnId) -> Option<&ScopeTable> {
-        self.tables.iter().find(|table| table.columns.iter().any(|column| column.id == id))
+        self.tables.iter().find(|table| table.columns.iter().chain(&table.marker).any(|column| column.id == id))
+    }
+}
+
+impl ScopeTable {
+    /// Returns the value of the table's name as an expression.
+    pub(super) fn whole_row(&self, position: Position) -> Expr {
+        if let ([column], true) = (self.columns.as_slice(), self.scalar) {
+            return column.to_expr(position);
+        }
+        let fields = self.columns.iter().map(|field| field.to_expr(position)).collect();
+        let names = self.columns.iter().map(|field| field.name.clone()).collect();
+        self.null_if_missing(Expr::Record(fields, Some(names)))
+    }
+
+    /// Makes a value NULL where an outer join found no row of this table.
+    pub(super) fn null_if_missing(&self, value: Expr) -> Expr {
+        let Some(marker) = self.marker.as_ref().filter(|_| self.nullable) else { return value };
+        let (is_missing, ty) = (Expr::IsNull(Box::new(marker.to_expr(Position::default()))), value.ty());
+        Expr::Case { branches: vec![(is_missing, Expr::null(ty.clone()))], otherwise: Box::new(value), ty }
     }
 }
 
 impl ScopeColumn {
+    pub(super) fn new(name: &str, id: ColumnId, ty: Type) -> Self {
+        ScopeColumn { name: name.to_string(), id, ty, source: None, bare: true, value: None }
+    }
+
     pub(super) fn to_expr(&self, position: Position) -> Expr {
-        Expr::Column { id: self.id, ty: self.ty.clone(), slot: Slot::default(), position }
+        match &self.value {
+            Some(value) => Expr::clone(value),
+            None => Expr::Column { id: self.id, ty: self.ty.clone(), slot: Slot::default(), position },
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! Binds one SELECT: FROM, WHERE, grouping and the select list.
 //!
 //! ```text
-//!   FROM -> WHERE -> GROUP BY, aggregates -> HAVING -> set-returning functions -> select list -> DISTINCT
+//!   FROM -> WHERE -> GROUP BY, aggregates -> HAVING -> windows -> set-returning functions -> select list -> DISTINCT
 //! ```
 //!
 //! ORDER BY belongs to the enclosing query, but can refer to anything that the select list can. So its expressions are
@@ -10,10 +10,12 @@
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, GroupByExpr, SelectItem, SelectItemQualifiedWildcardKind};
 
-use super::call::sort_key;
-use super::{Aggregates, Binder, OutputColumn, Scope, ScopeColumn, SetFunctions};
-use crate::name::{case_fold_ident, name_parts};
-use crate::plan::{AggregateCall, ColumnId, Expr, FunctionCall, JoinKind, Plan, Position, SortKey};
+use super::grouping::Grouping;
+use super::output_name::default_column_name;
+use super::window::{WindowCalls, add_window_nodes};
+use super::{Aggregates, Binder, OutputColumn, ScopeColumn, SetFunctions};
+use crate::name::case_fold_ident;
+use crate::plan::{ColumnId, Expr, FunctionCall, JoinKind, Plan, SortKey, Window};
 
 /// Maximum number of columns in a select list, after expanding `*`.
 pub(super) const OUTPUT_COLUMNS_MAX: usize = 1_664;
@@ -26,16 +28,10 @@ pub(super) struct BoundSelect {
 }
 
 /// One column of the select list.
-struct SelectListItem {
-    name: String,
-    expr: Expr,
+pub(super) struct SelectListItem {
+    pub(super) name: String,
+    pub(super) expr: Expr,
     source: Option<(u32, i16)>,
-}
-
-/// The grouping expressions and aggregates, which are the only values visible after GROUP BY.
-struct Grouping {
-    groups: Vec<(ColumnId, Expr)>,
-    aggregates: Vec<(ColumnId, AggregateCall)>,
 }
 
 impl Binder<'_> {
@@ -49,9 +45,11 @@ impl Binder<'_> {
         let (from, scope) = self.bind_from(&select.from)?;
         self.scopes.push(scope);
         let aggregates = std::mem::replace(&mut self.aggregates, Aggregates::Refused("WHERE"));
+        let windows = std::mem::replace(&mut self.windows, WindowCalls::Refused("window definitions"));
+        let grouping_calls = std::mem::take(&mut self.grouping_calls);
         let result =
             self.without_set_functions("WHERE", |binder| binder.bind_select_clauses(select, order, expected, from));
-        self.aggregates = aggregates;
+        (self.aggregates, self.windows, self.grouping_calls) = (aggregates, windows, grouping_calls);
         self.scopes.pop();
         result
     }
@@ -73,6 +71,7 @@ impl Binder<'_> {
         // Bind the select list, where aggregates are allowed.
         self.aggregates = Aggregates::Allowed(vec![]);
         self.set_functions = SetFunctions::Allowed(vec![]);
+        self.bind_named_windows(&select.named_window)?;
         let mut items = self.bind_select_list(&select.projection, expected)?;
         let mut order_exprs = Vec::new();
         for key in order {
@@ -88,6 +87,10 @@ impl Binder<'_> {
             }
             _ => vec![],
         };
+        let mut windows = match std::mem::replace(&mut self.windows, WindowCalls::Refused("HAVING")) {
+            WindowCalls::Allowed(windows) => windows.used,
+            WindowCalls::Refused(_) => vec![],
+        };
         let mut having = match &select.having {
             Some(condition) => {
                 let bound = self.without_set_functions("HAVING", |binder| binder.bind_expr(condition))?;
@@ -99,16 +102,18 @@ impl Binder<'_> {
         let Aggregates::Allowed(aggregates) = found else {
             return Err(SqlError::internal("aggregate state changed while binding the select list"));
         };
-        let groups = self.bind_group_by(&select.group_by, &items, &aggregates)?;
+        let window_columns: Vec<ColumnId> =
+            windows.iter().flat_map(|window| &window.calls).map(|(id, _)| *id).collect();
+        let mut grouping = self.bind_group_by(&select.group_by, &items, aggregates, &window_columns)?;
         let found = std::mem::replace(&mut self.set_functions, SetFunctions::Refused("WHERE"));
         let mut set_functions = match found {
             SetFunctions::Allowed(found) => found,
             SetFunctions::Refused(_) => vec![],
         };
-        if !aggregates.is_empty() || !groups.is_empty() || having.is_some() || has_group_by(&select.group_by) {
+        if !grouping.aggregates.is_empty() || having.is_some() || has_group_by(&select.group_by) {
             // Set-returning functions in GROUP BY are expanded before grouping.
-            let (grouped, above) = split_set_functions(set_functions, &groups);
-            let is_aggregate = |id: &ColumnId| aggregates.iter().any(|(aggregate, _)| aggregate == id);
+            let (grouped, above) = split_set_functions(set_functions, &grouping.groups);
+            let is_aggregate = |id: &ColumnId| grouping.aggregates.iter().any(|(aggregate, _)| aggregate == id);
             if grouped.iter().flat_map(|call| &call.args).flat_map(Expr::referenced_columns).any(|id| is_aggregate(&id))
             {
                 let message = "aggregate functions are not allowed in GROUP BY";
@@ -116,16 +121,17 @@ impl Binder<'_> {
             }
             plan = join_set_functions(plan, grouped);
             set_functions = above;
-            let mut grouping = Grouping { groups, aggregates };
             let all = items.iter_mut().map(|item| &mut item.expr).chain(having.as_mut());
             let all = all.chain(order_exprs.iter_mut().map(|key| &mut key.expr)).chain(&mut distinct_on);
+            let all = all.chain(windows.iter_mut().flat_map(Window::exprs_mut));
             for expr in all.chain(set_functions.iter_mut().flat_map(|call| &mut call.args)) {
                 self.rewrite_for_grouping(expr, &mut grouping)?;
             }
-            plan = Plan::Aggregate { input: Box::new(plan), groups: grouping.groups, aggregates: grouping.aggregates };
+            let Grouping { groups, aggregates, sets, .. } = grouping;
+            plan = Plan::Aggregate { input: Box::new(plan), groups, aggregates, sets };
             plan = plan.with_filter(having.map(Expr::into_conjuncts).unwrap_or_default());
         }
-        plan = join_set_functions(plan, set_functions);
+        plan = join_set_functions(add_window_nodes(plan, windows), set_functions);
         self.add_projection(select, plan, items, order_exprs, distinct_on)
     }
 
@@ -139,9 +145,9 @@ impl Binder<'_> {
         mut distinct_on: Vec<Expr>,
     ) -> Result<BoundSelect> {
         let mut computed: Vec<(ColumnId, Expr)> = Vec::new();
-        let mut columns = Vec::new();
+        let (mut columns, own) = (Vec::new(), plan.output_columns());
         for item in items {
-            let id = self.output_column_for(&mut computed, item.expr.clone());
+            let id = self.output_column_for(&mut computed, &own, item.expr.clone());
             let ty = item.expr.ty();
             columns.push(OutputColumn { name: item.name, id, ty, source: item.source });
         }
@@ -150,7 +156,7 @@ impl Binder<'_> {
         for expr in keys.chain(&mut distinct_on) {
             if !matches!(expr, Expr::Constant(..)) {
                 let ty = expr.ty();
-                let id = self.output_column_for(&mut computed, expr.clone());
+                let id = self.output_column_for(&mut computed, &own, expr.clone());
                 *expr = Expr::column(id, ty);
             }
         }
@@ -181,9 +187,12 @@ impl Binder<'_> {
         Ok(BoundSelect { plan, columns, order })
     }
 
-    /// Returns the output column for an expression, reusing a plain column or an equal earlier expression if possible.
-    fn output_column_for(&mut self, computed: &mut Vec<(ColumnId, Expr)>, expr: Expr) -> ColumnId {
-        if let Expr::Column { id, .. } = &expr {
+    /// Returns the output column for an expression, reusing an equal earlier expression or one of the input's `own`
+    /// columns. An outer query's column gets a new id, or the plan would seem to produce it.
+    fn output_column_for(&mut self, computed: &mut Vec<(ColumnId, Expr)>, own: &[ColumnId], expr: Expr) -> ColumnId {
+        if let Expr::Column { id, .. } = &expr
+            && own.contains(id)
+        {
             let id = *id;
             if !computed.iter().any(|(other, _)| *other == id) {
                 computed.push((id, expr));
@@ -196,6 +205,7 @@ impl Binder<'_> {
             return *id;
         }
         let id = self.new_column_id();
+        self.remember_fields(id, self.fields_of(&expr));
         computed.push((id, expr));
         id
     }
@@ -224,11 +234,15 @@ impl Binder<'_> {
                         let message = "SELECT * with no tables specified is not valid";
                         return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
                     }
-                    items.extend(scope.star_columns().take(OUTPUT_COLUMNS_MAX + 1).map(star_item));
+                    items.extend(self.star_items(scope.star_columns().take(OUTPUT_COLUMNS_MAX + 1))?);
                 }
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) => {
                     reject_wildcard_options(options)?;
-                    items.extend(self.bind_table_star(name)?);
+                    items.extend(self.star_items(self.find_star_table(name)?.columns.iter())?);
+                }
+                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), options) => {
+                    reject_wildcard_options(options)?;
+                    items.extend(self.bind_record_star(row)?);
                 }
                 _ => return Err(SqlError::unsupported("this item of a select list")),
             }
@@ -246,26 +260,35 @@ impl Binder<'_> {
         let items = self.bind_select_list(items, None)?;
         let output = |item: SelectListItem| {
             let (id, ty) = (self.new_column_id(), item.expr.ty());
+            self.remember_fields(id, self.fields_of(&item.expr));
             (OutputColumn { name: item.name, id, ty, source: item.source }, item.expr)
         };
         Ok(items.into_iter().map(output).collect())
     }
 
-    fn bind_table_star(&mut self, name: &ast::ObjectName) -> Result<Vec<SelectListItem>> {
-        let pos = name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident));
-        let parts = name_parts(name)?;
-        let (schema, table) = match parts.as_slice() {
-            [table] => (None, table),
-            [schema, table] | [_, schema, table] => (Some(schema.as_str()), table),
-            _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "improper qualified name").at(pos)),
+    fn star_items<'c>(&self, columns: impl Iterator<Item = &'c ScopeColumn>) -> Result<Vec<SelectListItem>> {
+        let item = |column: &ScopeColumn| {
+            Ok(SelectListItem {
+                name: column.name.clone(),
+                expr: self.column_reference(column, None)?,
+                source: column.source,
+            })
         };
-        for scope in self.scopes.iter().rev() {
-            if let Some(found) = scope.find_table(schema, table).map_err(|error| error.at(pos))? {
-                return Ok(found.columns.iter().map(star_item).collect());
+        columns.map(item).collect()
+    }
+
+    /// Binds `(row).*`.
+    fn bind_record_star(&mut self, ast: &ast::Expr) -> Result<Vec<SelectListItem>> {
+        let row = self.bind_expr(ast)?;
+        match self.expand_record(&row)? {
+            Some(fields) => {
+                Ok(fields.into_iter().map(|(name, expr)| SelectListItem { name, expr, source: None }).collect())
             }
+            None if row.ty() == Type::Record => {
+                Err(self.unsupported_error("selecting the fields of an anonymous record", ast))
+            }
+            None => Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("type {} is not composite", row.ty()))),
         }
-        let message = format!("missing FROM-clause entry for table \"{table}\"");
-        Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(pos))
     }
 
     fn bind_select_item(
@@ -303,19 +326,8 @@ impl Binder<'_> {
 
     /// Binds an ORDER BY item: an output column's position or name, or an expression over the input.
     fn bind_order_by_item(&mut self, key: &ast::OrderByExpr, items: &[SelectListItem]) -> Result<SortKey> {
-        if key.with_fill.is_some() {
-            return Err(SqlError::unsupported("WITH FILL"));
-        }
         let expr = self.bind_output_reference(&key.expr, items, "ORDER BY")?;
-        let ty = expr.ty();
-        rockpool_types::func::resolve_operator("<", Some(&ty), &ty).map_err(|_| {
-            let message = format!("could not identify an ordering operator for type {ty}");
-            SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(self.expr_position(&key.expr).get())
-        })?;
-        if matches!(key.options.sort, Some(ast::OrderBySort::Using(_))) {
-            return Err(self.unsupported_error("ORDER BY USING", &key.expr));
-        }
-        Ok(sort_key(expr, &key.options))
+        self.sort_key(expr, key)
     }
 
     fn bind_output_reference(&mut self, ast: &ast::Expr, items: &[SelectListItem], clause: &str) -> Result<Expr> {
@@ -341,116 +353,6 @@ impl Binder<'_> {
         }
         let expr = self.bind_expr(ast)?;
         self.default_to_text(expr)
-    }
-
-    fn bind_group_by(
-        &mut self,
-        group_by: &GroupByExpr,
-        items: &[SelectListItem],
-        aggregates: &[(ColumnId, AggregateCall)],
-    ) -> Result<Vec<(ColumnId, Expr)>> {
-        let exprs = match group_by {
-            GroupByExpr::Expressions(exprs, modifiers) if modifiers.is_empty() => exprs,
-            _ => return Err(SqlError::unsupported("this form of GROUP BY")),
-        };
-        let is_aggregate = |part: &Expr| match part {
-            Expr::Column { id, .. } => aggregates.iter().any(|(aggregate, _)| aggregate == id),
-            _ => false,
-        };
-        let mut groups: Vec<(ColumnId, Expr)> = Vec::new();
-        for ast in exprs {
-            let is_empty = matches!(ast, ast::Expr::Tuple(list) if list.is_empty());
-            if is_empty {
-                continue;
-            }
-            let expr = self.bind_group_by_item(ast, items)?;
-            if expr.any_subexpr(&is_aggregate) {
-                let message = "aggregate functions are not allowed in GROUP BY";
-                return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(self.expr_position(ast).get()));
-            }
-            if groups.iter().any(|(_, other)| other.is_structurally_equal(&expr)) {
-                continue;
-            }
-            let id = match &expr {
-                Expr::Column { id, .. } => *id,
-                _ => self.new_column_id(),
-            };
-            groups.push((id, expr));
-        }
-        Ok(groups)
-    }
-
-    /// Binds a GROUP BY item. Unlike in ORDER BY, input columns take precedence over output names.
-    fn bind_group_by_item(&mut self, ast: &ast::Expr, items: &[SelectListItem]) -> Result<Expr> {
-        if let Some(position) = column_ordinal(ast) {
-            return match position.checked_sub(1).and_then(|at| items.get(at)) {
-                Some(item) if item.expr.any_subexpr(&|part| matches!(part, Expr::Subquery(_))) => {
-                    Err(self.unsupported_error("GROUP BY a subquery", ast))
-                }
-                Some(item) => Ok(item.expr.clone()),
-                None => {
-                    let message = format!("GROUP BY position {position} is not in select list");
-                    Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(self.expr_position(ast).get()))
-                }
-            };
-        }
-        if let ast::Expr::Identifier(ident) = ast {
-            let name = case_fold_ident(ident);
-            let input = self.scopes.last().map(|scope| scope.find_column(&name)).transpose();
-            if let (Ok(None | Some(None)), Some(item)) = (&input, items.iter().find(|item| item.name == name)) {
-                return Ok(item.expr.clone());
-            }
-        }
-        if matches!(ast, ast::Expr::GroupingSets(_) | ast::Expr::Cube(_) | ast::Expr::Rollup(_)) {
-            return Err(self.unsupported_error("GROUPING SETS, CUBE and ROLLUP", ast));
-        }
-        let expr = self.bind_expr(ast)?;
-        self.default_to_text(expr)
-    }
-
-    /// Rewrites an expression to read grouped values. Fails on a column that is neither grouped nor aggregated.
-    fn rewrite_for_grouping(&mut self, expr: &mut Expr, grouping: &mut Grouping) -> Result<()> {
-        if let Some((id, group)) = grouping.groups.iter().find(|(_, group)| group.is_structurally_equal(expr)) {
-            *expr = Expr::column(*id, group.ty());
-            return Ok(());
-        }
-        if let Expr::Column { id, ty, position, .. } = expr {
-            if grouping.aggregates.iter().any(|(aggregate, _)| aggregate == id) {
-                return Ok(());
-            }
-            let Some(scope) = self.scopes.last() else { return Ok(()) };
-            let owner = scope.table_of_column(*id).filter(|owner| owner.name.is_some());
-            let input = owner.is_some() || scope.tables.iter().any(|t| t.columns.iter().any(|c| c.id == *id));
-            if !input {
-                return Ok(());
-            }
-            // Grouping by a table's primary key functionally determines its other columns.
-            if let Some(owner) = owner
-                && !owner.key.is_empty()
-                && owner.key.iter().all(|key| grouping.groups.iter().any(|(group, _)| group == key))
-            {
-                grouping.groups.push((*id, Expr::column(*id, ty.clone())));
-                return Ok(());
-            }
-            return Err(ungrouped_column_error(scope, *id, *position));
-        }
-        if let Expr::Subquery(subquery) = expr {
-            // A correlated subquery may only read grouping columns, which keep their ids.
-            let mut reads = Vec::new();
-            subquery.plan.walk_exprs(&mut |part| {
-                if let Expr::Column { id, ty, position, .. } = part {
-                    reads.push((*id, ty.clone(), *position));
-                }
-            });
-            for (id, ty, position) in reads {
-                let mut column = Expr::Column { id, ty, slot: Default::default(), position };
-                self.rewrite_for_grouping(&mut column, grouping)?;
-            }
-        }
-        for child in expr.children_mut() {
-            self.rewrite_for_grouping(child, grouping)?;
-        }
-        Ok(())
     }
 }
 
@@ -486,95 +388,14 @@ fn join_set_functions(mut plan: Plan, mut functions: Vec<FunctionCall>) -> Plan 
     plan
 }
 
-fn ungrouped_column_error(scope: &Scope, id: ColumnId, position: Position) -> SqlError {
-    let owner = scope.table_of_column(id);
-    let name = owner.and_then(|table| table.columns.iter().find(|column| column.id == id)).map_or("?", |c| &c.name);
-    let qualified = match owner.and_then(|table| table.name.as_deref()) {
-        Some(table) => format!("{table}.{name}"),
-        None => name.to_string(),
-    };
-    let message =
-        format!("column \"{qualified}\" must appear in the GROUP BY clause or be used in an aggregate function");
-    SqlError::new(SqlState::GROUPING_ERROR, message).at(position.get())
-}
-
-fn star_item(column: &ScopeColumn) -> SelectListItem {
-    SelectListItem { name: column.name.clone(), expr: column.to_expr(Position::default()), source: column.source }
-}
-
 fn has_group_by(group_by: &GroupByExpr) -> bool {
     !matches!(group_by, GroupByExpr::Expressions(exprs, _) if exprs.is_empty())
 }
 
 /// Returns the output column position, if the expression is a plain integer literal.
-fn column_ordinal(ast: &ast::Expr) -> Option<usize> {
+pub(super) fn column_ordinal(ast: &ast::Expr) -> Option<usize> {
     match ast {
         ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Number(digits, _), .. }) => digits.parse().ok(),
-        _ => None,
-    }
-}
-
-/// Returns the name that PostgreSQL gives an output column without an alias.
-fn default_column_name(ast: &ast::Expr) -> Option<String> {
-    implied_column_name(ast).map(|(name, _)| name)
-}
-
-/// Returns the column name that an expression implies, and whether the name is strong. A weak name (from a cast or
-/// `CASE`, for example) is used only if no inner expression has a strong one.
-fn implied_column_name(ast: &ast::Expr) -> Option<(String, bool)> {
-    use ast::Expr as Ast;
-    let type_name = |ty: &ast::DataType| {
-        let ty = super::bind_type(ty).ok()?;
-        Some((ty.element().unwrap_or(&ty).internal_name(), false))
-    };
-    let own = |name: &str| Some((name.to_string(), true));
-    match ast {
-        Ast::Identifier(ident) => Some((case_fold_ident(ident), true)),
-        Ast::CompoundIdentifier(parts) => Some((case_fold_ident(parts.last()?), true)),
-        Ast::Function(function) => Some((name_parts(&function.name).ok()?.pop()?, true)),
-        Ast::Nested(inner) | Ast::Collate { expr: inner, .. } => implied_column_name(inner),
-        Ast::CompoundFieldAccess { root, access_chain } => {
-            let dots = access_chain.iter().rev().find_map(|access| match access {
-                ast::AccessExpr::Dot(Ast::Identifier(field)) => Some((case_fold_ident(field), true)),
-                _ => None,
-            });
-            dots.or_else(|| implied_column_name(root))
-        }
-        Ast::Cast { expr, data_type, .. } => {
-            implied_column_name(expr).filter(|(_, own)| *own).or_else(|| type_name(data_type))
-        }
-        Ast::TypedString(typed) => type_name(&typed.data_type),
-        Ast::Interval(_) => Some(("interval".to_string(), false)),
-        Ast::Case { else_result, .. } => else_result
-            .as_deref()
-            .and_then(implied_column_name)
-            .filter(|(_, own)| *own)
-            .or_else(|| Some(("case".to_string(), false))),
-        Ast::Exists { .. } => own("exists"),
-        Ast::Array(_) => own("array"),
-        Ast::Tuple(_) => own("row"),
-        Ast::Subquery(query) => match query.body.as_ref() {
-            ast::SetExpr::Select(select) => match select.projection.first()? {
-                SelectItem::UnnamedExpr(expr) => implied_column_name(expr).map(|(name, _)| (name, true)),
-                SelectItem::ExprWithAlias { alias, .. } => Some((case_fold_ident(alias), true)),
-                _ => None,
-            },
-            _ => None,
-        },
-        Ast::Value(ast::ValueWithSpan { value: ast::Value::Boolean(_), .. }) => Some(("bool".to_string(), false)),
-        Ast::AtTimeZone { .. } => own("timezone"),
-        Ast::Extract { .. } => own("extract"),
-        Ast::Ceil { .. } => own("ceil"),
-        Ast::Floor { .. } => own("floor"),
-        Ast::Position { .. } => own("position"),
-        Ast::Substring { shorthand: true, .. } => own("substr"),
-        Ast::Substring { .. } => own("substring"),
-        Ast::Overlay { .. } => own("overlay"),
-        Ast::Trim { trim_where, .. } => match trim_where {
-            Some(ast::TrimWhereField::Leading) => own("ltrim"),
-            Some(ast::TrimWhereField::Trailing) => own("rtrim"),
-            _ => own("btrim"),
-        },
         _ => None,
     }
 }
@@ -591,7 +412,7 @@ fn reject_wildcard_options(options: &ast::WildcardAdditionalOptions) -> Result<(
 
 /// Rejects SELECT clauses from other SQL dialects, which the parser accepts, so that none is silently ignored.
 fn reject_unsupported_clauses(select: &ast::Select) -> Result<()> {
-    let extras: [(bool, &str); 16] = [
+    let extras: [(bool, &str); 15] = [
         (!select.optimizer_hints.is_empty(), "an optimizer hint"),
         (select.select_modifiers.is_some(), "a SELECT modifier"),
         (select.top.is_some(), "TOP"),
@@ -603,7 +424,6 @@ fn reject_unsupported_clauses(select: &ast::Select) -> Result<()> {
         (!select.cluster_by.is_empty(), "CLUSTER BY"),
         (!select.distribute_by.is_empty(), "DISTRIBUTE BY"),
         (!select.sort_by.is_empty(), "SORT BY"),
-        (!select.named_window.is_empty(), "WINDOW"),
         (select.qualify.is_some(), "QUALIFY"),
         (select.value_table_mode.is_some(), "SELECT AS VALUE"),
         (select.flavor != ast::SelectFlavor::Standard, "FROM before SELECT"),

@@ -139,6 +139,11 @@ fn bind_custom_type(parts: &[String], modifiers: &[String]) -> Result<Type> {
         [schema, name] if schema == rockpool_types::PG_CATALOG => name,
         _ => return Err(unknown_type_error(&parts.join("."))),
     };
+    if let ("bpchar", [length]) = (name.as_str(), modifiers)
+        && let Ok(length) = length.parse()
+    {
+        return bind_type(&DataType::Char(Some(CharacterLength::IntegerLength { length, unit: None })));
+    }
     if !modifiers.is_empty() {
         return Err(SqlError::unsupported(format!("a modifier of type {name}")));
     }

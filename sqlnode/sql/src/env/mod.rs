@@ -5,6 +5,7 @@
 //!   names         lookups between names and OIDs
 //!   definition    indexes, constraints and expressions rendered as SQL
 //!   result_cache  cached subquery results and materialized rows
+//!   row_table     hash tables keyed by rows
 //!   empty_store   the empty store used for constant folding
 //! ```
 
@@ -12,11 +13,13 @@ mod definition;
 mod empty_store;
 mod names;
 mod result_cache;
+mod row_table;
 mod runtime;
 
 pub(crate) use definition::Definitions;
 pub(crate) use empty_store::EmptyStore;
 pub(crate) use names::{name_resolver, text_context};
 pub(crate) use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};
+pub(crate) use row_table::RowTable;
 pub use runtime::row_bytes;
 pub(crate) use runtime::{Context, Runtime, large_value_bytes, value_memory_bytes};

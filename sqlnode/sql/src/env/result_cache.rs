@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use rockpool_types::Value;
 
+use super::RowTable;
 use crate::session::Row;
 
 /// The cached result of an uncorrelated subquery.
@@ -45,5 +46,5 @@ pub(crate) enum MaterializeState {
 /// Materialized rows, with an index from key to row positions.
 pub(crate) struct MaterializedRows {
     pub(crate) rows: Vec<Row>,
-    pub(crate) by_key: BTreeMap<Row, Rc<Vec<usize>>>,
+    pub(crate) by_key: RowTable<Rc<Vec<usize>>>,
 }

@@ -22,6 +22,9 @@ const SETTING_BYTES_MAX: usize = 8 << 10;
 /// Granularity with which a statement reserves memory from its session's budget.
 const RESERVATION_STEP_BYTES: usize = 256 << 10;
 
+/// Storage keys with their earlier values, or `None` for keys that did not exist.
+type OriginalValues = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
 /// All execution state of one statement except the store, which is borrowed separately for reading and writing.
 pub(crate) struct Runtime<'a> {
     pub(crate) session: &'a SessionInfo,
@@ -57,6 +60,11 @@ pub(crate) struct Runtime<'a> {
     pub(crate) work: RefCell<BTreeMap<usize, std::rc::Rc<Vec<Row>>>>,
     /// Keys that were temporarily duplicated in deferrable unique indexes, with their table and index OIDs.
     pub(crate) duplicate_keys: RefCell<BTreeMap<Vec<u8>, (u32, u32)>>,
+    /// The original values of the keys that the statement has written. Kept only if it has several data-modifying
+    /// parts, which must not see each other's writes.
+    pub(crate) overwritten: RefCell<Option<OriginalValues>>,
+    /// Set under EXPLAIN ANALYZE.
+    pub(crate) row_counts: RefCell<Option<crate::plan::RowCounts>>,
     row_ids: Cell<i64>,
 }
 
@@ -119,6 +127,8 @@ impl<'a> Runtime<'a> {
             ctes: RefCell::default(),
             work: RefCell::default(),
             duplicate_keys: RefCell::default(),
+            overwritten: RefCell::default(),
+            row_counts: RefCell::default(),
             // Mix in the backend PID, so that sessions inserting in the same microsecond don't conflict at commit.
             row_ids: Cell::new(
                 session.statement_time_us.saturating_mul(4096).max(1) | i64::from(session.backend_pid & 4095),
@@ -168,6 +178,11 @@ impl<'a> Runtime<'a> {
         let mut bytes = [0; 8];
         self.random.fill(&mut bytes);
         u64::from_be_bytes(bytes)
+    }
+
+    /// Returns an empty hash table, seeded for this statement.
+    pub(crate) fn new_row_table<V>(&self) -> super::RowTable<V> {
+        super::RowTable::new(self.session.random_seed.last_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes)))
     }
 
     /// Returns a hidden row id for a table without a primary key. Ids increase with time, so scans follow insertion

@@ -1,15 +1,15 @@
-//! Aggregation, with one accumulator per group and aggregate. Groups are output in key order.
+//! Hash aggregation, with one accumulator per group and aggregate. Groups are output in key order.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use rockpool_types::Result;
 use rockpool_types::func::Accumulator;
+use rockpool_types::{Result, Value};
 
 use super::cancellable_sort::sort_cancellably;
-use super::eval::{Env, all_true, eval, eval_all};
+use super::eval::{Env, all_true, eval, eval_all, eval_into};
 use super::operators::compare_sort_keys;
 use super::{Context, Frame, Rows, for_each_row};
-use crate::plan::{AggregateCall, ColumnId, Expr, Plan};
+use crate::plan::{AggregateCall, ColumnId, Expr, GroupingSets, Plan};
 use crate::session::Row;
 
 struct AggregateState {
@@ -26,6 +26,7 @@ pub(super) fn open_aggregate<'a>(
     input: &'a Plan,
     groups: &'a [(ColumnId, Expr)],
     aggregates: &'a [(ColumnId, AggregateCall)],
+    sets: Option<&'a GroupingSets>,
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
 ) -> Result<Rows<'a>> {
@@ -36,40 +37,53 @@ pub(super) fn open_aggregate<'a>(
         };
         aggregates.iter().map(state).collect()
     };
-    let mut table: BTreeMap<Row, Vec<AggregateState>> = BTreeMap::new();
-    if groups.is_empty() {
+    let accumulate = |states: &mut Vec<AggregateState>, env: Env<'_>| {
+        aggregates.iter().zip(states).try_for_each(|((_, call), state)| accumulate_row(call, state, env, ctx))
+    };
+    if groups.is_empty() && sets.is_none() {
         // Without GROUP BY there is exactly one group, even for empty input.
-        let states = table.entry(vec![]).or_insert(start()?);
-        for_each_row(input, frame, ctx, &mut |row| {
-            let env = Env::new(row, frame);
-            aggregates
-                .iter()
-                .zip(states.iter_mut())
-                .try_for_each(|((_, call), state)| accumulate_row(call, state, env, ctx))
-        })?;
-        return Ok(Box::new(finish_groups(table, aggregates, ctx)));
+        let mut states = start()?;
+        for_each_row(input, frame, ctx, &mut |row| accumulate(&mut states, Env::new(row, frame)))?;
+        return Ok(Box::new(finish_groups(vec![(vec![], states)], aggregates, ctx)));
+    }
+    let start_group = |key: &Row| {
+        ctx.runtime.charge_row_memory(key)?;
+        ctx.runtime.charge_memory_bytes(128 * aggregates.len())?;
+        start()
+    };
+    let (mut table, mut key, mut set_key) = (ctx.runtime.new_row_table(), Row::new(), Row::new());
+    let omitted = sets.map_or(&[][..], |sets| &sets.omitted);
+    // An empty grouping set has a group even for empty input.
+    for (at, omitted) in omitted.iter().enumerate().filter(|(_, omitted)| omitted.len() == groups.len()) {
+        key.resize(groups.len(), Value::Null);
+        key_in_set(&key, at, omitted, &mut set_key);
+        table.get_or_insert(&set_key, || start_group(&set_key))?;
     }
     for_each_row(input, frame, ctx, &mut |row| {
         let env = Env::new(row, frame);
-        let key = groups.iter().map(|(_, expr)| eval(expr, env, ctx)).collect::<Result<Row>>()?;
-        let states = match table.get_mut(&key) {
-            Some(states) => states,
-            None => {
-                ctx.runtime.charge_row_memory(&key)?;
-                ctx.runtime.charge_memory_bytes(128 * aggregates.len())?;
-                table.entry(key).or_insert(start()?)
-            }
-        };
-        for ((_, call), state) in aggregates.iter().zip(states) {
-            accumulate_row(call, state, env, ctx)?;
+        eval_into(&mut key, groups.iter().map(|(_, expr)| expr), env, ctx)?;
+        if sets.is_none() {
+            return accumulate(table.get_or_insert(&key, || start_group(&key))?, env);
         }
-        Ok(())
+        omitted.iter().enumerate().try_for_each(|(at, omitted)| {
+            key_in_set(&key, at, omitted, &mut set_key);
+            accumulate(table.get_or_insert(&set_key, || start_group(&set_key))?, env)
+        })
     })?;
-    Ok(Box::new(finish_groups(table, aggregates, ctx)))
+    let mut sorted: Vec<_> = table.into_entries().collect();
+    sort_cancellably(&mut sorted, |a, b| a.0.cmp(&b.0), &ctx.eval)?;
+    Ok(Box::new(finish_groups(sorted, aggregates, ctx)))
+}
+
+/// Builds a row's group key for the grouping set at position `set`.
+fn key_in_set(key: &Row, set: usize, omitted: &[usize], into: &mut Row) {
+    into.clone_from(key);
+    omitted.iter().for_each(|at| into[*at] = Value::Null);
+    into.push(Value::Int4(set as i32 + 1));
 }
 
 fn finish_groups<'a>(
-    table: BTreeMap<Row, Vec<AggregateState>>,
+    table: Vec<(Row, Vec<AggregateState>)>,
     aggregates: &'a [(ColumnId, AggregateCall)],
     ctx: &'a Context<'a>,
 ) -> impl Iterator<Item = Result<Row>> + 'a {

@@ -6,18 +6,18 @@
 
 use rockpool_types::{LockReason, Result, RowLockStrength, SqlError, SqlState, Store, Value};
 
-use super::deferred;
+use super::changes::Applied;
 use super::eval::{Env, all_true, eval};
 use super::foreign_keys::ForeignChecks;
 use super::lock::{changes_unique_key, lock_for_change};
 use super::spool::{KeySet, QueuedRow, RowQueue};
-use super::{Context, Runtime, open_plan};
+use super::{Context, Runtime, deferred, open_plan, snapshot};
 use crate::catalog::{
     Table, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key, index_prefix,
     row_storage_key,
 };
-use crate::plan::{ConflictAction, Delete, Expr, Insert, OnConflict, OutputColumn, RowChecks, Update};
-use crate::session::{BATCH_ROWS, Row, RowSink};
+use crate::plan::{ConflictAction, Delete, Expr, Insert, OnConflict, OutputColumn, RowChecks, Update, ViewCheck};
+use crate::session::Row;
 
 /// Checks a row against its table's NOT NULL and CHECK constraints.
 pub(super) fn check_row_constraints(table: &Table, checks: &RowChecks, row: &Row, ctx: &Context<'_>) -> Result<()> {
@@ -40,6 +40,18 @@ pub(super) fn check_row_constraints(table: &Table, checks: &RowChecks, row: &Row
                 .with_detail(format_failing_row(table, row, ctx))
                 .with_table(&table.schema, &table.name)
                 .with_constraint(name));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that a new row is visible in the views that have a check option.
+fn check_views(table: &Table, checks: &[ViewCheck], row: &Row, ctx: &Context<'_>) -> Result<()> {
+    for ViewCheck { view, condition } in checks {
+        if eval(condition, Env::new(row, None), ctx)?.as_bool() != Some(true) {
+            let message = format!("new row violates check option for view \"{view}\"");
+            return Err(SqlError::new(SqlState::WITH_CHECK_OPTION_VIOLATION, message)
+                .with_detail(format_failing_row(table, row, ctx)));
         }
     }
     Ok(())
@@ -110,7 +122,7 @@ fn lock_conflicting_row(store: &dyn Store, table: &Table, suffix: &[u8]) -> Resu
 }
 
 /// Writes a row and its index entries, failing on a unique violation. With `claim`, its unique keys are locked first.
-fn put_row(
+pub(super) fn put_row(
     store: &mut dyn Store,
     table: &Table,
     checks: &RowChecks,
@@ -135,7 +147,7 @@ fn put_row(
             return Err(unique_violation_error(table, at, row, &ctx));
         }
         let value = if at == 0 { encode_stored_row(table, row)? } else { suffix.clone() };
-        store.put(key, value)?;
+        snapshot::write(store, key, Some(value), runtime)?;
         if index.unique && !index.is_immediately_unique() && index.columns.iter().all(|&column| !row[column].is_null())
         {
             deferred::record_duplicate_key(table, index, row, &Context::new(&*store, runtime))?;
@@ -145,7 +157,7 @@ fn put_row(
 }
 
 /// Deletes a row and its index entries.
-pub(super) fn remove_row(store: &mut dyn Store, table: &Table, row: &Row) -> Result<()> {
+pub(super) fn remove_row(store: &mut dyn Store, table: &Table, row: &Row, runtime: &Runtime<'_>) -> Result<()> {
     let suffix = encode_primary_key_columns(table, row)?;
     for index in &table.indexes {
         let (key, exclusive) = index_entry_key(table, index, row, &suffix)?;
@@ -154,7 +166,7 @@ pub(super) fn remove_row(store: &mut dyn Store, table: &Table, row: &Row) -> Res
         if exclusive && index.predicate.is_some() && store.get(&key)?.is_some_and(|owner| owner != suffix) {
             continue;
         }
-        store.delete(key)?;
+        snapshot::write(store, key, None, runtime)?;
     }
     super::job_rows::row_removed(store, table, row, &suffix)
 }
@@ -177,14 +189,14 @@ fn update_in_place(
 ) -> Result<()> {
     let suffix = encode_primary_key_columns(table, new)?;
     let row_key = [index_prefix(table.id, table.primary_index().id).as_slice(), &suffix].concat();
-    store.put(row_key, encode_stored_row(table, new)?)?;
+    snapshot::write(store, row_key, Some(encode_stored_row(table, new)?), runtime)?;
     for (at, index) in table.indexes.iter().enumerate().skip(1) {
         if index.predicate.is_none() && index.columns.iter().all(|&column| old[column] == new[column]) {
             continue;
         }
-        store.delete(index_entry_key(table, index, old, &suffix)?.0)?;
+        snapshot::write(store, index_entry_key(table, index, old, &suffix)?.0, None, runtime)?;
         if belongs_in_index(checks, at, new, &Context::new(&*store, runtime))? {
-            store.put(index_entry_key(table, index, new, &suffix)?.0, suffix.clone())?;
+            snapshot::write(store, index_entry_key(table, index, new, &suffix)?.0, Some(suffix.clone()), runtime)?;
         }
     }
     Ok(())
@@ -205,11 +217,11 @@ pub(super) fn replace_row(
     if !rekeyed && only_keys_compete(table) {
         return update_in_place(store, table, checks, (old, new), runtime);
     }
-    remove_row(store, table, old)?;
+    remove_row(store, table, old, runtime)?;
     put_row(store, table, checks, new, rekeyed.then_some(LockReason::Constraint), runtime)
 }
 
-/// Buffers the rows of a RETURNING clause and sends them in batches.
+/// Buffers the rows of a RETURNING clause.
 struct ReturningRows<'a> {
     items: Option<&'a [(OutputColumn, Expr)]>,
     rows: Vec<Row>,
@@ -234,24 +246,13 @@ impl<'a> ReturningRows<'a> {
     fn has_subqueries(&self) -> bool {
         self.items.is_some_and(|items| items.iter().any(|(_, expr)| expr.has_subquery()))
     }
-
-    fn send(self, sink: &mut dyn RowSink) -> Result<()> {
-        let mut rows = self.rows.into_iter();
-        loop {
-            let batch: Vec<Row> = rows.by_ref().take(BATCH_ROWS).collect();
-            if batch.is_empty() || sink.rows(batch)?.is_break() {
-                return Ok(());
-            }
-        }
-    }
 }
 
-pub(crate) fn run_insert(
-    insert: &Insert,
+pub(super) fn apply_insert<'a>(
+    insert: &'a Insert,
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
-    sink: &mut dyn RowSink,
-) -> Result<u64> {
+) -> Result<Applied<'a>> {
     let table = &insert.table;
     let mut returned = ReturningRows::new(insert.returning.as_ref());
     let mut foreign = ForeignChecks::new(&insert.referrers);
@@ -262,6 +263,9 @@ pub(crate) fn run_insert(
         let ctx = Context::new(&*store, runtime);
         for row in open_plan(&insert.source, None, &ctx)? {
             let row = row?;
+            if insert.conflict.is_none() {
+                check_views(table, &insert.view_checks, &row, &ctx)?;
+            }
             if returned_first {
                 returned.add(&row, &ctx)?;
             }
@@ -271,9 +275,7 @@ pub(crate) fn run_insert(
     let mut touched = KeySet::default();
     let mut count = 0;
     while let Some(QueuedRow { mut row, .. }) = rows.pop(runtime)? {
-        if !table.has_primary_key() {
-            ensure_unused_row_id(&*store, table, &mut row)?;
-        }
+        ensure_unused_row_id(&*store, table, &mut row)?;
         check_row_constraints(table, &insert.checks, &row, &Context::new(&*store, runtime))?;
         let stored = match &insert.conflict {
             None => Some(row),
@@ -308,6 +310,7 @@ pub(crate) fn run_insert(
         let reason = if insert.conflict.is_some() { LockReason::Change } else { LockReason::Constraint };
         put_row(store, table, &insert.checks, &row, Some(reason), runtime)?;
         if insert.conflict.is_some() {
+            check_views(table, &insert.view_checks, &row, &Context::new(&*store, runtime))?;
             touched.insert(row_storage_key(table, &row)?, store)?;
         }
         foreign.record_insert(table, &row, store, runtime)?;
@@ -316,13 +319,14 @@ pub(crate) fn run_insert(
         }
         count += 1;
     }
-    foreign.run_checks_and_actions(store, runtime)?;
-    returned.send(sink)?;
-    Ok(count)
+    Ok(Applied { count, returned: returned.rows, foreign })
 }
 
 /// Increments a hidden row id until it is unused, since two rows may be inserted in the same microsecond.
-fn ensure_unused_row_id(store: &dyn Store, table: &Table, row: &mut Row) -> Result<()> {
+pub(super) fn ensure_unused_row_id(store: &dyn Store, table: &Table, row: &mut Row) -> Result<()> {
+    if table.has_primary_key() {
+        return Ok(());
+    }
     let at = table.primary_index().columns[0];
     while store.get(&row_storage_key(table, row)?)?.is_some() {
         row[at] = Value::Int8(row[at].as_i64().unwrap_or_default().wrapping_add(1));
@@ -348,7 +352,7 @@ fn apply_on_conflict_action(
     let table = &insert.table;
     let mut key = index_prefix(table.id, table.primary_index().id);
     key.extend(suffix);
-    if touched.contains(&key)? {
+    if touched.contains(&key)? || snapshot::is_written(&key, runtime) {
         let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
         return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
             .with_hint("Ensure that no rows proposed for insertion have duplicate constrained values."));
@@ -370,6 +374,7 @@ fn apply_on_conflict_action(
         for assignment in assignments {
             new[assignment.column] = eval(&assignment.value, env, &ctx)?;
         }
+        check_views(table, &insert.view_checks, &new, &ctx)?;
     }
     replace_row(store, table, &insert.checks, &old, &new, runtime)?;
     touched.insert(row_storage_key(table, &new)?, store)?;
@@ -377,12 +382,11 @@ fn apply_on_conflict_action(
     Ok(Some(new))
 }
 
-pub(crate) fn run_update(
-    update: &Update,
+pub(super) fn apply_update<'a>(
+    update: &'a Update,
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
-    sink: &mut dyn RowSink,
-) -> Result<u64> {
+) -> Result<Applied<'a>> {
     let table = &update.table;
     let width = table.columns.len();
     let (mut changes, mut count) = (RowQueue::default(), 0);
@@ -394,7 +398,7 @@ pub(crate) fn run_update(
             let mut row = row?;
             // A target row that joins with several rows is updated only once.
             let key = row_storage_key(table, &row)?;
-            if seen.contains(&key)? {
+            if seen.contains(&key)? || snapshot::is_written(&key, runtime) {
                 continue;
             }
             lock_for_change(ctx.store, &key, false)?;
@@ -407,6 +411,7 @@ pub(crate) fn run_update(
             }
             seen.insert(key, ctx.store)?;
             check_row_constraints(table, &update.checks, &new[..width].to_vec(), &ctx)?;
+            check_views(table, &update.view_checks, &new, &ctx)?;
             returned.add(&new, &ctx)?;
             row.truncate(width);
             new.truncate(width);
@@ -415,33 +420,42 @@ pub(crate) fn run_update(
         }
     }
     let mut foreign = ForeignChecks::new(&update.referrers);
+    write_updates(table, &update.checks, changes, &mut foreign, store, runtime)?;
+    Ok(Applied { count, returned: returned.rows, foreign })
+}
+
+pub(super) fn write_updates(
+    table: &Table,
+    checks: &RowChecks,
+    mut changes: RowQueue,
+    foreign: &mut ForeignChecks<'_>,
+    store: &mut dyn Store,
+    runtime: &Runtime<'_>,
+) -> Result<()> {
     let (mut moving, may_stay) = (RowQueue::default(), only_keys_compete(table));
     while let Some(QueuedRow { row: old, new: Some(new), .. }) = changes.pop(runtime)? {
         if may_stay && !changes_unique_key(table, &old, &new) {
-            update_in_place(store, table, &update.checks, (&old, &new), runtime)?;
+            update_in_place(store, table, checks, (&old, &new), runtime)?;
             foreign.record_update(table, old, &new, store, runtime)?;
         } else {
-            remove_row(store, table, &old)?;
+            remove_row(store, table, &old, runtime)?;
             moving.push(table, (old, Some(new)), store, runtime)?;
         }
     }
     drop(changes);
     while let Some(QueuedRow { row: old, new: Some(new), .. }) = moving.pop(runtime)? {
         let claim = changes_unique_key(table, &old, &new).then_some(LockReason::Constraint);
-        put_row(store, table, &update.checks, &new, claim, runtime)?;
+        put_row(store, table, checks, &new, claim, runtime)?;
         foreign.record_update(table, old, &new, store, runtime)?;
     }
-    foreign.run_checks_and_actions(store, runtime)?;
-    returned.send(sink)?;
-    Ok(count)
+    Ok(())
 }
 
-pub(crate) fn run_delete(
-    delete: &Delete,
+pub(super) fn apply_delete<'a>(
+    delete: &'a Delete,
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
-    sink: &mut dyn RowSink,
-) -> Result<u64> {
+) -> Result<Applied<'a>> {
     let table = &delete.table;
     let width = table.columns.len();
     let mut returned = ReturningRows::new(delete.returning.as_ref());
@@ -453,7 +467,7 @@ pub(crate) fn run_delete(
             let mut row = row?;
             let key = row_storage_key(table, &row)?;
             lock_for_change(ctx.store, &key, true)?;
-            if !seen.contains(&key)? {
+            if !seen.contains(&key)? && !snapshot::is_written(&key, runtime) {
                 seen.insert(key, ctx.store)?;
                 returned.add(&row, &ctx)?;
                 row.truncate(width);
@@ -463,11 +477,20 @@ pub(crate) fn run_delete(
         }
     }
     let mut foreign = ForeignChecks::new(&delete.referrers);
+    write_deletions(table, removed, &mut foreign, store, runtime)?;
+    Ok(Applied { count, returned: returned.rows, foreign })
+}
+
+pub(super) fn write_deletions(
+    table: &Table,
+    mut removed: RowQueue,
+    foreign: &mut ForeignChecks<'_>,
+    store: &mut dyn Store,
+    runtime: &Runtime<'_>,
+) -> Result<()> {
     while let Some(QueuedRow { row, .. }) = removed.pop(runtime)? {
-        remove_row(store, table, &row)?;
+        remove_row(store, table, &row, runtime)?;
         foreign.record_delete(table, row, store, runtime)?;
     }
-    foreign.run_checks_and_actions(store, runtime)?;
-    returned.send(sink)?;
-    Ok(count)
+    Ok(())
 }

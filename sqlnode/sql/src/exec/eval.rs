@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Array, Record, Result, SqlError, SqlState, Value};
 
 use super::subquery::eval_subquery;
@@ -67,15 +68,27 @@ pub(super) fn eval_each<'e>(
     env: Env<'_>,
     ctx: &Context<'_>,
 ) -> Result<Row> {
+    let mut values = Vec::with_capacity(exprs.len());
+    eval_into(&mut values, exprs, env, ctx)?;
+    Ok(values)
+}
+
+/// Like [`eval_each`], but replaces the contents of a buffer.
+pub(super) fn eval_into<'e>(
+    values: &mut Row,
+    exprs: impl IntoIterator<Item = &'e Expr>,
+    env: Env<'_>,
+    ctx: &Context<'_>,
+) -> Result<()> {
     ctx.eval.check_cancel()?;
+    values.clear();
     ctx.runtime.with_temporaries(|| {
-        let mut values = Vec::with_capacity(exprs.len());
         for expr in exprs {
             let value = eval(expr, env, ctx)?;
             ctx.runtime.charge_temporary(&value)?;
             values.push(value);
         }
-        Ok(values)
+        Ok(())
     })
 }
 
@@ -99,7 +112,8 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         })?,
         Expr::Column { slot, .. } => env.value_at(*slot).cloned().ok_or_else(unresolved_slot_error)?,
         // As in PostgreSQL, errors caused by row values carry no position in the SQL text.
-        Expr::Call { function, args, .. } => function.call(&eval_all(args, env, ctx)?, &ctx.eval)?,
+        Expr::Call { function, args, .. } => eval_call(function, args, env, ctx)?,
+        Expr::Intrinsic { op, args, ty } => super::intrinsic::eval_intrinsic(op, args, ty, env, ctx)?,
         Expr::Compare { op, left, right } => {
             // Compare columns and constants by reference, without cloning them.
             if let (Some(left), Some(right)) = (try_borrow_value(left, env), try_borrow_value(right, env)) {
@@ -224,6 +238,22 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         Expr::Subquery(subquery) => eval_subquery(subquery, env, ctx)?,
         Expr::RowId => Value::Int8(ctx.runtime.next_hidden_row_id()),
     })
+}
+
+/// Calls a scalar function. Up to two arguments need no allocation.
+fn eval_call(function: &ResolvedFunction, args: &[Expr], env: Env<'_>, ctx: &Context<'_>) -> Result<Value> {
+    let mut values = [Value::Null, Value::Null];
+    if args.len() > values.len() {
+        return function.call(&eval_all(args, env, ctx)?, &ctx.eval);
+    }
+    ctx.runtime.with_temporaries(|| {
+        for (value, arg) in values.iter_mut().zip(args) {
+            *value = eval(arg, env, ctx)?;
+            ctx.runtime.charge_temporary(value)?;
+        }
+        Ok::<_, SqlError>(())
+    })?;
+    function.call(&values[..args.len()], &ctx.eval)
 }
 
 fn unresolved_slot_error() -> SqlError {

@@ -35,6 +35,13 @@ pub(super) fn key_values(row: &[Value], columns: &[usize]) -> Vec<Value> {
     columns.iter().map(|&at| row[at].clone()).collect()
 }
 
+/// Returns true if an update leaves a key exactly as it was. Equal values can differ in form, as `0` and `-0` do.
+fn is_identical_key(old: &[Value], new: &[Value], columns: &[usize]) -> bool {
+    columns.iter().map(|&at| (&old[at], &new[at])).all(|(old, new)| {
+        old == new && (super::subquery::equality_is_identity(old) || format!("{old:?}") == format!("{new:?}"))
+    })
+}
+
 impl<'a> ForeignChecks<'a> {
     pub(super) fn new(referrers: &'a ForeignKeyActions) -> Self {
         ForeignChecks { referrers, added: RowQueue::default(), removed: RowQueue::default() }
@@ -82,7 +89,7 @@ impl<'a> ForeignChecks<'a> {
         let referred = runtime
             .catalog
             .referencing_foreign_keys(table.id)
-            .any(|(_, key)| key_values(&old, &key.parent_columns) != key_values(new, &key.parent_columns));
+            .any(|(_, key)| !is_identical_key(&old, new, &key.parent_columns));
         if referred {
             self.removed.push(table, (old, Some(new.clone())), store, runtime)?;
         }
@@ -141,7 +148,7 @@ impl<'a> ForeignChecks<'a> {
         if old.iter().any(Value::is_null) {
             return Ok(());
         }
-        if removed.new.as_ref().is_some_and(|new| key_values(new, &key.parent_columns) == old) {
+        if removed.new.as_ref().is_some_and(|new| is_identical_key(&removed.row, new, &key.parent_columns)) {
             return Ok(());
         }
         let action = if removed.new.is_some() { key.on_update } else { key.on_delete };
@@ -149,8 +156,11 @@ impl<'a> ForeignChecks<'a> {
         {
             let ctx = Context::new(&*store, runtime);
             // Another parent row may have taken over the referenced key in the same statement. Then no action is
-            // needed, unless the action is RESTRICT.
-            if action != ReferentialAction::Restrict && parent_row_exists(parent, &key.parent_columns, &old, &ctx)? {
+            // needed, unless the action is RESTRICT. A key that only changed its form is still this row's own.
+            let is_equal = removed.new.as_ref().is_some_and(|new| key_values(new, &key.parent_columns) == old);
+            let may_be_replaced =
+                action == ReferentialAction::NoAction || (action != ReferentialAction::Restrict && !is_equal);
+            if may_be_replaced && parent_row_exists(parent, &key.parent_columns, &old, &ctx)? {
                 return Ok(());
             }
             visit_referencing_rows(child, &key.columns, &old, &ctx, &mut |row| {
@@ -174,7 +184,7 @@ impl<'a> ForeignChecks<'a> {
             (ReferentialAction::Cascade, None) => {
                 while let Some(QueuedRow { row, .. }) = rows.pop(runtime)? {
                     lock_for_change(store, &row_storage_key(child, &row)?, true)?;
-                    remove_row(store, child, &row)?;
+                    remove_row(store, child, &row, runtime)?;
                     self.record_delete(child, row, store, runtime)?;
                 }
                 Ok(())

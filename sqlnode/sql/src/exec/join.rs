@@ -4,15 +4,13 @@
 //! strategy never affects the result. The right side is read only once there is a left row. Pairs are tested in place
 //! and copied only if they match.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::rc::Rc;
 
 use rockpool_types::{Result, Value};
 
-use super::eval::{Env, all_true, eval_all};
+use super::eval::{Env, all_true, eval_into};
 use super::{Context, Frame, Rows, open_plan};
-use crate::env::row_bytes;
+use crate::env::{RowTable, row_bytes};
 use crate::plan::{Join, JoinKind, Strategy};
 use crate::session::Row;
 
@@ -21,7 +19,7 @@ use crate::session::Row;
 struct BuildSide {
     rows: Vec<Row>,
     matched: Vec<bool>,
-    by_key: Option<BTreeMap<Row, Rc<Vec<usize>>>>,
+    by_key: Option<RowTable<Rc<Vec<usize>>>>,
 }
 
 pub(super) fn open_join<'a>(join: &'a Join, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Rows<'a>> {
@@ -39,8 +37,19 @@ pub(super) fn open_join<'a>(join: &'a Join, frame: Option<&'a Frame<'a>>, ctx: &
         })));
     }
     let left_width = join.left.output_columns().len();
-    let (build_side, current, unmatched_right) = (None, None, None);
-    Ok(Box::new(JoinIter { join, frame, ctx, left, build_side, left_width, right_width, current, unmatched_right }))
+    let (build_side, current, unmatched_right, key) = (None, None, None, Row::new());
+    Ok(Box::new(JoinIter {
+        join,
+        frame,
+        ctx,
+        left,
+        build_side,
+        left_width,
+        right_width,
+        current,
+        unmatched_right,
+        key,
+    }))
 }
 
 /// The iterator of a nested loop or hash join.
@@ -53,6 +62,8 @@ struct JoinIter<'a> {
     left_width: usize,
     right_width: usize,
     current: Option<ProbeRow>,
+    /// Reusable buffer for a left row's key.
+    key: Row,
     /// The right rows with their match flags, set once the left side is exhausted so that unmatched ones can be output.
     unmatched_right: Option<std::iter::Zip<std::vec::IntoIter<Row>, std::vec::IntoIter<bool>>>,
 }
@@ -131,7 +142,7 @@ impl JoinIter<'_> {
         }
     }
 
-    fn find_candidates(&self, left: &Row) -> Result<Candidates> {
+    fn find_candidates(&mut self, left: &Row) -> Result<Candidates> {
         let by_key = self.build_side.as_ref().and_then(|build_side| build_side.by_key.as_ref());
         let (Some(by_key), Strategy::Hash { left_keys, .. }) = (by_key, &self.join.strategy) else {
             return Ok(Candidates::All);
@@ -139,9 +150,8 @@ impl JoinIter<'_> {
         if by_key.is_empty() {
             return Ok(Candidates::None);
         }
-        let key = eval_all(left_keys, Env::new(left, self.frame), self.ctx)?;
-        let found = if key.iter().any(Value::is_null) { None } else { by_key.get(&key) };
-        Ok(found.cloned().map_or(Candidates::None, Candidates::Some))
+        eval_into(&mut self.key, left_keys, Env::new(left, self.frame), self.ctx)?;
+        Ok(by_key.get(&self.key).cloned().map_or(Candidates::None, Candidates::Some))
     }
 
     /// Returns the position of the next matching right row.
@@ -191,27 +201,24 @@ fn needs_only_keys(join: &Join) -> bool {
 fn build_right_side<'a>(join: &'a Join, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<BuildSide> {
     let mut rows = Vec::new();
     let mut by_key = match &join.strategy {
-        Strategy::Hash { .. } => Some(BTreeMap::<Row, Rc<Vec<usize>>>::new()),
+        Strategy::Hash { .. } => Some(ctx.runtime.new_row_table::<Rc<Vec<usize>>>()),
         _ => None,
     };
-    let only_keys = needs_only_keys(join);
+    let (only_keys, mut key) = (needs_only_keys(join), Row::new());
     for row in open_plan(&join.right, frame, ctx)? {
         let row = row?;
         if !only_keys {
             ctx.runtime.charge_row_memory(&row)?;
         }
         if let (Some(by_key), Strategy::Hash { right_keys, .. }) = (&mut by_key, &join.strategy) {
-            let key = eval_all(right_keys, Env::new(&row, frame), ctx)?;
-            // A key that contains NULL never matches.
-            if key.iter().any(Value::is_null) {
-                // A row with a NULL key is not hashed but still stored, because right and full joins output unmatched
-                // right rows.
-            } else if !only_keys {
-                ctx.runtime.charge_row_memory(&key)?;
-                Rc::make_mut(by_key.entry(key).or_default()).push(rows.len());
-            } else if let Entry::Vacant(place) = by_key.entry(key) {
-                ctx.runtime.charge_row_memory(place.key())?;
-                place.insert(Rc::default());
+            eval_into(&mut key, right_keys, Env::new(&row, frame), ctx)?;
+            // A key that contains NULL never matches. Its row is still stored, for right and full joins.
+            if !key.iter().any(Value::is_null) {
+                let places =
+                    by_key.get_or_insert(&key, || ctx.runtime.charge_row_memory(&key).map(|()| Rc::default()))?;
+                if !only_keys {
+                    Rc::make_mut(places).push(rows.len());
+                }
             }
         }
         if !only_keys {

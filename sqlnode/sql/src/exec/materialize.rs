@@ -4,10 +4,9 @@
 //! The second run reads and stores everything. If that would take too much of the statement's memory, all runs stream
 //! instead.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use rockpool_types::{Result, Value};
+use rockpool_types::{Result, SqlError, Value};
 
 use super::eval::{Env, all_true, eval_all};
 use super::{Context, Frame, Rows, open_plan};
@@ -142,7 +141,7 @@ fn choose_source(node: &Materialize, frame: Option<&Frame<'_>>, ctx: &Context<'_
 /// Reads and stores all input rows. Returns `None` if they would take too much memory.
 fn materialize_input(node: &Materialize, ctx: &Context<'_>) -> Result<Option<MaterializedRows>> {
     let room = ctx.runtime.available_bytes() / MEMORY_BUDGET_DIVISOR;
-    let mut stored = MaterializedRows { rows: vec![], by_key: BTreeMap::new() };
+    let mut stored = MaterializedRows { rows: vec![], by_key: ctx.runtime.new_row_table() };
     let mut bytes = 0;
     for row in open_plan(&node.input, None, ctx)? {
         let row = row?;
@@ -153,7 +152,8 @@ fn materialize_input(node: &Materialize, ctx: &Context<'_>) -> Result<Option<Mat
                 continue;
             }
             bytes += row_bytes(&key);
-            Rc::make_mut(stored.by_key.entry(key).or_default()).push(stored.rows.len());
+            Rc::make_mut(stored.by_key.get_or_insert(&key, || Ok::<_, SqlError>(Rc::default()))?)
+                .push(stored.rows.len());
         }
         bytes += row_bytes(&row);
         if bytes > room {

@@ -7,25 +7,33 @@
 mod aggregate;
 mod cancellable_sort;
 mod cast_ranges;
+mod changes;
 mod deferred;
 mod dml;
 mod eval;
 mod foreign_keys;
+mod intrinsic;
 mod job_rows;
 mod join;
 mod lock;
 mod materialize;
+mod merge;
 mod operators;
 mod recursive;
 mod scan;
+mod snapshot;
 mod spans;
 mod spool;
 mod subquery;
+mod window;
+mod window_aggregate;
+mod window_frame;
 
+pub(crate) use changes::{run_insert, run_statement};
 pub(crate) use deferred::{
     check_deferred_constraints, count_entries_up_to_two, index_key_prefix, reject_pending_checks, set_constraints,
 };
-pub(crate) use dml::{format_key, run_delete, run_insert, run_update};
+pub(crate) use dml::format_key;
 pub(crate) use foreign_keys::check_foreign_key;
 pub(crate) use job_rows::{JobRows, JobWrite, copy_link_prefix};
 
@@ -64,6 +72,20 @@ fn concat_row_streams<'a>(
 
 /// Opens a plan as a row stream.
 pub(super) fn open_plan<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Rows<'a>> {
+    if ctx.runtime.row_counts.borrow().is_none() {
+        return open_operator(plan, frame, ctx);
+    }
+    let count = move |rows: u64, loops: u64| {
+        if let Some(counts) = ctx.runtime.row_counts.borrow_mut().as_mut() {
+            let entry = counts.entry(std::ptr::from_ref(plan)).or_default();
+            *entry = (entry.0 + rows, entry.1 + loops);
+        }
+    };
+    count(0, 1);
+    Ok(Box::new(open_operator(plan, frame, ctx)?.inspect(move |_| count(1, 0))))
+}
+
+fn open_operator<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Rows<'a>> {
     match plan {
         Plan::Rows { rows, .. } => {
             Ok(Box::new(rows.iter().map(move |row| eval::eval_all(row, Env::new(&[], frame), ctx))))
@@ -99,9 +121,10 @@ pub(super) fn open_plan<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &
         }
         Plan::Join(join) => join::open_join(join, frame, ctx),
         Plan::Materialize(kept) => materialize::open_materialized(kept, frame, ctx),
-        Plan::Aggregate { input, groups, aggregates } => {
-            aggregate::open_aggregate(input, groups, aggregates, frame, ctx)
+        Plan::Aggregate { input, groups, aggregates, sets } => {
+            aggregate::open_aggregate(input, groups, aggregates, sets.as_ref(), frame, ctx)
         }
+        Plan::Window { input, window } => window::open_window(input, window, frame, ctx),
         Plan::Lock { input, tables, strength, reason } => {
             let locked = move |row: Row| {
                 Ok(lock::lock_source_rows(tables, *strength, *reason, Env::new(&row, frame), ctx)?.then_some(row))
@@ -127,13 +150,12 @@ fn for_each_row(
     ctx: &Context<'_>,
     visit: &mut dyn FnMut(&[Value]) -> Result<()>,
 ) -> Result<()> {
-    if let Plan::Materialize(kept) = plan {
-        return materialize::for_each_materialized(kept, frame, ctx, visit);
+    let is_counting = ctx.runtime.row_counts.borrow().is_some();
+    match plan {
+        Plan::Materialize(kept) if !is_counting => materialize::for_each_materialized(kept, frame, ctx, visit),
+        Plan::Scan(scan) if !is_counting => scan::for_each_scanned(scan, frame, ctx, visit),
+        _ => open_plan(plan, frame, ctx)?.try_for_each(|row| visit(&row?)),
     }
-    for row in open_plan(plan, frame, ctx)? {
-        visit(&row?)?;
-    }
-    Ok(())
 }
 
 /// Collects all rows of a plan, charging them to the memory budget.

@@ -1,35 +1,53 @@
 //! Operators for sorting, LIMIT, DISTINCT, set operations, table functions and CTEs.
 
 use std::cmp::Ordering;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use rockpool_types::{Result, SqlError, SqlState, Value};
 
 use super::cancellable_sort::sort_cancellably;
-use super::eval::{Env, eval, eval_all};
+use super::eval::{Env, eval, eval_all, eval_into};
 use super::{Context, Frame, Rows, collect_rows, concat_row_streams, open_plan};
-use crate::env::row_bytes;
+use crate::env::{RowTable, row_bytes};
 use crate::plan::{Expr, FunctionCall, LimitBounds, Plan, SetOperation, SortKey};
 use crate::session::Row;
 
 /// Compares two rows of sort key values, honouring direction and NULL ordering.
 pub(super) fn compare_sort_keys(keys: &[SortKey], a: &[Value], b: &[Value]) -> Ordering {
     for (key, (a, b)) in keys.iter().zip(a.iter().zip(b)) {
-        let order = match (a.is_null(), b.is_null()) {
-            (true, true) => Ordering::Equal,
-            (true, false) if key.nulls_first => Ordering::Less,
-            (true, false) => Ordering::Greater,
-            (false, true) if key.nulls_first => Ordering::Greater,
-            (false, true) => Ordering::Less,
-            (false, false) if key.descending => b.cmp(a),
-            (false, false) => a.cmp(b),
-        };
+        let order = compare_in_order(a, b, key.descending, key.nulls_first);
         if order.is_ne() {
             return order;
         }
     }
     Ordering::Equal
+}
+
+pub(super) fn compare_in_order(a: &Value, b: &Value, descending: bool, nulls_first: bool) -> Ordering {
+    match (a.is_null(), b.is_null()) {
+        (false, false) if descending => b.cmp(a),
+        (false, false) => a.cmp(b),
+        (a, b) if nulls_first => b.cmp(&a),
+        (a, b) => a.cmp(&b),
+    }
+}
+
+/// Adds a row to a set, charging its memory. Returns true if the row is new.
+pub(super) fn insert_distinct(seen: &mut RowTable<()>, row: &[Value], ctx: &Context<'_>) -> Result<bool> {
+    let mut is_new = false;
+    seen.get_or_insert(row, || {
+        is_new = true;
+        ctx.runtime.charge_memory_bytes(row_bytes(row))
+    })?;
+    Ok(is_new)
+}
+
+/// Keeps the rows that pass a test, which may fail.
+fn filter_rows<'a>(
+    rows: impl Iterator<Item = Result<Row>> + 'a,
+    mut test: impl FnMut(&Row) -> Result<bool> + 'a,
+) -> Rows<'a> {
+    Box::new(rows.filter_map(move |row| row.and_then(|row| Ok(test(&row)?.then_some(row))).transpose()))
 }
 
 /// Evaluates LIMIT and OFFSET. No limit is `usize::MAX`.
@@ -110,26 +128,11 @@ pub(super) fn open_distinct<'a>(
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
 ) -> Result<Rows<'a>> {
-    let mut seen: BTreeSet<Row> = BTreeSet::new();
-    Ok(Box::new(open_plan(input, frame, ctx)?.filter_map(move |row| {
-        let mut first = |row: &Row| -> Result<bool> {
-            let key = eval_all(keys, Env::new(row, frame), ctx)?;
-            if seen.contains(&key) {
-                return Ok(false);
-            }
-            ctx.runtime.charge_row_memory(&key)?;
-            seen.insert(key);
-            Ok(true)
-        };
-        match row {
-            Ok(row) => match first(&row) {
-                Ok(true) => Some(Ok(row)),
-                Ok(false) => None,
-                Err(error) => Some(Err(error)),
-            },
-            Err(error) => Some(Err(error)),
-        }
-    })))
+    let (mut seen, mut key) = (ctx.runtime.new_row_table(), Row::new());
+    Ok(filter_rows(open_plan(input, frame, ctx)?, move |row| {
+        eval_into(&mut key, keys, Env::new(row, frame), ctx)?;
+        insert_distinct(&mut seen, &key, ctx)
+    }))
 }
 
 pub(super) fn open_set_operation<'a>(
@@ -141,61 +144,31 @@ pub(super) fn open_set_operation<'a>(
     ctx: &'a Context<'a>,
 ) -> Result<Rows<'a>> {
     let left = open_plan(left, frame, ctx)?;
+    let mut seen = ctx.runtime.new_row_table();
     if op == SetOperation::Union {
         // Open the right side only once the left is exhausted, which may never happen.
         let rows = left.chain(concat_row_streams(std::iter::once_with(move || open_plan(right, frame, ctx))));
         if all {
             return Ok(Box::new(rows));
         }
-        let mut seen: BTreeSet<Row> = BTreeSet::new();
-        return Ok(Box::new(rows.filter_map(move |row| match row {
-            Ok(row) if seen.contains(&row) => None,
-            Ok(row) => {
-                if let Err(error) = ctx.runtime.charge_row_memory(&row) {
-                    return Some(Err(error));
-                }
-                seen.insert(row.clone());
-                Some(Ok(row))
-            }
-            Err(error) => Some(Err(error)),
-        })));
+        return Ok(filter_rows(rows, move |row| insert_distinct(&mut seen, row, ctx)));
     }
     // The number of unmatched copies of each right row.
-    let mut counts: BTreeMap<Row, usize> = BTreeMap::new();
+    let mut counts: RowTable<usize> = ctx.runtime.new_row_table();
     for row in open_plan(right, frame, ctx)? {
         let row = row?;
-        ctx.runtime.charge_row_memory(&row)?;
-        *counts.entry(row).or_default() += 1;
+        *counts.get_or_insert(&row, || ctx.runtime.charge_row_memory(&row).map(|()| 0))? += 1;
     }
-    let mut seen: BTreeSet<Row> = BTreeSet::new();
-    Ok(Box::new(left.filter_map(move |row| {
-        let row = match row {
-            Ok(row) => row,
-            Err(error) => return Some(Err(error)),
-        };
-        let matched = match counts.get_mut(&row) {
+    Ok(filter_rows(left, move |row| {
+        let matched = match counts.get_mut(row) {
             Some(count) if *count > 0 => {
-                if all {
-                    *count -= 1;
-                }
+                *count -= usize::from(all);
                 true
             }
             _ => false,
         };
-        if matched != (op == SetOperation::Intersect) {
-            return None;
-        }
-        if !all {
-            if seen.contains(&row) {
-                return None;
-            }
-            if let Err(error) = ctx.runtime.charge_row_memory(&row) {
-                return Some(Err(error));
-            }
-            seen.insert(row.clone());
-        }
-        Some(Ok(row))
-    })))
+        Ok(matched == (op == SetOperation::Intersect) && (all || insert_distinct(&mut seen, row, ctx)?))
+    }))
 }
 
 pub(super) fn open_table_functions<'a>(

@@ -17,7 +17,7 @@ const MEMO_BUDGET_DIVISOR: usize = 8;
 
 /// Returns true if equal values of this value's type are indistinguishable. That is false for `numeric`, for example:
 /// `1.0` and `1.00` are equal but print differently.
-fn equality_is_identity(value: &Value) -> bool {
+pub(super) fn equality_is_identity(value: &Value) -> bool {
     match value {
         Value::Float4(_) | Value::Float8(_) | Value::Numeric(_) | Value::Interval(_) => false,
         Value::Jsonb(_) | Value::Array(_) | Value::Record(_) => false,

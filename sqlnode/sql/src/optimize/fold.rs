@@ -1,4 +1,4 @@
-//! Constant folding.
+//! Constant folding, and simplification of AND and OR.
 
 use rockpool_types::func::Volatility;
 use rockpool_types::{CastContext, Type, Value};
@@ -31,7 +31,10 @@ fn fold_expr(expr: &mut Expr, ctx: &Context<'_>) {
     }
     match expr {
         Expr::And(list) => fold_and_or(std::mem::take(list), false, expr),
-        Expr::Or(list) => fold_and_or(std::mem::take(list), true, expr),
+        Expr::Or(list) => {
+            fold_and_or(std::mem::take(list), true, expr);
+            factor_out_common_conjuncts(expr);
+        }
         Expr::Compare { op, left, right } => {
             if let (Expr::Cast { expr: inner, to, .. }, Expr::Constant(value, _)) = (left.as_ref(), right.as_ref())
                 && let Some(narrow) = narrow_constant(&inner.ty(), to, value)
@@ -117,6 +120,49 @@ fn fold_and_or(list: Vec<Expr>, decisive: bool, into: &mut Expr) {
     };
 }
 
+/// Rewrites `(a AND b) OR (a AND c)` as `a AND (b OR c)`, so that a join or an index can use `a`.
+fn factor_out_common_conjuncts(expr: &mut Expr) {
+    fn conjuncts(arm: &Expr) -> Vec<&Expr> {
+        match arm {
+            Expr::And(list) => list.iter().flat_map(conjuncts).collect(),
+            other => vec![other],
+        }
+    }
+    let Expr::Or(arms) = expr else { return };
+    let Some((first, others)) = arms.split_first() else { return };
+    let mut common = conjuncts(first);
+    for arm in others {
+        let own = conjuncts(arm);
+        common.retain(|candidate| own.iter().any(|other| is_same_condition(candidate, other)));
+    }
+    if common.is_empty() || arms.iter().any(Expr::is_volatile) {
+        return;
+    }
+    let mut common: Vec<Expr> = common.into_iter().cloned().collect();
+    let rest_of = |arm: Expr| {
+        let mut own = arm.into_conjuncts();
+        own.retain(|conjunct| !common.iter().any(|other| is_same_condition(conjunct, other)));
+        let mut rest = Expr::boolean(true);
+        fold_and_or(own, false, &mut rest);
+        rest
+    };
+    let rests = std::mem::take(arms).into_iter().map(rest_of).collect();
+    let mut either = Expr::boolean(true);
+    fold_and_or(rests, true, &mut either);
+    common.push(either);
+    fold_and_or(common, false, expr);
+}
+
+fn is_same_condition(a: &Expr, b: &Expr) -> bool {
+    let mirrored = || match (a, b) {
+        (Expr::Compare { op, left, right }, Expr::Compare { op: other, left: other_left, right: other_right }) => {
+            op.flipped() == *other && left.is_structurally_equal(other_right) && right.is_structurally_equal(other_left)
+        }
+        _ => false,
+    };
+    a.is_structurally_equal(b) || mirrored()
+}
+
 /// Converts an integer constant to a narrower column's type if it fits, so that the column's index can be used.
 fn narrow_constant(column: &Type, compared: &Type, value: &Value) -> Option<Value> {
     let wider =
@@ -130,7 +176,10 @@ fn narrow_constant(column: &Type, compared: &Type, value: &Value) -> Option<Valu
 }
 
 /// Drops filter conditions that are true, and replaces a filter on false or NULL with an empty result.
-fn drop_constant_conditions(plan: Plan) -> Plan {
+fn drop_constant_conditions(mut plan: Plan) -> Plan {
+    if let Plan::Join(join) = &mut plan {
+        join.on = std::mem::take(&mut join.on).into_iter().flat_map(Expr::into_conjuncts).collect();
+    }
     let Plan::Filter { input, conditions } = plan else { return plan };
     let mut kept = Vec::new();
     for condition in conditions.into_iter().flat_map(Expr::into_conjuncts) {

@@ -2,7 +2,7 @@
 //!
 //! A tree of inner joins is flattened into inputs and conditions. Ordering starts with the input that has the fewest
 //! estimated rows. It then repeatedly adds an input that can be looked up by key from those already joined, or else the
-//! smallest one that a condition connects.
+//! smallest one that an equality connects, or else any condition. A cross product comes last.
 
 use rockpool_types::Type;
 
@@ -128,13 +128,22 @@ fn order_joins(parts: FlattenedJoins) -> Plan {
                     && condition.referenced_columns().iter().any(|id| theirs.contains(id))
             })
         };
+        let hashable = |candidate: &Plan| {
+            let theirs = candidate.output_columns();
+            let both: Vec<ColumnId> = here.iter().chain(&theirs).copied().collect();
+            let equalities = conditions.iter().filter(|condition| matches!(condition, Expr::Compare { .. }));
+            equalities.filter(|condition| reads_only_available_columns(condition, &all, &both)).any(|condition| {
+                split_equality(condition.clone(), &|id| here.contains(&id), &|id| theirs.contains(&id)).is_ok()
+            })
+        };
         let rank = |candidate: &Plan| {
             let lookup = plan_index_lookup(candidate, &conditions, &all, &here).map_or(0, |(score, ..)| score);
             let base = size(candidate);
             match (lookup, connected(candidate)) {
                 (1_000.., _) => base.min(1.0),
                 (100.., _) => base.min(10.0),
-                (_, true) => base,
+                (_, true) if hashable(candidate) => base,
+                (_, true) => base * 1e3,
                 (_, false) => base * 1e6,
             }
         };
@@ -153,15 +162,26 @@ fn order_joins(parts: FlattenedJoins) -> Plan {
 /// Applies the pending semi and anti joins whose columns the plan provides.
 fn apply_semi_joins(mut plan: Plan, semi_joins: &mut Vec<Join>, all: &[ColumnId]) -> Plan {
     let here = plan.output_columns();
-    let (ready, waiting) = std::mem::take(semi_joins)
+    let (ready, waiting): (Vec<Join>, _) = std::mem::take(semi_joins)
         .into_iter()
         .partition(|join: &Join| join.on.iter().all(|on| reads_only_available_columns(on, all, &here)));
     *semi_joins = waiting;
-    for mut join in Vec::<Join>::from_iter(ready) {
+    // These joins only remove rows, so conditions that run a subquery for each row are cheaper after them.
+    let mut costly = Vec::new();
+    if let (Plan::Scan(scan), false) = (&mut plan, ready.is_empty()) {
+        (costly, scan.conditions) = std::mem::take(&mut scan.conditions).into_iter().partition(has_correlated_subquery);
+    }
+    for mut join in ready {
         join.left = plan;
         plan = choose_strategy(join);
     }
-    plan
+    plan.with_filter(costly)
+}
+
+fn has_correlated_subquery(condition: &Expr) -> bool {
+    let mut found = false;
+    condition.walk_subqueries(&mut |subquery| found |= !subquery.plan.outer_columns().is_empty());
+    found
 }
 
 /// Plans an index lookup of the right side by left-row values. Returns its score, the scan and the remaining

@@ -14,10 +14,12 @@ use crate::plan::{
 
 pub(super) fn use_index_ends(plan: Plan, _runtime: &Runtime<'_>) -> Plan {
     super::rewrite_bottom_up(plan, &mut |plan| match plan {
-        Plan::Aggregate { input, groups, aggregates } => match index_end_subqueries(&input, &groups, &aggregates) {
-            Some(columns) => Plan::Project { input: Box::new(Plan::single_empty_row()), columns },
-            None => Plan::Aggregate { input, groups, aggregates },
-        },
+        Plan::Aggregate { input, groups, aggregates, sets: None } => {
+            match index_end_subqueries(&input, &groups, &aggregates) {
+                Some(columns) => Plan::Project { input: Box::new(Plan::single_empty_row()), columns },
+                None => Plan::Aggregate { input, groups, aggregates, sets: None },
+            }
+        }
         other => other,
     })
 }

@@ -20,6 +20,7 @@
 //! the reference.
 
 mod access;
+mod cache;
 mod fold;
 mod joins;
 mod materialize;
@@ -77,6 +78,7 @@ type Rule = fn(Plan, &Runtime<'_>) -> Plan;
 
 /// The optimizer rules and their names, in execution order.
 const RULES: &[(&str, Rule)] = &[
+    ("prune", prune::drop_unread_expressions),
     ("fold", fold::fold_constants),
     ("push", pushdown::push_down_filters),
     ("unnest", unnest::unnest_subqueries),
@@ -89,7 +91,7 @@ const RULES: &[(&str, Rule)] = &[
 ];
 
 /// Number of rules that run before subqueries are optimized.
-const RULES_BEFORE_SUBQUERIES: usize = 3;
+const RULES_BEFORE_SUBQUERIES: usize = 4;
 
 /// Applies the enabled rules, preserving the plan's output columns and their order.
 fn optimize(mut plan: Plan, rules: Rules, runtime: &Runtime<'_>) -> Plan {
@@ -242,6 +244,7 @@ fn estimate_row_count(plan: &Plan) -> f64 {
         Plan::Filter { input, conditions } => estimate_row_count(input) * 0.5f64.powi(conditions.len().min(8) as i32),
         Plan::Project { input, .. }
         | Plan::Sort { input, .. }
+        | Plan::Window { input, .. }
         | Plan::Distinct { input, .. }
         | Plan::Lock { input, .. } => estimate_row_count(input),
         Plan::Join(join) => {

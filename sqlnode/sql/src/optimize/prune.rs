@@ -1,10 +1,57 @@
-//! Column pruning: scans decode only the columns that are used, and identity projections are removed.
+//! Column pruning: projections compute, and scans decode, only the columns that are used. Identity projections are
+//! removed.
 
 use std::collections::BTreeSet;
 
 use super::for_each_operator;
 use crate::env::Runtime;
 use crate::plan::{Access, ColumnId, Expr, Plan};
+
+/// Removes the expressions of projections whose results nothing reads, unless they are volatile. A join reads through a
+/// projection that then only passes columns on, so that it can look up the table of a view or subquery by index.
+pub(super) fn drop_unread_expressions(mut plan: Plan, _runtime: &Runtime<'_>) -> Plan {
+    keep_output(&mut plan, &mut BTreeSet::new());
+    plan
+}
+
+fn keep_output(plan: &mut Plan, read: &mut BTreeSet<ColumnId>) {
+    read.extend(plan.output_columns());
+    drop_unread(plan, read);
+}
+
+/// `read` holds the columns that the operators above have been seen to read.
+fn drop_unread(plan: &mut Plan, read: &mut BTreeSet<ColumnId>) {
+    if let Plan::Project { columns, .. } = plan {
+        columns.retain(|(id, expr)| read.contains(id) || expr.is_volatile());
+    }
+    for expr in plan.exprs_mut() {
+        super::walk_expr_mut(expr, &mut |part| match part {
+            Expr::Column { id, .. } => {
+                read.insert(*id);
+            }
+            Expr::Subquery(subquery) => keep_output(&mut subquery.plan, read),
+            _ => {}
+        });
+    }
+    let (by_position, is_join) = (super::has_independent_inputs(plan), matches!(plan, Plan::Join(_)));
+    // The right side of a lateral join reads the left side's columns, so it goes first.
+    for input in plan.inputs_mut().into_iter().rev() {
+        match by_position {
+            true => keep_output(input, read),
+            false => drop_unread(input, read),
+        }
+        while is_join
+            && let Plan::Project { input: inner, columns } = input
+            && columns.iter().all(passes_through)
+        {
+            *input = std::mem::replace(inner.as_mut(), Plan::single_empty_row());
+        }
+    }
+}
+
+fn passes_through((id, expr): &(ColumnId, Expr)) -> bool {
+    matches!(expr, Expr::Column { id: inner, .. } if inner == id)
+}
 
 pub(super) fn prune_unused_columns(mut plan: Plan, _runtime: &Runtime<'_>) -> Plan {
     let mut read: BTreeSet<ColumnId> = plan.output_columns().into_iter().collect();
@@ -28,6 +75,5 @@ pub(super) fn prune_unused_columns(mut plan: Plan, _runtime: &Runtime<'_>) -> Pl
 }
 
 fn is_identity_projection(input: &Plan, columns: &[(ColumnId, Expr)]) -> bool {
-    let passes = |(id, expr): &(ColumnId, Expr)| matches!(expr, Expr::Column { id: inner, .. } if inner == id);
-    columns.iter().all(passes) && input.output_columns().iter().eq(columns.iter().map(|(id, _)| id))
+    columns.iter().all(passes_through) && input.output_columns().iter().eq(columns.iter().map(|(id, _)| id))
 }

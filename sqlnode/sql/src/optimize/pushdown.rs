@@ -29,7 +29,20 @@ fn push_conditions_into(plan: Plan, conditions: Vec<Expr>) -> Plan {
             Plan::Project { input: Box::new(push_conditions_into(*input, movable)), columns }.with_filter(fixed)
         }
         Plan::Join(join) => push_conditions_into_join(*join, conditions),
-        Plan::Aggregate { input, groups, aggregates } => {
+        Plan::Window { input, window } => {
+            // A condition on partitioning columns alone keeps or drops whole partitions.
+            let own = input.output_columns();
+            let is_key = |id: &ColumnId| {
+                window.partition.iter().any(|key| matches!(key, Expr::Column { id: key, .. } if key == id))
+            };
+            let is_computed = |id: &ColumnId| window.calls.iter().any(|(call, _)| call == id);
+            let (movable, fixed) = partition_conditions(conditions, |condition| {
+                let movable = |id: &ColumnId| is_key(id) || !(own.contains(id) || is_computed(id));
+                !condition.is_volatile() && condition.referenced_columns().iter().all(movable)
+            });
+            Plan::Window { input: Box::new(push_conditions_into(*input, movable)), window }.with_filter(fixed)
+        }
+        Plan::Aggregate { input, groups, aggregates, sets: None } => {
             // A condition on grouping columns alone holds for all rows of a group or for none, so it can move below the
             // aggregate.
             let over_groups = |condition: &Expr| {
@@ -39,7 +52,7 @@ fn push_conditions_into(plan: Plan, conditions: Vec<Expr>) -> Plan {
             };
             let (mut movable, fixed) = partition_conditions(conditions, over_groups);
             movable.iter_mut().for_each(|condition| substitute_columns(condition, &groups));
-            Plan::Aggregate { input: Box::new(push_conditions_into(*input, movable)), groups, aggregates }
+            Plan::Aggregate { input: Box::new(push_conditions_into(*input, movable)), groups, aggregates, sets: None }
                 .with_filter(fixed)
         }
         Plan::Sort { input, keys, top: None } => {

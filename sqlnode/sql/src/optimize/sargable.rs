@@ -180,7 +180,8 @@ impl ConstraintExtractor<'_> {
         let side = self
             .match_column_operand(text)
             .filter(|side| side.column.is_text() && self.is_known_before_scan(pattern))?;
-        if side.compared.conversion != Conversion::Same {
+        // LIKE sees the padding of `char(n)`, which keys lack.
+        if side.compared.conversion != Conversion::Same || matches!(side.column, Type::Char(_)) {
             return None;
         }
         let known = match pattern {

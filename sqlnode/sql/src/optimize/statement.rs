@@ -10,7 +10,10 @@ use rockpool_types::Result;
 
 use super::{Rules, enabled_rules, estimate_row_count, optimize, optimize_subqueries, walk_expr_mut};
 use crate::env::Runtime;
-use crate::plan::{CacheIdAllocator, Expr, Plan, Recursion, SharedCtePlan, resolve_column_slots};
+use crate::plan::{
+    CacheIdAllocator, Change, ColumnId, ConflictAction, Expr, MainPlan, MergeClause, Plan, Recursion, Returning,
+    SharedCtePlan, StatementPlan, resolve_column_slots, resolve_exprs,
+};
 
 /// Optimizes a statement's plans with the rules that its session enables.
 pub(crate) struct Optimizer<'a> {
@@ -49,6 +52,70 @@ impl<'a> Optimizer<'a> {
         Ok(optimizer)
     }
 
+    /// Optimizes and resolves all plans and expressions of a statement.
+    pub(crate) fn finish(&self, statement: &mut StatementPlan, once: &mut CacheIdAllocator) -> Result<()> {
+        statement.ctes.iter_mut().try_for_each(|(_, change)| self.finish_change(change, once))?;
+        match &mut statement.main {
+            MainPlan::Query(plan) => self.finish_plan(plan, once).map(drop),
+            MainPlan::Change(change) => self.finish_change(change, once),
+        }
+    }
+
+    fn finish_change(&self, change: &mut Change, once: &mut CacheIdAllocator) -> Result<()> {
+        match change {
+            Change::Insert(insert) => {
+                self.finish_plan(&mut insert.source, once)?;
+                if let Some(conflict) = &mut insert.conflict
+                    && let ConflictAction::Update { assignments, condition } = &mut conflict.action
+                {
+                    let values = assignments.iter_mut().map(|assignment| &mut assignment.value);
+                    self.finish_exprs(values.chain(condition), &conflict.columns, once)?;
+                }
+                let checks = insert.view_checks.iter_mut().map(|check| &mut check.condition);
+                self.finish_exprs(checks.chain(returning_exprs(&mut insert.returning)), &insert.row, once)?;
+                insert.checks.resolve_slots().and(insert.referrers.resolve_slots())
+            }
+            Change::Update(update) => {
+                let row = self.finish_plan(&mut update.source, once)?;
+                let values = update.assignments.iter_mut().map(|assignment| &mut assignment.value);
+                let checks = update.view_checks.iter_mut().map(|check| &mut check.condition);
+                self.finish_exprs(values.chain(checks).chain(returning_exprs(&mut update.returning)), &row, once)?;
+                update.checks.resolve_slots().and(update.referrers.resolve_slots())
+            }
+            Change::Delete(delete) => {
+                let row = self.finish_plan(&mut delete.source, once)?;
+                self.finish_exprs(returning_exprs(&mut delete.returning), &row, once)?;
+                delete.referrers.resolve_slots()
+            }
+            Change::Merge(merge) => {
+                let row = self.finish_plan(&mut merge.source, once)?;
+                self.finish_exprs(merge.clauses.iter_mut().flat_map(MergeClause::exprs_mut), &row, once)?;
+                merge.checks.resolve_slots().and(merge.referrers.resolve_slots())
+            }
+        }
+    }
+
+    /// Optimizes and resolves a plan in place. Returns its output columns.
+    fn finish_plan(&self, plan: &mut Plan, once: &mut CacheIdAllocator) -> Result<Vec<ColumnId>> {
+        *plan = self.optimize_and_resolve(std::mem::replace(plan, Plan::no_rows(vec![])), once)?;
+        Ok(plan.output_columns())
+    }
+
+    /// Optimizes and resolves expressions outside the main plan, such as UPDATE assignments and RETURNING.
+    fn finish_exprs<'e>(
+        &self,
+        exprs: impl Iterator<Item = &'e mut Expr>,
+        row: &[ColumnId],
+        once: &mut CacheIdAllocator,
+    ) -> Result<()> {
+        let mut exprs: Vec<&mut Expr> = exprs.collect();
+        for expr in &mut exprs {
+            self.install_ctes_in_expr(expr);
+            optimize_subqueries(expr, self.rules, self.runtime);
+        }
+        resolve_exprs(&mut exprs, row, once)
+    }
+
     fn optimize_and_resolve(&self, plan: Plan, once: &mut CacheIdAllocator) -> Result<Plan> {
         let mut plan = self.optimize_plan(plan);
         resolve_column_slots(&mut plan, &mut [], once)?;
@@ -58,15 +125,11 @@ impl<'a> Optimizer<'a> {
     /// Optimizes a plan, preserving its output columns and their order.
     pub(crate) fn optimize_plan(&self, mut plan: Plan) -> Plan {
         self.substitute_optimized_ctes(&mut plan);
-        optimize(plan, self.rules, self.runtime)
-    }
-
-    /// Optimizes the subqueries in expressions outside the main plan, such as UPDATE assignments and RETURNING.
-    pub(crate) fn optimize_expr_subqueries<'e>(&self, exprs: impl IntoIterator<Item = &'e mut Expr>) {
-        for expr in exprs {
-            self.install_ctes_in_expr(expr);
-            optimize_subqueries(expr, self.rules, self.runtime);
+        let mut plan = optimize(plan, self.rules, self.runtime);
+        if self.rules.is_enabled("fold") {
+            super::cache::cache_statement_constants(&mut plan);
         }
+        plan
     }
 
     /// Replaces each CTE reference's plan with the optimized one.
@@ -98,4 +161,8 @@ impl<'a> Optimizer<'a> {
             }
         });
     }
+}
+
+fn returning_exprs(returning: &mut Returning) -> impl Iterator<Item = &mut Expr> {
+    returning.iter_mut().flatten().map(|(_, expr)| expr)
 }

@@ -169,17 +169,14 @@ fn try_convert_to_semi_join(condition: &Expr, columns: &[ColumnId]) -> Option<(J
 
 /// Rewrites `left IN (plan)` as equalities between `left` and the plan's columns.
 fn in_as_equalities(left: &Expr, comparison: &Expr, plan: Plan) -> Option<(Plan, Vec<Expr>)> {
-    let Expr::Compare { op: CompareOp::Eq, left: a, right: b } = comparison else { return None };
-    let only =
-        |expr: &Expr, which: usize| !expr.any_subexpr(&|part| matches!(part, Expr::Element(at, _) if *at != which));
-    if !only(a, 0) || !only(b, 1) {
-        return None;
-    }
-    // Row equality becomes one equality per field.
-    if let Expr::Record(fields, _) = left {
+    // Equality with a row constructor becomes one equality per field.
+    if let (Expr::Record(fields, None), Expr::Call { function, .. }) = (left, comparison) {
         let Plan::Project { input, columns } = plan else { return None };
         let [(_, Expr::Record(others, _))] = columns.as_slice() else { return None };
-        if fields.len() != others.len() || others.iter().any(|other| other.is_volatile() || other.has_subquery()) {
+        let comparable = |(field, other): (&Expr, &Expr)| {
+            field.ty().same_base(&other.ty()) && !other.is_volatile() && !other.has_subquery()
+        };
+        if function.name != "=" || fields.len() != others.len() || !fields.iter().zip(others).all(comparable) {
             return None;
         }
         let equal = |(left, right): (&Expr, &Expr)| {
@@ -188,6 +185,12 @@ fn in_as_equalities(left: &Expr, comparison: &Expr, plan: Plan) -> Option<(Plan,
         };
         let on = fields.iter().zip(others).map(equal).collect();
         return Some((*input, on));
+    }
+    let Expr::Compare { op: CompareOp::Eq, left: a, right: b } = comparison else { return None };
+    let only =
+        |expr: &Expr, which: usize| !expr.any_subexpr(&|part| matches!(part, Expr::Element(at, _) if *at != which));
+    if !only(a, 0) || !only(b, 1) {
+        return None;
     }
     let column = *plan.output_columns().first()?;
     let mut on = comparison.clone();

@@ -64,6 +64,7 @@ impl Plan {
 impl Insert {
     pub(crate) fn has_bounded_cost(&self) -> bool {
         self.conflict.is_none()
+            && self.view_checks.is_empty()
             && self.source.has_bounded_cost()
             && are_exprs_cheap(constraint_exprs(&self.checks).chain(returning_exprs(&self.returning)))
     }
@@ -74,6 +75,7 @@ impl Update {
     pub(crate) fn has_bounded_cost(&self) -> bool {
         let values = self.assignments.iter().map(|assignment| &assignment.value);
         self.source.has_bounded_cost()
+            && self.view_checks.is_empty()
             && are_exprs_cheap(values.chain(constraint_exprs(&self.checks)).chain(returning_exprs(&self.returning)))
     }
 }

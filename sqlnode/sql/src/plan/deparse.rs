@@ -141,7 +141,7 @@ impl Deparser<'_> {
                 format!("{}.*", self.table.map_or_else(String::new, |t| quote_identifier(&t.name)))
             }
             Expr::Record(list, None) => format!("ROW({})", self.render_list(list)),
-            Expr::Param(..) | Expr::Element(..) | Expr::Subquery(_) | Expr::RowId => {
+            Expr::Param(..) | Expr::Element(..) | Expr::Subquery(_) | Expr::RowId | Expr::Intrinsic { .. } => {
                 UNSUPPORTED_PLACEHOLDER.to_string()
             }
         }

@@ -1,4 +1,4 @@
-//! Plans for INSERT, UPDATE and DELETE.
+//! Plans for INSERT, UPDATE, DELETE and MERGE.
 //!
 //! Each has a source plan that yields the rows to process, and expressions over those rows. For INSERT the source
 //! yields complete table rows with defaults filled in. For UPDATE and DELETE it yields the old row, followed by the
@@ -11,6 +11,72 @@ use rockpool_types::{Result, SqlError};
 
 use super::{CacheIdAllocator, ColumnId, Expr, OutputColumn, Plan, decode_stored_expr, resolve_exprs};
 use crate::catalog::{Check, Index, Table, TableJob};
+
+/// The plans of a query or a data-modifying statement.
+#[derive(Debug)]
+pub(crate) struct StatementPlan {
+    /// The data-modifying statements in its WITH clause, with their CTE ids.
+    pub(crate) ctes: Vec<(usize, Change)>,
+    pub(crate) main: MainPlan,
+}
+
+#[derive(Debug)]
+pub(crate) enum MainPlan {
+    Query(Box<Plan>),
+    Change(Change),
+}
+
+impl StatementPlan {
+    pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
+        let main = match &self.main {
+            MainPlan::Query(_) => None,
+            MainPlan::Change(change) => Some(change),
+        };
+        self.ctes.iter().map(|(_, change)| change).chain(main)
+    }
+}
+
+/// A data-modifying statement.
+#[derive(Clone, Debug)]
+pub(crate) enum Change {
+    Insert(Box<Insert>),
+    Update(Box<Update>),
+    Delete(Box<Delete>),
+    Merge(Box<Merge>),
+}
+
+/// A RETURNING list, if the statement has one.
+pub(crate) type Returning = Option<Vec<(OutputColumn, Expr)>>;
+
+impl Change {
+    /// Returns the statement's name as EXPLAIN shows it, its table and its source plan.
+    pub(crate) fn parts(&self) -> (&'static str, &Table, &Plan) {
+        match self {
+            Change::Insert(insert) => ("Insert", &insert.table, &insert.source),
+            Change::Update(update) => ("Update", &update.table, &update.source),
+            Change::Delete(delete) => ("Delete", &delete.table, &delete.source),
+            Change::Merge(merge) => ("Merge", &merge.table, &merge.source),
+        }
+    }
+
+    /// Returns the columns of the RETURNING list.
+    pub(crate) fn returning_columns(&self) -> Option<Vec<OutputColumn>> {
+        let returning = match self {
+            Change::Insert(insert) => &insert.returning,
+            Change::Update(update) => &update.returning,
+            Change::Delete(delete) => &delete.returning,
+            Change::Merge(_) => return None,
+        };
+        Some(returning.as_ref()?.iter().map(|(column, _)| column.clone()).collect())
+    }
+}
+
+/// The condition of a view that new rows must satisfy because of WITH CHECK OPTION.
+#[derive(Clone, Debug)]
+pub(crate) struct ViewCheck {
+    pub(crate) view: String,
+    pub(crate) condition: Expr,
+}
 
 /// An assignment of a new value to the column at a position.
 #[derive(Clone, Debug)]
@@ -90,9 +156,10 @@ pub(crate) struct Insert {
     pub(crate) conflict: Option<OnConflict>,
     /// Foreign key actions triggered by ON CONFLICT DO UPDATE.
     pub(crate) referrers: ForeignKeyActions,
-    /// The ids of the stored row's columns, against which RETURNING is bound.
+    /// The ids of the stored row's columns, against which RETURNING and the view checks are bound.
     pub(crate) row: Vec<ColumnId>,
-    pub(crate) returning: Option<Vec<(OutputColumn, Expr)>>,
+    pub(crate) view_checks: Vec<ViewCheck>,
+    pub(crate) returning: Returning,
 }
 
 #[derive(Clone, Debug)]
@@ -102,8 +169,9 @@ pub(crate) struct Update {
     pub(crate) assignments: Vec<Assignment>,
     pub(crate) checks: RowChecks,
     pub(crate) referrers: ForeignKeyActions,
+    pub(crate) view_checks: Vec<ViewCheck>,
     /// The RETURNING list, evaluated with the new row in place of the old one.
-    pub(crate) returning: Option<Vec<(OutputColumn, Expr)>>,
+    pub(crate) returning: Returning,
 }
 
 #[derive(Clone, Debug)]
@@ -111,7 +179,46 @@ pub(crate) struct Delete {
     pub(crate) table: Arc<Table>,
     pub(crate) source: Plan,
     pub(crate) referrers: ForeignKeyActions,
-    pub(crate) returning: Option<Vec<(OutputColumn, Expr)>>,
+    pub(crate) returning: Returning,
+}
+
+/// A MERGE. Its source yields the target's row, which is all NULLs if none matched, followed by the source's columns.
+#[derive(Clone, Debug)]
+pub(crate) struct Merge {
+    pub(crate) table: Arc<Table>,
+    pub(crate) source: Plan,
+    pub(crate) clauses: Vec<MergeClause>,
+    pub(crate) checks: RowChecks,
+    pub(crate) referrers: ForeignKeyActions,
+}
+
+/// A WHEN clause. The first one that applies to a row decides its action.
+#[derive(Clone, Debug)]
+pub(crate) struct MergeClause {
+    pub(crate) matched: bool,
+    pub(crate) condition: Option<Expr>,
+    pub(crate) action: MergeAction,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum MergeAction {
+    /// Inserts a row with a value for every column of the table.
+    Insert(Vec<Expr>),
+    Update(Vec<Assignment>),
+    Delete,
+    Nothing,
+}
+
+impl MergeClause {
+    pub(crate) fn exprs_mut(&mut self) -> Vec<&mut Expr> {
+        let mut exprs: Vec<&mut Expr> = self.condition.iter_mut().collect();
+        match &mut self.action {
+            MergeAction::Insert(values) => exprs.extend(values),
+            MergeAction::Update(assignments) => exprs.extend(assignments.iter_mut().map(|set| &mut set.value)),
+            MergeAction::Delete | MergeAction::Nothing => {}
+        }
+        exprs
+    }
 }
 
 impl RowChecks {

@@ -3,24 +3,42 @@
 use rockpool_types::{Direction, Value, encode_text};
 
 use super::{
-    Access, AggregateCall, Expr, JoinKind, KeyPath, KeyTest, Plan, Scan, SetOperation, SortKey, Strategy, SubqueryKind,
+    Access, AggregateCall, Change, Expr, FrameBound, FrameExclusion, FrameUnits, Intrinsic, JoinKind, KeyPath, KeyTest,
+    MainPlan, Plan, Scan, SetOperation, SortKey, StatementPlan, Strategy, SubqueryKind, Window, WindowCall,
+    WindowFunction,
 };
 use crate::catalog::Table;
 
 /// Display names of the columns that expressions reference.
 type Names = std::collections::BTreeMap<super::ColumnId, String>;
 
-pub(crate) fn explain(plan: &Plan) -> Vec<String> {
+/// For EXPLAIN ANALYZE: the rows that each operator returned in all its runs, and the number of runs.
+pub(crate) type RowCounts = std::collections::BTreeMap<*const Plan, (u64, u64)>;
+
+pub(crate) fn explain_statement(statement: &StatementPlan, counts: Option<&RowCounts>) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (verb, table, source) in statement.changes().map(Change::parts) {
+        lines.push(format!("{verb} on {}", table.name));
+        lines.extend(explain(source, counts).into_iter().map(|line| format!("  {line}")));
+    }
+    if let MainPlan::Query(plan) = &statement.main {
+        lines.extend(explain(plan, counts));
+    }
+    lines
+}
+
+fn explain(plan: &Plan, counts: Option<&RowCounts>) -> Vec<String> {
     let mut names = Names::new();
     collect_column_names(plan, &mut names);
-    let mut shown = ExplainOutput::default();
+    let mut shown = ExplainOutput { counts, ..ExplainOutput::default() };
     write_plan_node(plan, 0, &names, &mut shown);
     shown.lines
 }
 
 /// The EXPLAIN output built so far.
 #[derive(Default)]
-struct ExplainOutput {
+struct ExplainOutput<'a> {
+    counts: Option<&'a RowCounts>,
     lines: Vec<String>,
     /// CTEs already printed. A CTE's plan is shown only at its first reference.
     withs: std::collections::BTreeSet<usize>,
@@ -66,7 +84,14 @@ fn collect_column_names(plan: &Plan, names: &mut Names) {
         }
         _ => {}
     }
-    if let Plan::Aggregate { aggregates, .. } = plan {
+    if let Plan::Window { window, .. } = plan {
+        for (id, call) in &window.calls {
+            let text = format_window_function(call, names);
+            names.insert(*id, text);
+        }
+    }
+    if let Plan::Aggregate { aggregates, sets, .. } = plan {
+        names.extend(sets.iter().map(|sets| (sets.column, "grouping set".to_string())));
         for (id, call) in aggregates {
             let text = format_aggregate_call(call, names);
             names.insert(*id, text);
@@ -84,7 +109,52 @@ fn format_aggregate_call(call: &AggregateCall, names: &Names) -> String {
     format!("{}({distinct}{args})", call.function.name)
 }
 
-fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut ExplainOutput) {
+fn format_window_function(call: &WindowCall, names: &Names) -> String {
+    match &call.function {
+        WindowFunction::Builtin(builtin, args) => {
+            format!("{}({})", builtin.name(), format_expr_list(args, names, ", "))
+        }
+        WindowFunction::Aggregate(call) => format_aggregate_call(call, names),
+    }
+}
+
+fn format_window_call(call: &WindowCall, names: &Names) -> String {
+    let (function, frame) = (format_window_function(call, names), &call.frame);
+    let bound = |bound: &FrameBound, side: &str| match bound {
+        FrameBound::Unbounded => format!("UNBOUNDED {side}"),
+        FrameBound::CurrentRow => "CURRENT ROW".to_string(),
+        FrameBound::Offset { offset, preceding: true } => format!("{} PRECEDING", format_expr(offset, names)),
+        FrameBound::Offset { offset, preceding: false } => format!("{} FOLLOWING", format_expr(offset, names)),
+    };
+    let exclusion = match frame.exclusion {
+        FrameExclusion::NoOthers => "",
+        FrameExclusion::CurrentRow => " EXCLUDE CURRENT ROW",
+        FrameExclusion::Group => " EXCLUDE GROUP",
+        FrameExclusion::Ties => " EXCLUDE TIES",
+    };
+    let units = match (frame.units, &frame.start, &frame.end) {
+        (FrameUnits::Range, FrameBound::Unbounded, FrameBound::CurrentRow) if exclusion.is_empty() => return function,
+        (FrameUnits::Range, ..) => "RANGE",
+        (FrameUnits::Rows, ..) => "ROWS",
+        (FrameUnits::Groups, ..) => "GROUPS",
+    };
+    format!("{function} {units} {} TO {}{exclusion}", bound(&frame.start, "PRECEDING"), bound(&frame.end, "FOLLOWING"))
+}
+
+fn format_window(window: &Window, names: &Names) -> String {
+    let calls: Vec<String> = window.calls.iter().map(|(_, call)| format_window_call(call, names)).collect();
+    let mut line = format!("Window: {}", calls.join(", "));
+    if !window.partition.is_empty() {
+        line.push_str(&format!(" partition by {}", format_expr_list(&window.partition, names, ", ")));
+    }
+    if !window.order.is_empty() {
+        let keys: Vec<String> = window.order.iter().map(|key| format_sort_key(key, names)).collect();
+        line.push_str(&format!(" order by {}", keys.join(", ")));
+    }
+    line
+}
+
+fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut ExplainOutput<'_>) {
     let indent = "  ".repeat(depth);
     let line = match plan {
         Plan::Rows { rows, columns } if rows.len() == 1 && columns.is_empty() => "Result".to_string(),
@@ -144,9 +214,17 @@ fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut Explain
             };
             format!("Kept{by}{conditions}")
         }
-        Plan::Aggregate { groups, aggregates, .. } => {
+        Plan::Window { window, .. } => format_window(window, names),
+        Plan::Aggregate { groups, aggregates, sets, .. } => {
             let calls: Vec<String> = aggregates.iter().map(|(_, call)| format_aggregate_call(call, names)).collect();
-            let by: Vec<String> = groups.iter().map(|(_, expr)| format_expr(expr, names)).collect();
+            let mut by: Vec<String> = groups.iter().map(|(_, expr)| format_expr(expr, names)).collect();
+            if let Some(sets) = sets {
+                let set = |omitted: &Vec<usize>| {
+                    let keys = by.iter().enumerate().filter(|(at, _)| !omitted.contains(at));
+                    format!("({})", keys.map(|(_, key)| key.as_str()).collect::<Vec<_>>().join(", "))
+                };
+                by = sets.omitted.iter().map(set).collect();
+            }
             match by.is_empty() {
                 true => format!("Aggregate: {}", calls.join(", ")),
                 false => format!("Aggregate: {} by {}", calls.join(", "), by.join(", ")),
@@ -183,7 +261,12 @@ fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut Explain
         }
         Plan::Work { .. } => "Rows Found Last".to_string(),
     };
-    shown.lines.push(format!("{indent}{line}"));
+    let actual = match shown.counts.map(|counts| counts.get(&std::ptr::from_ref(plan))) {
+        None => String::new(),
+        Some(None) => " (never executed)".to_string(),
+        Some(Some((rows, loops))) => format!(" (actual rows={} loops={loops})", (rows + loops / 2) / loops),
+    };
+    shown.lines.push(format!("{indent}{line}{actual}"));
     for expr in plan.exprs() {
         write_subqueries(expr, depth + 1, names, shown);
     }
@@ -191,7 +274,9 @@ fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut Explain
         write_plan_node(input, depth + 1, names, shown);
     }
     let shared: Vec<&Plan> = match plan {
-        Plan::With { number, plan, .. } if shown.withs.insert(*number) => vec![plan],
+        Plan::With { number, plan, .. } if !plan.output_columns().is_empty() && shown.withs.insert(*number) => {
+            vec![plan]
+        }
         Plan::Recursive { recursion, .. } if !recursion.correlated && shown.withs.insert(recursion.number) => {
             vec![&recursion.base, &recursion.step]
         }
@@ -204,7 +289,7 @@ fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut Explain
     }
 }
 
-fn write_subqueries(expr: &Expr, depth: usize, names: &Names, shown: &mut ExplainOutput) {
+fn write_subqueries(expr: &Expr, depth: usize, names: &Names, shown: &mut ExplainOutput<'_>) {
     if let Expr::Subquery(subquery) = expr {
         let once = match (subquery.once, &subquery.memo) {
             (Some(_), _) => " (once)".to_string(),
@@ -352,6 +437,11 @@ fn format_expr(expr: &Expr, names: &Names) -> String {
                 format!("({} {} (subquery))", one(left), if *all { "ALL" } else { "ANY" })
             }
             SubqueryKind::Array(_) => "ARRAY(subquery)".to_string(),
+        },
+        Expr::Intrinsic { op, args, .. } => match (op.as_ref(), format_expr_list(args, names, ", ")) {
+            (Intrinsic::Cached(_), inner) => inner,
+            (Intrinsic::Field(at), record) => format!("({record}).f{}", at + 1),
+            (op, args) => format!("{}({args})", op.name()),
         },
         Expr::RowId => "rowid()".to_string(),
     }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{CastContext, Type, Value};
 
-use super::Plan;
+use super::{Plan, Ranking};
 use crate::catalog::Table;
 
 /// Identifies a column of one table reference, or a computed column, uniquely within a statement.
@@ -123,6 +123,42 @@ pub(crate) enum SequenceCall {
     Set,
 }
 
+/// An operation that the executor implements itself. None is ever stored in the catalog.
+#[derive(Clone, Debug)]
+pub(crate) enum Intrinsic {
+    /// The field of a record at this position.
+    Field(usize),
+    /// Its argument, which is constant within a statement and evaluated once. The cache id is set when columns are
+    /// resolved.
+    Cached(usize),
+    /// A call whose last argument is an array of the values for a variadic parameter.
+    Variadic(Arc<ResolvedFunction>),
+    /// The ordered-set aggregates. The first argument is the array of a group's sorted values, without NULLs.
+    PercentileCont,
+    PercentileDisc,
+    Mode,
+    /// A hypothetical-set aggregate. Its arguments are the array of a group's sorted rows and the hypothetical row's
+    /// values. `order` tells for each field whether it is descending, and whether NULLs come first.
+    Hypothetical {
+        ranking: Ranking,
+        order: Vec<(bool, bool)>,
+    },
+}
+
+impl Intrinsic {
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Intrinsic::Field(_) => "field",
+            Intrinsic::Cached(_) => "cached",
+            Intrinsic::Variadic(function) => function.name,
+            Intrinsic::PercentileCont => "percentile_cont",
+            Intrinsic::PercentileDisc => "percentile_disc",
+            Intrinsic::Mode => "mode",
+            Intrinsic::Hypothetical { ranking, .. } => super::WindowBuiltin::Rank(*ranking).name(),
+        }
+    }
+}
+
 /// How a subquery's rows are reduced to one value.
 #[derive(Clone, Debug)]
 pub(crate) enum SubqueryKind {
@@ -232,6 +268,11 @@ pub(crate) enum Expr {
         position: Position,
     },
     Subquery(Box<Subquery>),
+    Intrinsic {
+        op: Box<Intrinsic>,
+        args: Vec<Expr>,
+        ty: Type,
+    },
     /// Generates the hidden row id for a table without a primary key.
     RowId,
 }
@@ -249,6 +290,10 @@ impl Expr {
         Expr::Column { id, ty, slot: Slot::default(), position: Position::default() }
     }
 
+    pub(crate) fn intrinsic(op: Intrinsic, args: Vec<Expr>, ty: Type) -> Expr {
+        Expr::Intrinsic { op: Box::new(op), args, ty }
+    }
+
     pub(crate) fn ty(&self) -> Type {
         match self {
             Expr::Constant(_, ty)
@@ -259,6 +304,7 @@ impl Expr {
             | Expr::Extreme(_, _, ty)
             | Expr::Element(_, ty)
             | Expr::Array(_, ty)
+            | Expr::Intrinsic { ty, .. }
             | Expr::Subscript { ty, .. } => ty.clone(),
             Expr::Call { function, .. } => function.result.clone(),
             Expr::Cast { to, .. } => to.clone(),
@@ -281,7 +327,9 @@ impl Expr {
     pub(crate) fn children(&self) -> Vec<&Expr> {
         match self {
             Expr::Constant(..) | Expr::Param(..) | Expr::Column { .. } | Expr::Element(..) | Expr::RowId => vec![],
-            Expr::Call { args, .. } | Expr::Sequence { args, .. } => args.iter().collect(),
+            Expr::Call { args, .. } | Expr::Sequence { args, .. } | Expr::Intrinsic { args, .. } => {
+                args.iter().collect()
+            }
             Expr::Compare { left, right, .. } | Expr::Same(left, right) => vec![left, right],
             Expr::Cast { expr, .. } | Expr::Not(expr) | Expr::IsNull(expr) | Expr::IsTruth(expr, _) => vec![expr],
             Expr::And(list) | Expr::Or(list) | Expr::Record(list, _) => list.iter().collect(),
@@ -303,7 +351,9 @@ impl Expr {
     pub(crate) fn children_mut(&mut self) -> Vec<&mut Expr> {
         match self {
             Expr::Constant(..) | Expr::Param(..) | Expr::Column { .. } | Expr::Element(..) | Expr::RowId => vec![],
-            Expr::Call { args, .. } | Expr::Sequence { args, .. } => args.iter_mut().collect(),
+            Expr::Call { args, .. } | Expr::Sequence { args, .. } | Expr::Intrinsic { args, .. } => {
+                args.iter_mut().collect()
+            }
             Expr::Compare { left, right, .. } | Expr::Same(left, right) => vec![left, right],
             Expr::Cast { expr, .. } | Expr::Not(expr) | Expr::IsNull(expr) | Expr::IsTruth(expr, _) => vec![expr],
             Expr::And(list) | Expr::Or(list) | Expr::Record(list, _) => list.iter_mut().collect(),
@@ -380,12 +430,20 @@ impl Expr {
             Expr::Call { function, .. } => function.volatility != rockpool_types::func::Volatility::Immutable,
             Expr::Cast { expr, to, .. } => !rockpool_types::is_immutable_cast(&expr.ty(), to),
             Expr::Sequence { .. } | Expr::RowId | Expr::Param(..) | Expr::Subquery(_) => true,
+            Expr::Intrinsic { .. } => true,
             _ => false,
         })
     }
 
     pub(crate) fn has_subquery(&self) -> bool {
         self.any_subexpr(&|expr| matches!(expr, Expr::Subquery(_)))
+    }
+
+    /// Returns the number of nodes in the expression and its subqueries.
+    pub(crate) fn node_count(&self) -> usize {
+        let mut count = 0;
+        self.walk(&mut |_| count += 1);
+        count
     }
 
     /// Splits a condition into its AND-ed conjuncts.
@@ -411,6 +469,10 @@ impl Expr {
             (Expr::Extreme(a, ..), Expr::Extreme(b, ..)) => a == b,
             (Expr::Element(a, _), Expr::Element(b, _)) => a == b,
             (Expr::Quantified { all: a, .. }, Expr::Quantified { all: b, .. }) => a == b,
+            (Expr::Intrinsic { op: a, .. }, Expr::Intrinsic { op: b, .. }) => match (a.as_ref(), b.as_ref()) {
+                (Intrinsic::Field(a), Intrinsic::Field(b)) => a == b,
+                (a, b) => a.name() == b.name(),
+            },
             (Expr::Sequence { .. }, _) | (Expr::Subquery(_), _) | (Expr::RowId, _) => false,
             (a, b) => std::mem::discriminant(a) == std::mem::discriminant(b),
         };

@@ -18,6 +18,7 @@ mod output;
 mod repeatable;
 mod resolve;
 mod stored;
+mod window;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,16 +26,22 @@ use std::sync::Arc;
 pub(crate) use conversion::Conversion;
 pub(crate) use deparse::{Deparser, deparse};
 pub(crate) use dml::{
-    Assignment, ConflictAction, Delete, ForeignKeyActions, Insert, JobPlan, OnConflict, RowChecks, Update,
+    Assignment, Change, ConflictAction, Delete, ForeignKeyActions, Insert, JobPlan, MainPlan, Merge, MergeAction,
+    MergeClause, OnConflict, Returning, RowChecks, StatementPlan, Update, ViewCheck,
 };
-pub(crate) use explain::explain;
-pub(crate) use expr::{ColumnId, CompareOp, Expr, Memo, Position, SequenceCall, Slot, Subquery, SubqueryKind};
+pub(crate) use explain::{RowCounts, explain_statement};
+pub(crate) use expr::{
+    ColumnId, CompareOp, Expr, Intrinsic, Memo, Position, SequenceCall, Slot, Subquery, SubqueryKind,
+};
 pub(crate) use keys::{ComparisonCast, KeyPart, KeyPath, KeyShape, KeyTest, like_prefix};
 pub(crate) use output::OutputColumn;
 pub use output::{Column, TableAccess};
 pub(crate) use resolve::{CacheIdAllocator, resolve_column_slots, resolve_exprs};
 pub(crate) use stored::{
     decode_expr_tree, decode_stored_expr, encode_stored_expr, encode_unbound_sql, unbound_sql_text,
+};
+pub(crate) use window::{
+    FrameBound, FrameExclusion, FrameUnits, Ranking, Window, WindowBuiltin, WindowCall, WindowFrame, WindowFunction,
 };
 
 use rockpool_types::func::ResolvedFunction;
@@ -75,6 +82,12 @@ pub(crate) enum Plan {
         input: Box<Plan>,
         groups: Vec<(ColumnId, Expr)>,
         aggregates: Vec<(ColumnId, AggregateCall)>,
+        sets: Option<GroupingSets>,
+    },
+    /// Sorts its input by partition and order, and appends the results of window functions.
+    Window {
+        input: Box<Plan>,
+        window: Box<Window>,
     },
     /// Returns the first row for each distinct value of the keys.
     Distinct {
@@ -254,6 +267,15 @@ pub(crate) struct AggregateCall {
     pub(crate) order: Vec<SortKey>,
 }
 
+/// The grouping sets of an aggregation. Each input row belongs to one group of every set.
+#[derive(Clone, Debug)]
+pub(crate) struct GroupingSets {
+    /// For each set, the positions of the grouping expressions that it leaves out. They are NULL in its rows.
+    pub(crate) omitted: Vec<Vec<usize>>,
+    /// The 1-based number of a row's set, which is output after the grouping expressions.
+    pub(crate) column: ColumnId,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct SortKey {
     pub(crate) expr: Expr,
@@ -313,8 +335,12 @@ impl Plan {
                 columns
             }
             Plan::Materialize(kept) => kept.input.output_columns(),
-            Plan::Aggregate { groups, aggregates, .. } => {
-                groups.iter().map(|(id, _)| *id).chain(aggregates.iter().map(|(id, _)| *id)).collect()
+            Plan::Aggregate { groups, aggregates, sets, .. } => {
+                let keys = groups.iter().map(|(id, _)| *id).chain(sets.as_ref().map(|sets| sets.column));
+                keys.chain(aggregates.iter().map(|(id, _)| *id)).collect()
+            }
+            Plan::Window { input, window } => {
+                input.output_columns().into_iter().chain(window.calls.iter().map(|(id, _)| *id)).collect()
             }
         }
     }
@@ -328,6 +354,7 @@ impl Plan {
             Plan::Filter { input, .. }
             | Plan::Project { input, .. }
             | Plan::Aggregate { input, .. }
+            | Plan::Window { input, .. }
             | Plan::Distinct { input, .. }
             | Plan::Lock { input, .. }
             | Plan::Sort { input, .. }
@@ -350,6 +377,7 @@ impl Plan {
             Plan::Filter { input, .. }
             | Plan::Project { input, .. }
             | Plan::Aggregate { input, .. }
+            | Plan::Window { input, .. }
             | Plan::Distinct { input, .. }
             | Plan::Lock { input, .. }
             | Plan::Sort { input, .. }
@@ -387,6 +415,7 @@ impl Plan {
                 });
                 groups.iter().map(|(_, expr)| expr).chain(calls).collect()
             }
+            Plan::Window { window, .. } => window.exprs(),
             Plan::Distinct { keys, .. } => keys.iter().collect(),
             Plan::Lock { tables, .. } => tables.iter().flat_map(|table| &table.key).collect(),
             Plan::Sort { keys, top, .. } => {
@@ -425,6 +454,7 @@ impl Plan {
                 });
                 groups.iter_mut().map(|(_, expr)| expr).chain(calls).collect()
             }
+            Plan::Window { window, .. } => window.exprs_mut(),
             Plan::Distinct { keys, .. } => keys.iter_mut().collect(),
             Plan::Lock { tables, .. } => tables.iter_mut().flat_map(|table| &mut table.key).collect(),
             Plan::Sort { keys, top, .. } => {
@@ -491,6 +521,12 @@ impl Plan {
         });
         self.walk_exprs(&mut |expr| volatile |= expr.is_volatile_itself());
         volatile
+    }
+
+    /// Adds a projection that passes on the plan's columns and appends computed ones.
+    pub(crate) fn with_columns(self, computed: Vec<(ColumnId, Expr)>) -> Plan {
+        let passed = self.output_columns().into_iter().map(|id| (id, Expr::column(id, Type::Unknown)));
+        Plan::Project { columns: passed.chain(computed).collect(), input: Box::new(self) }
     }
 
     /// Adds a filter on top of the plan, unless `conditions` is empty.

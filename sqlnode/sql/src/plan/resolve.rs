@@ -5,7 +5,7 @@
 
 use rockpool_types::{Result, SqlError};
 
-use super::{Access, ColumnId, Expr, Join, LimitBounds, Plan, Recursion, Slot, Strategy, SubqueryKind};
+use super::{Access, ColumnId, Expr, Intrinsic, Join, LimitBounds, Plan, Recursion, Slot, Strategy, SubqueryKind};
 
 /// The column layouts of the enclosing rows, outermost first.
 type Frames = Vec<Vec<ColumnId>>;
@@ -50,6 +50,11 @@ impl Resolver<'_> {
     fn resolve_expr(&mut self, expr: &mut Expr, row: &[ColumnId]) -> Result<()> {
         if let Expr::Column { id, slot, .. } = expr {
             *slot = self.find_slot(*id, row)?;
+        }
+        if let Expr::Intrinsic { op, .. } = expr
+            && let Intrinsic::Cached(number) = op.as_mut()
+        {
+            *number = self.once.next_id();
         }
         for child in expr.children_mut() {
             self.resolve_expr(child, row)?;
@@ -135,7 +140,7 @@ impl Resolver<'_> {
                 self.resolve_expr_list(&mut kept.probes, &[])?;
                 self.resolve_expr_list(&mut kept.conditions, &layout)
             }
-            Plan::Aggregate { input, groups, aggregates } => {
+            Plan::Aggregate { input, groups, aggregates, .. } => {
                 self.resolve_plan(input)?;
                 let layout = input.output_columns();
                 self.resolve_expr_list(groups.iter_mut().map(|(_, expr)| expr), &layout)?;
@@ -144,6 +149,10 @@ impl Resolver<'_> {
                     self.resolve_expr_list(call.args.iter_mut().chain(&mut call.filter).chain(order), &layout)?;
                 }
                 Ok(())
+            }
+            Plan::Window { input, window } => {
+                self.resolve_plan(input)?;
+                self.resolve_expr_list(window.exprs_mut(), &input.output_columns())
             }
             Plan::Lock { input, tables, .. } => {
                 self.resolve_plan(input)?;

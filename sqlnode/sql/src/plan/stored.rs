@@ -222,6 +222,9 @@ impl Encoder {
                 let message = format!("there is no parameter ${}", number + 1);
                 Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message))
             }
+            Expr::Intrinsic { .. } => {
+                Err(SqlError::unsupported("VARIADIC or a field of a computed row in a stored expression"))
+            }
             Expr::Subquery(_) | Expr::RowId => {
                 Err(SqlError::internal("subqueries and row ids can't be stored in the catalog"))
             }

@@ -5,6 +5,7 @@ mod index_lookups;
 mod index_updates;
 mod limits;
 mod memory;
+mod query_cost;
 mod schema_jobs;
 mod scripts;
 mod sequences;
