@@ -153,6 +153,19 @@ const ZONE_ABBREVIATIONS: [(i32, &str); 36] = [
     (825, "chadt"),
 ];
 
+/// Time zone abbreviations whose offset has changed over time, with the regions that define them.
+const REGIONAL_ABBREVIATIONS: &str = "\
+    ART=America/Argentina/Buenos_Aires ARST=America/Argentina/Buenos_Aires CLT=America/Santiago GYT=America/Guyana \
+    PYT=America/Asuncion VET=America/Caracas DAVT=Antarctica/Davis MAWT=Antarctica/Mawson AMST=Asia/Yerevan \
+    ANAST=Asia/Anadyr ANAT=Asia/Anadyr AZST=Asia/Baku AZT=Asia/Baku GEST=Asia/Tbilisi GET=Asia/Tbilisi \
+    IRKST=Asia/Irkutsk IRKT=Asia/Irkutsk KGT=Asia/Bishkek KRAST=Asia/Krasnoyarsk KRAT=Asia/Krasnoyarsk \
+    LKT=Asia/Colombo MAGST=Asia/Magadan MAGT=Asia/Magadan NOVST=Asia/Novosibirsk NOVT=Asia/Novosibirsk \
+    OMSST=Asia/Omsk OMST=Asia/Omsk PETST=Asia/Kamchatka PETT=Asia/Kamchatka SGT=Asia/Singapore TMT=Asia/Ashgabat \
+    ULAT=Asia/Ulaanbaatar VLAST=Asia/Vladivostok VLAT=Asia/Vladivostok YAKST=Asia/Yakutsk YAKT=Asia/Yakutsk \
+    YEKT=Asia/Yekaterinburg FKST=Atlantic/Stanley FKT=Atlantic/Stanley LHDT=Australia/Lord_Howe MSK=Europe/Moscow \
+    VOLT=Europe/Volgograd IOT=Indian/Chagos CKT=Pacific/Rarotonga EASST=Pacific/Easter EAST=Pacific/Easter \
+    KOST=Pacific/Kosrae LINT=Pacific/Kiritimati NUT=Pacific/Niue TKT=Pacific/Fakaofo";
+
 /// The length of the 400-year Gregorian cycle, after which dates, weekdays and time zone rules repeat.
 const GREGORIAN_CYCLE_SECONDS: i64 = 146_097 * 86_400;
 
@@ -178,9 +191,12 @@ impl Zone {
         {
             return Some(Zone::Fixed(minutes * 60));
         }
+        let mut regional = REGIONAL_ABBREVIATIONS.split(' ').filter_map(|pair| pair.split_once('='));
+        if let Some((abbreviation, region)) = regional.find(|pair| pair.0.eq_ignore_ascii_case(name)) {
+            return TimeZone::get(region).ok().map(|zone| Zone::Abbreviation(Box::new(zone), abbreviation));
+        }
         match lower.as_str() {
             "etc/utc" => Some(Zone::Fixed(0)),
-            "msk" => TimeZone::get("Europe/Moscow").ok().map(|zone| Zone::Abbreviation(Box::new(zone), "MSK")),
             _ => match parse_posix_offset(name) {
                 Some(offset) => Some(Zone::Fixed(offset)),
                 None => TimeZone::get(name)

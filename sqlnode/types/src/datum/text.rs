@@ -355,7 +355,7 @@ fn print_oid(oid: u32, ty: &Type, context: &TextContext<'_>) -> String {
     let name = match ty {
         Type::Regclass if oid != 0 => context.catalog.relation_name(oid),
         Type::Regnamespace if oid != 0 => context.catalog.schema_name(oid).map(|name| quote_identifier(&name)),
-        Type::Regtype if oid != 0 => Type::from_oid(oid, -1).map(|ty| ty.to_string()),
+        Type::Regtype if oid != 0 => Type::from_oid(oid, -1).map(|ty| ty.to_string().replace("bpchar", "character")),
         Type::Regproc if oid != 0 => context.catalog.function_name(oid),
         Type::Regprocedure if oid != 0 => context.catalog.procedure_signature(oid),
         Type::Oid => Some(oid.to_string()),

@@ -189,7 +189,7 @@ impl Function {
     }
 }
 
-fn parse_parameter_type(word: &str) -> Parameter {
+pub(super) fn parse_parameter_type(word: &str) -> Parameter {
     match word {
         "anyelement" => Parameter::AnyElement,
         "anyarray" => Parameter::AnyArray,

@@ -8,7 +8,7 @@ use crate::context::EvalContext;
 use crate::datum::json::write_string;
 use crate::datum::json_text::{json_source, json_value};
 use crate::datum::{Type, Value};
-use crate::error::{Result, SqlError, SqlState};
+use crate::error::Result;
 
 /// Appends a value as JSON. `comma` separates the parts of its outermost array or record.
 fn write_value(value: &Value, ty: &Type, comma: &str, out: &mut String, context: &EvalContext<'_>) -> Result<()> {
@@ -68,7 +68,7 @@ fn write_array(
 
 fn write_member(pair: &[Value], types: &[Type], out: &mut String, context: &EvalContext<'_>) -> Result<()> {
     if pair[0].is_null() {
-        return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "null value not allowed for object key"));
+        return Err(invalid_parameter_error("field name must not be null"));
     }
     write_string(out, &to_json_key(&pair[0], &types[0], context)?);
     out.push_str(" : ");

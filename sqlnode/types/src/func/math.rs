@@ -259,6 +259,34 @@ fn apply_trig_function(a: &[Value], f: fn(f64) -> f64) -> Result<Value> {
     apply_in_domain(a, f64::is_finite, f)
 }
 
+/// Implements `gcd` for decimals with Euclid's algorithm. The result has the larger of their scales.
+fn numeric_gcd(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (mut x, mut y) = (numeric_arg(&a[0]).abs(), numeric_arg(&a[1]).abs());
+    if !matches!((&x, &y), (Numeric::Finite { .. }, Numeric::Finite { .. })) {
+        return Ok(Value::Numeric(Numeric::NaN));
+    }
+    let scale = x.scale().max(y.scale());
+    while y.signum() != 0 {
+        call.context.check_cancel()?;
+        (x, y) = (y.clone(), x.remainder(&y)?);
+    }
+    x.round(scale as i32).map(Value::Numeric)
+}
+
+fn numeric_lcm(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let divisor = numeric_arg(&numeric_gcd(a, call)?);
+    if divisor.is_nan() || divisor.signum() == 0 {
+        return Ok(Value::Numeric(divisor));
+    }
+    let factor = numeric_arg(&a[0]).divide(&divisor)?.round(0)?;
+    factor.multiply(&numeric_arg(&a[1]))?.abs().round(divisor.scale() as i32).map(Value::Numeric)
+}
+
+pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[
+    Entry::scalar("gcd", "numeric numeric", "numeric", numeric_gcd),
+    Entry::scalar("lcm", "numeric numeric", "numeric", numeric_lcm),
+];
+
 /// Operators that are aliases of mathematical functions.
 pub(super) const OPERATORS: &[Entry] = &[
     Entry::scalar("^", "float8 float8", "float8", power),

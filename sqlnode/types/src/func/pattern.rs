@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use super::arguments::{bytes_arg, check_result_size, int_arg, int4_value, invalid_parameter_error, text_arg};
 use super::entry::{Call, Entry};
+use super::padding::padded_arg;
 use super::regex::{Groups, Matches, Pattern};
 use crate::context::EvalContext;
 use crate::datum::size_limits::SizeCounter;
@@ -63,7 +64,7 @@ fn like(subject: &str, pattern: &str, fold: bool, context: &EvalContext<'_>) -> 
 }
 
 fn matches_like(a: &[Value], call: &Call<'_>, fold: bool, wanted: bool) -> Result<Value> {
-    Ok(Value::Bool(like(text_arg(&a[0]), text_arg(&a[1]), fold, call.context)? == wanted))
+    Ok(Value::Bool(like(&padded_arg(a, call), text_arg(&a[1]), fold, call.context)? == wanted))
 }
 
 /// Returns the single character of an ESCAPE string, or `None` if the string is empty.
@@ -107,37 +108,40 @@ fn similar_to_escape(a: &[Value], _: &Call<'_>) -> Result<Value> {
         None => Some('\\'),
     };
     let mut out = String::from("^(?:");
-    let (mut escaped, mut in_class, mut quotes) = (false, false, 0usize);
+    let (mut escaped, mut class_depth, mut class_start, mut quotes) = (false, 0usize, 0, 0usize);
     for c in text_arg(&a[0]).chars() {
         if escaped {
             match (c, quotes) {
                 // The part between two escaped quotes is captured, and the part before it matches non-greedily.
-                ('"', 0) => {
-                    out.replace_range(.."^(?:".len(), "^(?U:");
-                    out.push_str(")((?:");
-                }
-                ('"', 1) => out.push_str("))(?:"),
+                ('"', _) if class_depth > 0 => out.extend(['\\', c]),
+                ('"', 0) => out.push_str("){1,1}?("),
+                ('"', 1) => out.push_str("){1,1}(?:"),
                 ('"', _) => {
                     let message = "SQL regular expression may not contain more than two escape-double-quote separators";
                     return Err(SqlError::new(SqlState::INVALID_USE_OF_ESCAPE_CHARACTER, message));
                 }
                 _ => out.extend(['\\', c]),
             }
-            quotes += usize::from(c == '"');
+            quotes += usize::from(c == '"' && class_depth == 0);
             escaped = false;
         } else if Some(c) == escape {
             escaped = true;
-        } else if in_class {
+        } else if class_depth > 0 {
             if c == '\\' {
                 out.push('\\');
             }
+            match c {
+                '[' => class_depth += 1,
+                // A closing bracket in the first place is an ordinary character.
+                ']' if !matches!(&out[class_start..], "" | "^") => class_depth -= 1,
+                _ => {}
+            }
             out.push(c);
-            in_class = c != ']';
         } else {
             match c {
                 '[' => {
                     out.push(c);
-                    in_class = true;
+                    (class_depth, class_start) = (1, out.len());
                 }
                 '%' => out.push_str(".*"),
                 '_' => out.push('.'),
@@ -147,7 +151,7 @@ fn similar_to_escape(a: &[Value], _: &Call<'_>) -> Result<Value> {
             }
         }
     }
-    out.push_str(if quotes == 1 { "))$" } else { ")$" });
+    out.push_str(")$");
     Ok(Value::text(out))
 }
 
@@ -198,10 +202,12 @@ fn nth_match(matches: Matches<'_>, nth: usize) -> Result<Option<Groups>> {
 /// Returns the range of the group that `regexp_substr` or `regexp_instr` selects. Its number follows the argument
 /// `flags_at`.
 fn selected_range(a: &[Value], flags_at: usize, name: &str, call: &Call<'_>) -> Result<Option<Range<usize>>> {
-    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, flags_at, name)?)?;
+    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, flags_at, name)?, call.context)?;
     let nth = optional_int_argument(a, 3, "n", 1, 1)?;
     let group = optional_int_argument(a, flags_at + 1, "subexpr", 0, 0)?;
-    Ok(nth_match(matches_from(&regex, a, 2, call)?, nth)?.and_then(|groups| groups.get(group)?.clone()))
+    // A pattern without groups counts as its own first group.
+    let select = |groups: Groups| groups.get(if group == 1 && groups.len() == 1 { 0 } else { group })?.clone();
+    Ok(nth_match(matches_from(&regex, a, 2, call)?, nth)?.and_then(select))
 }
 
 fn text_of_group(subject: &str, group: Option<Range<usize>>) -> Value {
@@ -228,7 +234,9 @@ fn regexp_like(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn matches_regex(a: &[Value], call: &Call<'_>, flags: &str, wanted: bool) -> Result<Value> {
-    Ok(Value::Bool(Pattern::compile(text_arg(&a[1]), flags)?.is_match(text_arg(&a[0]), call.context)? == wanted))
+    Ok(Value::Bool(
+        Pattern::compile(text_arg(&a[1]), flags, call.context)?.is_match(&padded_arg(a, call), call.context)? == wanted,
+    ))
 }
 
 /// Expands a replacement string, in which `\1` is a group, `\&` the whole match and `\\` a backslash.
@@ -242,7 +250,7 @@ fn expand_replacement(template: &str, subject: &str, groups: &Groups, out: &mut 
         }
         match chars.next() {
             Some('&') => out.push_str(group(0)),
-            Some(digit @ '0'..='9') => out.push_str(group(digit as usize - '0' as usize)),
+            Some(digit @ '1'..='9') => out.push_str(group(digit as usize - '0' as usize)),
             Some('\\') => out.push('\\'),
             Some(other) => out.extend(['\\', other]),
             None => out.push('\\'),
@@ -254,14 +262,14 @@ fn expand_replacement(template: &str, subject: &str, groups: &Groups, out: &mut 
 
 fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let flags = a.get(3).map_or("", text_arg);
-    let regex = Pattern::compile(text_arg(&a[1]), flags)?;
+    let regex = Pattern::compile(text_arg(&a[1]), flags, call.context)?;
     let which = if flags.contains('g') { None } else { Some(1) };
     replace_matches(a, regex.matches(text_arg(&a[0]), Some(0), call.context)?, which)
 }
 
 /// Implements `regexp_replace(text, pattern, replacement, start, n, flags)`. An `n` of zero replaces all matches.
 fn regexp_replace_from(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 5, "regexp_replace")?)?;
+    let regex = Pattern::compile(text_arg(&a[1]), a.get(5).map_or("", text_arg), call.context)?;
     let which = Some(optional_int_argument(a, 4, "n", 0, 1)?).filter(|n| *n > 0);
     replace_matches(a, matches_from(&regex, a, 3, call)?, which)
 }
@@ -289,7 +297,7 @@ fn replace_matches(a: &[Value], matches: Matches<'_>, which: Option<usize>) -> R
 
 /// Implements `regexp_match`: returns the first match's capture groups, or the whole match if there are no groups.
 fn first_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 2, "regexp_match")?)?;
+    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 2, "regexp_match")?, call.context)?;
     let subject = text_arg(&a[0]);
     let found = nth_match(regex.matches(subject, Some(0), call.context)?, 1)?;
     found.map_or(Ok(Value::Null), |groups| groups_to_array(subject, groups))
@@ -303,7 +311,7 @@ fn groups_to_array(subject: &str, groups: Groups) -> Result<Value> {
 
 fn all_matches(a: &[Value], call: &Call<'_>) -> Result<super::entry::Rows> {
     let (subject, flags) = (text_arg(&a[0]), a.get(2).map_or("", text_arg));
-    let regex = Pattern::compile(text_arg(&a[1]), flags)?;
+    let regex = Pattern::compile(text_arg(&a[1]), flags, call.context)?;
     let limit = if flags.contains('g') { usize::MAX } else { 1 };
     let mut size = SizeCounter::default();
     let found = regex.matches(subject, Some(0), call.context)?.take(limit);
@@ -313,7 +321,7 @@ fn all_matches(a: &[Value], call: &Call<'_>) -> Result<super::entry::Rows> {
 }
 
 fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 3, "regexp_count")?)?;
+    let regex = Pattern::compile(text_arg(&a[1]), flags_without_g(a, 3, "regexp_count")?, call.context)?;
     matches_from(&regex, a, 2, call)?.try_fold(0, |count, found| found.map(|_| count + 1)).map(int4_value)
 }
 
@@ -324,7 +332,7 @@ pub(super) fn split_by_regex(
     flags: &str,
     context: &EvalContext<'_>,
 ) -> Result<Vec<Value>> {
-    let regex = Pattern::compile(pattern, flags)?;
+    let regex = Pattern::compile(pattern, flags, context)?;
     let (mut parts, mut size) = (Vec::new(), SizeCounter::default());
     let mut last = 0;
     for found in regex.matches(subject, Some(0), context)? {
@@ -347,7 +355,7 @@ fn split_array(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 /// Implements `substring(text FROM pattern)`: returns the first capture group, or the whole match.
 fn substring_regex(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (subject, regex) = (text_arg(&a[0]), Pattern::compile(text_arg(&a[1]), "")?);
+    let (subject, regex) = (text_arg(&a[0]), Pattern::compile(text_arg(&a[1]), "", call.context)?);
     let found = nth_match(regex.matches(subject, Some(0), call.context)?, 1)?;
     Ok(text_of_group(subject, found.and_then(|groups| groups[usize::from(groups.len() > 1)].clone())))
 }
@@ -398,6 +406,11 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("substring", "text text text", "text", substring_similar),
 ];
 
+pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[Entry::scalar("similar_escape", "text text", "text", |a, call| {
+    if a[0].is_null() { Ok(Value::Null) } else { similar_to_escape(if a[1].is_null() { &a[..1] } else { a }, call) }
+})
+.non_strict()];
+
 pub(super) const OPERATORS: &[Entry] = &[
     Entry::scalar("~~", "text text", "bool", |a, call| matches_like(a, call, false, true)),
     Entry::scalar("!~~", "text text", "bool", |a, call| matches_like(a, call, false, false)),
@@ -438,7 +451,7 @@ mod tests {
         assert_eq!(parts("a,b,c", ","), 3);
         assert_eq!(parts("abc", ""), 3);
         assert_eq!(parts("abcé", "b*"), 3);
-        let regex = Pattern::compile("b*", "").unwrap();
+        let regex = with_context(|context| Pattern::compile("b*", "", context)).unwrap();
         assert_eq!(with_context(|context| regex.matches("foobar", Some(0), context).unwrap().count()), 7);
     }
 

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use super::entry::{Accumulator, Call, Entry, Function, FunctionKind, Implementation, Parameter, Rows, Volatility};
+use super::entry::{
+    Accumulator, Call, Entry, Function, FunctionKind, Implementation, Parameter, Rows, Volatility, parse_parameter_type,
+};
 use super::{
-    aggregate, arithmetic, array, array_assign, backends, catalog, compare, convert, datetime, datetime_fields, format,
-    json, json_output, json_text, locks, math, number_template, pattern, privilege, series, string, system,
-    time_template, to_number,
+    aggregate, arithmetic, array, array_assign, backends, bytes, catalog, compare, convert, datetime, datetime_fields,
+    degrees, format, json, json_output, json_text, locks, math, number_template, pattern, periods, privilege,
+    regression, series, string, system, time_template, to_number,
 };
 use crate::context::EvalContext;
 use crate::datum::{Type, Value};
@@ -31,7 +33,7 @@ fn build_table(tables: &[&[Entry]], since_version_6: &[&[Entry]]) -> Table {
 
 /// All overloads of the built-in functions, by name.
 pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
-    build_table(
+    let mut table = build_table(
         &[
             aggregate::FUNCTIONS,
             array::FUNCTIONS,
@@ -56,13 +58,38 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             time_template::FUNCTIONS,
         ],
         &[
+            bytes::VERSION_6_FUNCTIONS,
             catalog::VERSION_6_FUNCTIONS,
+            degrees::VERSION_6_FUNCTIONS,
             json::VERSION_6_FUNCTIONS,
             json_output::VERSION_6_FUNCTIONS,
             json_text::VERSION_6_FUNCTIONS,
+            math::VERSION_6_FUNCTIONS,
+            pattern::VERSION_6_FUNCTIONS,
+            periods::VERSION_6_FUNCTIONS,
+            regression::VERSION_6_FUNCTIONS,
+            string::VERSION_6_FUNCTIONS,
         ],
-    )
+    );
+    for line in OTHER_NAMES.lines().filter(|line| !line.starts_with('#')) {
+        if let Some(function) = under_other_name(line, &table) {
+            table.entry(function.name).or_default().push(function);
+        }
+    }
+    table
 });
+
+const OTHER_NAMES: &str = include_str!("other_names");
+
+/// Copies the function or operator that a line of [`OTHER_NAMES`] refers to.
+fn under_other_name(line: &'static str, functions: &Table) -> Option<Function> {
+    let mut words = line.split(' ');
+    let (name, original) = (words.next()?, words.next()?);
+    let parameters: Vec<Parameter> = words.map(parse_parameter_type).collect();
+    let overloads = functions.get(original).or_else(|| OPERATORS.get(original))?;
+    let original = overloads.iter().find(|function| function.parameters == parameters)?;
+    Some(Function { name, needs_version_6: true, ..original.clone() })
+}
 
 /// Operators by name; prefix operators have one argument.
 pub(super) static OPERATORS: LazyLock<Table> = LazyLock::new(|| {
@@ -227,6 +254,8 @@ mod tests {
     fn function_declarations_use_known_types() {
         assert!(FUNCTIONS.len() > 150, "{}", FUNCTIONS.len());
         assert!(OPERATORS.len() > 30, "{}", OPERATORS.len());
+        let is_unknown = |line: &&'static str| !line.starts_with('#') && under_other_name(line, &FUNCTIONS).is_none();
+        assert_eq!(OTHER_NAMES.lines().filter(is_unknown).collect::<Vec<_>>(), [""; 0]);
     }
 
     /// Returns literals for a type's boundary values.

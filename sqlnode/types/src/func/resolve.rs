@@ -9,6 +9,7 @@
 //! 5. If all typed arguments have the same type, the untyped ones are assumed to have it too.
 
 use super::entry::{Function, Parameter};
+use super::padding::keep_padding;
 use super::registry::{FUNCTIONS, OPERATORS, ResolvedFunction, kind_of};
 use crate::datum::{CastContext, Type, TypeCategory, can_cast, common_type};
 use crate::error::{Result, SqlError, SqlState};
@@ -20,7 +21,7 @@ pub fn resolve_function(name: &str, arguments: &[Type]) -> Result<ResolvedFuncti
     let candidates = FUNCTIONS.get(name).map_or(&[][..], Vec::as_slice);
     let list = || arguments.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     match choose_overload(candidates, arguments) {
-        Resolution::One(resolved) => Ok(resolved),
+        Resolution::One(resolved) => Ok(keep_padding(resolved, arguments)),
         Resolution::None => {
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("function {name}({}) does not exist", list()))
                 .with_hint(
@@ -40,7 +41,7 @@ pub fn resolve_operator(operator: &str, left: Option<&Type>, right: &Type) -> Re
     let arguments: Vec<Type> = left.into_iter().chain([right]).cloned().collect();
     let shown = || format!("{}{operator} {right}", left.map(|ty| format!("{ty} ")).unwrap_or_default());
     match choose_overload(candidates, &arguments) {
-        Resolution::One(resolved) => Ok(resolved),
+        Resolution::One(resolved) => Ok(keep_padding(resolved, &arguments)),
         Resolution::None => {
             Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, format!("operator does not exist: {}", shown())).with_hint(
                 "No operator matches the given name and argument types. You might need to add explicit type casts.",
@@ -60,7 +61,10 @@ pub fn find_resolved(name: &str, arguments: &[Type]) -> Option<ResolvedFunction>
     let fitting = || functions.iter().filter_map(|function| Candidate::new(function, arguments));
     let found =
         find_exact_match(functions, arguments).or_else(|| fitting().find(|candidate| candidate.types == arguments));
-    found.map(Candidate::into_resolved)
+    found.map(Candidate::into_resolved).or_else(|| match choose_overload(functions, arguments) {
+        Resolution::One(resolved) => Some(keep_padding(resolved, arguments)).filter(|it| it.arguments == arguments),
+        _ => None,
+    })
 }
 
 enum Resolution {

@@ -11,6 +11,7 @@ use super::arguments::{
     join_within_size_limit, text_arg,
 };
 use super::entry::{Call, Entry};
+use super::padding::padded_arg;
 use crate::datum::size_limits::SizeCounter;
 use crate::datum::{Encoding, Type, Value, encode_text, quote_identifier};
 use crate::error::{Result, SqlError, SqlState};
@@ -23,8 +24,8 @@ fn length(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(int4_value(text_arg(&a[0]).chars().count()))
 }
 
-fn octets(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(int4_value(text_arg(&a[0]).len()))
+fn octets(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(int4_value(padded_arg(a, call).len()))
 }
 
 fn bits(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -371,7 +372,7 @@ fn concat_bytea(a: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::bytes([bytes_arg(&a[0]), bytes_arg(&a[1])].concat()))
 }
 
-pub(super) fn encoding_arg(name: &Value, role: &str) -> Result<Encoding> {
+fn encoding_arg(name: &Value, role: &str) -> Result<Encoding> {
     let name = text_arg(name);
     Encoding::by_name(name)?.ok_or_else(|| invalid_parameter_error(format!("invalid {role} encoding name \"{name}\"")))
 }
@@ -425,6 +426,33 @@ fn parse_ident(a: &[Value], _: &Call<'_>) -> Result<Value> {
             None => return Err(invalid()),
         }
     }
+}
+
+/// Implements `unistr`, which replaces the escapes `\XXXX`, `\uXXXX`, `\+XXXXXX`, `\UXXXXXXXX` and `\\`.
+fn unistr(a: &[Value], _: &Call<'_>) -> Result<Value> {
+    let syntax_error = |message: &str| SqlError::new(SqlState::SYNTAX_ERROR, message);
+    let (mut rest, mut units) = (text_arg(&a[0]), Vec::new());
+    while let Some((before, escape)) = rest.split_once('\\') {
+        units.extend(before.encode_utf16());
+        let (start, end) = match escape.as_bytes().first() {
+            Some(b'\\') => (1, 1),
+            Some(b'u') => (1, 5),
+            Some(b'+') => (1, 7),
+            Some(b'U') => (1, 9),
+            _ => (0, 4),
+        };
+        let digits = escape.get(start..end).filter(|digits| digits.bytes().all(|byte| byte.is_ascii_hexdigit()));
+        let code = u32::from_str_radix(digits.ok_or_else(|| syntax_error("invalid Unicode escape"))?, 16);
+        let code = code.unwrap_or(u32::from('\\'));
+        match (u16::try_from(code), char::from_u32(code)) {
+            (Ok(unit @ 1..), _) => units.push(unit),
+            (Err(_), Some(c)) => units.extend_from_slice(c.encode_utf16(&mut [0; 2])),
+            _ => return Err(invalid_parameter_error(format!("invalid Unicode code point: {code:04X}"))),
+        }
+        rest = &escape[end..];
+    }
+    let text = String::from_utf16(&units).map_err(|_| syntax_error("invalid Unicode surrogate pair"))?;
+    Ok(Value::text(text + rest))
 }
 
 fn trim_array(a: &[Value], _: &Call<'_>) -> Result<Value> {
@@ -517,6 +545,8 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("parse_ident", "text bool", "text[]", parse_ident),
     Entry::scalar("trim_array", "anyarray int4", "anyarray", trim_array),
 ];
+
+pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[Entry::scalar("unistr", "text", "text", unistr)];
 
 pub(super) const OPERATORS: &[Entry] = &[
     Entry::scalar("||", "text text", "text", concat_operator),

@@ -1,30 +1,35 @@
-//! Regular expression searches that can be cancelled.
+//! Regular expressions with PostgreSQL's syntax and its rules of matching. Every search can be cancelled.
 //!
-//! A search by the `regex` crate cannot be interrupted, and at worst takes time proportional to the text's length times
-//! the pattern's size. It is used where that product is small. Other searches run on a slower Pike VM, which polls the
-//! cancel flag. Features that the crate lacks (back references, look-around) are rejected as unsupported.
+//! Of the matches that start earliest, the longest wins, or the shortest if the pattern's first quantifier is
+//! non-greedy. A search has three steps: a backward pass marks where matches start, a forward pass finds the end, and
+//! `groups` divides the match. Without groups, one search takes time linear in the text's length.
 
-mod pike_vm;
+mod class;
+mod groups;
+mod prefilter;
 mod program;
+mod simulation;
 mod syntax;
 
-use std::cell::{OnceCell, RefCell};
-use std::ops::Range;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::ops::{ControlFlow, Range};
 use std::rc::Rc;
+
+use regex::Regex;
 
 use crate::context::EvalContext;
 use crate::error::Result;
-use pike_vm::PikeVm;
 use program::Program;
+use simulation::{Offsets, Origin, Simulation};
 
 /// Number of compiled regular expressions cached per thread.
 const CACHED_PATTERNS_MAX: usize = 8;
-/// A text of up to this many bytes is searched quickly with any pattern that the size limit allows.
-const SHORT_TEXT_BYTES: usize = 512;
-/// Maximum NFA steps that a search by the `regex` crate may take at worst.
+/// Maximum states of a cached pattern, which no session's memory accounts for.
+const CACHED_STATES_MAX: usize = 20_000;
+/// The bytes that a pattern must have searched before it pays to compile a prefilter.
+const PREFILTER_AFTER_BYTES: usize = 8 << 10;
+/// Maximum NFA steps that a search by the prefilter, which cannot be cancelled, may take at worst.
 const UNINTERRUPTED_STEPS_MAX: usize = 32_000_000;
-/// The number of capture slots whose copying costs as much as one NFA step.
-const SLOTS_PER_STEP: usize = 16;
 
 thread_local! {
     /// LRU cache of pattern, flags and compiled form, most recent first. It affects only speed, never results.
@@ -34,9 +39,10 @@ thread_local! {
 /// A compiled regular expression.
 #[derive(Debug)]
 pub(super) struct Pattern {
-    translated: syntax::Translated,
-    /// The NFA, which is compiled for the first text that is not short.
-    program: OnceCell<Program>,
+    root: syntax::Node,
+    program: Program,
+    searched_bytes: Cell<usize>,
+    prefilter: OnceCell<Option<Regex>>,
 }
 
 /// The byte ranges of a match and of its groups. The first is the whole match.
@@ -45,25 +51,36 @@ pub(super) type Groups = Vec<Option<Range<usize>>>;
 impl Pattern {
     /// Compiles a pattern with PostgreSQL's syntax and flags. Recent ones are cached, because a statement usually
     /// applies the same pattern to every row.
-    pub(super) fn compile(pattern: &str, flags: &str) -> Result<Rc<Pattern>> {
+    pub(super) fn compile(pattern: &str, flags: &str, context: &EvalContext<'_>) -> Result<Rc<Pattern>> {
         CACHE.with_borrow_mut(|recent| {
             if let Some(at) = recent.iter().position(|cached| cached.0 == pattern && cached.1 == flags) {
                 recent[..=at].rotate_right(1);
                 return Ok(Rc::clone(&recent[0].2));
             }
-            let compiled =
-                Rc::new(Pattern { translated: syntax::translate(pattern, flags)?, program: OnceCell::new() });
-            recent.truncate(CACHED_PATTERNS_MAX - 1);
-            recent.insert(0, (pattern.to_string(), flags.to_string(), Rc::clone(&compiled)));
+            let (root, tables) = syntax::parse(pattern, flags)?;
+            let program = Program::compile(&root, tables, pattern.len(), context)?;
+            let compiled = Rc::new(Pattern { root, program, searched_bytes: Cell::new(0), prefilter: OnceCell::new() });
+            if compiled.program.states.len().max(pattern.len()) <= CACHED_STATES_MAX {
+                recent.truncate(CACHED_PATTERNS_MAX - 1);
+                recent.insert(0, (pattern.to_string(), flags.to_string(), Rc::clone(&compiled)));
+            }
             Ok(compiled)
         })
     }
 
     pub(super) fn is_match(&self, subject: &str, context: &EvalContext<'_>) -> Result<bool> {
-        Ok(match self.vm_if_expensive(subject, context)? {
-            Some(mut vm) => vm.search(0, 0, context)?.is_some(),
-            None => self.translated.regex.is_match(subject),
-        })
+        if self.program.root.has_back_reference {
+            return Ok(self.matches(subject, Some(0), context)?.next().transpose()?.is_some());
+        }
+        if let Some(prefilter) = self.prefilter_for(subject) {
+            return Ok(prefilter.is_match(subject));
+        }
+        let (mut simulation, mut found) = (Simulation::new(&self.program, subject, context)?, false);
+        simulation.find_ends(&self.program.root.states, 0..subject.len(), Origin::Anywhere, |_| {
+            found = true;
+            ControlFlow::Break(())
+        })?;
+        Ok(found)
     }
 
     /// Returns the matches from a byte offset on. There are none if `from` is `None`.
@@ -73,54 +90,40 @@ impl Pattern {
         from: Option<usize>,
         context: &'a EvalContext<'a>,
     ) -> Result<Matches<'a>> {
-        Ok(Matches {
-            regex: &self.translated.regex,
-            vm: self.vm_if_expensive(subject, context)?,
-            subject,
-            from,
-            context,
-        })
+        let mut simulation = Simulation::new(&self.program, subject, context)?;
+        let starts = match self.prefilter_for(subject) {
+            Some(prefilter) => Starts::Prefilter(prefilter),
+            None => {
+                Starts::Marked(simulation.find_starts(&self.program.root.states, 0..subject.len(), Origin::Anywhere)?)
+            }
+        };
+        Ok(Matches { simulation, starts, from })
     }
 
-    fn program(&self, context: &EvalContext<'_>) -> Result<&Program> {
-        if let Some(program) = self.program.get() {
-            return Ok(program);
-        }
-        let program = Program::compile(&self.translated.source, &self.translated.flags, context)?;
-        Ok(self.program.get_or_init(|| program))
-    }
-
-    /// Returns a Pike VM for the text, if one search by the `regex` crate could take too long.
-    fn vm_if_expensive<'a>(&'a self, subject: &'a str, context: &EvalContext<'_>) -> Result<Option<PikeVm<'a>>> {
-        if subject.len() <= SHORT_TEXT_BYTES {
-            return Ok(None);
-        }
-        let program = self.program(context)?;
-        let steps_per_byte = program.instructions.len().saturating_mul(1 + program.slots / SLOTS_PER_STEP);
-        let is_expensive = subject.len().saturating_mul(steps_per_byte) > UNINTERRUPTED_STEPS_MAX;
-        Ok(is_expensive.then(|| PikeVm::new(program, subject)))
+    fn prefilter_for(&self, subject: &str) -> Option<&Regex> {
+        self.searched_bytes.set(self.searched_bytes.get().saturating_add(subject.len()));
+        let is_bounded = subject.len().saturating_mul(self.program.states.len()) <= UNINTERRUPTED_STEPS_MAX;
+        let applies = self.searched_bytes.get() > PREFILTER_AFTER_BYTES && is_bounded && subject.is_ascii();
+        applies.then(|| self.prefilter.get_or_init(|| prefilter::translate(&self.root, &self.program)).as_ref())?
     }
 }
 
-/// An iterator over non-overlapping matches. As in PostgreSQL, and unlike in the `regex` crate, an empty match may
-/// directly follow another match.
+/// The source of the offsets at which a match may start.
+enum Starts<'a> {
+    Prefilter(&'a Regex),
+    Marked(Offsets),
+}
+
+/// An iterator over non-overlapping matches. An empty match may directly follow another match.
 pub(super) struct Matches<'a> {
-    regex: &'a regex::Regex,
-    vm: Option<PikeVm<'a>>,
-    subject: &'a str,
+    simulation: Simulation<'a>,
+    starts: Starts<'a>,
     from: Option<usize>,
-    context: &'a EvalContext<'a>,
 }
 
 impl Matches<'_> {
-    fn search(&mut self, from: usize) -> Result<Option<Groups>> {
-        self.context.check_cancel()?;
-        let Some(vm) = &mut self.vm else {
-            let found = self.regex.captures_at(self.subject, from);
-            return Ok(found.map(|groups| groups.iter().map(|group| Some(group?.range())).collect()));
-        };
-        let found = vm.search(from, 2 * self.regex.captures_len(), self.context)?;
-        Ok(found.map(|slots| slots.chunks(2).map(|ends| Some(ends[0]?..ends[1]?)).collect()))
+    fn after_character(&self, at: usize) -> Option<usize> {
+        self.simulation.subject[at..].chars().next().map(|next| at + next.len_utf8())
     }
 }
 
@@ -129,100 +132,72 @@ impl Iterator for Matches<'_> {
     type Item = Result<(Range<usize>, Groups)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let from = self.from.take()?;
-        let groups = match self.search(from) {
-            Ok(found) => found?,
-            Err(error) => return Some(Err(error)),
-        };
-        let whole = groups.first()?.clone()?;
-        self.from = match whole.is_empty() {
-            true => self.subject[whole.end..].chars().next().map(|next| whole.end + next.len_utf8()),
-            false => Some(whole.end),
-        };
-        Some(Ok((whole, groups)))
+        loop {
+            let (from, subject) = (self.from.take()?, self.simulation.subject);
+            let start = match &self.starts {
+                Starts::Prefilter(prefilter) => prefilter.find_at(subject, from)?.start(),
+                Starts::Marked(starts) => (from..=subject.len()).find(|at| starts.contains(*at))?,
+            };
+            match self.simulation.match_at(start) {
+                Ok(Some(groups)) => {
+                    let whole = groups.first()?.clone()?;
+                    self.from = if whole.is_empty() { self.after_character(start) } else { Some(whole.end) };
+                    return Some(Ok((whole, groups)));
+                }
+                Ok(None) => self.from = self.after_character(start),
+                Err(error) => return Some(Err(error)),
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
     use crate::func::testing::with_context;
 
     #[test]
-    fn regular_expressions_are_translated() {
-        let is_match = |pattern: &str, flags: &str, subject: &str| {
-            with_context(|context| Pattern::compile(pattern, flags).unwrap().is_match(subject, context)).unwrap()
-        };
-        let refusal = |pattern: &str, flags: &str| Pattern::compile(pattern, flags).unwrap_err().state.to_string();
-        assert!(is_match("^(pool)$", "", "pool"));
-        assert!(is_match(r"\mfoo\M", "", "a foo b"));
-        assert!(is_match("[]a]", "", "]"));
-        assert!(is_match("[[:digit:]]+", "", "12"));
-        assert!(is_match("^pg_toast", "", "pg_toast_1"));
-        assert!(is_match("^a+?b??(?:c)?$", "", "aac"));
-        assert!(is_match("(?in)^B", "", "a\nb"));
-        assert!(is_match("[[:<:]]foo[[:>:]]", "", "a foo b"));
-        assert!(is_match("a.b", "q", "a.b") && !is_match("a.b", "q", "axb"));
-        assert_eq!(refusal("(", ""), "2201B");
-        assert_eq!(refusal(r"(a)\1", ""), "0A000");
-        assert_eq!(refusal("a(?=b)", ""), "0A000");
-        assert_eq!(refusal("a**", ""), "2201B");
-        assert_eq!(refusal("a{2,é}", ""), "2201B");
-        assert_eq!(refusal("a", "z"), "22023");
-        assert_eq!(refusal(&r"\w".repeat(5_000), ""), "2201B");
-        assert_eq!(refusal(&"a".repeat(2 << 20), ""), "2201B");
-    }
-
-    /// Checks that the Pike VM finds the same matches and groups as the `regex` crate.
-    fn assert_same_matches(source: &str, flags: &str, subjects: &[&str]) {
-        let pattern = Pattern::compile(source, flags).unwrap_or_else(|error| panic!("{source}: {error}"));
-        with_context(|context| {
-            for subject in subjects {
-                let all = |vm| {
-                    let matches = Matches { regex: &pattern.translated.regex, vm, subject, from: Some(0), context };
-                    matches.collect::<Result<Vec<_>>>().unwrap()
-                };
-                let vm = PikeVm::new(pattern.program(context).unwrap(), subject);
-                assert_eq!(all(Some(vm)), all(None), "{source:?} with flags {flags:?} in {subject:?}");
-            }
-        });
-    }
-
-    #[test]
-    fn both_searches_agree_on_the_syntax() {
-        let patterns = [
-            "",
-            "foo|foobar|",
-            r"\mfoo\M|\ya\Y",
-            r"^\s*(\w+)\W(\d{2,4})?$",
-            r"\A.|.\Z",
-            "[]a]+[^]b][[:digit:]x-z]",
-            r"[\]\\&~[]+",
-            r"\x41\u00e9\x{42}?\pL\p{Greek}.\.",
-            "a(?i)b|é(?-i:É)",
-            "(?P<first>a+?)(?<second>b*)(c){0}",
-            "^(?U:a*)(a+)(?U:b*?)",
-            "a {1, 2} # comment ( \n b ?",
-            "(a|ab)(c|bcd)(d*)",
-            "(?:){3}x{2,}?",
-        ];
-        let subjects = ["", "foobar foo ab", " été 2024", "aab\naaabcd\nxxx", "]ac7 \\&[", "AéBzαβ.", "aB ÉÉ éé"];
-        for flags in ["", "i", "n", "x"] {
-            let valid = patterns.iter().filter(|pattern| flags == "x" || !pattern.contains('#'));
-            valid.for_each(|pattern| assert_same_matches(pattern, flags, &subjects));
+    fn refuses_patterns_that_are_too_large() {
+        let copies: String = (1..9).map(|group| format!(r"((?:\{group}\{group}){{99}})")).collect();
+        let nested = format!("{}a{}", "(".repeat(50), ")+".repeat(50));
+        for pattern in
+            [r"\w".repeat(5_000), "a".repeat(2 << 20), "(".repeat(9_999), format!("(a{{9999}}){copies}"), nested]
+        {
+            let error = with_context(|context| Pattern::compile(&pattern, "", context)).unwrap_err();
+            assert!(error.message.ends_with("too complex"), "{error}");
         }
     }
 
-    #[test]
-    fn both_searches_agree_on_nested_repetitions() {
-        let quantifiers = ["", "*", "+?", "?", "*?", "{2}", "{1,2}"];
-        for body in ["a", "a|b", "|a", "a|", "(a)|(b)"] {
-            for inner in quantifiers {
-                for outer in quantifiers {
-                    let pattern = format!("(({body}){inner}b?){outer}(a|$)");
-                    assert_same_matches(&pattern, "", &["", "aaa", "abab", "bbaacab"]);
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(500))]
+
+        #[test]
+        fn prefilter_does_not_change_the_matches(
+            pattern in r"([abé.|^$]|\\[mMyYwW1]|\[\^a\]|\((a|b\*|\|a|a\?\$)\)|[ab.][*+?]\??|a\{0\}|\(a\|b\)\{1,2\}){0,6}",
+            flags in "[in]?",
+            subject in "[abA \n]{0,8}",
+        ) {
+            with_context(|context| {
+                let Ok(pattern) = Pattern::compile(&pattern, &flags, context) else { return };
+                let search = |searched_bytes| {
+                    pattern.searched_bytes.set(searched_bytes);
+                    let all: Vec<_> = pattern.matches(&subject, Some(0), context).unwrap().collect();
+                    assert_eq!(pattern.is_match(&subject, context), Ok(!all.is_empty()));
+                    all
+                };
+                assert_eq!(search(0), search(usize::MAX));
+            });
+        }
+
+        #[test]
+        fn arbitrary_patterns_do_not_panic(pattern in r"[-aé0-2()\[\]{},?*+|^$\\:=!<.#x ]{0,12}", flags in "[ix]?") {
+            with_context(|context| {
+                if let Ok(pattern) = Pattern::compile(&pattern, &flags, context) {
+                    assert!(pattern.matches("aaé1 a", Some(0), context).unwrap().all(|found| found.is_ok()));
                 }
-            }
+            });
         }
     }
 }

@@ -1,268 +1,291 @@
-//! Compiles a regular expression into a Thompson NFA, for the search that can be cancelled.
+//! Compiles a regular expression into a Thompson NFA.
 //!
-//! The `regex` crate has already accepted the pattern. Only its structure is parsed here: sequences, alternatives,
-//! groups and repetitions. The crate still decides what a character class, an escape or an anchor matches, so the two
-//! searches cannot disagree about Unicode or case folding.
+//! Each part of the pattern is a range of states. It is entered at the first and left at the one after the last, so it
+//! can be simulated on its own. The NFA reads a back reference as a copy of its group's pattern, and so accepts more
+//! than the pattern does; the search for groups makes the exact test.
 
-use std::collections::BTreeMap;
+use std::ops::Range;
 
-use regex::Regex;
-
+use super::syntax::{Atom, Constraint, Node, Preference, Repetition, Tables, too_complex_error};
 use crate::context::EvalContext;
-use crate::error::{Result, SqlError, SqlState};
+use crate::error::Result;
 
-/// Maximum instructions of a program, besides those that are proportional to the pattern's length.
-const INSTRUCTIONS_MAX: usize = 200_000;
+/// Maximum states of a program and nodes compiled for it, besides those proportional to the pattern's length.
+const STATES_MAX: usize = 200_000;
 
-/// An NFA instruction. Targets are relative to the instruction, so that a fragment can be copied.
+/// An NFA state. Targets are relative, so that a range of states can be copied.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Instruction {
-    Literal(char),
-    /// Consumes a character that the atom with this index matches.
-    Class(usize),
-    /// Continues if the atom with this index matches at the current position.
-    Assert(usize),
-    /// Continues at both targets, and prefers the first.
-    Split(isize, isize),
+pub(super) enum State {
+    Consume(Atom),
+    Require(Constraint),
+    /// Continues both at the next state and at this one.
+    Split(isize),
     Jump(isize),
-    /// Stores the current position in this capture slot.
-    Save(usize),
-    Match,
 }
 
-/// A part of a pattern that matches one character or one position.
+/// A part of the pattern, divided as far as is needed to find its groups.
 #[derive(Debug)]
-pub(super) struct Atom {
-    pub(super) regex: Regex,
-    /// The matching ASCII characters, one bit each.
-    ascii: u128,
+pub(super) struct Part {
+    pub(super) states: Range<usize>,
+    /// The numbers of the groups inside.
+    pub(super) groups: Range<usize>,
+    pub(super) prefers_shortest: bool,
+    pub(super) has_back_reference: bool,
+    pub(super) shape: Shape,
 }
 
-impl Atom {
-    pub(super) fn matches(&self, c: char) -> bool {
-        if c.is_ascii() { self.ascii >> c as u32 & 1 == 1 } else { self.regex.is_match(c.encode_utf8(&mut [0; 4])) }
-    }
+#[derive(Debug)]
+pub(super) enum Shape {
+    /// Nothing inside needs to be located.
+    Plain,
+    Group(usize, Box<Part>),
+    BackReference(usize),
+    Sequence(Vec<Part>),
+    Alternatives(Vec<Part>),
+    Repetition {
+        body: Box<Part>,
+        least: usize,
+        most: Option<usize>,
+    },
 }
 
 #[derive(Debug)]
 pub(super) struct Program {
-    pub(super) instructions: Vec<Instruction>,
-    pub(super) atoms: Vec<Atom>,
-    /// The number of capture slots: a start and an end for the whole match and for each group.
-    pub(super) slots: usize,
+    pub(super) states: Vec<State>,
+    /// For each state, those that lead to it without consuming a character.
+    pub(super) predecessors: Vec<Vec<u32>>,
+    pub(super) root: Part,
+    /// The states of each lookaround.
+    pub(super) lookarounds: Vec<Range<usize>>,
+    pub(super) tables: Tables,
 }
 
-type Fragment = Vec<Instruction>;
-
 impl Program {
-    /// Compiles `source`, which has the syntax of the `regex` crate. `flags` holds the letters of the enabled flags.
-    pub(super) fn compile(source: &str, flags: &str, context: &EvalContext<'_>) -> Result<Program> {
-        let mut compiler = Compiler {
-            rest: source,
-            flags: flags.to_owned(),
-            atoms: Vec::new(),
-            atom_indexes: BTreeMap::new(),
-            groups: 1,
-            instructions_max: INSTRUCTIONS_MAX + 4 * source.len(),
-            context,
-        };
-        let body = compiler.alternatives()?;
-        let instructions = [&[Instruction::Save(0)], &body[..], &[Instruction::Save(1), Instruction::Match]].concat();
-        Ok(Program { instructions, atoms: compiler.atoms, slots: 2 * compiler.groups })
+    pub(super) fn compile(
+        root: &Node,
+        tables: Tables,
+        pattern_bytes: usize,
+        context: &EvalContext<'_>,
+    ) -> Result<Program> {
+        let budget = STATES_MAX + 4 * pattern_bytes;
+        let mut compiler = Compiler { tables: &tables, states: Vec::new(), budget, in_back_reference: false, context };
+        let root = compiler.part(root)?;
+        let lookarounds =
+            tables.lookarounds.iter().map(|it| Ok(compiler.part(&it.body)?.states)).collect::<Result<_>>()?;
+        let states = compiler.states;
+        let mut predecessors = vec![Vec::new(); states.len() + 1];
+        for (at, state) in states.iter().enumerate() {
+            if let State::Split(distance) | State::Jump(distance) = state {
+                predecessors[at.wrapping_add_signed(*distance)].push(at as u32);
+            }
+            if let State::Split(_) | State::Require(_) = state {
+                predecessors[at + 1].push(at as u32);
+            }
+        }
+        Ok(Program { states, predecessors, root, lookarounds, tables })
+    }
+
+    pub(super) fn matches(&self, atom: Atom, c: char) -> bool {
+        match atom {
+            Atom::Char(one, other) => c == one || c == other,
+            Atom::Any => true,
+            Atom::AnyButNewline => c != '\n',
+            Atom::Set(index) => self.tables.sets[index].contains(c),
+        }
     }
 }
 
-pub(super) fn too_complex_error() -> SqlError {
-    SqlError::new(SqlState::INVALID_REGULAR_EXPRESSION, "invalid regular expression: regular expression is too complex")
+/// The properties of a node that decide how a match is divided.
+#[derive(Clone, Default)]
+struct Traits {
+    /// The preference of the first part that has one.
+    preference: Option<Preference>,
+    /// True if its parts have different preferences.
+    is_mixed: bool,
+    groups: Range<usize>,
+    has_back_reference: bool,
+}
+
+impl Traits {
+    fn preferring(preference: Option<Preference>) -> Traits {
+        Traits { preference, ..Traits::default() }
+    }
+
+    fn followed_by(&self, next: &Traits) -> Traits {
+        let start = if self.groups.is_empty() { next.groups.start } else { self.groups.start };
+        Traits {
+            preference: self.preference.or(next.preference),
+            is_mixed: self.is_mixed
+                || next.is_mixed
+                || self.preference.zip(next.preference).is_some_and(|it| it.0 != it.1),
+            groups: start..self.groups.end.max(next.groups.end),
+            has_back_reference: self.has_back_reference || next.has_back_reference,
+        }
+    }
+
+    fn needs_locating(&self) -> bool {
+        !self.groups.is_empty() || self.has_back_reference
+    }
 }
 
 struct Compiler<'a> {
-    rest: &'a str,
-    flags: String,
-    atoms: Vec<Atom>,
-    atom_indexes: BTreeMap<String, usize>,
-    groups: usize,
-    instructions_max: usize,
+    tables: &'a Tables,
+    states: Vec<State>,
+    budget: usize,
+    /// True while a group's pattern is copied for a back reference.
+    in_back_reference: bool,
     context: &'a EvalContext<'a>,
 }
 
 impl<'a> Compiler<'a> {
-    /// Skips whitespace and comments, if the `x` flag is set.
-    fn skip_ignored(&mut self) {
-        while self.flags.contains('x') {
-            self.rest = self.rest.trim_start();
-            let Some(comment) = self.rest.strip_prefix('#') else { return };
-            self.rest = comment.split_once('\n').map_or("", |(_, rest)| rest);
+    fn group(&self, number: usize) -> &'a Node {
+        self.tables.groups[number - 1].as_ref().expect("a pattern that parsed has closed all its groups")
+    }
+
+    fn traits(&self, node: &Node) -> Traits {
+        let all = |first, nodes: &[Node]| nodes.iter().fold(first, |all: Traits, it| all.followed_by(&self.traits(it)));
+        match node {
+            Node::Atom(_) | Node::Constraint(_) => Traits::default(),
+            Node::BackReference(_) => Traits { has_back_reference: true, ..Traits::default() },
+            Node::Group(number) => Traits { groups: *number..number + 1, ..Traits::default() }
+                .followed_by(&self.traits(self.group(*number))),
+            Node::Sequence(nodes) => all(Traits::default(), nodes),
+            Node::Alternatives(nodes) => all(Traits::preferring(Some(Preference::Longest)), nodes),
+            Node::Repetition(it) if it.most == Some(0) => Traits::default(),
+            Node::Repetition(it) => Traits::preferring(it.preference).followed_by(&self.traits(&it.body)),
         }
     }
 
-    fn eat(&mut self, prefix: &str) -> bool {
-        self.rest.strip_prefix(prefix).inspect(|rest| self.rest = rest).is_some()
+    fn spend(&mut self, work: usize) -> Result<()> {
+        self.budget = self.budget.checked_sub(work).ok_or_else(too_complex_error)?;
+        self.context.check_cancel()
     }
 
-    fn take(&mut self, bytes: usize) -> &'a str {
-        let taken;
-        (taken, self.rest) = self.rest.split_at(bytes);
-        taken
+    /// Describes the states from `start` on as a part.
+    fn finish_part(&self, start: usize, traits: Traits, shape: Shape) -> Part {
+        Part {
+            states: start..self.states.len(),
+            prefers_shortest: traits.preference == Some(Preference::Shortest),
+            has_back_reference: traits.has_back_reference,
+            shape: if traits.needs_locating() { shape } else { Shape::Plain },
+            groups: traits.groups,
+        }
     }
 
-    /// Consumes the text up to the first of `ends`, and returns it with the character that ended it.
-    fn take_until(&mut self, ends: &[char]) -> Result<(&'a str, &'a str)> {
-        let at = self.rest.find(ends).ok_or_else(too_complex_error)?;
-        Ok((self.take(at), self.take(1)))
+    /// Makes the jump or split at `from` lead to the next state that is added.
+    fn link_to_end(&mut self, from: usize) {
+        let length = self.states.len() - from;
+        if let State::Split(distance) | State::Jump(distance) = &mut self.states[from] {
+            *distance = length as isize;
+        }
     }
 
-    fn check_size(&self, instructions: usize) -> Result<()> {
-        if instructions > self.instructions_max { Err(too_complex_error()) } else { self.context.check_cancel() }
+    fn add(&mut self, state: State) -> usize {
+        self.states.push(state);
+        self.states.len() - 1
     }
 
-    fn alternatives(&mut self) -> Result<Fragment> {
-        let (mut all, mut jumps) = (Vec::new(), Vec::new());
-        loop {
-            let branch = self.sequence()?;
-            self.check_size(all.len() + branch.len())?;
-            if !self.eat("|") {
-                all.extend(branch);
-                break;
+    fn part(&mut self, node: &Node) -> Result<Part> {
+        self.spend(1)?;
+        let start = self.states.len();
+        let shape = match node {
+            Node::Atom(atom) => {
+                self.add(State::Consume(*atom));
+                Shape::Plain
             }
-            all.push(Instruction::Split(1, branch.len() as isize + 2));
-            all.extend(branch);
-            jumps.push(all.len());
-            all.push(Instruction::Jump(0));
-        }
-        for at in jumps {
-            all[at] = Instruction::Jump((all.len() - at) as isize);
-        }
-        Ok(all)
-    }
-
-    fn sequence(&mut self) -> Result<Fragment> {
-        let (mut all, mut last_start) = (Vec::new(), 0);
-        loop {
-            self.skip_ignored();
-            self.check_size(all.len())?;
-            let piece = match self.rest.chars().next() {
-                None | Some('|' | ')') => return Ok(all),
-                Some('*' | '+' | '?' | '{') => self.repetition(&all.split_off(last_start))?,
-                Some('(') => self.group()?,
-                Some(first) => vec![self.atom(first)?],
-            };
-            last_start = all.len();
-            all.extend(piece);
-        }
-    }
-
-    fn group(&mut self) -> Result<Fragment> {
-        self.take(1);
-        self.skip_ignored();
-        let outer_flags = self.flags.clone();
-        let named = self.eat("?P<") || self.eat("?<");
-        if named {
-            self.take_until(&['>'])?;
-        }
-        let slot = if !named && self.eat("?") {
-            let (changes, end) = self.take_until(&[':', ')'])?;
-            let (on, off) = changes.split_once('-').unwrap_or((changes, ""));
-            self.flags.retain(|flag| !changes.contains(flag));
-            self.flags.extend(on.chars().filter(|flag| !off.contains(*flag)));
-            // `(?flags)` has no body, and applies to the rest of the enclosing group.
-            if end == ")" {
-                return Ok(Vec::new());
+            // A constraint held where the group matched, and need not hold where its text is repeated.
+            Node::Constraint(_) if self.in_back_reference => Shape::Plain,
+            Node::Constraint(constraint) => {
+                self.add(State::Require(*constraint));
+                Shape::Plain
             }
-            None
-        } else {
-            self.groups += 1;
-            Some(2 * (self.groups - 1))
+            Node::Group(number) => Shape::Group(*number, Box::new(self.part(self.group(*number))?)),
+            Node::BackReference(number) => self.back_reference(*number)?,
+            Node::Sequence(nodes) => self.sequence(nodes)?,
+            Node::Alternatives(nodes) => self.alternatives(nodes)?,
+            Node::Repetition(repetition) => self.repetition(repetition, self.traits(node))?,
         };
-        let body = self.alternatives()?;
-        self.eat(")");
-        self.flags = outer_flags;
-        Ok(match slot {
-            Some(slot) => [&[Instruction::Save(slot)], &body[..], &[Instruction::Save(slot + 1)]].concat(),
-            None => body,
-        })
+        Ok(self.finish_part(start, self.traits(node), shape))
     }
 
-    /// Parses a quantifier, and returns its minimum and maximum.
-    fn quantifier(&mut self) -> Result<(usize, Option<usize>)> {
-        match self.take(1) {
-            "*" => return Ok((0, None)),
-            "+" => return Ok((1, None)),
-            "?" => return Ok((0, Some(1))),
-            _ => {}
+    fn back_reference(&mut self, number: usize) -> Result<Shape> {
+        if self.in_back_reference {
+            self.repeat(&Node::Atom(Atom::Any), 0, None)?;
+        } else {
+            self.in_back_reference = true;
+            self.part(self.group(number))?;
+            self.in_back_reference = false;
         }
-        let mut bounds = String::new();
-        while !self.eat("}") {
-            let next = self.rest.chars().next().ok_or_else(too_complex_error)?;
-            bounds.push_str(self.take(next.len_utf8()).trim());
-            self.skip_ignored();
-        }
-        self.skip_ignored();
-        let number = |text: &str| text.parse::<usize>().map_err(|_| too_complex_error());
-        let (least, most) = bounds.split_once(',').unwrap_or((&bounds, &bounds));
-        Ok((number(least)?, if most.is_empty() { None } else { Some(number(most)?) }))
+        Ok(Shape::BackReference(number))
     }
 
-    fn repetition(&mut self, body: &[Instruction]) -> Result<Fragment> {
-        let (least, most) = self.quantifier()?;
-        let greedy = self.eat("?") == self.flags.contains('U');
-        if body.is_empty() {
-            return Ok(Vec::new());
+    /// Compiles a sequence. Neighbours without groups that agree in their preference form one part, whose total length
+    /// is what that preference applies to.
+    fn sequence(&mut self, nodes: &[Node]) -> Result<Shape> {
+        let (mut parts, mut run_start, mut run) = (Vec::new(), self.states.len(), Traits::default());
+        for node in nodes {
+            let joined = run.followed_by(&self.traits(node));
+            if joined.is_mixed || joined.needs_locating() {
+                parts.push(self.finish_part(run_start, std::mem::take(&mut run), Shape::Plain));
+                parts.push(self.part(node)?);
+                run_start = self.states.len();
+            } else {
+                self.part(node)?;
+                run = joined;
+            }
         }
-        self.check_size(most.unwrap_or(least).max(1).saturating_mul(body.len() + 1))?;
-        let split = |more, done| if greedy { Instruction::Split(more, done) } else { Instruction::Split(done, more) };
-        let (mut all, length) = (body.repeat(least), body.len() as isize);
-        match most {
-            Some(most) => {
-                for left in (1..=most.saturating_sub(least) as isize).rev() {
-                    all.push(split(1, left * (length + 1)));
-                    all.extend(body);
+        parts.push(self.finish_part(run_start, run, Shape::Plain));
+        parts.retain(|part| !part.states.is_empty() || !matches!(part.shape, Shape::Plain));
+        Ok(Shape::Sequence(parts))
+    }
+
+    fn alternatives(&mut self, nodes: &[Node]) -> Result<Shape> {
+        let (mut parts, mut jumps) = (Vec::new(), Vec::new());
+        for (at, node) in nodes.iter().enumerate() {
+            let split = (at + 1 < nodes.len()).then(|| self.add(State::Split(0)));
+            parts.push(self.part(node)?);
+            if let Some(split) = split {
+                jumps.push(self.add(State::Jump(0)));
+                self.link_to_end(split);
+            }
+        }
+        jumps.into_iter().for_each(|jump| self.link_to_end(jump));
+        Ok(Shape::Alternatives(parts))
+    }
+
+    fn repetition(&mut self, repetition: &Repetition, traits: Traits) -> Result<Shape> {
+        let Repetition { body, least, most, .. } = repetition;
+        if *least > 0 && !traits.groups.is_empty() && !traits.has_back_reference {
+            // Only the last round sets groups, so the earlier ones form one plain part.
+            let start = self.states.len();
+            self.repeat(body, least - 1, most.map(|most| most - 1))?;
+            let earlier = self.finish_part(start, Traits::preferring(traits.preference), Shape::Plain);
+            return Ok(Shape::Sequence(vec![earlier, self.part(body)?]));
+        }
+        let body = self.repeat(body, *least, *most)?;
+        Ok(body.map_or(Shape::Plain, |body| Shape::Repetition { body: Box::new(body), least: *least, most: *most }))
+    }
+
+    /// Adds the states of a repetition, and returns its first round if it has one.
+    fn repeat(&mut self, body: &Node, least: usize, most: Option<usize>) -> Result<Option<Part>> {
+        let (mut first, mut skips, mut last_start) = (None::<Part>, Vec::new(), 0);
+        for round in 0..most.unwrap_or(least.max(1)) {
+            if round >= least {
+                skips.push(self.add(State::Split(0)));
+            }
+            last_start = self.states.len();
+            match &first {
+                None => first = Some(self.part(body)?),
+                Some(first) => {
+                    self.spend(first.states.len() + 1)?;
+                    self.states.extend_from_within(first.states.clone());
                 }
             }
-            None => {
-                // `x*` is compiled as `(x+)?`, which keeps the order of preference if `x` can match the empty string.
-                if least == 0 {
-                    all.push(split(1, length + 2));
-                    all.extend(body);
-                }
-                all.push(split(-length, 1));
-            }
         }
-        Ok(all)
-    }
-
-    fn atom(&mut self, first: char) -> Result<Instruction> {
-        if !matches!(first, '.' | '^' | '$' | '[' | '\\') && !self.flags.contains('i') {
-            self.take(first.len_utf8());
-            return Ok(Instruction::Literal(first));
+        if most.is_none() {
+            self.add(State::Split(last_start as isize - self.states.len() as isize));
         }
-        let (rest, second) = (self.rest, self.rest.chars().nth(1).unwrap_or_default());
-        let is_assertion = matches!((first, second), ('^' | '$', _) | ('\\', 'A' | 'z' | 'b' | 'B' | '<' | '>'));
-        let word_edge = [r"\b{start}", r"\b{end}", r"\b{start-half}", r"\b{end-half}"];
-        let shortest = word_edge.iter().find(|edge| rest.starts_with(**edge)).map_or(1, |edge| edge.len());
-        // The atom is the shortest prefix that is a valid pattern. Only a `]` can end a class.
-        let ends = rest.char_indices().filter(|(_, c)| first != '[' || *c == ']').map(|(at, c)| at + c.len_utf8());
-        for end in ends.filter(|end| *end >= shortest) {
-            self.context.check_cancel()?;
-            if let Some(index) = self.atom_index(&rest[..end]) {
-                self.take(end);
-                return Ok(if is_assertion { Instruction::Assert(index) } else { Instruction::Class(index) });
-            }
-        }
-        Err(too_complex_error())
-    }
-
-    /// Compiles an atom under the current flags, unless it has occurred before. Returns `None` if it is incomplete.
-    fn atom_index(&mut self, text: &str) -> Option<usize> {
-        let source = if self.flags.is_empty() { text.to_owned() } else { format!("(?{}){text}", self.flags) };
-        if let Some(index) = self.atom_indexes.get(&source) {
-            return Some(*index);
-        }
-        let regex = Regex::new(&source).ok()?;
-        let matching = (0..128u8).filter(|byte| regex.is_match(char::from(*byte).encode_utf8(&mut [0; 4])));
-        let ascii = matching.fold(0, |bits, byte| bits | 1 << byte);
-        self.atoms.push(Atom { regex, ascii });
-        self.atom_indexes.insert(source, self.atoms.len() - 1);
-        Some(self.atoms.len() - 1)
+        skips.into_iter().for_each(|skip| self.link_to_end(skip));
+        Ok(first)
     }
 }

@@ -1,181 +1,443 @@
-//! Translates PostgreSQL's regular expressions and their flags into the syntax of the `regex` crate.
+//! Parses PostgreSQL's advanced regular expressions and their flags into a tree.
 
-use regex::{Regex, RegexBuilder};
-
-use super::program::too_complex_error;
+use super::class::{CharSet, Class, class_by_letter, class_by_name, is_space};
 use crate::error::{Result, SqlError, SqlState};
+use crate::func::string::{lowercase_char, uppercase_char};
 
-/// Maximum size of a compiled regular expression.
-const REGEX_BYTES_MAX: usize = 1 << 20;
-/// Maximum length of a pattern. Compiling cannot be cancelled, and the size limit applies only at its end.
+/// Maximum length of a pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
-/// Maximum character classes in a pattern. Each may expand to hundreds of Unicode ranges.
+/// Maximum bracket expressions and class escapes in a pattern.
 const CLASSES_MAX: usize = 4_096;
+/// Maximum nesting of parentheses.
+const DEPTH_MAX: usize = 100;
+/// Maximum bound of a repetition.
+const REPETITIONS_MAX: usize = 100_000;
 
-/// A pattern in the syntax of the `regex` crate.
+/// Whether the longest or the shortest possible match is preferred.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Preference {
+    Longest,
+    Shortest,
+}
+
+/// A part of a pattern that matches one character.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Atom {
+    /// Either of two characters, which differ if case is ignored.
+    Char(char, char),
+    Any,
+    AnyButNewline,
+    /// A member of the set with this index.
+    Set(usize),
+}
+
+/// A part of a pattern that matches a position.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Constraint {
+    TextStart,
+    TextEnd,
+    LineStart,
+    LineEnd,
+    WordStart,
+    WordEnd,
+    WordBoundary,
+    NoWordBoundary,
+    /// The lookahead or lookbehind with this index.
+    Lookaround(usize),
+}
+
 #[derive(Debug)]
-pub(super) struct Translated {
-    pub(super) source: String,
-    /// The letters of the crate's flags that are enabled at the start of the pattern.
-    pub(super) flags: String,
-    pub(super) regex: Regex,
+pub(super) enum Node {
+    Atom(Atom),
+    Constraint(Constraint),
+    /// The capturing group with this number, counted from 1.
+    Group(usize),
+    BackReference(usize),
+    Sequence(Vec<Node>),
+    Alternatives(Vec<Node>),
+    Repetition(Box<Repetition>),
+}
+
+#[derive(Debug)]
+pub(super) struct Repetition {
+    pub(super) body: Node,
+    pub(super) least: usize,
+    pub(super) most: Option<usize>,
+    /// `None` for an exact count, which has the preference of its body.
+    pub(super) preference: Option<Preference>,
+}
+
+#[derive(Debug)]
+pub(super) struct Lookaround {
+    pub(super) body: Node,
+    pub(super) is_behind: bool,
+    pub(super) is_negated: bool,
+}
+
+/// The parts of a pattern that its nodes refer to by number.
+#[derive(Debug, Default)]
+pub(super) struct Tables {
+    /// The body of each group, or `None` while it is being parsed.
+    pub(super) groups: Vec<Option<Node>>,
+    pub(super) sets: Vec<CharSet>,
+    /// An inner lookaround comes before the one that contains it.
+    pub(super) lookarounds: Vec<Lookaround>,
+    pub(super) ignore_case: bool,
 }
 
 fn invalid_regex_error(reason: &str) -> SqlError {
     SqlError::new(SqlState::INVALID_REGULAR_EXPRESSION, format!("invalid regular expression: {reason}"))
 }
 
-fn count_classes(source: &str) -> usize {
-    let (mut count, mut chars) = (0, source.chars());
-    while let Some(c) = chars.next() {
-        count +=
-            usize::from(c == '[' || (c == '\\' && chars.next().is_some_and(|escaped| "dDsSwWpP".contains(escaped))));
-    }
-    count
+pub(super) fn too_complex_error() -> SqlError {
+    invalid_regex_error("regular expression is too complex")
 }
 
-/// Compiles a pattern with PostgreSQL's syntax and flags (`i`, `c`, `n`, `s`, `x` and so on). The caller handles `g`.
-pub(super) fn translate(pattern: &str, flags: &str) -> Result<Translated> {
+fn invalid_escape_error() -> SqlError {
+    invalid_regex_error("invalid escape \\ sequence")
+}
+
+/// Parses a pattern with PostgreSQL's flags (`i`, `c`, `n`, `s`, `x` and so on). The caller handles `g`.
+pub(super) fn parse(pattern: &str, flags: &str) -> Result<(Node, Tables)> {
     if pattern.len() > PATTERN_BYTES_MAX {
         return Err(too_complex_error());
     }
-    let mut pattern = pattern;
-    let mut flags = flags.to_string();
-    if let Some(rest) = pattern.strip_prefix("***:") {
-        pattern = rest;
-    } else if let Some(rest) = pattern.strip_prefix("***=") {
-        pattern = rest;
-        flags.push('q');
-    }
-    // A pattern may start with embedded flags, as in `(?i)abc`.
-    if !flags.contains('q')
-        && let Some((embedded, rest)) = pattern.strip_prefix("(?").and_then(|rest| rest.split_once(')'))
-        && !embedded.is_empty()
-        && embedded.bytes().all(|b| b.is_ascii_lowercase())
-    {
-        flags.push_str(embedded);
-        pattern = rest;
-    }
-    let source = if flags.contains('q') { regex::escape(pattern) } else { translate_regex_syntax(pattern)? };
-    if count_classes(&source) > CLASSES_MAX {
-        return Err(too_complex_error());
-    }
-    // By default a dot and a negated class match a line break, and anchors match at the ends of the text only.
-    let (mut ignore_case, mut dot_all, mut multi_line, mut extended) = (false, true, false, false);
-    for flag in flags.chars() {
-        match flag {
-            'i' | 'c' => ignore_case = flag == 'i',
-            'n' | 'm' => (dot_all, multi_line) = (false, true),
-            's' => (dot_all, multi_line) = (true, false),
-            'p' => (dot_all, multi_line) = (false, false),
-            'w' => (dot_all, multi_line) = (true, true),
-            'x' => extended = true,
-            'g' | 't' | 'q' => {}
-            'b' | 'e' => return Err(SqlError::unsupported(format!("the regular expression option \"{flag}\""))),
-            other => {
-                let message = format!("invalid regular expression option: \"{other}\"");
-                return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
-            }
+    let mut parser = Parser { rest: pattern, ..Parser::default() };
+    for flag in flags.chars().filter(|flag| *flag != 'g') {
+        if !parser.apply_flag(flag)? {
+            let message = format!("invalid regular expression option: \"{flag}\"");
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
         }
     }
-    let mut builder = RegexBuilder::new(&source);
-    builder.case_insensitive(ignore_case).dot_matches_new_line(dot_all).multi_line(multi_line);
-    let regex =
-        builder.ignore_whitespace(extended).size_limit(REGEX_BYTES_MAX).build().map_err(|error| match error {
-            regex::Error::CompiledTooBig(_) => too_complex_error(),
-            other => {
-                let text = other.to_string();
-                if text.contains("look-around") {
-                    return SqlError::unsupported("lookahead or lookbehind in a regular expression");
-                }
-                invalid_regex_error(text.lines().last().unwrap_or("syntax error").trim().trim_start_matches("error: "))
-            }
-        })?;
-    let flags = [('i', ignore_case), ('s', dot_all), ('m', multi_line), ('x', extended)];
-    Ok(Translated { source, flags: flags.iter().filter(|(_, on)| *on).map(|(letter, _)| letter).collect(), regex })
+    parser.parse_prefixes()?;
+    let root = match parser.is_literal {
+        true => Node::Sequence(parser.rest.chars().map(|c| parser.literal(c as u32)).collect()),
+        false => parser.alternatives(0)?,
+    };
+    if !parser.is_literal && !parser.rest.is_empty() {
+        return Err(invalid_regex_error("parentheses () not balanced"));
+    }
+    Ok((root, parser.tables))
 }
 
-/// Rewrites the escapes and bracket syntax that differ between PostgreSQL and the `regex` crate.
-fn translate_regex_syntax(pattern: &str) -> Result<String> {
-    let mut out = String::with_capacity(pattern.len());
-    let mut chars = pattern.chars().peekable();
-    let mut in_class = false;
-    // True after a quantifier, which cannot itself be quantified. A following `?` makes it non-greedy.
-    let mut quantified = false;
-    while let Some(c) = chars.next() {
-        if !in_class && matches!(c, '*' | '+' | '?' | '{') {
-            if quantified {
-                return Err(invalid_regex_error("quantifier operand invalid"));
+#[derive(Default)]
+struct Parser<'a> {
+    rest: &'a str,
+    tables: Tables,
+    is_literal: bool,
+    /// True if whitespace and comments are ignored.
+    is_expanded: bool,
+    /// True if a dot and a negated set do not match a line break.
+    stops_at_newline: bool,
+    /// True if `^` and `$` also match next to a line break.
+    anchors_at_newline: bool,
+    in_lookaround: bool,
+}
+
+/// One item of a bracket expression.
+enum Member {
+    Char(u32),
+    Class(Class),
+}
+
+impl Parser<'_> {
+    /// Applies a flag. Returns false if there is no such flag.
+    fn apply_flag(&mut self, flag: char) -> Result<bool> {
+        match flag {
+            'i' | 'c' => self.tables.ignore_case = flag == 'i',
+            'n' | 'm' | 's' | 'p' | 'w' => {
+                self.stops_at_newline = matches!(flag, 'n' | 'm' | 'p');
+                self.anchors_at_newline = matches!(flag, 'n' | 'm' | 'w');
             }
-            out.push(c);
-            if c == '{' {
-                for inner in chars.by_ref() {
-                    out.push(inner);
-                    if inner == '}' {
-                        break;
-                    }
-                }
-            }
-            if chars.peek() == Some(&'?') {
-                out.extend(chars.next());
-            }
-            // A `?` after an opening parenthesis, as in `(?:`, is not a quantifier.
-            quantified = !(c == '?' && out.ends_with("(?"));
-            continue;
+            'x' | 't' => self.is_expanded = flag == 'x',
+            'q' => self.is_literal = true,
+            'b' | 'e' => return Err(SqlError::unsupported(format!("the regular expression option \"{flag}\""))),
+            _ => return Ok(false),
         }
-        quantified = false;
-        match c {
-            '\\' => match chars.next() {
-                Some('m') => out.push_str(r"\b{start}"),
-                Some('M') => out.push_str(r"\b{end}"),
-                Some('y') => out.push_str(r"\b"),
-                Some('Y') => out.push_str(r"\B"),
-                Some('Z') => out.push_str(r"\z"),
-                Some('e') => out.push_str(r"\x1b"),
-                Some('1'..='9') if !in_class => {
-                    return Err(SqlError::unsupported("a back reference in a regular expression"));
-                }
-                Some(other) if other.is_ascii_alphanumeric() => out.extend(['\\', other]),
-                Some(other) => out.push_str(&regex::escape(&other.to_string())),
-                None => return Err(invalid_regex_error("invalid escape \\ sequence")),
-            },
-            '[' if !in_class => {
-                // `[[:<:]]` and `[[:>:]]` match the start and end of a word.
-                let rest: String = chars.clone().take(6).collect();
-                if rest == "[:<:]]" || rest == "[:>:]]" {
-                    out.push_str(if rest == "[:<:]]" { r"\b{start}" } else { r"\b{end}" });
-                    chars.nth(5);
-                    continue;
-                }
-                in_class = true;
-                out.push('[');
-                if chars.peek() == Some(&'^') {
-                    out.extend(chars.next());
-                }
-                // A `]` at the start of a character class is a literal.
-                if chars.peek() == Some(&']') {
-                    chars.next();
-                    out.push_str(r"\]");
-                }
+        Ok(true)
+    }
+
+    /// Parses `***=`, `***:` and embedded flags such as `(?i)`, which only the start of a pattern can have.
+    fn parse_prefixes(&mut self) -> Result<()> {
+        self.is_literal = self.is_literal || self.eat("***=");
+        if self.is_literal {
+            return Ok(());
+        }
+        self.eat("***:");
+        let Some(rest) = self.rest.strip_prefix("(?").filter(|rest| rest.starts_with(char::is_alphabetic)) else {
+            return Ok(());
+        };
+        let invalid = || invalid_regex_error("invalid embedded option");
+        let (flags, rest) = rest.split_once(')').ok_or_else(invalid)?;
+        self.rest = rest;
+        flags.chars().try_for_each(|flag| if self.apply_flag(flag)? { Ok(()) } else { Err(invalid()) })
+    }
+
+    fn eat(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix).inspect(|rest| self.rest = rest).is_some()
+    }
+
+    fn next_char(&mut self) -> Option<char> {
+        self.rest.chars().next().inspect(|c| self.rest = &self.rest[c.len_utf8()..])
+    }
+
+    /// Skips comments, and whitespace if the syntax is expanded.
+    fn skip_ignored(&mut self) {
+        loop {
+            if self.is_expanded {
+                self.rest = self.rest.trim_start_matches(is_space);
             }
-            // POSIX classes such as `[:alpha:]` need no translation. Any other `[` inside a class is a literal.
-            '[' if chars.peek() == Some(&':') => {
-                out.push('[');
-                while let Some(c) = chars.next() {
-                    out.push(c);
-                    if c == ':' && chars.peek() == Some(&']') {
-                        out.extend(chars.next());
-                        break;
-                    }
-                }
-            }
-            '[' | '&' | '~' if in_class => out.extend(['\\', c]),
-            ']' if in_class => {
-                in_class = false;
-                out.push(']');
-            }
-            c => out.push(c),
+            let end = match () {
+                () if self.eat("(?#") => ')',
+                () if self.is_expanded && self.eat("#") => '\n',
+                () => return,
+            };
+            self.rest = self.rest.split_once(end).map_or("", |(_, rest)| rest);
         }
     }
-    Ok(out)
+
+    /// Consumes up to `digits_max` digits, and returns their value if there are at least `digits_min`.
+    fn number(&mut self, radix: u32, digits_min: usize, digits_max: usize) -> Option<u32> {
+        let length = self.rest.chars().take(digits_max).take_while(|c| c.is_digit(radix)).count();
+        let (digits, rest) = self.rest.split_at(length);
+        self.rest = rest;
+        (length >= digits_min).then(|| u32::from_str_radix(digits, radix).unwrap_or(u32::MAX))
+    }
+
+    fn alternatives(&mut self, depth: usize) -> Result<Node> {
+        if depth > DEPTH_MAX {
+            return Err(too_complex_error());
+        }
+        let (mut branches, mut branch) = (Vec::new(), Vec::new());
+        loop {
+            self.skip_ignored();
+            if self.eat("|") {
+                branches.push(Node::Sequence(std::mem::take(&mut branch)));
+            } else if self.rest.is_empty() || self.rest.starts_with(')') {
+                break;
+            } else {
+                let node = self.atom(depth)?;
+                branch.push(if matches!(node, Node::Constraint(_)) { node } else { self.quantified(node)? });
+            }
+        }
+        if branches.is_empty() {
+            return Ok(Node::Sequence(branch));
+        }
+        branches.push(Node::Sequence(branch));
+        Ok(Node::Alternatives(branches))
+    }
+
+    /// Returns whether a bound comes next. A brace that no digit follows is an ordinary character.
+    fn at_bound(&self) -> bool {
+        let inside =
+            self.rest.strip_prefix('{').map(|rest| rest.trim_start_matches(|c| self.is_expanded && is_space(c)));
+        inside.is_some_and(|inside| inside.starts_with(|c: char| c.is_ascii_digit()))
+    }
+
+    fn count(&mut self) -> Option<usize> {
+        self.skip_ignored();
+        let count = self.number(10, 1, usize::MAX);
+        self.skip_ignored();
+        count.map(|count| count as usize)
+    }
+
+    /// Applies the quantifier that follows an atom, if there is one.
+    fn quantified(&mut self, body: Node) -> Result<Node> {
+        self.skip_ignored();
+        let (least, most, is_exact) = match () {
+            () if self.eat("*") => (0, None, false),
+            () if self.eat("+") => (1, None, false),
+            () if self.eat("?") => (0, Some(1), false),
+            () if self.at_bound() && self.eat("{") => {
+                let least = self.count().unwrap_or_default();
+                let bounds = if self.eat(",") { (least, self.count(), false) } else { (least, Some(least), true) };
+                if self.rest.is_empty() {
+                    return Err(invalid_regex_error("braces {} not balanced"));
+                }
+                if !self.eat("}") || !(least..=REPETITIONS_MAX).contains(&bounds.1.unwrap_or(least)) {
+                    return Err(invalid_regex_error("invalid repetition count(s)"));
+                }
+                bounds
+            }
+            () => return Ok(body),
+        };
+        let preference = if self.eat("?") { Preference::Shortest } else { Preference::Longest };
+        Ok(Node::Repetition(Box::new(Repetition { body, least, most, preference: (!is_exact).then_some(preference) })))
+    }
+
+    fn atom(&mut self, depth: usize) -> Result<Node> {
+        if self.rest.starts_with(['*', '+', '?']) || self.at_bound() {
+            return Err(invalid_regex_error("quantifier operand invalid"));
+        }
+        let by_line = self.anchors_at_newline;
+        Ok(match self.next_char().unwrap_or_default() {
+            '(' => self.parenthesized(depth + 1)?,
+            '[' if self.eat("[:<:]]") => Node::Constraint(Constraint::WordStart),
+            '[' if self.eat("[:>:]]") => Node::Constraint(Constraint::WordEnd),
+            '[' => self.bracket_expression()?,
+            '\\' => self.escape()?,
+            '.' => Node::Atom(if self.stops_at_newline { Atom::AnyButNewline } else { Atom::Any }),
+            '^' => Node::Constraint(if by_line { Constraint::LineStart } else { Constraint::TextStart }),
+            '$' => Node::Constraint(if by_line { Constraint::LineEnd } else { Constraint::TextEnd }),
+            c => self.literal(c as u32),
+        })
+    }
+
+    fn literal(&self, code: u32) -> Node {
+        // No text contains NUL, so it stands for a code that is no character.
+        let c = char::from_u32(code).unwrap_or_default();
+        Node::Atom(if self.tables.ignore_case {
+            Atom::Char(lowercase_char(c), uppercase_char(c))
+        } else {
+            Atom::Char(c, c)
+        })
+    }
+
+    fn parenthesized(&mut self, depth: usize) -> Result<Node> {
+        let lookaround = ["?=", "?!", "?<=", "?<!"].into_iter().find(|prefix| self.eat(prefix));
+        let was_in_lookaround = self.in_lookaround;
+        self.in_lookaround |= lookaround.is_some();
+        let is_plain = lookaround.is_none() && self.eat("?:");
+        let group = (!is_plain && !self.in_lookaround).then(|| {
+            self.tables.groups.push(None);
+            self.tables.groups.len()
+        });
+        let body = self.alternatives(depth)?;
+        self.in_lookaround = was_in_lookaround;
+        if !self.eat(")") {
+            return Err(invalid_regex_error("parentheses () not balanced"));
+        }
+        Ok(match (lookaround, group) {
+            (Some(prefix), _) => {
+                let (is_behind, is_negated) = (prefix.contains('<'), prefix.contains('!'));
+                self.tables.lookarounds.push(Lookaround { body, is_behind, is_negated });
+                Node::Constraint(Constraint::Lookaround(self.tables.lookarounds.len() - 1))
+            }
+            (None, Some(number)) => {
+                self.tables.groups[number - 1] = Some(body);
+                Node::Group(number)
+            }
+            (None, None) => body,
+        })
+    }
+
+    /// Parses what follows a backslash outside brackets.
+    fn escape(&mut self) -> Result<Node> {
+        use Constraint::{NoWordBoundary, TextEnd, TextStart, WordBoundary, WordEnd, WordStart};
+        let constraints = [
+            ("A", TextStart),
+            ("Z", TextEnd),
+            ("m", WordStart),
+            ("M", WordEnd),
+            ("y", WordBoundary),
+            ("Y", NoWordBoundary),
+        ];
+        if let Some((_, constraint)) = constraints.into_iter().find(|(letter, _)| self.eat(letter)) {
+            return Ok(Node::Constraint(constraint));
+        }
+        if let Some(number) = self.back_reference() {
+            let is_closed = self.tables.groups.get(number - 1).is_some_and(Option::is_some);
+            return match is_closed && !self.in_lookaround {
+                true => Ok(Node::BackReference(number)),
+                false => Err(invalid_regex_error("invalid backreference number")),
+            };
+        }
+        match self.escaped_member()? {
+            Member::Char(code) => Ok(self.literal(code)),
+            Member::Class(class) => self.set(Vec::new(), vec![class], false),
+        }
+    }
+
+    /// Consumes a group's number. Several digits that are no group's number are an octal code instead.
+    fn back_reference(&mut self) -> Option<usize> {
+        let before = Some(self.rest).filter(|rest| !rest.starts_with('0'))?;
+        let number = self.number(10, 1, 255)? as usize;
+        if number <= self.tables.groups.len().max(9) {
+            return Some(number);
+        }
+        self.rest = before;
+        None
+    }
+
+    /// Parses an escape that stands for a character or a class.
+    fn escaped_member(&mut self) -> Result<Member> {
+        if self.rest.starts_with(|c: char| c.is_ascii_digit()) {
+            let digits = if self.rest.starts_with(['0', '1', '2', '3']) { 3 } else { 2 };
+            let code = if self.back_reference().is_some() { None } else { self.number(8, 1, digits) };
+            return code.map(Member::Char).ok_or_else(invalid_escape_error);
+        }
+        let letter = self.next_char().ok_or_else(invalid_escape_error)?;
+        let code = match letter {
+            'a' => Some(0x07),
+            'b' => Some(0x08),
+            'B' => Some(u32::from('\\')),
+            'c' => self.next_char().map(|c| c as u32 & 0x1f),
+            'e' => Some(0x1b),
+            'f' => Some(0x0c),
+            'n' => Some(0x0a),
+            'r' => Some(0x0d),
+            't' => Some(0x09),
+            'v' => Some(0x0b),
+            'u' => self.number(16, 4, 4),
+            'U' => self.number(16, 8, 8),
+            'x' => self.number(16, 1, 255),
+            _ if letter.is_ascii_alphanumeric() => {
+                return class_by_letter(letter).map(Member::Class).ok_or_else(invalid_escape_error);
+            }
+            _ => Some(letter as u32),
+        };
+        code.filter(|code| *code < 0x7fff_ffff).map(Member::Char).ok_or_else(invalid_escape_error)
+    }
+
+    fn set(&mut self, ranges: Vec<(u32, u32)>, classes: Vec<Class>, negated: bool) -> Result<Node> {
+        if self.tables.sets.len() >= CLASSES_MAX || classes.len() > 64 {
+            return Err(too_complex_error());
+        }
+        self.tables.sets.push(CharSet::new(ranges, classes, negated, self.tables.ignore_case));
+        Ok(Node::Atom(Atom::Set(self.tables.sets.len() - 1)))
+    }
+
+    fn bracket_expression(&mut self) -> Result<Node> {
+        let invalid_range = || invalid_regex_error("invalid character range");
+        let (negated, mut ranges, mut classes) = (self.eat("^"), Vec::new(), Vec::new());
+        // A closing bracket in the first place is an ordinary character.
+        while (ranges.is_empty() && classes.is_empty()) || !self.eat("]") {
+            let is_range = |parser: &Self| parser.rest.starts_with('-') && !parser.rest.starts_with("-]");
+            if is_range(self) && !(ranges.is_empty() && classes.is_empty()) {
+                return Err(invalid_range());
+            }
+            match self.bracket_member()? {
+                Member::Class(class) => classes.push(class),
+                Member::Char(first) if is_range(self) && self.eat("-") => match self.bracket_member()? {
+                    Member::Char(last) if first <= last => ranges.push((first, last)),
+                    _ => return Err(invalid_range()),
+                },
+                Member::Char(code) => ranges.push((code, code)),
+            }
+        }
+        if negated && self.stops_at_newline {
+            ranges.push((0x0a, 0x0a));
+        }
+        self.set(ranges, classes, negated)
+    }
+
+    fn bracket_member(&mut self) -> Result<Member> {
+        let unbalanced = || invalid_regex_error("brackets [] not balanced");
+        let Some((_, end)) = [("[:", ":]"), ("[.", ".]"), ("[=", "=]")].into_iter().find(|it| self.eat(it.0)) else {
+            return match self.next_char().ok_or_else(unbalanced)? {
+                '\\' => self.escaped_member(),
+                c => Ok(Member::Char(c as u32)),
+            };
+        };
+        let (name, rest) = self.rest.split_once(end).ok_or_else(unbalanced)?;
+        self.rest = rest;
+        match name.parse::<char>() {
+            _ if end == ":]" => class_by_name(name, self.tables.ignore_case)
+                .map(Member::Class)
+                .ok_or_else(|| invalid_regex_error("invalid character class")),
+            Ok(c) => Ok(Member::Char(c as u32)),
+            Err(_) if name.is_empty() => Err(invalid_regex_error("invalid collating element")),
+            Err(_) => Err(SqlError::unsupported("a named collating element in a regular expression")),
+        }
+    }
 }

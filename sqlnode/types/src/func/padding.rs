@@ -1,0 +1,59 @@
+//! The padding of `char(n)`. Values are stored without it, so a function that observes it is resolved with the
+//! argument's length and adds the padding itself.
+
+use std::borrow::Cow;
+
+use super::arguments::text_arg;
+use super::entry::Call;
+use super::registry::ResolvedFunction;
+use crate::datum::{Type, Value, encode_text};
+
+/// Functions and operators that take text, but see the padding of a `char(n)` as their first argument.
+const OBSERVING: [&str; 9] = ["~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*", "octet_length"];
+/// Functions that print the values of any type.
+const PRINTING: [&str; 16] = [
+    "concat",
+    "concat_ws",
+    "format",
+    "array_to_string",
+    "pg_column_size",
+    "to_json",
+    "to_jsonb",
+    "array_to_json",
+    "json_build_array",
+    "jsonb_build_array",
+    "json_build_object",
+    "jsonb_build_object",
+    "json_agg",
+    "jsonb_agg",
+    "json_object_agg",
+    "jsonb_object_agg",
+];
+/// Functions whose result consists of the values in their only argument.
+const PASSING: [&str; 4] = ["min", "max", "array_agg", "unnest"];
+
+/// Gives a function's arguments and result the lengths of the given `char(n)` types, where these matter.
+pub(super) fn keep_padding(mut function: ResolvedFunction, given: &[Type]) -> ResolvedFunction {
+    for (at, ty) in given.iter().enumerate() {
+        let padded @ Type::Char(Some(_)) = ty.element().unwrap_or(ty) else { continue };
+        let is_uncast = function.arguments[at] == ty.base();
+        if at == 0 && OBSERVING.contains(&function.name) {
+            function.needs_version_6 = true;
+        } else if is_uncast && PASSING.contains(&function.name) {
+            let is_array = function.result.element().is_some();
+            function.result = if is_array { Type::array_of(padded.clone()) } else { padded.clone() };
+        } else if !(is_uncast && PRINTING.contains(&function.name)) {
+            continue;
+        }
+        function.arguments[at] = ty.clone();
+    }
+    function
+}
+
+/// Returns the first argument's text, with padding if it is a `char(n)`.
+pub(super) fn padded_arg<'a>(a: &'a [Value], call: &Call<'_>) -> Cow<'a, str> {
+    match &call.types[0] {
+        ty @ Type::Char(Some(_)) => Cow::Owned(encode_text(&a[0], ty, &call.context.text())),
+        _ => Cow::Borrowed(text_arg(&a[0])),
+    }
+}

@@ -1,0 +1,47 @@
+//! The function behind `(start, end) OVERLAPS (start, end)`.
+
+use super::entry::{Call, Entry};
+use super::resolve::resolve_operator;
+use crate::datum::Value;
+use crate::error::Result;
+
+/// Returns the period at two arguments with its earlier or only known end first. The second may be a length.
+fn period(a: &[Value], at: usize, call: &Call<'_>) -> Result<(Value, Value)> {
+    let (start, end) = (a[at].clone(), a[at + 1].clone());
+    let end = match call.types[at] == call.types[at + 1] {
+        true => end,
+        false => {
+            resolve_operator("+", Some(&call.types[at]), &call.types[at + 1])?.call(&a[at..at + 2], call.context)?
+        }
+    };
+    // NULL sorts last.
+    Ok(if start <= end { (start, end) } else { (end, start) })
+}
+
+fn overlaps(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let mut periods = [period(a, 0, call)?, period(a, 2, call)?];
+    periods.sort_by(|one, other| one.0.cmp(&other.0));
+    let [(first_start, first_end), (second_start, second_end)] = periods;
+    Ok(if second_start.is_null() || first_end.is_null() {
+        Value::Null
+    } else if second_start < first_end && first_start < second_start {
+        Value::Bool(true)
+    } else if second_end.is_null() {
+        Value::Null
+    } else {
+        Value::Bool(first_start == second_start)
+    })
+}
+
+macro_rules! table {
+    ($($ty:literal),*) => {
+        &[$(
+            Entry::scalar("overlaps", concat!($ty, " ", $ty, " ", $ty, " ", $ty), "bool", overlaps).non_strict(),
+            Entry::scalar("overlaps", concat!($ty, " interval ", $ty, " ", $ty), "bool", overlaps).stable().non_strict(),
+            Entry::scalar("overlaps", concat!($ty, " ", $ty, " ", $ty, " interval"), "bool", overlaps).stable().non_strict(),
+            Entry::scalar("overlaps", concat!($ty, " interval ", $ty, " interval"), "bool", overlaps).stable().non_strict(),
+        )*]
+    };
+}
+
+pub(super) const VERSION_6_FUNCTIONS: &[Entry] = table!("timestamptz", "timestamp", "time");
