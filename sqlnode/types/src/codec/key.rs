@@ -261,7 +261,7 @@ fn decode_non_null_value(bytes: &mut &[u8], ty: &Type) -> Result<Value> {
         }
         Type::Numeric(_) => Value::Numeric(decode_numeric(bytes)?),
         ty if ty.is_text() => Value::text(unescape_text(bytes)?),
-        Type::Bytea => Value::bytes(unescape(bytes)?),
+        ty if ty.is_bytes() => Value::bytes(unescape(bytes)?),
         Type::Uuid => Value::Uuid(Uuid::from_bytes(take_array(bytes)?)),
         Type::Interval(_) => {
             let total = i128::from_be_bytes(take_array(bytes)?) ^ i128::MIN;

@@ -258,7 +258,7 @@ pub fn decode_value(bytes: &[u8], ty: &Type) -> Result<Value> {
         ty if ty.is_text() || *ty == Type::NodeTree => return Ok(Value::text(text()?)),
         // The encoding of a tree starts with a tag below any character that JSON text can start with.
         Type::Json if bytes.first().is_some_and(|first| *first >= b'\t') => return Ok(Value::text(text()?)),
-        Type::Bytea => return Ok(Value::bytes(bytes)),
+        ty if ty.is_bytes() => return Ok(Value::bytes(bytes)),
         Type::Bool => return Ok(Value::Bool(exact_bytes::<1>(bytes)?[0] != 0)),
         Type::CharByte => return Ok(Value::CharByte(exact_bytes::<1>(bytes)?[0])),
         Type::Uuid => return Ok(Value::Uuid(Uuid::from_bytes(exact_bytes(bytes)?))),

@@ -50,7 +50,7 @@ fn arbitrary_value(ty: &Type) -> BoxedStrategy<Value> {
             prop_oneof![any::<f64>(), Just(0.0), Just(-0.0), Just(f64::NAN)].prop_map(Value::Float8).boxed()
         }
         Type::Numeric(_) => arbitrary_numeric().prop_map(Value::Numeric).boxed(),
-        Type::Bytea => vec(0u8..3, 0..5).prop_map(Value::bytes).boxed(),
+        ty if ty.is_bytes() => vec(0u8..3, 0..5).prop_map(Value::bytes).boxed(),
         Type::Uuid => any::<u128>().prop_map(|bits| Value::Uuid(uuid::Uuid::from_u128(bits))).boxed(),
         Type::Timestamptz(_) => any::<i32>().prop_map(|t| Value::Timestamptz(i64::from(t) * 1_000_003)).boxed(),
         Type::Timestamp(_) => any::<i32>().prop_map(|t| Value::Timestamp(i64::from(t) * 1_000_003)).boxed(),

@@ -9,8 +9,11 @@ use uuid::Uuid;
 use super::array_text::ARRAY_DIMENSIONS_MAX;
 use super::calendar::{DAY_MICROS, check_date_range, check_timestamp_range, is_finite};
 use super::expansion::ExpansionLimit;
-use super::text::fit_text_to_length;
-use super::{Array, Interval, Json, Numeric, Type, Value, decode_text, encode_text};
+use super::network::Network;
+use super::size_limits::SizeCounter;
+use super::text::{fit_text_to_length, round_fractional_seconds};
+use super::zoned_time::ZonedTime;
+use super::{Array, Interval, Json, Numeric, Type, Value, bits, decode_text, encode_text};
 use crate::context::TextContext;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -18,6 +21,8 @@ const NUMERIC_NEGATIVE: u16 = 0x4000;
 const NUMERIC_NAN: u16 = 0xc000;
 const NUMERIC_POSITIVE_INFINITY: u16 = 0xd000;
 const NUMERIC_NEGATIVE_INFINITY: u16 = 0xf000;
+const IPV4_FAMILY: u8 = 2;
+const IPV6_FAMILY: u8 = 3;
 
 /// Appends a value in binary format. NULL appends nothing, since the protocol marks it with a length of -1.
 pub fn encode_binary(value: &Value, ty: &Type, out: &mut Vec<u8>) {
@@ -41,6 +46,20 @@ pub(super) fn write_binary(value: &Value, ty: &Type, context: &TextContext<'_>, 
         Value::Float8(value) => out.extend(value.to_be_bytes()),
         Value::Numeric(value) => encode_numeric(value, out),
         Value::Text(_) => out.extend(encode(encode_text(value, ty, context))?),
+        Value::Bytea(_) if matches!(ty, Type::Inet | Type::Cidr) => {
+            let network = Network::of(value);
+            let family = if network.width == 32 { IPV4_FAMILY } else { IPV6_FAMILY };
+            out.extend([family, network.prefix, u8::from(*ty == Type::Cidr), network.width / 8]);
+            out.extend(network.octets());
+        }
+        Value::Bytea(_) if matches!(ty, Type::Bit(_) | Type::Varbit(_)) => {
+            let bits = bits::bits_of(value);
+            out.extend((bits.len() as u32).to_be_bytes().into_iter().chain(bits::pack(&bits)));
+        }
+        Value::Bytea(_) if matches!(ty, Type::Timetz(_)) => {
+            let time = ZonedTime::of(value);
+            out.extend(time.micros.to_be_bytes().into_iter().chain((-time.seconds_east).to_be_bytes()));
+        }
         Value::Bytea(bytes) => out.extend(bytes.iter()),
         Value::Uuid(value) => out.extend(value.as_bytes()),
         Value::Date(days) => out.extend(days.to_be_bytes()),
@@ -220,12 +239,21 @@ pub(super) fn read_binary(bytes: &[u8], ty: &Type, context: &TextContext<'_>) ->
             infinite @ (i32::MAX | i32::MIN) => infinite,
             days => check_date_range(i64::from(days))?,
         }),
-        Type::Time(_) => {
-            let micros = reader.read_int8()?;
-            if !(0..=DAY_MICROS).contains(&micros) || !is_finite(micros) {
-                return Err(SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range"));
+        Type::Time(_) => Value::Time(read_time(&mut reader)?),
+        Type::Timetz(_) => {
+            let (micros, west) = (read_time(&mut reader)?, reader.read_int4()?);
+            if west.unsigned_abs() >= 16 * 3600 {
+                let message = "time zone displacement out of range";
+                return Err(SqlError::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, message));
             }
-            Value::Time(micros)
+            round_fractional_seconds(ZonedTime { micros, seconds_east: -west }.to_value(), ty)?
+        }
+        Type::Inet | Type::Cidr => read_network(&mut reader)?.to_value(),
+        Type::Bit(_) | Type::Varbit(_) => {
+            let length = usize::try_from(reader.read_int4()?).map_err(|_| malformed_binary_error(ty))?;
+            let bytes = reader.take_slice(length.div_ceil(8))?;
+            SizeCounter::default().add(length)?;
+            bits::fit(bits::unpack(bytes).take(length).collect(), ty, false)?
         }
         Type::Interval(_) => {
             let (micros, days, months) = (reader.read_int8()?, reader.read_int4()?, reader.read_int4()?);
@@ -260,6 +288,22 @@ pub(super) fn read_binary(bytes: &[u8], ty: &Type, context: &TextContext<'_>) ->
         _ => Value::text(""),
     };
     if reader.bytes.is_empty() { Ok(value) } else { Err(malformed_binary_error(ty)) }
+}
+
+fn read_time(reader: &mut BinaryReader<'_>) -> Result<i64> {
+    let micros = Some(reader.read_int8()?).filter(|micros| (0..=DAY_MICROS).contains(micros));
+    micros.ok_or_else(|| SqlError::new(SqlState::DATETIME_FIELD_OVERFLOW, "time out of range"))
+}
+
+fn read_network(reader: &mut BinaryReader<'_>) -> Result<Network> {
+    let ([IPV4_FAMILY, prefix @ ..=32, _, length @ 4] | [IPV6_FAMILY, prefix @ ..=128, _, length @ 16]) =
+        reader.take_array()?
+    else {
+        return Err(malformed_binary_error(reader.ty));
+    };
+    let network = Network::from_octets(reader.take_slice(length.into())?, prefix);
+    let is_valid = *reader.ty == Type::Inet || network == network.without_host();
+    if is_valid { Ok(network) } else { Err(malformed_binary_error(reader.ty)) }
 }
 
 fn decode_numeric(reader: &mut BinaryReader<'_>) -> Result<Numeric> {
@@ -406,6 +450,10 @@ mod tests {
             ),
             ("int2[]", "[0:1]={5,6}", "0000000100000000000000150000000200000000000000020005000000020006"),
             ("name", "abc", "616263"),
+            ("inet", "10.1.2.3/8", "020800040a010203"),
+            ("cidr", "2001:db8::/32", "0320011020010db8000000000000000000000000"),
+            ("varbit", "1010000011", "0000000aa0c0"),
+            ("timetz", "10:20:30.5-03:30", "00000008ab1c58a000003138"),
         ] {
             let ty = Type::by_name(ty).unwrap();
             let value = decode_text(text, &ty, &context).unwrap();
@@ -424,6 +472,19 @@ mod tests {
                 let _ = decode_binary(&bytes, &ty);
                 let _ = decode_binary(&bytes, &Type::array_of(ty));
             }
+        }
+    }
+
+    #[test]
+    fn rejects_invalid_addresses_offsets_and_bit_counts() {
+        for (ty, bytes) in [
+            (Type::Inet, "022100040a010203"),
+            (Type::Inet, "030800040a010203"),
+            (Type::Cidr, "020801040a010203"),
+            (Type::Timetz(None), "000000000000000080000000"),
+            (Type::Varbit(None), "00000009ff"),
+        ] {
+            assert!(decode_binary(&hex::decode(bytes).unwrap(), &ty).is_err(), "{ty} {bytes}");
         }
     }
 

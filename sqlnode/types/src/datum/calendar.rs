@@ -271,6 +271,16 @@ impl Zone {
         }
     }
 
+    /// Returns the offset that [`Zone::to_utc`] applies to a local time, in seconds east of UTC.
+    pub(super) fn offset_at_local(&self, local: i64) -> i32 {
+        ((local - self.to_utc(local)) / SECOND_MICROS) as i32
+    }
+
+    /// Returns the local time at which the day of an instant starts.
+    pub(super) fn local_midnight(&self, timestamptz: i64) -> i64 {
+        self.to_local(timestamptz).div_euclid(DAY_MICROS) * DAY_MICROS
+    }
+
     /// Converts a UTC timestamp to local time.
     pub(crate) fn to_local(&self, timestamptz: i64) -> i64 {
         timestamptz.saturating_add(i64::from(self.offset_at(timestamptz)) * SECOND_MICROS)
@@ -321,6 +331,18 @@ pub(super) fn write_fraction(out: &mut String, micros: i64) {
     }
 }
 
+/// Appends an offset in seconds east of UTC, with minutes and seconds only where needed.
+pub(super) fn write_offset(out: &mut String, offset: i32) {
+    let (sign, offset) = if offset < 0 { ('-', -offset) } else { ('+', offset) };
+    let _ = write!(out, "{sign}{:02}", offset / 3600);
+    if offset % 3600 != 0 {
+        let _ = write!(out, ":{:02}", offset / 60 % 60);
+    }
+    if offset % 60 != 0 {
+        let _ = write!(out, ":{:02}", offset % 60);
+    }
+}
+
 fn write_era(out: &mut String, year: i64) {
     if year <= 0 {
         out.push_str(" BC");
@@ -362,14 +384,7 @@ pub(crate) fn print_timestamp(timestamp: i64, zone: Option<&Zone>) -> String {
     out.push(' ');
     write_time(&mut out, civil.micros);
     if let Some(offset) = offset {
-        let (sign, offset) = if offset < 0 { ('-', -offset) } else { ('+', offset) };
-        let _ = write!(out, "{sign}{:02}", offset / 3600);
-        if offset % 3600 != 0 {
-            let _ = write!(out, ":{:02}", offset / 60 % 60);
-        }
-        if offset % 60 != 0 {
-            let _ = write!(out, ":{:02}", offset % 60);
-        }
+        write_offset(&mut out, offset);
     }
     write_era(&mut out, civil.year);
     out

@@ -7,8 +7,10 @@
 use std::sync::Arc;
 
 use super::calendar::{DAY_MICROS, Zone, check_timestamp_range, is_finite};
+use super::network::Network;
 use super::text::{fit_text_to_length, out_of_range, round_fractional_seconds, truncate_name};
-use super::{Array, Json, Numeric, Type, TypeCategory, Value, decode_text, encode_text};
+use super::zoned_time::ZonedTime;
+use super::{Array, Json, Numeric, Type, TypeCategory, Value, bits, decode_text, encode_text};
 use crate::context::EvalContext;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -83,6 +85,12 @@ pub fn find_cast(from: &Type, to: &Type) -> Option<CastContext> {
         (Type::Time(_), Type::Interval(_)) => Implicit,
         (Type::Timestamptz(_) | Type::Timestamp(_), Type::Timestamp(_) | Type::Date | Type::Time(_)) => Assignment,
         (Type::Interval(_), Type::Time(_)) => Assignment,
+        (Type::Time(_), Type::Timetz(_)) => Implicit,
+        (Type::Timetz(_), Type::Time(_)) | (Type::Timestamptz(_), Type::Timetz(_)) => Assignment,
+        // Casts of network addresses and bit strings.
+        (Type::Cidr, Type::Inet) | (Type::Bit(_), Type::Varbit(_)) | (Type::Varbit(_), Type::Bit(_)) => Implicit,
+        (Type::Inet, Type::Cidr) => Assignment,
+        (Type::Int4 | Type::Int8, Type::Bit(_)) | (Type::Bit(_), Type::Int4 | Type::Int8) => Explicit,
         // Casts from JSON types.
         (Type::Json, Type::Jsonb) | (Type::Jsonb, Type::Json) => Assignment,
         (Type::Jsonb, Type::Bool) => Explicit,
@@ -98,7 +106,7 @@ pub fn can_cast(from: &Type, to: &Type, context: CastContext) -> bool {
 
 /// Returns whether a cast is immutable, that is, independent of the time zone, formatting settings and catalog.
 pub fn is_immutable_cast(from: &Type, to: &Type) -> bool {
-    use Type::{Date, Interval, Record, Time, Timestamp, Timestamptz};
+    use Type::{Date, Interval, Record, Time, Timestamp, Timestamptz, Timetz};
     // PostgreSQL treats the text forms of arrays, records, dates, timestamps, intervals and `reg*` types as
     // session-dependent. Do the same, even where ours are not.
     let depends = |ty: &Type| {
@@ -108,9 +116,10 @@ pub fn is_immutable_cast(from: &Type, to: &Type) -> bool {
     match (from, to) {
         (from, to) if from.same_base(to) => true,
         (Type::Array(from), Type::Array(to)) => is_immutable_cast(from, to),
-        (from, to) if from.is_text() => to.is_text() || !(depends(to) || matches!(to, Time(_))),
+        (from, to) if from.is_text() => to.is_text() || !(depends(to) || matches!(to, Time(_) | Timetz(_))),
         (from, to) if to.is_text() => !depends(from),
         (Date | Timestamp(_), Timestamptz(_)) | (Timestamptz(_), Date | Timestamp(_) | Time(_)) => false,
+        (Time(_) | Timestamptz(_), Timetz(_)) => false,
         _ => true,
     }
 }
@@ -136,6 +145,9 @@ pub fn cast(value: &Value, from: &Type, to: &Type, how: CastContext, context: &E
         (Value::Text(content), Type::Array(_)) if how == Explicit && to.base() != *to => {
             cast(&decode_text(content, &to.base(), &text)?, &to.base(), to, how, context)?
         }
+        (Value::Text(content), Type::Bit(_) | Type::Varbit(_)) => {
+            bits::fit(bits::parse(content)?, to, how == Explicit)?
+        }
         (Value::Text(content), _) => decode_text(content, to, &text)?,
         (Value::Array(_), Type::Int2vector | Type::Oidvector) => value.clone(),
         (Value::Array(array), Type::Array(element)) => {
@@ -158,11 +170,22 @@ pub fn cast(value: &Value, from: &Type, to: &Type, how: CastContext, context: &E
             cast(&word, &Type::Text, to, how, context)?
         }
         (value, to) if to.is_text() => {
-            let printed = Value::text(encode_text(value, from, &text));
+            // A cast of `inet` always shows the prefix length, as `cidr` does.
+            let printed = Value::text(encode_text(value, if *from == Type::Inet { &Type::Cidr } else { from }, &text));
             cast(&printed, &Type::Text, to, how, context)?
         }
         (Value::Jsonb(json), to) if !matches!(to, Type::Jsonb | Type::Json) => {
             return cast_json(json, to, how, context);
+        }
+        (Value::Bytea(_), Type::Inet) => value.clone(),
+        (Value::Bytea(_), Type::Cidr) => Network::of(value).without_host().to_value(),
+        (Value::Bytea(_), Type::Bit(_) | Type::Varbit(_)) => bits::fit(bits::bits_of(value), to, how == Explicit)?,
+        (Value::Bytea(_), Type::Int4) => {
+            Value::Int4(bits::to_integer(value, 32).ok_or_else(|| out_of_range(to))? as i32)
+        }
+        (Value::Bytea(_), Type::Int8) => Value::Int8(bits::to_integer(value, 64).ok_or_else(|| out_of_range(to))?),
+        (Value::Int4(_) | Value::Int8(_), Type::Bit(length)) => {
+            bits::from_integer(value.as_i64().unwrap_or_default(), length.unwrap_or(1))?
         }
         (Value::Oid(oid), Type::Int8) => Value::Int8(i64::from(*oid)),
         (Value::Oid(oid), Type::Int4) => Value::Int4(*oid as i32),
@@ -303,7 +326,7 @@ fn cast_time(value: &Value, to: &Type, context: &EvalContext<'_>) -> Result<Opti
         | (Value::Interval(_), Type::Interval(_))
         | (Value::Bool(_), Type::Bool)
         | (Value::CharByte(_), Type::CharByte)
-        | (Value::Bytea(_), Type::Bytea)
+        | (Value::Bytea(_), Type::Bytea | Type::Timetz(_))
         | (Value::Uuid(_), Type::Uuid)
         | (Value::Jsonb(_), Type::Jsonb | Type::Json)
         | (Value::Record(_), Type::Record) => value.clone(),
@@ -317,7 +340,13 @@ fn cast_time(value: &Value, to: &Type, context: &EvalContext<'_>) -> Result<Opti
         (Value::Timestamp(t), Type::Date) => Value::Date(to_date(*t)),
         (Value::Timestamptz(t), Type::Time(_)) if is_finite(*t) => Value::Time(local(*t).rem_euclid(DAY_MICROS)),
         (Value::Timestamp(t), Type::Time(_)) if is_finite(*t) => Value::Time(t.rem_euclid(DAY_MICROS)),
-        (Value::Timestamptz(_) | Value::Timestamp(_), Type::Time(_)) => Value::Null,
+        (Value::Timestamptz(t), Type::Timetz(_)) if is_finite(*t) => ZonedTime::at(*t, zone().offset_at(*t)).to_value(),
+        (Value::Timestamptz(_) | Value::Timestamp(_), Type::Time(_) | Type::Timetz(_)) => Value::Null,
+        (Value::Time(t), Type::Timetz(_)) => {
+            let seconds_east = zone().offset_at_local(zone().local_midnight(context.transaction_time) + t);
+            ZonedTime { micros: *t, seconds_east }.to_value()
+        }
+        (Value::Bytea(_), Type::Time(_)) => Value::Time(ZonedTime::of(value).micros),
         (Value::Time(t), Type::Interval(_)) => Value::Interval(super::Interval { months: 0, days: 0, micros: *t }),
         (Value::Interval(interval), Type::Time(_)) => Value::Time(interval.micros.rem_euclid(DAY_MICROS)),
         _ => return Ok(None),

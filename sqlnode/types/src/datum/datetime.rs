@@ -13,6 +13,7 @@ use super::time_tokens::{
     Keyword, ParseError, ParseResult, Token, TokenKind, fraction_to_micros, parse_clock, parse_digits,
     parse_digits_i32, split_fraction, tokenize,
 };
+use super::zoned_time::ZonedTime;
 use crate::context::TextContext;
 use crate::error::Result;
 
@@ -424,16 +425,21 @@ pub(crate) fn parse_date(text: &str, context: &TextContext<'_>) -> Result<i32> {
     }
 }
 
-/// Parses a `time` literal.
-pub(crate) fn parse_time(text: &str, context: &TextContext<'_>) -> Result<i64> {
-    let to_error = |error: ParseError| error.into_sql_error("time", text);
+/// Parses a `time` or `timetz` literal. Without a time zone, it has the session's offset on its date or today.
+pub(crate) fn parse_time(text: &str, type_name: &str, context: &TextContext<'_>) -> Result<ZonedTime> {
+    let to_error = |error: ParseError| error.into_sql_error(type_name, text);
     let parsed = ParsedDateTime::parse(text, true, context).map_err(to_error)?;
+    let session = Zone::session(context.time_zone);
     if parsed.special == Some(SpecialValue::Now) {
-        return Ok(Zone::session(context.time_zone).to_local(context.now).rem_euclid(DAY_MICROS));
+        return Ok(ZonedTime::at(context.now, session.offset_at(context.now)));
     }
     // A named region's offset cannot be determined without a date.
     let region = matches!(parsed.zone, Some(Zone::Rules(_))) && parsed.set & DATE_PARTS != DATE_PARTS;
-    if parsed.set & PART_TIME == 0 || region { Err(to_error(ParseError::Format)) } else { Ok(parsed.time) }
+    if parsed.set & PART_TIME == 0 || region {
+        return Err(to_error(ParseError::Format));
+    }
+    let local = parsed.local_micros().unwrap_or_else(|_| session.local_midnight(context.now) + parsed.time);
+    Ok(ZonedTime { micros: parsed.time, seconds_east: parsed.zone.unwrap_or(session).offset_at_local(local) })
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@
 //!   text       the text format         binary        the binary wire format
 //!   json_text  json as text            date_style    the `DateStyle` setting
 //!   encoding   character encodings     wire          either format, in the client's encoding
+//!   bits       bit strings             network       inet and cidr
+//!   zoned_time timetz
 //!   cast       casts: which exist, where they are allowed, and their evaluation
 //! ```
 //!
@@ -16,6 +18,7 @@
 
 mod array_text;
 mod binary;
+pub(crate) mod bits;
 pub mod calendar;
 mod cast;
 mod date_style;
@@ -27,6 +30,7 @@ mod interval_style;
 pub(crate) mod json;
 pub(crate) mod json_text;
 mod names;
+pub(crate) mod network;
 mod numeric;
 pub(crate) mod size_limits;
 pub(crate) mod text;
@@ -35,6 +39,7 @@ mod time_zone;
 mod ty;
 mod value;
 mod wire;
+pub(crate) mod zoned_time;
 
 pub use array_text::ARRAY_DIMENSIONS_MAX;
 pub use binary::{decode_binary, encode_binary};

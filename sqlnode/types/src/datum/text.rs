@@ -9,7 +9,9 @@ use super::array_text::{parse_array, print_array};
 use super::calendar;
 use super::date_style::DateStyle;
 use super::json_text::json_value;
-use super::{Json, Numeric, Type, Value, datetime, quote_identifier};
+use super::network::Network;
+use super::zoned_time::ZonedTime;
+use super::{Json, Numeric, Type, Value, bits, datetime, quote_identifier};
 use crate::context::TextContext;
 use crate::error::{Result, SqlError, SqlState};
 
@@ -88,7 +90,14 @@ pub fn decode_text(text: &str, ty: &Type, context: &TextContext<'_>) -> Result<V
             round_fractional_seconds(Value::Timestamp(datetime::parse_timestamp(text, context)?), ty)?
         }
         Type::Date => Value::Date(datetime::parse_date(text, context)?),
-        Type::Time(_) => round_fractional_seconds(Value::Time(datetime::parse_time(text, context)?), ty)?,
+        Type::Time(_) => {
+            round_fractional_seconds(Value::Time(datetime::parse_time(text, "time", context)?.micros), ty)?
+        }
+        Type::Timetz(_) => {
+            round_fractional_seconds(datetime::parse_time(text, "time with time zone", context)?.to_value(), ty)?
+        }
+        Type::Inet | Type::Cidr => Network::parse(text, ty)?.to_value(),
+        Type::Bit(_) | Type::Varbit(_) => bits::fit(bits::parse(text)?, ty, false)?,
         Type::Interval(_) => {
             round_fractional_seconds(Value::Interval(context.interval_style.parse_interval(text)?), ty)?
         }
@@ -168,6 +177,10 @@ pub(super) fn round_fractional_seconds(value: Value, ty: &Type) -> Result<Value>
         Value::Timestamptz(t) if calendar::is_finite(t) => Value::Timestamptz(round(t)?),
         Value::Timestamp(t) if calendar::is_finite(t) => Value::Timestamp(round(t)?),
         Value::Time(t) => Value::Time(round(t)?),
+        Value::Bytea(_) => {
+            let time = ZonedTime::of(&value);
+            ZonedTime { micros: round(time.micros)?, ..time }.to_value()
+        }
         Value::Interval(span) => Value::Interval(super::Interval { micros: round(span.micros)?, ..span }),
         other => other,
     })
@@ -298,6 +311,9 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
             }
             _ => text.to_string(),
         },
+        Value::Bytea(_) if matches!(ty, Type::Inet | Type::Cidr) => Network::of(value).print(ty),
+        Value::Bytea(_) if matches!(ty, Type::Bit(_) | Type::Varbit(_)) => bits::print(value),
+        Value::Bytea(_) if matches!(ty, Type::Timetz(_)) => ZonedTime::of(value).print(),
         Value::Bytea(bytes) if context.catalog.setting("bytea_output") == Some("escape") => print_escaped_bytes(bytes),
         Value::Bytea(bytes) => format!("\\x{}", hex::encode(bytes)),
         Value::Uuid(value) => value.hyphenated().to_string(),
@@ -355,7 +371,7 @@ fn print_oid(oid: u32, ty: &Type, context: &TextContext<'_>) -> String {
     let name = match ty {
         Type::Regclass if oid != 0 => context.catalog.relation_name(oid),
         Type::Regnamespace if oid != 0 => context.catalog.schema_name(oid).map(|name| quote_identifier(&name)),
-        Type::Regtype if oid != 0 => Type::from_oid(oid, -1).map(|ty| ty.to_string().replace("bpchar", "character")),
+        Type::Regtype if oid != 0 => Type::from_oid(oid, -1).map(|ty| ty.name_without_modifier()),
         Type::Regproc if oid != 0 => context.catalog.function_name(oid),
         Type::Regprocedure if oid != 0 => context.catalog.procedure_signature(oid),
         Type::Oid => Some(oid.to_string()),

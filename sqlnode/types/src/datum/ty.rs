@@ -72,6 +72,16 @@ pub enum Type {
     Record,
     /// `void`: the result of a function called for its effect.
     Void,
+    /// A host address, with the length of its network's prefix.
+    Inet,
+    /// A network address.
+    Cidr,
+    /// SQL's `time with time zone`, with an optional number of fractional digits.
+    Timetz(Option<u8>),
+    /// SQL's `bit(n)`. Without a length it is the type of literals and of the operators' results.
+    Bit(Option<u32>),
+    /// SQL's `bit varying`, with an optional maximum length.
+    Varbit(Option<u32>),
 }
 
 /// PostgreSQL's type categories, which decide what is preferred when several conversions are possible.
@@ -93,6 +103,8 @@ pub enum TypeCategory {
     Unknown,
     /// The catalog's internal types `"char"` and `pg_node_tree`.
     Internal,
+    Network,
+    BitString,
 }
 
 /// The catalog metadata of one built-in type.
@@ -153,6 +165,11 @@ const BUILT_IN_TYPES: &[TypeInfo] = rows! {
     Type::NodeTree,       194,  0,    "pg_node_tree", "pg_node_tree",                -1, Internal false;
     Type::Record,         2249, 2287, "record",       "record",                      -1, Pseudo   false;
     Type::Void,           2278, 0,    "void",         "void",                         4, Pseudo   false;
+    Type::Inet,           869,  1041, "inet",         "inet",                        -1, Network  true;
+    Type::Cidr,           650,  651,  "cidr",         "cidr",                        -1, Network  false;
+    Type::Timetz(None),   1266, 1270, "timetz",       "time with time zone",         12, DateTime false;
+    Type::Bit(None),      1560, 1561, "bit",          "bit",                         -1, BitString false;
+    Type::Varbit(None),   1562, 1563, "varbit",       "bit varying",                 -1, BitString true;
 };
 
 impl Type {
@@ -179,6 +196,9 @@ impl Type {
             Type::Timestamptz(_) => Type::Timestamptz(None),
             Type::Timestamp(_) => Type::Timestamp(None),
             Type::Time(_) => Type::Time(None),
+            Type::Timetz(_) => Type::Timetz(None),
+            Type::Bit(_) => Type::Bit(None),
+            Type::Varbit(_) => Type::Varbit(None),
             Type::Interval(_) => Type::Interval(None),
             Type::Array(element) => Type::Array(Box::new(element.base())),
             other => other.clone(),
@@ -264,6 +284,7 @@ impl Type {
             (Type::Char(_), [length @ 1..=i32::MAX]) if *length as u32 <= Type::PADDED_CHARS_MAX => {
                 Type::Char(Some(*length as u32))
             }
+            (base @ (Type::Bit(_) | Type::Varbit(_)), [length @ 1..=83_886_080]) => base.with_typmod(*length),
             (base, [digits @ 0..=6]) => base.with_fraction(*digits as u8)?,
             _ => return None,
         })
@@ -276,6 +297,7 @@ impl Type {
             Type::Timestamptz(_) => Type::Timestamptz(digits),
             Type::Timestamp(_) => Type::Timestamp(digits),
             Type::Time(_) => Type::Time(digits),
+            Type::Timetz(_) => Type::Timetz(digits),
             Type::Interval(_) => Type::Interval(digits),
             _ => return None,
         })
@@ -284,9 +306,11 @@ impl Type {
     /// Returns the fractional-second precision set by [`Type::with_fraction`].
     pub fn fraction(&self) -> Option<u8> {
         match self {
-            Type::Timestamptz(digits) | Type::Timestamp(digits) | Type::Time(digits) | Type::Interval(digits) => {
-                *digits
-            }
+            Type::Timestamptz(digits)
+            | Type::Timestamp(digits)
+            | Type::Time(digits)
+            | Type::Timetz(digits)
+            | Type::Interval(digits) => *digits,
             _ => None,
         }
     }
@@ -314,6 +338,7 @@ impl Type {
             Type::Varchar(Some(length)) | Type::Char(Some(length)) => {
                 i32::try_from(*length).unwrap_or(i32::MAX - 4) + 4
             }
+            Type::Bit(Some(length)) | Type::Varbit(Some(length)) => i32::try_from(*length).unwrap_or(i32::MAX),
             // The upper 16 bits are the interval's field mask, here all fields.
             Type::Interval(Some(digits)) => 0x7fff << 16 | i32::from(*digits),
             Type::Array(element) => element.typmod(),
@@ -330,7 +355,7 @@ impl Type {
             return ty;
         }
         let bits = typmod - 4;
-        if bits < 0 && !matches!(self, Type::Array(_)) {
+        if bits < 0 && !matches!(self, Type::Array(_) | Type::Bit(_) | Type::Varbit(_)) {
             return self.base();
         }
         match self {
@@ -340,6 +365,8 @@ impl Type {
             }
             Type::Varchar(_) => Type::Varchar(Some(bits as u32)),
             Type::Char(_) => Type::Char(Some(bits as u32)),
+            Type::Bit(_) => Type::Bit(Some(typmod as u32)),
+            Type::Varbit(_) => Type::Varbit(Some(typmod as u32)),
             Type::Array(element) => Type::array_of(element.with_typmod(typmod)),
             other => other.clone(),
         }
@@ -393,6 +420,26 @@ impl Type {
         matches!(self, Type::Text | Type::Varchar(_) | Type::Char(_) | Type::Name | Type::Unknown)
     }
 
+    /// True for types whose values are [`Value::Bytea`](super::Value::Bytea).
+    #[inline]
+    pub(crate) fn is_bytes(&self) -> bool {
+        matches!(self, Type::Bytea | Type::Inet | Type::Cidr | Type::Timetz(_) | Type::Bit(_) | Type::Varbit(_))
+    }
+
+    /// Returns whether nodes below cluster version 6 lack this type, so that nothing stored may use it.
+    pub fn needs_version_6(&self) -> bool {
+        let ty = self.element().unwrap_or(self);
+        matches!(ty, Type::Inet | Type::Cidr | Type::Timetz(_) | Type::Bit(_) | Type::Varbit(_))
+    }
+
+    /// Returns the type's name when no modifier is known. `character` and `bit` then do not mean a length of one.
+    pub(crate) fn name_without_modifier(&self) -> String {
+        match self {
+            Type::Array(element) => format!("{}[]", element.info().display),
+            other => other.info().display.to_owned(),
+        }
+    }
+
     /// True for types whose values are [`Value::Oid`](super::Value::Oid).
     #[inline]
     pub fn is_oid(&self) -> bool {
@@ -416,6 +463,8 @@ impl fmt::Display for Type {
             Type::Varchar(Some(length)) => write!(f, "character varying({length})"),
             Type::Char(Some(length)) => write!(f, "character({length})"),
             Type::Char(None) => f.write_str("bpchar"),
+            Type::Bit(None) => f.write_str("\"bit\""),
+            Type::Bit(Some(length)) | Type::Varbit(Some(length)) => write!(f, "{}({length})", self.info().display),
             Type::Array(element) => write!(f, "{element}[]"),
             other => match (other.info().display, other.fraction()) {
                 // The precision follows the first word: `timestamp(3) with time zone`.
@@ -442,7 +491,17 @@ mod tests {
         }
         let number = Type::Numeric(Some((10, 2)));
         assert_eq!(Type::from_oid(1700, number.typmod()), Some(number));
-        for ty in ["timestamptz(0)", "timestamp(3)", "time(6)", "interval(2)", "timestamptz(4)[]", "varchar(1)[]"] {
+        for ty in [
+            "timestamptz(0)",
+            "timestamp(3)",
+            "time(6)",
+            "interval(2)",
+            "timestamptz(4)[]",
+            "varchar(1)[]",
+            "bit(1)",
+            "varbit(3)[]",
+            "timetz(2)",
+        ] {
             let ty = Type::by_name(ty).unwrap();
             assert_eq!(Type::from_oid(ty.oid(), ty.typmod()), Some(ty.clone()), "{ty}");
         }

@@ -474,11 +474,11 @@ fn avg_accumulator(arguments: &[Type], result: &Type) -> Box<dyn Accumulator> {
     Sum::new_accumulator(arguments, result, true)
 }
 
-fn min_accumulator(_: &[Type], _: &Type) -> Box<dyn Accumulator> {
+pub(super) fn min_accumulator(_: &[Type], _: &Type) -> Box<dyn Accumulator> {
     Box::new(MinMax { best: Value::Null, largest: false })
 }
 
-fn max_accumulator(_: &[Type], _: &Type) -> Box<dyn Accumulator> {
+pub(super) fn max_accumulator(_: &[Type], _: &Type) -> Box<dyn Accumulator> {
     Box::new(MinMax { best: Value::Null, largest: true })
 }
 

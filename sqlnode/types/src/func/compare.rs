@@ -68,7 +68,9 @@ const RECORD_OPERATORS: [(&str, ScalarFn); 7] = [
 /// Builds the comparison operators of every ordered type.
 pub(super) fn comparison_operators() -> Vec<Function> {
     // A type that casts implicitly to another with the same representation needs no operators of its own.
-    let shared = |ty: &Type| matches!(ty, Type::Unknown | Type::Void | Type::Varchar(_) | Type::Json | Type::Record);
+    let shared = |ty: &Type| {
+        matches!(ty, Type::Unknown | Type::Void | Type::Varchar(_) | Type::Json | Type::Record | Type::Cidr)
+    };
     let own = |ty: &Type| !shared(ty) && (!ty.is_oid() || *ty == Type::Oid);
     let mut functions = Vec::new();
     let mut add = |left: Parameter, right: Parameter, table: &[(&'static str, ScalarFn)]| {
@@ -81,7 +83,7 @@ pub(super) fn comparison_operators() -> Vec<Function> {
                 volatility: Volatility::Immutable,
                 strict: true,
                 body: Implementation::Scalar(*body),
-                needs_version_6: false,
+                needs_version_6: matches!(&left, Parameter::Exactly(ty) if ty.needs_version_6()),
             });
         }
     };

@@ -6,6 +6,7 @@ use crate::datum::calendar::{
     CivilDateTime, DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_SECONDS, Zone, date_from_days, days_from_date, is_finite,
     out_of_range,
 };
+use crate::datum::zoned_time::ZonedTime;
 use crate::datum::{Interval, Numeric, Type, Value};
 use crate::error::{Result, SqlError};
 
@@ -119,6 +120,15 @@ fn time_of_day_field(name: &str, micros: i64) -> Option<Numeric> {
     })
 }
 
+fn offset_field(name: &str, seconds_east: i32) -> Option<Numeric> {
+    Some(Numeric::from(i64::from(match name {
+        "timezone" => seconds_east,
+        "timezone_hour" => seconds_east / 3600,
+        "timezone_minute" => seconds_east / 60 % 60,
+        _ => return None,
+    })))
+}
+
 fn unix_epoch_seconds(micros_since_2000: i64) -> Numeric {
     let micros = i128::from(micros_since_2000) + i128::from(UNIX_OFFSET_SECONDS) * i128::from(SECOND_MICROS);
     Numeric::Finite { digits: micros.into(), scale: 6 }
@@ -168,15 +178,15 @@ fn extract_field(a: &[Value], call: &Call<'_>) -> Result<Option<Numeric>> {
     let found = match value {
         Value::Interval(interval) => interval_field(name, interval),
         Value::Time(micros) => time_of_day_field(name, *micros),
+        Value::Bytea(_) => {
+            let time = ZonedTime::of(value);
+            let micros = if name == "epoch" { time.utc_micros() } else { time.micros };
+            offset_field(name, time.seconds_east).or_else(|| time_of_day_field(name, micros))
+        }
+        Value::Timestamptz(t) if name == "epoch" => Some(unix_epoch_seconds(*t)),
         Value::Timestamptz(t) => {
-            let offset = i64::from(session_zone(call).offset_at(*t));
-            match name {
-                "epoch" => Some(unix_epoch_seconds(*t)),
-                "timezone" => Some(Numeric::from(offset)),
-                "timezone_hour" => Some(Numeric::from(offset / 3600)),
-                "timezone_minute" => Some(Numeric::from(offset / 60 % 60)),
-                _ => timestamp_field(name, session_zone(call).to_local(*t)),
-            }
+            let zone = session_zone(call);
+            offset_field(name, zone.offset_at(*t)).or_else(|| timestamp_field(name, zone.to_local(*t)))
         }
         Value::Timestamp(t) if name == "epoch" => Some(unix_epoch_seconds(*t)),
         Value::Timestamp(t) => timestamp_field(name, *t),
@@ -191,11 +201,11 @@ fn extract_field(a: &[Value], call: &Call<'_>) -> Result<Option<Numeric>> {
     found.map(Some).ok_or_else(|| unit_error(&given, &call.types[1]))
 }
 
-fn extract(a: &[Value], call: &Call<'_>) -> Result<Value> {
+pub(super) fn extract(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(extract_field(a, call)?.map_or(Value::Null, Value::Numeric))
 }
 
-fn date_part(a: &[Value], call: &Call<'_>) -> Result<Value> {
+pub(super) fn date_part(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(extract_field(a, call)?.map_or(Value::Null, |number| Value::Float8(number.to_f64())))
 }
 

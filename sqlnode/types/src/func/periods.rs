@@ -44,4 +44,4 @@ macro_rules! table {
     };
 }
 
-pub(super) const VERSION_6_FUNCTIONS: &[Entry] = table!("timestamptz", "timestamp", "time");
+pub(super) const VERSION_6_FUNCTIONS: &[Entry] = table!("timestamptz", "timestamp", "time", "timetz");

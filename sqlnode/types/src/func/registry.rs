@@ -7,9 +7,9 @@ use super::entry::{
     Accumulator, Call, Entry, Function, FunctionKind, Implementation, Parameter, Rows, Volatility, parse_parameter_type,
 };
 use super::{
-    aggregate, arithmetic, array, array_assign, backends, bytes, catalog, compare, convert, datetime, datetime_fields,
-    degrees, format, json, json_output, json_text, locks, math, number_template, pattern, periods, privilege,
-    regression, series, string, system, time_template, to_number,
+    aggregate, arithmetic, array, array_assign, backends, bits, bytes, catalog, compare, convert, datetime,
+    datetime_fields, degrees, format, json, json_output, json_text, locks, math, network, number_template, pattern,
+    periods, privilege, regression, series, string, system, time_template, to_number, zoned_time,
 };
 use crate::context::EvalContext;
 use crate::datum::{Type, Value};
@@ -58,6 +58,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             time_template::FUNCTIONS,
         ],
         &[
+            bits::VERSION_6_FUNCTIONS,
             bytes::VERSION_6_FUNCTIONS,
             catalog::VERSION_6_FUNCTIONS,
             degrees::VERSION_6_FUNCTIONS,
@@ -65,10 +66,12 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             json_output::VERSION_6_FUNCTIONS,
             json_text::VERSION_6_FUNCTIONS,
             math::VERSION_6_FUNCTIONS,
+            network::VERSION_6_FUNCTIONS,
             pattern::VERSION_6_FUNCTIONS,
             periods::VERSION_6_FUNCTIONS,
             regression::VERSION_6_FUNCTIONS,
             string::VERSION_6_FUNCTIONS,
+            zoned_time::VERSION_6_FUNCTIONS,
         ],
     );
     for line in OTHER_NAMES.lines().filter(|line| !line.starts_with('#')) {
@@ -108,7 +111,7 @@ pub(super) static OPERATORS: LazyLock<Table> = LazyLock::new(|| {
             pattern::OPERATORS,
             string::OPERATORS,
         ],
-        &[],
+        &[bits::VERSION_6_OPERATORS, network::VERSION_6_OPERATORS, zoned_time::VERSION_6_OPERATORS],
     );
     for function in compare::comparison_operators() {
         table.entry(function.name).or_default().push(function);
@@ -268,6 +271,9 @@ mod tests {
             Type::Float4 | Type::Float8 => &["NaN", "Infinity", "-Infinity", "-0", "1e37", "-1e-37", "2.5"],
             Type::Numeric(_) => &["NaN", "Infinity", "-Infinity", "0.00", "-1.5", "1e300", "1e-300", "123456789"],
             Type::Bytea => &["", "\\x00ff"],
+            Type::Inet | Type::Cidr => &["0.0.0.0/0", "255.255.255.255", "::/0", "ffff::/16", "::ffff:ffff"],
+            Type::Bit(_) | Type::Varbit(_) => &["", "1", "xffffffff0"],
+            Type::Timetz(_) => &["00:00+15:59", "24:00-15:59"],
             Type::Uuid => &["00000000-0000-0000-0000-000000000000"],
             Type::Timestamptz(_) | Type::Timestamp(_) => {
                 &["infinity", "-infinity", "4713-01-01 BC", "294276-12-31 23:59:59", "2024-02-29 12:34:56.789"]

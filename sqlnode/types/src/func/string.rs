@@ -98,7 +98,7 @@ fn trim_right(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 /// Converts a substring's start and length into counts to skip and take. Positions before 1 use up length but yield
 /// nothing.
-fn substring_range(start: i64, length: Option<i64>) -> Result<(usize, usize)> {
+pub(super) fn substring_range(start: i64, length: Option<i64>) -> Result<(usize, usize)> {
     let skip = start.saturating_sub(1).max(0) as usize;
     let take = match length {
         None => usize::MAX,

@@ -48,7 +48,7 @@ fn format_type(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let typmod = if a[1].is_null() { -1 } else { int_arg(&a[1]) as i32 };
     let oid = int_arg(&a[0]) as u32;
     name_value(match Type::from_oid(oid, typmod) {
-        Some(Type::Char(None)) if a[1].is_null() => "character".to_string(),
+        Some(ty) if a[1].is_null() => ty.name_without_modifier(),
         Some(ty) => ty.to_string(),
         None if oid == 0 => "-".to_string(),
         None => "???".to_string(),
