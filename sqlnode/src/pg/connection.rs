@@ -100,6 +100,7 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
     output.put_backend_key_data(registered.process, registered.secret);
     let locks = SessionLocks::new(&shared.locks, registered.process, Arc::clone(&registered.slot));
     let info = session.info_mut();
+    shared.database.tell_cluster_version(info);
     info.backend_pid = registered.process;
     info.limits.memory = open.role_limits.memory.of_session(shared.options.sql_memory / SESSION_MEMORY_DIVISOR);
     let input_memory = info.limits.memory.hold(0).unwrap_or_default();
@@ -174,6 +175,7 @@ fn initial_settings(
         ("idle_in_transaction_session_timeout".to_owned(), milliseconds(shared.options.idle_in_transaction_timeout)),
     ];
     Settings::with_initial(own.into_iter().chain(session_role.settings.iter().cloned()).chain(asked))
+        .map(|settings| settings.with_max_connections(shared.options.connections_max))
 }
 
 impl Connection {
@@ -238,6 +240,12 @@ impl Connection {
         loop {
             self.check_not_ended()?;
             let is_query = self.input.first() == Some(&b'Q');
+            let encoding = self.session.settings().client_encoding();
+            if let Err(error) = rockpool_session::transcode_client_frame(&mut self.input, encoding) {
+                self.recorder.now = self.now();
+                self.session.reject_message(self.recorder.now, is_query, error);
+                return Ok(None);
+            }
             match frontend::next_message(&mut self.input, PG_MESSAGE_BYTES_MAX) {
                 Ok(Some(message)) => return Ok(Some(Input::Client(message))),
                 Ok(None) => {}
@@ -389,6 +397,7 @@ impl Connection {
             self.stop_statement_timer();
             self.shared.metrics.statement_failed(error.state.as_str());
         }
+        self.output.encoding = self.session.settings().client_encoding();
         self.output.put_reply(reply);
     }
 

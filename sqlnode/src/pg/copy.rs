@@ -8,12 +8,12 @@ use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
 use rockpool_proto::limits::SQL_STATEMENT_BYTES_MAX;
-use rockpool_session::{Format, decode};
+use rockpool_session::Format;
 use rockpool_sql::{
-    Column, CommandTag, CopyReader, CopyRow, CopyStatement, Prepared, Row, RowSink, SequenceValues, SqlError, SqlState,
-    Statement, Value,
+    Column, CommandTag, CopyDecoder, CopyEncoder, CopyStatement, Prepared, Row, RowSink, SequenceValues, SqlError,
+    SqlState, Statement, Type, Value,
 };
-use rockpool_types::{TextContext, encode_binary, encode_text};
+use rockpool_types::TextContext;
 use tokio::runtime::Handle;
 
 use super::connection::Connection;
@@ -21,12 +21,6 @@ use super::past_query::{check_only_reads, statement_info};
 use super::run::{RunError, RunOutcome, begun, execute_with_sequence_values, send_buffer};
 use super::{ConnectionEnd, Stream, privileges};
 
-/// Maximum rows per INSERT batch.
-const BATCH_ROWS_MAX: usize = 256;
-/// Buffered row bytes at which a batch is inserted early.
-const BATCH_BYTES_MAX: usize = 4 << 20;
-/// Maximum parameters of one INSERT, matching the protocol's limit.
-const PARAMS_MAX: usize = 65_535;
 /// Buffered output bytes at which COPY data is flushed to the socket.
 const FLUSH_THRESHOLD_BYTES: usize = 128 * 1024;
 
@@ -42,6 +36,10 @@ fn wire_format(copy: &CopyStatement) -> Format {
     if copy.format().is_binary() { Format::Binary } else { Format::Text }
 }
 
+fn names_and_types(prepared: &Prepared) -> Vec<(String, Type)> {
+    prepared.columns().unwrap_or_default().iter().map(|column| (column.name.clone(), column.ty.clone())).collect()
+}
+
 /// Removes an error's position, which would point into a generated statement that the client never wrote.
 fn without_position(mut error: SqlError) -> SqlError {
     error.position = None;
@@ -50,17 +48,9 @@ fn without_position(mut error: SqlError) -> SqlError {
 
 /// The state of a `COPY FROM STDIN` in progress.
 pub(super) struct CopyIn {
-    copy: CopyStatement,
-    /// A prepared SELECT of the target columns, which supplies their names and types.
-    target: Arc<Prepared>,
+    decoder: CopyDecoder,
     /// The prepared INSERT for a full batch.
     insert: Arc<Prepared>,
-    batch_rows: usize,
-    reader: CopyReader,
-    /// Rows buffered for the next batch.
-    rows: Vec<CopyRow>,
-    /// Total size of the buffered rows.
-    rows_bytes: usize,
     /// Number of rows inserted so far.
     count: u64,
     /// The batch that ran out of sequence values, to be inserted before any other.
@@ -94,8 +84,11 @@ impl Connection {
         if prepared.has_locking_clause() {
             return Err(SqlError::unsupported("FOR UPDATE or FOR SHARE in COPY").into());
         }
+        let encoder = CopyEncoder::new(copy, names_and_types(&prepared), self.session.settings().client_encoding())?;
         self.output.put_copy_response(b'H', wire_format(copy), prepared.columns().map_or(0, <[Column]>::len));
-        let ran = self.execute_once(|connection, numbers| connection.send_copy_rows(copy, &prepared, numbers)).await?;
+        let ran = self
+            .execute_once(|connection, numbers| connection.send_copy_rows(copy, &encoder, &prepared, numbers))
+            .await?;
         Ok(ran.map(|tag| {
             self.output.put_copy_done();
             CommandTag::Copy(tag.rows())
@@ -105,29 +98,26 @@ impl Connection {
     fn send_copy_rows(
         &mut self,
         copy: &CopyStatement,
+        encoder: &CopyEncoder,
         prepared: &Prepared,
         numbers: &mut Option<SequenceValues>,
     ) -> Result<RunOutcome<CommandTag>, RunError> {
-        let columns = prepared.columns().unwrap_or(&[]);
         let Connection { transaction, session, shared, output, stream, .. } = self;
         let (store, present) = begun(transaction)?.statement_stores();
         let statement_info = statement_info(session.info(), present.is_some());
         let info = &*statement_info;
         let names = prepared.names(info);
         let mut sink = CopySink {
-            copy,
-            columns,
+            encoder,
             context: session.text_context(&*names),
             buffer: &mut output.buffer,
             stream,
             handle: Handle::current(),
             // Client drivers expect the binary header in the same message as the first row.
-            line: copy.format().head(),
+            line: encoder.head()?,
             broken: None,
         };
         if copy.format().has_header() {
-            let names: Vec<_> = columns.iter().map(|column| Some(column.name.as_bytes())).collect();
-            copy.format().write_row(&names, &mut sink.line);
             sink.send_line();
         }
         let run = || execute_with_sequence_values(prepared, &[], store, info, &shared.database, numbers, &mut sink);
@@ -146,22 +136,10 @@ impl Connection {
     pub(super) async fn start_copy_in(&mut self, copy: CopyStatement) -> Result<(), RunError> {
         self.select_snapshot(None).await?;
         let target = self.prepare_generated_statement(&copy.select_sql())?;
-        let columns = target.columns().map_or(0, <[Column]>::len);
-        let batch_rows = (PARAMS_MAX / columns.max(1)).clamp(1, BATCH_ROWS_MAX);
-        let insert = self.prepare_generated_statement(&copy.insert_sql(batch_rows, columns))?;
-        self.output.put_copy_response(b'G', wire_format(&copy), columns);
-        let reader = CopyReader::new(copy.format());
-        self.copying = Some(CopyIn {
-            copy,
-            target,
-            insert,
-            batch_rows,
-            reader,
-            rows: Vec::new(),
-            rows_bytes: 0,
-            count: 0,
-            interrupted: None,
-        });
+        let decoder = CopyDecoder::new(&copy, names_and_types(&target), self.session.settings().client_encoding())?;
+        let insert = self.prepare_generated_statement(&decoder.insert_sql(decoder.batch_rows()))?;
+        self.output.put_copy_response(b'G', wire_format(&copy), target.columns().map_or(0, <[Column]>::len));
+        self.copying = Some(CopyIn { decoder, insert, count: 0, interrupted: None });
         self.flush().await.map_err(RunError::Connection)
     }
 
@@ -171,9 +149,13 @@ impl Connection {
         let Some(mut copying) = self.copying.take() else {
             return Err(SqlError::internal("there is no COPY from the client").into());
         };
-        copying.reader.push(data)?;
+        copying.decoder.push(data)?;
         while let Some(batch) = self.next_batch(&mut copying, last)? {
-            match self.insert_batch(&batch).await? {
+            let inserted = match self.insert_batch(&batch).await {
+                Err(RunError::Statement(error)) => return Err(copying.decoder.locate_error(error).into()),
+                other => other?,
+            };
+            match inserted {
                 RunOutcome::Done(tag) => copying.count += tag.rows(),
                 RunOutcome::NeedsValues(missing) => {
                     self.copying = Some(CopyIn { interrupted: Some(batch), ..copying });
@@ -189,30 +171,20 @@ impl Connection {
     /// Reads COPY rows until a batch is complete. At the end of the `last` chunk of data, any remaining rows form a
     /// smaller batch.
     fn next_batch(&mut self, copying: &mut CopyIn, last: bool) -> Result<Option<Batch>, SqlError> {
-        let CopyIn { copy, target, insert, batch_rows, reader, rows, rows_bytes, interrupted, .. } = copying;
+        let CopyIn { decoder, insert, interrupted, .. } = copying;
         if interrupted.is_some() {
             return Ok(interrupted.take());
         }
-        let columns = target.columns().unwrap_or_default();
-        while rows.len() < *batch_rows && *rows_bytes <= BATCH_BYTES_MAX {
-            match reader.next_row(last).map_err(|error| with_line_number(error, reader.line() + 1))? {
-                Some(row) => {
-                    check_column_count(&row, columns).map_err(|error| with_line_number(error, reader.line()))?;
-                    *rows_bytes += row.iter().flatten().map(|field| field.len()).sum::<usize>();
-                    rows.push(row);
-                }
-                None if last && !rows.is_empty() => break,
-                None => return Ok(None),
-            }
-        }
-        *rows_bytes = 0;
-        let insert = match rows.len() == *batch_rows {
+        let Some(rows) = decoder.fill_batch(last)? else { return Ok(None) };
+        let insert = match rows == decoder.batch_rows() {
             true => Arc::clone(insert),
-            false => self.prepare_generated_statement(&copy.insert_sql(rows.len(), columns.len()))?,
+            false => self.prepare_generated_statement(&decoder.insert_sql(rows))?,
         };
         self.session.refresh_time_and_seed();
-        let first = reader.line() + 1 - rows.len() as u64;
-        let values = tokio::task::block_in_place(|| self.decode_rows(&insert, wire_format(copy), rows, first))?;
+        let values = tokio::task::block_in_place(|| {
+            let names = insert.names(self.session.info());
+            decoder.take_batch(&self.session.text_context(&*names))
+        })?;
         Ok(Some(Batch { insert, values }))
     }
 
@@ -236,52 +208,11 @@ impl Connection {
         };
         self.execute_once(run).await
     }
-
-    /// Decodes a batch of rows into parameter values. `first` is the input line of its first row.
-    fn decode_rows(
-        &self,
-        insert: &Prepared,
-        format: Format,
-        rows: &mut Vec<CopyRow>,
-        first: u64,
-    ) -> Result<Vec<Value>, SqlError> {
-        let names = insert.names(self.session.info());
-        let context = self.session.text_context(&*names);
-        let mut values = Vec::with_capacity(insert.params().len());
-        for (number, row) in rows.drain(..).enumerate() {
-            for field in row {
-                let value = match (field, insert.params().get(values.len())) {
-                    (Some(bytes), Some(ty)) => decode(&bytes, ty, format, &context)
-                        .map_err(|error| with_line_number(error, first + number as u64))?,
-                    _ => Value::Null,
-                };
-                values.push(value);
-            }
-        }
-        Ok(values)
-    }
-}
-
-/// Adds the line number of the COPY data to an error.
-fn with_line_number(error: SqlError, line: u64) -> SqlError {
-    let place = format!("In line {line} of the data.");
-    let detail = error.detail.as_ref().map_or_else(|| place.clone(), |detail| format!("{detail} {place}"));
-    without_position(error).with_detail(detail)
-}
-
-fn check_column_count(row: &CopyRow, columns: &[Column]) -> Result<(), SqlError> {
-    let message = match columns.get(row.len()) {
-        Some(missing) => format!("missing data for column \"{}\"", missing.name),
-        None if row.len() > columns.len() => "extra data after last expected column".to_owned(),
-        None => return Ok(()),
-    };
-    Err(SqlError::new(SqlState::BAD_COPY_FILE_FORMAT, message))
 }
 
 /// Row sink that encodes rows as COPY data, and flushes when enough is buffered.
 struct CopySink<'a> {
-    copy: &'a CopyStatement,
-    columns: &'a [Column],
+    encoder: &'a CopyEncoder,
     context: TextContext<'a>,
     buffer: &'a mut BytesMut,
     stream: &'a mut Box<dyn Stream>,
@@ -302,25 +233,12 @@ impl CopySink<'_> {
         self.buffer.extend_from_slice(&self.line);
         self.line.clear();
     }
-
-    fn encode(&self, value: &Value, column: &Column) -> Vec<u8> {
-        if !self.copy.format().is_binary() {
-            return encode_text(value, &column.ty, &self.context).into_bytes();
-        }
-        let mut bytes = Vec::new();
-        encode_binary(value, &column.ty, &mut bytes);
-        bytes
-    }
 }
 
 impl RowSink for CopySink<'_> {
     fn rows(&mut self, batch: Vec<Row>) -> Result<ControlFlow<()>, SqlError> {
         for row in batch {
-            let fields = row.iter().zip(self.columns);
-            let fields = fields.map(|(value, column)| (!value.is_null()).then(|| self.encode(value, column)));
-            let fields: Vec<Option<Vec<u8>>> = fields.collect();
-            let fields: Vec<Option<&[u8]>> = fields.iter().map(Option::as_deref).collect();
-            self.copy.format().write_row(&fields, &mut self.line);
+            self.encoder.write_row(&row, &self.context, &mut self.line)?;
             self.send_line();
             if self.buffer.len() >= FLUSH_THRESHOLD_BYTES
                 && let Err(error) = self.handle.block_on(send_buffer(&mut **self.stream, self.buffer))

@@ -5,7 +5,7 @@
 //!          --> connection   reads messages, writes replies                  (the loop)
 //!                |-- rockpool_session::SqlSession   the state machine that decides what to do
 //!                |-- run, copy                      executes it in the store's transaction
-//!                |-- respond, encoding              encodes replies and rows
+//!                |-- respond                        encodes replies and rows
 //!                |-- activity                       session state, for monitoring
 //!                |-- backends, session_service      lists and signals the sessions of all nodes
 //!                |-- streamed                       runs the queries of large cursors and portals
@@ -21,7 +21,6 @@ mod backends;
 mod client_stream;
 mod connection;
 mod copy;
-mod encoding;
 mod frontend;
 mod login_throttle;
 mod past_query;

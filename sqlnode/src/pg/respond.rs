@@ -10,11 +10,9 @@ use pgwire::messages::response::{
     CommandComplete, EmptyQueryResponse, ErrorResponse, NoticeResponse, ReadyForQuery, TransactionStatus as WireStatus,
 };
 use pgwire::messages::startup::{Authentication, BackendKeyData, ParameterStatus, SecretKey};
-use rockpool_session::{Format, Notice, Reply, ReportedSetting, TransactionStatus};
+use rockpool_session::{Format, Notice, Reply, ReportedSetting, TransactionStatus, transcode_server_frame};
 use rockpool_sql::{Column, SqlError, Type, Value};
-use rockpool_types::TextContext;
-
-use super::encoding::encode_value;
+use rockpool_types::{Encoding, TextContext, encode_for_client};
 
 /// Maximum length of a text field in an error, which may echo client input.
 const FIELD_BYTES_MAX: usize = 4_096;
@@ -32,11 +30,15 @@ pub(crate) enum Severity {
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     pub(crate) buffer: BytesMut,
+    /// The client's encoding, for the text in everything but result rows.
+    pub(crate) encoding: Encoding,
 }
 
 impl Outbox {
     fn put_message(&mut self, message: &impl Message) {
+        let start = self.buffer.len();
         message.encode(&mut self.buffer).expect("our own messages are below pgwire's limits: their texts are cut");
+        transcode_server_frame(&mut self.buffer, start, self.encoding);
     }
 
     /// Encodes one of the session's replies.
@@ -69,8 +71,9 @@ impl Outbox {
         self.buffer.put_i32(0);
         self.buffer.put_i16(texts.len() as i16);
         for text in texts {
-            self.buffer.put_i32(text.len() as i32);
-            self.buffer.put_slice(text.as_bytes());
+            let bytes = self.encoding.encode_lossy(text);
+            self.buffer.put_i32(bytes.len() as i32);
+            self.buffer.put_slice(&bytes);
         }
         let length = (self.buffer.len() - start - 1) as i32;
         self.buffer[start + 1..start + 5].copy_from_slice(&length.to_be_bytes());
@@ -129,7 +132,15 @@ impl Outbox {
         self.buffer.put_i16(row.len() as i16);
         for (index, (value, column)) in row.iter().zip(columns).enumerate() {
             let format = formats.get(index).copied().unwrap_or(Format::Text);
-            put_value(value, &column.ty, format, context, &mut self.buffer);
+            if value.is_null() {
+                self.buffer.put_i32(-1);
+                continue;
+            }
+            let bytes = encode_for_client(value, &column.ty, format == Format::Binary, context)
+                .inspect_err(|_| self.buffer.truncate(start))?;
+            // A value that is too long for its length field makes the whole row too long, which is rejected below.
+            self.buffer.put_i32(i32::try_from(bytes.len()).unwrap_or(i32::MAX));
+            self.buffer.put_slice(&bytes);
         }
         let length = self.buffer.len() - start - 1;
         match i32::try_from(length) {
@@ -189,22 +200,11 @@ impl Outbox {
         for (code, text) in optional {
             fields.extend(text.as_ref().map(|text| (code, truncate_field(text).to_owned())));
         }
+        fields.extend(error.context().map(|context| (b'W', truncate_field(context).to_owned())));
         fields.extend(error.routine.map(|routine| (b'R', routine.to_owned())));
         fields.extend(error.position.map(|position| (b'P', position.to_string())));
         self.put_message(&ErrorResponse::new(fields));
     }
-}
-
-fn put_value(value: &Value, ty: &Type, format: Format, context: &TextContext<'_>, buffer: &mut BytesMut) {
-    let start = buffer.len();
-    buffer.put_i32(-1);
-    if value.is_null() {
-        return;
-    }
-    encode_value(value, ty, format, context, buffer);
-    // Saturating the value's length is safe: the caller rejects the whole row if it is too long for the protocol.
-    let length = i32::try_from(buffer.len() - start - 4).unwrap_or(i32::MAX);
-    buffer[start..start + 4].copy_from_slice(&length.to_be_bytes());
 }
 
 /// Returns the type OID sent to clients. A literal of unknown type is reported as text.
