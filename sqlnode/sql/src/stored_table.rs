@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rockpool_types::{Result, Store, TextContext, Value, encode_text, quote_identifier};
 
-use crate::catalog::{Table, TableColumn, decode_stored_row, index_prefix};
+use crate::catalog::{Table, TableColumn, decode_stored_row, index_prefix, is_temporary_schema};
 use crate::compat::read_catalog;
 use crate::ddl::only_widens;
 
@@ -41,10 +41,11 @@ pub struct StoredRow {
     pub values: Vec<Option<String>>,
 }
 
-/// Returns the tables for whose schema and name `wanted` returns true.
+/// Returns the tables and materialized views for whose schema and name `wanted` returns true, except temporary ones.
 pub fn stored_tables(store: &dyn Store, wanted: impl Fn(&str, &str) -> bool) -> Result<Vec<StoredTable>> {
     let catalog = read_catalog(store)?;
-    Ok(catalog.tables().filter(|table| wanted(&table.schema, &table.name)).map(StoredTable::new).collect())
+    let lasting = catalog.tables().filter(|table| !is_temporary_schema(&table.schema));
+    Ok(lasting.filter(|table| wanted(&table.schema, &table.name)).map(StoredTable::new).collect())
 }
 
 fn text(value: &Value, column: &TableColumn) -> Option<String> {

@@ -73,6 +73,14 @@ impl<'a> EngineExecutor<'a> {
         Ok(rockpool_sql::take_started_job(&self.session))
     }
 
+    /// Calls a function of `rockpool-sql` with this transaction, the node's own session and its caches.
+    pub(super) fn with_store<T>(
+        &mut self,
+        work: impl FnOnce(&mut dyn Store, &SessionInfo, &Caches) -> Result<T, SqlError>,
+    ) -> Result<T, DbError> {
+        Ok(work(&mut *self.store, &self.session, &self.plans.caches)?)
+    }
+
     /// Allocates sequence values, which may be handed out once this transaction commits.
     pub(super) fn reserve_sequence_values(
         &mut self,

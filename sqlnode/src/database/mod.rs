@@ -23,6 +23,7 @@ mod schema_jobs;
 mod sequences;
 mod sqlstate;
 pub(crate) mod statement_stats;
+mod temporary_schemas;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -221,6 +222,7 @@ impl Database {
     pub(crate) fn executor<'a>(&'a self, transaction: &'a mut Transaction) -> EngineExecutor<'a> {
         let environment = &self.shared.environment;
         let session = executor::service_session(environment.now_us(), environment.random());
+        self.tell_cluster_version(&session);
         rockpool_sql::set_schema_change_mode(&session, self.schema_change_mode(false, false));
         EngineExecutor::new(transaction, &self.shared.plans, session)
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rockpool_runtime::{ClusterVersion, RangeDrop, Span, Timestamp, VERSION_4};
+use rockpool_runtime::{ClusterVersion, RangeDrop, Span, Timestamp, VERSION_4, VERSION_6};
 use rockpool_sql::{JobRunner, JobStep, Limits, Reclaimer, SchemaChangeMode, SessionInfo, SqlError};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -29,6 +29,13 @@ impl Database {
         match self.external() {
             Some(store) => Some(store.cluster_version()),
             None => self.engine().ok()?.status().groups.first()?.version,
+        }
+    }
+
+    /// Updates a SQL session's cluster version. It never falls, so it is not read again once SQL needs no later one.
+    pub(crate) fn tell_cluster_version(&self, session: &SessionInfo) {
+        if session.cluster_version() < Some(VERSION_6.0) {
+            session.set_cluster_version(self.applied_version().map_or(0, |version| version.0));
         }
     }
 
@@ -61,6 +68,7 @@ impl Database {
             let (environment, caches) = (self.environment(), self.caches().clone());
             let session =
                 SessionInfo { limits: limits.clone(), ..service_session(environment.now_us(), environment.random()) };
+            self.tell_cluster_version(&session);
             let stepping = move || (runner.step(&mut transaction, &session, &caches), runner, transaction);
             (step, runner, transaction) = run_blocking(stepping).await?;
             if step == JobStep::Commit {
@@ -91,6 +99,7 @@ impl Database {
         tokio::select! {
             never = self.watch_jobs_forever() => never,
             never = self.reclaim_forever() => never,
+            never = self.drop_expired_schemas_forever() => never,
         }
     }
 

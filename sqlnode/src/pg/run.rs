@@ -162,6 +162,7 @@ impl Connection {
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
         }
         self.check_deferred_constraints(&transaction)?;
+        self.prepare_temporary_tables_for_commit(&mut transaction)?;
         let committed = self.shared.database.commit(transaction).await.map_err(sql_error)?;
         self.last_commit = committed.unwrap_or(self.last_commit);
         Ok(())

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{Result, SqlError, Type, Value};
+use rockpool_types::{Result, SqlError, Type};
 
 use super::{
     CATALOG_FORMAT_VERSION, Check, ColumnConversion, DEFAULT_OWNER, Deferral, EXTENDED_TABLE_FORMAT, ForeignKey,
-    Identity, Index, IndexColumnOptions, JobSession, Reader, ReferentialAction, Schema, Sequence, StoredExpr, Table,
-    TableColumn, TableJob, VERSION_6_TABLE_FORMAT, View, Writer,
+    Identity, Index, IndexColumnOptions, JobSession, OnCommit, Reader, ReferentialAction, Schema, Sequence, StoredExpr,
+    Table, TableColumn, TableJob, VERSION_6_TABLE_FORMAT, View, Writer,
 };
 
 pub(crate) fn write_expression(w: &mut Writer, expression: &StoredExpr) {
@@ -145,6 +145,12 @@ fn write_version_6_fields(w: &mut Writer, table: &Table) {
     table.foreign_keys.iter().for_each(|key| w.write_bool(key.valid));
     table.checks.iter().for_each(|check| w.write_bool(check.valid));
     w.write_optional(table.view.as_deref(), |w, view| view.write(w));
+    w.write_byte(match table.on_commit {
+        OnCommit::PreserveRows => 0,
+        OnCommit::DeleteRows => 1,
+        OnCommit::Drop => 2,
+    });
+    table.columns.iter().for_each(|column| w.write_optional(column.generated.as_ref(), write_expression));
 }
 
 fn read_version_6_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
@@ -154,6 +160,15 @@ fn read_version_6_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
         *flag = r.read_bool()?;
     }
     table.view = r.read_optional(View::read)?.map(Arc::new);
+    table.on_commit = match r.read_byte()? {
+        0 => OnCommit::PreserveRows,
+        1 => OnCommit::DeleteRows,
+        2 => OnCommit::Drop,
+        other => return Err(SqlError::corrupted(format!("unknown commit action {other}"))),
+    };
+    for column in &mut table.columns {
+        column.generated = r.read_optional(read_expression)?;
+    }
     Ok(())
 }
 
@@ -233,7 +248,7 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
             _ => None,
         };
         let default = r.read_optional(read_expression)?;
-        Ok(TableColumn { name, ty, not_null, default, missing: Value::Null, identity, dropped, hidden })
+        Ok(TableColumn { not_null, default, identity, dropped, hidden, ..TableColumn::new(name, ty) })
     })?;
     let indexes = r.read_list(|r| {
         let (id, name, columns) = (r.read_u32()?, r.read_text()?, r.read_column_positions()?);
@@ -265,7 +280,19 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
     let checks = r.read_list(|r| {
         Ok(Check { id: r.read_u32()?, name: r.read_text()?, condition: read_expression(r)?, valid: true })
     })?;
-    let mut table = Table { id, schema, name, columns, indexes, foreign_keys, checks, owner, job: None, view: None };
+    let mut table = Table {
+        id,
+        schema,
+        name,
+        columns,
+        indexes,
+        foreign_keys,
+        checks,
+        owner,
+        job: None,
+        view: None,
+        on_commit: OnCommit::PreserveRows,
+    };
     if format >= EXTENDED_TABLE_FORMAT {
         for column in &mut table.columns {
             column.missing = r.read_value(&column.ty)?;

@@ -19,6 +19,7 @@ mod expression;
 mod job_progress;
 mod rows;
 mod storage;
+mod temporary;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,13 +40,21 @@ pub(crate) use storage::{
     sequence_uncalled_key, sequence_value_key, table_busy_error, write_sequence_epoch,
 };
 pub use storage::{VERSION_KEY, is_table_busy, table_key_range, table_of_key};
+use temporary::resolve_schema_name;
+pub(crate) use temporary::{OnCommit, TEMPORARY_ALIAS, is_temporary_schema};
 pub(crate) use view::{CheckOption, View, ViewSource};
 
 /// The first OID for user objects. Lower OIDs are reserved for built-in objects, as in PostgreSQL.
 pub(crate) const FIRST_USER_OID: u32 = 16_384;
+pub(crate) const PUBLIC_SCHEMA_OID: u32 = 2_200;
 /// The built-in schemas and their OIDs.
-const BUILT_IN_SCHEMAS: &[(&str, u32)] =
-    &[(PG_CATALOG, 11), ("public", 2_200), (INFORMATION_SCHEMA, 13_000), ("meta", 13_100), ("system", 13_101)];
+const BUILT_IN_SCHEMAS: &[(&str, u32)] = &[
+    (PG_CATALOG, 11),
+    ("public", PUBLIC_SCHEMA_OID),
+    (INFORMATION_SCHEMA, 13_000),
+    ("meta", 13_100),
+    ("system", 13_101),
+];
 /// The owner of built-in objects, and of those that were stored without one.
 pub(crate) const DEFAULT_OWNER: &str = "root";
 /// Maximum number of columns in a table, including dropped ones.
@@ -64,10 +73,35 @@ pub(crate) struct TableColumn {
     pub missing: Value,
     /// Set for a column declared `GENERATED ... AS IDENTITY`.
     pub identity: Option<Identity>,
+    /// The expression from which every write computes the column's value. Only a hidden column's may read
+    /// another generated column, which then comes before it.
+    pub generated: Option<StoredExpr>,
     /// True if the column was dropped. It keeps its position in stored rows.
     pub dropped: bool,
-    /// True for the row id column of a table without a primary key, which queries can't see.
+    /// True if queries can't see the column: the row id of a table without a primary key, or an indexed expression.
     pub hidden: bool,
+}
+
+impl TableColumn {
+    /// Returns the expression that this column stores for an index, if that is its purpose.
+    pub(crate) fn indexed_expression(&self) -> Option<&StoredExpr> {
+        self.generated.as_ref().filter(|_| self.hidden)
+    }
+
+    /// Returns a visible, nullable column without a default.
+    pub(crate) fn new(name: String, ty: Type) -> Self {
+        TableColumn {
+            name,
+            ty,
+            not_null: false,
+            default: None,
+            missing: Value::Null,
+            identity: None,
+            generated: None,
+            dropped: false,
+            hidden: false,
+        }
+    }
 }
 
 /// Whether an identity column accepts explicit values.
@@ -206,6 +240,7 @@ pub(crate) struct Table {
     pub job: Option<Arc<TableJob>>,
     /// Set for a materialized view, and for a plain view, whose entry is that of a table without rows.
     pub view: Option<Arc<View>>,
+    pub on_commit: OnCommit,
 }
 
 /// The definition of an online schema change. It is part of the table's entry, so every write to the table either knows
@@ -287,6 +322,9 @@ impl Table {
         let not_valid = self.checks.iter().any(|check| !check.valid) || self.foreign_keys.iter().any(|key| !key.valid);
         let features = [
             (self.view.is_some(), "a view"),
+            (self.on_commit != OnCommit::PreserveRows, "ON COMMIT"),
+            (self.columns.iter().any(|column| column.generated.is_some()), "a generated column or expression index"),
+            (self.columns.iter().any(|column| column.ty.needs_version_6()), "a column of this type"),
             (not_valid, "a NOT VALID constraint"),
             (self.indexes.iter().any(|index| index.nulls_not_distinct), "NULLS NOT DISTINCT"),
         ];
@@ -315,7 +353,7 @@ impl Table {
 
     /// Returns true if the table has a declared primary key rather than a hidden row id.
     pub(crate) fn has_primary_key(&self) -> bool {
-        self.primary_index().columns.iter().all(|&column| !self.columns[column].hidden)
+        !self.is_plain_view() && self.primary_index().columns.iter().all(|&column| !self.columns[column].hidden)
     }
 
     pub(crate) fn column_or_error(&self, name: &str) -> Result<usize> {
@@ -517,6 +555,11 @@ impl Catalog {
         self.tables.insert(table.id, Arc::new(table));
     }
 
+    /// Returns the sequences that a table's columns own.
+    pub(crate) fn owned_sequences(&self, table: u32) -> impl Iterator<Item = &Arc<Sequence>> {
+        self.sequences().filter(move |sequence| sequence.owned_by.is_some_and(|(owner, _)| owner == table))
+    }
+
     pub(crate) fn sequence_by_id(&self, id: u32) -> Option<&Arc<Sequence>> {
         self.sequences.get(&id)
     }
@@ -540,8 +583,7 @@ impl Catalog {
     pub(crate) fn resolve_relation(&self, parts: &[String], search_path: &[String]) -> Result<Option<&Relation>> {
         match parts {
             [name] => Ok(search_path.iter().find_map(|schema| self.relation(schema, name))),
-            [schema, name] => Ok(self.relation(schema, name)),
-            [_, schema, name] => Ok(self.relation(schema, name)),
+            [schema, name] | [_, schema, name] => Ok(self.relation(resolve_schema_name(schema, search_path)?, name)),
             _ => {
                 let message = format!("improper qualified name (too many dotted names): {}", parts.join("."));
                 Err(SqlError::new(SqlState::SYNTAX_ERROR, message))
@@ -561,12 +603,14 @@ impl Catalog {
     pub(crate) fn resolve_new_name(&self, parts: &[String], search_path: &[String]) -> Result<(String, String)> {
         let (schema, name) = match parts {
             [name] => {
-                let place = search_path.iter().find(|schema| self.schemas.contains_key(*schema));
+                let place = search_path
+                    .iter()
+                    .find(|schema| self.schemas.contains_key(*schema) && !is_temporary_schema(schema));
                 let missing =
                     || SqlError::new(SqlState::INVALID_SCHEMA_NAME, "no schema has been selected to create in");
                 (place.ok_or_else(missing)?.clone(), name.clone())
             }
-            [schema, name] | [_, schema, name] => (schema.clone(), name.clone()),
+            [schema, name] | [_, schema, name] => (resolve_schema_name(schema, search_path)?.to_owned(), name.clone()),
             _ => return Err(SqlError::new(SqlState::SYNTAX_ERROR, "improper qualified name")),
         };
         if !self.schemas.contains_key(&schema) {

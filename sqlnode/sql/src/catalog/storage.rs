@@ -9,6 +9,7 @@
 //!   01 05 <name>               written when a relation of that name is created, dropped or renamed, in any schema
 //!   01 06 <table id>           progress of a migration's backfill: see compat/backfill.rs
 //!   01 07 <job id>             progress of a schema job: see job_progress.rs
+//!   01 08 <schema name>        when a temporary schema's session was last known to run: see jobs/temporary.rs
 //!   02 <sequence id> ...       a sequence's last value and its epoch: see sequences.rs
 //!   03 <table id> <index id>   rows and index entries
 //! ```
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use rockpool_types::{Direction, Pair, Result, Scan, SqlError, SqlState, Store, StoreError};
 
 use super::codec::{decode_schema, decode_sequence, decode_table, encode_schema, encode_sequence, encode_table};
-use super::{Catalog, Schema, Sequence, Table};
+use super::{Catalog, PUBLIC_SCHEMA_OID, Schema, Sequence, Table};
 
 /// The key that every schema change writes. It sorts before all rows.
 pub const VERSION_KEY: &[u8] = &[1, 0];
@@ -154,6 +155,8 @@ impl Catalog {
         }
         let mut catalog = Catalog::from_parts(version, next_id, schemas, tables, sequences);
         catalog.comments = read_comments(store)?;
+        // `pg_dump` expects this comment, and writes a statement for any other.
+        catalog.comments.entry((PUBLIC_SCHEMA_OID, 0)).or_insert_with(|| "standard public schema".to_owned());
         Ok(catalog)
     }
 }
@@ -185,11 +188,13 @@ pub(crate) struct CatalogWriter<'a> {
     store: &'a mut dyn Store,
     catalog: &'a Catalog,
     next_id: u32,
+    /// The first thing written that needs cluster version 6.
+    pub(crate) version_6_feature: Option<&'static str>,
 }
 
 impl<'a> CatalogWriter<'a> {
     pub(crate) fn new(store: &'a mut dyn Store, catalog: &'a Catalog) -> Self {
-        CatalogWriter { store, catalog, next_id: catalog.next_id }
+        CatalogWriter { store, catalog, next_id: catalog.next_id, version_6_feature: None }
     }
 
     /// Writes the storage key that stands for a name, so that transactions that resolved this name conflict with the
@@ -274,7 +279,9 @@ impl<'a> CatalogWriter<'a> {
 
     /// Stores a table in place of one that may have a job.
     pub(crate) fn put_table_after_job(&mut self, table: &Table) -> Result<()> {
+        self.version_6_feature = self.version_6_feature.or(table.version_6_feature());
         let before = self.catalog.table_by_id(table.id);
+        before.map_or(Ok(()), |before| self.drop_constraint_comments(before, Some(table)))?;
         let place = |table: &Table| (table.schema.clone(), table.name.clone());
         if before.is_none_or(|before| place(before) != place(table)) {
             self.invalidate_name(&table.name)?;
@@ -305,13 +312,28 @@ impl<'a> CatalogWriter<'a> {
         self.drop_comments(id)?;
         if let Some(table) = self.catalog.table_by_id(id) {
             self.invalidate_name(&table.name)?;
+            self.drop_constraint_comments(table, None)?;
         }
         Ok(self.store.delete(object_key(TABLE_KEY_TAG, id))?)
+    }
+
+    /// Removes the comments on the checks and foreign keys that a table no longer has.
+    fn drop_constraint_comments(&mut self, before: &Table, after: Option<&Table>) -> Result<()> {
+        let ids = |table: &Table| -> BTreeSet<u32> {
+            table.checks.iter().map(|check| check.id).chain(table.foreign_keys.iter().map(|key| key.id)).collect()
+        };
+        let gone = &ids(before) - &after.map(ids).unwrap_or_default();
+        gone.into_iter().try_for_each(|id| self.put_comment(id, CONSTRAINT_COMMENT_COLUMN, None))
     }
 
     /// Stores a new sequence. `epoch`, which tags the values reserved from it, must be a fresh random number.
     pub(crate) fn put_sequence(&mut self, sequence: &Sequence, epoch: u64) -> Result<()> {
         write_sequence_epoch(self.store, sequence.id, epoch)?;
+        self.put_sequence_keeping_values(sequence)
+    }
+
+    /// Stores a sequence after a change that leaves its reserved values valid.
+    pub(crate) fn put_sequence_keeping_values(&mut self, sequence: &Sequence) -> Result<()> {
         Ok(self.store.put(object_key(SEQUENCE_KEY_TAG, sequence.id), encode_sequence(sequence))?)
     }
 

@@ -11,10 +11,14 @@ use super::bytes::{Reader, Writer};
 pub(crate) struct View {
     /// The query as it was written. Read it through [`Catalog::view_query`](super::Catalog::view_query).
     pub query: String,
+    /// The names that the query gives its result columns, which may differ from those of the view.
+    pub names: Vec<String>,
     pub sources: Vec<ViewSource>,
     /// The `regclass` constants in `query`, in order, each as its exact text with the relation's OID.
     pub constants: Vec<(String, u32)>,
     pub check: CheckOption,
+    /// True if INSERT, UPDATE and DELETE could be passed on to one table when the view was defined.
+    pub updatable: bool,
     /// True if the query's rows are stored, like those of a table.
     pub materialized: bool,
     /// False for a materialized view that was created or refreshed `WITH NO DATA`.
@@ -57,6 +61,8 @@ impl View {
 
     pub(super) fn write(&self, w: &mut Writer) {
         w.write_text(&self.query);
+        w.write_count(self.names.len());
+        self.names.iter().for_each(|name| w.write_text(name));
         w.write_count(self.sources.len());
         for source in &self.sources {
             w.write_count(source.written.len());
@@ -75,6 +81,7 @@ impl View {
             w.write_u32(*id);
         }
         w.write_count(CHECK_OPTIONS.iter().position(|check| *check == self.check).unwrap_or_default());
+        w.write_bool(self.updatable);
         w.write_bool(self.materialized);
         w.write_bool(self.populated);
     }
@@ -90,9 +97,11 @@ impl View {
         };
         Ok(View {
             query: r.read_text()?,
+            names: r.read_list(Reader::read_text)?,
             sources: r.read_list(source)?,
             constants: r.read_list(|r| Ok((r.read_text()?, r.read_u32()?)))?,
             check: *CHECK_OPTIONS.get(r.read_count()?).ok_or_else(|| SqlError::corrupted("unknown check option"))?,
+            updatable: r.read_bool()?,
             materialized: r.read_bool()?,
             populated: r.read_bool()?,
         })

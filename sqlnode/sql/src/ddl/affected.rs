@@ -8,8 +8,8 @@ use sqlparser::ast::{self, AlterTableOperation, ColumnOption, ObjectType, Statem
 use rockpool_types::PG_CATALOG;
 
 use crate::catalog::{Catalog, Relation};
-use crate::name::name_parts;
-use crate::parse::{SequenceChange, SyntaxTree};
+use crate::name::{case_fold_ident, name_parts};
+use crate::parse::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree};
 use crate::plan::TableAccess;
 use crate::session::{SessionInfo, search_path};
 
@@ -25,11 +25,16 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
     let mut found = AccessCollector { catalog, path: search_path(session), touched: vec![] };
     let ast = match statement {
         SyntaxTree::Sql(ast) => ast,
-        SyntaxTree::AlterSequence(alter) => {
-            found.add_existing(&alter.name);
-            if let SequenceChange::Options { owned_by: Some(Some(column)), .. } = &alter.change {
-                found.add_table_of_column(column);
-            }
+        SyntaxTree::Alter(alter) => {
+            found.add_altered(alter);
+            return found.touched;
+        }
+        SyntaxTree::CreateView(create) => {
+            found.add_new(&create.name);
+            return found.touched;
+        }
+        SyntaxTree::Refresh(refresh) => {
+            found.add_existing(&refresh.name);
             return found.touched;
         }
         SyntaxTree::CommentOnConstraint { table, .. } => {
@@ -45,20 +50,10 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
             create.constraints.iter().for_each(|constraint| found.add_constraint_references(constraint));
         }
         Ast::CreateIndex(create) => found.add_existing(&create.table_name),
-        Ast::AlterTable(alter) => {
-            found.add_existing(&alter.name);
-            for operation in &alter.operations {
-                match operation {
-                    AlterTableOperation::AddColumn { column_def, .. } => found.add_column_references(column_def),
-                    AlterTableOperation::AddConstraint { constraint, .. } => {
-                        found.add_constraint_references(constraint)
-                    }
-                    _ => {}
-                }
-            }
-        }
-        Ast::AlterIndex { name, .. } => found.add_existing(name),
-        Ast::CreateSchema { schema_name: ast::SchemaName::Simple(name), .. } => found.add_schema(name),
+        Ast::CreateSchema {
+            schema_name: ast::SchemaName::Simple(name) | ast::SchemaName::NamedAuthorization(name, _),
+            ..
+        } => found.add_schema(name),
         Ast::CreateSequence { name, owned_by, .. } => {
             found.add_new(name);
             owned_by.iter().for_each(|column| found.add_table_of_column(column));
@@ -81,6 +76,31 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
 impl AccessCollector<'_> {
     fn add(&mut self, schema: &str, name: &str) {
         self.touched.push(TableAccess { schema: schema.to_owned(), name: name.to_owned(), change: true });
+    }
+
+    fn add_altered(&mut self, alter: &Alter) {
+        match alter.kind {
+            ObjectKind::Schema => self.add_schema(&alter.name),
+            _ => self.add_existing(&alter.name),
+        }
+        for action in &alter.actions {
+            match action {
+                AlterAction::SetSchema(schema) => self.add(&case_fold_ident(schema), ""),
+                AlterAction::Sequence(options) => {
+                    for option in options {
+                        if let SequenceOption::OwnedBy(Some(column)) = option {
+                            self.add_table_of_column(column);
+                        }
+                    }
+                }
+                AlterAction::Table(operation) => match operation.as_ref() {
+                    AlterTableOperation::AddColumn { column_def, .. } => self.add_column_references(column_def),
+                    AlterTableOperation::AddConstraint { constraint, .. } => self.add_constraint_references(constraint),
+                    _ => {}
+                },
+                _ => {}
+            }
+        }
     }
 
     fn add_schema(&mut self, name: &ast::ObjectName) {
@@ -118,6 +138,7 @@ impl AccessCollector<'_> {
     }
 
     fn add_column_references(&mut self, column: &ast::ColumnDef) {
+        super::like::like_source(column).into_iter().for_each(|source| self.add_existing(source));
         for option in &column.options {
             if let ColumnOption::ForeignKey(key) = &option.option {
                 self.add_existing(&key.foreign_table);

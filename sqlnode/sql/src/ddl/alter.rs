@@ -1,4 +1,4 @@
-//! Executes ALTER TABLE.
+//! Executes the actions of ALTER TABLE on columns and constraints.
 
 use std::collections::BTreeSet;
 
@@ -6,12 +6,13 @@ use rockpool_types::codec::prefix_end;
 use rockpool_types::{CastContext, Direction, Result, SqlError, SqlState, Store, Type, Value, cast};
 use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op};
 
+use super::generated::{drop_unused_expressions, generated_from, reject_type_change};
 use super::{Ddl, validate_new_identifier};
 use crate::bind::{Binder, bind_type};
 use crate::catalog::{ColumnConversion, Table, decode_stored_row, encode_stored_row, index_prefix};
 use crate::env::Context;
 use crate::exec;
-use crate::name::{case_fold_ident, name_parts};
+use crate::name::case_fold_ident;
 use crate::plan::{CacheIdAllocator, Expr, Plan, RowChecks, decode_stored_expr, resolve_exprs};
 use crate::sequences;
 use crate::session::Row;
@@ -20,23 +21,7 @@ use crate::session::Row;
 const BATCH_ROWS: usize = 1_024;
 
 impl Ddl<'_> {
-    pub(super) fn alter_table(&mut self, alter: &ast::AlterTable) -> Result<&'static str> {
-        if alter.only || alter.location.is_some() || alter.on_cluster.is_some() || alter.table_type.is_some() {
-            return Err(SqlError::unsupported("this form of ALTER TABLE"));
-        }
-        if alter.if_exists && self.find_relation(&alter.name)?.is_none() {
-            self.notice_does_not_exist("relation", &name_parts(&alter.name)?.join("."));
-            return Ok("ALTER TABLE");
-        }
-        let table = self.table_for_update(&alter.name)?;
-        exec::reject_pending_checks(&table, self.runtime)?;
-        self.change_table(&table, "ALTER TABLE", |ddl, table| {
-            alter.operations.iter().try_for_each(|operation| ddl.apply_alter_operation(table, operation))
-        })?;
-        Ok("ALTER TABLE")
-    }
-
-    fn apply_alter_operation(&mut self, table: &mut Table, operation: &Op) -> Result<()> {
+    pub(super) fn apply_alter_operation(&mut self, table: &mut Table, operation: &Op) -> Result<()> {
         match operation {
             Op::AddColumn { if_not_exists, column_def, column_position: None, .. } => {
                 self.alter_add_column(table, column_def, *if_not_exists)
@@ -55,43 +40,33 @@ impl Ddl<'_> {
                 table.columns[at].name = name;
                 Ok(())
             }
-            Op::RenameTable { table_name } => {
-                let (ast::RenameTableNameKind::To(name) | ast::RenameTableNameKind::As(name)) = table_name;
-                let [name] = name_parts(name)?
-                    .try_into()
-                    .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "the new name must not be qualified"))?;
-                crate::catalog::check_identifier_length(&name)?;
-                if self.catalog.relation(&table.schema, &name).is_some() {
-                    let message = format!("relation \"{name}\" already exists");
-                    return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-                }
-                table.name = name;
-                Ok(())
-            }
-            Op::AddConstraint { constraint, not_valid: false } => self.add_constraint(table, constraint),
+            Op::AddConstraint { constraint, not_valid } => self.add_constraint(table, constraint, !not_valid),
             Op::DropConstraint { if_exists, name, drop_behavior } => {
                 let cascade = matches!(drop_behavior, Some(ast::DropBehavior::Cascade));
                 self.drop_constraint(table, &case_fold_ident(name), *if_exists, cascade)
             }
             Op::RenameConstraint { old_name, new_name } => self.rename_constraint(table, old_name, new_name),
-            Op::ValidateConstraint { name } => {
-                // Constraints are always validated when added, so VALIDATE CONSTRAINT only checks that the constraint
-                // exists.
-                self.require_constraint(table, &case_fold_ident(name))
-            }
+            Op::ValidateConstraint { name } => self.validate_constraint(table, &case_fold_ident(name)),
             Op::AlterColumn { column_name, op } => {
                 let at = table.column_or_error(&case_fold_ident(column_name))?;
                 self.alter_column(table, at, op)
-            }
-            Op::OwnerTo { new_owner: ast::Owner::Ident(owner) } => {
-                table.owner = case_fold_ident(owner);
-                Ok(())
             }
             other => Err(SqlError::unsupported(format!("ALTER TABLE ... {other}"))),
         }
     }
 
     fn alter_column(&mut self, table: &mut Table, at: usize, op: &AlterColumnOperation) -> Result<()> {
+        let column = &table.columns[at];
+        let changes_default = matches!(op, AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault);
+        let computed = match (column.identity, &column.generated) {
+            (Some(_), _) if changes_default || *op == AlterColumnOperation::DropNotNull => Some("an identity"),
+            (_, Some(_)) if changes_default => Some("a generated"),
+            _ => None,
+        };
+        if let Some(kind) = computed {
+            let message = format!("column \"{}\" of relation \"{}\" is {kind} column", column.name, table.name);
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
         match op {
             AlterColumnOperation::SetDefault { value } => {
                 table.columns[at].default = self.bind_column_default(value, &table.columns[at].ty)?;
@@ -121,7 +96,18 @@ impl Ddl<'_> {
             }
             AlterColumnOperation::SetDataType { data_type, using, .. } => {
                 let ty = bind_type(data_type)?;
-                self.change_column_type(table, at, ty, using.as_ref())
+                self.reject_type_change_under_view(table, at)?;
+                reject_type_change(table, at, &ty)?;
+                self.change_column_type(table, at, ty.clone(), using.as_ref())?;
+                let Some(mut sequence) = self.identity_sequence(table, at).filter(|it| it.ty != ty) else {
+                    return Ok(());
+                };
+                // If a job fails, the sequence is left with bounds that are only wider than those of its column.
+                if !matches!((&sequence.ty, &ty), (Type::Int2, _) | (_, Type::Int8)) {
+                    self.forbid_job();
+                }
+                self.retype_sequence(&mut sequence, ty)?;
+                self.writer.put_sequence_keeping_values(&sequence)
             }
             other => Err(SqlError::unsupported(format!("ALTER COLUMN ... {other}"))),
         }
@@ -130,6 +116,11 @@ impl Ddl<'_> {
     /// Returns true if the statement is being planned as a job, and notes that the job must read every row.
     pub(super) fn leaves_scan_to_job(&mut self) -> bool {
         self.row_work.as_mut().map(|work| work.scans = true).is_some()
+    }
+
+    /// Keeps the statement from starting a job, because it changes something that a failed job would not undo.
+    pub(super) fn forbid_job(&mut self) {
+        self.row_work.iter_mut().for_each(|work| work.needs_transaction = true);
     }
 
     /// Visits all rows of a table, unless that is left to a job.
@@ -165,10 +156,12 @@ impl Ddl<'_> {
         let (keys, indexes, checks) = (table.foreign_keys.len(), table.indexes.len(), table.checks.len());
         self.add_column(table, def)?;
         let at = table.columns.len() - 1;
-        self.fill_new_column(table, at)?;
+        self.add_generation_expressions(table, std::slice::from_ref(def))?;
+        let is_generated = table.columns[at].generated.is_some();
+        if is_generated { self.fill_generated_column(table, at) } else { self.fill_new_column(table, at) }?;
         self.add_column_constraints(table, def)?;
         // A column without a default is NULL in every row, which satisfies any foreign key.
-        let keys = if table.columns[at].default.is_none() { table.foreign_keys.len() } else { keys };
+        let keys = if table.columns[at].default.is_none() && !is_generated { table.foreign_keys.len() } else { keys };
         self.validate_new_constraints(table, keys, indexes, checks)
     }
 
@@ -276,35 +269,59 @@ impl Ddl<'_> {
         for at in indexes..table.indexes.len() {
             self.build_index(table, at)?;
         }
-        if table.checks.len() > checks {
-            let mut bound = RowChecks::for_table(table)?;
-            bound.resolve_slots()?;
-            self.for_each_row(table, |table, row, ctx| {
-                for (name, condition) in &bound.checks[checks..] {
-                    if exec::eval_row(condition, row, ctx)?.as_bool() == Some(false) {
-                        return Err(check_violation_error(table, name));
-                    }
-                }
-                Ok(())
-            })?;
-        }
-        if table.foreign_keys.len() > keys {
-            self.for_each_row(table, |table, row, ctx| {
-                table.foreign_keys[keys..].iter().try_for_each(|key| exec::check_foreign_key(table, key, row, ctx))
-            })?;
-        }
-        Ok(())
+        (checks..table.checks.len()).try_for_each(|at| self.validate_check(table, at))?;
+        (keys..table.foreign_keys.len()).try_for_each(|at| self.validate_foreign_key(table, at))
     }
 
-    fn add_constraint(&mut self, table: &mut Table, constraint: &ast::TableConstraint) -> Result<()> {
+    /// Checks the existing rows against a CHECK constraint, unless it is NOT VALID.
+    fn validate_check(&mut self, table: &Table, at: usize) -> Result<()> {
+        if !table.checks[at].valid {
+            return Ok(());
+        }
+        let mut bound = RowChecks::for_table(table)?;
+        bound.resolve_slots()?;
+        let (name, condition) = &bound.checks[at];
+        self.for_each_row(table, |table, row, ctx| match exec::eval_row(condition, row, ctx)?.as_bool() {
+            Some(false) => Err(check_violation_error(table, name)),
+            _ => Ok(()),
+        })
+    }
+
+    /// Checks the existing rows against a foreign key, unless it is NOT VALID.
+    fn validate_foreign_key(&mut self, table: &Table, at: usize) -> Result<()> {
+        let key = &table.foreign_keys[at];
+        if key.valid {
+            self.for_each_row(table, |table, row, ctx| exec::check_foreign_key(table, key, row, ctx))
+        } else {
+            Ok(())
+        }
+    }
+
+    fn validate_constraint(&mut self, table: &mut Table, name: &str) -> Result<()> {
+        self.require_constraint(table, name)?;
+        if let Some(at) = table.checks.iter().position(|check| check.name == name) {
+            let was_valid = std::mem::replace(&mut table.checks[at].valid, true);
+            return if was_valid { Ok(()) } else { self.validate_check(table, at) };
+        }
+        if let Some(at) = table.foreign_keys.iter().position(|key| key.name == name) {
+            let was_valid = std::mem::replace(&mut table.foreign_keys[at].valid, true);
+            return if was_valid { Ok(()) } else { self.validate_foreign_key(table, at) };
+        }
+        let message =
+            format!("constraint \"{name}\" of relation \"{}\" is not a foreign key or check constraint", table.name);
+        Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message))
+    }
+
+    fn add_constraint(&mut self, table: &mut Table, constraint: &ast::TableConstraint, valid: bool) -> Result<()> {
+        if !valid && !matches!(constraint, ast::TableConstraint::Check(_) | ast::TableConstraint::ForeignKey(_)) {
+            let message = "only CHECK and FOREIGN KEY constraints can be marked NOT VALID";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
         let (keys, indexes, checks) = (table.foreign_keys.len(), table.indexes.len(), table.checks.len());
         self.add_table_constraint(table, constraint)?;
-        if let Some(index) = table.indexes.get(indexes)
-            && self.catalog.relation(&table.schema, &index.name).is_some()
-        {
-            let message = format!("relation \"{}\" already exists", index.name);
-            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-        }
+        table.foreign_keys[keys..].iter_mut().for_each(|key| key.valid = valid);
+        table.checks[checks..].iter_mut().for_each(|check| check.valid = valid);
+        table.indexes[indexes..].iter().try_for_each(|index| self.require_free_name(&table.schema, &index.name))?;
         self.validate_new_constraints(table, keys, indexes, checks)
     }
 
@@ -357,6 +374,17 @@ impl Ddl<'_> {
             );
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
+        self.drop_views_of_column(table, at, cascade)?;
+        let (expressions, generated): (Vec<usize>, Vec<usize>) =
+            generated_from(table, at).into_iter().partition(|&reader| table.columns[reader].hidden);
+        for reader in generated.into_iter().map(|reader| table.columns[reader].name.clone()).collect::<Vec<_>>() {
+            if !cascade {
+                let column = format!("{} of table {}", table.columns[at].name, table.name);
+                let detail = format!("column {reader} of table {} depends on column {column}", table.name);
+                return Err(super::drop::dependent_objects_error("column", &column, detail));
+            }
+            self.drop_column(table, &ast::Ident::with_quote('"', reader), false, true)?;
+        }
         // Also drop the checks, indexes and foreign keys that use the column.
         let mut gone = BTreeSet::new();
         for check in table.checks.clone() {
@@ -367,7 +395,8 @@ impl Ddl<'_> {
         for index in table.indexes.clone() {
             let condition =
                 index.predicate.as_ref().is_some_and(|condition| condition.referenced_columns().contains(&at));
-            if condition || index.columns.contains(&at) || index.included.contains(&at) {
+            let in_key = index.columns.iter().any(|column| *column == at || expressions.contains(column));
+            if condition || in_key || index.included.contains(&at) {
                 gone.insert(index.id);
                 self.discard_index(table.id, index.id)?;
             }
@@ -389,6 +418,8 @@ impl Ddl<'_> {
         column.missing = Value::Null;
         column.default = None;
         column.identity = None;
+        column.generated = None;
+        drop_unused_expressions(table);
         Ok(())
     }
 }

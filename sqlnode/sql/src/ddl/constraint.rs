@@ -5,9 +5,11 @@ use sqlparser::ast::{self, ColumnOption, Spanned, TableConstraint};
 
 use super::Ddl;
 use crate::bind::Binder;
-use crate::catalog::{Check, Deferral, ForeignKey, Index, ReferentialAction, Relation, StoredExpr, Table};
+use crate::catalog::{
+    Check, Deferral, ForeignKey, Index, OnCommit, ReferentialAction, Relation, StoredExpr, Table, TableColumn,
+    is_temporary_schema,
+};
 use crate::name::{case_fold_ident, name_parts};
-use crate::plan::encode_stored_expr;
 
 impl Ddl<'_> {
     pub(super) fn add_column_constraints(&mut self, table: &mut Table, def: &ast::ColumnDef) -> Result<()> {
@@ -16,17 +18,13 @@ impl Ddl<'_> {
             let name = option.name.as_ref().map(case_fold_ident);
             match &option.option {
                 ColumnOption::Null | ColumnOption::NotNull | ColumnOption::Default(_) => {}
-                ColumnOption::Generated { generation_expr: None, .. } => {}
+                ColumnOption::Generated { .. } => {}
                 ColumnOption::PrimaryKey(key) => {
                     reject_deferrable_primary_key(&key.characteristics)?;
                     self.add_primary_key(table, name, vec![at])?;
                 }
                 ColumnOption::Unique(unique) => {
-                    if unique.nulls_distinct == ast::NullsDistinctOption::NotDistinct {
-                        return Err(SqlError::unsupported("NULLS NOT DISTINCT"));
-                    }
-                    let deferral = deferral_from_ast(&unique.characteristics)?;
-                    self.add_unique_constraint(table, name, vec![at], vec![], deferral)?;
+                    self.add_unique_constraint(table, name, vec![at], vec![], unique)?;
                 }
                 ColumnOption::ForeignKey(key) => {
                     self.add_foreign_key(table, key.name.as_ref().map(case_fold_ident).or(name), vec![at], key)?;
@@ -59,19 +57,9 @@ impl Ddl<'_> {
                 Ok(())
             }
             TableConstraint::Unique(unique) => {
-                if unique.nulls_distinct == ast::NullsDistinctOption::NotDistinct {
-                    return Err(SqlError::unsupported("NULLS NOT DISTINCT"));
-                }
                 let columns = self.constraint_columns(table, &unique.columns)?;
                 let included = self.include_column_positions(table, &unique.include)?;
-                let deferral = deferral_from_ast(&unique.characteristics)?;
-                self.add_unique_constraint(
-                    table,
-                    unique.name.as_ref().map(case_fold_ident),
-                    columns,
-                    included,
-                    deferral,
-                )
+                self.add_unique_constraint(table, unique.name.as_ref().map(case_fold_ident), columns, included, unique)
             }
             TableConstraint::ForeignKey(key) => {
                 let mut columns = Vec::new();
@@ -142,7 +130,7 @@ impl Ddl<'_> {
 
     /// Returns the given constraint name after checking that it is unused, or generates one from the table and column
     /// names.
-    fn choose_constraint_name(
+    pub(super) fn choose_constraint_name(
         &self,
         table: &Table,
         given: Option<String>,
@@ -174,14 +162,19 @@ impl Ddl<'_> {
             }
             None => {
                 let mut parts = vec![table.name.as_str()];
-                parts.extend(columns.iter().map(|&at| table.columns[at].name.as_str()));
+                parts.extend(columns.iter().map(|&at| name_in_index(&table.columns[at])));
                 parts.push(suffix);
                 Ok(self.catalog.unused_name(&table.schema, &parts.join("_"), &taken))
             }
         }
     }
 
-    fn add_primary_key(&mut self, table: &mut Table, name: Option<String>, columns: Vec<usize>) -> Result<()> {
+    pub(super) fn add_primary_key(
+        &mut self,
+        table: &mut Table,
+        name: Option<String>,
+        columns: Vec<usize>,
+    ) -> Result<()> {
         let is_new = table.indexes[0].columns.is_empty();
         if !is_new && table.has_primary_key() {
             let message = format!("multiple primary keys for table \"{}\" are not allowed", table.name);
@@ -209,8 +202,13 @@ impl Ddl<'_> {
         name: Option<String>,
         columns: Vec<usize>,
         included: Vec<usize>,
-        deferral: Deferral,
+        given: &ast::UniqueConstraint,
     ) -> Result<()> {
+        let deferral = deferral_from_ast(&given.characteristics)?;
+        let nulls_not_distinct = given.nulls_distinct == ast::NullsDistinctOption::NotDistinct;
+        if nulls_not_distinct && deferral != Deferral::Never {
+            return Err(SqlError::unsupported("a deferrable constraint with NULLS NOT DISTINCT"));
+        }
         self.check_key_types(table, &columns)?;
         let name = self.choose_constraint_name(table, name, &columns, "key")?;
         let id = self.writer.allocate_oid();
@@ -227,7 +225,7 @@ impl Ddl<'_> {
             forms,
             included,
             deferral,
-            nulls_not_distinct: false,
+            nulls_not_distinct,
         });
         Ok(())
     }
@@ -239,7 +237,7 @@ impl Ddl<'_> {
         if bound.has_subquery() {
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in check constraint"));
         }
-        encode_stored_expr(&bound)
+        self.store_expression(&bound)
     }
 
     pub(super) fn add_check_constraint(
@@ -269,8 +267,11 @@ impl Ddl<'_> {
         key: &ast::ForeignKeyConstraint,
     ) -> Result<()> {
         let deferral = deferral_from_ast(&key.characteristics)?;
-        if !matches!(key.match_kind, None | Some(ast::ConstraintReferenceMatchKind::Simple)) {
-            return Err(SqlError::unsupported("MATCH FULL and MATCH PARTIAL"));
+        match key.match_kind {
+            None | Some(ast::ConstraintReferenceMatchKind::Simple) => {}
+            // The two differ only for a key in which some columns, but not all, are NULL.
+            Some(ast::ConstraintReferenceMatchKind::Full) if columns.len() == 1 => {}
+            Some(_) => return Err(SqlError::unsupported("MATCH FULL on several columns, or MATCH PARTIAL,")),
         }
         let parts = name_parts(&key.foreign_table)?;
         let own = parts.last() == Some(&table.name)
@@ -280,12 +281,23 @@ impl Ddl<'_> {
                 _ => false,
             };
         let found = match self.find_relation(&key.foreign_table)? {
-            Some(Relation::Table(parent)) if parent.id != table.id => Some(parent.as_ref().clone()),
-            _ if own => None,
-            Some(Relation::Table(_)) => None,
+            // A new temporary table hides any other of its name.
+            _ if own && is_temporary_schema(&table.schema) => None,
+            Some(Relation::Table(parent)) if parent.id == table.id => None,
+            None if own => None,
             _ => Some(self.table_for_update(&key.foreign_table)?),
         };
         let parent = found.as_ref().unwrap_or(table);
+        if is_temporary_schema(&parent.schema) != is_temporary_schema(&table.schema) {
+            let kind = if is_temporary_schema(&table.schema) { "temporary" } else { "permanent" };
+            let message = format!("constraints on {kind} tables may reference only {kind} tables");
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        if parent.on_commit == OnCommit::DeleteRows && table.on_commit == OnCommit::PreserveRows {
+            return Err(SqlError::unsupported(
+                "a foreign key to a table that ON COMMIT empties, from one that it keeps",
+            ));
+        }
         let mut parent_columns = Vec::new();
         for column in &key.referred_columns {
             let name = case_fold_ident(column);
@@ -330,6 +342,20 @@ impl Ddl<'_> {
                 )));
             }
         }
+        let (on_delete, on_update) =
+            (referential_action_from_ast(key.on_delete), referential_action_from_ast(key.on_update));
+        let sets_value = |action| matches!(action, ReferentialAction::SetNull | ReferentialAction::SetDefault);
+        if (sets_value(on_delete) || sets_value(on_update) || on_update == ReferentialAction::Cascade)
+            && columns.iter().any(|&at| table.columns[at].generated.is_some())
+        {
+            let message = "invalid action for foreign key constraint containing generated column";
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+        }
+        if (sets_value(on_update) || on_update == ReferentialAction::Cascade)
+            && parent_columns.iter().any(|&at| parent.columns[at].generated.is_some())
+        {
+            return Err(SqlError::unsupported("an ON UPDATE action for a reference to a generated column"));
+        }
         let parent_id = parent.id;
         let name = self.choose_constraint_name(table, name, &columns, "fkey")?;
         table.foreign_keys.push(ForeignKey {
@@ -338,12 +364,41 @@ impl Ddl<'_> {
             columns,
             parent: parent_id,
             parent_columns,
-            on_delete: referential_action_from_ast(key.on_delete),
-            on_update: referential_action_from_ast(key.on_update),
+            on_delete,
+            on_update,
             deferral,
             valid: true,
         });
         Ok(())
+    }
+
+    /// Executes ALTER CONSTRAINT, which changes when a foreign key is checked.
+    pub(super) fn alter_deferral(
+        &self,
+        table: &mut Table,
+        name: &ast::Ident,
+        given: ast::ConstraintCharacteristics,
+    ) -> Result<()> {
+        let name = case_fold_ident(name);
+        self.require_constraint(table, &name)?;
+        let Some(key) = table.foreign_keys.iter_mut().find(|key| key.name == name) else {
+            let message =
+                format!("constraint \"{name}\" of relation \"{}\" is not a foreign key constraint", table.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
+        };
+        key.deferral = deferral_from_ast(&Some(given))?;
+        Ok(())
+    }
+}
+
+/// Returns a column's part in the default name of an index: for an expression, its function's name or `expr`.
+fn name_in_index(column: &TableColumn) -> &str {
+    let is_name = |name: &&str| {
+        !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_')
+    };
+    match column.hidden {
+        true => column.name.split_once('(').map(|(name, _)| name).filter(is_name).unwrap_or("expr"),
+        false => &column.name,
     }
 }
 

@@ -7,11 +7,11 @@ use rockpool_types::{Result, SqlError, SqlState};
 use sqlparser::ast::{self, ObjectType};
 
 use super::Ddl;
-use crate::catalog::{Relation, Sequence, Table, TableColumn, table_busy_error};
+use crate::catalog::{Relation, Schema, Sequence, Table, TableColumn, is_temporary_schema, table_busy_error};
 use crate::name::name_parts;
 
 /// Builds the error for dropping an object that others depend on.
-fn dependent_objects_error(noun: &str, name: &str, detail: String) -> SqlError {
+pub(super) fn dependent_objects_error(noun: &str, name: &str, detail: String) -> SqlError {
     let message = format!("cannot drop {noun} {name} because other objects depend on it");
     SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
         .with_detail(detail)
@@ -27,19 +27,10 @@ impl Ddl<'_> {
         cascade: bool,
     ) -> Result<&'static str> {
         match kind {
-            ObjectType::Table => {
-                let mut tables = Vec::new();
-                for name in names {
-                    match (self.find_relation(name)?, if_exists) {
-                        (None, true) => self.notice_does_not_exist("table", &name_parts(name)?.join(".")),
-                        _ => tables.push(self.table_for_update(name).map_err(|mut error| {
-                            error.message = error.message.replace("relation", "table");
-                            error
-                        })?),
-                    }
-                }
-                self.drop_relations(&tables, &[], cascade)?;
-                Ok("DROP TABLE")
+            ObjectType::Table => self.drop_tables("table", names, if_exists, cascade).map(|()| "DROP TABLE"),
+            ObjectType::View => self.drop_tables("view", names, if_exists, cascade).map(|()| "DROP VIEW"),
+            ObjectType::MaterializedView => {
+                self.drop_tables("materialized view", names, if_exists, cascade).map(|()| "DROP MATERIALIZED VIEW")
             }
             ObjectType::Index => {
                 for name in names {
@@ -59,33 +50,85 @@ impl Ddl<'_> {
                 }
                 Ok("DROP SCHEMA")
             }
-            // Views and user-defined types are unsupported and never exist, so DROP IF EXISTS has nothing to do.
-            ObjectType::View | ObjectType::MaterializedView | ObjectType::Type if if_exists => {
-                let (noun, tag) = match kind {
-                    ObjectType::View => ("view", "DROP VIEW"),
-                    ObjectType::MaterializedView => ("materialized view", "DROP MATERIALIZED VIEW"),
-                    _ => ("type", "DROP TYPE"),
-                };
+            // User-defined types are unsupported and never exist, so DROP IF EXISTS has nothing to do.
+            ObjectType::Type if if_exists => {
                 for name in names {
-                    let shown = name_parts(name)?.join(".");
-                    if let Some(found) = self.find_relation(name)?
-                        && kind != ObjectType::Type
-                    {
-                        let message = format!("\"{shown}\" is not a {noun}");
-                        return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)
-                            .with_hint(format!("Use DROP {} to remove it.", found.kind_name().to_uppercase())));
-                    }
-                    self.notice_does_not_exist(noun, &shown);
+                    self.notice_does_not_exist("type", &name_parts(name)?.join("."));
                 }
-                Ok(tag)
+                Ok("DROP TYPE")
             }
             other => Err(SqlError::unsupported(format!("DROP {other}"))),
         }
     }
 
-    /// Drops tables and sequences with the objects that they own. Other tables' foreign keys and defaults that depend
-    /// on them are dropped only with CASCADE.
-    fn drop_relations(&mut self, tables: &[Table], sequences: &[Arc<Sequence>], cascade: bool) -> Result<()> {
+    /// Drops tables, views or materialized views, whichever `noun` names.
+    fn drop_tables(&mut self, noun: &str, names: &[ast::ObjectName], if_exists: bool, cascade: bool) -> Result<()> {
+        let mut tables = Vec::new();
+        for name in names {
+            let shown = name_parts(name)?.join(".");
+            match self.find_relation(name)? {
+                Some(Relation::Table(table) | Relation::View(table)) if table.kind_name() == noun => {
+                    tables.push(Table::clone(table));
+                }
+                Some(found) => {
+                    let hint = format!("Use DROP {} to remove it.", found.kind_name().to_uppercase());
+                    return Err(self.wrong_kind_error(name, noun).with_hint(hint));
+                }
+                None if if_exists => self.notice_does_not_exist(noun, &shown),
+                None => {
+                    let message = format!("{noun} \"{shown}\" does not exist");
+                    return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(self.name_position(name)));
+                }
+            }
+        }
+        self.drop_relations(&tables, &[], cascade)
+    }
+
+    /// Returns the other views that depend on these relations, directly or not. Without `cascade`, fails if there are any.
+    fn dependent_views(&self, tables: &[Table], sequences: &[Arc<Sequence>], cascade: bool) -> Result<Vec<Table>> {
+        let mut going: BTreeMap<u32, (&str, &str)> = BTreeMap::new();
+        going.extend(sequences.iter().map(|sequence| (sequence.id, ("sequence", sequence.name.as_str()))));
+        for table in tables {
+            let owned = self.catalog.owned_sequences(table.id).map(|sequence| sequence.id);
+            going.extend(owned.chain([table.id]).map(|id| (id, (table.kind_name(), table.name.as_str()))));
+        }
+        let (mut views, mut count_before) = (Vec::new(), None);
+        // A replaced view can depend on one that was created later, so one pass is not enough.
+        while count_before.replace(views.len()) != Some(views.len()) {
+            for (table, view) in self.catalog.views() {
+                let used = view.dependencies().find_map(|id| going.get(&id).copied());
+                let Some((noun, name)) = used.filter(|_| !going.contains_key(&table.id)) else { continue };
+                if !cascade {
+                    let detail = format!("{} {} depends on {noun} {name}", table.kind_name(), table.name);
+                    return Err(dependent_objects_error(noun, name, detail));
+                }
+                going.insert(table.id, (table.kind_name(), &table.name));
+                views.push(Table::clone(table));
+            }
+        }
+        Ok(views)
+    }
+
+    pub(super) fn notice_cascade(&self, views: &[Table]) {
+        let objects = match views {
+            [] => return,
+            [view] => format!("{} {}", view.kind_name(), view.name),
+            views => format!("{} other objects", views.len()),
+        };
+        self.send_notice(SqlState::SUCCESSFUL_COMPLETION, format!("drop cascades to {objects}"));
+    }
+
+    /// Drops tables, views and sequences with the objects that they own. Other views, foreign keys and defaults that
+    /// depend on them are dropped only with CASCADE.
+    pub(super) fn drop_relations(
+        &mut self,
+        tables: &[Table],
+        sequences: &[Arc<Sequence>],
+        cascade: bool,
+    ) -> Result<()> {
+        let views = self.dependent_views(tables, sequences, cascade)?;
+        self.notice_cascade(&views);
+        let tables = &[tables, &views].concat();
         let table_of = |id: u32| tables.iter().find(|table| table.id == id);
         let owner_of = |sequence: &Sequence| sequence.owned_by.and_then(|(id, _)| table_of(id));
         let owned = self.catalog.sequences().filter(|sequence| owner_of(sequence).is_some());
@@ -104,7 +147,7 @@ impl Ddl<'_> {
                 child.foreign_keys.retain(|other| other.id != key.id);
             }
         }
-        for table in self.catalog.tables().filter(|table| table_of(table.id).is_none()) {
+        for table in self.catalog.tables_and_views().filter(|table| table_of(table.id).is_none()) {
             if let Some(job) = &table.job {
                 let defaults = job.target.columns.iter().filter_map(|column| column.default.as_ref());
                 let expressions = defaults.chain(job.conversions.iter().map(|conversion| &conversion.value));
@@ -168,6 +211,11 @@ impl Ddl<'_> {
         let shown = name_parts(name)?.join(".");
         match self.find_relation(name)? {
             Some(Relation::Sequence(sequence)) => {
+                if let Some((table, column)) = self.identity_column_of(sequence) {
+                    let message =
+                        format!("cannot drop sequence {shown} because column {column} of table {table} requires it");
+                    return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
+                }
                 let sequence = Arc::clone(sequence);
                 self.drop_relations(&[], &[sequence], cascade)
             }
@@ -196,20 +244,25 @@ impl Ddl<'_> {
             let message = format!("schema \"{shown}\" does not exist");
             return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message).at(self.name_position(name)));
         };
-        if schema.id < crate::catalog::FIRST_USER_OID {
+        if schema.id < crate::catalog::FIRST_USER_OID || is_temporary_schema(&shown) {
             let message = format!("schema \"{shown}\" is required by the system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        let tables: Vec<Table> =
-            self.catalog.tables().filter(|table| table.schema == shown).map(|table| table.as_ref().clone()).collect();
-        let sequences: Vec<Arc<Sequence>> =
-            self.catalog.sequences().filter(|sequence| sequence.schema == shown).cloned().collect();
-        let empty = tables.is_empty() && sequences.is_empty();
+        let tables = self.catalog.tables_and_views().map(|table| &table.schema);
+        let empty = tables.chain(self.catalog.sequences().map(|sequence| &sequence.schema)).all(|it| *it != shown);
         if !cascade && !empty {
             let message = format!("cannot drop schema {shown} because other objects depend on it");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
                 .with_hint("Use DROP ... CASCADE to drop the dependent objects too."));
         }
+        self.drop_schema_with_contents(&schema)
+    }
+
+    pub(super) fn drop_schema_with_contents(&mut self, schema: &Schema) -> Result<()> {
+        let tables = self.catalog.tables_and_views().filter(|table| table.schema == schema.name);
+        let tables: Vec<Table> = tables.map(|table| Table::clone(table)).collect();
+        let sequences: Vec<Arc<Sequence>> =
+            self.catalog.sequences().filter(|sequence| sequence.schema == schema.name).cloned().collect();
         self.drop_relations(&tables, &sequences, true)?;
         self.writer.drop_schema(schema.id)
     }

@@ -4,7 +4,7 @@ use rockpool_types::codec::prefix_end;
 use rockpool_types::{Direction, Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
-use super::{Ddl, validate_new_identifier};
+use super::Ddl;
 use crate::bind::Binder;
 use crate::catalog::{
     Deferral, Index, IndexColumnOptions, Relation, StoredExpr, Table, decode_stored_row, index_entry_key, index_prefix,
@@ -12,7 +12,7 @@ use crate::catalog::{
 use crate::env::Context;
 use crate::exec;
 use crate::name::name_parts;
-use crate::plan::{RowChecks, encode_stored_expr};
+use crate::plan::RowChecks;
 use crate::session::Row;
 
 /// Rows per batch when building an index.
@@ -41,7 +41,6 @@ impl Ddl<'_> {
                 !matches!(create.using, None | Some(ast::IndexType::BTree | ast::IndexType::Hash)),
                 "an index method other than btree",
             ),
-            (create.nulls_distinct == Some(false), "NULLS NOT DISTINCT"),
             (!create.index_options.is_empty(), "an index option"),
             (!create.with.iter().all(is_storage_parameter), "an index option"),
             (!create.alter_options.is_empty() || create.r#async, "an index option"),
@@ -49,24 +48,21 @@ impl Ddl<'_> {
         if let Some((_, what)) = extras.iter().find(|(present, _)| *present) {
             return Err(SqlError::unsupported(what));
         }
-        let table = self.table_for_update(&create.table_name)?;
+        let Relation::Table(table) = self.require_relation(&create.table_name)? else {
+            return Err(self.wrong_kind_error(&create.table_name, "table"));
+        };
+        // The table with a hidden column for each indexed expression.
+        let mut widened = Table::clone(table);
         let (mut columns, mut forms) = (Vec::new(), Vec::new());
         for column in &create.columns {
-            let ast::Expr::Identifier(ident) = &column.column.expr else {
-                return Err(SqlError::unsupported("an index over an expression"));
-            };
-            let place = self.source.char_position(ident.span.start);
-            let name = crate::name::case_fold_ident(ident);
-            let at = table.column_position(&name).ok_or_else(|| {
-                SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")).at(place)
-            })?;
+            let at = self.index_column_position(&mut widened, &column.column.expr)?;
             columns.push(at);
             // DESC and NULLS FIRST are only recorded. All indexes are stored ascending and can be scanned in either
             // direction.
             let options = &column.column.options;
             let descending = matches!(options.sort, Some(ast::OrderBySort::Desc));
             let class = match &column.operator_class {
-                Some(class) => self.resolve_operator_class(class, &table.columns[at].ty)?,
+                Some(class) => self.resolve_operator_class(class, &widened.columns[at].ty)?,
                 None => None,
             };
             forms.push(IndexColumnOptions {
@@ -86,8 +82,8 @@ impl Ddl<'_> {
         if forms.iter().all(|form| *form == IndexColumnOptions::default()) {
             forms.clear();
         }
-        let included = self.include_column_positions(&table, &create.include)?;
-        self.check_key_types(&table, &columns)?;
+        let included = self.include_column_positions(table, &create.include)?;
+        self.check_key_types(&widened, &columns)?;
         let name = match &create.name {
             Some(given) => {
                 let parts = name_parts(given)?;
@@ -105,15 +101,10 @@ impl Ddl<'_> {
                 }
                 name
             }
-            None => {
-                let mut parts = vec![table.name.as_str()];
-                parts.extend(columns.iter().map(|&at| table.columns[at].name.as_str()));
-                parts.push("idx");
-                self.catalog.unused_name(&table.schema, &parts.join("_"), &[])
-            }
+            None => self.choose_constraint_name(&widened, None, &columns, "idx")?,
         };
         let predicate = match &create.predicate {
-            Some(predicate) => Some(self.bind_index_predicate(&table, predicate)?),
+            Some(predicate) => Some(self.bind_index_predicate(table, predicate)?),
             None => None,
         };
         let id = self.writer.allocate_oid();
@@ -130,13 +121,35 @@ impl Ddl<'_> {
             forms,
             included,
             deferral,
-            nulls_not_distinct: false,
+            nulls_not_distinct: unique && create.nulls_distinct == Some(false),
         };
-        self.change_table(&table, "CREATE INDEX", |ddl, table| {
+        self.change_table(table, "CREATE INDEX", |ddl, table| {
+            for column in &widened.columns[table.columns.len()..] {
+                table.columns.push(column.clone());
+                ddl.fill_generated_column(table, table.columns.len() - 1)?;
+            }
             table.indexes.push(index.clone());
             ddl.build_index(table, table.indexes.len() - 1)
         })?;
         Ok("CREATE INDEX")
+    }
+
+    /// Returns the position of an index's key column, which is added to the table if the key is an expression.
+    fn index_column_position(&self, table: &mut Table, key: &ast::Expr) -> Result<usize> {
+        match key {
+            ast::Expr::Nested(inner) => self.index_column_position(table, inner),
+            ast::Expr::Collate { expr, collation } => {
+                crate::bind::check_collation(collation)?;
+                self.index_column_position(table, expr)
+            }
+            ast::Expr::Identifier(ident) => {
+                let (name, place) = (crate::name::case_fold_ident(ident), self.source.char_position(ident.span.start));
+                table.column_position(&name).ok_or_else(|| {
+                    SqlError::new(SqlState::UNDEFINED_COLUMN, format!("column \"{name}\" does not exist")).at(place)
+                })
+            }
+            expr => self.add_indexed_expression(table, expr),
+        }
     }
 
     /// Binds a partial index's predicate against the table's new definition.
@@ -147,7 +160,7 @@ impl Ddl<'_> {
             let message = "functions in index predicate must be marked IMMUTABLE";
             return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
         }
-        encode_stored_expr(&bound)
+        self.store_expression(&bound)
     }
 
     /// Builds an index from the existing rows, deleting any previous entries first.
@@ -248,6 +261,7 @@ impl Ddl<'_> {
         }
         self.check_index_not_referenced(&table, at, cascade)?;
         table.indexes.remove(at);
+        super::generated::drop_unused_expressions(&mut table);
         self.discard_index(table.id, index.id)?;
         self.writer.put_table(&table)
     }
@@ -270,20 +284,5 @@ impl Ddl<'_> {
             }
         }
         Ok(())
-    }
-
-    pub(super) fn rename_index(&mut self, name: &ast::ObjectName, to: &ast::ObjectName) -> Result<&'static str> {
-        let Some((mut table, at)) = self.find_index(name, false)? else { return Ok("ALTER INDEX") };
-        let Some(ident) = to.0.last().and_then(|part| part.as_ident()) else {
-            return Err(SqlError::unsupported("a computed name"));
-        };
-        let to = validate_new_identifier(ident)?;
-        if self.catalog.relation(&table.schema, &to).is_some() {
-            let message = format!("relation \"{to}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-        }
-        table.indexes[at].name = to;
-        self.writer.put_table(&table)?;
-        Ok("ALTER INDEX")
     }
 }

@@ -47,6 +47,10 @@ impl Ddl<'_> {
     /// Returns true if the statement may start a job, and the table is large enough for one.
     fn wants_job(&mut self, table: &Table) -> Result<bool> {
         let SchemaChangeMode::Online { rows_min } = self.mode else { return Ok(false) };
+        // No other session writes to a temporary table.
+        if crate::catalog::is_temporary_schema(&table.schema) {
+            return Ok(false);
+        }
         let prefix = index_prefix(table.id, table.primary_index().id);
         let (mut rows, mut bytes) = (0, 0);
         for pair in self.writer.store().peek_scan(&prefix, &prefix_end(&prefix))?.take(rows_min) {

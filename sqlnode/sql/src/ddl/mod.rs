@@ -6,17 +6,24 @@
 
 mod affected;
 mod alter;
+mod alter_object;
+mod comment;
 mod constraint;
 mod drop;
+mod generated;
+mod identity;
 mod index;
 mod index_storage;
 mod job;
+mod like;
 mod rekey;
 mod rename;
 mod row_work;
 mod sequence;
 mod table;
 mod table_as;
+mod temporary;
+mod view;
 
 use std::sync::Arc;
 
@@ -25,17 +32,17 @@ pub(crate) use alter::{check_violation_error, contains_nulls_error};
 pub(crate) use index::duplicate_key_error;
 pub(crate) use job::{abandon_job, publish_job};
 pub(crate) use rekey::only_widens;
+pub(crate) use temporary::{drop_temporary_schema, run_commit_actions};
 
 use rockpool_types::{Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, ObjectType, Statement as Ast};
 
 use crate::bind::Binder;
-use crate::catalog::{
-    CONSTRAINT_COMMENT_COLUMN, Catalog, CatalogWriter, Relation, Schema, Sequence, Table, check_identifier_length,
-};
+use crate::catalog::{Catalog, CatalogWriter, Relation, Schema, Sequence, StoredExpr, Table, check_identifier_length};
 use crate::env::Runtime;
 use crate::name::{case_fold_ident, name_parts};
 use crate::parse::{Source, Statement, SyntaxTree};
+use crate::plan::{Expr, encode_stored_expr};
 use crate::session::{CommandTag, SchemaChangeMode, lock_session_state, search_path, send_notice};
 use row_work::RowWork;
 
@@ -60,9 +67,9 @@ pub(crate) fn run(
     runtime: &Runtime<'_>,
 ) -> Result<CommandTag> {
     // When dropping several objects, reload the catalog after each, since two indexes may belong to one table. Tables
-    // are dropped together, since they may reference each other.
+    // and views are dropped together, since they may reference each other.
     if let SyntaxTree::Sql(Ast::Drop { object_type, names, .. }) = statement.tree()
-        && *object_type != ObjectType::Table
+        && !matches!(object_type, ObjectType::Table | ObjectType::View | ObjectType::MaterializedView)
         && let Some((first, others)) = names.split_first()
         && !others.is_empty()
     {
@@ -84,15 +91,15 @@ fn run_with_catalog(
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
 ) -> Result<CommandTag> {
-    if let SyntaxTree::Sql(Ast::CreateTable(create)) = statement.tree()
-        && let Some(query) = &create.query
-    {
-        return table_as::create_table_as(create, query, statement.source(), catalog, store, runtime);
-    }
     let ddl = Ddl::new(catalog, runtime, statement.source(), store);
     let ast = match statement.tree() {
+        SyntaxTree::Sql(Ast::CreateTable(create @ ast::CreateTable { query: Some(query), .. })) => {
+            return ddl.create_table_as(create, query);
+        }
         SyntaxTree::Sql(ast) => ast,
-        SyntaxTree::AlterSequence(alter) => return ddl.run_and_finish(|ddl| ddl.alter_sequence(alter)),
+        SyntaxTree::Alter(alter) => return ddl.run_and_finish(|ddl| ddl.alter(alter).map(|()| alter.tag)),
+        SyntaxTree::CreateView(create) => return ddl.create_view(create),
+        SyntaxTree::Refresh(refresh) => return ddl.refresh(refresh),
         SyntaxTree::CommentOnConstraint { name, table, comment } => {
             return ddl.run_and_finish(|ddl| ddl.comment_on_constraint(name, table, comment.as_deref()));
         }
@@ -109,6 +116,8 @@ pub(crate) fn bind_embedded_query(tree: &SyntaxTree, binder: &mut Binder<'_>) ->
         SyntaxTree::Sql(Ast::CreateTable(ast::CreateTable { query: Some(query), .. })) => {
             binder.bind_query(query, None).map(|_| ())
         }
+        SyntaxTree::CreateView(create) => view::bind_new_view(create, binder),
+        SyntaxTree::Refresh(refresh) => view::bind_refreshed_view(refresh, binder),
         _ => Ok(()),
     }
 }
@@ -123,8 +132,27 @@ impl<'a> Ddl<'a> {
     /// Runs a schema change and, if it succeeds, writes the new catalog version.
     fn run_and_finish(mut self, run: impl FnOnce(&mut Self) -> Result<&'static str>) -> Result<CommandTag> {
         let tag = run(&mut self)?;
+        self.finish(CommandTag::Command(tag))
+    }
+
+    fn finish(self, tag: CommandTag) -> Result<CommandTag> {
+        self.writer.version_6_feature.map_or(Ok(()), |what| self.runtime.session.require_version_6(what))?;
         self.writer.write_new_version(self.catalog.version, self.runtime.random_nonce())?;
-        Ok(CommandTag::Command(tag))
+        Ok(tag)
+    }
+
+    /// Encodes an expression for the catalog, unless an older node would not know one of its functions or types.
+    fn store_expression(&self, expr: &Expr) -> Result<StoredExpr> {
+        let calls_new_function =
+            |part: &Expr| matches!(part, Expr::Call { function, .. } if function.needs_version_6());
+        if expr.any_subexpr(&|part| calls_new_function(part) || part.ty().needs_version_6()) {
+            self.runtime.session.require_version_6("a stored expression with this function or type")?;
+        }
+        encode_stored_expr(expr)
+    }
+
+    fn binder(&self) -> Binder<'a> {
+        Binder::new(self.catalog, self.runtime.session, self.runtime, self.source, &[])
     }
 
     fn run(&mut self, ast: &Ast, only: Option<&ast::ObjectName>) -> Result<&'static str> {
@@ -132,17 +160,15 @@ impl<'a> Ddl<'a> {
         Ok(match ast {
             Ast::CreateTable(create) => ddl.create_table(create)?,
             Ast::CreateIndex(create) => ddl.create_index(create)?,
-            Ast::AlterTable(alter) => ddl.alter_table(alter)?,
-            Ast::AlterIndex { name, operation: ast::AlterIndexOperation::RenameIndex { index_name } } => {
-                ddl.rename_index(name, index_name)?
-            }
             Ast::CreateSchema { schema_name, if_not_exists, with: None, options: None, .. } => {
                 ddl.create_schema(schema_name, *if_not_exists)?
             }
-            Ast::CreateSequence { temporary: false, if_not_exists, name, data_type, sequence_options, owned_by } => {
-                ddl.create_sequence(name, *if_not_exists, data_type.as_ref(), sequence_options, owned_by.as_ref())?
+            Ast::CreateSequence { temporary, if_not_exists, name, data_type, sequence_options, owned_by } => {
+                if let Some(place) = ddl.resolve_new_relation_name(name, *if_not_exists, *temporary)? {
+                    ddl.create_sequence(place, data_type.as_ref(), sequence_options, owned_by.as_ref())?;
+                }
+                "CREATE SEQUENCE"
             }
-            Ast::CreateSequence { temporary: true, .. } => return Err(SqlError::unsupported("a temporary sequence")),
             Ast::Comment { object_type, object_name, comment, if_exists: false } => {
                 ddl.set_comment(*object_type, object_name, comment.as_deref())?
             }
@@ -160,7 +186,7 @@ fn first_words(text: &str) -> String {
     text.split_whitespace().take(2).collect::<Vec<_>>().join(" ")
 }
 
-impl Ddl<'_> {
+impl<'a> Ddl<'a> {
     fn name_position(&self, name: &ast::ObjectName) -> Option<usize> {
         let ident = name.0.first()?.as_ident()?;
         self.source.char_position(ident.span.start)
@@ -181,147 +207,102 @@ impl Ddl<'_> {
         self.send_notice(SqlState::SUCCESSFUL_COMPLETION, format!("{noun} \"{name}\" does not exist, skipping"));
     }
 
-    fn find_relation(&self, name: &ast::ObjectName) -> Result<Option<&Relation>> {
+    fn find_relation(&self, name: &ast::ObjectName) -> Result<Option<&'a Relation>> {
         self.catalog
             .resolve_relation(&name_parts(name)?, &self.path)
             .map_err(|error| error.at(self.name_position(name)))
     }
 
-    /// Looks up a table and returns a copy to modify.
+    fn require_relation(&self, name: &ast::ObjectName) -> Result<&'a Relation> {
+        let message = format!("relation \"{}\" does not exist", name_parts(name)?.join("."));
+        self.find_relation(name)?
+            .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_TABLE, message).at(self.name_position(name)))
+    }
+
+    /// Builds the error for a relation that is not of the kind that `noun` names.
+    fn wrong_kind_error(&self, name: &ast::ObjectName, noun: &str) -> SqlError {
+        let (article, shown) =
+            (if noun == "index" { "an" } else { "a" }, name_parts(name).unwrap_or_default().join("."));
+        SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{shown}\" is not {article} {noun}"))
+            .at(self.name_position(name))
+    }
+
+    /// Looks up a table, which must not be any kind of view, and returns a copy to modify.
     fn table_for_update(&self, name: &ast::ObjectName) -> Result<Table> {
-        let shown = name_parts(name)?.join(".");
-        match self.find_relation(name)? {
-            Some(Relation::Table(table)) => Ok(table.as_ref().clone()),
-            Some(_) => {
-                let message = format!("\"{shown}\" is not a table");
-                Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(self.name_position(name)))
-            }
-            None => {
-                let message = format!("relation \"{shown}\" does not exist");
-                Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(self.name_position(name)))
-            }
+        match self.require_relation(name)? {
+            Relation::Table(table) if table.view.is_none() => Ok(table.as_ref().clone()),
+            _ => Err(self.wrong_kind_error(name, "table")),
         }
+    }
+
+    fn require_free_name(&self, schema: &str, name: &str) -> Result<()> {
+        match self.catalog.relation(schema, name) {
+            Some(_) => Err(SqlError::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"))),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the schema and name at which a new relation goes, whether or not they are free.
+    fn resolve_place(&mut self, name: &ast::ObjectName, temporary: bool) -> Result<(String, String)> {
+        let parts = name_parts(name)?;
+        let path: Vec<String> =
+            self.path.iter().filter(|schema| *schema != rockpool_types::PG_CATALOG).cloned().collect();
+        let place = match self.resolve_temporary_place(&parts, temporary) {
+            Ok(None) => self.catalog.resolve_new_name(&parts, &path),
+            Ok(Some(place)) => Ok(place),
+            Err(error) => Err(error),
+        };
+        place.map_err(|error| error.at(self.name_position(name)))
     }
 
     /// Returns the schema and name for a new relation, or `None` if it exists and `if_not_exists` is set.
     fn resolve_new_relation_name(
-        &self,
+        &mut self,
         name: &ast::ObjectName,
         if_not_exists: bool,
+        temporary: bool,
     ) -> Result<Option<(String, String)>> {
-        let parts = name_parts(name)?;
-        let path: Vec<String> =
-            self.path.iter().filter(|schema| *schema != rockpool_types::PG_CATALOG).cloned().collect();
-        let (schema, name_only) =
-            self.catalog.resolve_new_name(&parts, &path).map_err(|error| error.at(self.name_position(name)))?;
-        if self.catalog.relation(&schema, &name_only).is_some() {
-            if if_not_exists {
-                self.notice_already_exists(&name_only);
-                return Ok(None);
-            }
-            let message = format!("relation \"{name_only}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
+        let (schema, name_only) = self.resolve_place(name, temporary)?;
+        if if_not_exists && self.catalog.relation(&schema, &name_only).is_some() {
+            self.notice_already_exists(&name_only);
+            return Ok(None);
         }
+        self.require_free_name(&schema, &name_only)?;
         Ok(Some((schema, name_only)))
     }
 
-    fn set_comment(
-        &mut self,
-        kind: ast::CommentObject,
-        name: &ast::ObjectName,
-        text: Option<&str>,
-    ) -> Result<&'static str> {
-        use ast::CommentObject as Kind;
-        let parts = name_parts(name)?;
-        let shown = parts.join(".");
-        let wrong = |error: SqlError| error.at(self.name_position(name));
-        let (oid, column) = match (kind, self.find_comment_target(kind, &parts).map_err(wrong)?) {
-            (Kind::Table, Some(Relation::Table(table))) => (table.id, 0),
-            (Kind::Index, Some(Relation::Index(table, at))) => (table.indexes[*at].id, 0),
-            (Kind::Sequence, Some(Relation::Sequence(sequence))) => (sequence.id, 0),
-            (Kind::Column, Some(Relation::Table(table))) => {
-                let column = table.column_or_error(parts.last().map_or("", String::as_str)).map_err(wrong)?;
-                (table.id, column as u32 + 1)
-            }
-            (Kind::Schema, _) => match self.catalog.schema(&shown) {
-                Some(schema) => (schema.id, 0),
-                None => {
-                    let message = format!("schema \"{shown}\" does not exist");
-                    return Err(wrong(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message)));
-                }
-            },
-            (Kind::Table | Kind::Index | Kind::Sequence | Kind::Column, None) => {
-                let message = format!("relation \"{shown}\" does not exist");
-                return Err(wrong(SqlError::new(SqlState::UNDEFINED_TABLE, message)));
-            }
-            (Kind::Table | Kind::Index | Kind::Sequence | Kind::Column, Some(_)) => {
-                let message = format!("\"{shown}\" is not that kind of object");
-                return Err(wrong(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message)));
-            }
-            _ => return Err(SqlError::unsupported(format!("COMMENT ON {kind}"))),
-        };
-        // An empty string removes the comment.
-        self.writer.put_comment(oid, column, text.filter(|text| !text.is_empty()))?;
-        Ok("COMMENT")
-    }
-
-    fn comment_on_constraint(
-        &mut self,
-        name: &ast::Ident,
-        table: &ast::ObjectName,
-        text: Option<&str>,
-    ) -> Result<&'static str> {
-        let table = self.table_for_update(table)?;
-        let wanted = case_fold_ident(name);
-        let keys = table.foreign_keys.iter().map(|key| (&key.name, key.id));
-        let checks = table.checks.iter().map(|check| (&check.name, check.id));
-        let indexes = table.indexes.iter().filter(|index| index.constraint).map(|index| (&index.name, index.id));
-        let Some((_, oid)) = keys.chain(checks).chain(indexes).find(|(name, _)| **name == wanted) else {
-            let message = format!("constraint \"{wanted}\" for table \"{}\" does not exist", table.name);
-            return Err(
-                SqlError::new(SqlState::UNDEFINED_OBJECT, message).at(self.source.char_position(name.span.start))
-            );
-        };
-        self.writer.put_comment(oid, CONSTRAINT_COMMENT_COLUMN, text.filter(|text| !text.is_empty()))?;
-        Ok("COMMENT")
-    }
-
-    /// Finds the relation that COMMENT ON refers to. For a column, the last part of the name is dropped first.
-    fn find_comment_target(&self, kind: ast::CommentObject, parts: &[String]) -> Result<Option<&Relation>> {
-        match (kind, parts) {
-            (ast::CommentObject::Schema, _) | (_, []) => Ok(None),
-            (ast::CommentObject::Column, [_]) => {
-                Err(SqlError::new(SqlState::SYNTAX_ERROR, "column name must be qualified"))
-            }
-            (ast::CommentObject::Column, [table @ .., _]) => self.catalog.resolve_relation(table, &self.path),
-            (_, parts) => self.catalog.resolve_relation(parts, &self.path),
-        }
-    }
-
     fn create_schema(&mut self, name: &ast::SchemaName, if_not_exists: bool) -> Result<&'static str> {
-        let ast::SchemaName::Simple(name) = name else {
-            return Err(SqlError::unsupported("CREATE SCHEMA AUTHORIZATION"));
+        let (name, owner) = match name {
+            ast::SchemaName::Simple(name) => (name, self.runtime.session.user.clone()),
+            ast::SchemaName::NamedAuthorization(name, owner) => (name, case_fold_ident(owner)),
+            ast::SchemaName::UnnamedAuthorization(_) => {
+                return Err(SqlError::unsupported("CREATE SCHEMA AUTHORIZATION"));
+            }
         };
         let [name] = name_parts(name)?
             .try_into()
             .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "a schema name must not be qualified"))?;
-        check_identifier_length(&name)?;
+        if if_not_exists && self.catalog.schema(&name).is_some() && !name.starts_with("pg_") {
+            self.send_notice(SqlState::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
+            return Ok("CREATE SCHEMA");
+        }
+        self.check_new_schema_name(&name)?;
+        let id = self.writer.allocate_oid();
+        self.writer.put_schema(&Schema { id, name, owner })?;
+        Ok("CREATE SCHEMA")
+    }
+
+    fn check_new_schema_name(&self, name: &str) -> Result<()> {
+        check_identifier_length(name)?;
         if name.starts_with("pg_") {
             let message = format!("unacceptable schema name \"{name}\"");
             return Err(SqlError::new(SqlState::RESERVED_NAME, message)
                 .with_detail("The prefix \"pg_\" is reserved for system schemas."));
         }
-        if self.catalog.schema(&name).is_some() {
-            if if_not_exists {
-                self.send_notice(SqlState::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists, skipping"));
-                return Ok("CREATE SCHEMA");
-            }
-            let message = format!("schema \"{name}\" already exists");
-            return Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, message));
+        match self.catalog.schema(name) {
+            Some(_) => Err(SqlError::new(SqlState::DUPLICATE_SCHEMA, format!("schema \"{name}\" already exists"))),
+            None => Ok(()),
         }
-        let id = self.writer.allocate_oid();
-        self.writer.put_schema(&Schema { id, name, owner: self.runtime.session.user.clone() })?;
-        Ok("CREATE SCHEMA")
     }
 
     /// Executes CREATE EXTENSION as a no-op for the few extensions whose supported features are built in.
@@ -384,8 +365,7 @@ impl Ddl<'_> {
                 self.writer.put_table(table)?;
             }
             if matches!(truncate.identity, Some(ast::TruncateIdentityOption::Restart)) {
-                let owned = self.catalog.sequences().filter(|s| s.owned_by.is_some_and(|(id, _)| id == table.id));
-                for sequence in owned {
+                for sequence in self.catalog.owned_sequences(table.id) {
                     let store = self.writer.store();
                     store.delete(crate::catalog::sequence_value_key(sequence.id))?;
                     crate::catalog::write_sequence_epoch(store, sequence.id, self.runtime.random_nonce())?;

@@ -146,12 +146,10 @@ impl Ddl<'_> {
         }
         let keeps_values = using.is_none() && is_integer(from) && is_integer(to);
         table.columns[at].missing = Value::Null;
-        if let Some(work) = &mut self.row_work {
-            work.conversions.push(ColumnConversion {
-                column: at,
-                value: encode_stored_expr(&value)?,
-                input: before.clone(),
-            });
+        if self.row_work.is_some() {
+            let conversion =
+                ColumnConversion { column: at, value: self.store_expression(&value)?, input: before.clone() };
+            self.row_work.get_or_insert_default().conversions.push(conversion);
         }
         if changed.contains(&0) {
             self.rewrite_rows_under_new_keys(&before, table, |ctx, mut row| {
@@ -179,14 +177,21 @@ impl Ddl<'_> {
         if keeps_values { Ok(()) } else { self.revalidate_foreign_keys(table, at) }
     }
 
+    /// Turns a stored expression over a table back into a syntax tree, so that it can be bound to other columns.
+    pub(super) fn reparse(&self, stored: &StoredExpr, table: &Table) -> Result<ast::Expr> {
+        parse_expression(&self.render(stored, table, false))
+    }
+
+    pub(super) fn render(&self, stored: &StoredExpr, table: &Table, pretty: bool) -> String {
+        let names = name_resolver(self.catalog, self.runtime.session);
+        let definitions = Definitions { catalog: self.catalog, text: text_context(self.runtime.session, &*names) };
+        definitions.render_expression(stored, Some(table), pretty)
+    }
+
     /// Rebinds the checks and index predicates that read a column whose type changed. As in PostgreSQL, they are
     /// deparsed and parsed again.
     fn rebind_conditions(&self, before: &Table, table: &mut Table, at: usize) -> Result<()> {
-        let names = name_resolver(self.catalog, self.runtime.session);
-        let text = text_context(self.runtime.session, &*names);
-        let definitions = Definitions { catalog: self.catalog, text };
-        let read =
-            |condition: &StoredExpr| parse_expression(&definitions.render_expression(condition, Some(before), false));
+        let read = |condition: &StoredExpr| self.reparse(condition, before);
         // Remove the position from errors, because it would refer to the deparsed condition, not to the client's
         // statement.
         let unplaced = |mut error: SqlError| {
@@ -254,6 +259,7 @@ impl Ddl<'_> {
                 concerned.push((child.as_ref().clone(), key.clone()));
             }
         }
+        concerned.retain(|(_, key)| key.valid);
         if concerned.is_empty() {
             return Ok(());
         }

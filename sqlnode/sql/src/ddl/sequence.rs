@@ -3,11 +3,10 @@
 use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast::{self, SequenceOptions};
 
-use super::{Ddl, validate_new_identifier};
-use crate::catalog::{Relation, Sequence, write_sequence_epoch};
-use crate::name::name_parts;
-use crate::parse::{AlterSequence, SequenceChange};
-use crate::sequences::write_last_value;
+use super::Ddl;
+use crate::catalog::{Sequence, Table, write_sequence_epoch};
+use crate::parse::SequenceOption;
+use crate::sequences::{read_position, write_position};
 
 /// The sequence options in a statement. `Some(None)` for a bound means `NO MINVALUE` or `NO MAXVALUE`.
 #[derive(Default)]
@@ -17,11 +16,12 @@ struct ParsedSequenceOptions {
     max: Option<Option<i64>>,
     start: Option<i64>,
     cycle: Option<bool>,
+    cache: Option<i64>,
 }
 
 impl ParsedSequenceOptions {
     fn from_ast(options: &[SequenceOptions]) -> Result<ParsedSequenceOptions> {
-        let (mut given, mut cache) = (ParsedSequenceOptions::default(), None);
+        let mut given = ParsedSequenceOptions::default();
         for option in options {
             match option {
                 SequenceOptions::IncrementBy(by, _) => set_once(&mut given.increment, parse_integer(by)?)?,
@@ -33,12 +33,11 @@ impl ParsedSequenceOptions {
                 }
                 SequenceOptions::StartWith(value, _) => set_once(&mut given.start, parse_integer(value)?)?,
                 SequenceOptions::Cycle(no) => set_once(&mut given.cycle, !no)?,
-                // CACHE is validated but ignored, because this crate's caller decides how many sequence values to
-                // reserve at once.
-                SequenceOptions::Cache(count) => set_once(&mut cache, parse_integer(count)?)?,
+                // CACHE is only recorded, because this crate's caller decides how many values to reserve at once.
+                SequenceOptions::Cache(count) => set_once(&mut given.cache, parse_integer(count)?)?,
             }
         }
-        if let Some(count) = cache.filter(|count| *count < 1) {
+        if let Some(count) = given.cache.filter(|count| *count < 1) {
             return Err(invalid_parameter_error(format!("CACHE ({count}) must be greater than zero")));
         }
         Ok(given)
@@ -80,18 +79,57 @@ fn type_range(ty: &Type) -> Result<(i64, i64)> {
     }
 }
 
-/// Infers a sequence's data type from its bounds. Custom bounds give `bigint`.
-fn infer_type(sequence: &Sequence) -> Type {
-    let (least, greatest) = (sequence.min, sequence.max);
-    let is = |ty: &Type| {
-        type_range(ty).is_ok_and(|(low, high)| if sequence.increment > 0 { greatest == high } else { least == low })
+/// Returns the options of an identity's new sequence, whose type and owner come from its column.
+pub(super) fn plain_options(options: &[SequenceOption]) -> Result<Vec<SequenceOptions>> {
+    let plain = |option: &SequenceOption| match option {
+        SequenceOption::Plain(option) => Ok(option.clone()),
+        _ => Err(SqlError::new(SqlState::SYNTAX_ERROR, "conflicting or redundant options")),
     };
-    [Type::Int2, Type::Int4].into_iter().find(is).unwrap_or(Type::Int8)
+    options.iter().map(plain).collect()
 }
 
-fn validate_sequence(sequence: &Sequence, ty: &Type) -> Result<()> {
+pub(super) fn require_same_schema(schema: &str, table: &Table) -> Result<()> {
+    if table.schema == schema {
+        return Ok(());
+    }
+    let message = "sequence must be in same schema as table it is linked to";
+    Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message))
+}
+
+/// Applies options to a sequence. If its type changes, a bound at the old type's limit moves to the new type's.
+fn apply_options(sequence: &mut Sequence, ty: Type, given: &ParsedSequenceOptions) -> Result<()> {
+    let ((old_least, old_greatest), (least, greatest)) = (type_range(&sequence.ty)?, type_range(&ty)?);
+    sequence.increment = given.increment.unwrap_or(sequence.increment);
+    let up = sequence.increment >= 0;
+    sequence.max = match given.max {
+        Some(value) => value.unwrap_or(if up { greatest } else { -1 }),
+        None if sequence.max == old_greatest => greatest,
+        None => sequence.max,
+    };
+    sequence.min = match given.min {
+        Some(value) => value.unwrap_or(if up { 1 } else { least }),
+        None if sequence.min == old_least => least,
+        None => sequence.min,
+    };
+    sequence.start = given.start.unwrap_or(sequence.start);
+    sequence.cycle = given.cycle.unwrap_or(sequence.cycle);
+    sequence.cache = given.cache.unwrap_or(sequence.cache);
+    sequence.ty = ty;
+    validate_sequence(sequence)
+}
+
+fn check_within_bounds(option: &str, value: i64, sequence: &Sequence) -> Result<()> {
+    let (than, bound) = match () {
+        () if value < sequence.min => ("less than MINVALUE", sequence.min),
+        () if value > sequence.max => ("greater than MAXVALUE", sequence.max),
+        () => return Ok(()),
+    };
+    Err(invalid_parameter_error(format!("{option} value ({value}) cannot be {than} ({bound})")))
+}
+
+fn validate_sequence(sequence: &Sequence) -> Result<()> {
+    let Sequence { increment, min, max, start, ty, .. } = sequence;
     let (least, greatest) = type_range(ty)?;
-    let Sequence { increment, min, max, start, .. } = sequence;
     for (bound, value) in [("MAXVALUE", max), ("MINVALUE", min)] {
         if !(least..=greatest).contains(value) {
             return Err(invalid_parameter_error(format!(
@@ -105,31 +143,21 @@ fn validate_sequence(sequence: &Sequence, ty: &Type) -> Result<()> {
     if min >= max {
         return Err(invalid_parameter_error(format!("MINVALUE ({min}) must be less than MAXVALUE ({max})")));
     }
-    if start < min {
-        return Err(invalid_parameter_error(format!("START value ({start}) cannot be less than MINVALUE ({min})")));
-    }
-    if start > max {
-        return Err(invalid_parameter_error(format!("START value ({start}) cannot be greater than MAXVALUE ({max})")));
-    }
-    Ok(())
+    check_within_bounds("START", *start, sequence)
 }
 
 impl Ddl<'_> {
     pub(super) fn create_sequence(
         &mut self,
-        name: &ast::ObjectName,
-        if_not_exists: bool,
+        (schema, name): (String, String),
         ty: Option<&ast::DataType>,
         options: &[SequenceOptions],
         owned_by: Option<&ast::ObjectName>,
-    ) -> Result<&'static str> {
-        if let Some((schema, name)) = self.resolve_new_relation_name(name, if_not_exists)? {
-            let ty = ty.map_or(Ok(Type::Int8), crate::bind::bind_type)?;
-            let mut sequence = self.build_sequence(schema, name, &ty, options)?;
-            sequence.owned_by = owned_by.map(|column| self.resolve_owned_by(&sequence, column)).transpose()?;
-            self.writer.put_sequence(&sequence, self.runtime.random_nonce())?;
-        }
-        Ok("CREATE SEQUENCE")
+    ) -> Result<()> {
+        let ty = ty.map_or(Ok(Type::Int8), crate::bind::bind_type)?;
+        let mut sequence = self.build_sequence(schema, name, &ty, options)?;
+        sequence.owned_by = owned_by.map(|column| self.resolve_owned_by(&sequence, column)).transpose()?;
+        self.writer.put_sequence(&sequence, self.runtime.random_nonce())
     }
 
     /// Builds a sequence from its options, with defaults taken from the range of its type.
@@ -149,7 +177,7 @@ impl Ddl<'_> {
         let start = given.start.unwrap_or(if up { min } else { max });
         let cycle = given.cycle.unwrap_or(false);
         let id = self.writer.allocate_oid();
-        let (cache, owner) = (1, self.runtime.session.user.clone());
+        let (cache, owner) = (given.cache.unwrap_or(1), self.runtime.session.user.clone());
         let sequence = Sequence {
             id,
             schema,
@@ -164,87 +192,59 @@ impl Ddl<'_> {
             cache,
             owner,
         };
-        validate_sequence(&sequence, ty)?;
+        validate_sequence(&sequence)?;
         Ok(sequence)
     }
 
-    pub(super) fn alter_sequence(&mut self, alter: &AlterSequence) -> Result<&'static str> {
-        let shown = name_parts(&alter.name)?.join(".");
-        let mut sequence = match self.find_relation(&alter.name)? {
-            Some(Relation::Sequence(sequence)) => sequence.as_ref().clone(),
-            None if alter.if_exists => {
-                self.notice_does_not_exist("relation", &shown);
-                return Ok("ALTER SEQUENCE");
+    /// Applies the options of ALTER SEQUENCE. The caller stores the changed definition.
+    pub(super) fn change_sequence(&mut self, sequence: &mut Sequence, options: &[SequenceOption]) -> Result<()> {
+        let (mut plain, mut ty, mut owned_by, mut restart) = (Vec::new(), None, None, None);
+        for option in options {
+            match option {
+                SequenceOption::Plain(option) => plain.push(option.clone()),
+                SequenceOption::Type(given) => set_once(&mut ty, crate::bind::bind_type(given)?)?,
+                SequenceOption::OwnedBy(column) => set_once(&mut owned_by, column)?,
+                SequenceOption::Restart(from) => set_once(&mut restart, from.as_ref().map(parse_integer).transpose()?)?,
             }
-            Some(_) => {
-                let message = format!("\"{shown}\" is not a sequence");
-                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(self.name_position(&alter.name)));
-            }
-            None => {
-                let message = format!("relation \"{shown}\" does not exist");
-                return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).at(self.name_position(&alter.name)));
-            }
-        };
-        let SequenceChange::Options { options, data_type, owned_by, restart } = &alter.change else {
-            return self.rename_sequence(sequence, &alter.change);
-        };
-        let before = infer_type(&sequence);
-        let ty = data_type.as_ref().map_or(Ok(before.clone()), crate::bind::bind_type)?;
-        let ((old_least, old_greatest), (least, greatest)) = (type_range(&before)?, type_range(&ty)?);
-        let given = ParsedSequenceOptions::from_ast(options)?;
-        sequence.increment = given.increment.unwrap_or(sequence.increment);
-        let up = sequence.increment >= 0;
-        // When the sequence's type changes, a minimum or maximum at the old type's limit moves to the new type's limit.
-        let retyped = data_type.is_some();
-        sequence.max = match given.max {
-            Some(value) => value.unwrap_or(if up { greatest } else { -1 }),
-            None if retyped && sequence.max == old_greatest => greatest,
-            None => sequence.max,
-        };
-        sequence.min = match given.min {
-            Some(value) => value.unwrap_or(if up { 1 } else { least }),
-            None if retyped && sequence.min == old_least => least,
-            None => sequence.min,
-        };
-        sequence.start = given.start.unwrap_or(sequence.start);
-        sequence.cycle = given.cycle.unwrap_or(sequence.cycle);
-        validate_sequence(&sequence, if retyped { &ty } else { &Type::Int8 })?;
-        match owned_by {
-            None => {}
-            Some(None) => sequence.owned_by = None,
-            Some(Some(column)) => sequence.owned_by = Some(self.resolve_owned_by(&sequence, column)?),
         }
-        self.writer.put_sequence(&sequence, self.runtime.random_nonce())?;
-        if let Some(from) = restart {
-            let next = from.as_ref().map_or(Ok(sequence.start), parse_integer)?;
-            for (wrong, bound, than, value) in [
-                (next < sequence.min, "MINVALUE", "less", sequence.min),
-                (next > sequence.max, "MAXVALUE", "greater", sequence.max),
-            ] {
-                if wrong {
-                    return Err(invalid_parameter_error(format!(
-                        "RESTART value ({next}) cannot be {than} than {bound} ({value})"
-                    )));
-                }
+        let before = sequence.clone();
+        apply_options(sequence, ty.unwrap_or_else(|| before.ty.clone()), &ParsedSequenceOptions::from_ast(&plain)?)?;
+        if let Some(column) = owned_by {
+            if self.identity_column_of(sequence).is_some() {
+                let message = "cannot change ownership of identity sequence";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
             }
-            let store = self.writer.store();
-            write_last_value(store, sequence.id, next.saturating_sub(sequence.increment))?;
-            write_sequence_epoch(store, sequence.id, self.runtime.random_nonce())?;
+            sequence.owned_by = column.as_ref().map(|column| self.resolve_owned_by(sequence, column)).transpose()?;
         }
-        Ok("ALTER SEQUENCE")
+        self.reposition_sequence(&before, sequence, restart.map(|from| from.unwrap_or(sequence.start)))
     }
 
-    fn rename_sequence(&mut self, mut sequence: Sequence, change: &SequenceChange) -> Result<&'static str> {
-        if let SequenceChange::Rename(name) = change {
-            let name = validate_new_identifier(name)?;
-            if self.catalog.relation(&sequence.schema, &name).is_some() {
-                let message = format!("relation \"{name}\" already exists");
-                return Err(SqlError::new(SqlState::DUPLICATE_TABLE, message));
-            }
-            sequence.name = name;
-            self.writer.put_sequence(&sequence, self.runtime.random_nonce())?;
+    /// Changes the type of a sequence, whose definition the caller stores.
+    pub(super) fn retype_sequence(&mut self, sequence: &mut Sequence, ty: Type) -> Result<()> {
+        let before = sequence.clone();
+        apply_options(sequence, ty, &ParsedSequenceOptions::default())?;
+        self.reposition_sequence(&before, sequence, None)
+    }
+
+    /// Sets where a changed sequence goes on. Reserved values stay valid unless different ones would now follow.
+    fn reposition_sequence(&mut self, before: &Sequence, sequence: &Sequence, restart: Option<i64>) -> Result<()> {
+        let course = |it: &Sequence| (it.increment, it.min, it.max, it.cycle);
+        let store = self.writer.store();
+        let (value, called) = restart.map_or_else(|| read_position(store, before), |next| Ok((next, false)))?;
+        check_within_bounds("RESTART", value, sequence)?;
+        let moves = restart.is_some() || course(before) != course(sequence);
+        if !called && (moves || before.start != sequence.start) {
+            write_position(store, sequence.id, value.saturating_sub(sequence.increment), false)?;
         }
-        Ok("ALTER SEQUENCE")
+        if moves { write_sequence_epoch(store, sequence.id, self.runtime.random_nonce()) } else { Ok(()) }
+    }
+
+    /// Returns the names of the table and the identity column that a sequence belongs to.
+    pub(super) fn identity_column_of(&self, sequence: &Sequence) -> Option<(&str, &str)> {
+        let (table, at) = sequence.owned_by?;
+        let table = self.catalog.table_by_id(table)?;
+        let is_used = self.identity_sequence(table, at).is_some_and(|used| used.id == sequence.id);
+        is_used.then(|| (table.name.as_str(), table.columns[at].name.as_str()))
     }
 
     /// Resolves `OWNED BY table.column` to a table OID and column position.
@@ -256,10 +256,7 @@ impl Ddl<'_> {
                 .with_hint("Specify OWNED BY table.column or OWNED BY NONE."));
         };
         let table = self.table_for_update(&table)?;
-        if table.schema != sequence.schema {
-            let message = "sequence must be in same schema as table it is linked to";
-            return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
-        }
+        require_same_schema(&sequence.schema, &table)?;
         let at = table
             .column_or_error(&crate::name::case_fold_ident(&last))
             .map_err(|error| error.at(self.name_position(column)))?;

@@ -5,8 +5,12 @@ use sqlparser::ast::{self, ColumnOption};
 
 use super::{Ddl, validate_new_identifier};
 use crate::bind::{Binder, bind_type};
-use crate::catalog::{Deferral, Identity, Index, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn};
+use crate::catalog::{
+    Deferral, Identity, Index, OnCommit, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length,
+    is_system_column, is_temporary_schema,
+};
 use crate::name::name_parts;
+use crate::parse::{LIKE_MARKER, UNTYPED_MARKER};
 use crate::plan::{Expr, Position, SequenceCall, encode_stored_expr};
 
 /// Name of the hidden key column of a table without a primary key.
@@ -14,37 +18,47 @@ const HIDDEN_ROW_ID_COLUMN: &str = "rowid";
 
 /// Returns the hidden column that identifies the rows of a table without a primary key.
 pub(super) fn row_id_column() -> TableColumn {
-    TableColumn {
-        name: HIDDEN_ROW_ID_COLUMN.to_string(),
-        ty: Type::Int8,
-        not_null: true,
-        default: None,
-        missing: Value::Null,
-        identity: None,
-        dropped: false,
-        hidden: true,
-    }
+    TableColumn { not_null: true, hidden: true, ..TableColumn::new(HIDDEN_ROW_ID_COLUMN.to_string(), Type::Int8) }
 }
 
 impl Ddl<'_> {
     pub(super) fn create_table(&mut self, create: &ast::CreateTable) -> Result<&'static str> {
-        reject_unsupported_clauses(create)?;
-        let Some((schema, name)) = self.resolve_new_relation_name(&create.name, create.if_not_exists)? else {
-            return Ok("CREATE TABLE");
-        };
-        let mut table = self.new_table(schema, name);
+        let Some(mut table) = self.start_table(create)? else { return Ok("CREATE TABLE") };
+        let mut models = Vec::new();
         for column in &create.columns {
-            self.add_column(&mut table, column)?;
+            match self.add_like_columns(&mut table, column)? {
+                Some(model) => models.push(model),
+                None => self.add_column(&mut table, column)?,
+            }
         }
-        for column in &create.columns {
+        self.add_generation_expressions(&mut table, &create.columns)?;
+        for column in create.columns.iter().filter(|column| !column.name.value.starts_with(LIKE_MARKER)) {
             self.add_column_constraints(&mut table, column)?;
         }
+        models.iter().try_for_each(|model| self.add_like_constraints(&mut table, model))?;
         for constraint in &create.constraints {
             self.add_table_constraint(&mut table, constraint)?;
         }
         add_row_id_key(&mut table);
         self.writer.put_table(&table)?;
         Ok("CREATE TABLE")
+    }
+
+    /// Returns the empty definition that CREATE TABLE starts from, or `None` if IF NOT EXISTS skips the statement.
+    pub(super) fn start_table(&mut self, create: &ast::CreateTable) -> Result<Option<Table>> {
+        reject_unsupported_clauses(create)?;
+        let place = self.resolve_new_relation_name(&create.name, create.if_not_exists, create.temporary)?;
+        let Some((schema, name)) = place else { return Ok(None) };
+        let on_commit = match create.on_commit {
+            Some(_) if !is_temporary_schema(&schema) => {
+                let message = "ON COMMIT can only be used on temporary tables";
+                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+            }
+            None | Some(ast::OnCommit::PreserveRows) => OnCommit::PreserveRows,
+            Some(ast::OnCommit::DeleteRows) => OnCommit::DeleteRows,
+            Some(ast::OnCommit::Drop) => OnCommit::Drop,
+        };
+        Ok(Some(Table { on_commit, ..self.new_table(schema, name) }))
     }
 
     /// Creates a table definition with no columns and an empty primary index.
@@ -61,6 +75,7 @@ impl Ddl<'_> {
             owner,
             job: None,
             view: None,
+            on_commit: OnCommit::PreserveRows,
         };
         // The primary index is always first, regardless of declaration order.
         table.indexes.push(Index {
@@ -83,28 +98,11 @@ impl Ddl<'_> {
     pub(super) fn add_column(&mut self, table: &mut Table, def: &ast::ColumnDef) -> Result<()> {
         let place = self.source.char_position(def.name.span.start);
         let name = validate_new_identifier(&def.name).map_err(|error| error.at(place))?;
-        if table.columns.len() >= TABLE_COLUMNS_MAX {
-            let message = format!("tables can have at most {TABLE_COLUMNS_MAX} columns");
-            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message).at(place));
+        if matches!(&def.data_type, ast::DataType::Custom(ty, _) if name_parts(ty)? == [UNTYPED_MARKER]) {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, format!("column \"{name}\" needs a type")).at(place));
         }
-        if table.column_position(&name).is_some() {
-            let message = format!("column \"{name}\" specified more than once");
-            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(place));
-        }
-        if crate::catalog::is_system_column(&name) {
-            let message = format!("column name \"{name}\" conflicts with a system column name");
-            return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message).at(place));
-        }
-        let mut column = TableColumn {
-            name,
-            ty: Type::Text,
-            not_null: false,
-            default: None,
-            missing: Value::Null,
-            identity: None,
-            dropped: false,
-            hidden: false,
-        };
+        check_new_column(table, &name).map_err(|error| error.at(place))?;
+        let mut column = TableColumn::new(name, Type::Text);
         let serial = serial_type(&def.data_type);
         column.ty = match &serial {
             Some(ty) => ty.clone(),
@@ -116,7 +114,7 @@ impl Ddl<'_> {
         let at = table.columns.len();
         if serial.is_some() {
             column.not_null = true;
-            column.default = Some(self.create_owned_sequence(table, &column, at, &[])?);
+            column.default = Some(self.create_owned_sequence(table, &column, at, None, &[])?);
         }
         for option in &def.options {
             match &option.option {
@@ -132,7 +130,7 @@ impl Ddl<'_> {
                     });
                     column.not_null = true;
                     let options = sequence_options.as_deref().unwrap_or_default();
-                    column.default = Some(self.create_owned_sequence(table, &column, at, options)?);
+                    column.default = Some(self.create_owned_sequence(table, &column, at, None, options)?);
                 }
                 _ => {}
             }
@@ -156,22 +154,27 @@ impl Ddl<'_> {
         }
         match bound {
             Expr::Constant(Value::Null, _) => Ok(None),
-            bound => encode_stored_expr(&bound).map(Some),
+            bound => self.store_expression(&bound).map(Some),
         }
     }
 
     /// Creates the sequence for a serial or identity column, and returns the column's default.
-    fn create_owned_sequence(
+    pub(super) fn create_owned_sequence(
         &mut self,
         table: &Table,
         column: &TableColumn,
         at: usize,
+        name: Option<String>,
         options: &[ast::SequenceOptions],
     ) -> Result<StoredExpr> {
+        if !matches!(column.ty, Type::Int2 | Type::Int4 | Type::Int8) {
+            let message = "identity column type must be smallint, integer, or bigint";
+            return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+        }
         let base = format!("{}_{}_seq", table.name, column.name);
         let taken: Vec<String> =
             self.created_sequences.iter().map(|sequence| &sequence.name).chain([&table.name]).cloned().collect();
-        let name = self.catalog.unused_name(&table.schema, &base, &taken);
+        let name = name.unwrap_or_else(|| self.catalog.unused_name(&table.schema, &base, &taken));
         let mut sequence = self.build_sequence(table.schema.clone(), name, &column.ty, options)?;
         sequence.owned_by = Some((table.id, at));
         self.writer.put_sequence(&sequence, self.runtime.random_nonce())?;
@@ -179,6 +182,23 @@ impl Ddl<'_> {
         self.created_sequences.push(sequence);
         Ok(default)
     }
+}
+
+/// Checks that a table has room for another column, and that its name is free.
+pub(super) fn check_new_column(table: &Table, name: &str) -> Result<()> {
+    check_identifier_length(name)?;
+    if table.columns.len() >= TABLE_COLUMNS_MAX {
+        let message = format!("tables can have at most {TABLE_COLUMNS_MAX} columns");
+        return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    }
+    let message = match () {
+        () if table.column_position(name).is_some() => format!("column \"{name}\" specified more than once"),
+        () if is_system_column(name) && !table.is_plain_view() => {
+            format!("column name \"{name}\" conflicts with a system column name")
+        }
+        () => return Ok(()),
+    };
+    Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message))
 }
 
 /// Adds a hidden row id column as the key of a table that declares no primary key.
@@ -216,30 +236,35 @@ fn serial_type(ty: &ast::DataType) -> Option<Type> {
     }
 }
 
-/// Returns true for PostgreSQL's page layout and vacuum options, which are ignored.
-pub(super) fn is_storage_option(option: &ast::SqlOption) -> bool {
-    let ast::SqlOption::KeyValue { key, .. } = option else { return false };
+/// Accepts PostgreSQL's page layout and vacuum options, which are ignored, and refuses others.
+pub(super) fn check_storage_option(name: &str) -> Result<()> {
+    let name = name.trim_start_matches("toast.");
+    let known = matches!(name, "fillfactor" | "parallel_workers" | "toast_tuple_target" | "deduplicate_items")
+        || ["autovacuum_", "vacuum_", "log_autovacuum_"].iter().any(|prefix| name.starts_with(prefix));
+    if known { Ok(()) } else { Err(SqlError::unsupported(format!("the option {name}"))) }
+}
+
+fn is_storage_option(option: &ast::SqlOption) -> bool {
+    let ast::SqlOption::KeyValue { key, value } = option else { return false };
     let key = key.value.to_lowercase();
-    matches!(key.as_str(), "fillfactor" | "parallel_workers" | "toast_tuple_target" | "deduplicate_items")
-        || key.starts_with("autovacuum_")
-        || key.starts_with("vacuum_")
+    check_storage_option(&key).is_ok() || (key == "oids" && value.to_string().eq_ignore_ascii_case("false"))
 }
 
 /// Rejects unsupported table options, including those of other SQL dialects, so that none is silently ignored.
-pub(super) fn reject_unsupported_clauses(create: &ast::CreateTable) -> Result<()> {
+fn reject_unsupported_clauses(create: &ast::CreateTable) -> Result<()> {
     let options = match &create.table_options {
         ast::CreateTableOptions::None => false,
         ast::CreateTableOptions::With(options) => !options.iter().all(is_storage_option),
         _ => true,
     };
     let extras = [
-        (create.temporary || create.transient || create.volatile, "a temporary table"),
+        (create.transient || create.volatile, "this kind of table"),
         (create.or_replace, "CREATE OR REPLACE TABLE"),
         (create.external || create.dynamic || create.iceberg, "this kind of table"),
         (create.like.is_some() || create.clone.is_some(), "CREATE TABLE LIKE"),
         (create.inherits.is_some() || create.partition_of.is_some(), "inheritance and partitions"),
         (create.partition_by.is_some() || create.for_values.is_some(), "partitions"),
-        (create.on_commit.is_some() || create.without_rowid || create.strict, "this table option"),
+        (create.without_rowid || create.strict, "this table option"),
         (options || create.comment.is_some() || create.order_by.is_some(), "this table option"),
         (create.primary_key.is_some() || create.cluster_by.is_some(), "this table option"),
         (create.clustered_by.is_some() || create.location.is_some(), "this table option"),

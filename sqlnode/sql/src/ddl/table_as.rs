@@ -1,90 +1,69 @@
-//! Executes CREATE TABLE AS.
+//! Executes CREATE TABLE AS, and fills other new tables from queries.
 
 use std::sync::Arc;
 
-use rockpool_types::{Result, SqlError, SqlState, Store, Type, Value};
+use rockpool_types::{Result, SqlError, SqlState, Type};
 use sqlparser::ast;
 
 use super::Ddl;
-use crate::bind::Binder;
-use crate::catalog::{Catalog, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length};
-use crate::env::Runtime;
+use super::table::{add_row_id_key, check_new_column};
+use crate::bind::{Binder, BoundQuery};
+use crate::catalog::{Table, TableColumn};
 use crate::exec;
+use crate::name::{case_fold_ident, name_parts};
 use crate::optimize::Optimizer;
-use crate::parse::Source;
+use crate::parse::UNTYPED_MARKER;
 use crate::plan::{OutputColumn, resolve_column_slots};
 use crate::session::CommandTag;
 
-/// Creates a table and fills it from a query. The query sees the catalog from before the change.
-pub(super) fn create_table_as(
-    create: &ast::CreateTable,
-    query: &ast::Query,
-    source: &Source,
-    catalog: &Catalog,
-    store: &mut dyn Store,
-    runtime: &Runtime<'_>,
-) -> Result<CommandTag> {
-    if !create.columns.is_empty() || !create.constraints.is_empty() {
-        return Err(SqlError::unsupported("CREATE TABLE AS with a list of columns"));
+/// Gives a table without columns those of a query. `names` replace the first columns' names.
+pub(super) fn add_query_columns(table: &mut Table, columns: &[OutputColumn], names: &[ast::Ident]) -> Result<()> {
+    if names.len() > columns.len() {
+        return Err(SqlError::new(SqlState::SYNTAX_ERROR, "too many column names were specified"));
     }
-    super::table::reject_unsupported_clauses(create)?;
-    let mut binder = Binder::new(catalog, runtime.session, runtime, source, &[]);
-    let query = binder.bind_query(query, None)?;
-    let mut ddl = Ddl::new(catalog, runtime, source, store);
-    let Some((schema, name)) = ddl.resolve_new_relation_name(&create.name, create.if_not_exists)? else {
-        return Ok(CommandTag::Command("CREATE TABLE AS"));
-    };
-    let table = ddl.table_from_query_columns(schema, name, &query.columns)?;
-    ddl.run_and_finish(|ddl| {
-        ddl.writer.put_table(&table)?;
-        Ok("CREATE TABLE AS")
-    })?;
-    if create.with_data.as_ref().is_some_and(|with| !with.data) {
-        return Ok(CommandTag::Command("CREATE TABLE AS"));
+    for (at, column) in columns.iter().enumerate() {
+        let name = names.get(at).map_or_else(|| column.name.clone(), case_fold_ident);
+        check_new_column(table, &name)?;
+        let element = column.ty.element().unwrap_or(&column.ty);
+        if matches!(element, Type::Record | Type::Void | Type::Unknown) {
+            let message = format!("column \"{name}\" has pseudo-type {}", column.ty);
+            return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
+        }
+        table.columns.push(TableColumn::new(name, column.ty.clone()));
     }
-    let mut insert = binder.bind_insert_from_query(Arc::new(table), query)?;
-    let optimizer = Optimizer::new(std::mem::take(&mut binder.shared), runtime, &mut binder.once)?;
-    insert.source = optimizer.optimize_plan(insert.source);
-    resolve_column_slots(&mut insert.source, &mut [], &mut binder.once)?;
-    insert.checks.resolve_slots()?;
-    Ok(CommandTag::Select(exec::run_insert(&insert, store, runtime, &mut Vec::new())?))
+    if !table.is_plain_view() {
+        add_row_id_key(table);
+    }
+    Ok(())
 }
 
 impl Ddl<'_> {
-    /// Builds a table definition with a query's output columns and no constraints.
-    fn table_from_query_columns(&mut self, schema: String, name: String, columns: &[OutputColumn]) -> Result<Table> {
-        let mut table = self.new_table(schema, name);
-        if columns.len() >= TABLE_COLUMNS_MAX {
-            let message = format!("tables can have at most {TABLE_COLUMNS_MAX} columns");
-            return Err(SqlError::new(SqlState::TOO_MANY_COLUMNS, message));
+    /// Creates a table and fills it from a query. The query sees the catalog from before the change.
+    pub(super) fn create_table_as(mut self, create: &ast::CreateTable, query: &ast::Query) -> Result<CommandTag> {
+        let is_bare_name = |column: &ast::ColumnDef| matches!(&column.data_type, ast::DataType::Custom(ty, _) if name_parts(ty).is_ok_and(|ty| ty == [UNTYPED_MARKER]));
+        if !create.columns.iter().all(is_bare_name) || !create.constraints.is_empty() {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "CREATE TABLE AS takes only the names of columns"));
         }
-        for column in columns {
-            check_identifier_length(&column.name)?;
-            if table.column_position(&column.name).is_some() {
-                let message = format!("column \"{}\" specified more than once", column.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-            }
-            let element = column.ty.element().unwrap_or(&column.ty);
-            if matches!(element, Type::Record | Type::Void | Type::Unknown) {
-                let message = format!("column \"{}\" has pseudo-type {}", column.name, column.ty);
-                return Err(SqlError::new(SqlState::INVALID_TABLE_DEFINITION, message));
-            }
-            if crate::catalog::is_system_column(&column.name) {
-                let message = format!("column name \"{}\" conflicts with a system column name", column.name);
-                return Err(SqlError::new(SqlState::DUPLICATE_COLUMN, message));
-            }
-            table.columns.push(TableColumn {
-                name: column.name.clone(),
-                ty: column.ty.clone(),
-                not_null: false,
-                default: None,
-                missing: Value::Null,
-                identity: None,
-                dropped: false,
-                hidden: false,
-            });
+        let mut binder = self.binder();
+        let query = binder.bind_query(query, None)?;
+        let mut tag = CommandTag::Command("CREATE TABLE AS");
+        let Some(mut table) = self.start_table(create)? else { return Ok(tag) };
+        let names: Vec<ast::Ident> = create.columns.iter().map(|column| column.name.clone()).collect();
+        add_query_columns(&mut table, &query.columns, &names)?;
+        self.writer.put_table(&table)?;
+        if create.with_data.as_ref().is_none_or(|with| with.data) {
+            tag = CommandTag::Select(self.fill_table(table, binder, query)?);
         }
-        super::table::add_row_id_key(&mut table);
-        Ok(table)
+        self.finish(tag)
+    }
+
+    /// Inserts a query's rows into a table, and returns their number.
+    pub(super) fn fill_table(&mut self, table: Table, mut binder: Binder<'_>, query: BoundQuery) -> Result<u64> {
+        let mut insert = binder.bind_insert_from_query(Arc::new(table), query)?;
+        let optimizer = Optimizer::new(std::mem::take(&mut binder.shared), self.runtime, &mut binder.once)?;
+        insert.source = optimizer.optimize_plan(insert.source);
+        resolve_column_slots(&mut insert.source, &mut [], &mut binder.once)?;
+        insert.checks.resolve_slots()?;
+        exec::run_insert(&insert, self.writer.store(), self.runtime, &mut Vec::new())
     }
 }

@@ -3,7 +3,7 @@
 use rockpool_types::{TextContext, quote_identifier};
 
 use crate::catalog::{Catalog, Deferral, Index, ReferentialAction, StoredExpr, Table, read_node_tree};
-use crate::plan::{Deparser, decode_expr_tree, decode_stored_expr, deparse, unbound_sql_text};
+use crate::plan::{Deparser, Expr, decode_expr_tree, decode_stored_expr, deparse, unbound_sql_text};
 
 /// Renders definitions for one session, whose search path and time zone affect the output.
 pub(crate) struct Definitions<'a> {
@@ -15,13 +15,9 @@ fn render_column_list(table: &Table, positions: &[usize]) -> String {
     positions.iter().map(|&at| quote_identifier(&table.columns[at].name)).collect::<Vec<_>>().join(", ")
 }
 
-/// Renders an index column, optionally with its operator class and sort order.
-fn render_key_column(table: &Table, index: &Index, at: usize, with_order: bool) -> String {
-    let mut text = quote_identifier(&table.columns[index.columns[at]].name);
+/// Appends an index column's operator class and sort order to its text.
+fn render_key_column(mut text: String, index: &Index, at: usize) -> String {
     let Some(form) = index.forms.get(at) else { return text };
-    if !with_order {
-        return text;
-    }
     if let Some(class) = &form.class {
         text.push(' ');
         text.push_str(class);
@@ -40,6 +36,14 @@ fn render_include_clause(table: &Table, index: &Index) -> String {
         true => String::new(),
         false => format!(" INCLUDE ({})", render_column_list(table, &index.included)),
     }
+}
+
+fn nulls_sql(index: &Index) -> &'static str {
+    if index.nulls_not_distinct { " NULLS NOT DISTINCT" } else { "" }
+}
+
+fn validity_sql(valid: bool) -> &'static str {
+    if valid { "" } else { " NOT VALID" }
 }
 
 fn deferral_sql(deferral: Deferral) -> &'static str {
@@ -77,32 +81,44 @@ impl Definitions<'_> {
         Some(deparse(&expr, &Deparser { pretty, table: Some(table), text: self.text }))
     }
 
+    /// Renders an index's key column or expression. Only a function call may stand without parentheses.
+    fn render_key(&self, table: &Table, column: usize, pretty: bool) -> String {
+        let column = &table.columns[column];
+        let Some(stored) = column.indexed_expression() else { return quote_identifier(&column.name) };
+        let text = self.render_expression(stored, Some(table), pretty);
+        let is_call = matches!(decode_stored_expr(stored, Some(table)), Ok(Expr::Call { .. } | Expr::Coalesce(..)))
+            && self.render_expression(stored, Some(table), false).starts_with(|c: char| c.is_ascii_alphabetic());
+        if is_call { text } else { format!("({text})") }
+    }
+
     /// Renders an index as `CREATE INDEX ...`, or only the name of one column if `column` (1-based) is given.
     pub(crate) fn render_index(&self, oid: u32, column: i32, pretty: bool) -> Option<String> {
         let mut tables = self.catalog.tables();
         let (table, index) =
             tables.find_map(|table| Some((table, table.indexes.iter().find(|index| index.id == oid)?)))?;
+        let key = |at: usize| self.render_key(table, index.columns[at], pretty);
         if column > 0 {
             let at = usize::try_from(column - 1).ok()?;
             return match at < index.columns.len() {
-                true => Some(render_key_column(table, index, at, false)),
+                true => Some(key(at)),
                 false => {
                     index.included.get(at - index.columns.len()).map(|&at| quote_identifier(&table.columns[at].name))
                 }
             };
         }
-        let keys: Vec<String> = (0..index.columns.len()).map(|at| render_key_column(table, index, at, true)).collect();
+        let keys: Vec<String> = (0..index.columns.len()).map(|at| render_key_column(key(at), index, at)).collect();
         let schema = match pretty && self.text.catalog.relation_is_visible(table.id) == Some(true) {
             true => String::new(),
             false => format!("{}.", quote_identifier(&table.schema)),
         };
         let mut text = format!(
-            "CREATE {}INDEX {} ON {schema}{} USING btree ({}){}",
+            "CREATE {}INDEX {} ON {schema}{} USING btree ({}){}{}",
             if index.unique { "UNIQUE " } else { "" },
             quote_identifier(&index.name),
             quote_identifier(&table.name),
             keys.join(", "),
-            render_include_clause(table, index)
+            render_include_clause(table, index),
+            nulls_sql(index)
         );
         if let Some(predicate) = &index.predicate {
             text.push_str(&format!(" WHERE {}", self.render_expression(predicate, Some(table), pretty)));
@@ -116,10 +132,14 @@ impl Definitions<'_> {
             if let Some(index) = table.indexes.iter().find(|index| index.id == oid && index.constraint) {
                 let noun = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };
                 let (keys, included) = (render_column_list(table, &index.columns), render_include_clause(table, index));
-                return Some(format!("{noun} ({keys}){included}{}", deferral_sql(index.deferral)));
+                return Some(format!("{noun}{} ({keys}){included}{}", nulls_sql(index), deferral_sql(index.deferral)));
             }
             if let Some(check) = table.checks.iter().find(|check| check.id == oid) {
-                return Some(format!("CHECK ({})", self.render_expression(&check.condition, Some(table), pretty)));
+                return Some(format!(
+                    "CHECK ({}){}",
+                    self.render_expression(&check.condition, Some(table), pretty),
+                    validity_sql(check.valid)
+                ));
             }
             let key = table.foreign_keys.iter().find(|key| key.id == oid)?;
             let parent = self.catalog.table_by_id(key.parent)?;
@@ -134,7 +154,7 @@ impl Definitions<'_> {
                     text.push_str(&format!(" ON {event} {}", referential_action_sql(what)));
                 }
             }
-            text.push_str(deferral_sql(key.deferral));
+            text.extend([deferral_sql(key.deferral), validity_sql(key.valid)]);
             Some(text)
         })
     }

@@ -3,11 +3,14 @@
 use std::cell::Cell;
 
 use rockpool_types::{
-    CatalogLookup, IntervalStyle, RelationKind, Result, Role, Store, TextContext, name_parts, quote_identifier,
+    CatalogLookup, IntervalStyle, RelationKind, Result, Role, SqlError, SqlState, Store, TextContext, name_parts,
+    quote_identifier,
 };
 
 use super::Definitions;
 use crate::catalog::{Catalog, FIRST_USER_OID, Relation};
+use crate::parse::view_text::render_view;
+use crate::sequences::read_position;
 use crate::session::{SessionInfo, search_path};
 
 pub(super) struct NameResolver<'a> {
@@ -184,6 +187,37 @@ impl CatalogLookup for NameResolver<'_> {
 
     fn procedure_signature(&self, oid: u32) -> Option<String> {
         crate::system::procedure_signature(oid)
+    }
+
+    fn setting(&self, name: &str) -> Option<&str> {
+        self.session.settings.get(name).map(String::as_str)
+    }
+
+    fn keeps_json_text(&self) -> bool {
+        self.session.cluster_version().is_none_or(|version| version >= 6)
+    }
+
+    fn view_definition(&self, oid: u32) -> Option<String> {
+        let table = self.catalog_with_dependency().table_by_id(oid)?;
+        let view = table.view.as_deref()?;
+        Some(render_view(self.catalog, table, view, self).unwrap_or_else(|_| format!(" {};", view.query)))
+    }
+
+    fn sequence_last_value(&self, oid: u32, store: Option<&dyn Store>) -> Result<Option<i64>> {
+        let Some(sequence) = self.catalog_with_dependency().sequence_by_id(oid) else {
+            let name = self.relation_name(oid).unwrap_or_else(|| oid.to_string());
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")));
+        };
+        let position = store.map(|store| read_position(store, sequence)).transpose()?;
+        Ok(position.and_then(|(value, called)| called.then_some(value)))
+    }
+
+    fn function_arguments(&self, oid: u32) -> Option<String> {
+        crate::system::function_arguments(oid)
+    }
+
+    fn function_result(&self, oid: u32) -> Option<String> {
+        crate::system::function_result(oid)
     }
 
     fn relation_size(&self, oid: u32) -> Option<i64> {

@@ -135,13 +135,21 @@ impl NewChecks {
     fn of(table: &Table, job: &TableJob) -> NewChecks {
         let target = &job.target;
         let was_not_null = |at: usize| table.columns.get(at).is_some_and(|column| column.not_null) && !job.converts(at);
-        let held = |check: &Check| job.conversions.is_empty() && table.checks.iter().any(|known| known.id == check.id);
-        let is_new_key = |at: &usize| job.new_foreign_keys.contains(&table.foreign_keys[*at].id);
+        let held = |check: &Check| {
+            job.conversions.is_empty() && table.checks.iter().any(|known| known.id == check.id && known.valid)
+        };
+        let is_new_key = |at: &usize| {
+            let key = &table.foreign_keys[*at];
+            let must_hold = target.foreign_keys.iter().any(|later| later.id == key.id && later.valid);
+            must_hold && (!key.valid || job.new_foreign_keys.contains(&key.id))
+        };
         NewChecks {
             not_null: (0..target.columns.len())
                 .filter(|&at| target.columns[at].not_null && !was_not_null(at))
                 .collect(),
-            conditions: (0..target.checks.len()).filter(|&at| !held(&target.checks[at])).collect(),
+            conditions: (0..target.checks.len())
+                .filter(|&at| target.checks[at].valid && !held(&target.checks[at]))
+                .collect(),
             foreign_keys: (0..table.foreign_keys.len()).filter(is_new_key).collect(),
         }
     }

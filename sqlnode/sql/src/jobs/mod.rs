@@ -13,11 +13,13 @@
 mod batch;
 mod reclaim;
 mod runner;
+mod temporary;
 
 use rockpool_types::{Result, Store};
 
 pub use reclaim::{Reclaimer, UnusedRanges};
 pub use runner::{JobRunner, JobStep};
+pub use temporary::TemporarySchema;
 
 use crate::prepare::Caches;
 use crate::session::{SchemaChangeMode, SessionInfo, lock_session_state};

@@ -136,6 +136,7 @@ impl JobRunner {
         let (table, job) = found
             .filter(|(_, job)| job.id == self.job)
             .ok_or_else(|| SqlError::corrupted(format!("schema job {} is not in the catalog", self.job)))?;
+        let session = &SessionInfo { settings: job.session.settings.clone(), ..session.clone() };
         let runtime = Runtime::new(&catalog, session, &[]);
         if let (JobPhase::Scanning(from), None) = (&progress.phase, &self.failure) {
             let batch =

@@ -7,7 +7,8 @@ use sqlparser::parser::{IsOptional, Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
 use super::cursor;
-use super::dialect::{SequenceOption, parse_sequence_option, peek_word_uppercase};
+use super::definition::{Alter, CreateView, Refresh, parse_alter, parse_create_view, parse_refresh};
+use super::dialect::peek_word_uppercase;
 use super::kind::{StatementKind, changes_rows};
 
 /// A statement's syntax tree.
@@ -16,7 +17,9 @@ use super::kind::{StatementKind, changes_rows};
 pub(crate) enum SyntaxTree {
     /// A statement parsed by `sqlparser`.
     Sql(ast::Statement),
-    AlterSequence(AlterSequence),
+    Alter(Alter),
+    CreateView(CreateView),
+    Refresh(Refresh),
     /// `COMMENT ON CONSTRAINT name ON table IS ...`
     CommentOnConstraint {
         name: ast::Ident,
@@ -29,29 +32,8 @@ pub(crate) enum SyntaxTree {
     Kind,
 }
 
-#[derive(Clone, Debug)]
-pub(crate) struct AlterSequence {
-    pub(crate) if_exists: bool,
-    pub(crate) name: ast::ObjectName,
-    pub(crate) change: SequenceChange,
-}
-
-#[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "one for each ALTER SEQUENCE")]
-pub(crate) enum SequenceChange {
-    Rename(ast::Ident),
-    Options {
-        options: Vec<ast::SequenceOptions>,
-        data_type: Option<ast::DataType>,
-        /// The `OWNED BY` option. `Some(None)` is `OWNED BY NONE`.
-        owned_by: Option<Option<ast::ObjectName>>,
-        /// The `RESTART` option. `Some(None)` restarts at the sequence's start value.
-        restart: Option<Option<ast::Expr>>,
-    },
-}
-
 /// DROP command tags for the unsupported kinds of object.
-const UNSUPPORTED_OBJECT_TAGS: [&str; 30] = [
+const UNSUPPORTED_OBJECT_TAGS: [&str; 28] = [
     "DROP ACCESS METHOD",
     "DROP AGGREGATE",
     "DROP CAST",
@@ -65,7 +47,6 @@ const UNSUPPORTED_OBJECT_TAGS: [&str; 30] = [
     "DROP FOREIGN TABLE",
     "DROP FUNCTION",
     "DROP LANGUAGE",
-    "DROP MATERIALIZED VIEW",
     "DROP OPERATOR",
     "DROP POLICY",
     "DROP PROCEDURE",
@@ -81,11 +62,10 @@ const UNSUPPORTED_OBJECT_TAGS: [&str; 30] = [
     "DROP TRIGGER",
     "DROP TYPE",
     "DROP USER MAPPING",
-    "DROP VIEW",
 ];
 
 /// Leading keywords of other unsupported statements.
-const UNSUPPORTED_STATEMENTS: [&str; 21] = [
+const UNSUPPORTED_STATEMENTS: [&str; 20] = [
     "ALTER DEFAULT PRIVILEGES",
     "ALTER GROUP",
     "ALTER LARGE OBJECT",
@@ -104,7 +84,6 @@ const UNSUPPORTED_STATEMENTS: [&str; 21] = [
     "NOTIFY",
     "PREPARE TRANSACTION",
     "REASSIGN OWNED",
-    "REFRESH MATERIALIZED VIEW",
     "REVOKE",
     "ROLLBACK PREPARED",
 ];
@@ -141,8 +120,14 @@ pub(super) fn rewrite_select_into(statement: ast::Statement) -> ast::Statement {
 pub(super) fn parse_custom_statement(
     parser: &mut Parser<'_>,
 ) -> Result<Option<(SyntaxTree, StatementKind)>, ParserError> {
-    if parser.parse_keywords(&[Keyword::ALTER, Keyword::SEQUENCE]) {
-        return Ok(Some((SyntaxTree::AlterSequence(parse_alter_sequence(parser)?), StatementKind::Ddl)));
+    let definition = match peek_word_uppercase(parser, 0).as_str() {
+        "ALTER" => parse_alter(parser)?.map(SyntaxTree::Alter),
+        "CREATE" => parse_create_view(parser)?.map(SyntaxTree::CreateView),
+        "REFRESH" => parse_refresh(parser)?.map(SyntaxTree::Refresh),
+        _ => None,
+    };
+    if let Some(tree) = definition {
+        return Ok(Some((tree, StatementKind::Ddl)));
     }
     if parser.parse_keywords(&[Keyword::COMMENT, Keyword::ON, Keyword::CONSTRAINT]) {
         return Ok(Some((comment_on_constraint(parser)?, StatementKind::Ddl)));
@@ -196,10 +181,6 @@ fn starts_with_words(words: &[String], name: &str) -> bool {
     name.split(' ').enumerate().all(|(at, part)| words.get(at).is_some_and(|word| word == part))
 }
 
-fn is_relation_drop_tag(tag: &str) -> bool {
-    matches!(tag, "DROP VIEW" | "DROP MATERIALIZED VIEW" | "DROP TYPE")
-}
-
 fn classify_unsupported(parser: &Parser<'_>) -> Option<StatementKind> {
     let words: Vec<String> = (0..8).map(|at| peek_word_uppercase(parser, at)).collect();
     if let Some(tag) = NO_OP_STATEMENTS.iter().find(|name| starts_with_words(&words, name)) {
@@ -218,8 +199,8 @@ fn classify_unsupported(parser: &Parser<'_>) -> Option<StatementKind> {
         .filter_map(|tag| Some((*tag, tag.strip_prefix("DROP ")?)))
         .find(|(_, object)| starts_with_words(&words[1 + skipped..], object))?;
     let behind = 1 + skipped + object.split(' ').count();
-    if is_relation_drop_tag(tag) && verb == "DROP" && starts_with_words(&words[behind..], "IF EXISTS") {
-        // Leave this to the DDL code, which checks whether the name belongs to another kind of relation.
+    if tag == "DROP TYPE" && verb == "DROP" && starts_with_words(&words[behind..], "IF EXISTS") {
+        // Leave this to the DDL code, which sends a notice for each name.
         return None;
     }
     if verb == "CREATE" && object == "EXTENSION" {
@@ -231,30 +212,6 @@ fn classify_unsupported(parser: &Parser<'_>) -> Option<StatementKind> {
         ("DROP", true) => Some(StatementKind::Nothing(tag)),
         _ => Some(StatementKind::Unsupported(format!("{verb} {object}"))),
     }
-}
-
-fn parse_alter_sequence(parser: &mut Parser<'_>) -> Result<AlterSequence, ParserError> {
-    let if_exists = parser.parse_keywords(&[Keyword::IF, Keyword::EXISTS]);
-    let name = parser.parse_object_name(false)?;
-    if parser.parse_keywords(&[Keyword::RENAME, Keyword::TO]) {
-        return Ok(AlterSequence { if_exists, name, change: SequenceChange::Rename(parser.parse_identifier()?) });
-    }
-    let (mut options, mut data_type, mut owned_by, mut restart) = (Vec::new(), None, None, None);
-    let mut any = false;
-    while let Some(option) = parse_sequence_option(parser)? {
-        any = true;
-        match option {
-            SequenceOption::Plain(option) => options.push(option),
-            SequenceOption::Type(ty) => data_type = Some(ty),
-            SequenceOption::OwnedBy(column) => owned_by = Some(column),
-            SequenceOption::Restart(from) => restart = Some(from),
-        }
-    }
-    if !any {
-        return parser.expected_ref("an option of ALTER SEQUENCE", parser.peek_token_ref());
-    }
-    let change = SequenceChange::Options { options, data_type, owned_by, restart };
-    Ok(AlterSequence { if_exists, name, change })
 }
 
 fn comment_on_constraint(parser: &mut Parser<'_>) -> Result<SyntaxTree, ParserError> {

@@ -96,6 +96,10 @@ impl Dialect for RockpoolDialect {
         supports_aliased_function_args
     }
 
+    fn supports_select_expr_star(&self) -> bool {
+        true
+    }
+
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         if starts_subquery_with_bracketed_operand(parser) {
             parser.advance_token();
@@ -139,7 +143,11 @@ impl Dialect for RockpoolDialect {
 
     fn parse_statement(&self, parser: &mut Parser<'_>) -> Option<Result<Statement, ParserError>> {
         let temporary = match () {
-            () if parser.parse_keywords(&[Keyword::CREATE, Keyword::SEQUENCE]) => false,
+            () if parser.parse_keywords(&[Keyword::CREATE, Keyword::SEQUENCE])
+                || parser.parse_keywords(&[Keyword::CREATE, Keyword::UNLOGGED, Keyword::SEQUENCE]) =>
+            {
+                false
+            }
             () if parser.parse_keywords(&[Keyword::CREATE, Keyword::TEMPORARY, Keyword::SEQUENCE])
                 || parser.parse_keywords(&[Keyword::CREATE, Keyword::TEMP, Keyword::SEQUENCE]) =>
             {
@@ -231,7 +239,7 @@ fn parse_between_symmetric(parser: &mut Parser<'_>, expr: &Expr, negated: bool) 
 
 /// One option of CREATE or ALTER SEQUENCE. Options may appear in any order.
 #[derive(Clone, Debug)]
-pub(super) enum SequenceOption {
+pub(crate) enum SequenceOption {
     Plain(SequenceOptions),
     /// `AS type`
     Type(ast::DataType),

@@ -383,7 +383,7 @@ fn classify_alter_role(name: &Ident, operation: &ast::AlterRoleOperation) -> Res
 }
 
 /// Returns true if a query's body, or one of its WITH queries, is an INSERT, UPDATE, DELETE or MERGE.
-pub(super) fn changes_rows(query: &ast::Query) -> bool {
+pub(crate) fn changes_rows(query: &ast::Query) -> bool {
     use ast::SetExpr::{Delete, Insert, Merge, Update};
     let ctes = query.with.iter().flat_map(|with| &with.cte_tables).map(|cte| cte.query.as_ref());
     ctes.chain([query]).any(|query| matches!(*query.body, Insert(_) | Update(_) | Delete(_) | Merge(_)))
@@ -423,8 +423,6 @@ pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<St
         Ast::Insert(_) | Ast::Update(_) | Ast::Delete(_) | Ast::Merge(_) => Kind::Dml,
         Ast::CreateTable(_)
         | Ast::CreateIndex(_)
-        | Ast::AlterTable(_)
-        | Ast::AlterIndex { .. }
         | Ast::CreateSchema { .. }
         | Ast::CreateSequence { .. }
         | Ast::Comment { .. }
@@ -451,9 +449,6 @@ pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<St
         Ast::Lock(_) => Kind::Lock,
         Ast::CreateRole(role) => classify_create_role(role)?,
         Ast::AlterRole { name, operation } => classify_alter_role(name, operation)?,
-        Ast::Copy { source, to, target, options, legacy_options, .. } => {
-            Kind::Copy(Box::new(CopyStatement::from_ast(source, *to, target, options, legacy_options)?))
-        }
         Ast::Close { cursor: ast::CloseCursor::All } => Kind::Close(None),
         Ast::Close { cursor: ast::CloseCursor::Specific { name } } => Kind::Close(Some(case_fold_ident(name))),
         // LISTEN is unsupported, so this is a no-op. Connection pools send it before they reuse a connection.

@@ -12,6 +12,7 @@
 
 mod cursor;
 mod custom;
+mod definition;
 mod dialect;
 mod errors;
 mod fingerprint;
@@ -20,7 +21,9 @@ mod respell;
 mod rewrite;
 mod size_estimate;
 mod system_time;
+pub(crate) mod view_text;
 
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use sqlparser::ast;
@@ -30,10 +33,14 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 
 use crate::session::{MemoryBudget, MemoryReservation};
 pub use cursor::{DeclareCursor, FetchCursor, FetchDirection};
-pub(crate) use custom::{AlterSequence, SequenceChange, SyntaxTree};
+pub(crate) use custom::SyntaxTree;
+pub(crate) use definition::{Alter, AlterAction, CreateView, IdentityChange, ObjectKind, Refresh, RelationOption};
 use dialect::RockpoolDialect;
+pub(crate) use dialect::SequenceOption;
 use errors::{syntax_error, syntax_error_near};
+pub(crate) use kind::changes_rows;
 pub use kind::{Discard, Isolation, RoleAction, RoleSetting, RoleStatement, SetValue, StatementKind};
+pub(crate) use respell::{LIKE_MARKER, UNTYPED_MARKER};
 pub(crate) use rewrite::KEY_LOCK_MARKER;
 pub(crate) use rewrite::Overriding;
 use rewrite::{ExtractedClauses, rewrite_tokens};
@@ -90,7 +97,7 @@ impl Source {
         })
     }
 
-    fn text(&self) -> &str {
+    pub(crate) fn text(&self) -> &str {
         &self.0.sql
     }
 
@@ -104,7 +111,7 @@ impl Source {
         self.0.chars + 1
     }
 
-    fn byte_offset(&self, location: Location) -> usize {
+    pub(crate) fn byte_offset(&self, location: Location) -> usize {
         let end = self.0.sql.len();
         let Some(chars) = self.char_position(location).and_then(|position| position.checked_sub(1)) else { return end };
         let Some(mark) = self.0.marks.get(chars / OFFSET_INDEX_STRIDE) else { return end };
@@ -175,6 +182,14 @@ impl Statement {
         &self.tree
     }
 
+    /// Returns the syntax tree of a statement that is known to be a query, such as a view's.
+    pub(crate) fn as_query(&self) -> Result<&ast::Query> {
+        match self.tree() {
+            SyntaxTree::Sql(ast::Statement::Query(query)) => Ok(query),
+            _ => Err(SqlError::unsupported("SELECT INTO in a view")),
+        }
+    }
+
     pub(crate) fn source(&self) -> &Source {
         &self.source
     }
@@ -202,12 +217,8 @@ pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statem
     let system_times = system_time::extract_system_times(&mut tokens, |location| source.char_position(location))?;
     let users = users_as_roles(&mut tokens);
     let mut statements = Vec::new();
-    let mut parts = split_at_copy(tokens).into_iter().peekable();
-    while let Some(part) = parts.next() {
-        let behind = parts.peek().and_then(|part| part.first()).map(|token| token.span.start);
-        let parser = Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX);
-        parse_token_segment(parser.with_tokens_with_locations(part), behind, &users, &source, &mut statements)?;
-    }
+    let parser = Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX);
+    parse_statements(parser.with_tokens_with_locations(tokens), &users, &source, &mut statements)?;
     system_times.into_iter().try_for_each(|clause| attach_system_time(clause, &mut statements, &source))?;
     for statement in &mut statements {
         // Split the total estimate among the statements by text length.
@@ -240,10 +251,26 @@ fn attach_system_time(
     }
 }
 
-/// Parses the statements in one segment of the token stream.
-fn parse_token_segment(
+/// Parses the next statement, which starts at `position`.
+fn parse_statement(
+    parser: &mut Parser<'_>,
+    position: Option<usize>,
+    source: &Source,
+) -> Result<(SyntaxTree, StatementKind)> {
+    let syntax = |error| syntax_error(error, source);
+    if let Some(copy) = crate::copy::parse_copy(parser).map_err(syntax)? {
+        return Ok((SyntaxTree::Kind, StatementKind::Copy(Box::new(copy.map_err(|error| error.at(position))?))));
+    }
+    if let Some(own) = custom::parse_custom_statement(parser).map_err(syntax)? {
+        return Ok(own);
+    }
+    let ast = custom::rewrite_select_into(parser.parse_statement().map_err(syntax)?);
+    let kind = kind::classify_statement(&ast, source).map_err(|error| error.at(position))?;
+    Ok((SyntaxTree::Sql(ast), kind))
+}
+
+fn parse_statements(
     mut parser: Parser<'_>,
-    behind: Option<Location>,
     users: &[Location],
     source: &Source,
     statements: &mut Vec<Statement>,
@@ -254,21 +281,11 @@ fn parse_token_segment(
         if first.token == Token::EOF {
             return Ok(());
         }
-        let (tree, mut kind) =
-            match custom::parse_custom_statement(&mut parser).map_err(|error| syntax_error(error, source))? {
-                Some(own) => own,
-                None => {
-                    let ast = parser.parse_statement().map_err(|error| syntax_error(error, source))?;
-                    let ast = custom::rewrite_select_into(ast);
-                    let kind = kind::classify_statement(&ast, source)
-                        .map_err(|error| error.at(source.char_position(first.span.start)))?;
-                    (SyntaxTree::Sql(ast), kind)
-                }
-            };
+        let (tree, mut kind) = parse_statement(&mut parser, source.char_position(first.span.start), source)?;
         let next = parser.peek_token();
         let end = match next.token {
             Token::SemiColon => source.byte_offset(next.span.start),
-            Token::EOF => behind.map_or(source.0.sql.len(), |location| source.byte_offset(location)),
+            Token::EOF => source.0.sql.len(),
             _ => return Err(syntax_error_near(&next, source)),
         };
         if let StatementKind::Role(role) = &mut kind
@@ -293,37 +310,6 @@ fn parse_token_segment(
     }
 }
 
-/// Splits the tokens before each semicolon that ends a COPY, after which `sqlparser` would expect inline data. Also
-/// rewrites COPY options into the form that it accepts.
-fn split_at_copy(tokens: Vec<TokenWithSpan>) -> Vec<Vec<TokenWithSpan>> {
-    let mut parts = vec![vec![]];
-    let (mut begins, mut copies, mut option) = (true, false, Keyword::NoKeyword);
-    for mut token in tokens {
-        if copies && let Token::Word(word) = &token.token {
-            // `sqlparser` does not accept ON and OFF as boolean option values.
-            let (before, value) = (std::mem::replace(&mut option, word.keyword), word.value.to_lowercase());
-            if matches!(before, Keyword::FREEZE | Keyword::HEADER) && matches!(value.as_str(), "on" | "off") {
-                token.token = Token::make_keyword(if value == "on" { "TRUE" } else { "FALSE" });
-            }
-        }
-        match &token.token {
-            Token::Whitespace(_) => {}
-            Token::SemiColon => {
-                if copies {
-                    parts.push(vec![]);
-                }
-                (begins, copies) = (true, false);
-            }
-            Token::Word(word) if begins => {
-                (begins, copies) = (false, word.keyword == Keyword::COPY);
-            }
-            _ => begins = false,
-        }
-        parts.last_mut().expect("the list starts with one part").push(token);
-    }
-    parts
-}
-
 /// Rewrites `CREATE USER` and `ALTER USER` as `CREATE ROLE` and `ALTER ROLE`, which `sqlparser` supports better.
 /// Returns the locations of the CREATE USER statements.
 fn users_as_roles(tokens: &mut [TokenWithSpan]) -> Vec<Location> {
@@ -344,6 +330,20 @@ fn users_as_roles(tokens: &mut [TokenWithSpan]) -> Vec<Location> {
         }
     }
     created
+}
+
+/// Parses a text that holds one statement.
+pub(crate) fn parse_one(sql: &str) -> Result<Statement> {
+    parse(sql)?.pop().ok_or_else(|| SqlError::internal("a statement is missing"))
+}
+
+/// Splits a text into its tokens as written, without whitespace and comments, each with its range of bytes.
+pub(crate) fn tokenize(sql: &str) -> Result<Vec<(Token, Range<usize>)>> {
+    let source = Source::new(sql);
+    let tokens = Tokenizer::new(&RockpoolDialect, sql).tokenize_with_location();
+    let tokens = tokens.map_err(|error| errors::token_error(&error, &source))?.into_iter();
+    let place = |it: TokenWithSpan| (it.token, source.byte_offset(it.span.start)..source.byte_offset(it.span.end));
+    Ok(tokens.filter(|token| !matches!(token.token, Token::Whitespace(_))).map(place).collect())
 }
 
 /// Parses a standalone expression, such as a deparsed default or check.

@@ -6,6 +6,14 @@
 
 use sqlparser::tokenizer::{Span, Token, TokenWithSpan};
 
+use crate::name::case_fold_ident;
+
+/// Starts the name of the column that stands for `LIKE table` in CREATE TABLE. The column's type is the table, and
+/// the rest of its name lists the options, such as ` +all -indexes`.
+pub(crate) const LIKE_MARKER: &str = "\0like";
+/// The type of the columns that CREATE TABLE AS only names.
+pub(crate) const UNTYPED_MARKER: &str = "\0untyped";
+
 /// The frame exclusions of a window, with their markers.
 const FRAME_EXCLUSIONS: [(&str, Option<&str>); 4] =
     [("CURRENT ROW", Some("\0current row")), ("GROUP", Some("\0group")), ("TIES", Some("\0ties")), ("NO OTHERS", None)];
@@ -42,6 +50,8 @@ fn name_length(tokens: &[TokenWithSpan]) -> usize {
 struct Respeller {
     out: Vec<TokenWithSpan>,
     brackets: Vec<Bracket>,
+    /// The index in the output at which the current statement starts.
+    begins: usize,
 }
 
 /// An open parenthesis.
@@ -71,7 +81,7 @@ impl Respeller {
                 self.brackets.push(Bracket { at: Some(self.out.len()), holds_grouping_sets });
             }
             Token::RParen if self.brackets.pop().is_some_and(|bracket| bracket.at.is_none()) => return 1,
-            Token::SemiColon => self.brackets.clear(),
+            Token::SemiColon => (self.brackets, self.begins) = (vec![], self.out.len() + 1),
             _ => {}
         }
         self.out.push(token.clone());
@@ -93,7 +103,7 @@ impl Respeller {
     /// Replaces the phrase that `rest` starts with, if it needs that, and returns its number of tokens.
     fn replace(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         if !matches!(rest[0].token, Token::Word(_)) {
-            return None;
+            return self.bracket_frame_offset(rest);
         }
         self.remove_only(rest)
             .or_else(|| self.remove_table_star(rest))
@@ -102,6 +112,50 @@ impl Respeller {
             .or_else(|| self.replace_variadic(rest))
             .or_else(|| self.replace_frame_exclusion(rest))
             .or_else(|| self.flatten_grouping_sets(rest))
+            .or_else(|| self.replace_table_element(rest))
+    }
+
+    /// Turns `LIKE table [options]`, and a name without a type, into column definitions of CREATE TABLE.
+    fn replace_table_element(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let [Bracket { at: Some(open), .. }] = self.brackets[..] else { return None };
+        let head = self.out.get(self.begins..open).filter(|_| self.begins_list_item())?;
+        starts_with(head, "CREATE")?;
+        let name = 1 + head.iter().take(4).position(|token| is_word(Some(token), "TABLE"))?;
+        let name = name + starts_with(&head[name..], "IF NOT EXISTS").unwrap_or(0);
+        if name + name_length(&head[name..]) != head.len() {
+            return None;
+        }
+        if starts_with(rest, "LIKE").is_none() {
+            matches!(rest.get(1)?.token, Token::Comma | Token::RParen).then(|| self.copy(&rest[0]))?;
+            self.emit(rest[1].span, [marker(UNTYPED_MARKER)]);
+            return Some(1);
+        }
+        let table = &rest[1..=name_length(&rest[1..])];
+        let (mut column, mut at) = (LIKE_MARKER.to_owned(), 1 + table.len());
+        while let Some((sign, _)) =
+            [('+', "INCLUDING"), ('-', "EXCLUDING")].into_iter().find(|(_, word)| is_word(rest.get(at), word))
+        {
+            column.push_str(&format!(" {sign}{}", rest.get(at + 1)?.token.to_string().to_lowercase()));
+            at += 2;
+        }
+        self.emit(rest[0].span, [marker(&column)]);
+        // Quotes keep a table's name from being read as that of a built-in type.
+        self.out.extend(table.iter().map(|part| match &part.token {
+            Token::Word(word) => TokenWithSpan::new(marker(&case_fold_ident(&word.to_ident(part.span))), part.span),
+            _ => part.clone(),
+        }));
+        Some(at)
+    }
+
+    /// Brackets the string of `'1 day'::interval` where a frame's offset may stand. `sqlparser` would end the offset there.
+    fn bracket_frame_offset(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let is_cast =
+            matches!(rest[0].token, Token::SingleQuotedString(_)) && is_token(rest.get(1), &Token::DoubleColon);
+        if !is_cast || !self.follows_word(&["RANGE", "ROWS", "GROUPS", "BETWEEN", "AND"]) {
+            return None;
+        }
+        self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]);
+        Some(1)
     }
 
     /// Removes ONLY from `ONLY name` and `ONLY (name)`. Without inheritance it has no effect.

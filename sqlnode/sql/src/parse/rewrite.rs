@@ -69,21 +69,7 @@ impl ExtractedClauses {
 }
 
 /// Unsupported clauses of ALTER statements.
-const UNSUPPORTED_ALTER_CLAUSES: [&str; 13] = [
-    "ATTACH PARTITION",
-    "DETACH PARTITION",
-    "NO INHERIT",
-    "SET ACCESS METHOD",
-    "SET COMPRESSION",
-    "SET LOGGED",
-    "SET SCHEMA",
-    "SET STATISTICS",
-    "SET STORAGE",
-    "SET TABLESPACE",
-    "SET UNLOGGED",
-    "SET WITHOUT CLUSTER",
-    "SET WITHOUT OIDS",
-];
+const UNSUPPORTED_ALTER_CLAUSES: [&str; 3] = ["ATTACH PARTITION", "DETACH PARTITION", "NO INHERIT"];
 const UNSUPPORTED_CTE_CLAUSES: [&str; 2] = ["SEARCH BREADTH FIRST", "SEARCH DEPTH FIRST"];
 const UNSUPPORTED_CLAUSES: [&str; 1] = ["CURRENT OF"];
 
@@ -332,9 +318,6 @@ impl Rewriter<'_> {
             K::WHERE | K::FROM | K::RETURNING if self.sets.last() == Some(&self.depth) => {
                 self.sets.pop();
             }
-            K::LIKE if self.depth == 1 && self.keyword_at(self.begins) == K::CREATE && self.begins_list_item(at) => {
-                return Err(self.unsupported_error("CREATE TABLE LIKE", at));
-            }
             K::ROWS if self.keyword_at(at + 1) == K::FROM && self.is_token_at(at + 2, &Token::LParen) => {
                 return Err(self.unsupported_error("ROWS FROM", at));
             }
@@ -416,11 +399,6 @@ impl Rewriter<'_> {
         SqlError::unsupported(what).at(self.source.char_position(self.token_location(at)))
     }
 
-    /// Returns true if the token follows an opening parenthesis or a comma.
-    fn begins_list_item(&self, at: usize) -> bool {
-        at > self.begins && matches!(self.tokens[at - 1].token, Token::LParen | Token::Comma)
-    }
-
     /// Returns the name of the unsupported clause that starts at this token, if any.
     fn unsupported_clause(&self, at: usize) -> Option<&'static str> {
         let behind_bracket = at > self.begins && self.tokens[at - 1].token == Token::RParen;
@@ -429,12 +407,6 @@ impl Rewriter<'_> {
             |name: &str| name.split(' ').enumerate().all(|(behind, word)| self.is_word_named(at + behind, word));
         let found = match () {
             () if at == self.begins => None,
-            () if first == Keyword::ALTER
-                && self.is_word_named(at, "reset")
-                && self.is_token_at(at + 1, &Token::LParen) =>
-            {
-                Some(&"RESET")
-            }
             () if self.has_keywords_at(self.begins, &[Keyword::CREATE, Keyword::SCHEMA]) => {
                 matches!(self.keyword_at(at), Keyword::CREATE | Keyword::GRANT)
                     .then_some(&"CREATE SCHEMA with objects in it")
@@ -476,7 +448,7 @@ impl Rewriter<'_> {
             return true;
         }
         let before = match &self.tokens[at - 1].token {
-            Token::LParen => return true,
+            Token::LParen | Token::RParen => return true,
             Token::Word(word) if word.quote_style.is_none() => word.keyword,
             _ => return false,
         };

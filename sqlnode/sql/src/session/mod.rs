@@ -7,6 +7,7 @@ mod deferred;
 mod memory;
 mod schema_changes;
 mod state;
+mod temporary;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,6 +24,8 @@ pub use state::{count_session_output, truncate_session_output};
 pub(crate) use state::{lock_session_state, send_notice};
 
 use rockpool_types::{AdvisoryLocks, Result, Value};
+
+use crate::catalog::{TEMPORARY_ALIAS, is_temporary_schema};
 
 /// The values of one row, in column order.
 pub type Row = Vec<Value>;
@@ -166,15 +169,24 @@ impl fmt::Display for CommandTag {
     }
 }
 
-/// Returns the effective search path, with `$user` expanded and `pg_catalog` first unless it is listed explicitly.
+/// Returns the effective search path, with `$user` expanded. The session's temporary schema and `pg_catalog` come first,
+/// unless they are listed explicitly.
 pub(crate) fn search_path(session: &SessionInfo) -> Vec<String> {
+    let temporary = session.temporary_schema();
     let mut path = Vec::new();
+    if !session.search_path.iter().any(|schema| schema == TEMPORARY_ALIAS) {
+        path.extend(temporary.clone());
+    }
     if !session.search_path.iter().any(|schema| schema == rockpool_types::PG_CATALOG) {
         path.push(rockpool_types::PG_CATALOG.to_string());
     }
-    path.extend(session.search_path.iter().map(|schema| match schema.as_str() {
-        "$user" => session.user.clone(),
-        other => other.to_string(),
+    path.extend(session.search_path.iter().filter_map(|schema| {
+        match schema.as_str() {
+            "$user" => Some(session.user.clone()),
+            TEMPORARY_ALIAS => temporary.clone(),
+            other => Some(other.to_string()),
+        }
+        .filter(|name| !is_temporary_schema(name) || Some(name) == temporary.as_ref())
     }));
     path
 }

@@ -1,7 +1,7 @@
 //! Session state that statements modify: notices, settings, last sequence values and deferred constraints.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 use rockpool_types::SqlState;
 
@@ -28,6 +28,10 @@ pub struct SessionState {
     pub(crate) schema_changes: SchemaChanges,
     /// The version of the session's cluster, or `None` for a store that no other program shares.
     pub(crate) cluster_version: Option<u64>,
+    /// The name of the session's temporary schema. A [`TemporarySchema`](crate::TemporarySchema) refers to it weakly.
+    pub(crate) temporary_schema: Option<Arc<str>>,
+    /// True until the driver has taken charge of that schema.
+    pub(crate) temporary_schema_is_new: bool,
 }
 
 /// A non-error message for the client (PostgreSQL's NOTICE).

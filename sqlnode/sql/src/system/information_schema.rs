@@ -1,13 +1,15 @@
-//! The `information_schema` views. Only ordinary tables and their constraints are listed.
+//! The `information_schema` views. As in PostgreSQL, they leave out materialized views.
 
 use std::sync::Arc;
 
 use rockpool_types::{EvalContext, Result, Type, Value};
 
 use super::TableDefinition;
-use super::relations::{numbered_columns, sequence_type, visible_indexes};
+use super::relations::{numbered_columns, visible_indexes};
 use super::row::{int4, nullable_text, text};
-use crate::catalog::{Catalog, Deferral, Identity, ReferentialAction, Sequence, Table};
+use crate::catalog::{
+    Catalog, CheckOption, Deferral, Identity, ReferentialAction, Sequence, Table, ViewSource, is_temporary_schema,
+};
 use crate::session::Row;
 
 pub(super) const TABLE_DEFINITIONS: &[TableDefinition] = &[
@@ -18,6 +20,9 @@ pub(super) const TABLE_DEFINITIONS: &[TableDefinition] = &[
     ("constraint_table_usage", constraint_table_usage),
     ("schemata", schemata_rows),
     ("tables", tables_rows),
+    ("views", views_rows),
+    ("view_table_usage", view_table_usage),
+    ("view_column_usage", view_column_usage),
     ("columns", columns_rows),
     ("table_constraints", table_constraints),
     ("key_column_usage", key_column_usage),
@@ -37,24 +42,84 @@ fn nulls(count: usize) -> impl Iterator<Item = Value> {
 
 fn schemata_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |schema: &crate::catalog::Schema| {
-        let mut row = vec![text(context.database), text(&schema.name), text("root")];
+        let mut row = vec![text(context.database), text(&schema.name), text(&schema.owner)];
         row.extend(nulls(4));
         row
     };
     Ok(catalog.schemas().map(row).collect())
 }
 
+/// Returns the tables and plain views, except the temporary ones of other sessions.
+fn listed_tables<'a>(catalog: &'a Catalog, context: &'a EvalContext<'_>) -> impl Iterator<Item = &'a Arc<Table>> {
+    let is_foreign = |table: &Table| {
+        is_temporary_schema(&table.schema) && context.catalog.relation_is_visible(table.id) != Some(true)
+    };
+    catalog
+        .tables_and_views()
+        .filter(move |table| (table.view.is_none() || table.is_plain_view()) && !is_foreign(table))
+}
+
+fn views_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let row = |table: &Arc<Table>| {
+        let check = match table.view.as_ref()?.check {
+            CheckOption::None => "NONE",
+            CheckOption::Local => "LOCAL",
+            CheckOption::Cascaded => "CASCADED",
+        };
+        let mut row = vec![text(context.database), text(&table.schema), text(&table.name)];
+        row.extend([nullable_text(context.catalog.view_definition(table.id)), text(check)]);
+        row.extend([is_updatable(table), is_updatable(table), false, false, false].map(yes_or_no));
+        Some(row)
+    };
+    Ok(listed_tables(catalog, context).filter_map(row).collect())
+}
+
+fn is_updatable(table: &Table) -> bool {
+    table.view.as_ref().is_none_or(|view| view.updatable)
+}
+
+/// Returns each relation that a view reads, with the first six columns of its usage rows.
+fn view_sources<'a>(catalog: &'a Catalog, context: &'a EvalContext<'_>) -> Vec<(Row, &'a Table, &'a ViewSource)> {
+    let mut found = Vec::new();
+    for view in listed_tables(catalog, context) {
+        for source in view.view.iter().flat_map(|view| &view.sources) {
+            let Some(table) = catalog.table_by_id(source.id) else { continue };
+            let names = [view, table].map(|it| [text(context.database), text(&it.schema), text(&it.name)]);
+            found.push((names.concat(), table.as_ref(), source));
+        }
+    }
+    found
+}
+
+fn view_table_usage(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    Ok(view_sources(catalog, context).into_iter().map(|(row, ..)| row).collect())
+}
+
+fn view_column_usage(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let rows = view_sources(catalog, context).into_iter().flat_map(|(row, table, source)| {
+        let columns = source.used.iter().filter_map(|&at| table.columns.get(at));
+        columns.map(move |column| [&row[..], &[text(&column.name)]].concat())
+    });
+    Ok(rows.collect())
+}
+
 fn tables_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let row = |schema: &str, name: &str, kind: &str| {
+    let row = |schema: &str, name: &str, kind: &str, insertable: bool| {
         let mut row = vec![text(context.database), text(schema), text(name), text(kind)];
         row.extend(nulls(5));
-        row.extend([yes_or_no(kind == "BASE TABLE"), yes_or_no(false), Value::Null]);
+        row.extend([yes_or_no(insertable), yes_or_no(false), Value::Null]);
         row
     };
-    let ours = catalog.tables().map(|table| row(&table.schema, &table.name, "BASE TABLE"));
+    let kind = |table: &Table| match () {
+        () if is_temporary_schema(&table.schema) => "LOCAL TEMPORARY",
+        () if table.is_plain_view() => "VIEW",
+        () => "BASE TABLE",
+    };
+    let ours =
+        listed_tables(catalog, context).map(|table| row(&table.schema, &table.name, kind(table), is_updatable(table)));
     let system = super::TABLES
         .iter()
-        .map(|table| row(table.schema, table.name, if table.is_view { "VIEW" } else { "BASE TABLE" }));
+        .map(|table| row(table.schema, table.name, if table.is_view { "VIEW" } else { "BASE TABLE" }, !table.is_view));
     Ok(ours.chain(system).collect())
 }
 
@@ -110,6 +175,7 @@ struct ColumnRow<'a> {
     ty: &'a Type,
     position: usize,
     default: Option<String>,
+    generation: Option<String>,
     not_null: bool,
     identity: Option<(Identity, &'a Arc<Sequence>)>,
 }
@@ -163,36 +229,48 @@ impl ColumnRow<'_> {
                 row.push(yes_or_no(false));
             }
         }
-        row.extend([text("NEVER"), Value::Null, yes_or_no(true)]);
+        row.extend([
+            text(if self.generation.is_some() { "ALWAYS" } else { "NEVER" }),
+            nullable_text(self.generation.as_ref()),
+            yes_or_no(true),
+        ]);
         row
     }
 }
 
 fn columns_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let ours = catalog.tables().flat_map(|table| {
-        numbered_columns(table).filter(|(_, column)| !column.dropped).map(move |(position, column)| {
-            // An identity column is shown without a default.
-            let default = column.identity.is_none().then(|| context.catalog.column_default(table.id, position - 1));
-            let default = default.flatten();
-            let numbering = catalog.sequences().find(|sequence| sequence.owned_by == Some((table.id, position - 1)));
-            ColumnRow {
-                schema: &table.schema,
-                table: &table.name,
-                name: &column.name,
-                ty: &column.ty,
-                position,
-                default,
-                not_null: column.not_null,
-                identity: column.identity.zip(numbering),
-            }
-            .to_row(context)
-        })
+    let ours = listed_tables(catalog, context).flat_map(|table| {
+        numbered_columns(table).filter(|(_, column)| !column.dropped && !column.hidden).map(
+            move |(position, column)| {
+                // An identity column is shown without a default.
+                let default = column.identity.is_none().then(|| context.catalog.column_default(table.id, position - 1));
+                let default = default.flatten();
+                let numbering =
+                    catalog.sequences().find(|sequence| sequence.owned_by == Some((table.id, position - 1)));
+                ColumnRow {
+                    schema: &table.schema,
+                    table: &table.name,
+                    name: &column.name,
+                    ty: &column.ty,
+                    position,
+                    default,
+                    generation: column
+                        .generated
+                        .as_ref()
+                        .and_then(|it| context.catalog.expression(it.to_pg_node_tree().as_str()?, table.id, false)),
+                    not_null: column.not_null,
+                    identity: column.identity.zip(numbering),
+                }
+                .to_row(context)
+            },
+        )
     });
     let system = super::TABLES.iter().flat_map(|table| {
         table.columns.iter().enumerate().map(move |(at, (name, ty))| {
             let (schema, table, position) = (table.schema, table.name, at + 1);
             let (default, identity) = (None, None);
-            ColumnRow { schema, table, name, ty, position, default, not_null: false, identity }.to_row(context)
+            ColumnRow { schema, table, name, ty, position, default, generation: None, not_null: false, identity }
+                .to_row(context)
         })
     });
     Ok(ours.chain(system).collect())
@@ -245,7 +323,15 @@ fn table_constraints(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec
             yes_or_no(constraint.deferral != Deferral::Never),
             yes_or_no(constraint.deferral == Deferral::Deferred),
             yes_or_no(true),
-            if constraint.kind == "UNIQUE" { yes_or_no(true) } else { Value::Null },
+            match constraint
+                .table
+                .indexes
+                .iter()
+                .find(|index| constraint.kind == "UNIQUE" && index.name == constraint.name)
+            {
+                Some(index) => yes_or_no(!index.nulls_not_distinct),
+                None => Value::Null,
+            },
         ]
     };
     Ok(collect_constraints(catalog).into_iter().map(row).collect())
@@ -346,8 +432,8 @@ fn sequences_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Ro
             text(context.database),
             text(&sequence.schema),
             text(&sequence.name),
-            text(sequence_type(sequence).to_string()),
-            nullable_int4(type_attributes(&sequence_type(sequence)).precision),
+            text(sequence.ty.to_string()),
+            nullable_int4(type_attributes(&sequence.ty).precision),
             int4(2),
             int4(0),
             text(sequence.start.to_string()),

@@ -3,6 +3,7 @@
 //! ```text
 //!   data/columns        all of PostgreSQL 15's system relations, with their columns
 //!   relations           rows of pg_class, pg_attribute, pg_index, pg_constraint, pg_attrdef, pg_sequence, ...
+//!   views               rows of pg_views, pg_matviews, pg_rewrite and pg_depend
 //!   server              rows of pg_namespace, pg_type, pg_database, pg_roles, pg_settings, ...
 //!   operators           rows of pg_proc, pg_operator, pg_cast, pg_opclass, ...
 //!   signature           text forms of regproc and regprocedure
@@ -27,14 +28,15 @@ mod schema_jobs;
 mod server;
 mod signature;
 mod statistics;
+mod views;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub(crate) use operators::{function_name, operator_class};
 pub use roles::StoredRole;
-pub(crate) use roles::{list_roles, role_oid, stored_role};
-pub(crate) use signature::{function_oid, procedure_oid, procedure_signature};
+pub(crate) use roles::{list_roles, stored_role};
+pub(crate) use signature::{function_arguments, function_oid, function_result, procedure_oid, procedure_signature};
 
 use rockpool_types::{EvalContext, INFORMATION_SCHEMA, PG_CATALOG, Result, Type};
 
@@ -82,7 +84,7 @@ fn parse_column_list(list: &'static str) -> Vec<(&'static str, Type)> {
 pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     let ours =
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
-    let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).copied().collect();
+    let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).chain(views::ROWS).copied().collect();
     let standard: BTreeMap<&str, Rows> = information_schema::TABLE_DEFINITIONS.iter().copied().collect();
     let table = |line: &'static str| {
         let mut words = line.splitn(5, ' ');
@@ -192,7 +194,7 @@ mod tests {
                 assert!(find_table(schema, name).is_some(), "{schema}.{name}");
             }
         };
-        for rows in [relations::ROWS, server::ROWS, operators::ROWS, statistics::ROWS] {
+        for rows in [relations::ROWS, server::ROWS, operators::ROWS, statistics::ROWS, views::ROWS] {
             named(PG_CATALOG, rows);
         }
         named(INFORMATION_SCHEMA, information_schema::TABLE_DEFINITIONS);

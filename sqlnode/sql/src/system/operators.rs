@@ -28,16 +28,16 @@ const INTERNAL_LANGUAGE_OID: u32 = 12;
 const FIRST_CUSTOM_FUNCTION_OID: u32 = 14_000;
 
 /// A function's entry in `pg_proc`.
-struct Procedure {
+pub(super) struct Procedure {
     oid: u32,
-    name: &'static str,
+    pub(super) name: &'static str,
     kind: char,
-    set: bool,
+    pub(super) set: bool,
     volatility: char,
     strict: bool,
-    variadic: u32,
-    result: u32,
-    arguments: Vec<u32>,
+    pub(super) variadic: u32,
+    pub(super) result: u32,
+    pub(super) arguments: Vec<u32>,
 }
 
 /// The OIDs of PostgreSQL's types by name, including unsupported types.
@@ -139,10 +139,8 @@ pub(super) fn find_procedure_oid(name: &str, arguments: &[u32]) -> Option<u32> {
     PROCEDURES.iter().find(same).map(|procedure| procedure.oid)
 }
 
-/// Returns the name and argument type OIDs of the function with this OID.
-pub(super) fn procedure_by_oid(oid: u32) -> Option<(&'static str, &'static [u32])> {
-    let found = PROCEDURES.iter().find(|procedure| procedure.oid == oid);
-    found.map(|procedure| (procedure.name, procedure.arguments.as_slice()))
+pub(super) fn procedure_by_oid(oid: u32) -> Option<&'static Procedure> {
+    PROCEDURES.iter().find(|procedure| procedure.oid == oid)
 }
 
 /// Returns the OID of a type's support function, whose name is unique, or 0 if there is none.
@@ -197,7 +195,8 @@ fn pg_operator(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |line: &'static str| {
         let [id, name, kind, left, right, result, commutator, negator, function, merges, hashes] =
             split_fields(line, ' ');
-        operator_exists(name).then(|| {
+        let is_known = |ty: &str| type_oid(ty) == 0 || ty.starts_with("any") || Type::by_name(ty).is_some();
+        (operator_exists(name) && [left, right, result].into_iter().all(is_known)).then(|| {
             vec![
                 oid(parse_oid_or_zero(id)),
                 text(name),

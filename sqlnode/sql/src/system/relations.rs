@@ -5,13 +5,13 @@ use std::sync::{Arc, LazyLock};
 use rockpool_types::{EvalContext, Result, Type, Value};
 
 use super::row::{
-    BTREE_AM_OID, HEAP_AM_OID, PG_CLASS_OID, PG_CONSTRAINT_OID, PG_NAMESPACE_OID, ROOT_ROLE_OID, boolean,
-    catalog_vector, char, collation_oid, column_number_array, int2, int4, nullable_text, oid, text,
+    BTREE_AM_OID, HEAP_AM_OID, PG_CLASS_OID, PG_CONSTRAINT_OID, PG_NAMESPACE_OID, boolean, catalog_vector, char,
+    collation_oid, column_number_array, int2, int4, nullable_text, oid, text,
 };
 use super::{TABLES as SYSTEM_TABLES, TableDefinition};
 use crate::catalog::{
-    CONSTRAINT_COMMENT_COLUMN, Catalog, Deferral, FIRST_USER_OID, ForeignKey, Identity, Index, ReferentialAction,
-    Sequence, StoredExpr, Table, TableColumn,
+    CONSTRAINT_COMMENT_COLUMN, Catalog, CheckOption, DEFAULT_OWNER, Deferral, FIRST_USER_OID, ForeignKey, Identity,
+    Index, ReferentialAction, Sequence, StoredExpr, Table, TableColumn, View, is_temporary_schema,
 };
 use crate::sequences::read_position;
 use crate::session::Row;
@@ -24,7 +24,6 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_constraint", pg_constraint),
     ("pg_sequence", pg_sequence),
     ("pg_description", pg_description),
-    ("pg_depend", pg_depend),
     ("pg_tables", pg_tables),
     ("pg_indexes", pg_indexes),
     ("pg_sequences", pg_sequences),
@@ -34,9 +33,11 @@ pub(super) fn schema_oid(catalog: &Catalog, name: &str) -> u32 {
     catalog.schema(name).map_or(0, |schema| schema.id)
 }
 
-/// Returns a table's columns with their 1-based numbers, including dropped columns but not hidden ones.
+/// Returns a table's columns with their 1-based numbers, including dropped ones. `pg_dump` allows no gap in the numbers, so
+/// only the hidden columns at the end are left out, and the others must be shown as dropped.
 pub(super) fn numbered_columns(table: &Table) -> impl Iterator<Item = (usize, &TableColumn)> {
-    table.columns.iter().enumerate().filter(|(_, column)| !column.hidden).map(|(at, column)| (at + 1, column))
+    let count = table.columns.iter().rposition(|column| !column.hidden).map_or(0, |last| last + 1);
+    table.columns[..count].iter().enumerate().map(|(at, column)| (at + 1, column))
 }
 
 /// Returns a table's indexes, except the one on hidden row ids.
@@ -50,6 +51,7 @@ fn all_indexes(catalog: &Catalog) -> impl Iterator<Item = (&Arc<Table>, &Index)>
     catalog.tables().flat_map(|table| visible_indexes(table).map(move |index| (table, index)))
 }
 
+#[derive(Default)]
 struct Relation<'a> {
     owner: u32,
     id: u32,
@@ -61,6 +63,8 @@ struct Relation<'a> {
     checks: usize,
     has_index: bool,
     has_triggers: bool,
+    temporary: bool,
+    view: Option<&'a View>,
 }
 
 impl Relation<'_> {
@@ -81,91 +85,82 @@ impl Relation<'_> {
             oid(0),
             boolean(self.has_index),
             boolean(false),
-            char('p'),
+            char(if self.temporary { 't' } else { 'p' }),
             char(self.kind),
             int2(self.columns),
             int2(self.checks),
-            boolean(false),
+            boolean(self.view.is_some()),
             boolean(self.has_triggers),
             boolean(false),
             boolean(false),
             boolean(false),
-            boolean(true),
-            char(if self.kind == 'r' && self.id >= FIRST_USER_OID { 'd' } else { 'n' }),
+            boolean(self.view.is_none_or(|view| view.populated)),
+            char(if matches!(self.kind, 'r' | 'm') && self.id >= FIRST_USER_OID { 'd' } else { 'n' }),
             boolean(false),
             oid(0),
             Value::Null,
             Value::Null,
             Value::Null,
-            Value::Null,
+            match self.view.map(|view| view.check) {
+                Some(CheckOption::Local) => Value::array(Type::Text, vec![text("check_option=local")]),
+                Some(CheckOption::Cascaded) => Value::array(Type::Text, vec![text("check_option=cascaded")]),
+                Some(CheckOption::None) | None => Value::Null,
+            },
             Value::Null,
         ]
     }
 }
 
-fn pg_class(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let mut rows = Vec::new();
-    for table in catalog.tables() {
-        let (schema, owner) = (schema_oid(catalog, &table.schema), super::role_oid(&table.owner));
-        rows.push(
-            Relation {
-                owner,
-                id: table.id,
-                name: &table.name,
-                schema,
-                method: HEAP_AM_OID,
-                kind: 'r',
-                columns: numbered_columns(table).count(),
-                checks: table.checks.len(),
-                has_index: visible_indexes(table).next().is_some(),
-                // PostgreSQL enforces foreign keys with triggers, so its tools look for foreign keys only on tables
-                // that report having triggers.
-                has_triggers: !table.foreign_keys.is_empty()
-                    || catalog.referencing_foreign_keys(table.id).next().is_some(),
-            }
-            .to_pg_class_row(),
-        );
+fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let (mut relations, owner_oid) = (Vec::new(), super::roles::owner_oids(context));
+    let placed = |schema: &str, owner: &str| Relation {
+        schema: schema_oid(catalog, schema),
+        owner: owner_oid(owner),
+        temporary: is_temporary_schema(schema),
+        ..Relation::default()
+    };
+    for table in catalog.tables_and_views() {
+        let (kind, method) = match &table.view {
+            None => ('r', HEAP_AM_OID),
+            Some(view) if view.materialized => ('m', HEAP_AM_OID),
+            Some(_) => ('v', 0),
+        };
+        relations.push(Relation {
+            id: table.id,
+            name: &table.name,
+            method,
+            kind,
+            columns: numbered_columns(table).count(),
+            checks: table.checks.len(),
+            has_index: visible_indexes(table).next().is_some(),
+            // PostgreSQL enforces foreign keys with triggers, so its tools look for foreign keys only on tables that
+            // report having triggers.
+            has_triggers: !table.foreign_keys.is_empty() || catalog.referencing_foreign_keys(table.id).next().is_some(),
+            view: table.view.as_deref(),
+            ..placed(&table.schema, &table.owner)
+        });
         for index in visible_indexes(table) {
             let (id, name, columns) = (index.id, index.name.as_str(), index.columns.len() + index.included.len());
-            let (has_index, has_triggers, checks) = (false, false, 0);
-            rows.push(
-                Relation {
-                    owner,
-                    id,
-                    name,
-                    schema,
-                    method: BTREE_AM_OID,
-                    kind: 'i',
-                    columns,
-                    checks,
-                    has_index,
-                    has_triggers,
-                }
-                .to_pg_class_row(),
-            );
+            relations.push(Relation {
+                id,
+                name,
+                method: BTREE_AM_OID,
+                kind: 'i',
+                columns,
+                ..placed(&table.schema, &table.owner)
+            });
         }
     }
     for sequence in catalog.sequences() {
-        let (id, name, schema) = (sequence.id, sequence.name.as_str(), schema_oid(catalog, &sequence.schema));
-        let owner = sequence.owned_by.and_then(|(table, _)| catalog.table_by_id(table));
-        let owner = owner.map_or(ROOT_ROLE_OID, |table| super::role_oid(&table.owner));
-        let (columns, checks, has_index, has_triggers) = (3, 0, false, false);
-        rows.push(
-            Relation { owner, id, name, schema, method: 0, kind: 'S', columns, checks, has_index, has_triggers }
-                .to_pg_class_row(),
-        );
+        let (id, name, owner) = (sequence.id, sequence.name.as_str(), sequence_owner(catalog, sequence));
+        relations.push(Relation { id, name, kind: 'S', columns: 3, ..placed(&sequence.schema, owner) });
     }
     for table in SYSTEM_TABLES.iter() {
         let (kind, method) = if table.is_view { ('v', 0) } else { ('r', HEAP_AM_OID) };
-        let (id, name, schema) = (table.oid, table.name, schema_oid(catalog, table.schema));
-        let (columns, checks, has_index, has_triggers) = (table.columns.len(), 0, false, false);
-        let owner = ROOT_ROLE_OID;
-        rows.push(
-            Relation { owner, id, name, schema, method, kind, columns, checks, has_index, has_triggers }
-                .to_pg_class_row(),
-        );
+        let (id, name, columns) = (table.oid, table.name, table.columns.len());
+        relations.push(Relation { id, name, method, kind, columns, ..placed(table.schema, DEFAULT_OWNER) });
     }
-    Ok(rows)
+    Ok(relations.iter().map(Relation::to_pg_class_row).collect())
 }
 
 struct Attribute<'a> {
@@ -175,6 +170,7 @@ struct Attribute<'a> {
     number: usize,
     not_null: bool,
     has_default: bool,
+    generated: bool,
     identity: Option<Identity>,
     dropped: bool,
 }
@@ -217,7 +213,7 @@ impl Attribute<'_> {
                 Some(Identity::ByDefault) => char('d'),
                 None => Value::CharByte(0),
             },
-            Value::CharByte(0),
+            if self.generated { char('s') } else { Value::CharByte(0) },
             boolean(self.dropped),
             boolean(true),
             int4(0),
@@ -232,7 +228,7 @@ impl Attribute<'_> {
 
 fn pg_attribute(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for table in catalog.tables() {
+    for table in catalog.tables_and_views() {
         for (number, column) in numbered_columns(table) {
             rows.push(
                 Attribute {
@@ -240,10 +236,11 @@ fn pg_attribute(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
                     name: &column.name,
                     ty: &column.ty,
                     number,
-                    not_null: column.not_null,
-                    has_default: column.default.is_some() && column.identity.is_none(),
+                    not_null: column.not_null && !column.hidden,
+                    has_default: shown_default(column).is_some(),
+                    generated: column.generated.is_some() && !column.hidden,
                     identity: column.identity,
-                    dropped: column.dropped,
+                    dropped: column.dropped || column.hidden,
                 }
                 .to_pg_attribute_row(),
             );
@@ -267,8 +264,18 @@ fn pg_attribute(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 
 /// Builds the `pg_attribute` row for a column without a default or identity.
 fn simple_attribute_row(relation: u32, name: &str, ty: &Type, number: usize, not_null: bool) -> Row {
-    Attribute { relation, name, ty, number, not_null, has_default: false, identity: None, dropped: false }
-        .to_pg_attribute_row()
+    Attribute {
+        relation,
+        name,
+        ty,
+        number,
+        not_null,
+        has_default: false,
+        generated: false,
+        identity: None,
+        dropped: false,
+    }
+    .to_pg_attribute_row()
 }
 
 /// The `pg_attribute` rows of the system tables, cached because they are numerous and constant.
@@ -283,14 +290,21 @@ static SYSTEM_ATTRIBUTES: LazyLock<Vec<Row>> = LazyLock::new(|| {
     columns.collect()
 });
 
+/// Returns the expression that `pg_attrdef` has for a column: its default or its generation expression.
+pub(super) fn shown_default(column: &TableColumn) -> Option<&StoredExpr> {
+    column.default.as_ref().or(column.generated.as_ref()).filter(|_| !column.hidden && column.identity.is_none())
+}
+
+/// Derives an OID for a column's default, which has none, from the table and the column's number.
+pub(super) fn default_oid(table: &Table, number: usize) -> u32 {
+    table.id.wrapping_mul(1_600).wrapping_add(number as u32)
+}
+
 fn pg_attrdef(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let defaults = catalog.tables().flat_map(|table| {
-        let own = numbered_columns(table).filter(|(_, column)| !column.dropped && column.identity.is_none());
-        own.filter_map(|(number, column)| {
-            let default = column.default.as_ref()?.to_pg_node_tree();
-            // Defaults have no OIDs, so derive a unique one from the table and column.
-            let id = table.id.wrapping_mul(1_600).wrapping_add(number as u32);
-            Some(vec![oid(id), oid(table.id), int2(number), default])
+    let defaults = catalog.tables_and_views().flat_map(|table| {
+        numbered_columns(table).filter_map(|(number, column)| {
+            let default = shown_default(column)?.to_pg_node_tree();
+            Some(vec![oid(default_oid(table, number)), oid(table.id), int2(number), default])
         })
     });
     Ok(defaults.collect())
@@ -299,7 +313,9 @@ fn pg_attrdef(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |(table, index): (&Arc<Table>, &Index)| {
         let each = |value: &dyn Fn(usize) -> Value| index.columns.iter().map(|&at| value(at)).collect::<Vec<_>>();
-        let keys = each(&|column| int2(column + 1)).into_iter().chain(index.included.iter().map(|at| int2(at + 1)));
+        let keys = each(&|at| int2(if table.columns[at].hidden { 0 } else { at + 1 }))
+            .into_iter()
+            .chain(index.included.iter().map(|at| int2(at + 1)));
         let form = |at: usize| index.forms.get(at).cloned().unwrap_or_default();
         let classes = index.columns.iter().enumerate().map(|(at, &column)| {
             oid(super::operators::operator_class_oid(&table.columns[column].ty, form(at).class.as_deref()))
@@ -314,7 +330,7 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             int2(index.columns.len() + index.included.len()),
             int2(index.columns.len()),
             boolean(index.unique),
-            boolean(false),
+            boolean(index.nulls_not_distinct),
             boolean(index.primary),
             boolean(false),
             boolean(index.deferral == Deferral::Never),
@@ -328,7 +344,11 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             catalog_vector(Type::Oid, each(&|column| oid(collation_oid(&table.columns[column].ty)))),
             catalog_vector(Type::Oid, classes.collect()),
             catalog_vector(Type::Int2, options.collect()),
-            Value::Null,
+            index
+                .columns
+                .iter()
+                .find_map(|&at| table.columns[at].indexed_expression())
+                .map_or(Value::Null, StoredExpr::to_pg_node_tree),
             index.predicate.as_ref().map_or(Value::Null, StoredExpr::to_pg_node_tree),
         ]
     };
@@ -365,6 +385,7 @@ struct Constraint<'a> {
     foreign: Option<&'a ForeignKey>,
     condition: Option<&'a StoredExpr>,
     deferral: Deferral,
+    valid: bool,
 }
 
 impl Constraint<'_> {
@@ -377,7 +398,7 @@ impl Constraint<'_> {
             char(self.kind),
             boolean(self.deferral != Deferral::Never),
             boolean(self.deferral == Deferral::Deferred),
-            boolean(true),
+            boolean(self.valid),
             oid(table.id),
             oid(0),
             oid(self.index),
@@ -413,20 +434,20 @@ fn pg_constraint(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             let (id, name, columns) = (index.id, index.name.as_str(), index.columns.as_slice());
             let (foreign, condition, deferral) = (None, None, index.deferral);
             rows.push(
-                Constraint { id, name, kind, columns, index: id, foreign, condition, deferral }
+                Constraint { id, name, kind, columns, index: id, foreign, condition, deferral, valid: true }
                     .to_pg_constraint_row(catalog, table),
             );
         }
         for key in &table.foreign_keys {
             // Find the index on the referenced columns.
             let parent = catalog.table_by_id(key.parent);
-            let unique =
-                parent.and_then(|parent| parent.indexes.iter().find(|index| index.columns == key.parent_columns));
+            let unique = parent
+                .and_then(|parent| parent.indexes.iter().find(|index| index.can_be_referenced_by(&key.parent_columns)));
             let (id, name, columns, kind) = (key.id, key.name.as_str(), key.columns.as_slice(), 'f');
             let index = unique.map_or(0, |index| index.id);
             let (foreign, condition, deferral) = (Some(key), None, key.deferral);
             rows.push(
-                Constraint { id, name, kind, columns, index, foreign, condition, deferral }
+                Constraint { id, name, kind, columns, index, foreign, condition, deferral, valid: key.valid }
                     .to_pg_constraint_row(catalog, table),
             );
         }
@@ -435,7 +456,7 @@ fn pg_constraint(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             let (kind, index, foreign, deferral) = ('c', 0, None, Deferral::Never);
             let columns = check.condition.referenced_columns();
             rows.push(
-                Constraint { id, name, kind, columns, index, foreign, condition, deferral }
+                Constraint { id, name, kind, columns, index, foreign, condition, deferral, valid: check.valid }
                     .to_pg_constraint_row(catalog, table),
             );
         }
@@ -443,52 +464,24 @@ fn pg_constraint(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Infers a sequence's data type from its bounds, since the type is not stored.
-pub(super) fn sequence_type(sequence: &Sequence) -> Type {
-    let bounds = [sequence.min, sequence.max];
-    match bounds {
-        bounds if bounds.contains(&i64::from(i16::MAX)) || bounds.contains(&i64::from(i16::MIN)) => Type::Int2,
-        bounds if bounds.contains(&i64::from(i32::MAX)) || bounds.contains(&i64::from(i32::MIN)) => Type::Int4,
-        _ => Type::Int8,
-    }
-}
-
 fn pg_sequence(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let rows = catalog.sequences().map(|sequence| {
         vec![
             oid(sequence.id),
-            oid(sequence_type(sequence).oid()),
+            oid(sequence.ty.oid()),
             Value::Int8(sequence.start),
             Value::Int8(sequence.increment),
             Value::Int8(sequence.max),
             Value::Int8(sequence.min),
-            Value::Int8(1),
+            Value::Int8(sequence.cache),
             boolean(sequence.cycle),
         ]
     });
     Ok(rows.collect())
 }
 
-/// Lists each sequence's dependency on its owning column: internal for identity columns, automatic otherwise.
-fn pg_depend(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let rows = catalog.sequences().filter_map(|sequence| {
-        let (table, column) = sequence.owned_by?;
-        let identity = catalog.table_by_id(table).and_then(|table| table.columns.get(column)?.identity).is_some();
-        Some(vec![
-            oid(PG_CLASS_OID),
-            oid(sequence.id),
-            int4(0),
-            oid(PG_CLASS_OID),
-            oid(table),
-            int4(column as i32 + 1),
-            char(if identity { 'i' } else { 'a' }),
-        ])
-    });
-    Ok(rows.collect())
-}
-
 fn pg_tables(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let ours = catalog.tables().map(|table| {
+    let ours = catalog.tables().filter(|table| table.view.is_none()).map(|table| {
         let has_index = visible_indexes(table).next().is_some();
         (table.schema.as_str(), table.name.as_str(), table.owner.as_str(), has_index, !table.foreign_keys.is_empty())
     });
@@ -517,23 +510,21 @@ fn pg_indexes(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> 
     Ok(all_indexes(catalog).map(row).collect())
 }
 
-fn pg_sequences(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let rows = catalog.sequences().map(|sequence| {
-        vec![
-            text(&sequence.schema),
-            text(&sequence.name),
-            text("root"),
-            oid(sequence_type(sequence).oid()),
-            Value::Int8(sequence.start),
-            Value::Int8(sequence.min),
-            Value::Int8(sequence.max),
-            Value::Int8(sequence.increment),
-            boolean(sequence.cycle),
-            Value::Int8(1),
-            Value::Null,
-        ]
-    });
-    Ok(rows.collect())
+/// Returns the role that owns a sequence, which is its table's owner if it belongs to a column.
+fn sequence_owner<'a>(catalog: &'a Catalog, sequence: &'a Sequence) -> &'a str {
+    sequence.owned_by.and_then(|(table, _)| catalog.table_by_id(table)).map_or(&sequence.owner, |table| &table.owner)
+}
+
+fn pg_sequences(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let row = |sequence: &Arc<Sequence>| {
+        let owner = sequence_owner(catalog, sequence);
+        let mut row = vec![text(&sequence.schema), text(&sequence.name), text(owner), oid(sequence.ty.oid())];
+        row.extend([sequence.start, sequence.min, sequence.max, sequence.increment].map(Value::Int8));
+        let last = context.catalog.sequence_last_value(sequence.id, context.store)?;
+        row.extend([boolean(sequence.cycle), Value::Int8(sequence.cache), last.map_or(Value::Null, Value::Int8)]);
+        Ok(row)
+    };
+    catalog.sequences().map(row).collect()
 }
 
 pub(super) fn sequence_state_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {

@@ -1,8 +1,10 @@
 //! Reads roles from the `system.roles` table, which the authentication layer creates. Until it exists, only `root` and
 //! the session's own role are listed.
 
+use std::collections::BTreeMap;
+
 use rockpool_types::codec::{KeyOrder, encode_key, prefix_end};
-use rockpool_types::{Array, Direction, Result, Role, Store, Value};
+use rockpool_types::{Array, Direction, EvalContext, Result, Role, Store, Value};
 
 use super::row::ROOT_ROLE_OID;
 use crate::catalog::{Catalog, Relation, Table, decode_stored_row, index_prefix};
@@ -18,12 +20,20 @@ const FIRST_ROLE_OID: u32 = 1 << 30;
 const ROLES_MAX: usize = 10_000;
 
 /// Derives a role's OID from its name, since no OID is stored.
-pub(crate) fn role_oid(name: &str) -> u32 {
+pub(super) fn role_oid(name: &str) -> u32 {
     if name == ROOT_ROLE_NAME {
         return ROOT_ROLE_OID;
     }
     let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     FIRST_ROLE_OID | (hash >> 2)
+}
+
+/// Returns a function that gives the OID of an object's owner. `root` stands in for a role that does not exist, on which
+/// `pg_dump` would fail.
+pub(super) fn owner_oids(context: &EvalContext<'_>) -> impl Fn(&str) -> u32 {
+    let roles = context.catalog.roles(context.store).into_iter().map(|role| (role.name, role.oid));
+    let oids: BTreeMap<String, u32> = roles.collect();
+    move |name| oids.get(name).copied().unwrap_or(ROOT_ROLE_OID)
 }
 
 /// Builds a role with default values for all other attributes.

@@ -9,6 +9,8 @@ pub(super) const PG_CLASS_OID: u32 = 1259;
 pub(super) const PG_CONSTRAINT_OID: u32 = 2606;
 /// The oid of `pg_namespace`.
 pub(super) const PG_NAMESPACE_OID: u32 = 2615;
+/// The OID of the extension that stands for the cluster's own tables. Below 16384, it counts as built in.
+pub(super) const INTERNAL_EXTENSION_OID: u32 = 13_900;
 /// The OID of the `heap` access method, reported for tables.
 pub(super) const HEAP_AM_OID: u32 = 2;
 /// The OID of the `btree` access method, reported for indexes.

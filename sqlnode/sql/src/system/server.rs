@@ -2,16 +2,16 @@
 
 use std::sync::LazyLock;
 
-use rockpool_types::{DATABASE_OID, EvalContext, Result, Role, Type, Value};
+use rockpool_types::{DATABASE_OID, EvalContext, Result, Role, Type, Value, quote_identifier};
 
 use super::TableDefinition;
 use super::data::{self, data_lines, split_fields};
 use super::operators::type_support_function_oid;
 use super::row::{
-    C_COLLATION_OID, DEFAULT_COLLATION_OID, DEFAULT_TABLESPACE_OID, ROOT_ROLE_OID, boolean, char, collation_oid, int4,
-    oid, text,
+    C_COLLATION_OID, DEFAULT_COLLATION_OID, DEFAULT_TABLESPACE_OID, INTERNAL_EXTENSION_OID, ROOT_ROLE_OID, boolean,
+    char, collation_oid, int4, oid, text,
 };
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, DEFAULT_OWNER, PUBLIC_SCHEMA_OID, Schema};
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[
@@ -31,9 +31,20 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_language", pg_language),
 ];
 
-fn pg_namespace(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let row =
-        |schema: &crate::catalog::Schema| vec![oid(schema.id), text(&schema.name), oid(ROOT_ROLE_OID), Value::Null];
+fn pg_namespace(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let owner_oid = super::roles::owner_oids(context);
+    let row = |schema: &Schema| {
+        let owner = owner_oid(&schema.owner);
+        // These are PostgreSQL's initial privileges, for which `pg_dump` writes no GRANT or REVOKE.
+        let name = quote_identifier(if owner == ROOT_ROLE_OID { DEFAULT_OWNER } else { &schema.owner });
+        let privileges = match schema.id {
+            PUBLIC_SCHEMA_OID => {
+                Value::array(Type::Text, vec![text(format!("{name}=UC/{name}")), text(format!("=U/{name}"))])
+            }
+            _ => Value::Null,
+        };
+        vec![oid(schema.id), text(&schema.name), oid(owner), privileges]
+    };
     Ok(catalog.schemas().map(row).collect())
 }
 
@@ -293,11 +304,12 @@ pub(super) fn keywords_rows(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>
     Ok(data_lines(data::KEYWORDS).map(row).collect())
 }
 
-/// Builds the rows of `pg_extension`: only `plpgsql`, which PostgreSQL preinstalls and which dumps and tools expect.
+/// Lists `plpgsql`, which PostgreSQL preinstalls and tools expect, and the extension of the cluster's own tables.
 fn pg_extension(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let mut row = vec![oid(13_563), text("plpgsql"), oid(ROOT_ROLE_OID), oid(11), boolean(false), text("1.0")];
-    row.extend([Value::Null, Value::Null]);
-    Ok(vec![row])
+    let row = |id: u32, name: &str| {
+        vec![oid(id), text(name), oid(ROOT_ROLE_OID), oid(11), boolean(false), text("1.0"), Value::Null, Value::Null]
+    };
+    Ok(vec![row(13_563, "plpgsql"), row(INTERNAL_EXTENSION_OID, "rockpool")])
 }
 
 fn pg_collation(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

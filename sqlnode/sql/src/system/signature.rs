@@ -41,11 +41,30 @@ fn argument_type_oid(name: &str) -> Result<u32> {
     })
 }
 
+fn format_type(oid: u32) -> String {
+    let listed = || type_name(oid).map_or_else(|| oid.to_string(), str::to_owned);
+    Type::from_oid(oid, -1).map_or_else(listed, |ty| ty.to_string())
+}
+
+fn format_types(oids: &[u32], separator: &str) -> String {
+    oids.iter().copied().map(format_type).collect::<Vec<_>>().join(separator)
+}
+
 /// Formats a function OID as `regprocedure` text.
 pub(crate) fn procedure_signature(oid: u32) -> Option<String> {
-    let (name, arguments) = procedure_by_oid(oid)?;
-    let listed = |oid: u32| type_name(oid).map_or_else(|| oid.to_string(), str::to_owned);
-    let print = |oid: &u32| Type::from_oid(*oid, -1).map_or_else(|| listed(*oid), |ty| ty.to_string());
-    let types: Vec<String> = arguments.iter().map(print).collect();
-    Some(format!("{}({})", quote_identifier(name), types.join(",")))
+    let procedure = procedure_by_oid(oid)?;
+    Some(format!("{}({})", quote_identifier(procedure.name), format_types(&procedure.arguments, ",")))
+}
+
+/// Returns a function's argument types as CREATE FUNCTION would list them.
+pub(crate) fn function_arguments(oid: u32) -> Option<String> {
+    let procedure = procedure_by_oid(oid)?;
+    let mut types: Vec<String> = procedure.arguments.iter().copied().map(format_type).collect();
+    types.last_mut().filter(|_| procedure.variadic != 0).into_iter().for_each(|last| last.insert_str(0, "VARIADIC "));
+    Some(types.join(", "))
+}
+
+pub(crate) fn function_result(oid: u32) -> Option<String> {
+    let procedure = procedure_by_oid(oid)?;
+    Some(format!("{}{}", if procedure.set { "SETOF " } else { "" }, format_type(procedure.result)))
 }

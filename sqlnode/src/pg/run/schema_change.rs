@@ -1,23 +1,31 @@
 //! Lets a session's schema change start a job, and waits for the job before the statement returns.
 
-use rockpool_runtime::VERSION_6;
-use rockpool_sql::{JobRunner, SqlError, StatementKind};
+use rockpool_sql::{JobRunner, SqlError, StatementKind, TemporarySchema};
 
 use super::Connection;
-use crate::database::{DbError, sql_error};
+use crate::database::{DbError, Transaction, sql_error};
 
 impl Connection {
     /// Tells the SQL layer the cluster version, and how the current statement, if it is a schema change, may treat rows.
     pub(super) fn set_schema_change_mode(&self) {
         let session = &self.session;
-        // The version never falls, so it is not read again once it has reached the last one that SQL asks for.
-        if session.info().cluster_version() < Some(VERSION_6.0) {
-            session.info().set_cluster_version(self.shared.database.applied_version().map_or(0, |version| version.0));
-        }
+        self.shared.database.tell_cluster_version(session.info());
         if session.current_statement().is_some_and(|run| matches!(run.statement.kind(), StatementKind::Ddl)) {
             let mode = self.shared.database.schema_change_mode(session.is_single_statement(), session.is_retry());
             rockpool_sql::set_schema_change_mode(session.info(), mode);
         }
+    }
+
+    /// Starts the task that keeps a new temporary schema, and runs the ON COMMIT actions of the session's tables.
+    pub(super) fn prepare_temporary_tables_for_commit(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
+        let (info, database) = (self.session.info(), &self.shared.database);
+        if !TemporarySchema::is_used_by(info) {
+            return Ok(());
+        }
+        if let Some(schema) = TemporarySchema::take_new(info) {
+            tokio::spawn(database.clone().keep_temporary_schema(schema));
+        }
+        tokio::task::block_in_place(|| TemporarySchema::before_commit(transaction, info, database.caches()))
     }
 
     /// Commits the transaction, and then runs the job that its statement started, if any.

@@ -1,0 +1,206 @@
+//! Dispatches ALTER by the kind of object, and executes what all kinds share: renames, owners, schemas and options.
+
+use std::sync::Arc;
+
+use rockpool_types::{Result, SqlError, SqlState};
+use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op};
+
+use super::table::check_storage_option;
+use super::view::{apply_view_options, require_updatable_for_check};
+use super::{Ddl, validate_new_identifier};
+use crate::catalog::{FIRST_USER_OID, Relation, Schema, Sequence, Table, is_temporary_schema};
+use crate::exec;
+use crate::name::{case_fold_ident, name_parts};
+use crate::parse::{Alter, AlterAction, ObjectKind};
+
+fn wrong_action_error(kind: &str, name: &str) -> SqlError {
+    SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("this ALTER action cannot be performed on relation \"{name}\""))
+        .with_detail(format!("This operation is not supported for a {kind}."))
+}
+
+/// Returns true if a view or materialized view allows the action.
+fn applies_to_view(view: &Table, action: &AlterAction) -> bool {
+    match action {
+        AlterAction::Rename(_) | AlterAction::SetSchema(_) | AlterAction::Owner(_) | AlterAction::Options(_) => true,
+        AlterAction::Storage { .. } => !view.is_plain_view(),
+        AlterAction::Table(operation) => match operation.as_ref() {
+            Op::RenameColumn { .. } => true,
+            Op::AlterColumn {
+                op: AlterColumnOperation::SetDefault { .. } | AlterColumnOperation::DropDefault, ..
+            } => view.is_plain_view(),
+            _ => false,
+        },
+        AlterAction::Identity(..) | AlterAction::Deferral(..) | AlterAction::Sequence(_) => false,
+    }
+}
+
+impl Ddl<'_> {
+    pub(super) fn alter(&mut self, alter: &Alter) -> Result<()> {
+        if alter.kind == ObjectKind::Schema {
+            return self.alter_schema(alter);
+        }
+        if alter.if_exists && self.find_relation(&alter.name)?.is_none() {
+            self.notice_does_not_exist("relation", &name_parts(&alter.name)?.join("."));
+            return Ok(());
+        }
+        let relation = self.require_relation(&alter.name)?;
+        // ALTER TABLE takes every kind of relation, and dumps rely on that.
+        let wanted = alter.tag.trim_start_matches("ALTER ").to_lowercase();
+        if alter.kind != ObjectKind::Table && relation.kind_name() != wanted {
+            return Err(self.wrong_kind_error(&alter.name, &wanted));
+        }
+        match relation {
+            Relation::Table(table) | Relation::View(table) => {
+                exec::reject_pending_checks(table, self.runtime)?;
+                let change = |ddl: &mut Self, table: &mut Table| {
+                    alter.actions.iter().try_for_each(|action| ddl.apply_table_action(table, action))
+                };
+                self.change_table(table, "ALTER TABLE", change)
+            }
+            Relation::Index(table, at) => self.alter_index(Table::clone(table), *at, &alter.actions),
+            Relation::Sequence(sequence) => {
+                let mut sequence = Sequence::clone(sequence);
+                alter.actions.iter().try_for_each(|action| self.apply_sequence_action(&mut sequence, action))?;
+                self.writer.put_sequence_keeping_values(&sequence)
+            }
+        }
+    }
+
+    fn apply_table_action(&mut self, table: &mut Table, action: &AlterAction) -> Result<()> {
+        if table.view.is_some() && !applies_to_view(table, action) {
+            return Err(wrong_action_error(table.kind_name(), &table.name));
+        }
+        match action {
+            AlterAction::Rename(name) => table.name = self.free_name(&table.schema, name)?,
+            AlterAction::SetSchema(schema) => self.move_table(table, schema)?,
+            AlterAction::Owner(owner) => table.owner = self.role_name(owner),
+            AlterAction::Options(options) => match &mut table.view {
+                Some(view) if !view.materialized => {
+                    apply_view_options(Arc::make_mut(view), options)?;
+                    require_updatable_for_check(view)?;
+                }
+                _ => options.iter().try_for_each(|(name, _)| check_storage_option(name))?,
+            },
+            AlterAction::Storage { column, index } => {
+                column.iter().try_for_each(|name| table.column_or_error(&case_fold_ident(name)).map(|_| ()))?;
+                let is_missing = |name: &String| table.indexes.iter().all(|index| index.name != *name);
+                if let Some(name) = index.as_ref().map(case_fold_ident).filter(is_missing) {
+                    let message = format!("index \"{name}\" for table \"{}\" does not exist", table.name);
+                    return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message));
+                }
+            }
+            AlterAction::Identity(column, change) => self.alter_identity(table, column, change)?,
+            AlterAction::Deferral(name, characteristics) => self.alter_deferral(table, name, *characteristics)?,
+            AlterAction::Table(operation) => self.apply_alter_operation(table, operation)?,
+            AlterAction::Sequence(_) => return Err(wrong_action_error("table", &table.name)),
+        }
+        Ok(())
+    }
+
+    fn alter_index(&mut self, mut table: Table, at: usize, actions: &[AlterAction]) -> Result<()> {
+        for action in actions {
+            match action {
+                AlterAction::Rename(name) => table.indexes[at].name = self.free_name(&table.schema, name)?,
+                AlterAction::Options(options) => options.iter().try_for_each(|(name, _)| check_storage_option(name))?,
+                // An index belongs to the owner of its table.
+                AlterAction::Owner(_) | AlterAction::Storage { .. } => {}
+                _ => return Err(wrong_action_error("table's index", &table.indexes[at].name)),
+            }
+        }
+        self.writer.put_table(&table)
+    }
+
+    fn apply_sequence_action(&mut self, sequence: &mut Sequence, action: &AlterAction) -> Result<()> {
+        match action {
+            AlterAction::Rename(name) => sequence.name = self.free_name(&sequence.schema, name)?,
+            AlterAction::SetSchema(_) if sequence.owned_by.is_some() => {
+                let message = "cannot move an owned sequence into another schema";
+                return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+            }
+            AlterAction::SetSchema(schema) => {
+                sequence.schema = self.destination(&sequence.schema, schema, [&sequence.name])?;
+            }
+            AlterAction::Owner(owner) => sequence.owner = self.role_name(owner),
+            AlterAction::Sequence(options) => self.change_sequence(sequence, options)?,
+            AlterAction::Storage { column: None, index: None } => {}
+            _ => return Err(wrong_action_error("sequence", &sequence.name)),
+        }
+        Ok(())
+    }
+
+    fn alter_schema(&mut self, alter: &Alter) -> Result<()> {
+        let mut schema = self.require_schema(&name_parts(&alter.name)?.join("."))?;
+        for action in &alter.actions {
+            match action {
+                AlterAction::Owner(owner) => schema.owner = self.role_name(owner),
+                AlterAction::Rename(_) if schema.id < FIRST_USER_OID || is_temporary_schema(&schema.name) => {
+                    return Err(SqlError::unsupported("renaming a built-in schema"));
+                }
+                AlterAction::Rename(name) => self.rename_schema(&mut schema, case_fold_ident(name))?,
+                _ => return Err(wrong_action_error("schema", &schema.name)),
+            }
+        }
+        self.writer.put_schema(&schema)
+    }
+
+    fn rename_schema(&mut self, schema: &mut Schema, name: String) -> Result<()> {
+        self.check_new_schema_name(&name)?;
+        for table in self.catalog.tables_and_views().filter(|table| table.schema == schema.name) {
+            self.writer.put_table(&Table { schema: name.clone(), ..Table::clone(table) })?;
+        }
+        for sequence in self.catalog.sequences().filter(|sequence| sequence.schema == schema.name) {
+            self.writer.put_sequence_keeping_values(&Sequence { schema: name.clone(), ..Sequence::clone(sequence) })?;
+        }
+        schema.name = name;
+        Ok(())
+    }
+
+    /// Moves a table to another schema, with its indexes and sequences.
+    fn move_table(&mut self, table: &mut Table, schema: &ast::Ident) -> Result<()> {
+        let indexes = table.indexes.iter().skip(usize::from(!table.has_primary_key())).map(|index| &index.name);
+        let sequences = self.catalog.owned_sequences(table.id).map(|sequence| &sequence.name);
+        table.schema = self.destination(&table.schema, schema, indexes.chain(sequences).chain([&table.name]))?;
+        for sequence in self.catalog.owned_sequences(table.id) {
+            let moved = Sequence { schema: table.schema.clone(), ..Sequence::clone(sequence) };
+            self.writer.put_sequence_keeping_values(&moved)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the schema `to`, after checking that relations with these names may move there.
+    fn destination<'n>(
+        &self,
+        from: &str,
+        to: &ast::Ident,
+        names: impl IntoIterator<Item = &'n String>,
+    ) -> Result<String> {
+        let to = case_fold_ident(to);
+        if is_temporary_schema(from) || is_temporary_schema(&to) || to == crate::catalog::TEMPORARY_ALIAS {
+            let message = "cannot move objects into or out of temporary schemas";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        for name in names.into_iter().filter(|_| to != from) {
+            self.catalog.resolve_new_name(&[to.clone(), name.clone()], &[])?;
+            self.require_free_name(&to, name)?;
+        }
+        Ok(to)
+    }
+
+    fn require_schema(&self, name: &str) -> Result<Schema> {
+        let missing = || SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+        self.catalog.schema(name).cloned().ok_or_else(missing)
+    }
+
+    fn free_name(&self, schema: &str, name: &ast::Ident) -> Result<String> {
+        let name = validate_new_identifier(name)?;
+        self.require_free_name(schema, &name).map(|()| name)
+    }
+
+    /// The role need not exist, so that a dump restores without the roles of its origin.
+    fn role_name(&self, owner: &ast::Owner) -> String {
+        match owner {
+            ast::Owner::Ident(name) => case_fold_ident(name),
+            _ => self.runtime.session.user.clone(),
+        }
+    }
+}
