@@ -235,16 +235,19 @@ impl TransactionBlock {
                 self.change_settings(|settings| settings.reset(None))?;
                 self.reset_sequences()?;
                 self.cursors.close(None)?;
+                self.info.discard_temporary_tables();
                 Ok(Step::DiscardAll)
             }
             Kind::Discard(Discard::Sequences) => {
                 self.reset_sequences()?;
                 Ok(Step::Done("DISCARD SEQUENCES"))
             }
-            // Nothing to discard: plans are revalidated whenever the catalog changes, and there are no temporary
-            // tables.
+            // Nothing to discard: plans are revalidated whenever the catalog changes.
             Kind::Discard(Discard::Plans) => Ok(Step::Done("DISCARD PLANS")),
-            Kind::Discard(Discard::Temp) => Ok(Step::Done("DISCARD TEMP")),
+            Kind::Discard(Discard::Temp) => {
+                self.info.discard_temporary_tables();
+                Ok(Step::Done("DISCARD TEMP"))
+            }
             Kind::Declare(cursor) if !cursor.hold && !self.in_block() => {
                 Err(no_transaction_block_error("DECLARE CURSOR"))
             }

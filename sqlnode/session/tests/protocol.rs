@@ -357,3 +357,42 @@ fn session_memory_shares_one_limit_and_is_released() {
     driver.run_script_line("query DISCARD ALL");
     assert_eq!(account.bytes(), 0);
 }
+
+#[test]
+fn json_is_stored_as_a_tree_until_the_cluster_has_version_6() {
+    let mut driver = Driver::new();
+    driver.run_script_line("query CREATE TABLE t (id int PRIMARY KEY, j json)");
+    for version in [5, 6] {
+        driver.session.info().set_cluster_version(version);
+        let sql = format!("INSERT INTO t VALUES ({version}, $1), (-{version}, json_build_object('b', 1, 'a', 2))");
+        driver.run_script_line(&format!("parse - {sql} / bind - - [1,2] / execute - / sync"));
+    }
+    let rows = driver.run_script_line("query SELECT j FROM t ORDER BY id");
+    assert_eq!(rows[1..5], [r#"{"b" : 1, "a" : 2}"#, r#"{"a": 2, "b": 1}"#, "[1, 2]", "[1,2]"]);
+}
+
+#[test]
+fn parameters_are_read_in_the_client_encoding_and_date_style() {
+    let mut driver = Driver::new();
+    driver.run_script_line("query SET client_encoding = latin1; SET datestyle = dmy");
+    driver.run_script_line("parse s SELECT ascii($1), ascii(($2::text[])[1]), $3::date");
+    let array = [&[1, 0, 25, 1, 1, 1].map(i32::to_be_bytes).concat()[..], b"\xfc"].concat();
+    let params = [b"\xe9".to_vec(), array, b"01/02/2003".to_vec()].map(|bytes| Some(bytes.into())).into();
+    let bind = Bind { statement: "s".to_owned(), params, param_formats: vec![0, 1, 0], ..Bind::default() };
+    driver.messages.push_back(Frontend::Bind(bind));
+    assert_eq!(driver.run_script_line("execute - / sync")[..2], ["Bound", "233 | 252 | 2003-02-01"]);
+}
+
+#[test]
+fn discard_forgets_temporary_tables() {
+    let mut driver = Driver::new();
+    for what in ["TEMP", "ALL"] {
+        assert!(
+            driver
+                .run_script_line("query CREATE TEMP TABLE t (a int); SELECT * FROM t")
+                .contains(&"Complete SELECT 0".into())
+        );
+        driver.run_script_line(&format!("query DISCARD {what}"));
+        assert!(driver.run_script_line("query SELECT * FROM t").contains(&"Error 42P01".to_owned()), "{what}");
+    }
+}

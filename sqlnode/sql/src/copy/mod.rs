@@ -14,9 +14,6 @@ mod reader;
 mod rows;
 mod syntax;
 
-use rockpool_types::{Result, SqlError};
-use sqlparser::ast;
-
 pub use format::CopyFormat;
 pub use reader::{CopyReader, CopyRow};
 pub use rows::{CopyDecoder, CopyEncoder};
@@ -37,27 +34,7 @@ pub struct CopyStatement {
     condition: Option<String>,
 }
 
-fn unsupported_option_error(what: &str) -> SqlError {
-    SqlError::unsupported(format!("COPY with {what}"))
-}
-
 impl CopyStatement {
-    /// Builds a COPY statement from its syntax tree. Server-side files and programs are rejected.
-    pub(crate) fn from_ast(
-        source: &ast::CopySource,
-        to: bool,
-        target: &ast::CopyTarget,
-        options: &[ast::CopyOption],
-        legacy: &[ast::CopyLegacyOption],
-    ) -> Result<Self> {
-        let (source, target, options, legacy_options) =
-            (source.clone(), target.clone(), options.to_vec(), legacy.to_vec());
-        let sql = ast::Statement::Copy { source, to, target, options, legacy_options, values: vec![] }.to_string();
-        let parser = sqlparser::parser::Parser::new(&sqlparser::dialect::PostgreSqlDialect {}).try_with_sql(&sql);
-        let parsed = parser.and_then(|mut parser| parse_copy(&mut parser)).ok().flatten();
-        parsed.unwrap_or_else(|| Err(unsupported_option_error("these options")))
-    }
-
     /// True for `COPY ... FROM STDIN`.
     pub fn is_from_client(&self) -> bool {
         self.from_client

@@ -5,8 +5,8 @@ use sqlparser::keywords::Keyword;
 use sqlparser::parser::{IsOptional, Parser, ParserError};
 use sqlparser::tokenizer::Token;
 
+use super::CopyStatement;
 use super::format::{ColumnSet, CopyFormat, OptionValue};
-use super::{CopyStatement, unsupported_option_error};
 use crate::name::case_fold_ident;
 
 type Options = Vec<(String, OptionValue)>;
@@ -63,7 +63,7 @@ pub(crate) fn parse_copy(parser: &mut Parser<'_>) -> Result<Option<Result<CopySt
     let names: Vec<String> = columns.iter().map(case_fold_ident).collect();
     let mut seen = std::collections::BTreeSet::new();
     Ok(Some(if on_server {
-        Err(unsupported_option_error("a file or program of the server")
+        Err(SqlError::unsupported("COPY with a file or program of the server")
             .with_hint("Use STDIN or STDOUT, as psql's \\copy does."))
     } else if condition.is_some() && !from_client {
         Err(SqlError::new(SqlState::SYNTAX_ERROR, "WHERE clause not allowed with COPY TO"))

@@ -1,11 +1,13 @@
 //! Accessors for function arguments. Overload resolution has fixed the argument types, so the fallback values are never
 //! used.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
+use super::entry::Call;
 use crate::context::EvalContext;
 use crate::datum::size_limits::SizeCounter;
-use crate::datum::{Array, Interval, Json, Numeric, Type, Value};
+use crate::datum::{Array, Interval, Json, Numeric, Type, Value, encode_text};
 use crate::error::{Result, SqlError, SqlState};
 
 /// Maximum length of a template for `to_char` and its inverses, whose work cannot be cancelled.
@@ -21,6 +23,14 @@ pub(super) fn check_template_size(template: &str) -> Result<()> {
 
 pub(super) fn text_arg(value: &Value) -> &str {
     value.as_str().unwrap_or("")
+}
+
+/// Returns the first argument's text, with padding if it is a `char(n)`.
+pub(super) fn padded_arg<'a>(a: &'a [Value], call: &Call<'_>) -> Cow<'a, str> {
+    match &call.types[0] {
+        ty @ Type::Char(Some(_)) => Cow::Owned(encode_text(&a[0], ty, &call.context.text())),
+        _ => Cow::Borrowed(text_arg(&a[0])),
+    }
 }
 
 pub(super) fn int_arg(value: &Value) -> i64 {

@@ -1,12 +1,8 @@
 //! The padding of `char(n)`. Values are stored without it, so a function that observes it is resolved with the
 //! argument's length and adds the padding itself.
 
-use std::borrow::Cow;
-
-use super::arguments::text_arg;
-use super::entry::Call;
 use super::registry::ResolvedFunction;
-use crate::datum::{Type, Value, encode_text};
+use crate::datum::Type;
 
 /// Functions and operators that take text, but see the padding of a `char(n)` as their first argument.
 const OBSERVING: [&str; 9] = ["~~", "!~~", "~~*", "!~~*", "~", "!~", "~*", "!~*", "octet_length"];
@@ -48,12 +44,4 @@ pub(super) fn keep_padding(mut function: ResolvedFunction, given: &[Type]) -> Re
         function.arguments[at] = ty.clone();
     }
     function
-}
-
-/// Returns the first argument's text, with padding if it is a `char(n)`.
-pub(super) fn padded_arg<'a>(a: &'a [Value], call: &Call<'_>) -> Cow<'a, str> {
-    match &call.types[0] {
-        ty @ Type::Char(Some(_)) => Cow::Owned(encode_text(&a[0], ty, &call.context.text())),
-        _ => Cow::Borrowed(text_arg(&a[0])),
-    }
 }

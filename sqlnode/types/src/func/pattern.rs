@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
-use super::arguments::{bytes_arg, check_result_size, int_arg, int4_value, invalid_parameter_error, text_arg};
+use super::arguments::{
+    bytes_arg, check_result_size, int_arg, int4_value, invalid_parameter_error, padded_arg, text_arg,
+};
 use super::entry::{Call, Entry};
-use super::padding::padded_arg;
 use super::regex::{Groups, Matches, Pattern};
 use crate::context::EvalContext;
 use crate::datum::size_limits::SizeCounter;

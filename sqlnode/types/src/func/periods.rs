@@ -1,18 +1,24 @@
 //! The function behind `(start, end) OVERLAPS (start, end)`.
 
+use super::datetime::add_interval_in_zone;
 use super::entry::{Call, Entry};
-use super::resolve::resolve_operator;
 use crate::datum::Value;
+use crate::datum::calendar::{DAY_MICROS, Zone, add_interval};
 use crate::error::Result;
 
 /// Returns the period at two arguments with its earlier or only known end first. The second may be a length.
 fn period(a: &[Value], at: usize, call: &Call<'_>) -> Result<(Value, Value)> {
-    let (start, end) = (a[at].clone(), a[at + 1].clone());
-    let end = match call.types[at] == call.types[at + 1] {
-        true => end,
-        false => {
-            resolve_operator("+", Some(&call.types[at]), &call.types[at + 1])?.call(&a[at..at + 2], call.context)?
+    let start = a[at].clone();
+    let end = match (&start, &a[at + 1]) {
+        (Value::Timestamptz(time), Value::Interval(length)) => {
+            Value::Timestamptz(add_interval_in_zone(&Zone::session(call.context.time_zone), *time, length)?)
         }
+        (Value::Timestamp(time), Value::Interval(length)) => Value::Timestamp(add_interval(*time, length)?),
+        (Value::Time(time), Value::Interval(length)) => {
+            Value::Time((time + length.micros % DAY_MICROS).rem_euclid(DAY_MICROS))
+        }
+        (_, Value::Interval(_)) => Value::Null,
+        (_, end) => end.clone(),
     };
     // NULL sorts last.
     Ok(if start <= end { (start, end) } else { (end, start) })
@@ -35,7 +41,7 @@ fn overlaps(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 macro_rules! table {
     ($($ty:literal),*) => {
-        &[$(
+        &[Entry::scalar("overlaps", "timetz timetz timetz timetz", "bool", overlaps).non_strict(), $(
             Entry::scalar("overlaps", concat!($ty, " ", $ty, " ", $ty, " ", $ty), "bool", overlaps).non_strict(),
             Entry::scalar("overlaps", concat!($ty, " interval ", $ty, " ", $ty), "bool", overlaps).stable().non_strict(),
             Entry::scalar("overlaps", concat!($ty, " ", $ty, " ", $ty, " interval"), "bool", overlaps).stable().non_strict(),
@@ -44,4 +50,4 @@ macro_rules! table {
     };
 }
 
-pub(super) const VERSION_6_FUNCTIONS: &[Entry] = table!("timestamptz", "timestamp", "time", "timetz");
+pub(super) const VERSION_6_FUNCTIONS: &[Entry] = table!("timestamptz", "timestamp", "time");

@@ -8,10 +8,9 @@ use md5::{Digest, Md5};
 
 use super::arguments::{
     array_arg, bool_arg, bytes_arg, check_result_size, int_arg, int4_value, invalid_parameter_error,
-    join_within_size_limit, text_arg,
+    join_within_size_limit, padded_arg, text_arg,
 };
 use super::entry::{Call, Entry};
-use super::padding::padded_arg;
 use crate::datum::size_limits::SizeCounter;
 use crate::datum::{Encoding, Type, Value, encode_text, quote_identifier};
 use crate::error::{Result, SqlError, SqlState};

@@ -173,7 +173,7 @@ fn to_regnamespace(a: &[Value], call: &Call<'_>) -> Result<Value> {
 fn size_pretty(a: &[Value], _: &Call<'_>) -> Result<Value> {
     let mut size = numeric_arg(&a[0]).round(0)?.to_i64().unwrap_or(i64::MAX);
     for unit in ["bytes", "kB", "MB", "GB", "TB"] {
-        if size.unsigned_abs() < 10 * 1024 || unit == "TB" {
+        if size.unsigned_abs() < 10 * 1024 {
             return name_value(format!("{size} {unit}"));
         }
         // Half a unit is rounded away from zero.

@@ -5,12 +5,14 @@
 
 use std::ops::{ControlFlow, Range};
 
-use super::Groups;
 use super::program::{Part, Shape};
 use super::simulation::{Origin, Simulation};
 use crate::error::Result;
 use crate::func::arguments::check_result_size;
 use crate::func::string::lowercase_char;
+
+/// The byte ranges of a match and of its groups. The first is the whole match.
+pub(in crate::func) type Groups = Vec<Option<Range<usize>>>;
 
 impl Simulation<'_> {
     /// Returns the preferred match that begins at `start`, with its groups.

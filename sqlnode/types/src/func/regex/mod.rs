@@ -19,6 +19,7 @@ use regex::Regex;
 
 use crate::context::EvalContext;
 use crate::error::Result;
+pub(super) use groups::Groups;
 use program::Program;
 use simulation::{Offsets, Origin, Simulation};
 
@@ -44,9 +45,6 @@ pub(super) struct Pattern {
     searched_bytes: Cell<usize>,
     prefilter: OnceCell<Option<Regex>>,
 }
-
-/// The byte ranges of a match and of its groups. The first is the whole match.
-pub(super) type Groups = Vec<Option<Range<usize>>>;
 
 impl Pattern {
     /// Compiles a pattern with PostgreSQL's syntax and flags. Recent ones are cached, because a statement usually
