@@ -494,8 +494,8 @@ fn plan_rows_statement(
         other => changing(binder.bind_change(other)?),
     };
     let mut plan = StatementPlan { ctes: std::mem::take(&mut binder.changes), main };
-    Optimizer::new(std::mem::take(&mut binder.shared), runtime, &mut binder.once)?
-        .finish(&mut plan, &mut binder.once)?;
+    let optimizer = Optimizer::new(std::mem::take(&mut binder.shared), runtime, &mut binder.once)?;
+    optimizer.finish(&mut plan, std::mem::take(&mut binder.single_use_ctes), &mut binder.once)?;
     Ok((plan, columns))
 }
 

@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 
 use rockpool_types::func::{FunctionKind, Signature, all_functions, function_exists, function_kind, resolve_function};
-use rockpool_types::{CastContext, INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value};
+use rockpool_types::{CastContext, INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type};
 use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
+use super::named_arguments::parameter_names;
 use super::{Aggregates, Binder, SetFunctions};
 use crate::name::{case_fold_ident, name_parts};
 use crate::plan::{AggregateCall, Expr, FunctionCall, Intrinsic, Position, SequenceCall, SortKey, SubqueryKind};
@@ -30,7 +31,7 @@ pub(super) struct CallParts<'a> {
     pub(super) name: String,
     pub(super) args: Vec<&'a ast::Expr>,
     /// Named arguments, which follow the positional ones.
-    named: Vec<(String, &'a ast::Expr)>,
+    pub(super) named: Vec<(String, &'a ast::Expr)>,
     /// True if the last argument is marked VARIADIC.
     variadic: bool,
     pub(super) star: bool,
@@ -113,7 +114,11 @@ impl Binder<'_> {
                 return refuse("VARIADIC with this function");
             }
         }
-        if call.named.is_empty() || call.name == "make_interval" { Ok(call) } else { refuse("a named argument") }
+        if call.named.is_empty() || parameter_names(&call.name).is_some() {
+            Ok(call)
+        } else {
+            refuse("a named argument")
+        }
     }
 
     pub(super) fn bind_call(&mut self, function: &ast::Function, whole: &ast::Expr) -> Result<Expr> {
@@ -128,7 +133,7 @@ impl Binder<'_> {
         if let FunctionArguments::Subquery(query) = &function.args
             && name_parts(&function.name)? == ["array"]
         {
-            let query = self.with_subquery_depth(|binder| binder.bind_subquery(query))?;
+            let query = self.bind_expression_subquery(query)?;
             let [column] = query.columns.as_slice() else {
                 return Err(SqlError::new(SqlState::SYNTAX_ERROR, "subquery must return only one column").at(pos.get()));
             };
@@ -170,7 +175,7 @@ impl Binder<'_> {
         }
         match call.name.as_str() {
             _ if call.variadic => self.bind_variadic_call(&call, pos),
-            _ if !call.named.is_empty() => self.bind_make_interval(&call, pos),
+            _ if !call.named.is_empty() => self.bind_call_with_names(&call, pos),
             "row" => self.bind_row_constructor(&call.args),
             "grouping" => self.bind_grouping_call(&call.args, pos),
             name => self.bind_plain_call(name, &call.args, whole),
@@ -202,30 +207,6 @@ impl Binder<'_> {
         args.push(array);
         let (args, ty) = (self.coerce_args(args, &wanted, &[], pos)?, function.result.clone());
         Ok(Expr::intrinsic(Intrinsic::Variadic(function.into()), args, ty))
-    }
-
-    /// Binds `make_interval(days => 10)`, the only function that accepts named arguments.
-    fn bind_make_interval(&mut self, call: &CallParts<'_>, pos: Position) -> Result<Expr> {
-        const MAKE_INTERVAL_PARAM_NAMES: [&str; 7] = ["years", "months", "weeks", "days", "hours", "mins", "secs"];
-        let mut args: Vec<Option<&ast::Expr>> = call.args.iter().copied().map(Some).collect();
-        args.resize(MAKE_INTERVAL_PARAM_NAMES.len().max(args.len()), None);
-        for (name, arg) in &call.named {
-            match MAKE_INTERVAL_PARAM_NAMES.iter().position(|known| known == name) {
-                Some(at) if args[at].is_none() => args[at] = Some(*arg),
-                Some(at) if at >= call.args.len() => {
-                    let message = format!("argument name \"{name}\" used more than once");
-                    return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos.get()));
-                }
-                _ => {
-                    let message = format!("function make_interval({name} => ...) does not exist");
-                    return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(pos.get()));
-                }
-            }
-        }
-        let zero = || Ok(Expr::Constant(Value::Int4(0), Type::Int4));
-        let bound = args.into_iter().map(|arg| arg.map_or_else(zero, |arg| self.bind_expr(arg)));
-        let bound = bound.collect::<Result<Vec<_>>>()?;
-        self.resolve_scalar_function(&call.name, bound, pos)
     }
 
     /// Binds a call to a scalar function, or function-like syntax such as `COALESCE`.
@@ -396,6 +377,9 @@ impl Binder<'_> {
         let exprs = bound.args.iter().chain(&bound.filter).chain(bound.order.iter().map(|key| &key.expr));
         exprs.for_each(|expr| self.find_innermost_scope(expr, &mut level));
         let new = self.new_column_id();
+        if let ("array_agg", [value]) = (bound.function.name, bound.args.as_slice()) {
+            self.remember_fields(new, self.fields_of(value));
+        }
         let outer_query =
             level.and_then(|level| self.outer_queries.iter_mut().find(|outer_query| outer_query.scopes == level + 1));
         let list = match outer_query.map_or(&mut self.aggregates, |outer_query| &mut outer_query.aggregates) {
@@ -523,7 +507,11 @@ impl Binder<'_> {
         }
         let bound = self.bind_function_call(&call, pos)?;
         let ty = bound.function.result.clone();
-        self.remember_fields(bound.column, super::table_function::output_fields(&bound.function));
+        let fields = match (bound.function.name, bound.args.as_slice()) {
+            ("unnest", [array]) => self.fields_of(array),
+            _ => super::table_function::output_fields(&bound.function),
+        };
+        self.remember_fields(bound.column, fields);
         let SetFunctions::Allowed(list) = &mut self.set_functions else {
             return Err(SqlError::internal("set-returning function state changed while binding arguments"));
         };

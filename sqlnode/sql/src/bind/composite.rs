@@ -29,6 +29,15 @@ impl Binder<'_> {
         let (Some(lefts), Some(rights)) = (row_fields(left), row_fields(right)) else {
             return Ok(None);
         };
+        if *op == BinaryOperator::Overlaps {
+            let pos = self.expr_position(left);
+            if lefts.len() != 2 || rights.len() != 2 {
+                let message = "each side of OVERLAPS must have two values";
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos.get()));
+            }
+            let ends = lefts.iter().chain(&rights).map(|end| self.bind_expr(end)).collect::<Result<_>>()?;
+            return self.resolve_scalar_function("overlaps", ends, pos).map(Some);
+        }
         let Some(op) = operator_symbol(op).and_then(|symbol| CompareOp::parse(&symbol)) else {
             return Ok(None);
         };
@@ -331,7 +340,7 @@ impl Binder<'_> {
             return self.bind_row_in_subquery(&fields, symbol, query, all, position);
         }
         let left = self.bind_expr(left)?;
-        let query = self.with_subquery_depth(|binder| binder.bind_subquery(query))?;
+        let query = self.bind_expression_subquery(query)?;
         let element_ty = single_column_type(&query.columns, position, "subquery has too many columns")?;
         let (left, comparison) = self.bind_any_all_comparison(symbol, left, position, element_ty)?;
         let kind = SubqueryKind::Quantified { left: Box::new(left), comparison: Box::new(comparison), all };
@@ -373,7 +382,7 @@ impl Binder<'_> {
         query: &ast::Query,
         position: Position,
     ) -> Result<(Expr, Plan)> {
-        let query = self.with_subquery_depth(|binder| binder.bind_subquery(query))?;
+        let query = self.bind_expression_subquery(query)?;
         if fields.len() != query.columns.len() {
             let which = if fields.len() < query.columns.len() { "many" } else { "few" };
             let message = format!("subquery has too {which} columns");
@@ -394,8 +403,16 @@ impl Binder<'_> {
         Ok((Expr::Record(lefts, None), plan))
     }
 
-    pub(super) fn subquery_expr(&self, kind: SubqueryKind, plan: Plan, ty: Type, position: Position) -> Expr {
-        Expr::Subquery(Box::new(Subquery { kind, plan, ty, once: None, memo: None, position }))
+    pub(super) fn subquery_expr(&mut self, kind: SubqueryKind, plan: Plan, ty: Type, position: Position) -> Expr {
+        Expr::Subquery(Box::new(Subquery {
+            id: Some(self.new_column_id()),
+            kind,
+            plan,
+            ty,
+            once: None,
+            memo: None,
+            position,
+        }))
     }
 }
 

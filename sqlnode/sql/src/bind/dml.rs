@@ -8,7 +8,7 @@ use sqlparser::ast::{self, AssignmentTarget, FromTable, SelectItem, SetExpr, Tab
 use super::expr::row_fields;
 use super::foreign_key_actions::RowEvent;
 use super::target::Target;
-use super::{Aggregates, Binder, Scope};
+use super::{Aggregates, Binder, Scope, ScopeTable};
 use crate::catalog::{Identity, Table};
 use crate::name::{case_fold_ident, name_parts};
 use crate::parse::Overriding;
@@ -114,11 +114,15 @@ impl Binder<'_> {
             }
             _ => ForeignKeyActions::default(),
         };
-        let (row, view_checks) = (target.row(), target.view_checks());
-        self.scopes.push(Scope { tables: vec![target.entry] });
+        let (mut row, view_checks, xmax) = (target.row(), target.view_checks(), self.new_column_id());
+        self.scopes.push(Scope { tables: vec![ScopeTable { xmax: Some(xmax), ..target.entry }] });
         let returning = self.bind_returning(insert.returning.as_deref());
         self.scopes.pop();
-        Ok(Insert { table, source, checks, conflict, referrers, row, view_checks, returning: returning? })
+        let returning = returning?;
+        if returning.iter().flatten().any(|(_, value)| value.referenced_columns().contains(&xmax)) {
+            row.push(xmax);
+        }
+        Ok(Insert { table, source, checks, conflict, referrers, row, view_checks, returning })
     }
 
     pub(super) fn bind_insert_targets(&self, columns: &[ast::ObjectName], target: &Target) -> Result<InsertTargets> {
@@ -357,7 +361,7 @@ impl Binder<'_> {
                 }
                 let excluded = self.bind_target(relation, Some("excluded".to_string()))?;
                 all.extend(excluded.row());
-                let mut excluded = super::ScopeTable { oid: None, ..excluded.entry };
+                let mut excluded = ScopeTable { oid: None, ..excluded.entry };
                 // In `ON CONFLICT DO UPDATE`, an unqualified column name refers to the existing row, as in Rockpool's
                 // first release. PostgreSQL rejects it as ambiguous.
                 excluded.columns.iter_mut().for_each(|column| column.bare = false);

@@ -26,6 +26,8 @@ impl Binder<'_> {
             Ast::Value(value) => self.bind_literal(&value.value, self.position(value.span).into()),
             Ast::TypedString(typed) => {
                 let ty = super::bind_type(&typed.data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
+                // Unlike a cast to `bit`, the literal `bit '101'` keeps its length.
+                let ty = if typed.data_type == ast::DataType::Bit(None) { Type::Bit(None) } else { ty };
                 let text = self.bind_literal(&typed.value.value, Position::default())?;
                 self.coerce(text, &ty, CastContext::Explicit, self.position(typed.value.span).into())
             }
@@ -92,13 +94,13 @@ impl Binder<'_> {
                 self.without_set_functions("CASE", |binder| binder.bind_case(operand, conditions, otherwise))
             }
             Ast::Exists { subquery, negated } => {
-                let query = self.with_subquery_depth(|binder| binder.bind_subquery(subquery))?;
+                let query = self.bind_expression_subquery(subquery)?;
                 let found = self.subquery_expr(SubqueryKind::Exists, query.plan, Type::Bool, self.expr_position(ast));
                 Ok(negate_if(found, *negated))
             }
             Ast::Subquery(query) => {
                 let position = self.expr_position(ast);
-                let query = self.with_subquery_depth(|binder| binder.bind_subquery(query))?;
+                let query = self.bind_expression_subquery(query)?;
                 let ty = single_column_type(&query.columns, position, "subquery must return only one column")?;
                 Ok(self.subquery_expr(SubqueryKind::Scalar, query.plan, ty, position))
             }
@@ -201,6 +203,10 @@ impl Binder<'_> {
             }
             Literal::NationalStringLiteral(s) => {
                 self.coerce(text(s)?, &Type::Char(None), CastContext::Explicit, position)
+            }
+            Literal::SingleQuotedByteStringLiteral(digits) | Literal::HexStringLiteral(digits) => {
+                let radix = if matches!(literal, Literal::HexStringLiteral(_)) { 'x' } else { 'b' };
+                self.coerce(text(&format!("{radix}{digits}"))?, &Type::Bit(None), CastContext::Explicit, position)
             }
             Literal::DollarQuotedString(quoted) => text(&quoted.value),
             Literal::Placeholder(name) => self.bind_param(name, position),

@@ -247,6 +247,7 @@ impl Binder<'_> {
                 let query = self
                     .with_lateral(left, |binder| binder.with_subquery_depth(|binder| binder.bind_subquery(subquery)))?;
                 let scope = self.derived_table_scope(&query, alias.as_ref())?;
+                self.note_nested_scans(&query.plan, &scope);
                 Ok((query.plan, scope, *lateral))
             }
             TableFactor::NestedJoin { table_with_joins, alias: None } => {

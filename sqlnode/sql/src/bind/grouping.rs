@@ -3,7 +3,7 @@
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments, GroupByExpr};
 
-use super::select::{SelectListItem, column_ordinal};
+use super::select::{SelectListItem, column_ordinal, find_written_item};
 use super::{Aggregates, Binder, Scope};
 use crate::name::{case_fold_ident, name_parts};
 use crate::plan::{AggregateCall, ColumnId, Expr, GroupingSets, Position};
@@ -163,9 +163,6 @@ impl Binder<'_> {
     fn bind_group_by_item(&mut self, ast: &ast::Expr, items: &[SelectListItem]) -> Result<Expr> {
         if let Some(position) = column_ordinal(ast) {
             return match position.checked_sub(1).and_then(|at| items.get(at)) {
-                Some(item) if item.expr.any_subexpr(&|part| matches!(part, Expr::Subquery(_))) => {
-                    Err(self.unsupported_error("GROUP BY a subquery", ast))
-                }
                 Some(item) => Ok(item.expr.clone()),
                 None => {
                     let message = format!("GROUP BY position {position} is not in select list");
@@ -180,7 +177,7 @@ impl Binder<'_> {
                 return Ok(item.expr.clone());
             }
         }
-        self.bind_grouping_key(ast)
+        find_written_item(items, ast).map_or_else(|| self.bind_grouping_key(ast), |at| Ok(items[at].expr.clone()))
     }
 
     /// Binds an expression by which rows are grouped or partitioned.

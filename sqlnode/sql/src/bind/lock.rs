@@ -4,12 +4,24 @@
 use rockpool_types::{LockReason, Result, RowLockStrength, SqlError, SqlState};
 use sqlparser::ast::{LockClause, LockType, NonBlock};
 
+use super::{Binder, Scope};
 use crate::name::case_fold_ident;
 use crate::parse::KEY_LOCK_MARKER;
-use crate::plan::{Expr, LockedTable, Plan};
+use crate::plan::{ColumnId, Expr, LockedTable, Plan, Scan};
 
-/// Adds a `Lock` node for one locking clause on top of a plan.
-pub(super) fn add_lock_node(mut plan: Plan, clause: &LockClause) -> Result<Plan> {
+impl Binder<'_> {
+    /// Notes the table scans inside a view or subquery, which a locking clause can name through it.
+    pub(super) fn note_nested_scans(&mut self, plan: &Plan, scope: &Scope) {
+        if let (Plan::Scan(scan), Some(name)) = (plan, scope.tables.first().and_then(|table| table.name.as_ref())) {
+            self.lock_names.extend(scan.columns.first().map(|(id, _)| (name.clone(), *id)));
+        }
+        plan.inputs().into_iter().for_each(|input| self.note_nested_scans(input, scope));
+    }
+}
+
+/// Adds a `Lock` node for one locking clause on top of a plan. `nested` tells which scans the name of a view or
+/// subquery stands for.
+pub(super) fn add_lock_node(mut plan: Plan, clause: &LockClause, nested: &[(String, ColumnId)]) -> Result<Plan> {
     let parts = clause.of.iter().flat_map(|name| &name.0).filter_map(|part| part.as_ident());
     let (weaker, names): (Vec<String>, Vec<String>) =
         parts.map(case_fold_ident).partition(|name| name == KEY_LOCK_MARKER);
@@ -24,25 +36,32 @@ pub(super) fn add_lock_node(mut plan: Plan, clause: &LockClause) -> Result<Plan>
         Some(NonBlock::Nowait) => LockReason::NoWait,
         Some(NonBlock::SkipLocked) => LockReason::SkipLocked,
     };
-    let tables = project_primary_keys(&mut plan, &names)?;
-    if let Some(name) = names.iter().find(|name| !tables.iter().any(|table| table.alias == **name)) {
+    let mut found = Vec::new();
+    let mut is_named = |scan: &Scan| {
+        let is_inside = |name: &String| nested.iter().any(|(outer, id)| outer == name && scan.columns[0].0 == *id);
+        let before = found.len();
+        found.extend(names.iter().filter(|name| **name == scan.alias || is_inside(name)));
+        names.is_empty() || found.len() > before
+    };
+    let tables = project_primary_keys(&mut plan, &mut is_named)?;
+    if let Some(name) = names.iter().find(|name| !found.contains(name)) {
         let message = format!("relation \"{name}\" in FOR {} clause not found in FROM clause", clause.lock_type);
-        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message).with_hint("OF names tables, not subqueries."));
+        return Err(SqlError::new(SqlState::UNDEFINED_TABLE, message));
     }
     Ok(if tables.is_empty() { plan } else { Plan::Lock { input: Box::new(plan), tables, strength, reason } })
 }
 
-/// Makes a plan output the primary keys of the named tables, or of all tables if `names` is empty.
-fn project_primary_keys(plan: &mut Plan, names: &[String]) -> Result<Vec<LockedTable>> {
+/// Makes a plan output the primary keys of the tables to lock.
+fn project_primary_keys(plan: &mut Plan, is_named: &mut dyn FnMut(&Scan) -> bool) -> Result<Vec<LockedTable>> {
     let mut tables = Vec::new();
     for input in plan.inputs_mut() {
-        tables.extend(project_primary_keys(input, names)?);
+        tables.extend(project_primary_keys(input, is_named)?);
     }
     match plan {
-        Plan::Scan(scan) if names.is_empty() || names.contains(&scan.alias) => {
+        Plan::Scan(scan) if is_named(scan) => {
             let column = |&at: &usize| Expr::column(scan.columns[at].0, scan.table.columns[at].ty.clone());
             let key = scan.table.primary_index().columns.iter().map(column).collect();
-            tables.push(LockedTable { table: scan.table.clone(), alias: scan.alias.clone(), key });
+            tables.push(LockedTable { table: scan.table.clone(), key });
         }
         Plan::Project { columns, .. } => {
             for part in tables.iter().flat_map(|table| &table.key) {

@@ -6,6 +6,7 @@
 //!   names                references to columns and whole rows
 //!   expr                 scalar expressions
 //!   call                 functions and aggregates
+//!   named_arguments      calls such as `f(a => 1)`
 //!   ordered_set          aggregates with WITHIN GROUP
 //!   window               window functions
 //!   composite            rows, arrays and subqueries
@@ -39,6 +40,7 @@ mod from;
 mod grouping;
 mod lock;
 mod merge;
+mod named_arguments;
 mod names;
 mod ordered_set;
 mod output_name;
@@ -102,6 +104,10 @@ struct Cte {
     shared: Option<SharedCte>,
     /// Number of earlier CTEs that this CTE can reference.
     visible: usize,
+    /// The numbers of scopes and of enclosing query levels that this CTE can reference.
+    outer: (usize, usize),
+    /// The binder's `hidden_scopes` where the CTE is defined.
+    hidden_scopes: usize,
     /// True if the CTE may reference itself (WITH RECURSIVE).
     recursive: bool,
 }
@@ -121,8 +127,9 @@ enum SharedRows {
     Plan(Arc<Plan>),
     /// A recursive CTE.
     Recursion(Arc<Recursion>),
-    /// The working table of a recursive CTE that is being bound. It may be referenced only at this subquery depth.
-    Work { depth: usize },
+    /// The working table of a recursive CTE that is being bound. It may be referenced only at this `recursion_barriers`
+    /// count.
+    Work { barriers: usize },
     /// The RETURNING rows of a data-modifying statement, if it has that clause.
     Change { returns: bool },
 }
@@ -145,6 +152,14 @@ pub(crate) struct Binder<'a> {
     ctes_bound: usize,
     /// Ids of the CTEs that reference themselves.
     recursive: std::collections::BTreeSet<usize>,
+    /// Number of enclosing expression subqueries and shared CTEs, none of which may read an outer working table.
+    recursion_barriers: usize,
+    /// Ids of the CTEs that are referenced, or are marked MATERIALIZED.
+    used_ctes: std::collections::BTreeSet<usize>,
+    /// Ids of the CTEs that are referenced exactly once and are not marked MATERIALIZED.
+    pub(crate) single_use_ctes: std::collections::BTreeSet<usize>,
+    /// The names of views and subqueries in FROM, each with the first column of a table scan inside it.
+    lock_names: Vec<(String, ColumnId)>,
     /// Uncorrelated CTEs, in binding order.
     pub(crate) shared: Vec<SharedCtePlan>,
     /// The data-modifying statements in the top-level WITH clause, with their CTE ids.
@@ -155,6 +170,8 @@ pub(crate) struct Binder<'a> {
     pub(crate) once: CacheIdAllocator,
     /// Scopes of the enclosing query levels, innermost last.
     scopes: Vec<Scope>,
+    /// Number of enclosing calls to `without_outer_scopes`.
+    hidden_scopes: usize,
     ctes: Vec<Cte>,
     /// Aggregates found at the current query level, or the name of the clause that forbids them.
     aggregates: Aggregates,
@@ -216,6 +233,10 @@ impl<'a> Binder<'a> {
             next_cte: 0,
             ctes_bound: 0,
             recursive: Default::default(),
+            recursion_barriers: 0,
+            used_ctes: Default::default(),
+            single_use_ctes: Default::default(),
+            lock_names: vec![],
             shared: vec![],
             changes: vec![],
             is_top_level: false,
@@ -225,6 +246,7 @@ impl<'a> Binder<'a> {
             views: Default::default(),
             once: CacheIdAllocator::default(),
             scopes: vec![],
+            hidden_scopes: 0,
             ctes: vec![],
             aggregates: Aggregates::Refused("this clause"),
             outer_queries: vec![],
@@ -282,10 +304,20 @@ impl<'a> Binder<'a> {
         result
     }
 
+    /// Calls `run` with the working tables of the enclosing recursive CTEs out of reach.
+    fn outside_recursion<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
+        self.recursion_barriers += 1;
+        let result = run(self);
+        self.recursion_barriers -= 1;
+        result
+    }
+
     /// Calls `run` with all outer scopes hidden.
     fn without_outer_scopes<T>(&mut self, run: impl FnOnce(&mut Self) -> T) -> T {
         let (scopes, outer_queries) = (std::mem::take(&mut self.scopes), std::mem::take(&mut self.outer_queries));
+        self.hidden_scopes += 1;
         let result = run(self);
+        self.hidden_scopes -= 1;
         (self.scopes, self.outer_queries) = (scopes, outer_queries);
         result
     }
@@ -388,7 +420,7 @@ impl<'a> Binder<'a> {
 /// True if a literal of this type means the same in every session, so that it may be converted while binding.
 fn is_session_independent(ty: &Type) -> bool {
     match ty {
-        Type::Timestamptz(_) | Type::Timestamp(_) | Type::Date | Type::Time(_) => false,
+        Type::Timestamptz(_) | Type::Timestamp(_) | Type::Date | Type::Time(_) | Type::Timetz(_) => false,
         Type::Regclass | Type::Regtype | Type::Regproc | Type::Regprocedure | Type::Regnamespace => false,
         // Literals of the vector types, such as `oidvector`, may also name catalog objects.
         Type::Int2vector | Type::Oidvector => false,

@@ -104,8 +104,9 @@ impl Binder<'_> {
 }
 
 fn system_column(table: &ScopeTable, name: &str) -> Result<Expr> {
-    match (name, table.oid) {
-        ("tableoid", Some(oid)) => Ok(table.null_if_missing(Expr::Constant(Value::Oid(oid), Type::Oid))),
+    match (name, table.oid, table.xmax) {
+        ("xmax", _, Some(id)) => Ok(Expr::column(id, Type::Int8)),
+        ("tableoid", Some(oid), _) => Ok(table.null_if_missing(Expr::Constant(Value::Oid(oid), Type::Oid))),
         _ => Err(SqlError::unsupported(format!("the system column {name}"))),
     }
 }

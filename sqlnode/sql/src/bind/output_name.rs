@@ -56,6 +56,7 @@ fn implied_column_name(ast: &ast::Expr) -> Option<(String, bool)> {
             Some(("bpchar".to_string(), false))
         }
         Ast::QualifiedWildcard(name, _) => Some((name_parts(name).ok()?.pop()?, true)),
+        Ast::BinaryOp { op: ast::BinaryOperator::Overlaps, .. } => own("overlaps"),
         Ast::AtTimeZone { .. } => own("timezone"),
         Ast::Extract { .. } => own("extract"),
         Ast::Ceil { .. } => own("ceil"),

@@ -24,6 +24,28 @@ struct SetOpChain {
     arms: Vec<BoundQuery>,
 }
 
+/// Strips the parentheses around a query body, unless there are other clauses inside them.
+pub(super) fn without_parentheses(mut body: &SetExpr) -> &SetExpr {
+    while let SetExpr::Query(inner) = body
+        && inner.with.is_none()
+        && has_only_body(inner)
+    {
+        body = &inner.body;
+    }
+    body
+}
+
+/// Returns true if a query has no clause after its body.
+pub(super) fn has_only_body(query: &ast::Query) -> bool {
+    let has_foreign_clause = query.for_clause.is_some() || query.settings.is_some() || query.format_clause.is_some();
+    let has_limit = query.limit_clause.is_some() || query.fetch.is_some();
+    query.order_by.is_none()
+        && query.locks.is_empty()
+        && query.pipe_operators.is_empty()
+        && !has_limit
+        && !has_foreign_clause
+}
+
 impl Binder<'_> {
     /// Binds a query. `expected` gives the target column types if the query feeds another statement.
     pub(crate) fn bind_query(&mut self, query: &ast::Query, expected: Option<&[Type]>) -> Result<BoundQuery> {
@@ -38,7 +60,11 @@ impl Binder<'_> {
         result
     }
 
-    /// Binds a subquery in an expression or a FROM clause.
+    pub(super) fn bind_expression_subquery(&mut self, query: &ast::Query) -> Result<BoundQuery> {
+        self.outside_recursion(|binder| binder.with_subquery_depth(|binder| binder.bind_subquery(query)))
+    }
+
+    /// Binds a subquery that has no expected column types.
     pub(super) fn bind_subquery(&mut self, query: &ast::Query) -> Result<BoundQuery> {
         self.bind_query(query, None)
     }
@@ -62,15 +88,16 @@ impl Binder<'_> {
             Some(ast::OrderBy { kind: OrderByKind::Expressions(order), interpolate: None }) => order,
             Some(_) => return Err(SqlError::unsupported("ORDER BY ALL")),
         };
+        let body = without_parentheses(&query.body);
         if let Some(lock) = query.locks.first()
-            && !matches!(query.body.as_ref(), SetExpr::Select(_))
+            && !matches!(body, SetExpr::Select(_))
         {
             return Err(SqlError::unsupported(format!(
                 "FOR {} with UNION, INTERSECT, EXCEPT or VALUES",
                 lock.lock_type
             )));
         }
-        let bound = self.bind_query_body(&query.body, order, expected)?;
+        let bound = self.bind_query_body(body, order, expected)?;
         let BoundSelect { mut plan, columns, order } = bound;
         let mut bounds = self.bind_limit(query)?;
         if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) {
@@ -83,7 +110,8 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
         self.has_locking_clause |= !query.locks.is_empty();
-        plan = query.locks.iter().try_fold(plan, super::lock::add_lock_node)?;
+        plan =
+            query.locks.iter().try_fold(plan, |plan, lock| super::lock::add_lock_node(plan, lock, &self.lock_names))?;
         if let Some(bounds) = bounds {
             plan = Plan::Limit { input: Box::new(plan), bounds };
         }
@@ -151,7 +179,7 @@ impl Binder<'_> {
         }
     }
 
-    /// Binds an ORDER BY that may only refer to output columns, by position or by name.
+    /// Binds an ORDER BY that may only refer to output columns, by position or by name. VALUES also takes expressions.
     fn bind_order_by_output(&mut self, query: BoundQuery, order: &[ast::OrderByExpr]) -> Result<BoundSelect> {
         let mut keys: Vec<SortKey> = Vec::new();
         let scope = self.derived_table_scope(&query, None)?;
@@ -178,6 +206,7 @@ impl Binder<'_> {
                     self.scopes.pop();
                     match bound? {
                         column @ Expr::Column { .. } => column,
+                        expr if matches!(query.plan, Plan::Rows { .. }) => self.default_to_text(expr)?,
                         _ => {
                             let message = "invalid UNION/INTERSECT/EXCEPT ORDER BY clause";
                             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)

@@ -36,7 +36,7 @@ impl Binder<'_> {
         Ok(Expr::Record(fields, None))
     }
 
-    /// Returns the fields of a record, if they are known before execution.
+    /// Returns the fields of a record, or of the records in an array, if they are known before execution.
     pub(super) fn fields_of(&self, expr: &Expr) -> Option<Fields> {
         match expr {
             Expr::Record(fields, names) => {
@@ -44,12 +44,13 @@ impl Binder<'_> {
                 Some(fields.iter().enumerate().map(|(at, field)| (name(at), field.ty())).collect())
             }
             Expr::Column { id, .. } => self.record_fields.get(id).cloned(),
-            _ if expr.ty() != Type::Record => None,
+            _ if expr.ty() != Type::Record && expr.ty().element() != Some(&Type::Record) => None,
+            Expr::Subscript { array, .. } => self.fields_of(array),
             Expr::Subquery(subquery) => self.record_fields.get(subquery.plan.output_columns().first()?).cloned(),
             Expr::Case { branches, otherwise, .. } => {
                 self.common_fields(branches.iter().map(|(_, then)| then).chain([otherwise.as_ref()]))
             }
-            Expr::Coalesce(list, _) => self.common_fields(list.iter()),
+            Expr::Coalesce(list, _) | Expr::Array(list, _) => self.common_fields(list.iter()),
             _ => None,
         }
     }
@@ -91,7 +92,7 @@ impl Binder<'_> {
 
     /// Returns each field of a record with its name, or `None` if they are unknown.
     pub(super) fn expand_record(&self, row: &Expr) -> Result<Option<Vec<(String, Expr)>>> {
-        let Some(fields) = self.fields_of(row) else { return Ok(None) };
+        let Some(fields) = self.fields_of(row).filter(|_| row.ty() == Type::Record) else { return Ok(None) };
         let field = |(at, (name, _)): (usize, &(String, Type))| {
             let field = select_field(row, at, &fields);
             self.charge_expr_memory(&field).map(|()| (name.clone(), field))
@@ -127,7 +128,7 @@ impl Binder<'_> {
 
     /// Binds the value of `SET (a, b) = (SELECT ...)`, as one expression for each column.
     pub(super) fn bind_subquery_fields(&mut self, query: &ast::Query, position: Position) -> Result<Vec<Expr>> {
-        let query = self.with_subquery_depth(|binder| binder.bind_subquery(query))?;
+        let query = self.bind_expression_subquery(query)?;
         if query.plan.is_volatile() && query.columns.len() > 1 {
             return Err(SqlError::unsupported("a volatile subquery in a multiple assignment").at(position.get()));
         }

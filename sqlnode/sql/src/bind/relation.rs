@@ -69,11 +69,12 @@ impl Binder<'_> {
             return self.bind_cte(at, alias);
         }
         let (mut plan, entry) = self.bind_relation(&parts).map_err(|error| error.at(pos))?;
-        let entry = self.apply_alias(entry, alias)?;
-        if let Plan::Scan(scan) = &mut plan {
-            scan.alias = entry.name.clone().unwrap_or_default();
+        let scope = Scope { tables: vec![self.apply_alias(entry, alias)?] };
+        match &mut plan {
+            Plan::Scan(scan) => scan.alias = scope.tables[0].name.clone().unwrap_or_default(),
+            view => self.note_nested_scans(view, &scope),
         }
-        Ok((plan, Scope { tables: vec![entry] }))
+        Ok((plan, scope))
     }
 
     fn bind_relation(&mut self, parts: &[String]) -> Result<(Plan, ScopeTable)> {

@@ -32,6 +32,8 @@ pub(super) struct ScopeTable {
     pub(super) key: Vec<ColumnId>,
     /// The value of the system column `tableoid`, for a stored or system table.
     pub(super) oid: Option<u32>,
+    /// The system column `xmax`, in the RETURNING list of an INSERT.
+    pub(super) xmax: Option<ColumnId>,
     /// A column that is NULL only if an outer join found no row of this table.
     pub(super) marker: Option<ScopeColumn>,
     /// True if the table is on the nullable side of an outer join.

@@ -32,6 +32,16 @@ pub(super) struct SelectListItem {
     pub(super) name: String,
     pub(super) expr: Expr,
     source: Option<(u32, i16)>,
+    /// The item as written, if it has a subquery. Subqueries can be compared only in that form.
+    written: Option<Box<ast::Expr>>,
+}
+
+/// An ORDER BY or DISTINCT ON key, with its position in the select list if it refers to that.
+type ListKey<T> = (T, Option<usize>);
+
+/// Returns the position of the select list's item that has a subquery and is written like this.
+pub(super) fn find_written_item(items: &[SelectListItem], ast: &ast::Expr) -> Option<usize> {
+    items.iter().position(|item| item.written.as_deref() == Some(ast))
 }
 
 impl Binder<'_> {
@@ -122,7 +132,8 @@ impl Binder<'_> {
             plan = join_set_functions(plan, grouped);
             set_functions = above;
             let all = items.iter_mut().map(|item| &mut item.expr).chain(having.as_mut());
-            let all = all.chain(order_exprs.iter_mut().map(|key| &mut key.expr)).chain(&mut distinct_on);
+            let all = all.chain(order_exprs.iter_mut().map(|(key, _)| &mut key.expr));
+            let all = all.chain(distinct_on.iter_mut().map(|(key, _)| key));
             let all = all.chain(windows.iter_mut().flat_map(Window::exprs_mut));
             for expr in all.chain(set_functions.iter_mut().flat_map(|call| &mut call.args)) {
                 self.rewrite_for_grouping(expr, &mut grouping)?;
@@ -141,8 +152,8 @@ impl Binder<'_> {
         select: &ast::Select,
         plan: Plan,
         items: Vec<SelectListItem>,
-        mut order: Vec<SortKey>,
-        mut distinct_on: Vec<Expr>,
+        mut order: Vec<ListKey<SortKey>>,
+        mut distinct_on: Vec<ListKey<Expr>>,
     ) -> Result<BoundSelect> {
         let mut computed: Vec<(ColumnId, Expr)> = Vec::new();
         let (mut columns, own) = (Vec::new(), plan.output_columns());
@@ -152,14 +163,21 @@ impl Binder<'_> {
             columns.push(OutputColumn { name: item.name, id, ty, source: item.source });
         }
         let outputs = computed.len();
-        let keys = order.iter_mut().map(|key| &mut key.expr);
-        for expr in keys.chain(&mut distinct_on) {
+        let keys = order.iter_mut().map(|(key, item)| (&mut key.expr, *item));
+        for (expr, item) in keys.chain(distinct_on.iter_mut().map(|(key, item)| (key, *item))) {
             if !matches!(expr, Expr::Constant(..)) {
-                let ty = expr.ty();
-                let id = self.output_column_for(&mut computed, &own, expr.clone());
-                *expr = Expr::column(id, ty);
+                // A key that repeats a volatile expression of the list means that column's value.
+                let repeated =
+                    || computed.iter().find(|(_, other)| other.is_structurally_equal(expr)).map(|(id, _)| *id);
+                let id = item.map(|at| columns[at].id).or_else(repeated);
+                *expr = Expr::column(
+                    id.unwrap_or_else(|| self.output_column_for(&mut computed, &own, expr.clone())),
+                    expr.ty(),
+                );
             }
         }
+        let order: Vec<SortKey> = order.into_iter().map(|(key, _)| key).collect();
+        let distinct_on: Vec<Expr> = distinct_on.into_iter().map(|(key, _)| key).collect();
         let more = computed.len() > outputs;
         let mut plan = Plan::Project { input: Box::new(plan), columns: computed };
         match &select.distinct {
@@ -218,6 +236,11 @@ impl Binder<'_> {
         let mut items = Vec::new();
         for item in projection {
             match item {
+                SelectItem::UnnamedExpr(ast::Expr::Nested(inner))
+                    if matches!(**inner, ast::Expr::QualifiedWildcard(..)) =>
+                {
+                    items.extend(self.bind_record_star(inner)?);
+                }
                 SelectItem::UnnamedExpr(ast) => {
                     let item = self.bind_select_item(ast, None, expected.and_then(|types| types.get(items.len())))?;
                     items.push(item);
@@ -272,6 +295,7 @@ impl Binder<'_> {
                 name: column.name.clone(),
                 expr: self.column_reference(column, None)?,
                 source: column.source,
+                written: None,
             })
         };
         columns.map(item).collect()
@@ -281,9 +305,10 @@ impl Binder<'_> {
     fn bind_record_star(&mut self, ast: &ast::Expr) -> Result<Vec<SelectListItem>> {
         let row = self.bind_expr(ast)?;
         match self.expand_record(&row)? {
-            Some(fields) => {
-                Ok(fields.into_iter().map(|(name, expr)| SelectListItem { name, expr, source: None }).collect())
-            }
+            Some(fields) => Ok(fields
+                .into_iter()
+                .map(|(name, expr)| SelectListItem { name, expr, source: None, written: None })
+                .collect()),
             None if row.ty() == Type::Record => {
                 Err(self.unsupported_error("selecting the fields of an anonymous record", ast))
             }
@@ -321,19 +346,25 @@ impl Binder<'_> {
         };
         let name =
             alias.map_or_else(|| default_column_name(ast).unwrap_or_else(|| "?column?".to_string()), case_fold_ident);
-        Ok(SelectListItem { name, expr, source })
+        let written = expr.has_subquery().then(|| Box::new(ast.clone()));
+        Ok(SelectListItem { name, expr, source, written })
     }
 
     /// Binds an ORDER BY item: an output column's position or name, or an expression over the input.
-    fn bind_order_by_item(&mut self, key: &ast::OrderByExpr, items: &[SelectListItem]) -> Result<SortKey> {
-        let expr = self.bind_output_reference(&key.expr, items, "ORDER BY")?;
-        self.sort_key(expr, key)
+    fn bind_order_by_item(&mut self, key: &ast::OrderByExpr, items: &[SelectListItem]) -> Result<ListKey<SortKey>> {
+        let (expr, item) = self.bind_output_reference(&key.expr, items, "ORDER BY")?;
+        Ok((self.sort_key(expr, key)?, item))
     }
 
-    fn bind_output_reference(&mut self, ast: &ast::Expr, items: &[SelectListItem], clause: &str) -> Result<Expr> {
+    fn bind_output_reference(
+        &mut self,
+        ast: &ast::Expr,
+        items: &[SelectListItem],
+        clause: &str,
+    ) -> Result<ListKey<Expr>> {
         if let Some(position) = column_ordinal(ast) {
             return match position.checked_sub(1).and_then(|at| items.get(at)) {
-                Some(item) => Ok(item.expr.clone()),
+                Some(item) => Ok((item.expr.clone(), Some(position - 1))),
                 None => {
                     let message = format!("{clause} position {position} is not in select list");
                     Err(SqlError::new(SqlState::INVALID_COLUMN_REFERENCE, message).at(self.expr_position(ast).get()))
@@ -342,17 +373,19 @@ impl Binder<'_> {
         }
         if let ast::Expr::Identifier(ident) = ast {
             let name = case_fold_ident(ident);
-            let mut named = items.iter().filter(|item| item.name == name);
-            if let Some(first) = named.next() {
-                if named.any(|other| !other.expr.is_structurally_equal(&first.expr)) {
+            let mut named = items.iter().enumerate().filter(|(_, item)| item.name == name);
+            if let Some((at, first)) = named.next() {
+                if named.any(|(_, other)| !other.expr.is_structurally_equal(&first.expr)) {
                     let message = format!("{clause} \"{name}\" is ambiguous");
                     return Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, message).at(self.ident_position(ident)));
                 }
-                return Ok(first.expr.clone());
+                return Ok((first.expr.clone(), Some(at)));
             }
         }
-        let expr = self.bind_expr(ast)?;
-        self.default_to_text(expr)
+        match find_written_item(items, ast) {
+            Some(at) => Ok((items[at].expr.clone(), Some(at))),
+            None => Ok((self.bind_defaulting_to_text(ast)?, None)),
+        }
     }
 }
 

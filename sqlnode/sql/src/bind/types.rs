@@ -10,6 +10,8 @@ use crate::name::name_parts;
 const NUMERIC_PRECISION_MAX: u64 = 1_000;
 /// Maximum `n` in `varchar(n)`.
 const VARCHAR_LENGTH_MAX: u64 = 10_485_760;
+/// Maximum `n` in `bit(n)`.
+const BIT_LENGTH_MAX: u64 = 83_886_080;
 
 fn bind_character_length(given: &Option<CharacterLength>, max: u64) -> Result<Option<u32>> {
     match given {
@@ -21,6 +23,14 @@ fn bind_character_length(given: &Option<CharacterLength>, max: u64) -> Result<Op
         }
         Some(CharacterLength::Max) => Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \"max\"")),
     }
+}
+
+fn bind_bit_length(length: u64) -> Result<u32> {
+    if !(1..=BIT_LENGTH_MAX).contains(&length) {
+        let message = format!("length for type bit must be between 1 and {BIT_LENGTH_MAX}");
+        return Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message));
+    }
+    Ok(length as u32)
 }
 
 fn bind_numeric_type(info: &ExactNumberInfo) -> Result<Type> {
@@ -98,6 +108,11 @@ pub(crate) fn bind_type(ty: &DataType) -> Result<Type> {
         DataType::Date => Type::Date,
         DataType::Time(digits, TimezoneInfo::None | TimezoneInfo::WithoutTimeZone) => {
             with_fraction_digits(Type::Time(None), *digits)?
+        }
+        DataType::Time(digits, _) => with_fraction_digits(Type::Timetz(None), *digits)?,
+        DataType::Bit(length) => Type::Bit(Some(bind_bit_length(length.unwrap_or(1))?)),
+        DataType::BitVarying(length) | DataType::VarBit(length) => {
+            Type::Varbit(length.map(bind_bit_length).transpose()?)
         }
         DataType::Interval { fields: None, precision } => with_fraction_digits(Type::Interval(None), *precision)?,
         DataType::Interval { .. } => return Err(SqlError::unsupported("an interval type with a field restriction")),

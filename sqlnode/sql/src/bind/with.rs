@@ -5,6 +5,7 @@ use std::sync::Arc;
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, common_type};
 use sqlparser::ast::{self, SetExpr, SetOperator, SetQuantifier};
 
+use super::query::{has_only_body, without_parentheses};
 use super::{
     Aggregates, Binder, BoundQuery, CTE_BINDINGS_MAX, Cte, OuterQuery, OutputColumn, Scope, SharedCte, SharedRows,
 };
@@ -56,8 +57,7 @@ impl Binder<'_> {
     pub(crate) fn bind_change_query(&mut self, query: &ast::Query) -> Result<Option<Change>> {
         let Some(statement) = change_statement(query) else { return Ok(None) };
         let is_top_level = std::mem::take(&mut self.is_top_level);
-        let bare = query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none();
-        if !bare || !query.locks.is_empty() {
+        if !has_only_body(query) {
             return Err(SqlError::unsupported("ORDER BY, LIMIT or FOR UPDATE on a data-modifying statement"));
         }
         let visible = self.ctes.len();
@@ -118,7 +118,20 @@ impl Binder<'_> {
                 );
             }
             let (query, recursive) = ((*cte.query).clone(), with.recursive);
-            self.ctes.push(Cte { name, query, aliases, shared, visible, recursive });
+            if cte.materialized == Some(ast::CteAsMaterialized::Materialized) {
+                self.used_ctes.extend(shared.as_ref().map(|shared| shared.number));
+            }
+            let outer = (self.scopes.len(), self.outer_queries.len());
+            self.ctes.push(Cte {
+                name,
+                query,
+                aliases,
+                shared,
+                visible,
+                outer,
+                hidden_scopes: self.hidden_scopes,
+                recursive,
+            });
         }
         Ok(())
     }
@@ -143,7 +156,9 @@ impl Binder<'_> {
         query: &ast::Query,
         recursive: bool,
     ) -> Result<Option<SharedCte>> {
-        let at_top = self.scopes.is_empty();
+        let is_work = |cte: &Cte| matches!(cte.shared, Some(SharedCte { rows: SharedRows::Work { .. }, .. }));
+        let at_top = self.scopes.is_empty() && !self.ctes.iter().any(|cte| cte.shared.is_none() || is_work(cte));
+        self.recursion_barriers += 1;
         let bound = self.without_outer_scopes(|binder| {
             if recursive && let Some((recursion, columns)) = binder.try_bind_recursive_cte(name, aliases, query)? {
                 let (number, recursion) = (recursion.number, Arc::new(recursion));
@@ -159,6 +174,7 @@ impl Binder<'_> {
             binder.shared.push(SharedCtePlan::Plan(number, Arc::clone(&plan)));
             Ok(SharedCte { number, rows: SharedRows::Plan(plan), columns })
         });
+        self.recursion_barriers -= 1;
         match bound {
             Ok(shared) => Ok(Some(shared)),
             Err(error) if at_top => Err(error),
@@ -177,7 +193,11 @@ impl Binder<'_> {
                 column.id = self.new_column_id();
             }
             let (name, ids) = (cte.name.clone(), columns.iter().map(|column| column.id).collect());
-            let plan = Plan::Recursive { name, recursion: Arc::new(recursion), columns: ids };
+            let plan = Plan::Recursive {
+                name,
+                recursion: Arc::new(Recursion { correlated: true, ..recursion }),
+                columns: ids,
+            };
             return Ok(BoundQuery { plan, columns });
         }
         self.charge_cte_limit()?;
@@ -192,29 +212,26 @@ impl Binder<'_> {
         aliases: &[String],
         query: &ast::Query,
     ) -> Result<Option<(Recursion, Vec<OutputColumn>)>> {
-        let plain = |query: &ast::Query| {
-            query.with.is_none() && query.order_by.is_none() && query.limit_clause.is_none() && query.fetch.is_none()
-        };
-        let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right } = query.body.as_ref() else {
+        let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right } =
+            without_parentheses(&query.body)
+        else {
             return Ok(None);
         };
-        if !plain(query) {
+        if !has_only_body(query) {
             return Ok(None);
         }
-        let mut right = right.as_ref();
-        while let SetExpr::Query(inner) = right
-            && plain(inner)
-        {
-            right = inner.body.as_ref();
-        }
+        let (visible, right) = (self.ctes.len(), without_parentheses(right));
         self.charge_cte_limit()?;
         self.next_cte += 1;
         let number = self.next_cte;
         let aggregates = std::mem::replace(&mut self.aggregates, Aggregates::Refused("VALUES"));
         self.outer_queries.push(OuterQuery { aggregates, scopes: self.scopes.len() });
         let bound = self.without_set_functions("VALUES", |binder| {
+            binder
+                .with_subquery_depth(|binder| query.with.iter().try_for_each(|with| binder.bind_with(with, false)))?;
             binder.bind_recursive_union(number, name, aliases, query, (left, right))
         });
+        self.ctes.truncate(visible);
         if let Some(outer_query) = self.outer_queries.pop() {
             self.aggregates = outer_query.aggregates;
         }
@@ -229,8 +246,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
         }
         let all = *set_quantifier == SetQuantifier::All;
-        let correlated = !self.scopes.is_empty();
-        Ok(Some((Recursion { number, base, step, all, correlated }, columns)))
+        Ok(Some((Recursion { number, base, step, all, correlated: false }, columns)))
     }
 
     fn bind_recursive_union(
@@ -247,11 +263,11 @@ impl Binder<'_> {
         };
         let base = arm(self, left, None)?;
         let types: Vec<Type> = base.columns.iter().map(|column| column.ty.clone()).collect();
-        let rows = SharedRows::Work { depth: self.depth + 1 };
+        let rows = SharedRows::Work { barriers: self.recursion_barriers };
         let shared = Some(SharedCte { number, rows, columns: base.columns.clone() });
         let (visible, aliases) = (self.ctes.len(), aliases.to_vec());
         let (name, query) = (name.to_string(), query.clone());
-        self.ctes.push(Cte { name, query, aliases, shared, visible, recursive: true });
+        self.ctes.push(Cte { name, query, aliases, shared, visible, outer: (0, 0), hidden_scopes: 0, recursive: true });
         let step = arm(self, right, Some(&types));
         self.ctes.truncate(visible);
         Ok((base, step?))
@@ -298,9 +314,15 @@ impl Binder<'_> {
         let cte = self.ctes[at].clone();
         let mut query = match &cte.shared {
             Some(shared) => {
-                // Each reference to a CTE gets its own column ids, so that the CTE can be joined with itself.
+                // Each reference to a CTE has its own column ids, so that the CTE can be joined with itself. The first
+                // takes those of the CTE's plan, so that the optimizer can put the plan in its place.
+                let is_first = matches!(shared.rows, SharedRows::Plan(_)) && self.used_ctes.insert(shared.number);
+                match is_first {
+                    true => self.single_use_ctes.insert(shared.number),
+                    false => self.single_use_ctes.remove(&shared.number),
+                };
                 let mut columns = shared.columns.clone();
-                for column in &mut columns {
+                for column in columns.iter_mut().filter(|_| !is_first) {
                     let fields = self.record_fields.get(&column.id).cloned();
                     column.id = self.new_column_id();
                     self.remember_fields(column.id, fields);
@@ -321,7 +343,7 @@ impl Binder<'_> {
                     SharedRows::Recursion(recursion) => {
                         Plan::Recursive { name, recursion: recursion.clone(), columns: ids }
                     }
-                    SharedRows::Work { depth } if *depth == self.depth => {
+                    SharedRows::Work { barriers } if *barriers == self.recursion_barriers => {
                         self.recursive.insert(number);
                         Plan::Work { number, columns: ids }
                     }
@@ -334,9 +356,18 @@ impl Binder<'_> {
                 BoundQuery { plan, columns }
             }
             None => {
+                // The CTE sees only what was visible where it is defined. If that is not visible here, this is an
+                // attempt to bind a CTE as uncorrelated.
+                if cte.hidden_scopes != self.hidden_scopes {
+                    return Err(SqlError::unsupported("a correlated WITH query in this place"));
+                }
                 let hidden = self.ctes.split_off(cte.visible);
+                let (scopes, outer_queries) =
+                    (self.scopes.split_off(cte.outer.0), self.outer_queries.split_off(cte.outer.1));
                 let query = self.bind_correlated_cte(&cte);
                 self.ctes.extend(hidden);
+                self.scopes.extend(scopes);
+                self.outer_queries.extend(outer_queries);
                 query?
             }
         };

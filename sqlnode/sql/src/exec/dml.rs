@@ -241,6 +241,14 @@ impl<'a> ReturningRows<'a> {
         Ok(())
     }
 
+    /// Adds a row of an INSERT. Its `xmax` is 0 unless ON CONFLICT updated it, which is how clients tell the two apart.
+    fn add_inserted(&mut self, insert: &Insert, row: &[Value], is_update: bool, ctx: &Context<'_>) -> Result<()> {
+        match insert.row.len() > row.len() {
+            true => self.add(&[row, &[Value::Int8(is_update.into())]].concat(), ctx),
+            false => self.add(row, ctx),
+        }
+    }
+
     /// Returns true if RETURNING has subqueries. They must see the state before the statement, so they run before it
     /// writes.
     fn has_subqueries(&self) -> bool {
@@ -267,7 +275,7 @@ pub(super) fn apply_insert<'a>(
                 check_views(table, &insert.view_checks, &row, &ctx)?;
             }
             if returned_first {
-                returned.add(&row, &ctx)?;
+                returned.add_inserted(insert, &row, false, &ctx)?;
             }
             rows.push(table, (row, None), ctx.store, runtime)?;
         }
@@ -299,7 +307,7 @@ pub(super) fn apply_insert<'a>(
                             runtime,
                         )?
                         .inspect(|_| count += 1)
-                        .map(|row| returned.add(&row, &Context::new(&*store, runtime)))
+                        .map(|row| returned.add_inserted(insert, &row, true, &Context::new(&*store, runtime)))
                         .transpose()?;
                         None
                     }
@@ -315,7 +323,7 @@ pub(super) fn apply_insert<'a>(
         }
         foreign.record_insert(table, &row, store, runtime)?;
         if !returned_first {
-            returned.add(&row, &Context::new(&*store, runtime))?;
+            returned.add_inserted(insert, &row, false, &Context::new(&*store, runtime))?;
         }
         count += 1;
     }

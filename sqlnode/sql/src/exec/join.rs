@@ -9,10 +9,16 @@ use std::rc::Rc;
 use rockpool_types::{Result, Value};
 
 use super::eval::{Env, all_true, eval_into};
-use super::{Context, Frame, Rows, open_plan};
+use super::read_ahead::LeftRows;
+use super::{Context, Frame, Rows, collect_rows, for_each_row, open_plan};
 use crate::env::{RowTable, row_bytes};
 use crate::plan::{Join, JoinKind, Strategy};
 use crate::session::Row;
+
+/// The number of right rows at which a hash join first reads ahead on its left side. It does so again at each doubling.
+const READ_AHEAD_RIGHT_ROWS_MIN: usize = 1_024;
+/// It then reads at most one left row for this many right rows.
+const RIGHT_ROWS_PER_LEFT_ROW: usize = 4;
 
 /// A join's build side: the right rows, their match flags and an index by key. A semi or anti join on equal keys alone
 /// stores only the keys.
@@ -36,7 +42,7 @@ pub(super) fn open_join<'a>(join: &'a Join, frame: Option<&'a Frame<'a>>, ctx: &
             }
         })));
     }
-    let left_width = join.left.output_columns().len();
+    let (left, left_width) = (LeftRows::new(left, ctx), join.left.output_columns().len());
     let (build_side, current, unmatched_right, key) = (None, None, None, Row::new());
     Ok(Box::new(JoinIter {
         join,
@@ -57,7 +63,7 @@ struct JoinIter<'a> {
     join: &'a Join,
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
-    left: Rows<'a>,
+    left: LeftRows<'a>,
     build_side: Option<BuildSide>,
     left_width: usize,
     right_width: usize,
@@ -121,10 +127,10 @@ impl JoinIter<'_> {
                     whole
                 }));
             }
-            let next = self.left.next().transpose()?;
+            let next = self.left.next_row()?;
             let outputs_unmatched_right = matches!(self.join.kind, JoinKind::Right | JoinKind::Full);
             if self.build_side.is_none() && (next.is_some() || outputs_unmatched_right) {
-                self.build_side = Some(build_right_side(self.join, self.frame, self.ctx)?);
+                self.build_side = Some(self.build_right_side(next.as_ref().filter(|_| !outputs_unmatched_right))?);
             }
             match next {
                 Some(row) => {
@@ -140,6 +146,46 @@ impl JoinIter<'_> {
                 }
             }
         }
+    }
+
+    /// Reads the right side. `first_left` is given if unmatched right rows may be dropped.
+    fn build_right_side(&mut self, mut first_left: Option<&Row>) -> Result<BuildSide> {
+        let (join, frame, ctx) = (self.join, self.frame, self.ctx);
+        let Strategy::Hash { left_keys, right_keys } = &join.strategy else {
+            let rows = collect_rows(&join.right, frame, ctx)?;
+            return Ok(BuildSide { matched: vec![false; rows.len()], rows, by_key: None });
+        };
+        let (mut rows, mut by_key) = (Vec::new(), ctx.runtime.new_row_table::<Rc<Vec<usize>>>());
+        let (only_keys, mut key, mut count) = (needs_only_keys(join), Row::new(), 0usize);
+        let mut wanted: Option<RowTable<()>> = None;
+        for_each_row(&join.right, frame, ctx, &mut |row| {
+            count += 1;
+            if let Some(first) = first_left.filter(|_| count >= READ_AHEAD_RIGHT_ROWS_MIN && count.is_power_of_two()) {
+                if join.left.has_side_effects() {
+                    first_left = None;
+                } else if self.left.read_ahead(count / RIGHT_ROWS_PER_LEFT_ROW)? {
+                    (wanted, first_left) = (self.left.key_set(first, left_keys, frame)?, None);
+                }
+            }
+            eval_into(&mut key, right_keys, Env::new(row, frame), ctx)?;
+            if wanted.as_ref().is_some_and(|wanted| wanted.get(&key).is_none()) {
+                return Ok(());
+            }
+            // A key that contains NULL never matches. Its row is still stored, for right and full joins.
+            if !key.iter().any(Value::is_null) {
+                let places =
+                    by_key.get_or_insert(&key, || ctx.runtime.charge_row_memory(&key).map(|()| Rc::default()))?;
+                if !only_keys {
+                    Rc::make_mut(places).push(rows.len());
+                }
+            }
+            if !only_keys {
+                ctx.runtime.charge_memory_bytes(row_bytes(row))?;
+                rows.push(row.to_vec());
+            }
+            Ok(())
+        })?;
+        Ok(BuildSide { matched: vec![false; rows.len()], rows, by_key: Some(by_key) })
     }
 
     fn find_candidates(&mut self, left: &Row) -> Result<Candidates> {
@@ -196,37 +242,6 @@ impl JoinIter<'_> {
 /// Returns true for a semi or anti hash join without further conditions, which needs only the right side's keys.
 fn needs_only_keys(join: &Join) -> bool {
     join.kind.is_semi_or_anti() && join.on.is_empty() && matches!(join.strategy, Strategy::Hash { .. })
-}
-
-fn build_right_side<'a>(join: &'a Join, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<BuildSide> {
-    let mut rows = Vec::new();
-    let mut by_key = match &join.strategy {
-        Strategy::Hash { .. } => Some(ctx.runtime.new_row_table::<Rc<Vec<usize>>>()),
-        _ => None,
-    };
-    let (only_keys, mut key) = (needs_only_keys(join), Row::new());
-    for row in open_plan(&join.right, frame, ctx)? {
-        let row = row?;
-        if !only_keys {
-            ctx.runtime.charge_row_memory(&row)?;
-        }
-        if let (Some(by_key), Strategy::Hash { right_keys, .. }) = (&mut by_key, &join.strategy) {
-            eval_into(&mut key, right_keys, Env::new(&row, frame), ctx)?;
-            // A key that contains NULL never matches. Its row is still stored, for right and full joins.
-            if !key.iter().any(Value::is_null) {
-                let places =
-                    by_key.get_or_insert(&key, || ctx.runtime.charge_row_memory(&key).map(|()| Rc::default()))?;
-                if !only_keys {
-                    Rc::make_mut(places).push(rows.len());
-                }
-            }
-        }
-        if !only_keys {
-            rows.push(row);
-        }
-    }
-    let matched = vec![false; rows.len()];
-    Ok(BuildSide { rows, matched, by_key })
 }
 
 /// Runs a lateral join for one left row, padding with NULLs if a left join finds no match. The result is charged to the

@@ -16,7 +16,7 @@ pub(super) fn lock_source_rows(
     env: Env<'_>,
     ctx: &Context<'_>,
 ) -> Result<bool> {
-    for LockedTable { table, key, .. } in tables {
+    for LockedTable { table, key } in tables {
         let parts = eval_all(key, env, ctx)?;
         // A NULL key means that an outer join found no row to lock.
         if parts.iter().any(Value::is_null) {

@@ -19,6 +19,7 @@ mod lock;
 mod materialize;
 mod merge;
 mod operators;
+mod read_ahead;
 mod recursive;
 mod scan;
 mod snapshot;

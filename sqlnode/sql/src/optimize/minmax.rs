@@ -94,7 +94,15 @@ fn index_end_subquery(scan: &Scan, computed: &[(ColumnId, Expr)], call: &Aggrega
     let ty = call.function.result.clone();
     let plan = Plan::Project { input, columns: vec![(column, argument.clone())] };
     let position = Position::default();
-    Some(Expr::Subquery(Box::new(Subquery { kind: SubqueryKind::Scalar, plan, ty, once: None, memo: None, position })))
+    Some(Expr::Subquery(Box::new(Subquery {
+        id: None,
+        kind: SubqueryKind::Scalar,
+        plan,
+        ty,
+        once: None,
+        memo: None,
+        position,
+    })))
 }
 
 /// Returns the column that an expression reads, if it is a plain column or a value-preserving cast of one.

@@ -22,6 +22,7 @@
 mod access;
 mod cache;
 mod fold;
+mod inline;
 mod joins;
 mod materialize;
 mod minmax;

@@ -3,9 +3,11 @@
 
 use std::collections::BTreeSet;
 
+use rockpool_types::Type;
+
 use super::for_each_operator;
 use crate::env::Runtime;
-use crate::plan::{Access, ColumnId, Expr, Plan};
+use crate::plan::{Access, ColumnId, Expr, Plan, SetOperation};
 
 /// Removes the expressions of projections whose results nothing reads, unless they are volatile. A join reads through a
 /// projection that then only passes columns on, so that it can look up the table of a view or subquery by index.
@@ -23,6 +25,17 @@ fn keep_output(plan: &mut Plan, read: &mut BTreeSet<ColumnId>) {
 fn drop_unread(plan: &mut Plan, read: &mut BTreeSet<ColumnId>) {
     if let Plan::Project { columns, .. } = plan {
         columns.retain(|(id, expr)| read.contains(id) || expr.is_volatile());
+    }
+    if let Plan::SetOperation { op: SetOperation::Union, all: true, left, right, columns } = plan
+        && !columns.iter().all(|id| read.contains(id))
+    {
+        for operand in [left, right] {
+            let kept = operand.output_columns().into_iter().zip(columns.iter()).filter(|(_, id)| read.contains(id));
+            let kept = kept.map(|(own, _)| (own, Expr::column(own, Type::Unknown))).collect();
+            let input = std::mem::replace(operand, Box::new(Plan::single_empty_row()));
+            **operand = Plan::Project { input, columns: kept };
+        }
+        columns.retain(|id| read.contains(id));
     }
     for expr in plan.exprs_mut() {
         super::walk_expr_mut(expr, &mut |part| match part {

@@ -1,7 +1,7 @@
 //! Predicate pushdown: moves conditions towards the scans, so that rows are filtered before joins and sorts.
 
 use crate::env::Runtime;
-use crate::plan::{ColumnId, Expr, Join, JoinKind, Plan};
+use crate::plan::{ColumnId, Expr, Join, JoinKind, Plan, SetOperation};
 
 pub(super) fn push_down_filters(plan: Plan, _runtime: &Runtime<'_>) -> Plan {
     push_conditions_into(plan, vec![])
@@ -54,6 +54,26 @@ fn push_conditions_into(plan: Plan, conditions: Vec<Expr>) -> Plan {
             movable.iter_mut().for_each(|condition| substitute_columns(condition, &groups));
             Plan::Aggregate { input: Box::new(push_conditions_into(*input, movable)), groups, aggregates, sets: None }
                 .with_filter(fixed)
+        }
+        Plan::SetOperation { op: SetOperation::Union, all: true, left, right, columns } => {
+            let (movable, fixed) = partition_conditions(conditions, |condition| {
+                let is_own = condition.referenced_columns().iter().all(|id| columns.contains(id));
+                is_own && !condition.is_volatile() && !condition.has_subquery()
+            });
+            // The operands are optimized separately, which pushes these filters further.
+            let filtered = |operand: Box<Plan>| {
+                let (own, mut conditions) = (operand.output_columns(), movable.clone());
+                for condition in &mut conditions {
+                    super::walk_expr_mut(condition, &mut |part| {
+                        if let Expr::Column { id, .. } = part {
+                            *id = columns.iter().position(|column| column == id).map_or(*id, |at| own[at]);
+                        }
+                    });
+                }
+                Box::new(operand.with_filter(conditions))
+            };
+            let (left, right) = (filtered(left), filtered(right));
+            Plan::SetOperation { op: SetOperation::Union, all: true, left, right, columns }.with_filter(fixed)
         }
         Plan::Sort { input, keys, top: None } => {
             let (movable, fixed) = partition_conditions(conditions, |condition| !condition.is_volatile());

@@ -3,7 +3,7 @@
 //! An uncorrelated CTE is optimized and resolved once, however often it is referenced. The binder lists CTEs in binding
 //! order, so each is finished before any that references it, and a chain of CTEs causes no recursion here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rockpool_types::Result;
@@ -22,6 +22,8 @@ pub(crate) struct Optimizer<'a> {
     /// Optimized CTEs with their estimated row counts.
     plans: BTreeMap<usize, (Arc<Plan>, f64)>,
     recursions: BTreeMap<usize, Arc<Recursion>>,
+    /// The CTEs that may be inlined.
+    single_use: BTreeSet<usize>,
 }
 
 impl<'a> Optimizer<'a> {
@@ -32,7 +34,13 @@ impl<'a> Optimizer<'a> {
         once: &mut CacheIdAllocator,
     ) -> Result<Self> {
         let rules = enabled_rules(runtime.session);
-        let mut optimizer = Optimizer { rules, runtime, plans: BTreeMap::new(), recursions: BTreeMap::new() };
+        let mut optimizer = Optimizer {
+            rules,
+            runtime,
+            plans: BTreeMap::new(),
+            recursions: BTreeMap::new(),
+            single_use: BTreeSet::new(),
+        };
         for query in shared {
             match query {
                 SharedCtePlan::Plan(number, plan) => {
@@ -52,8 +60,15 @@ impl<'a> Optimizer<'a> {
         Ok(optimizer)
     }
 
-    /// Optimizes and resolves all plans and expressions of a statement.
-    pub(crate) fn finish(&self, statement: &mut StatementPlan, once: &mut CacheIdAllocator) -> Result<()> {
+    /// Optimizes and resolves all plans and expressions of a statement. It references each of the `single_use` CTEs
+    /// once.
+    pub(crate) fn finish(
+        mut self,
+        statement: &mut StatementPlan,
+        single_use: BTreeSet<usize>,
+        once: &mut CacheIdAllocator,
+    ) -> Result<()> {
+        self.single_use = single_use;
         statement.ctes.iter_mut().try_for_each(|(_, change)| self.finish_change(change, once))?;
         match &mut statement.main {
             MainPlan::Query(plan) => self.finish_plan(plan, once).map(drop),
@@ -124,6 +139,9 @@ impl<'a> Optimizer<'a> {
 
     /// Optimizes a plan, preserving its output columns and their order.
     pub(crate) fn optimize_plan(&self, mut plan: Plan) -> Plan {
+        if self.rules.is_enabled("push") && !self.single_use.is_empty() {
+            super::inline::inline_ctes(&mut plan, &self.single_use, 0);
+        }
         self.substitute_optimized_ctes(&mut plan);
         let mut plan = optimize(plan, self.rules, self.runtime);
         if self.rules.is_enabled("fold") {

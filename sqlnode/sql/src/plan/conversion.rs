@@ -56,6 +56,9 @@ impl Conversion {
             (Varchar(_) | Char(_) | Name | Text, Text | Varchar(None)) => Conversion::Same,
             // String types with such a small maximum length are never truncated by the cast to `name`.
             (Varchar(Some(length)) | Char(Some(length)), Name) if *length <= NAME_TYPE_SAFE_CHARS => Conversion::Same,
+            (Type::Cidr, Type::Inet) | (Type::Bit(_), Type::Varbit(None)) | (Type::Varbit(_), Type::Bit(None)) => {
+                Conversion::Same
+            }
             (Varchar(_) | Text, Char(None)) => Conversion::Trimmed,
             (Int2, Int4 | Int8) | (Int4, Int8) | (Float4, Float8) => Conversion::Ordered,
             (column, Numeric(None)) if is_integer(column) => Conversion::Ordered,

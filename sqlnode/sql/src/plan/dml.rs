@@ -156,7 +156,8 @@ pub(crate) struct Insert {
     pub(crate) conflict: Option<OnConflict>,
     /// Foreign key actions triggered by ON CONFLICT DO UPDATE.
     pub(crate) referrers: ForeignKeyActions,
-    /// The ids of the stored row's columns, against which RETURNING and the view checks are bound.
+    /// The ids of the stored row's columns, against which RETURNING and the view checks are bound. If RETURNING
+    /// reads `xmax`, its id follows.
     pub(crate) row: Vec<ColumnId>,
     pub(crate) view_checks: Vec<ViewCheck>,
     pub(crate) returning: Returning,

@@ -178,6 +178,8 @@ pub(crate) enum SubqueryKind {
 /// A query inside an expression.
 #[derive(Clone, Debug)]
 pub(crate) struct Subquery {
+    /// Identifies the copies of one subquery as it was written. `None` for one that the optimizer made.
+    pub(crate) id: Option<ColumnId>,
     pub(crate) kind: SubqueryKind,
     pub(crate) plan: Plan,
     pub(crate) ty: Type,
@@ -473,7 +475,8 @@ impl Expr {
                 (Intrinsic::Field(a), Intrinsic::Field(b)) => a == b,
                 (a, b) => a.name() == b.name(),
             },
-            (Expr::Sequence { .. }, _) | (Expr::Subquery(_), _) | (Expr::RowId, _) => false,
+            (Expr::Subquery(a), Expr::Subquery(b)) => a.id.is_some() && a.id == b.id,
+            (Expr::Sequence { .. }, _) | (Expr::RowId, _) => false,
             (a, b) => std::mem::discriminant(a) == std::mem::discriminant(b),
         };
         let (mine, others) = (self.children(), other.children());

@@ -184,7 +184,6 @@ pub(crate) struct Materialize {
 #[derive(Clone, Debug)]
 pub(crate) struct LockedTable {
     pub(crate) table: Arc<Table>,
-    pub(crate) alias: String,
     /// The table's primary key columns.
     pub(crate) key: Vec<Expr>,
 }
@@ -521,6 +520,13 @@ impl Plan {
         });
         self.walk_exprs(&mut |expr| volatile |= expr.is_volatile_itself());
         volatile
+    }
+
+    /// Returns true if it matters how many of the plan's rows are read, and how often.
+    pub(crate) fn has_side_effects(&self) -> bool {
+        let mut locks = false;
+        self.walk(&mut |plan| locks |= matches!(plan, Plan::Lock { .. }));
+        locks || self.is_volatile()
     }
 
     /// Adds a projection that passes on the plan's columns and appends computed ones.

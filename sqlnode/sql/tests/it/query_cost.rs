@@ -82,6 +82,26 @@ fn a_correlated_subquery_runs_only_for_rows_that_pass_the_semi_joins() {
 }
 
 #[test]
+fn a_hash_join_stores_only_the_right_rows_that_a_small_left_side_needs() {
+    let mut db = Database::new("");
+    db.session.limits.memory_bytes_max = 1 << 20;
+    for (kind, left_rows, expected) in [("", 50, 25), ("LEFT", 400, 400)] {
+        let sql = format!(
+            "SELECT count(*) FROM generate_series(1, {left_rows}) a {kind} JOIN generate_series(30000, 2, -2) b ON a = b"
+        );
+        assert_eq!(db.run(&sql).unwrap(), [[Value::Int8(expected)]], "{sql}");
+    }
+}
+
+#[test]
+fn conditions_reach_the_tables_of_a_cte_and_of_a_union_all() {
+    let mut db = Database::new(TABLES);
+    let sql = "WITH p AS (SELECT id FROM part UNION ALL SELECT id FROM part) SELECT * FROM p WHERE id = 3";
+    assert_eq!(db.analyze(sql).matches("Get on part").count(), 2);
+    assert_eq!(db.analyze(&sql.replace("p AS", "p AS MATERIALIZED")).matches("Full Scan on part").count(), 2);
+}
+
+#[test]
 fn sliding_frames_over_many_rows_finish() {
     // Accumulating each frame separately would take over 10^9 updates.
     let sql = "SELECT sum(most) FROM (SELECT max(n) OVER (ORDER BY n \

@@ -1,0 +1,67 @@
+//! The left input of a join, which can be read ahead while a large right side is hashed.
+//!
+//! There are no statistics to tell which side is smaller. If the left side ends first, its keys are known, and the join
+//! need not store the right rows that have none of them. The order of the result is unchanged.
+
+use std::collections::VecDeque;
+
+use rockpool_types::Result;
+
+use super::eval::{Env, eval_into};
+use super::operators::insert_distinct;
+use super::{Context, Frame, Rows};
+use crate::env::{RowTable, row_bytes};
+use crate::plan::Expr;
+use crate::session::Row;
+
+pub(super) struct LeftRows<'a> {
+    ahead: VecDeque<Result<Row>>,
+    /// The rows after `ahead`, or `None` once they have ended or failed.
+    rest: Option<Rows<'a>>,
+    ctx: &'a Context<'a>,
+}
+
+impl<'a> LeftRows<'a> {
+    pub(super) fn new(rows: Rows<'a>, ctx: &'a Context<'a>) -> Self {
+        LeftRows { ahead: VecDeque::new(), rest: Some(rows), ctx }
+    }
+
+    pub(super) fn next_row(&mut self) -> Result<Option<Row>> {
+        match self.ahead.pop_front() {
+            Some(row) => row.inspect(|row| self.ctx.runtime.release_memory(row_bytes(row))).map(Some),
+            None => self.rest.as_mut().and_then(Iterator::next).transpose(),
+        }
+    }
+
+    /// Reads until `count` rows are buffered. Returns true if there are no more. An error waits for its turn.
+    pub(super) fn read_ahead(&mut self, count: usize) -> Result<bool> {
+        while self.ahead.len() < count {
+            let next = self.rest.as_mut().and_then(Iterator::next);
+            let Some(Ok(row)) = next else {
+                self.ahead.extend(next);
+                self.rest = None;
+                return Ok(true);
+            };
+            self.ctx.runtime.charge_row_memory(&row)?;
+            self.ahead.push_back(Ok(row));
+        }
+        Ok(false)
+    }
+
+    /// Returns the keys of the `current` row and the buffered ones, or `None` if a key can't be computed.
+    pub(super) fn key_set(
+        &self,
+        current: &Row,
+        keys: &[Expr],
+        frame: Option<&Frame<'_>>,
+    ) -> Result<Option<RowTable<()>>> {
+        let (mut set, mut key) = (self.ctx.runtime.new_row_table(), Row::new());
+        for row in std::iter::once(current).chain(self.ahead.iter().flatten()) {
+            if eval_into(&mut key, keys, Env::new(row, frame), self.ctx).is_err() {
+                return Ok(None);
+            }
+            insert_distinct(&mut set, &key, self.ctx)?;
+        }
+        Ok(Some(set))
+    }
+}
