@@ -65,7 +65,10 @@ pub use catalog::{VERSION_KEY as CATALOG_VERSION_KEY, is_table_busy, table_key_r
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
 pub use copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};
 pub use env::row_bytes;
-pub use jobs::{JobRunner, JobStep, Reclaimer, UnusedRanges, running_jobs, set_schema_change_mode, take_started_job};
+pub use jobs::{
+    JobRunner, JobStep, Reclaimer, TemporarySchema, UnusedRanges, running_jobs, set_schema_change_mode,
+    take_started_job,
+};
 pub use parse::{
     DeclareCursor, Discard, FetchCursor, FetchDirection, Isolation, RoleAction, RoleSetting, RoleStatement, SetValue,
     Statement, StatementKind, parse, parse_with_budget,

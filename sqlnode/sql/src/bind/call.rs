@@ -283,7 +283,13 @@ impl Binder<'_> {
         self.resolve_call(name, args, &[], pos)
     }
 
-    fn resolve_call(&mut self, name: &str, args: Vec<Expr>, positions: &[Position], pos: Position) -> Result<Expr> {
+    pub(super) fn resolve_call(
+        &mut self,
+        name: &str,
+        args: Vec<Expr>,
+        positions: &[Position],
+        pos: Position,
+    ) -> Result<Expr> {
         let types: Vec<Type> = args.iter().map(Expr::ty).collect();
         // A one-argument call to a type name is a cast, unless a function has that name.
         if let ([_], false) = (types.as_slice(), function_exists(name))

@@ -183,6 +183,16 @@ impl Binder<'_> {
                 let (pos, path) = (self.expr_position(root), Expr::Array(path, Type::array_of(Type::Text)));
                 self.resolve_binary_operator("#>", (array, pos), (path, pos))
             }
+            // A name's characters are numbered from 0. `pg_dump` recognizes array types by the first.
+            Type::Name if indexes.len() == 1 => {
+                let (index, pos) = indexes.swap_remove(0);
+                let one = || Expr::Constant(Value::Int4(1), Type::Int4);
+                let index = self.coerce(index, &Type::Int4, CastContext::Assignment, pos)?;
+                let start = self.resolve_binary_operator("+", (index, pos), (one(), pos))?;
+                let text = self.coerce(array, &Type::Text, CastContext::Explicit, pos)?;
+                let character = self.resolve_call("substr", vec![text, start, one()], &[pos; 3], pos)?;
+                self.coerce(character, &Type::CharByte, CastContext::Explicit, pos)
+            }
             ty => {
                 let message = format!("cannot subscript type {ty} because it does not support subscripting");
                 Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(self.expr_position(whole).get()))

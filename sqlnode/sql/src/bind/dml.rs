@@ -69,7 +69,7 @@ impl Binder<'_> {
     /// Returns a column's default expression, or NULL if it has none.
     pub(crate) fn default_value(&mut self, table: &Table, column: usize) -> Result<Expr> {
         let column = &table.columns[column];
-        if column.hidden {
+        if column.hidden && column.generated.is_none() {
             return Ok(Expr::RowId);
         }
         match &column.default {
@@ -191,9 +191,11 @@ impl Binder<'_> {
         for (&InsertTarget { column: at, .. }, column) in targets.iter().zip(&query.columns) {
             let target = &table.columns[at];
             match overriding {
-                None => self.reject_generated_always(table, at, false)?,
+                _ if overriding.is_none() || target.generated.is_some() => {
+                    self.reject_generated_always(table, at, false)?
+                }
                 Some(Overriding::User) if target.identity.is_some() => continue,
-                Some(_) => {}
+                _ => {}
             }
             let value =
                 self.coerce_for_assignment(Expr::column(column.id, column.ty.clone()), &target.ty, &target.name)?;
@@ -234,7 +236,7 @@ impl Binder<'_> {
                 } else if own {
                     self.default_value(table, at)?
                 } else {
-                    if overriding.is_none() {
+                    if overriding.is_none() || table.columns[at].generated.is_some() {
                         self.reject_generated_always(table, at, false)?;
                     }
                     self.bind_column_value(ast, table, at)?
@@ -259,7 +261,7 @@ impl Binder<'_> {
 
     fn reject_generated_always(&self, table: &Table, at: usize, update: bool) -> Result<()> {
         let column = &table.columns[at];
-        if column.identity != Some(Identity::Always) {
+        if column.identity != Some(Identity::Always) && column.generated.is_none() {
             return Ok(());
         }
         let name = &column.name;
@@ -267,8 +269,11 @@ impl Binder<'_> {
             true => format!("column \"{name}\" can only be updated to DEFAULT"),
             false => format!("cannot insert a non-DEFAULT value into column \"{name}\""),
         };
-        let error = SqlError::new(SqlState::GENERATED_ALWAYS, message)
-            .with_detail(format!("Column \"{name}\" is an identity column defined as GENERATED ALWAYS."));
+        let error = SqlError::new(SqlState::GENERATED_ALWAYS, message);
+        if column.generated.is_some() {
+            return Err(error.with_detail(format!("Column \"{name}\" is a generated column.")));
+        }
+        let error = error.with_detail(format!("Column \"{name}\" is an identity column defined as GENERATED ALWAYS."));
         Err(if update { error } else { error.with_hint("Use OVERRIDING SYSTEM VALUE to override.") })
     }
 

@@ -130,7 +130,8 @@ impl Binder<'_> {
 
     /// Returns true if statements can modify a view's rows. The view need not be in the catalog yet.
     pub(crate) fn is_updatable_view(&mut self, view: &Table) -> bool {
-        self.bind_view_target(view, std::slice::from_ref(&view.name)).is_ok()
+        let target = self.bind_view_target(view, std::slice::from_ref(&view.name));
+        target.is_ok_and(|target| target.entry.columns.iter().any(|column| target.position_of(column.id).is_some()))
     }
 
     fn bind_view_target(&mut self, view: &Table, written: &[String]) -> Result<Target> {

@@ -45,9 +45,9 @@ pub(crate) struct Runtime<'a> {
     pub(crate) numbers: RefCell<SequenceValues>,
     /// The request for more sequence values, set when the statement has run out.
     pub(crate) sequence_request: RefCell<Option<SequenceRequest>>,
-    /// Last values of the sequences that `setval` changed. The statement advances those sequences itself, and stores
-    /// their values after all its reads.
-    pub(crate) sequences_set: RefCell<BTreeMap<u32, i64>>,
+    /// Last values of the sequences that `setval` changed, and whether they count as returned. The statement advances
+    /// those sequences itself, and stores their values after all its reads.
+    pub(crate) sequences_set: RefCell<BTreeMap<u32, (i64, bool)>>,
     /// Cached results of uncorrelated subqueries.
     pub(crate) once: RefCell<BTreeMap<usize, std::rc::Rc<super::SubqueryResult>>>,
     /// Materialized inputs of subplans that run repeatedly.

@@ -19,6 +19,14 @@ use crate::catalog::{
 use crate::plan::{ConflictAction, Delete, Expr, Insert, OnConflict, OutputColumn, RowChecks, Update, ViewCheck};
 use crate::session::Row;
 
+/// Computes the generated columns of a new or changed row.
+pub(super) fn compute_generated(checks: &RowChecks, row: &mut Row, ctx: &Context<'_>) -> Result<()> {
+    for assignment in &checks.generated {
+        row[assignment.column] = eval(&assignment.value, Env::new(row, None), ctx)?;
+    }
+    Ok(())
+}
+
 /// Checks a row against its table's NOT NULL and CHECK constraints.
 pub(super) fn check_row_constraints(table: &Table, checks: &RowChecks, row: &Row, ctx: &Context<'_>) -> Result<()> {
     for (column, value) in table.columns.iter().zip(row) {
@@ -270,7 +278,8 @@ pub(super) fn apply_insert<'a>(
     {
         let ctx = Context::new(&*store, runtime);
         for row in open_plan(&insert.source, None, &ctx)? {
-            let row = row?;
+            let mut row = row?;
+            compute_generated(&insert.checks, &mut row, &ctx)?;
             if insert.conflict.is_none() {
                 check_views(table, &insert.view_checks, &row, &ctx)?;
             }
@@ -382,6 +391,7 @@ fn apply_on_conflict_action(
         for assignment in assignments {
             new[assignment.column] = eval(&assignment.value, env, &ctx)?;
         }
+        compute_generated(&insert.checks, &mut new, &ctx)?;
         check_views(table, &insert.view_checks, &new, &ctx)?;
     }
     replace_row(store, table, &insert.checks, &old, &new, runtime)?;
@@ -414,6 +424,7 @@ pub(super) fn apply_update<'a>(
             for assignment in &update.assignments {
                 new[assignment.column] = eval(&assignment.value, Env::new(&row, None), &ctx)?;
             }
+            compute_generated(&update.checks, &mut new, &ctx)?;
             if changes_unique_key(table, &row, &new) {
                 lock_for_change(ctx.store, &key, true)?;
             }

@@ -356,8 +356,8 @@ fn eval_subscript(array: &Value, indexes: &[Value]) -> Value {
 /// Returns the next reserved value of a sequence, or continues from this statement's own `setval`.
 fn next_sequence_value(sequence: &Arc<Sequence>, position: Position, ctx: &Context<'_>) -> Result<i64> {
     let runtime = ctx.runtime;
-    if let Some(last) = runtime.sequences_set.borrow_mut().get_mut(&sequence.id) {
-        *last = sequences::next_value_after(sequence, Some(*last))?;
+    if let Some((last, called)) = runtime.sequences_set.borrow_mut().get_mut(&sequence.id) {
+        (*last, *called) = (sequences::next_value_after(sequence, Some(*last))?, true);
         return Ok(*last);
     }
     let mut numbers = runtime.numbers.borrow_mut();
@@ -422,7 +422,7 @@ fn call_sequence_function(call: SequenceCall, args: &[Value], position: Position
             }
             let called = args.get(2).and_then(Value::as_bool).unwrap_or(true);
             let last = if called { value } else { value.saturating_sub(sequence.increment) };
-            ctx.runtime.sequences_set.borrow_mut().insert(oid, last);
+            ctx.runtime.sequences_set.borrow_mut().insert(oid, (last, called));
             if called {
                 lock_session_state(state).sequence_values.insert(oid, value);
             }

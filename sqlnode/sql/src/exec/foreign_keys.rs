@@ -13,7 +13,7 @@ use rockpool_types::{
 };
 
 use super::deferred;
-use super::dml::{format_key, remove_row, replace_row};
+use super::dml::{compute_generated, format_key, remove_row, replace_row};
 use super::lock::lock_for_change;
 use super::spool::{QueuedRow, RowQueue};
 use super::{Context, Runtime};
@@ -203,6 +203,7 @@ impl<'a> ForeignChecks<'a> {
                             _ => Value::Null,
                         };
                     }
+                    compute_generated(&referrer.checks, &mut changed, &Context::new(&*store, runtime))?;
                     replace_row(store, child, &referrer.checks, &row, &changed, runtime)?;
                     // Always recheck the updated row's foreign key: SET DEFAULT may leave its value unchanged although
                     // the parent row is gone.

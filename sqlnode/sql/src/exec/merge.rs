@@ -3,7 +3,9 @@
 use rockpool_types::{LockReason, Result, SqlError, SqlState, Store};
 
 use super::changes::Applied;
-use super::dml::{check_row_constraints, ensure_unused_row_id, put_row, write_deletions, write_updates};
+use super::dml::{
+    check_row_constraints, compute_generated, ensure_unused_row_id, put_row, write_deletions, write_updates,
+};
 use super::eval::{Env, all_true, eval, eval_all};
 use super::foreign_keys::ForeignChecks;
 use super::lock::{changes_unique_key, lock_for_change};
@@ -61,7 +63,8 @@ impl PendingChanges {
         match choose_action(merge, row, ctx)? {
             MergeAction::Nothing => return Ok(()),
             MergeAction::Insert(values) => {
-                let new = eval_all(values, env, ctx)?;
+                let mut new = eval_all(values, env, ctx)?;
+                compute_generated(&merge.checks, &mut new, ctx)?;
                 check_row_constraints(table, &merge.checks, &new, ctx)?;
                 self.insertions.push(table, (new, None), ctx.store, ctx.runtime)?;
             }
@@ -70,6 +73,7 @@ impl PendingChanges {
                 for assignment in assignments {
                     new[assignment.column] = eval(&assignment.value, env, ctx)?;
                 }
+                compute_generated(&merge.checks, &mut new, ctx)?;
                 self.claim(row_storage_key(table, old)?, changes_unique_key(table, old, &new), ctx)?;
                 check_row_constraints(table, &merge.checks, &new, ctx)?;
                 self.updates.push(table, (old.to_vec(), Some(new)), ctx.store, ctx.runtime)?;

@@ -211,8 +211,8 @@ pub(crate) fn eval_row(expr: &Expr, row: &[Value], ctx: &Context<'_>) -> Result<
 /// Stores the sequences that the statement changed with `setval`. Each gets a new epoch, which invalidates the values
 /// reserved earlier.
 pub(crate) fn store_changed_sequences(store: &mut dyn Store, runtime: &Runtime<'_>) -> Result<()> {
-    for (id, last) in std::mem::take(&mut *runtime.sequences_set.borrow_mut()) {
-        sequences::write_last_value(store, id, last)?;
+    for (id, (last, called)) in std::mem::take(&mut *runtime.sequences_set.borrow_mut()) {
+        sequences::write_position(store, id, last, called)?;
         write_sequence_epoch(store, id, runtime.random_nonce())?;
     }
     Ok(())

@@ -22,6 +22,7 @@
 mod access;
 mod cache;
 mod fold;
+mod indexed_expressions;
 mod inline;
 mod joins;
 mod materialize;
@@ -83,6 +84,7 @@ const RULES: &[(&str, Rule)] = &[
     ("fold", fold::fold_constants),
     ("push", pushdown::push_down_filters),
     ("unnest", unnest::unnest_subqueries),
+    ("indexed", indexed_expressions::read_indexed_expressions),
     ("keep", materialize::materialize_repeated_subplans),
     ("joins", joins::optimize_joins),
     ("minmax", minmax::use_index_ends),

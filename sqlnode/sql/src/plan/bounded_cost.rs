@@ -40,7 +40,8 @@ fn returning_exprs(returning: &Option<Vec<(OutputColumn, Expr)>>) -> impl Iterat
 }
 
 fn constraint_exprs(checks: &RowChecks) -> impl Iterator<Item = &Expr> {
-    checks.checks.iter().map(|(_, condition)| condition).chain(checks.predicates.iter().flatten())
+    let conditions = checks.checks.iter().map(|(_, condition)| condition).chain(checks.predicates.iter().flatten());
+    conditions.chain(checks.generated.iter().map(|assignment| &assignment.value))
 }
 
 impl Plan {

@@ -90,6 +90,8 @@ pub(crate) struct Assignment {
 pub(crate) struct RowChecks {
     /// The ids of the table's columns in order, against which the conditions are bound.
     pub(crate) columns: Vec<ColumnId>,
+    /// The generated columns, in the order in which they are computed.
+    pub(crate) generated: Vec<Assignment>,
     /// Names and conditions of CHECK constraints.
     pub(crate) checks: Vec<(String, Expr)>,
     /// The predicate of each index, or `None` if the index is not partial.
@@ -228,7 +230,12 @@ impl RowChecks {
         let check = |check: &Check| Ok((check.name.clone(), decode_stored_expr(&check.condition, Some(table))?));
         let predicate =
             |index: &Index| index.predicate.as_ref().map(|kept| decode_stored_expr(kept, Some(table))).transpose();
+        let generated = table.columns.iter().enumerate().filter_map(|(column, definition)| {
+            let value = decode_stored_expr(definition.generated.as_ref()?, Some(table));
+            Some(value.map(|value| Assignment { column, value }))
+        });
         Ok(RowChecks {
+            generated: generated.collect::<Result<_>>()?,
             columns: ColumnId::all_for_table(table),
             checks: table.checks.iter().map(check).collect::<Result<_>>()?,
             predicates: table.indexes.iter().map(predicate).collect::<Result<_>>()?,
@@ -240,6 +247,7 @@ impl RowChecks {
     pub(crate) fn resolve_slots(&mut self) -> Result<()> {
         let checks = self.checks.iter_mut().map(|(_, condition)| condition);
         let mut exprs: Vec<&mut Expr> = checks.chain(self.predicates.iter_mut().flatten()).collect();
+        exprs.extend(self.generated.iter_mut().map(|assignment| &mut assignment.value));
         resolve_exprs(&mut exprs, &self.columns, &mut CacheIdAllocator::default())
     }
 }

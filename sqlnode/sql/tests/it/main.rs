@@ -1,6 +1,7 @@
 //! Integration tests of the SQL engine on an in-memory store. They share one binary to save link time.
 
 mod cancellation;
+mod definitions;
 mod index_lookups;
 mod index_updates;
 mod limits;
