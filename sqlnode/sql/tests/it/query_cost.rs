@@ -102,6 +102,25 @@ fn conditions_reach_the_tables_of_a_cte_and_of_a_union_all() {
 }
 
 #[test]
+fn a_join_looks_up_the_table_of_a_view_by_its_key() {
+    let mut db = Database::new(TABLES);
+    db.run("CREATE VIEW small AS SELECT id, kind, 1 / kind AS share FROM part WHERE kind < 10").unwrap();
+    let plan = db.analyze("SELECT s.kind FROM (VALUES (3)) v(id) LEFT JOIN small s USING (id)");
+    assert!(plan.contains("Get on part"), "{plan}");
+}
+
+#[test]
+fn views_expand_to_a_bounded_depth_and_size() {
+    let deep = |n: usize| format!("CREATE VIEW v{} AS SELECT a FROM v{n}", n + 1);
+    let wide = |n: usize| format!("CREATE VIEW v{} AS SELECT x.a FROM v{n} x, v{n} y", n + 1);
+    for (define, levels) in [(&deep as &dyn Fn(usize) -> String, 40), (&wide, 12)] {
+        let mut db = Database::new("CREATE VIEW v0 AS SELECT 1 AS a");
+        let refused = (0..levels).find_map(|n| db.run(&define(n)).err()).unwrap();
+        assert_eq!(refused.state, SqlState::STATEMENT_TOO_COMPLEX);
+    }
+}
+
+#[test]
 fn sliding_frames_over_many_rows_finish() {
     // Accumulating each frame separately would take over 10^9 updates.
     let sql = "SELECT sum(most) FROM (SELECT max(n) OVER (ORDER BY n \
