@@ -241,6 +241,11 @@ impl Binder<'_> {
                 {
                     items.extend(self.bind_record_star(inner)?);
                 }
+                SelectItem::UnnamedExpr(ast::Expr::CompoundFieldAccess { root, access_chain })
+                    if is_all_fields(access_chain) =>
+                {
+                    items.extend(self.bind_record_star(root)?);
+                }
                 SelectItem::UnnamedExpr(ast) => {
                     let item = self.bind_select_item(ast, None, expected.and_then(|types| types.get(items.len())))?;
                     items.push(item);
@@ -262,10 +267,6 @@ impl Binder<'_> {
                 SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::ObjectName(name), options) => {
                     reject_wildcard_options(options)?;
                     items.extend(self.star_items(self.find_star_table(name)?.columns.iter())?);
-                }
-                SelectItem::QualifiedWildcard(SelectItemQualifiedWildcardKind::Expr(row), options) => {
-                    reject_wildcard_options(options)?;
-                    items.extend(self.bind_record_star(row)?);
                 }
                 _ => return Err(SqlError::unsupported("this item of a select list")),
             }
@@ -419,6 +420,11 @@ fn join_set_functions(mut plan: Plan, mut functions: Vec<FunctionCall>) -> Plan 
         functions = waiting;
     }
     plan
+}
+
+/// Recognizes the `.*` of `(row).*`, which the parser passes as a field name that no statement can spell.
+fn is_all_fields(chain: &[ast::AccessExpr]) -> bool {
+    matches!(chain, [ast::AccessExpr::Dot(ast::Expr::Identifier(field))] if field.value == "\0*")
 }
 
 fn has_group_by(group_by: &GroupByExpr) -> bool {

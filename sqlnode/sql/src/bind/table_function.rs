@@ -219,14 +219,14 @@ impl Binder<'_> {
             (Plan::Rows { columns: vec![object], rows: vec![vec![json]] }, object)
         };
         let mut values = Vec::new();
-        for (field, ty) in fields {
+        for (field, ty) in fields.iter() {
             let args = vec![
                 Expr::column(object, kind.json.clone()),
-                Expr::Constant(Value::text(&field), Type::Text),
+                Expr::Constant(Value::text(field), Type::Text),
                 Expr::null(ty.base()),
             ];
             let value = self.resolve_scalar_function("_json_field", args, pos)?;
-            values.push((field, self.coerce(value, &ty, CastContext::Assignment, pos)?));
+            values.push((field.clone(), self.coerce(value, ty, CastContext::Assignment, pos)?));
         }
         if ordinality {
             let number = number.map_or(Expr::Constant(Value::Int8(1), Type::Int8), |id| Expr::column(id, Type::Int8));
@@ -247,7 +247,7 @@ impl Binder<'_> {
         base: Option<&ast::Expr>,
         alias: Option<&ast::TableAlias>,
         pos: Position,
-    ) -> Result<(Vec<(String, Type)>, Option<ast::TableAlias>)> {
+    ) -> Result<(Fields, Option<ast::TableAlias>)> {
         let is_null = |ast: &ast::Expr| matches!(ast, ast::Expr::Value(value) if value.value == ast::Value::Null);
         let row_type = match base {
             None => None,
@@ -288,7 +288,7 @@ impl Binder<'_> {
             let message = "a column definition list is required for functions returning \"record\"";
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message).at(pos.get()));
         }
-        Ok((fields, alias.map(|alias| ast::TableAlias { columns: vec![], ..alias.clone() })))
+        Ok((fields.into(), alias.map(|alias| ast::TableAlias { columns: vec![], ..alias.clone() })))
     }
 }
 
