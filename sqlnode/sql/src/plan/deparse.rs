@@ -36,7 +36,10 @@ pub(crate) fn deparse(expr: &Expr, style: &Deparser<'_>) -> String {
         Expr::Cast { expr, context, .. } if *context != CastContext::Explicit => expr,
         other => other,
     };
-    style.render_expr(inner, ParentKind::Nothing)
+    match inner {
+        Expr::Constant(value, ty) => style.render_constant(value, &ty.base()),
+        _ => style.render_expr(inner, ParentKind::Nothing),
+    }
 }
 
 /// Placeholder for expressions that can't occur in the catalog.
@@ -55,6 +58,8 @@ fn type_name(ty: &Type) -> String {
 impl Deparser<'_> {
     fn render_expr(&self, expr: &Expr, parent: ParentKind) -> String {
         match expr {
+            // The padding of a `char(n)` value comes from its type, so that keeps its length.
+            Expr::Constant(value, ty @ Type::Char(Some(_))) => self.render_constant(value, ty),
             Expr::Constant(value, ty) => self.render_constant(value, &ty.base()),
             Expr::Column { id, .. } => self.render_column(id.table_position()),
             Expr::Compare { op, left, right } => self.render_operator(left, op.symbol(), right, parent),
