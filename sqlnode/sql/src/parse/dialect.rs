@@ -96,10 +96,6 @@ impl Dialect for RockpoolDialect {
         supports_aliased_function_args
     }
 
-    fn supports_select_expr_star(&self) -> bool {
-        true
-    }
-
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
         if starts_subquery_with_bracketed_operand(parser) {
             parser.advance_token();

@@ -103,7 +103,7 @@ impl Respeller {
     /// Replaces the phrase that `rest` starts with, if it needs that, and returns its number of tokens.
     fn replace(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         if !matches!(rest[0].token, Token::Word(_)) {
-            return self.bracket_frame_offset(rest);
+            return self.bracket_frame_offset(rest).or_else(|| self.replace_field_star(rest));
         }
         self.remove_only(rest)
             .or_else(|| self.remove_table_star(rest))
@@ -155,6 +155,14 @@ impl Respeller {
             return None;
         }
         self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]);
+        Some(1)
+    }
+
+    /// Turns the star of `(row).*` into the name of a field.
+    fn replace_field_star(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let follows_row =
+            is_token(self.out.last(), &Token::Period) && is_token(self.out.iter().nth_back(1), &Token::RParen);
+        (follows_row && rest[0].token == Token::Mul).then(|| self.emit(rest[0].span, [marker("\0*")]))?;
         Some(1)
     }
 

@@ -216,7 +216,10 @@ fn check_syntax(sql: &str, error: &SqlError) {
     assert_no_parser_internals(sql, error);
     if error.state == SqlState::SYNTAX_ERROR {
         let begins = ["syntax error at or near \"", "syntax error at end of input", "unterminated "];
-        assert!(begins.iter().any(|begin| error.message.starts_with(begin)), "{sql}: {error}");
+        // As in PostgreSQL, an unknown, repeated or malformed COPY option is a syntax error with a message of its own.
+        let is_copy_option =
+            sql.starts_with("COPY") && ["option", "requires"].iter().any(|word| error.message.contains(word));
+        assert!(is_copy_option || begins.iter().any(|begin| error.message.starts_with(begin)), "{sql}: {error}");
         let position = error.position.unwrap_or_else(|| panic!("{sql}: {error} has no position"));
         assert!((1..=sql.chars().count() + 1).contains(&position), "{sql}: {error} at {position}");
     } else {
