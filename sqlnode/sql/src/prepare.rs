@@ -366,7 +366,7 @@ fn prepare_with_catalog(
         (params, touched, columns, action, asked, calls_nextval, sequences, runtime.used_bytes())
     };
     let tables = touched.iter().filter_map(|touched| match catalog.relation(&touched.schema, &touched.name) {
-        Some(Relation::Table(table)) => Some(Arc::clone(table)),
+        Some(Relation::Table(table)) => Some((table, touched.change)),
         _ => None,
     });
     let reads = dependency_keys(&catalog, tables).into_iter().collect();

@@ -15,8 +15,8 @@
 //! ```
 //!
 //! Loading the catalog does not add all of it to the read set, or every schema change would conflict with every
-//! statement. A statement's read set gets only the entries and name keys of its own tables and of those linked to them
-//! by foreign keys ([`dependency_keys`]). Only catalog queries and schema changes depend on the whole catalog
+//! statement. A statement's read set gets only the entries and name keys of its own tables and of those that its writes
+//! reach by foreign keys ([`dependency_keys`]). Only catalog queries and schema changes depend on the whole catalog
 //! ([`depend_on_whole_catalog`]). This is why a table's entry is also rewritten when a new foreign key references it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -74,21 +74,21 @@ pub(crate) fn depend_on_whole_catalog(store: &dyn Store) -> Result<()> {
     Ok(store.note(VERSION_KEY)?)
 }
 
-/// Returns the catalog keys that belong in the read set of a statement that uses these tables.
-pub(crate) fn dependency_keys(catalog: &Catalog, tables: impl Iterator<Item = Arc<Table>>) -> BTreeSet<Vec<u8>> {
-    let mut open: Vec<Arc<Table>> = tables.collect();
-    let mut seen: BTreeSet<u32> = open.iter().map(|table| table.id).collect();
-    let mut keys = BTreeSet::new();
-    while let Some(table) = open.pop() {
+/// Returns the catalog keys that belong in the read set of a statement that uses these tables, each with whether it is
+/// changed. A change may cascade to referencing rows, and each changed row looks up the rows that it references.
+pub(crate) fn dependency_keys<'a>(
+    catalog: &'a Catalog,
+    tables: impl Iterator<Item = (&'a Arc<Table>, bool)>,
+) -> BTreeSet<Vec<u8>> {
+    let mut open: Vec<_> = tables.collect();
+    let (mut keys, mut changed) = (BTreeSet::new(), BTreeSet::new());
+    while let Some((table, is_changed)) = open.pop() {
         keys.insert(object_key(TABLE_KEY_TAG, table.id));
         keys.insert(name_key(&table.name));
-        // Writes look up referenced rows and may cascade to referencing rows, so follow foreign keys both ways.
-        let parents = table.foreign_keys.iter().filter_map(|key| catalog.table_by_id(key.parent));
-        let tied = parents.chain(catalog.referencing_foreign_keys(table.id).map(|(child, _)| child));
-        for tied in tied {
-            if seen.insert(tied.id) {
-                open.push(Arc::clone(tied));
-            }
+        if is_changed && changed.insert(table.id) {
+            let parents = table.foreign_keys.iter().filter_map(|key| catalog.table_by_id(key.parent));
+            open.extend(parents.map(|parent| (parent, false)));
+            open.extend(catalog.referencing_foreign_keys(table.id).map(|(child, _)| (child, true)));
         }
     }
     keys

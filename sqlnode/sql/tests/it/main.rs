@@ -2,6 +2,7 @@
 
 mod cancellation;
 mod definitions;
+mod dependencies;
 mod index_lookups;
 mod index_updates;
 mod limits;
