@@ -36,6 +36,8 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const ANNOUNCE_BATCH_DELAY: Duration = Duration::from_millis(300);
 /// The most requests in flight on one link.
 const REQUESTS_PER_LINK_MAX: usize = 4;
+/// The most deferred requests of one link: its pages, and those that compare chains.
+const DEFERRED_REQUESTS_MAX: usize = 2 * REQUESTS_PER_LINK_MAX;
 /// The most entries requested at once. The reply holds as many as fit in a frame.
 const ENTRIES_PER_REQUEST: u64 = 512;
 
@@ -51,6 +53,8 @@ struct NeighbourState {
     own_chain: OwnChainCheck,
     /// The neighbour's request for our own entries, which waits for the comparison of our chain.
     held_request: Option<(u64, u64)>,
+    /// The neighbour's requests, by author, that arrived while no entries could be sent.
+    deferred_requests: BTreeMap<DeviceId, (u64, u64)>,
     /// Whether an entry of ours was not pushed because of that comparison.
     missed_push: bool,
 }
@@ -181,6 +185,7 @@ impl LogSync {
             compared: false,
             own_chain: OwnChainCheck::new(now),
             held_request: None,
+            deferred_requests: BTreeMap::new(),
             missed_push: false,
         };
         self.neighbours.insert(device, neighbour);
@@ -266,6 +271,14 @@ impl LogSync {
         }
         let (frame, _) = Frame::pack_entries(entries.iter().map(Arc::as_ref), Some(author));
         self.frames.push_back((from, frame));
+    }
+
+    /// Keeps a request for [`LogSync::serve_held_requests`], unless the neighbour has too many waiting.
+    pub(crate) fn defer_request(&mut self, from: DeviceId, author: DeviceId, counters: (u64, u64)) {
+        let Some(NeighbourState { deferred_requests, .. }) = self.neighbours.get_mut(&from) else { return };
+        if deferred_requests.len() < DEFERRED_REQUESTS_MAX {
+            deferred_requests.insert(author, counters);
+        }
     }
 
     /// Updates sync state after an Entries frame. `last` is the frame's highest counter, and `entered` holds the newly
@@ -536,8 +549,15 @@ impl LogSync {
         self.request_missing(now, log);
     }
 
-    /// Answers the requests for our own entries that no longer wait for a comparison.
+    /// Answers the deferred requests, and those for our own entries that no longer wait for a comparison.
     pub(crate) fn serve_held_requests(&mut self, log: &MessageLog, directory: &Directory) {
+        let mut deferred = Vec::new();
+        for (from, neighbour) in &mut self.neighbours {
+            deferred.extend(std::mem::take(&mut neighbour.deferred_requests).into_iter().map(|it| (*from, it)));
+        }
+        for (from, (author, counters)) in deferred {
+            self.handle_request(from, author, counters, log, directory);
+        }
         let compared = self.neighbours.iter_mut().filter(|(_, neighbour)| neighbour.own_chain.is_done());
         let held: Vec<_> = compared.filter_map(|(from, it)| Some((*from, it.held_request.take()?))).collect();
         for (from, counters) in held {

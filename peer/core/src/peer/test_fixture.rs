@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rockpool_proto::{AccountId, DeviceId, PoolId};
-use rockpool_trust::DeviceKeys;
+use rockpool_seal::ExchangeSecret;
+use rockpool_trust::{AccountKeys, DeviceKeys};
 
 use super::links::{Incoming, Links, ReceiveContext};
 use super::membership::Membership;
@@ -22,6 +23,7 @@ use crate::common::record::EmptyView;
 use crate::common::rng::Seed;
 use crate::common::time::{Now, Time};
 use crate::entry::{Body, FileOffer, StoredEntry};
+use crate::ledger::Secrets;
 use crate::log::MessageLog;
 use crate::network::capabilities::Capabilities;
 use crate::network::frame::Frame;
@@ -49,6 +51,15 @@ pub(super) struct Fixture {
 impl Fixture {
     pub(super) fn new() -> Fixture {
         Fixture::of(ME)
+    }
+
+    /// Like [`Fixture::new`], in a pool with a ledger, of which this device has no commit yet.
+    pub(super) fn with_ledger() -> Fixture {
+        let mut fixture = Fixture::new();
+        let secrets =
+            Secrets { account: AccountKeys::new(account(ME), &[1; 32]), exchange: ExchangeSecret::new([1; 32]) };
+        fixture.membership = Membership::open(&fixture.local, Some(secrets), Arc::new(EmptyView), Vec::new());
+        fixture
     }
 
     fn of(number: u8) -> Fixture {

@@ -204,10 +204,12 @@ impl Replication {
         author: DeviceId,
         counters: (u64, u64),
     ) {
-        // Ignore the request while entries are held back (at startup or after a ledger fork), since none has been
-        // advertised.
-        if !ctx.sender.membership.authority().is_holding_back() {
+        let authority = ctx.sender.membership.authority();
+        if !authority.is_holding_back() {
             self.sync.handle_request(to, author, counters, ctx.log, ctx.directory);
+        } else if !authority.is_forked() {
+            // What the neighbour may read is known only after the wait for ledger heads at startup.
+            self.sync.defer_request(to, author, counters);
         }
     }
 
@@ -457,16 +459,19 @@ mod tests {
     use super::*;
     use crate::api::event::Event;
     use crate::common::record::EmptyView;
-    use crate::peer::test_fixture::{BOB, Fixture, device, text, written_by};
+    use crate::peer::test_fixture::{BOB, CID, Fixture, device, text, written_by};
 
-    /// Receives entries from Bob, and returns how many were accepted.
-    fn accept(f: &mut Fixture, replication: &mut Replication, entries: &[Arc<StoredEntry>]) -> usize {
+    fn with_context<T>(f: &mut Fixture, work: impl FnOnce(&mut ReplicationContext<'_>) -> T) -> T {
         let overlay = &Overlay::default();
         let (log, sender) = f.log_and_sender();
         let (now, directory) = (sender.now.time, sender.membership.directory());
-        let ctx = &mut ReplicationContext { now, directory, log, overlay, floods: false, sender };
+        work(&mut ReplicationContext { now, directory, log, overlay, floods: false, sender })
+    }
+
+    /// Receives entries from Bob, and returns how many were accepted.
+    fn accept(f: &mut Fixture, replication: &mut Replication, entries: &[Arc<StoredEntry>]) -> usize {
         let entries = entries.iter().map(|entry| entry.to_wire()).collect();
-        replication.accept_entries(ctx, device(BOB), None, entries).entries.len()
+        with_context(f, |ctx| replication.accept_entries(ctx, device(BOB), None, entries).entries.len())
     }
 
     #[test]
@@ -478,6 +483,24 @@ mod tests {
         assert_eq!(accept(&mut f, &mut replication, &entries[1..]), 0);
         f.advance(Duration::from_secs(10));
         assert_eq!(accept(&mut f, &mut replication, &entries[1..]), 1);
+    }
+
+    #[test]
+    fn request_during_the_wait_for_ledger_heads_is_answered_after_it() {
+        let (mut f, bob) = (Fixture::with_ledger(), device(BOB));
+        let mut replication = Replication::open(f.now.time, &f.local, &EmptyView);
+        let linked_at = f.now.time;
+        f.membership.authority_mut().update(|ledger| ledger.link_up(linked_at, bob));
+        replication.sync.link_up(linked_at, bob, &f.log);
+        with_context(&mut f, |ctx| replication.serve_entries(ctx, bob, device(CID), (1, 1)));
+        let frames =
+            |replication: &mut Replication| Vec::from_iter(std::iter::from_fn(|| replication.sync.poll_frame()));
+        assert!(matches!(frames(&mut replication)[..], [(_, Frame::Have(_))]));
+        assert!(!with_context(&mut f, |ctx| replication.flush(ctx)));
+
+        let later = linked_at.after(Duration::from_secs(10));
+        f.membership.authority_mut().update(|ledger| ledger.release_startup_hold(later, [bob].into_iter()));
+        assert!(with_context(&mut f, |ctx| replication.flush(ctx)), "the reply is the only frame left to send");
     }
 
     #[test]
