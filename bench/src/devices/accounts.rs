@@ -66,6 +66,12 @@ where
     Ok(reply?.into_inner())
 }
 
+/// Returns whether the node has the mailbox service, which earlier releases lack.
+pub(super) async fn has_mailboxes(channel: &Channel) -> bool {
+    let reply = MailboxClient::new(channel.clone()).exchange(meta::MailboxRequest::default()).await;
+    !reply.is_err_and(|status| status.code() == Code::Unimplemented)
+}
+
 fn random_secret() -> Result<[u8; 32]> {
     let mut secret = [0; 32];
     getrandom::fill(&mut secret).map_err(|error| anyhow::anyhow!("no random bytes: {error}"))?;

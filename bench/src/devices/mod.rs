@@ -46,6 +46,9 @@ pub(crate) struct Settings {
     /// Also measure this rockpool-node program, or the one in this folder, such as that of an earlier release
     #[arg(long, value_name = "PATH", value_parser = parse_program)]
     against: Option<PathBuf>,
+    /// Leave out the other program's runs with more devices than this
+    #[arg(long, default_value_t = DEVICES_MAX, value_name = "DEVICES", requires = "against")]
+    against_up_to: usize,
     /// How long idle devices are watched, and how long after a node joins the balance is read
     #[arg(long, default_value_t = 60, value_parser = value_parser!(u64).range(1..=600))]
     seconds: u64,
@@ -84,7 +87,8 @@ pub(crate) fn run(root: &Path, settings: &Settings, mut report: Report, json: bo
     std::fs::create_dir_all(&settings.out).with_context(unwritable)?;
     let mut results = Results { report, measurements: Vec::new() };
     for &devices in &settings.devices {
-        for (build, program) in &builds {
+        let is_wanted = |build: &str| build == results::THIS_BUILD || devices <= settings.against_up_to;
+        for (build, program) in builds.iter().filter(|(build, _)| is_wanted(build)) {
             eprintln!("{build}, {devices} devices");
             let folder = root.join("devices");
             let plan = Plan { folder: &folder, program, devices, window: Duration::from_secs(settings.seconds) };

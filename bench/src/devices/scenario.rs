@@ -63,7 +63,10 @@ impl Run<'_> {
         let (before, began) = (self.nodes.usage(), Instant::now());
         let latencies_us = self.workers.execute(order)?.latencies_us;
         let (seconds, cpu_us) = (began.elapsed().as_secs_f64(), self.nodes.usage().since(&before).cpu_us as f64);
-        self.measurement.steps.push(Step::new(name, latencies_us, seconds, cpu_us));
+        // A step has no operations if the build lacks its service.
+        if !latencies_us.is_empty() {
+            self.measurement.steps.push(Step::new(name, latencies_us, seconds, cpu_us));
+        }
         Ok((seconds, cpu_us))
     }
 

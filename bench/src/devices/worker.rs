@@ -1,6 +1,6 @@
 //! The program inside a worker process: executes orders from standard input on its share of the pools.
 
-use super::accounts::{Account, Latencies, Pool};
+use super::accounts::{Account, Latencies, Pool, has_mailboxes};
 use super::device::{Route, endpoint};
 use super::workers::{Assignment, Census, DEVICES_PER_POOL, Layout, Order, Outcome};
 use crate::abuse::raise_descriptor_limit;
@@ -133,6 +133,7 @@ impl Worker {
                 });
                 run_all(CONCURRENCY, sign_ups).await?;
             }
+            Order::OpenMailboxes | Order::UseMailboxes if !has_mailboxes(network.channel(0)).await => {}
             Order::OpenMailboxes => {
                 let commits = pools.filter(has_mailbox).map(|pool| async move {
                     let founder = founder_of(pool.number);
