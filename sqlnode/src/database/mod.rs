@@ -19,12 +19,14 @@ mod engine;
 mod executor;
 mod external;
 mod history;
+mod local_snapshot;
 mod schema_jobs;
 mod sequences;
 mod sqlstate;
 pub(crate) mod statement_stats;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
@@ -65,6 +67,8 @@ struct Shared {
     caches: Caches,
     plans: PlanCache,
     numbers: sequences::SequenceCache,
+    /// The timestamp of the latest commit made through this node.
+    last_commit: AtomicU64,
 }
 
 impl Database {
@@ -86,7 +90,8 @@ impl Database {
 
     fn over(storage: Storage, caches: Caches, environment: Arc<dyn Environment>) -> Self {
         let plans = PlanCache::new(caches.clone());
-        Self { shared: Arc::new(Shared { storage, environment, caches, plans, numbers: Default::default() }) }
+        let (numbers, last_commit) = Default::default();
+        Self { shared: Arc::new(Shared { storage, environment, caches, plans, numbers, last_commit }) }
     }
 
     /// Creates what the store needs to record commits, unless that exists. The embedded engine needs nothing.
@@ -169,7 +174,11 @@ impl Database {
     /// Commits a transaction from [`Database::begin`]. [`DbError::Conflict`], [`DbError::Unavailable`] and
     /// [`DbError::Overloaded`] guarantee that nothing was written.
     pub async fn commit(&self, transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
-        transaction.commit(self.engine()?).await
+        let committed = transaction.commit(self.engine()?).await?;
+        if let Some(timestamp) = committed {
+            self.shared.last_commit.fetch_max(timestamp.0, Ordering::SeqCst);
+        }
+        Ok(committed)
     }
 
     /// Runs `work` in a strictly serializable transaction and commits it. After a conflict, or while the cluster has no
@@ -250,6 +259,20 @@ impl Backend for Database {
         match self.external() {
             Some(store) => store.run_transaction(work),
             None => Box::pin(self.transaction(work)),
+        }
+    }
+
+    fn run_write<'a>(&'a self, work: &'a mut Work<'a>) -> BoxFuture<'a, Result<(), DbError>> {
+        match self.external() {
+            Some(store) => store.run_transaction(work),
+            None => Box::pin(self.write_from_local_snapshot(work)),
+        }
+    }
+
+    fn run_local_read<'a>(&'a self, work: &'a mut Work<'a>) -> BoxFuture<'a, Result<(), DbError>> {
+        match self.external() {
+            Some(store) => store.run_transaction(work),
+            None => Box::pin(self.read_local_snapshot(work)),
         }
     }
 

@@ -3,6 +3,7 @@
 mod cluster;
 mod console;
 mod later_formats;
+mod local_snapshots;
 mod moved_paths;
 mod pg_protocol;
 mod services_grpc;

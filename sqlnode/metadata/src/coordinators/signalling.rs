@@ -252,7 +252,7 @@ impl StreamDriver {
                 let opened = self.presence.expect("the absence is read only after the presence was opened");
                 self.start(move |coordinators| async move {
                     let read =
-                        coordinators.database().transaction(|tx| presence::absence(tx, caller.device, pool, &opened));
+                        coordinators.database().local_read(|tx| presence::absence(tx, caller.device, pool, &opened));
                     Completion::Absence(read.await)
                 });
             }
@@ -335,7 +335,7 @@ async fn open_presence(
     pool: PoolId,
 ) -> Result<(OpenedPresence, JoinHints), DbError> {
     let me = coordinators.nodes().me();
-    let opened = coordinators.database().transaction(|tx| {
+    let opened = coordinators.database().write(|tx| {
         let presence = presence::open(tx, &caller, pool, me)?;
         Ok((presence, read_join_hints(tx, pool)?))
     });

@@ -25,6 +25,18 @@ pub trait Backend: Send + Sync + 'static {
     /// * Dropping the future either commits the transaction whole or rolls it back.
     fn run_transaction<'a>(&'a self, work: &'a mut Work<'a>) -> BoxFuture<'a, Result<(), DbError>>;
 
+    /// Like [`Backend::run_transaction`], for work that nearly always writes. A backend may save a round trip by first
+    /// running it on a stale snapshot. That run counts only if it commits a write, which validates its reads.
+    fn run_write<'a>(&'a self, work: &'a mut Work<'a>) -> BoxFuture<'a, Result<(), DbError>> {
+        self.run_transaction(work)
+    }
+
+    /// Runs read-only `work` on a snapshot that has every commit made through this backend, but may lack later ones of
+    /// other nodes.
+    fn run_local_read<'a>(&'a self, work: &'a mut Work<'a>) -> BoxFuture<'a, Result<(), DbError>> {
+        self.run_transaction(work)
+    }
+
     /// Returns true if the cluster runs at least this version. A backend without cluster versions always does.
     fn has_cluster_version(&self, _version: ClusterVersion) -> bool {
         true
@@ -45,8 +57,32 @@ impl dyn Backend {
     ) -> Result<T, DbError> {
         let mut last = None;
         self.run_transaction(&mut |tx| work(tx).map(|result| last = Some(result))).await?;
-        last.ok_or_else(|| DbError::Fatal("the backend committed a transaction without running it".into()))
+        last.ok_or_else(not_run_error)
     }
+
+    /// Runs `work` by [`Backend::run_write`], and returns the result of the run that was committed.
+    pub async fn write<T: Send>(
+        &self,
+        mut work: impl FnMut(&mut Tx<'_>) -> Result<T, DbError> + Send,
+    ) -> Result<T, DbError> {
+        let mut last = None;
+        self.run_write(&mut |tx| work(tx).map(|result| last = Some(result))).await?;
+        last.ok_or_else(not_run_error)
+    }
+
+    /// Runs `work` by [`Backend::run_local_read`], and returns its result.
+    pub async fn local_read<T: Send>(
+        &self,
+        mut work: impl FnMut(&mut Tx<'_>) -> Result<T, DbError> + Send,
+    ) -> Result<T, DbError> {
+        let mut last = None;
+        self.run_local_read(&mut |tx| work(tx).map(|result| last = Some(result))).await?;
+        last.ok_or_else(not_run_error)
+    }
+}
+
+fn not_run_error() -> DbError {
+    DbError::Fatal("the backend committed a transaction without running it".into())
 }
 
 #[cfg(test)]
