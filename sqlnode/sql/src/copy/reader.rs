@@ -199,7 +199,7 @@ impl CopyReader {
             let escapes = if csv { self.quoted && rest[0] == escape && escape != quote } else { rest[0] == b'\\' };
             // The meaning of these bytes depends on the next ones.
             let is_open = match rest {
-                [b'\r'] => self.line_end.is_none_or(|end| end == LineEnd::CrLf),
+                [b'\r'] => self.line_end != Some(LineEnd::Cr),
                 [_] => escapes || may_end_data,
                 [_, b'.'] => may_end_data,
                 _ => false,
@@ -237,11 +237,11 @@ impl CopyReader {
         Ok(Some(start..at))
     }
 
-    /// Returns the line end that `rest` starts with, if it is the one that the data uses.
+    /// Returns the line end that `rest` starts with, if the data uses it. LF and CRLF may be mixed.
     fn check_line_end(&self, rest: &[u8]) -> Result<LineEnd> {
         let (name, escaped) = match (rest, self.line_end) {
-            ([b'\n', ..], None | Some(LineEnd::Lf)) => return Ok(LineEnd::Lf),
-            ([b'\r', b'\n', ..], None | Some(LineEnd::CrLf)) => return Ok(LineEnd::CrLf),
+            ([b'\n', ..], None | Some(LineEnd::Lf | LineEnd::CrLf)) => return Ok(LineEnd::Lf),
+            ([b'\r', b'\n', ..], None | Some(LineEnd::Lf | LineEnd::CrLf)) => return Ok(LineEnd::CrLf),
             ([b'\r', ..], None | Some(LineEnd::Cr)) => return Ok(LineEnd::Cr),
             ([b'\n', ..], _) => ("newline", "\\n"),
             _ => ("carriage return", "\\r"),

@@ -11,7 +11,7 @@ async fn sql_ascii_passes_utf8_through() {
     client.batch_execute("SET client_encoding = 'sql_ascii'").await.unwrap();
     let row = client.query_one("SELECT pg_client_encoding()::text, upper('é')", &[]).await.unwrap();
     assert_eq!((row.get(0), row.get(1)), ("SQL_ASCII", "É"));
-    assert_eq!(sqlstate_of(client.batch_execute("SET client_encoding = 'LATIN1'").await), "22023");
+    assert_eq!(sqlstate_of(client.batch_execute("SET client_encoding = 'SJIS'").await), "22023");
 }
 
 #[tokio::test(flavor = "multi_thread")]

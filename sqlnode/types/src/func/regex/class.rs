@@ -9,7 +9,21 @@ use crate::func::string::{lowercase_char, uppercase_char};
 static DECIMAL_DIGIT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Nd}").expect("the pattern is valid"));
 static ASSIGNED: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\p{Assigned}").expect("the pattern is valid"));
 
-pub(super) type Class = fn(char) -> bool;
+#[derive(Debug)]
+pub(super) enum Class {
+    Named(fn(char) -> bool),
+    /// A Unicode property, such as `\p{L}`.
+    Property(Regex),
+}
+
+impl Class {
+    fn contains(&self, c: char) -> bool {
+        match self {
+            Class::Named(test) => test(c),
+            Class::Property(property) => has_property(property, c),
+        }
+    }
+}
 
 fn has_property(property: &Regex, c: char) -> bool {
     property.is_match(c.encode_utf8(&mut [0; 4]))
@@ -34,7 +48,7 @@ fn is_printable(c: char) -> bool {
 }
 
 pub(super) fn class_by_name(name: &str, ignore_case: bool) -> Option<Class> {
-    Some(match name {
+    Some(Class::Named(match name {
         "alpha" => is_letter,
         "upper" | "lower" if ignore_case => is_letter,
         "upper" => |c: char| c.is_uppercase() || lowercase_char(c) != c,
@@ -51,12 +65,12 @@ pub(super) fn class_by_name(name: &str, ignore_case: bool) -> Option<Class> {
         "graph" => |c| is_printable(c) && !is_space(c),
         "punct" => |c| is_printable(c) && !is_space(c) && (c == '_' || !is_word(c)),
         _ => return None,
-    })
+    }))
 }
 
 /// Returns the class of an escape such as `\d`.
 pub(super) fn class_by_letter(letter: char) -> Option<Class> {
-    Some(match letter {
+    Some(Class::Named(match letter {
         'd' => |c: char| c.is_ascii_digit(),
         'D' => |c: char| !c.is_ascii_digit(),
         's' => is_space,
@@ -64,7 +78,7 @@ pub(super) fn class_by_letter(letter: char) -> Option<Class> {
         'w' => is_word,
         'W' => |c| !is_word(c),
         _ => return None,
-    })
+    }))
 }
 
 #[derive(Debug)]
@@ -101,6 +115,6 @@ impl CharSet {
             self.ranges.get(at).is_some_and(|range| range.0 <= c as u32)
         };
         let in_other_case = || self.ignore_case && (in_ranges(lowercase_char(c)) || in_ranges(uppercase_char(c)));
-        (in_ranges(c) || in_other_case() || self.classes.iter().any(|class| class(c))) != self.negated
+        (in_ranges(c) || in_other_case() || self.classes.iter().any(|class| class.contains(c))) != self.negated
     }
 }

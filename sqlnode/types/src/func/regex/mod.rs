@@ -168,6 +168,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn accepts_the_syntax_of_earlier_releases() {
+        for (pattern, subject, is_match) in [
+            (r"^\p{Lu}\pL+$", "Éa", true),
+            (r"^[\p{Greek}\d]+$", "β2x", false),
+            (r"^\P{L}$", "é", false),
+            (r"^(?P<one>a)(?<two>b)\2\z", "abb", true),
+            (r"^\x{e9}$", "é", true),
+        ] {
+            let found = with_context(|context| Pattern::compile(pattern, "", context)?.is_match(subject, context));
+            assert_eq!(found, Ok(is_match), "{pattern}");
+        }
+        assert!(with_context(|context| Pattern::compile(r"\p{Nothing}", "", context)).is_err());
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(500))]
 

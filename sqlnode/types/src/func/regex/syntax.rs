@@ -8,6 +8,8 @@ use crate::func::string::{lowercase_char, uppercase_char};
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// Maximum bracket expressions and class escapes in a pattern.
 const CLASSES_MAX: usize = 4_096;
+/// Maximum Unicode properties in a pattern, each of which is compiled separately.
+const PROPERTIES_MAX: usize = 32;
 /// Maximum nesting of parentheses.
 const DEPTH_MAX: usize = 100;
 /// Maximum bound of a repetition.
@@ -132,6 +134,8 @@ struct Parser<'a> {
     /// True if `^` and `$` also match next to a line break.
     anchors_at_newline: bool,
     in_lookaround: bool,
+    /// The number of Unicode properties so far.
+    properties: usize,
 }
 
 /// One item of a bracket expression.
@@ -298,6 +302,10 @@ impl Parser<'_> {
         let was_in_lookaround = self.in_lookaround;
         self.in_lookaround |= lookaround.is_some();
         let is_plain = lookaround.is_none() && self.eat("?:");
+        // A group's name is ignored.
+        if lookaround.is_none() && !is_plain && (self.eat("?P<") || self.eat("?<")) {
+            self.take_until('>').ok_or_else(|| invalid_regex_error("quantifier operand invalid"))?;
+        }
         let group = (!is_plain && !self.in_lookaround).then(|| {
             self.tables.groups.push(None);
             self.tables.groups.len()
@@ -327,6 +335,7 @@ impl Parser<'_> {
         let constraints = [
             ("A", TextStart),
             ("Z", TextEnd),
+            ("z", TextEnd),
             ("m", WordStart),
             ("M", WordEnd),
             ("y", WordBoundary),
@@ -380,13 +389,34 @@ impl Parser<'_> {
             'v' => Some(0x0b),
             'u' => self.number(16, 4, 4),
             'U' => self.number(16, 8, 8),
+            'x' if self.eat("{") => self.number(16, 1, 8).filter(|_| self.eat("}")),
             'x' => self.number(16, 1, 255),
+            'p' | 'P' => return self.property(letter).map(Member::Class),
             _ if letter.is_ascii_alphanumeric() => {
                 return class_by_letter(letter).map(Member::Class).ok_or_else(invalid_escape_error);
             }
             _ => Some(letter as u32),
         };
         code.filter(|code| *code < 0x7fff_ffff).map(Member::Char).ok_or_else(invalid_escape_error)
+    }
+
+    /// Consumes the text up to and including `end`, and returns it without that.
+    fn take_until(&mut self, end: char) -> Option<String> {
+        let (text, rest) = self.rest.split_once(end)?;
+        self.rest = rest;
+        Some(text.to_owned())
+    }
+
+    /// Parses the name after `\p` or `\P`. PostgreSQL has no such escape, but stored constraints may use it.
+    fn property(&mut self, letter: char) -> Result<Class> {
+        self.properties += 1;
+        if self.properties > PROPERTIES_MAX {
+            return Err(too_complex_error());
+        }
+        let name = if self.eat("{") { self.take_until('}') } else { self.next_char().map(String::from) };
+        let flags = if self.tables.ignore_case { "(?i)" } else { "" };
+        let property = name.and_then(|name| regex::Regex::new(&format!("{flags}\\{letter}{{{name}}}")).ok());
+        property.map(Class::Property).ok_or_else(invalid_escape_error)
     }
 
     fn set(&mut self, ranges: Vec<(u32, u32)>, classes: Vec<Class>, negated: bool) -> Result<Node> {
