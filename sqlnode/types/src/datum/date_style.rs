@@ -20,15 +20,14 @@ enum Layout {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum DateOrder {
     #[default]
-    MonthFirst,
-    DayFirst,
-    YearFirst,
+    Mdy,
+    Dmy,
+    Ymd,
 }
 
 const LAYOUTS: [(Layout, &str); 4] =
     [(Layout::Iso, "ISO"), (Layout::Sql, "SQL"), (Layout::Postgres, "Postgres"), (Layout::German, "German")];
-const ORDERS: [(DateOrder, &str); 3] =
-    [(DateOrder::MonthFirst, "MDY"), (DateOrder::DayFirst, "DMY"), (DateOrder::YearFirst, "YMD")];
+const ORDERS: [(DateOrder, &str); 3] = [(DateOrder::Mdy, "MDY"), (DateOrder::Dmy, "DMY"), (DateOrder::Ymd, "YMD")];
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct DateStyle {
@@ -42,11 +41,11 @@ pub fn date_style_setting(text: &str, current: &str, initial: &str) -> Option<St
     let (mut layout, mut order, mut rest) = (None, None, DateStyle::of_canonical(current));
     for word in text.split(',').map(|word| word.trim().trim_matches('"').to_ascii_lowercase()) {
         let named_order = match word.as_str() {
-            "mdy" | "us" => Some(DateOrder::MonthFirst),
-            "dmy" => Some(DateOrder::DayFirst),
-            "ymd" => Some(DateOrder::YearFirst),
-            word if word.starts_with("noneuro") => Some(DateOrder::MonthFirst),
-            word if word.starts_with("euro") => Some(DateOrder::DayFirst),
+            "mdy" | "us" => Some(DateOrder::Mdy),
+            "dmy" => Some(DateOrder::Dmy),
+            "ymd" => Some(DateOrder::Ymd),
+            word if word.starts_with("noneuro") => Some(DateOrder::Mdy),
+            word if word.starts_with("euro") => Some(DateOrder::Dmy),
             _ => None,
         };
         let conflicts = if let Some(named) = named_order {
@@ -63,7 +62,7 @@ pub fn date_style_setting(text: &str, current: &str, initial: &str) -> Option<St
             return None;
         }
     }
-    let order = order.unwrap_or(if layout == Some(Layout::German) { DateOrder::DayFirst } else { rest.order });
+    let order = order.unwrap_or(if layout == Some(Layout::German) { DateOrder::Dmy } else { rest.order });
     let layout = layout.unwrap_or(rest.layout);
     Some(format!("{}, {}", LAYOUTS.iter().find(|it| it.0 == layout)?.1, ORDERS.iter().find(|it| it.0 == order)?.1))
 }
@@ -82,7 +81,7 @@ impl DateStyle {
 
     fn numeric_date(self, year: i64, month: i64, day: i64) -> String {
         let year = year_of_era(year);
-        let (first, second) = if self.order == DateOrder::DayFirst { (day, month) } else { (month, day) };
+        let (first, second) = if self.order == DateOrder::Dmy { (day, month) } else { (month, day) };
         match self.layout {
             Layout::German => format!("{day:02}.{month:02}.{year:04}"),
             Layout::Sql => format!("{first:02}/{second:02}/{year:04}"),
@@ -111,7 +110,7 @@ impl DateStyle {
             let weekday = WEEKDAYS[civil.days_since_2000().rem_euclid(7) as usize];
             let (month, year) = (MONTHS[month as usize - 1], year_of_era(year));
             match self.order {
-                DateOrder::DayFirst => format!("{weekday} {day:02} {month} {time} {year:04}"),
+                DateOrder::Dmy => format!("{weekday} {day:02} {month} {time} {year:04}"),
                 _ => format!("{weekday} {month} {day:02} {time} {year:04}"),
             }
         } else {

@@ -274,11 +274,11 @@ impl ParsedDateTime {
             return Ok(DAY_OF_YEAR | PART_MONTH | PART_DAY);
         }
         let part = match known {
-            0 if long || self.order == DateOrder::YearFirst => PART_YEAR,
-            0 if self.order == DateOrder::DayFirst => PART_DAY,
+            0 if long || self.order == DateOrder::Ymd => PART_YEAR,
+            0 if self.order == DateOrder::Dmy => PART_DAY,
             0 => PART_MONTH,
             PART_YEAR | PART_DAY => PART_MONTH,
-            PART_MONTH if self.named_month && (long || self.order == DateOrder::YearFirst) => PART_YEAR,
+            PART_MONTH if self.named_month && (long || self.order == DateOrder::Ymd) => PART_YEAR,
             PART_MONTH => PART_DAY,
             _ if known == PART_YEAR | PART_MONTH => {
                 if self.named_month && long && self.short_year {

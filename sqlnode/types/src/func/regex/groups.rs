@@ -77,7 +77,9 @@ impl Simulation<'_> {
             }
             // One empty round sets the groups, and so is preferred to none.
             Shape::Repetition { body, least, .. } if span.is_empty() => {
-                (*least == 0 && body.prefers_shortest) || self.try_divide(body, span, groups)? || *least == 0
+                let prefers_no_round = *least == 0 && body.prefers_shortest;
+                let has_round = !prefers_no_round && self.try_divide(body, span, groups)?;
+                has_round || *least == 0
             }
             Shape::Repetition { body, least, most } => {
                 self.divide_repetition(part, body, (*least, *most), span, groups)?
