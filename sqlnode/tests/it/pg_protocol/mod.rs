@@ -10,6 +10,7 @@ mod locks;
 mod login;
 mod raw_messages;
 mod schema_jobs;
+mod schema_objects;
 mod streaming;
 mod support;
 mod system_time;
