@@ -91,8 +91,28 @@ pub(crate) fn fuzz_statements(input: &[u8]) -> bool {
     })
 }
 
+/// Seeds that bring their own tables. The tests' files reuse table names, so some of their statements fail here.
+const SELF_CONTAINED_SEEDS: [&str; 10] = [
+    "SELECT rank() OVER w, lag(n) OVER w, sum(n) OVER (ORDER BY n ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) \
+     FROM generate_series(1, 5) n WINDOW w AS (PARTITION BY n % 2 ORDER BY n)",
+    "SELECT a, b, grouping(a, b), count(*) FROM (VALUES (1, 2), (1, 3)) v(a, b) \
+     GROUP BY GROUPING SETS ((a, b), (a), ())",
+    "CREATE TABLE seed (a int); CREATE VIEW seed_view AS SELECT a FROM seed WHERE a > 0 WITH CHECK OPTION; \
+     INSERT INTO seed_view VALUES (1); CREATE MATERIALIZED VIEW seed_copy AS SELECT a FROM seed_view; \
+     REFRESH MATERIALIZED VIEW seed_copy; SELECT a FROM seed_copy",
+    "CREATE TABLE seed (a int PRIMARY KEY, b int); INSERT INTO seed VALUES (1, 1), (2, 2); \
+     MERGE INTO seed USING (VALUES (1), (2), (3)) s(n) ON a = n WHEN MATCHED AND n = 1 THEN DELETE \
+     WHEN MATCHED THEN UPDATE SET b = b + n WHEN NOT MATCHED THEN INSERT VALUES (n, 0)",
+    "CREATE TABLE seed (a int); WITH i AS (INSERT INTO seed VALUES (1) RETURNING a) SELECT a FROM i",
+    r"SELECT regexp_match('abc01234xyz', '(?:(.*?)(\d+)(.*)){1,1}'), regexp_replace('aab', '(a)\1(?=b)', '\1', 'g')",
+    "SELECT '192.168.1.5/24'::inet << '192.168/16'::cidr, host('2001:db8::1/64'::inet)",
+    "SELECT B'1010' & B'0110', B'101'::varbit || B'1', 5::bit(4)",
+    "SELECT '04:05:06.789-8'::timetz + interval '23 hours', '04:05:06+02'::timetz AT TIME ZONE 'EST'",
+    r#"SELECT j -> 'a', j #>> '{a,1,x}' FROM (VALUES ('{"b":1, "a" : [1e2, {"x":"\u00e9"}], "b":2}'::json)) v(j)"#,
+];
+
 pub(crate) fn statement_seeds() -> Vec<Vec<u8>> {
-    statements_of_tests().into_iter().map(String::into_bytes).collect()
+    statements_of_tests().into_iter().chain(SELF_CONTAINED_SEEDS.map(str::to_owned)).map(String::into_bytes).collect()
 }
 
 fn all_types_with_arrays() -> impl Iterator<Item = Type> {
@@ -132,6 +152,14 @@ pub(crate) fn value_seeds() -> Vec<Vec<u8>> {
         "{{1,NULL},{0,\"1\"}}",
         "[0:1]={1,0}",
         "{2024-01-01}",
+        "192.168.1.5/24",
+        "2001:db8::/32",
+        "::ffff:1.2.3.4",
+        "{10.0.0.0/8,::1}",
+        "101100101",
+        "04:05:06.789-08",
+        "{04:05:06+05:30}",
+        r#"{"b":1,  "a" : [1e2], "b":2}"#,
     ];
     let mut seeds = Vec::new();
     for (kind, ty) in (0..).zip(all_types_with_arrays()) {
@@ -143,4 +171,20 @@ pub(crate) fn value_seeds() -> Vec<Vec<u8>> {
         }
     }
     seeds
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_self_contained_seed_is_accepted() {
+        let mut database = Database::new();
+        // Detaches the timer, whose cancellation could fail a valid statement.
+        database.cancel = Arc::default();
+        for sql in SELF_CONTAINED_SEEDS {
+            database.store.rollback_to(Savepoint(0));
+            database.run(sql).unwrap_or_else(|error| panic!("{sql}: {error:?}"));
+        }
+    }
 }
