@@ -507,7 +507,8 @@ pub fn replan_if_stale(
     session: &SessionInfo,
     caches: &Caches,
 ) -> Result<Arc<Prepared>> {
-    if !prepared.is_stale(store)? {
+    // A schema change binds its query again when it runs, so privileges must be checked under the present search path.
+    if !matches!(prepared.action, Action::Ddl) && !prepared.is_stale(store)? {
         return Ok(Arc::clone(prepared));
     }
     let fresh = prepare(&prepared.statement, store, session, caches, &prepared.param_type_hints())?;
