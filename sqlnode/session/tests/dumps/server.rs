@@ -31,6 +31,7 @@ struct Shared {
 }
 
 /// Starts a server with an empty database, and returns its port. It runs until the process ends.
+#[allow(clippy::disallowed_methods, reason = "real client programs need a server with threads")]
 pub(crate) fn start() -> u16 {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let (port, shared) = (listener.local_addr().unwrap().port(), Arc::<Shared>::default());
