@@ -97,7 +97,7 @@ impl Ddl<'_> {
             AlterColumnOperation::SetDataType { data_type, using, .. } => {
                 let ty = bind_type(data_type)?;
                 self.reject_type_change_under_view(table, at)?;
-                reject_type_change(table, at, &ty)?;
+                reject_type_change(table, at, &ty, using.is_some())?;
                 self.change_column_type(table, at, ty.clone(), using.as_ref())?;
                 let Some(mut sequence) = self.identity_sequence(table, at).filter(|it| it.ty != ty) else {
                     return Ok(());

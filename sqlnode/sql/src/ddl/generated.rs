@@ -34,10 +34,11 @@ pub(super) fn drop_unused_expressions(table: &mut Table) {
     }
 }
 
-/// Refuses to change the type of a column that is generated, or from which something is generated.
-pub(super) fn reject_type_change(table: &Table, at: usize, to: &Type) -> Result<()> {
+/// Refuses to change the type of a column that is generated, or from which something is generated. Only widening
+/// without USING is allowed, since that keeps every value.
+pub(super) fn reject_type_change(table: &Table, at: usize, to: &Type, has_using: bool) -> Result<()> {
     let is_involved = table.columns[at].generated.is_some() || !generated_from(table, at).is_empty();
-    if is_involved && !super::only_widens(&table.columns[at].ty, to) {
+    if is_involved && (has_using || !super::only_widens(&table.columns[at].ty, to)) {
         return Err(SqlError::unsupported(
             "changing the type of a generated column, or of one that an expression of the table reads",
         ));

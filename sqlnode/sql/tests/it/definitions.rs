@@ -183,3 +183,10 @@ fn schema_changes_name_the_internal_tables_that_they_use() {
         assert!(prepared.touched(&session).iter().any(|access| access.schema == "meta"), "{sql}");
     }
 }
+
+#[test]
+fn using_cannot_change_the_input_of_an_indexed_expression() {
+    let (mut db, session) = (Database::default(), new_session());
+    db.run(&session, "CREATE TABLE t (id int PRIMARY KEY, email text); CREATE INDEX ON t (lower(email))");
+    assert_eq!(db.run(&session, "ALTER TABLE t ALTER email TYPE text USING email || 'x'"), "0A000");
+}
