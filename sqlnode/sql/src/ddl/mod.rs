@@ -75,8 +75,17 @@ pub(crate) fn run(
     {
         let mut tag = run_with_catalog(statement, Some(first), catalog, store, runtime)?;
         for name in others {
-            let catalog = Catalog::read(store)?;
-            tag = run_with_catalog(statement, Some(name), &catalog, store, runtime)?;
+            let reloaded = Catalog::read(store)?;
+            // A name whose relation was just dropped must not reach one further along the search path, for which no
+            // privileges were checked.
+            if matches!(object_type, ObjectType::Index | ObjectType::Sequence) {
+                let (parts, path) = (name_parts(name)?, search_path(runtime.session));
+                let meant = catalog.resolve_relation(&parts, &path)?.map(Relation::id);
+                if reloaded.resolve_relation(&parts, &path)?.is_some_and(|found| Some(found.id()) != meant) {
+                    continue;
+                }
+            }
+            tag = run_with_catalog(statement, Some(name), &reloaded, store, runtime)?;
         }
         return Ok(tag);
     }

@@ -190,3 +190,13 @@ fn using_cannot_change_the_input_of_an_indexed_expression() {
     db.run(&session, "CREATE TABLE t (id int PRIMARY KEY, email text); CREATE INDEX ON t (lower(email))");
     assert_eq!(db.run(&session, "ALTER TABLE t ALTER email TYPE text USING email || 'x'"), "0A000");
 }
+
+#[test]
+fn a_repeated_name_in_drop_means_one_relation() {
+    let mut db = Database::default();
+    let session = SessionInfo { search_path: vec!["public".to_owned(), "meta".to_owned()], ..new_session() };
+    db.run(&session, "CREATE TABLE meta.secret (a int); CREATE UNIQUE INDEX twin ON meta.secret (a)");
+    db.run(&session, "CREATE TABLE t (a int); CREATE INDEX twin ON t (a)");
+    assert_eq!(db.run(&session, "DROP INDEX twin, twin"), "");
+    assert_eq!(db.run(&session, "SELECT count(*) FROM pg_class WHERE relname = 'twin'"), "1");
+}
