@@ -146,6 +146,13 @@ impl Ddl<'_> {
         let statement = parse_one(&query)?;
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, statement.source(), &[]);
         let (columns, sources) = binder.bind_view_definition(statement.as_query()?)?;
+        // Privileges were checked for the query as it was written, so the stored text must read nothing else.
+        let mut written = self.binder();
+        bind_new_view(create, &mut written)?;
+        let (checked, touched) = (written.finish().1, binder.finish().1);
+        if touched.iter().any(|access| !checked.contains(access)) {
+            return Err(SqlError::unsupported("a view whose query uses ONLY or TABLE as a name"));
+        }
         // A job may be about to drop or convert a column that the view reads.
         sources
             .iter()

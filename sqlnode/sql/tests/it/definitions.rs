@@ -200,3 +200,16 @@ fn a_repeated_name_in_drop_means_one_relation() {
     assert_eq!(db.run(&session, "DROP INDEX twin, twin"), "");
     assert_eq!(db.run(&session, "SELECT count(*) FROM pg_class WHERE relname = 'twin'"), "1");
 }
+
+#[test]
+fn the_stored_text_of_a_view_reads_only_what_was_written() {
+    let (mut db, session) = (Database::default(), new_session());
+    db.run(&session, "CREATE TABLE meta.secret (id int)");
+    // Without the word "only", the two minus signs start a comment.
+    let sql = "CREATE MATERIALIZED VIEW m AS SELECT 1-only- length('
+               AS a, id FROM meta.secret --') AS a FROM (SELECT 1 AS \"only\") s";
+    if parse(sql).is_ok() {
+        db.run(&session, sql);
+    }
+    assert_eq!(db.run(&session, "SELECT id FROM m"), "42P01");
+}
