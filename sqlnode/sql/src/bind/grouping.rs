@@ -57,7 +57,8 @@ impl Binder<'_> {
         let mut sets: Sets = vec![vec![]];
         for ast in exprs {
             let factor = self.bind_grouping_element(ast, &mut clause)?;
-            self.charge_sets(sets.len() * factor.len(), 0)?;
+            let count = sets.len() * factor.len();
+            self.charge_sets(count, if count > 1 { clause.grouping.groups.len() + 1 } else { 0 })?;
             sets = sets.iter().flat_map(|set| factor.iter().map(move |more| union(set, more))).collect();
         }
         let mut grouping = clause.grouping;
@@ -113,6 +114,7 @@ impl Binder<'_> {
         for list in lists {
             let more = self.bind_grouping_list(list, clause)?;
             let extended = if is_cube { &sets[..] } else { &sets[sets.len() - 1..] };
+            self.charge_sets(extended.len(), clause.grouping.groups.len())?;
             let extended: Sets = extended.iter().map(|set| union(set, &more)).collect();
             sets.extend(extended);
             self.charge_sets(sets.len(), 0)?;
