@@ -17,6 +17,19 @@ impl Binder<'_> {
 
     /// Binds an expression in the innermost scope.
     pub(super) fn bind_expr(&mut self, ast: &ast::Expr) -> Result<Expr> {
+        /// A recursive call takes about as much stack as this many links of an operator chain.
+        const CALL_DEPTH: usize = 8;
+        let (outer_depth, mut operand) = (self.expr_depth, ast);
+        self.expr_depth += CALL_DEPTH;
+        while let ast::Expr::BinaryOp { left, .. } = operand {
+            (operand, self.expr_depth) = (left, self.expr_depth + 1);
+        }
+        let bound = self.bind_expr_by_kind(ast);
+        self.expr_depth = outer_depth;
+        bound
+    }
+
+    fn bind_expr_by_kind(&mut self, ast: &ast::Expr) -> Result<Expr> {
         use ast::Expr as Ast;
         match ast {
             Ast::Nested(inner) => self.bind_expr(inner),

@@ -178,6 +178,8 @@ pub(crate) struct Binder<'a> {
     /// The enclosing query levels. An aggregate that reads only an outer level's columns belongs to that level.
     outer_queries: Vec<OuterQuery>,
     depth: usize,
+    /// The depth of the expressions being bound, in links of an operator chain.
+    expr_depth: usize,
     /// Set-returning functions found in the current select list.
     set_functions: SetFunctions,
     /// Window function calls found at the current query level.
@@ -251,6 +253,7 @@ impl<'a> Binder<'a> {
             aggregates: Aggregates::Refused("this clause"),
             outer_queries: vec![],
             depth: 0,
+            expr_depth: 0,
             set_functions: SetFunctions::Refused("this clause"),
             touched: vec![],
             calls_nextval: false,

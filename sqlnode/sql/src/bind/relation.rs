@@ -18,6 +18,8 @@ use crate::system::SystemTable;
 
 /// Maximum number of view expansions per statement. Views that each read the previous one twice expand exponentially.
 const VIEW_EXPANSIONS_MAX: usize = 1_000;
+/// Maximum depth of the expressions around a reference to a view. The parser limits only the depth of each text.
+const VIEW_EXPR_DEPTH_MAX: usize = 300;
 
 #[derive(Default)]
 pub(super) struct ViewContext {
@@ -206,6 +208,10 @@ impl Binder<'_> {
         self.views.expansions += 1;
         if self.views.expansions > VIEW_EXPANSIONS_MAX {
             let message = format!("a statement may read at most {VIEW_EXPANSIONS_MAX} views, counting each reference");
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
+        }
+        if self.expr_depth > VIEW_EXPR_DEPTH_MAX {
+            let message = "a view is read from too deep inside expressions";
             return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, message));
         }
         self.runtime.mark_catalog_dependency();

@@ -143,6 +143,14 @@ impl Ddl<'_> {
         if create.flags.recursive {
             query = recursive_query(create, &query)?;
         }
+        // After a rename the constants are replaced as text, which must not reach into a string or a comment.
+        let mut counts = std::collections::BTreeMap::new();
+        constants.iter().for_each(|(text, _)| *counts.entry(text.as_str()).or_insert(0) += 1);
+        if counts.into_iter().any(|(text, count)| query.matches(text).count() != count) {
+            return Err(SqlError::unsupported(
+                "a view that repeats one of its regclass constants in a string or comment",
+            ));
+        }
         let statement = parse_one(&query)?;
         let mut binder = Binder::new(self.catalog, self.runtime.session, self.runtime, statement.source(), &[]);
         let (columns, sources) = binder.bind_view_definition(statement.as_query()?)?;

@@ -53,6 +53,8 @@ pub(crate) const PARSE_DEPTH_MAX: usize = 60;
 const BRACKETS_DEPTH_MAX: usize = 48;
 /// Maximum number of operators in one chain, such as the ANDs of one WHERE.
 const OPERATOR_CHAIN_MAX: usize = 1_000;
+/// Maximum number of operators in chains that are nested in each other, together.
+const NESTED_CHAINS_MAX: usize = 1_500;
 /// The minimum memory charged for a parsed statement.
 const STATEMENT_MEMORY_BYTES_MIN: usize = 6 << 10;
 /// Number of characters between two entries of a [`Source`]'s offset index.
@@ -388,9 +390,15 @@ fn check_operator_chain_depth(tokens: &[TokenWithSpan], source: &Source) -> Resu
                 counts.push(ChainCounts::default());
             }
             Token::RParen | Token::RBracket if !outermost => {
-                counts.pop();
+                let inner = counts.pop().map_or(0, |inner| inner.deepest_item.max(inner.depth()));
+                let chain = counts.last_mut().expect("the outermost level is never popped");
+                chain.nested = chain.nested.max(inner);
+                chain.check_within_limit(token, source)?;
             }
-            Token::Comma => chain.operators = 0,
+            Token::Comma => {
+                chain.deepest_item = chain.deepest_item.max(chain.depth());
+                (chain.operators, chain.nested) = (0, 0);
+            }
             Token::SemiColon => *chain = ChainCounts::default(),
             Token::Number(..) | Token::SingleQuotedString(_) | Token::Period => {}
             Token::Placeholder(_) | Token::RParen | Token::RBracket | Token::EOF => {}
@@ -422,11 +430,20 @@ struct ChainCounts {
     operators: usize,
     queries: usize,
     subscripts: usize,
+    /// The greatest depth of the brackets in the current list item.
+    nested: usize,
+    /// The greatest depth of the earlier list items.
+    deepest_item: usize,
 }
 
 impl ChainCounts {
+    /// Returns an upper bound of the current item's depth in the syntax tree.
+    fn depth(&self) -> usize {
+        self.operators.max(self.queries) + self.nested
+    }
+
     fn check_within_limit(&self, token: &TokenWithSpan, source: &Source) -> Result<()> {
-        if self.operators.max(self.queries) <= OPERATOR_CHAIN_MAX {
+        if self.operators.max(self.queries) <= OPERATOR_CHAIN_MAX && self.depth() <= NESTED_CHAINS_MAX {
             return Ok(());
         }
         let hint = format!("At most {OPERATOR_CHAIN_MAX} operators in a row; use IN (...) or = ANY(...).");

@@ -213,3 +213,11 @@ fn the_stored_text_of_a_view_reads_only_what_was_written() {
     }
     assert_eq!(db.run(&session, "SELECT id FROM m"), "42P01");
 }
+
+#[test]
+fn a_rename_cannot_change_a_string_in_a_view() {
+    let (mut db, session) = (Database::default(), new_session());
+    db.run(&session, "CREATE TABLE t (a int)");
+    let sql = "CREATE VIEW v AS SELECT $$'public.t'::regclass$$ AS a, 't'::regclass AS b";
+    assert_eq!(db.run(&session, sql), "0A000");
+}

@@ -40,6 +40,22 @@ fn expect_sqlstate(result: Result<Vec<Row>>) -> SqlState {
 }
 
 #[test]
+fn views_do_not_multiply_the_nesting_limits() {
+    let run = || {
+        for (open, close) in [("abs(".repeat(25), ")".repeat(25)), (String::new(), " + 1".repeat(280))] {
+            let mut db = Database::new();
+            db.run("CREATE TABLE v0 (a int); INSERT INTO v0 VALUES (1)").unwrap();
+            let refused = (1..40).find_map(|n| {
+                let view = format!("CREATE VIEW v{n} AS SELECT {open}(SELECT a FROM v{}){close} AS a", n - 1);
+                db.run(&format!("{view}; SELECT a FROM v{n}")).err()
+            });
+            assert_eq!(refused.map(|error| error.state), Some(SqlState::STATEMENT_TOO_COMPLEX));
+        }
+    };
+    std::thread::Builder::new().stack_size(2 << 20).spawn(run).unwrap().join().unwrap();
+}
+
+#[test]
 fn maximum_nesting_fits_a_small_stack() {
     let run = || {
         let mut db = Database::new();
@@ -57,6 +73,11 @@ fn maximum_nesting_fits_a_small_stack() {
                 format!("SELECT NULL::int{}", "[]".repeat(depth * 9)),
                 format!("SELECT x{} FROM (SELECT '[1]'::jsonb AS x) q", "[1]".repeat(depth * 9)),
                 format!("SELECT 1{}", " + 1".repeat(depth * 9)),
+                format!(
+                    "SELECT {}a{} FROM t",
+                    "(".repeat(depth / 2),
+                    format!("{})", " + a".repeat(700)).repeat(depth / 2)
+                ),
                 format!("SELECT true{}", " AND true".repeat(depth * 9)),
                 format!("SELECT 1 FROM t{}", (0..depth).map(|n| format!(" JOIN t t{n} ON true")).collect::<String>()),
             ];
