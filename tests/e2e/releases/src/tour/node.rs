@@ -67,7 +67,13 @@ fn record_exit_statuses(env: &TestEnv) -> Result<()> {
 
 /// Records each metric family's type, and each sample's name and label names.
 fn record_metrics(env: &TestEnv) -> Result<()> {
-    for line in http_get(&env.node.http, "/metrics")?.1.lines() {
+    // The gauges are refreshed only at the console's sampling interval.
+    let has_backups = accepts_command("rockpool-node backup")?;
+    let page = wait_until("the metrics of the backup", 3 * DEADLINE, || {
+        let (_, page) = http_get(&env.node.http, "/metrics").ok()?;
+        (!has_backups || page.contains("\nrockpool_backup_last_size_bytes ")).then_some(page)
+    })?;
+    for line in page.lines() {
         if let Some(family) = line.strip_prefix("# TYPE ") {
             env.record_item(Kind::Metrics, family.to_owned());
         } else if line.starts_with("rockpool_") {
