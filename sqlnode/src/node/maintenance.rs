@@ -427,7 +427,8 @@ pub(super) async fn refresh_members(
 }
 
 /// Asks the other members whether this node was removed. A node removed from the Raft group receives no more messages,
-/// which it cannot tell apart from a lost majority.
+/// which it cannot tell apart from a lost majority. Their member lists are adopted too: a node that lacks the leader's
+/// address can't read the list itself.
 async fn is_removed_per_peers(context: &NodeContext) -> bool {
     let (own, cluster_id) = (context.table.own(), context.identity.cluster_id);
     let members = context.table.all();
@@ -435,5 +436,13 @@ async fn is_removed_per_peers(context: &NodeContext) -> bool {
     let clients = others.filter_map(|node| context.table.client(node));
     let calls = clients
         .map(|client| async move { tokio::time::timeout(ANNOUNCE_TIMEOUT, client.announce(cluster_id, own)).await });
-    join_all(calls).await.iter().any(|answer| matches!(answer, Ok(Err(StartError::Removed(_)))))
+    let mut is_removed = false;
+    for answer in join_all(calls).await.into_iter().flatten() {
+        match answer.and_then(|members| adopt_member_list(context, members)) {
+            Ok(()) => {}
+            Err(StartError::Removed(_)) => is_removed = true,
+            Err(error) => tracing::debug!(%error, "no member list was adopted from another node"),
+        }
+    }
+    is_removed
 }

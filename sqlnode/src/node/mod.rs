@@ -19,6 +19,8 @@ mod probe;
 mod push_client;
 mod root_password;
 mod stateless;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
