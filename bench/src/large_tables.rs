@@ -4,23 +4,20 @@
 use crate::engine::postgres::{Postgres, server_can_access};
 use crate::report::Report;
 use crate::server::{self, SqlEndpoint};
-use crate::usage::{Usage, peak_resident_mib};
+use crate::usage::{peak_resident_mib, wait_until_idle};
 use anyhow::{Context, Result, ensure};
 use clap::{Args, value_parser};
 use futures::SinkExt;
 use rockpool_e2e::Cluster;
 use std::io::Cursor;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio_postgres::Client;
 
 /// The benchmark's schema, named so as not to collide with a user's.
 const SCHEMA: &str = "rockpool_bench_large";
 /// The number of rows in one message of the COPY.
 const ROWS_PER_MESSAGE: usize = 1_000;
-/// The node counts as idle once it uses less than a tenth of a core for this long.
-const IDLE_WINDOW: Duration = Duration::from_millis(500);
-const IDLE_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// The measured statements in order, and whether each reports all rows as changed.
 const STATEMENTS: &[(&str, &str, bool)] = &[
@@ -118,17 +115,4 @@ async fn copy_rows(client: &Client, statement: &str, rows: u64) -> Result<u64, t
         sink.send(Cursor::new(text)).await?;
     }
     sink.finish().await
-}
-
-/// Returns how long a process stayed busy.
-async fn wait_until_idle(pid: u32) -> Duration {
-    let began = Instant::now();
-    loop {
-        let (busy, before) = (began.elapsed(), Usage::read_process_trees(&[pid]));
-        tokio::time::sleep(IDLE_WINDOW).await;
-        let used = Duration::from_micros(Usage::read_process_trees(&[pid]).since(&before).cpu_us);
-        if used < IDLE_WINDOW / 10 || busy > IDLE_WAIT_MAX {
-            return busy;
-        }
-    }
 }

@@ -11,6 +11,7 @@
 //!   engine     the store against its goals, compared with PostgreSQL and etcd, which it starts itself
 //!   devices    the services under thousands of scripted devices: cost, failover, balance; --against another build
 //!   large-tables  time and memory of statements that change millions of rows; --against PostgreSQL
+//!   analytics  CPU time of TPC-H, scans and bulk loads, beside PostgreSQL, which it starts itself
 //!   commands   latency of a device's commands while it hashes an offer or relays a download
 //!   churn      thirty devices chat for ten minutes while some are killed and others start
 //!   live       a broadcast to 9, 27 and 63 devices: delay, loss, upload, and the effect on chat latency
@@ -21,6 +22,7 @@
 //! one JSON value. All processes are stopped and all data is removed when the benchmark ends or is interrupted.
 
 mod abuse;
+mod analytics;
 mod churn;
 mod commands;
 mod devices;
@@ -116,6 +118,8 @@ enum Command {
     Live(live::Settings),
     /// Measure time and memory of loading, changing, indexing and dropping a large table
     LargeTables(large_tables::Settings),
+    /// Measure the CPU time of TPC-H's queries, of scans and of bulk loads, beside PostgreSQL
+    Analytics(analytics::Settings),
     /// Measure the replicated store against its goals, beside PostgreSQL and etcd
     #[command(after_help = engine::HELP_EXAMPLES)]
     Engine(engine::Settings),
@@ -210,6 +214,7 @@ fn run(cli: &Cli) -> Result<()> {
         Command::Devices(settings) => return devices::run(&root, settings, report, cli.json),
         Command::Live(settings) => live::run(&root, settings, &mut report)?,
         Command::LargeTables(settings) => large_tables::run(&root, settings, &mut report)?,
+        Command::Analytics(settings) => analytics::run(&root, settings, &mut report)?,
         Command::Idle => idle::run(&root.join("idle"), &mut report)?,
         Command::Abuse { short } => {
             let settings = if *short { abuse::Settings::SMOKE_TEST } else { abuse::Settings::FULL_RUN };

@@ -9,6 +9,9 @@ const CPU_TICK_US: u64 = 10_000;
 /// Processes count as idle when they use at most one tick of CPU time in this interval.
 const IDLE_WINDOW: Duration = Duration::from_millis(60);
 const IDLE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// Background work has ended once a process uses less than a tenth of a core for this long.
+const BACKGROUND_WINDOW: Duration = Duration::from_millis(500);
+const BACKGROUND_WAIT_MAX: Duration = Duration::from_secs(300);
 
 /// CPU time and context switches used between two readings.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,6 +70,19 @@ impl Usage {
         CpuCost {
             cpu_us: grown(&self.ticks, &earlier.ticks) * CPU_TICK_US,
             switches: grown(&self.switches, &earlier.switches),
+        }
+    }
+}
+
+/// Waits for a process's background work to end, and returns how long it stayed busy.
+pub(crate) async fn wait_until_idle(pid: u32) -> Duration {
+    let began = Instant::now();
+    loop {
+        let (busy, before) = (began.elapsed(), Usage::read_process_trees(&[pid]));
+        tokio::time::sleep(BACKGROUND_WINDOW).await;
+        let used = Duration::from_micros(Usage::read_process_trees(&[pid]).since(&before).cpu_us);
+        if used < BACKGROUND_WINDOW / 10 || busy > BACKGROUND_WAIT_MAX {
+            return busy;
         }
     }
 }
