@@ -116,7 +116,8 @@ impl Device {
             *census.online.entry(node.clone()).or_default() += 1;
             census.complete += usize::from(view.roster.values().filter(|seated| **seated).count() == DEVICES_PER_POOL);
         }
-        if let Some(node) = &view.broken_at {
+        if let Some((node, reason)) = &view.broken_at {
+            *census.reasons.entry(reason.clone()).or_default() += 1;
             *census.broken.entry(node.clone()).or_default() += 1;
         }
         census.saw_departure += usize::from(view.saw_departure);
@@ -146,8 +147,8 @@ struct View {
     welcomed_at: Option<Instant>,
     /// The listed devices, and whether each has a seat.
     roster: BTreeMap<Bytes, bool>,
-    /// The node at which the stream first broke.
-    broken_at: Option<String>,
+    /// The node at which the stream first broke, and the reason.
+    broken_at: Option<(String, String)>,
     last_loss: String,
     saw_departure: bool,
 }
@@ -177,7 +178,7 @@ impl Observer {
             ClusterEvent::Message(Kind::Signal(_)) => self.signalled.notify_one(),
             ClusterEvent::Message(_) => {}
             ClusterEvent::Lost { text } | ClusterEvent::Ended { text, .. } => {
-                view.broken_at = view.broken_at.take().or(view.node.take());
+                view.broken_at = view.broken_at.take().or(view.node.take().map(|node| (node, text.clone())));
                 view.last_loss = text;
             }
         }

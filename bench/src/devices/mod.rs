@@ -73,6 +73,16 @@ fn parse_program(text: &str) -> Result<PathBuf, String> {
     found.ok_or_else(|| format!("{text} is neither a rockpool-node program nor a folder with one"))
 }
 
+/// Copies the nodes' logs out of a failed run's folder, which is then deleted.
+fn keep_logs(folder: &Path, out: &Path) {
+    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        let copy = out.join(entry.file_name());
+        if copy.extension().is_some_and(|extension| extension == "log") && std::fs::copy(entry.path(), &copy).is_ok() {
+            eprintln!("  kept {}", copy.display());
+        }
+    }
+}
+
 /// Measures each build with each number of devices, writes the result files and prints the results. `report` describes
 /// the machine.
 pub(crate) fn run(root: &Path, settings: &Settings, mut report: Report, json: bool) -> Result<()> {
@@ -96,6 +106,7 @@ pub(crate) fn run(root: &Path, settings: &Settings, mut report: Report, json: bo
             if let Err(error) = scenario::measure(&plan, &mut measurement) {
                 process::halt_if_interrupted();
                 eprintln!("  failed: {error:#}");
+                keep_logs(&folder, &settings.out);
                 measurement.failure = Some(format!("{error:#}"));
             }
             process::remove_folder(&folder);

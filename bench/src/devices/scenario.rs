@@ -13,7 +13,10 @@ const NODES: usize = 3;
 const SETTLE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long all devices may take to return after a node has stopped.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(180);
-const CENSUS_INTERVAL: Duration = Duration::from_millis(250);
+/// A census visits every device, so it must not take CPU from them too often.
+const CENSUS_INTERVAL: Duration = Duration::from_secs(1);
+/// After how many censuses the progress is printed.
+const CENSUSES_PER_REPORT: u32 = 10;
 
 pub(super) struct Plan<'a> {
     pub(super) folder: &'a Path,
@@ -160,11 +163,23 @@ impl Run<'_> {
     /// Waits until every device is connected, but not to the node at `dead`, and sees its whole pool.
     fn wait_for_devices(&mut self, dead: Option<&str>) -> Result<Census> {
         let began = Instant::now();
+        let mut censuses = 0u32;
         loop {
             sleep(CENSUS_INTERVAL);
             let census = self.workers.execute(Order::Count)?.census;
             if census.complete == self.devices && dead.is_none_or(|address| !census.online.contains_key(address)) {
+                for (reason, count) in &census.reasons {
+                    eprintln!("    {count} streams broke: {reason}");
+                }
                 return Ok(census);
+            }
+            censuses += 1;
+            if censuses.is_multiple_of(CENSUSES_PER_REPORT) {
+                let (online, broken) = (census.online.values().sum::<usize>(), census.broken.values().sum::<usize>());
+                eprintln!(
+                    "    after {} s: {online} devices connected, {broken} streams broken",
+                    began.elapsed().as_secs()
+                );
             }
             let (complete, seconds) = (census.complete, RETURN_TIMEOUT.as_secs());
             ensure!(began.elapsed() < RETURN_TIMEOUT, "after {seconds} s only {complete} devices see their whole pool");

@@ -70,6 +70,8 @@ pub(super) struct Census {
     pub(super) complete: usize,
     /// Devices that lost their stream, by the address of the node at which they were.
     pub(super) broken: BTreeMap<String, usize>,
+    /// The same devices, by the reason that they were given.
+    pub(super) reasons: BTreeMap<String, usize>,
     /// Devices whose roster lost another device.
     pub(super) saw_departure: usize,
     /// The time from the mark to the last welcome.
@@ -80,9 +82,11 @@ impl Outcome {
     fn merge(&mut self, other: Outcome) {
         self.latencies_us.extend(other.latencies_us);
         let (all, part) = (&mut self.census, other.census);
-        for (sums, counts) in [(&mut all.online, part.online), (&mut all.broken, part.broken)] {
-            for (address, count) in counts {
-                *sums.entry(address).or_default() += count;
+        for (sums, counts) in
+            [(&mut all.online, part.online), (&mut all.broken, part.broken), (&mut all.reasons, part.reasons)]
+        {
+            for (key, count) in counts {
+                *sums.entry(key).or_default() += count;
             }
         }
         all.complete += part.complete;
