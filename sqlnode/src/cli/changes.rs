@@ -78,7 +78,13 @@ impl From<Status> for FeedEnd {
             Code::InvalidArgument | Code::OutOfRange | Code::PermissionDenied => {
                 FeedEnd::Exit(Err(StartError::Refused(status.message().to_owned())))
             }
-            Code::Unimplemented => FeedEnd::Interrupted("its release has no change feed".to_owned()),
+            Code::Unimplemented => {
+                FeedEnd::Interrupted("it has no change feed: it is stateless, or of an earlier release".to_owned())
+            }
+            // Only the transport's errors have a source, and their texts are about TLS and HTTP/2.
+            Code::Unknown | Code::Internal if std::error::Error::source(&status).is_some() => {
+                FeedEnd::Interrupted("the connection broke".to_owned())
+            }
             _ => FeedEnd::Interrupted(root_cause(&status)),
         }
     }
@@ -144,7 +150,8 @@ impl Follower {
         if let Some(table) = reply.missing_tables.first() {
             // At an earlier position, a table may be yet to come.
             if self.request.after.is_empty() {
-                return Err(FeedEnd::Exit(Err(StartError::Refused(format!("there is no table {table}")))));
+                let text = format!("there is no table {table} (a view has no feed: follow its tables)");
+                return Err(FeedEnd::Exit(Err(StartError::Refused(text))));
             }
             warn(&format!("at this position there is no table {}", reply.missing_tables.join(", ")));
         }

@@ -64,7 +64,7 @@ impl From<DbError> for Status {
                 tracing::warn!(target: log_targets::STATUS, %reason, "a service call found the database unavailable");
                 retryable(
                     RefusalKind::Unavailable,
-                    "The cluster can't decide anything just now (no leader, or too few nodes). Nothing was changed; try again in a moment.",
+                    "The cluster can't decide anything just now (no leader, too few nodes, or its database is down). Nothing was changed; try again in a moment.",
                 )
             }
             DbError::Overloaded(reason) => {
