@@ -10,31 +10,37 @@
 //! Anyone can connect without an account or sending a byte, and every connection takes a file descriptor, which the
 //! store and the links to other nodes need too. So there are fewer slots than descriptors, and a silent connection
 //! loses its slot when another client needs it. Each listener sets its own idle timeouts, since it knows its protocol.
-//! `cpu_throttle` limits a connection's CPU time until it has authenticated.
+//! `cpu_throttle` limits a connection's CPU time until it has authenticated, and `handshake_queue` paces TLS handshakes.
 
 mod cpu_throttle;
 mod descriptors;
+mod handshake_queue;
+mod pending;
 mod policy;
 mod uploads;
 mod write_timeout;
 
 pub(crate) use cpu_throttle::{ChunkedReader, thread_cpu_time};
 pub use descriptors::DescriptorBudget;
+pub(crate) use handshake_queue::JoinService;
 pub use policy::ConnectionLimits;
 pub(crate) use uploads::{Upload, UploadTracker};
 pub(crate) use write_timeout::WriteTimeout;
 
+use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use tokio::io::Interest;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::address::Network;
 use cpu_throttle::{CpuAccount, CpuThrottle};
+use handshake_queue::{HandshakePermit, HandshakeQueue};
 use policy::{AdmissionPolicy, CloseSignals, ConnectionId, ListenerFull};
 
 #[doc(hidden)]
@@ -44,9 +50,13 @@ pub use crate::aliases::admission::*;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long to wait for an evicted connection to close. It is signalled immediately and does no further work.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Number of consecutive evictions after which accepting pauses, so that pending clients have time to send a request.
-const EVICTIONS_PER_PAUSE: u64 = 2;
-const EVICTION_PAUSE: Duration = Duration::from_millis(1);
+/// The least average time between evictions, so that pending clients have time to send a request.
+const EVICTION_INTERVAL: Duration = Duration::from_micros(500);
+/// The limit on pending connections divided by this may be evicted in a burst, and be closing at once. Waiting for each
+/// one would let the listen backlog grow on a busy node, until its clients had given up before they were accepted.
+const EVICTION_BURST_DIVISOR: usize = 16;
+/// The login step of a connection whose TLS handshake has started.
+const HANDSHAKE_STEP: u8 = 1;
 /// Minimum interval between log messages about evictions.
 const EVICTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -55,10 +65,24 @@ pub(crate) struct AdmissionControl {
     /// The listener's name in log messages.
     name: &'static str,
     policy: Mutex<AdmissionPolicy>,
-    /// Separate CPU throttles for trusted addresses (from which a client has authenticated) and for all others.
-    trusted: Arc<CpuThrottle>,
-    untrusted: Arc<CpuThrottle>,
+    /// Trusted addresses, from which a client has authenticated, are served apart from all others.
+    trusted: AddressClass,
+    untrusted: AddressClass,
+    joins: OnceLock<Arc<dyn JoinService>>,
+    eviction_burst: usize,
     evictions: Mutex<EvictionLog>,
+}
+
+/// What the unauthenticated connections from one class of addresses share.
+struct AddressClass {
+    throttle: Arc<CpuThrottle>,
+    handshakes: HandshakeQueue,
+}
+
+impl Default for AddressClass {
+    fn default() -> Self {
+        Self { throttle: CpuThrottle::new(), handshakes: HandshakeQueue::default() }
+    }
 }
 
 /// Evictions that have not been logged yet.
@@ -73,10 +97,21 @@ impl AdmissionControl {
         Arc::new(AdmissionControl {
             name,
             policy: Mutex::new(AdmissionPolicy::new(limits)),
-            trusted: CpuThrottle::new(),
-            untrusted: CpuThrottle::new(),
+            trusted: AddressClass::default(),
+            untrusted: AddressClass::default(),
+            joins: OnceLock::new(),
+            eviction_burst: (limits.pending / EVICTION_BURST_DIVISOR).max(1),
             evictions: Mutex::default(),
         })
+    }
+
+    /// Makes handshakes wait while this service is busy. Only the first call counts.
+    pub(crate) fn set_join_service(&self, service: Arc<dyn JoinService>) {
+        self.joins.get_or_init(|| service);
+    }
+
+    fn class(&self, is_trusted: bool) -> &AddressClass {
+        if is_trusted { &self.trusted } else { &self.untrusted }
     }
 
     /// Accepts connections and passes each to `serve`, until `stop`. The handler must drop the socket before its slot.
@@ -86,7 +121,8 @@ impl AdmissionControl {
         stop: &CancellationToken,
         mut serve: impl FnMut(ConnectionSlot, TcpStream, SocketAddr),
     ) {
-        let mut evicted_count = 0u64;
+        let mut closing = VecDeque::new();
+        let (mut evictions_until, burst) = (Instant::now(), EVICTION_INTERVAL * self.eviction_burst as u32);
         loop {
             let accepted = tokio::select! {
                 () = stop.cancelled() => return,
@@ -98,11 +134,17 @@ impl AdmissionControl {
                     serve(slot, socket, from);
                     if let Some(signals) = victim {
                         self.record_eviction();
-                        // The evicted connection's slot is free only once its descriptor is closed.
-                        let _ = tokio::time::timeout(CLOSE_TIMEOUT, signals.closed.cancelled()).await;
-                        evicted_count += 1;
-                        if evicted_count.is_multiple_of(EVICTIONS_PER_PAUSE) {
-                            tokio::time::sleep(EVICTION_PAUSE).await;
+                        // An evicted connection's slot is free only once its descriptor is closed.
+                        closing.push_back(signals.closed);
+                        if closing.len() >= self.eviction_burst
+                            && let Some(oldest) = closing.pop_front()
+                        {
+                            let _ = tokio::time::timeout(CLOSE_TIMEOUT, oldest.cancelled()).await;
+                        }
+                        let now = Instant::now();
+                        evictions_until = evictions_until.max(now) + EVICTION_INTERVAL;
+                        if evictions_until > now + burst {
+                            tokio::time::sleep(evictions_until - (now + burst)).await;
                         }
                     }
                 }
@@ -121,9 +163,11 @@ impl AdmissionControl {
 
     fn register_connection(self: &Arc<Self>, from: IpAddr) -> (ConnectionSlot, Option<CloseSignals>) {
         let mut policy = self.policy.lock();
-        let cpu = CpuAccount::new(if policy.is_trusted(Network::of(from)) { &self.trusted } else { &self.untrusted });
+        let network = Network::of(from);
+        let is_trusted = policy.is_trusted(network);
+        let cpu = CpuAccount::new(&self.class(is_trusted).throttle);
         let (id, signals, victim) = policy.register(from);
-        (ConnectionSlot { admission: Arc::clone(self), id, signals, cpu }, victim)
+        (ConnectionSlot { admission: Arc::clone(self), id, network, is_trusted, signals, cpu }, victim)
     }
 
     /// Registers a connection without a socket, for tests.
@@ -166,11 +210,31 @@ impl AdmissionControl {
 pub(crate) struct ConnectionSlot {
     admission: Arc<AdmissionControl>,
     id: ConnectionId,
+    network: Network,
+    /// Whether the address was trusted when the connection arrived.
+    is_trusted: bool,
     signals: CloseSignals,
     pub(crate) cpu: Arc<CpuAccount>,
 }
 
 impl ConnectionSlot {
+    /// Waits for the client's first bytes, and then for its turn to start a TLS handshake. Returns `None` if the client
+    /// has gone or would have too little time left.
+    pub(crate) async fn wait_for_handshake(&self, socket: &TcpStream) -> Option<HandshakePermit> {
+        if has_closed(socket).await {
+            return None;
+        }
+        let admission = &self.admission;
+        let is_node_address = admission.policy.lock().is_node_address(self.network);
+        let joins = admission.joins.get().map(Arc::as_ref);
+        let permit = admission.class(self.is_trusted).handshakes.wait(self.network, is_node_address, joins).await?;
+        if has_closed(socket).await {
+            return None;
+        }
+        self.reach_login_step(HANDSHAKE_STEP);
+        Some(permit)
+    }
+
     /// Admits the connection when it makes a request, or fails if the listener is full.
     pub(crate) fn admit(&self) -> Result<(), ListenerFull> {
         self.admission.policy.lock().admit(Instant::now(), self.id)
@@ -217,6 +281,11 @@ impl ConnectionSlot {
     pub(crate) async fn wait_for_eviction(&self) {
         self.signals.evicted.cancelled().await;
     }
+}
+
+/// Waits until a socket is readable, and returns whether its client has closed it.
+async fn has_closed(socket: &TcpStream) -> bool {
+    !socket.ready(Interest::READABLE).await.is_ok_and(|ready| !ready.is_read_closed())
 }
 
 impl Drop for ConnectionSlot {

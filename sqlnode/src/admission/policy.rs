@@ -15,13 +15,13 @@
 //! Responses keep a connection active, not requests, because anyone can start calls and never finish them. A device's
 //! signalling stream is one long response, and a client that calls occasionally has had a recent one.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use tokio_util::sync::CancellationToken;
 
+use super::pending::PendingConnections;
 use crate::address::Network;
 
 /// Identifies a connection. Ids increase in order of arrival.
@@ -33,9 +33,8 @@ pub(super) struct ConnectionId(u64);
 const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// Maximum size of each of the two sets of trusted addresses. When the newer set is full, it replaces the older one.
 const TRUSTED_GENERATION_SIZE: usize = 32_768;
-/// When choosing a connection to evict, this many pending connections from a trusted address count as one from any
-/// other address.
-const TRUSTED_WEIGHT_DIVISOR: usize = 16;
+/// The most addresses of nodes that are remembered.
+const NODE_ADDRESSES_MAX: usize = 1_024;
 
 /// A listener's limits on concurrent connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,8 +79,6 @@ enum State {
 struct ConnectionEntry {
     network: Network,
     state: State,
-    /// The step of its login that a pending connection has reached, and the logical time at which it did.
-    login_step: (u8, u64),
     signals: CloseSignals,
 }
 
@@ -92,7 +89,7 @@ pub(super) struct AdmissionPolicy {
     /// Logical clock that orders events.
     clock: u64,
     connections: HashMap<ConnectionId, ConnectionEntry>,
-    pending: BTreeMap<ConnectionId, Network>,
+    pending: PendingConnections,
     admitted: usize,
     admitted_from: HashMap<Network, usize>,
     /// Admitted connections with no response in progress, ordered by how long they have been idle.
@@ -102,6 +99,8 @@ pub(super) struct AdmissionPolicy {
     /// Addresses from which a client has authenticated, as a current and a previous set. When the current set is full,
     /// it replaces the previous one.
     trusted: [HashSet<Network>; 2],
+    /// Addresses from which a node has connected.
+    node_addresses: HashSet<Network>,
 }
 
 impl AdmissionPolicy {
@@ -110,12 +109,13 @@ impl AdmissionPolicy {
             limits,
             clock: 0,
             connections: HashMap::new(),
-            pending: BTreeMap::new(),
+            pending: PendingConnections::default(),
             admitted: 0,
             admitted_from: HashMap::new(),
             idle: BTreeSet::new(),
             idle_by_network: BTreeSet::new(),
             trusted: Default::default(),
+            node_addresses: HashSet::new(),
         }
     }
 
@@ -130,17 +130,11 @@ impl AdmissionPolicy {
         let id = ConnectionId(self.next_sequence_number());
         let (network, signals) = (Network::of(from), CloseSignals::default());
         // Evict before inserting, so that the new connection is never the one evicted.
-        let full = self.pending.len() >= self.limits.pending;
-        let victim = if full {
-            self.oldest_of_busiest_network(Some(network)).and_then(|oldest| self.evict(oldest))
-        } else {
-            None
-        };
-        self.pending.insert(id, network);
-        self.connections.insert(
-            id,
-            ConnectionEntry { network, state: State::Pending, login_step: (0, id.0), signals: signals.clone() },
-        );
+        let full = self.pending.count() >= self.limits.pending;
+        let victim = if full { self.pending.choose_victim(Some(network)).and_then(|it| self.evict(it)) } else { None };
+        let is_trusted = self.is_trusted(network);
+        self.pending.insert(id.0, network, is_trusted, id);
+        self.connections.insert(id, ConnectionEntry { network, state: State::Pending, signals: signals.clone() });
         (id, signals, victim)
     }
 
@@ -153,7 +147,7 @@ impl AdmissionPolicy {
             None => return Err(ListenerFull),
         };
         self.evict_to_free_slot(now, network)?;
-        self.pending.remove(&id);
+        self.pending.remove(network, id);
         self.admitted += 1;
         *self.admitted_from.entry(network).or_default() += 1;
         let since = self.next_sequence_number();
@@ -166,8 +160,8 @@ impl AdmissionPolicy {
 
     pub(super) fn reach_login_step(&mut self, id: ConnectionId, step: u8) {
         let now = self.next_sequence_number();
-        if let Some(entry) = self.connections.get_mut(&id) {
-            entry.login_step = (step, now);
+        if let Some(entry) = self.connections.get(&id) {
+            self.pending.reach_step(now, entry.network, id, step);
         }
     }
 
@@ -217,7 +211,10 @@ impl AdmissionPolicy {
         if current.len() >= TRUSTED_GENERATION_SIZE {
             *before = std::mem::take(current);
         }
-        current.extend(self.connections.get(&id).map(|entry| entry.network));
+        if let Some(entry) = self.connections.get(&id) {
+            current.insert(entry.network);
+            self.pending.mark_trusted(entry.network);
+        }
     }
 
     pub(super) fn is_trusted(&self, network: Network) -> bool {
@@ -227,19 +224,26 @@ impl AdmissionPolicy {
     /// Marks a connection as coming from a cluster node, which exempts it from limits and eviction.
     pub(super) fn mark_as_node(&mut self, id: ConnectionId) {
         if let Some(entry) = self.connections.get_mut(&id)
-            && self.pending.remove(&id).is_some()
+            && matches!(entry.state, State::Pending)
         {
+            self.pending.remove(entry.network, id);
             entry.state = State::Node;
+            if self.node_addresses.len() >= NODE_ADDRESSES_MAX {
+                self.node_addresses.clear();
+            }
+            self.node_addresses.insert(entry.network);
         }
+    }
+
+    pub(super) fn is_node_address(&self, network: Network) -> bool {
+        self.node_addresses.contains(&network)
     }
 
     /// Removes a closed connection.
     pub(super) fn remove(&mut self, id: ConnectionId) {
         let Some(entry) = self.connections.remove(&id) else { return };
         match entry.state {
-            State::Pending => {
-                self.pending.remove(&id);
-            }
+            State::Pending => self.pending.remove(entry.network, id),
             State::Node => {}
             State::Admitted { since, .. } => {
                 self.unmark_idle(entry.network, since, id);
@@ -251,7 +255,7 @@ impl AdmissionPolicy {
     /// Evicts the least active connection, for when the process has run out of file descriptors despite the limits.
     pub(super) fn evict_least_active(&mut self) -> Option<CloseSignals> {
         let longest_idle = self.idle.first().map(|(_, id)| *id);
-        let victim = self.oldest_of_busiest_network(None).or(longest_idle)?;
+        let victim = self.pending.choose_victim(None).or(longest_idle)?;
         self.evict(victim)
     }
 
@@ -262,7 +266,7 @@ impl AdmissionPolicy {
 
     /// Returns whether a connection has yet to make its first request.
     pub(super) fn is_pending(&self, id: ConnectionId) -> bool {
-        self.pending.contains_key(&id)
+        self.connections.get(&id).is_some_and(|entry| matches!(entry.state, State::Pending))
     }
 
     /// Returns the number of admitted connections, excluding nodes.
@@ -298,24 +302,6 @@ impl AdmissionPolicy {
         Ok(())
     }
 
-    /// Returns the oldest pending connection from the address with the most pending connections, among those at
-    /// the login step with the most. The address `newcomer` counts as having one more.
-    fn oldest_of_busiest_network(&self, newcomer: Option<Network>) -> Option<ConnectionId> {
-        let mut counts: HashMap<Network, usize> = HashMap::new();
-        for network in self.pending.values().copied().chain(newcomer) {
-            *counts.entry(network).or_default() += 1;
-        }
-        for (_, count) in counts.iter_mut().filter(|(network, _)| self.is_trusted(**network)) {
-            *count /= TRUSTED_WEIGHT_DIVISOR;
-        }
-        let (_, busiest) = self.pending.iter().max_by_key(|(id, network)| (counts[*network], Reverse(**id)))?;
-        let candidates = self.pending.iter().filter(|(_, network)| *network == busiest);
-        let candidates = candidates.map(|(id, _)| (*id, self.connections[id].login_step));
-        let mut at_step: HashMap<u8, usize> = HashMap::new();
-        candidates.clone().for_each(|(_, (step, _))| *at_step.entry(step).or_default() += 1);
-        candidates.max_by_key(|(_, (step, since))| (at_step[step], Reverse(*since))).map(|(id, _)| id)
-    }
-
     fn evict(&mut self, id: ConnectionId) -> Option<CloseSignals> {
         let signals = self.connections.get(&id)?.signals.clone();
         self.remove(id);
@@ -326,6 +312,8 @@ impl AdmissionPolicy {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
 
     const LIMITS: ConnectionLimits = ConnectionLimits { pending: 4, admitted: 3, admitted_per_address: 2 };
@@ -378,6 +366,17 @@ mod tests {
         harness.register(5);
         harness.register(6);
         assert_eq!(harness.take_evicted(), [1, 2]);
+    }
+
+    #[test]
+    fn queued_connections_do_not_evict_one_whose_handshake_has_started() {
+        let mut harness = Harness::new();
+        let started = harness.register(1);
+        harness.policy.reach_login_step(started, 1);
+        for from in 2..100 {
+            harness.register(from);
+        }
+        assert_eq!(harness.take_evicted(), Vec::from_iter(2..97));
     }
 
     #[test]
@@ -471,7 +470,7 @@ mod tests {
         }
         let AdmissionPolicy { connections, pending, admitted, admitted_from, idle, idle_by_network, .. } =
             harness.policy;
-        assert!(connections.is_empty() && pending.is_empty() && admitted == 0 && admitted_from.is_empty());
+        assert!(connections.is_empty() && pending.count() == 0 && admitted == 0 && admitted_from.is_empty());
         assert!(idle.is_empty() && idle_by_network.is_empty());
     }
 

@@ -10,6 +10,7 @@
 //! callers get UNAVAILABLE.
 
 use std::convert::Infallible;
+use std::io;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -37,7 +38,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
 use super::client_connection::{ClientConnection, ClientTimeouts};
 use super::cluster_tls::{GrpcAcceptor, wait_until_untrusted};
-use crate::admission::{AdmissionControl, ChunkedReader, ConnectionLimits, ConnectionSlot, UploadTracker};
+use crate::admission::{AdmissionControl, ChunkedReader, ConnectionLimits, ConnectionSlot, JoinService, UploadTracker};
 use crate::cluster::{MemberTable, not_a_member_message};
 use crate::error::StartError;
 use crate::identity::NodeTls;
@@ -162,6 +163,12 @@ impl GrpcServer {
         GrpcServer { links: Some(links), ..self }
     }
 
+    /// Makes TLS handshakes wait while this service is busy.
+    pub(crate) fn with_join_service(self, service: Arc<dyn JoinService>) -> GrpcServer {
+        self.admission.set_join_service(service);
+        self
+    }
+
     /// Returns the shared state for a listener that serves only the `late` routes, and not the engine, membership or
     /// admin services.
     pub(crate) fn shared_state(&self, late: LateRoutes) -> SharedListenerState {
@@ -192,9 +199,16 @@ impl GrpcServer {
         let acceptor = self.tls.current();
         // A task has the size of its largest state for as long as it lives, and each nested future holds a copy of its
         // arguments. So the handshake and the TLS stream are boxed.
-        let handshake = Box::pin(async move { acceptor.accept(socket).await.map(Box::new) });
+        let handshake = Box::pin(async {
+            let permit = slot.wait_for_handshake(&socket).await.ok_or(io::ErrorKind::TimedOut)?;
+            let accepting = async move {
+                drop(permit);
+                acceptor.accept(socket).await.map(Box::new)
+            };
+            slot.cpu.run_throttled(accepting).await
+        });
         let handshake = tokio::select! {
-            handshake = tokio::time::timeout(self.timeouts.first_call, slot.cpu.run_throttled(handshake)) => handshake,
+            handshake = tokio::time::timeout(self.timeouts.first_call, handshake) => handshake,
             () = slot.wait_for_eviction() => return,
             () = stop.cancelled() => return,
         };

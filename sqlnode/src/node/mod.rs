@@ -311,7 +311,8 @@ impl Node {
             .add_service(pg.share_sessions(probe.clone(), Arc::clone(&table)))
             .add_service(statistics.server())
             .add_service(rotation.server());
-        let mut grpc = GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?;
+        let mut grpc = GrpcServer::new(routes, context.late.clone(), &tls, table, shares.grpc)?
+            .with_join_service(Arc::clone(&context.coordinators) as _);
         if let Some(engine) = &engine {
             grpc = grpc.with_links(engine.link_acceptor());
         }

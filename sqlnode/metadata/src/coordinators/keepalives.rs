@@ -30,6 +30,8 @@ use crate::meta::leases;
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the database may take to answer, an election included, before this node counts as the one that is cut off.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node takes no part in balancing after connections had to wait at its listener.
+const BACKLOG_PAUSE: Duration = Duration::from_secs(2);
 /// The parts in which the redirects of one round are sent.
 const REDIRECT_SLICES: u32 = 16;
 /// The most keepalives in one call, at up to 49 bytes each. A message is decoded before its caller is checked, so it
@@ -55,7 +57,8 @@ impl Coordinators {
     }
 
     fn load(&self) -> Load {
-        let is_available = !self.stopping().is_cancelled() && !self.shared.joins.is_busy();
+        let has_backlog = self.shared.backlog_seen_at.lock().is_some_and(|at| at.elapsed() < BACKLOG_PAUSE);
+        let is_available = !self.stopping().is_cancelled() && !self.has_waiting_joins() && !has_backlog;
         Load { devices: self.shared.streams.count(), is_available }
     }
 
@@ -63,14 +66,6 @@ impl Coordinators {
         let load = self.load();
         let candidates = if load.devices > DIFFERENCE_TOLERATED { self.nodes().other_members() } else { Vec::new() };
         let moves = self.shared.balancer.lock().plan(self.now().time, load);
-        for (target, count) in moves {
-            // A device that can't reach the node that it was sent to declines all further redirects.
-            if self.shared.peers.get(target).answers()
-                && let Some((_, address)) = candidates.iter().find(|(node, _)| *node == target)
-            {
-                tokio::spawn(redirect_gradually(Arc::clone(&self.shared.streams), count, address.clone()));
-            }
-        }
         let mut peers = self.shared.peers.all();
         peers.extend(candidates.iter().map(|(node, _)| (*node, self.shared.peers.get(*node))));
         for (node, peer) in peers {
@@ -78,12 +73,15 @@ impl Coordinators {
                 peer.is_answering.store(false, Ordering::Relaxed);
                 peer.batch.lock().clear();
             } else if !peer.is_sending.swap(true, Ordering::Relaxed) {
-                tokio::spawn(self.clone().send_batch(node, peer));
+                let count = moves.iter().find(|(target, _)| *target == node).map(|(_, count)| *count);
+                let address = candidates.iter().find(|(target, _)| *target == node).map(|(_, address)| address.clone());
+                tokio::spawn(self.clone().send_batch(node, peer, count.zip(address)));
             }
         }
     }
 
-    async fn send_batch(self, node: NodeId, peer: Arc<Peer>) {
+    /// Sends a node its keepalives, and then `redirects`: a number of devices, and the node's address.
+    async fn send_batch(self, node: NodeId, peer: Arc<Peer>, redirects: Option<(usize, String)>) {
         let batch = std::mem::take(&mut *peer.batch.lock());
         let delivered = if node == self.shared.me.node {
             self.deliver_keepalives(batch).await;
@@ -93,6 +91,11 @@ impl Coordinators {
             call.unwrap_or(Err(Code::DeadlineExceeded))
         };
         peer.is_answering.store(delivered.is_ok(), Ordering::Relaxed);
+        // The node may have failed since the last round. A device that was sent there would lose its stream, and decline
+        // all further redirects.
+        if let Some((count, address)) = redirects.filter(|_| delivered.is_ok()) {
+            tokio::spawn(redirect_gradually(Arc::clone(&self.shared.streams), count, address));
+        }
         // A node of an earlier release has no such service.
         if delivered.is_err_and(|code| code != Code::Unimplemented) && peer.has_routes() {
             self.end_routes_if_failed(node, &peer).await;

@@ -101,6 +101,8 @@ struct Shared {
     heartbeats: Mutex<HeartbeatMonitor>,
     balancer: Mutex<Balancer>,
     joins: JoinGate,
+    /// When connections were last waiting for their handshake.
+    backlog_seen_at: Mutex<Option<Instant>>,
     peers: Peers,
     streams: Arc<Streams>,
     lease_manager: Mutex<LeaseManager>,
@@ -135,6 +137,7 @@ impl Coordinators {
                 heartbeats: Mutex::default(),
                 balancer: Mutex::default(),
                 joins: JoinGate::default(),
+                backlog_seen_at: Mutex::default(),
                 peers: Peers::default(),
                 streams: Arc::default(),
                 lease_manager: Mutex::default(),
@@ -192,6 +195,16 @@ impl Coordinators {
                 timeout(NOTIFY_TIMEOUT, owner.refresh(request)).await.ok();
             }
         });
+    }
+
+    /// Returns whether joins are waiting for their transaction, so that a listener should admit new devices slowly.
+    pub fn has_waiting_joins(&self) -> bool {
+        self.shared.joins.is_busy()
+    }
+
+    /// Records that connections are waiting at a listener. For a while, this node then takes no part in balancing.
+    pub fn record_connection_backlog(&self) {
+        *self.shared.backlog_seen_at.lock() = Some(Instant::now());
     }
 
     /// Returns this node's rate limiters for accounts and devices.

@@ -163,7 +163,19 @@ impl Server {
     async fn serve_connection(self: Arc<Self>, slot: Arc<ConnectionSlot>, socket: TcpStream) {
         let (client, info) = (self.shared_state.new_client_connection(&slot), socket.connect_info());
         let from = info.remote_addr();
+        let mut permit = None;
+        if self.tls.is_some() {
+            permit = tokio::select! {
+                permit = Box::pin(slot.wait_for_handshake(&socket)) => permit,
+                _ = client.wait_for_close_reason() => None,
+                () = self.stop.cancelled() => None,
+            };
+            if permit.is_none() {
+                return;
+            }
+        }
         let serving = async {
+            drop(permit);
             let Some(Some(stream)) = self.stop.run_until_cancelled(self.handshake(&slot, socket)).await else { return };
             let (upgraded, mut sockets) = mpsc::channel(1);
             self.serve_http(stream, info, &slot, &client, upgraded).await;

@@ -1,9 +1,10 @@
 //! Tests that a node with many devices redirects some to a new node.
 
 use rockpool_directory::balance::DIFFERENCE_TOLERATED;
+use rockpool_directory::coordinator::KEEPALIVE_INTERVAL;
 use rockpool_proto::meta::v1::{self as wire, from_cluster::Kind};
 
-use super::support::{Cluster, PASSWORD, TestDevice};
+use super::support::{Cluster, Node, PASSWORD, TestDevice};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_devices_that_accept_it_are_redirected_and_they_keep_their_seats() {
@@ -37,4 +38,30 @@ async fn only_devices_that_accept_it_are_redirected_and_they_keep_their_seats() 
         (stream.roster.get(&device)?.presence_epoch == epoch).then_some(())
     });
     returned.await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_device_is_redirected_to_a_node_that_has_just_failed() {
+    let (cluster, one) = Cluster::with_single_node().await;
+    let (ann, bob) = (one.sign_up("ann").await, one.sign_up("bob").await);
+    let pool = one.create_pool(&ann, &[]).await;
+    let two = cluster.start(2).await;
+    let mut stream = ann.open_stream(&one, &pool).await.unwrap();
+    stream.accept_features().await;
+    let mut unopened = Vec::new();
+    let mut add_streams = async |node: &Node, count: usize| {
+        for _ in 0..count {
+            let request = bob.authorized(tokio_stream::pending::<wire::ToCluster>());
+            unopened.push(node.signalling().attach(request).await.unwrap());
+        }
+    };
+    // The nodes are balanced, and learn each other's load.
+    add_streams(&two, 4).await;
+    add_streams(&one, DIFFERENCE_TOLERATED).await;
+    tokio::time::sleep(KEEPALIVE_INTERVAL * 5 / 2).await;
+
+    two.kill();
+    add_streams(&one, 8).await;
+    let redirect = stream.read_until("a redirect", |kind, _| matches!(kind, Kind::Redirect(_)).then_some(()));
+    assert!(tokio::time::timeout(KEEPALIVE_INTERVAL * 2, redirect).await.is_err());
 }

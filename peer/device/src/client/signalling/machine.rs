@@ -41,6 +41,8 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The longest pause before reconnecting that a node can ask for.
 const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(6);
+/// While a large cluster can't be reached, the pause doubles from the node's reconnect spread up to this multiple of it.
+const SPREAD_MULTIPLE_MAX: u32 = 8;
 /// How late a periodic timer may fire without shifting its schedule.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
@@ -57,6 +59,8 @@ pub(super) struct Machine {
     failures: u32,
     /// The least pause before the next attempt, as the node has asked.
     requested_pause: Duration,
+    /// The time over which the last node asked its devices to spread their reconnects. It grows with their number.
+    reconnect_spread: Duration,
     rng: Rng,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output>,
@@ -169,6 +173,7 @@ impl Machine {
             redirects: Redirects::Declined,
             failures: 0,
             requested_pause: Duration::ZERO,
+            reconnect_spread: Duration::ZERO,
             rng: Rng::new(seed, "signalling backoff"),
             timers: TimerTable::default(),
             outputs: VecDeque::new(),
@@ -308,7 +313,9 @@ impl Machine {
 
     fn handle_message(&mut self, now: Time, message: meta::FromCluster) {
         let State::Open { welcomed, .. } = &mut self.state else { return };
-        *welcomed |= matches!(message.kind, Some(from_cluster::Kind::Welcome(_)));
+        if !*welcomed && matches!(message.kind, Some(from_cluster::Kind::Welcome(_))) {
+            (*welcomed, self.reconnect_spread) = (true, Duration::ZERO);
+        }
         let silence_max = match (*welcomed, self.is_resumable) {
             (false, _) => WELCOME_DEADLINE,
             (true, false) => SILENCE_MAX,
@@ -336,6 +343,7 @@ impl Machine {
             },
             Some(from_cluster::Kind::Pacing(pacing)) => {
                 let spread_ms = u64::from(pacing.reconnect_spread_ms).min(REQUESTED_PAUSE_MAX.as_millis() as u64);
+                self.reconnect_spread = Duration::from_millis(spread_ms);
                 self.requested_pause = Duration::from_millis(self.rng.below(spread_ms + 1));
             }
             Some(from_cluster::Kind::Redirect(redirect)) => self.follow_redirect(redirect.address),
@@ -376,7 +384,14 @@ impl Machine {
         }
         match error.code {
             ErrorCode::Denied | ErrorCode::NotFound => self.end_presence(Reason::Expired, error.message),
-            _ => self.lose_stream(RetryAt::CurrentNode, error.message),
+            _ => {
+                // Nodes that are too busy for a handshake can't name a retry time, and each attempt adds to their load.
+                if !self.reconnect_spread.is_zero() {
+                    let backoff = Backoff::new(self.reconnect_spread, self.reconnect_spread * SPREAD_MULTIPLE_MAX);
+                    self.requested_pause = backoff.pause(self.failures.saturating_sub(1), self.rng.next_u64());
+                }
+                self.lose_stream(RetryAt::CurrentNode, error.message);
+            }
         }
     }
 

@@ -70,6 +70,30 @@ fn reconnects_are_spread_as_the_node_asks_unless_it_fell_silent() {
 }
 
 #[test]
+fn device_of_a_large_node_backs_off_further_until_it_is_welcomed_again() {
+    let fail = |harness: &mut Harness| {
+        harness.input(Input::ConnectFailed(ApiError::new(ErrorCode::Unavailable, "timed out")));
+        harness.wait_out_backoff().0.as_millis()
+    };
+    let lose_stream = |harness: &mut Harness| {
+        harness.input(Input::StreamClosed);
+        harness.wait_out_backoff();
+    };
+    let mut harness = Harness::connected();
+    harness.receive(Kind::Welcome(offering(RESUMES)));
+    harness.receive(pacing(3_000));
+    lose_stream(&mut harness);
+    for longest in [3_000, 6_000, 12_000, 24_000, 24_000] {
+        let pause = fail(&mut harness);
+        assert!((longest / 2..=longest).contains(&pause), "{pause} of {longest}");
+    }
+    harness.input(Input::Connected);
+    harness.receive(Kind::Welcome(offering(RESUMES)));
+    lose_stream(&mut harness);
+    assert!(fail(&mut harness) <= 200);
+}
+
+#[test]
 fn overloaded_node_is_retried_after_its_retry_time_with_jitter() {
     let (least, longest) = pause_range(|harness| {
         let mut status = Status::resource_exhausted("busy");
