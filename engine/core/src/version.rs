@@ -42,6 +42,9 @@ pub const VERSION_5: ClusterVersion = ClusterVersion(5);
 /// Cluster version 6, which added SQL catalog entries that older nodes can't read, such as views.
 pub const VERSION_6: ClusterVersion = ClusterVersion(6);
 
+/// Cluster version 7, which added SQL objects that older nodes would ignore, such as privileges and triggers.
+pub const VERSION_7: ClusterVersion = ClusterVersion(7);
+
 /// The cluster versions that a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VersionRange {
@@ -53,7 +56,7 @@ pub struct VersionRange {
 
 impl VersionRange {
     /// The versions that this build supports.
-    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_6 };
+    pub const KNOWN: VersionRange = VersionRange { oldest: ClusterVersion(1), newest: VERSION_7 };
 
     /// Returns true if `version` is in the range.
     pub fn contains(&self, version: ClusterVersion) -> bool {

@@ -76,7 +76,7 @@ pub use rockpool_engine::{
     ListedLock, LockDenial, LockMark, LockNeed, LockStatus, LockStrength, LockWaitPolicy, LockingResult, RowLocks,
 };
 pub use rockpool_engine::{Preview, RangeDrop, Span, StagingLimits};
-pub use rockpool_engine::{VERSION_3, VERSION_4, VERSION_6};
+pub use rockpool_engine::{VERSION_3, VERSION_4, VERSION_6, VERSION_7};
 pub use rockpool_proto::engine::v1::transport_server::TransportServer;
 pub use rockpool_rocks::StateOptions;
 pub use salvage::salvage;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use rockpool_runtime::{ClusterVersion, RangeDrop, Span, Timestamp, VERSION_4, VERSION_6};
+use rockpool_runtime::{ClusterVersion, RangeDrop, Span, Timestamp, VERSION_4, VERSION_7};
 use rockpool_sql::{JobRunner, JobStep, Limits, Reclaimer, SchemaChangeMode, SessionInfo, SqlError};
 use tokio::task::{AbortHandle, JoinSet};
 
@@ -34,7 +34,7 @@ impl Database {
 
     /// Updates a SQL session's cluster version. It never falls, so it is not read again once SQL needs no later one.
     pub(crate) fn tell_cluster_version(&self, session: &SessionInfo) {
-        if session.cluster_version() < Some(VERSION_6.0) {
+        if session.cluster_version() < Some(VERSION_7.0) {
             session.set_cluster_version(self.applied_version().map_or(0, |version| version.0));
         }
     }

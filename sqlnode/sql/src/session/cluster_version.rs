@@ -17,10 +17,15 @@ impl SessionInfo {
 
     /// Fails if the cluster is below version 6, whose formats are needed to store `what`.
     pub fn require_version_6(&self, what: &str) -> Result<()> {
-        if self.cluster_version().is_none_or(|version| version >= 6) {
+        self.require_version(6, what)
+    }
+
+    /// Fails if the cluster is below version `needed`, whose formats are needed to store `what`.
+    pub fn require_version(&self, needed: u64, what: &str) -> Result<()> {
+        if self.cluster_version().is_none_or(|version| version >= needed) {
             return Ok(());
         }
-        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("{what} needs cluster version 6"))
+        Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, format!("{what} needs cluster version {needed}"))
             .with_hint("Upgrade every node, then run `rockpool-node upgrade`."))
     }
 }
