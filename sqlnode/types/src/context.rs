@@ -67,6 +67,18 @@ pub trait CatalogLookup {
     fn keeps_json_text(&self) -> bool {
         false
     }
+    /// Returns the OID of a user-defined type or an array of one, given its name as SQL writes it.
+    fn user_type_oid(&self, _name: &str) -> Option<u32> {
+        None
+    }
+    /// Returns the name of such a type, schema-qualified if the search path does not find it.
+    fn user_type_name(&self, _oid: u32) -> Option<String> {
+        None
+    }
+    /// Returns whether the search path finds such a type by its unqualified name.
+    fn user_type_is_visible(&self, _oid: u32) -> Option<bool> {
+        None
+    }
     /// Returns a view's query as SQL.
     fn view_definition(&self, _oid: u32) -> Option<String> {
         None

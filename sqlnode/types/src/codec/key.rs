@@ -10,6 +10,7 @@
 //!   numeric             class, exponent of the leading digit, digits in pairs, 00; negative ones inverted
 //!   jsonb               rank of the kind, size of containers, contents
 //!   arrays              each element after 02 (NULL: 03), then 01, then the dimensions
+//!   records             each field after 02 (NULL: 03), then 04, which also stands for the NULLs at the end
 //! ```
 
 use std::sync::Arc;
@@ -17,8 +18,9 @@ use std::sync::Arc;
 use num_bigint::{BigInt, Sign};
 use uuid::Uuid;
 
+use super::record::{decode_record, stored_fields};
 use crate::datum::{Array, DAY_MICROS, Interval, JSON_DEPTH_MAX, Json, Numeric, Type, Value};
-use crate::error::{Result, SqlError, SqlState};
+use crate::error::{Result, SqlError};
 
 /// The sort order of one key column.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
@@ -36,6 +38,7 @@ impl KeyOrder {
 const TAG_NULL_FIRST: u8 = 0x01;
 const TAG_NOT_NULL: u8 = 0x02;
 const TAG_NULL_LAST: u8 = 0x03;
+const TAG_RECORD_END: u8 = 0x04;
 
 fn corrupted_key_error() -> SqlError {
     SqlError::corrupted("a stored key is malformed")
@@ -47,6 +50,8 @@ pub fn key_is_exact(ty: &Type) -> bool {
     match ty {
         Type::Float4 | Type::Float8 | Type::Numeric(_) | Type::Interval(_) | Type::Jsonb | Type::Json => false,
         Type::Array(element) => key_is_exact(element),
+        Type::Derived(_) if ty.is_domain() => key_is_exact(ty.without_domain()),
+        Type::Derived(_) => ty.enum_labels().is_some(),
         _ => true,
     }
 }
@@ -129,9 +134,11 @@ fn encode_non_null_value(value: &Value, out: &mut Vec<u8>) -> Result<()> {
             }
             out.push(1);
         }
-        Value::Record(_) | Value::Null => {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "rows can't be indexed"));
+        Value::Record(record) => {
+            stored_fields(record).try_for_each(|field| encode_key(field, KeyOrder::ASCENDING, out))?;
+            out.push(TAG_RECORD_END);
         }
+        Value::Null => return Err(SqlError::internal("NULL has no encoding of its own")),
     }
     Ok(())
 }
@@ -274,6 +281,12 @@ fn decode_non_null_value(bytes: &mut &[u8], ty: &Type) -> Result<Value> {
         }
         Type::Jsonb | Type::Json => Value::json(decode_json(bytes, 0)?),
         ty if ty.is_oid() => Value::Oid(u32::from_be_bytes(take_array(bytes)?)),
+        Type::Derived(_) if ty.is_domain() => decode_non_null_value(bytes, ty.without_domain())?,
+        Type::Derived(_) if ty.enum_labels().is_some() => Value::bytes(unescape(bytes)?),
+        Type::Derived(_) => decode_record(ty, |field| match bytes.first() {
+            Some(&TAG_RECORD_END) => take_array::<1>(bytes).map(|_| None),
+            _ => decode_key(bytes, field, KeyOrder::ASCENDING).map(Some),
+        })?,
         Type::Array(element) => {
             let mut values = Vec::new();
             loop {

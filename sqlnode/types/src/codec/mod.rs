@@ -10,6 +10,7 @@
 //! bytes and return [`SqlState::DATA_CORRUPTED`](crate::SqlState::DATA_CORRUPTED) rather than panic.
 
 mod key;
+mod record;
 mod row;
 #[cfg(test)]
 mod testing;

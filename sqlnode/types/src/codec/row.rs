@@ -14,8 +14,9 @@ use num_bigint::BigInt;
 use uuid::Uuid;
 
 use super::key::check_dimensions;
-use crate::datum::{Array, Interval, JSON_DEPTH_MAX, Json, Numeric, Type, Value};
-use crate::error::{Result, SqlError, SqlState};
+use super::record::{decode_record, stored_fields};
+use crate::datum::{Array, Interval, JSON_DEPTH_MAX, Json, Numeric, Type, TypeKind, Value};
+use crate::error::{Result, SqlError};
 
 /// Identifies a column within its table. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -176,24 +177,35 @@ pub fn encode_value(value: &Value, out: &mut Vec<u8>) -> Result<()> {
                 write_zigzag_varint(i64::from(*lower), out);
             }
             write_varint(array.values.len() as u64, out);
-            let mut payload = Vec::new();
-            for value in &array.values {
-                // An array element's length prefix is 0 for NULL, and the length plus one otherwise.
-                payload.clear();
-                if value.is_null() {
-                    write_varint(0, out);
-                    continue;
-                }
-                encode_value(value, &mut payload)?;
-                write_varint(payload.len() as u64 + 1, out);
-                out.extend(&payload);
-            }
+            encode_parts(array.values.iter(), out)?;
         }
-        Value::Record(_) => {
-            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "rows can't be stored in a column"));
-        }
+        Value::Record(record) => encode_parts(stored_fields(record), out)?,
     }
     Ok(())
+}
+
+/// Encodes elements or fields. Each has a prefix, which is 0 for NULL and its length plus one otherwise.
+fn encode_parts<'a>(parts: impl Iterator<Item = &'a Value>, out: &mut Vec<u8>) -> Result<()> {
+    let mut payload = Vec::new();
+    for value in parts {
+        if value.is_null() {
+            write_varint(0, out);
+            continue;
+        }
+        payload.clear();
+        encode_value(value, &mut payload)?;
+        write_varint(payload.len() as u64 + 1, out);
+        out.extend(&payload);
+    }
+    Ok(())
+}
+
+fn decode_part(rest: &mut &[u8], ty: &Type) -> Result<Value> {
+    let Some(length) = read_varint(rest)?.checked_sub(1) else { return Ok(Value::Null) };
+    let length = usize::try_from(length).map_err(|_| corrupted_row_error())?;
+    let (bytes, after) = rest.split_at_checked(length).ok_or_else(corrupted_row_error)?;
+    *rest = after;
+    decode_value(bytes, ty)
 }
 
 /// Encodes a numeric as a kind byte, followed for finite numbers by the scale and the digits in two's complement.
@@ -279,6 +291,14 @@ pub fn decode_value(bytes: &[u8], ty: &Type) -> Result<Value> {
         }),
         Type::Jsonb | Type::Json => Value::json(decode_json(&mut rest, 0)?),
         ty if ty.is_oid() => Value::Oid(read_varint(&mut rest)?.try_into().map_err(|_| corrupted_row_error())?),
+        Type::Derived(_) if ty.is_domain() => return decode_value(bytes, ty.without_domain()),
+        // A value of an unresolved type stays encoded, to be decoded again once the type is known.
+        Type::Derived(derived) if matches!(derived.kind, TypeKind::Enum(_) | TypeKind::Unresolved) => {
+            return Ok(Value::bytes(bytes));
+        }
+        Type::Derived(_) => {
+            decode_record(ty, |field| (!rest.is_empty()).then(|| decode_part(&mut rest, field)).transpose())?
+        }
         Type::Array(element) => decode_array(&mut rest, element)?,
         Type::Int2vector => decode_array(&mut rest, &Type::Int2)?,
         Type::Oidvector => decode_array(&mut rest, &Type::Oid)?,
@@ -296,15 +316,7 @@ fn decode_array(rest: &mut &[u8], element: &Type) -> Result<Value> {
     }
     let mut values = Vec::new();
     for _ in 0..read_varint(rest)? {
-        let length = read_varint(rest)?;
-        if length == 0 {
-            values.push(Value::Null);
-            continue;
-        }
-        let length = usize::try_from(length - 1).map_err(|_| corrupted_row_error())?;
-        let (bytes, after) = rest.split_at_checked(length).ok_or_else(corrupted_row_error)?;
-        *rest = after;
-        values.push(decode_value(bytes, element)?);
+        values.push(decode_part(rest, element)?);
     }
     check_dimensions(&dimensions, values.len())?;
     Ok(Value::Array(Arc::new(Array { element: element.clone(), dimensions, values })))

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::array_text::ARRAY_DIMENSIONS_MAX;
 use super::calendar::{DAY_MICROS, check_date_range, check_timestamp_range, is_finite};
+use super::derived_binary::{read_derived, write_derived};
 use super::expansion::ExpansionLimit;
 use super::network::Network;
 use super::size_limits::SizeCounter;
@@ -35,6 +36,7 @@ pub(super) fn write_binary(value: &Value, ty: &Type, context: &TextContext<'_>, 
         |text: String| if text.is_ascii() { Ok(text.into_bytes()) } else { context.client_encoding().encode(text) };
     match value {
         Value::Null => {}
+        _ if ty.kind().is_some() => write_derived(value, ty, context, out)?,
         Value::Bool(value) => out.push(u8::from(*value)),
         Value::CharByte(byte) => out.push(*byte),
         Value::Int2(value) => out.extend(value.to_be_bytes()),
@@ -98,7 +100,12 @@ pub(super) fn write_binary(value: &Value, ty: &Type, context: &TextContext<'_>, 
     Ok(())
 }
 
-fn encode_length_prefixed(value: &Value, ty: &Type, context: &TextContext<'_>, out: &mut Vec<u8>) -> Result<()> {
+pub(super) fn encode_length_prefixed(
+    value: &Value,
+    ty: &Type,
+    context: &TextContext<'_>,
+    out: &mut Vec<u8>,
+) -> Result<()> {
     if value.is_null() {
         out.extend((-1i32).to_be_bytes());
         return Ok(());
@@ -143,12 +150,12 @@ fn encode_numeric(value: &Numeric, out: &mut Vec<u8>) {
     out.extend(groups.iter().flat_map(|group| group.to_be_bytes()));
 }
 
-fn malformed_binary_error(ty: &Type) -> SqlError {
+pub(super) fn malformed_binary_error(ty: &Type) -> SqlError {
     SqlError::new(SqlState::INVALID_BINARY_REPRESENTATION, format!("incorrect binary data format for type {ty}"))
 }
 
 /// A cursor that reads fields from the front of a binary value.
-struct BinaryReader<'a> {
+pub(super) struct BinaryReader<'a> {
     bytes: &'a [u8],
     ty: &'a Type,
     context: &'a TextContext<'a>,
@@ -156,7 +163,7 @@ struct BinaryReader<'a> {
 }
 
 impl<'a> BinaryReader<'a> {
-    fn take_array<const N: usize>(&mut self) -> Result<[u8; N]> {
+    pub(super) fn take_array<const N: usize>(&mut self) -> Result<[u8; N]> {
         let (head, rest) = self.bytes.split_first_chunk::<N>().ok_or_else(|| malformed_binary_error(self.ty))?;
         self.bytes = rest;
         Ok(*head)
@@ -172,7 +179,7 @@ impl<'a> BinaryReader<'a> {
         Ok(i16::from_be_bytes(self.take_array()?))
     }
 
-    fn read_int4(&mut self) -> Result<i32> {
+    pub(super) fn read_int4(&mut self) -> Result<i32> {
         Ok(i32::from_be_bytes(self.take_array()?))
     }
 
@@ -180,15 +187,15 @@ impl<'a> BinaryReader<'a> {
         Ok(i64::from_be_bytes(self.take_array()?))
     }
 
-    fn take_rest(&mut self) -> &'a [u8] {
+    pub(super) fn take_rest(&mut self) -> &'a [u8] {
         std::mem::take(&mut self.bytes)
     }
 
-    fn read_rest_as_text(&mut self) -> Result<Cow<'a, str>> {
+    pub(super) fn read_rest_as_text(&mut self) -> Result<Cow<'a, str>> {
         self.context.client_encoding().decode(self.take_rest())
     }
 
-    fn read_length_prefixed(&mut self, ty: &Type) -> Result<Value> {
+    pub(super) fn read_length_prefixed(&mut self, ty: &Type) -> Result<Value> {
         let length = self.read_int4()?;
         if length == -1 {
             return Ok(Value::Null);
@@ -270,6 +277,7 @@ pub(super) fn read_binary(bytes: &[u8], ty: &Type, context: &TextContext<'_>) ->
         ty if ty.is_oid() => Value::Oid(u32::from_be_bytes(reader.take_array()?)),
         Type::Array(element) => decode_array(&mut reader, element)?,
         Type::Int2vector | Type::Oidvector => decode_array(&mut reader, ty.element().unwrap_or(&Type::Int2))?,
+        Type::Derived(_) => read_derived(&mut reader, ty, context)?,
         Type::Record => {
             let count = usize::try_from(reader.read_int4()?).map_err(|_| malformed_binary_error(ty))?;
             let mut fields = Vec::new();
@@ -346,7 +354,7 @@ fn decode_array(reader: &mut BinaryReader<'_>, element: &Type) -> Result<Value> 
     if dimension_count > ARRAY_DIMENSIONS_MAX {
         return Err(malformed_binary_error(reader.ty));
     }
-    if oid != element.oid() {
+    if oid != element.oid() && element.user_defined().is_none() {
         return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "wrong element type"));
     }
     let mut dimensions = Vec::new();

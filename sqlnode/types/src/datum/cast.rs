@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use super::calendar::{DAY_MICROS, Zone, check_timestamp_range, is_finite};
+use super::derived_cast::{cast_derived, find_derived_cast};
 use super::network::Network;
 use super::text::{fit_text_to_length, out_of_range, round_fractional_seconds, truncate_name};
 use super::zoned_time::ZonedTime;
@@ -49,6 +50,7 @@ pub fn find_cast(from: &Type, to: &Type) -> Option<CastContext> {
         return Some(if a < b { Implicit } else { Assignment });
     }
     Some(match (from, to) {
+        (Type::Derived(_), _) | (_, Type::Derived(_)) => return find_derived_cast(from, to),
         (Type::Array(a), Type::Array(b)) => return find_cast(a, b),
         (Type::Int2vector | Type::Oidvector, Type::Array(element)) => {
             return (from.element() == Some(element)).then_some(Implicit);
@@ -112,8 +114,9 @@ pub fn is_immutable_cast(from: &Type, to: &Type) -> bool {
     let depends = |ty: &Type| {
         matches!(ty, Type::Array(_) | Date | Interval(_) | Record | Timestamp(_) | Timestamptz(_))
             || (ty.is_oid() && *ty != Type::Oid)
+            || ty.kind().is_some()
     };
-    match (from, to) {
+    match (from.without_domain(), to.without_domain()) {
         (from, to) if from.same_base(to) => true,
         (Type::Array(from), Type::Array(to)) => is_immutable_cast(from, to),
         (from, to) if from.is_text() => to.is_text() || !(depends(to) || matches!(to, Time(_) | Timetz(_))),
@@ -124,7 +127,7 @@ pub fn is_immutable_cast(from: &Type, to: &Type) -> bool {
     }
 }
 
-fn cast_error(from: &Type, to: &Type) -> SqlError {
+pub(super) fn cast_error(from: &Type, to: &Type) -> SqlError {
     SqlError::new(SqlState::CANNOT_COERCE, format!("cannot cast type {from} to {to}"))
 }
 
@@ -134,6 +137,7 @@ pub fn cast(value: &Value, from: &Type, to: &Type, how: CastContext, context: &E
     let text = context.text();
     Ok(match (value, to) {
         (Value::Null, _) => Value::Null,
+        _ if from.kind().is_some() || to.kind().is_some() => cast_derived(value, from, to, how, context)?,
         // Casts that only change the type modifier.
         (Value::Text(content), Type::Varchar(Some(length)) | Type::Char(Some(length))) => {
             Value::Text(fit_text_to_length(content, *length, to, how == Explicit)?)
@@ -362,11 +366,11 @@ pub fn common_type(types: &[Type], what: &str) -> Result<Type> {
     if known.clone().all(|ty| ty == first) {
         // Keep the type modifier only if all inputs share it. An untyped literal has none.
         let alike = types.iter().all(|ty| ty == first);
-        return Ok(if alike { first.clone() } else { first.base() });
+        return Ok(if alike { first.clone() } else { first.without_domain().base() });
     }
-    let mut best = first.base();
+    let mut best = first.without_domain().base();
     for ty in known {
-        let ty = ty.base();
+        let ty = ty.without_domain().base();
         if ty == best {
             continue;
         }

@@ -40,6 +40,7 @@ fn numeric_memory_bytes(value: &Value) -> usize {
         Value::Numeric(number) => number.memory_bytes(),
         Value::Jsonb(json) => json.memory_bytes(),
         Value::Array(array) => array.values.iter().map(numeric_memory_bytes).sum(),
+        Value::Record(record) => record.iter().map(|(_, field)| numeric_memory_bytes(field)).sum(),
         _ => 0,
     }
 }

@@ -11,6 +11,7 @@
 //!   encoding   character encodings     wire          either format, in the client's encoding
 //!   bits       bit strings             network       inet and cidr
 //!   zoned_time timetz
+//!   derived    enums, domains, composite types and ranges; `derived_*` have their formats and casts
 //!   cast       casts: which exist, where they are allowed, and their evaluation
 //! ```
 //!
@@ -23,7 +24,12 @@ pub mod calendar;
 mod cast;
 mod date_style;
 mod datetime;
+mod derived;
+mod derived_binary;
+mod derived_cast;
+mod derived_text;
 mod encoding;
+mod enum_labels;
 pub(crate) mod expansion;
 pub mod interval;
 mod interval_style;
@@ -32,6 +38,7 @@ pub(crate) mod json_text;
 mod names;
 pub(crate) mod network;
 mod numeric;
+pub(crate) mod range;
 pub(crate) mod size_limits;
 pub(crate) mod text;
 mod time_tokens;
@@ -46,7 +53,10 @@ pub use binary::{decode_binary, encode_binary};
 pub use calendar::{DAY_MICROS, SECOND_MICROS, UNIX_OFFSET_MICROS};
 pub use cast::{CastContext, can_cast, cast, common_type, find_cast, is_immutable_cast};
 pub use date_style::date_style_setting;
+pub use derived::{CompositeFields, DerivedType, TypeKind};
+pub use derived_cast::check_record_cast;
 pub use encoding::Encoding;
+pub use enum_labels::EnumLabels;
 pub use json::{JSON_DEPTH_MAX, Json};
 pub use names::{KEY_WORDS, name_parts, quote_identifier};
 pub use numeric::{NUMERIC_INTEGER_DIGITS_MAX, NUMERIC_SCALE_MAX, Numeric};

@@ -62,7 +62,7 @@ impl SizeCounter {
     }
 
     fn count_nested(&mut self, part: &Value, ty: &Type, depth: u32) -> Result<()> {
-        let padding = if let Type::Char(Some(width)) = ty { *width as usize } else { 0 };
+        let padding = if let Type::Char(Some(width)) = ty.without_domain() { *width as usize } else { 0 };
         self.add(quoted_size(2, depth).max(size_of::<Value>() + padding))?;
         self.count_value(part, depth + 1)
     }

@@ -8,6 +8,7 @@ use uuid::Uuid;
 use super::array_text::{parse_array, print_array};
 use super::calendar;
 use super::date_style::DateStyle;
+use super::derived_text::{parse_derived, print_derived};
 use super::json_text::json_value;
 use super::network::Network;
 use super::zoned_time::ZonedTime;
@@ -111,7 +112,7 @@ pub fn decode_text(text: &str, ty: &Type, context: &TextContext<'_>) -> Result<V
             context.catalog.schema_oid(&schema.0)
         })?),
         Type::Regtype => Value::Oid(parse_reg_oid(trimmed, SqlState::UNDEFINED_OBJECT, "type", |name| {
-            Type::by_written_name(name).map(|ty| ty.oid())
+            Type::by_written_name(name).map(|ty| ty.oid()).or_else(|| context.catalog.user_type_oid(name))
         })?),
         Type::Regproc => Value::Oid(parse_reg_oid(trimmed, SqlState::UNDEFINED_FUNCTION, "function", |name| {
             context.catalog.function_oid(name)
@@ -132,6 +133,7 @@ pub fn decode_text(text: &str, ty: &Type, context: &TextContext<'_>) -> Result<V
         }
         Type::Record => return Err(SqlError::unsupported("input of anonymous composite types")),
         Type::Void => Value::text(""),
+        Type::Derived(_) => parse_derived(text, ty, context)?,
     })
 }
 
@@ -292,6 +294,7 @@ fn parse_reg_oid(text: &str, state: SqlState, what: &str, find: impl Fn(&str) ->
 pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> String {
     match value {
         Value::Null => String::new(),
+        _ if ty.kind().is_some() => print_derived(value, ty, context),
         Value::Bool(value) => if *value { "t" } else { "f" }.to_string(),
         Value::CharByte(0) => String::new(),
         Value::CharByte(byte) if byte.is_ascii() => (*byte as char).to_string(),
@@ -371,7 +374,9 @@ fn print_oid(oid: u32, ty: &Type, context: &TextContext<'_>) -> String {
     let name = match ty {
         Type::Regclass if oid != 0 => context.catalog.relation_name(oid),
         Type::Regnamespace if oid != 0 => context.catalog.schema_name(oid).map(|name| quote_identifier(&name)),
-        Type::Regtype if oid != 0 => Type::from_oid(oid, -1).map(|ty| ty.name_without_modifier()),
+        Type::Regtype if oid != 0 => {
+            Type::from_oid(oid, -1).map(|ty| ty.name_without_modifier()).or_else(|| context.catalog.user_type_name(oid))
+        }
         Type::Regproc if oid != 0 => context.catalog.function_name(oid),
         Type::Regprocedure if oid != 0 => context.catalog.procedure_signature(oid),
         Type::Oid => Some(oid.to_string()),

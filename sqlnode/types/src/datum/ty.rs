@@ -4,7 +4,9 @@
 //! it.
 
 use std::fmt;
+use std::sync::Arc;
 
+use super::derived::{DerivedType, RANGE_TYPES};
 use super::names::name_parts;
 use crate::context::PG_CATALOG;
 
@@ -82,6 +84,8 @@ pub enum Type {
     Bit(Option<u32>),
     /// SQL's `bit varying`, with an optional maximum length.
     Varbit(Option<u32>),
+    /// An enum, a domain, a composite type, a range or a multirange.
+    Derived(Arc<DerivedType>),
 }
 
 /// PostgreSQL's type categories, which decide what is preferred when several conversions are possible.
@@ -92,7 +96,7 @@ pub enum TypeCategory {
     DateTime,
     /// Numeric types, including OIDs.
     Numeric,
-    /// The pseudo-types `record` and `void`.
+    /// The pseudo-types `record` and `void`, and the types whose values are records.
     Pseudo,
     String,
     /// The `interval` type.
@@ -212,12 +216,15 @@ impl Type {
 
     /// Returns all built-in types, including pseudo-types, without modifiers.
     pub fn all() -> impl Iterator<Item = Type> {
-        BUILT_IN_TYPES.iter().map(|row| row.ty.clone())
+        BUILT_IN_TYPES.iter().map(|row| row.ty.clone()).chain(RANGE_TYPES.iter().flatten().cloned())
     }
 
     /// Looks up a type by OID and modifier (-1 for none), as they appear in `pg_attribute` and the wire protocol.
     pub fn from_oid(oid: u32, typmod: i32) -> Option<Type> {
-        let row = BUILT_IN_TYPES.iter().find(|row| row.oid == oid || (row.array_oid == oid && oid != 0))?;
+        let Some(row) = BUILT_IN_TYPES.iter().find(|row| row.oid == oid || (row.array_oid == oid && oid != 0)) else {
+            let range = RANGE_TYPES.iter().flatten().find(|ty| ty.oid() == oid || ty.array_oid() == oid)?.clone();
+            return Some(if range.oid() == oid { range } else { Type::array_of(range) });
+        };
         let element = row.ty.with_typmod(typmod);
         Some(if row.oid == oid { element } else { Type::array_of(element) })
     }
@@ -263,6 +270,9 @@ impl Type {
             "int" => Type::Int4,
             "decimal" | "dec" => Type::Numeric(None),
             "float" => Type::Float8,
+            _ if word.ends_with("range") && !word.starts_with('_') => {
+                Type::all().find(|ty| ty.internal_name() == word)?
+            }
             "char" => Type::Char(Some(1)),
             "character" if modifiers.is_empty() => Type::Char(Some(1)),
             _ => {
@@ -318,7 +328,8 @@ impl Type {
     /// Returns the type's OID in `pg_type`.
     pub fn oid(&self) -> u32 {
         match self {
-            Type::Array(element) => element.info().array_oid,
+            Type::Array(element) => element.array_oid(),
+            Type::Derived(derived) => derived.oid,
             other => other.info().oid,
         }
     }
@@ -327,6 +338,7 @@ impl Type {
     pub fn array_oid(&self) -> u32 {
         match self {
             Type::Array(_) => 0,
+            Type::Derived(derived) => derived.array_oid,
             other => other.info().array_oid,
         }
     }
@@ -375,7 +387,8 @@ impl Type {
     /// Returns the name in `pg_type.typname`, such as `int4` or `_text`.
     pub fn internal_name(&self) -> String {
         match self {
-            Type::Array(element) => format!("_{}", element.info().internal),
+            Type::Array(element) => format!("_{}", element.internal_name()),
+            Type::Derived(derived) => derived.name.clone(),
             other => other.info().internal.to_string(),
         }
     }
@@ -384,6 +397,7 @@ impl Type {
     pub fn length(&self) -> i16 {
         match self {
             Type::Array(_) => -1,
+            Type::Derived(derived) => derived.length(),
             other => other.info().length,
         }
     }
@@ -391,6 +405,7 @@ impl Type {
     pub fn category(&self) -> TypeCategory {
         match self {
             Type::Array(_) => TypeCategory::Array,
+            Type::Derived(derived) => derived.category(),
             other => other.info().category,
         }
     }
@@ -398,7 +413,7 @@ impl Type {
     /// True for the type preferred in its category.
     pub fn is_preferred(&self) -> bool {
         match self {
-            Type::Array(_) => false,
+            Type::Array(_) | Type::Derived(_) => false,
             other => other.info().preferred,
         }
     }
@@ -435,7 +450,8 @@ impl Type {
     /// Returns the type's name when no modifier is known. `character` and `bit` then do not mean a length of one.
     pub(crate) fn name_without_modifier(&self) -> String {
         match self {
-            Type::Array(element) => format!("{}[]", element.info().display),
+            Type::Array(element) => format!("{}[]", element.name_without_modifier()),
+            Type::Derived(derived) => derived.to_string(),
             other => other.info().display.to_owned(),
         }
     }
@@ -466,6 +482,7 @@ impl fmt::Display for Type {
             Type::Bit(None) => f.write_str("\"bit\""),
             Type::Bit(Some(length)) | Type::Varbit(Some(length)) => write!(f, "{}({length})", self.info().display),
             Type::Array(element) => write!(f, "{element}[]"),
+            Type::Derived(derived) => write!(f, "{derived}"),
             other => match (other.info().display, other.fraction()) {
                 // The precision follows the first word: `timestamp(3) with time zone`.
                 (display, Some(digits)) => match display.split_once(' ') {

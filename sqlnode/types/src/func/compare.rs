@@ -87,7 +87,7 @@ pub(super) fn comparison_operators() -> Vec<Function> {
             });
         }
     };
-    for ty in Type::all().filter(own) {
+    for ty in Type::all().filter(own).filter(|ty| ty.kind().is_none()) {
         add(Parameter::Exactly(ty.clone()), Parameter::Exactly(ty), &OPERATORS);
     }
     add(Parameter::Exactly(Type::Float4), Parameter::Exactly(Type::Float8), &OPERATORS);
@@ -96,7 +96,9 @@ pub(super) fn comparison_operators() -> Vec<Function> {
     // comparison.
     add(Parameter::Exactly(Type::Name), Parameter::Exactly(Type::Text), &OPERATORS);
     add(Parameter::Exactly(Type::Text), Parameter::Exactly(Type::Name), &OPERATORS);
-    add(Parameter::AnyArray, Parameter::AnyArray, &OPERATORS);
+    for any in [Parameter::AnyArray, Parameter::AnyEnum, Parameter::AnyRange, Parameter::AnyMultirange] {
+        add(any.clone(), any, &OPERATORS);
+    }
     add(Parameter::Exactly(Type::Record), Parameter::Exactly(Type::Record), &RECORD_OPERATORS);
     functions
 }

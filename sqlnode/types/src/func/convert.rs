@@ -23,15 +23,20 @@ pub(super) fn to_json(value: &Value, ty: &Type, context: &EvalContext<'_>) -> Re
             }
         }
         Value::Jsonb(json) => (**json).clone(),
-        Value::Text(text) if *ty == Type::Json => Json::parse(text)?,
+        Value::Text(text) if *ty.without_domain() == Type::Json => Json::parse(text)?,
         Value::Array(array) => array_to_json(array, 0, &mut 0, context)?,
-        Value::Record(fields) => {
+        Value::Record(fields) if !is_range(ty) => {
             let pair =
                 |(at, (ty, value)): (usize, &(Type, Value))| Ok((field_name(fields, at), to_json(value, ty, context)?));
             Json::object(fields.iter().enumerate().map(pair).collect::<Result<_>>()?)
         }
         other => Json::String(scalar_text(other, ty, context)),
     })
+}
+
+/// True for ranges and multiranges, which are records in memory but strings in JSON.
+pub(super) fn is_range(ty: &Type) -> bool {
+    ty.without_domain().range_subtype().is_some()
 }
 
 pub(super) fn field_name(record: &Record, at: usize) -> String {
@@ -56,7 +61,7 @@ pub(super) fn scalar_text(value: &Value, ty: &Type, context: &EvalContext<'_>) -
 
 /// Converts a scalar value to a JSON object key.
 pub(super) fn to_json_key(value: &Value, ty: &Type, context: &EvalContext<'_>) -> Result<String> {
-    if matches!(value, Value::Array(_) | Value::Record(_) | Value::Jsonb(_)) || *ty == Type::Json {
+    if (matches!(value, Value::Array(_) | Value::Record(_) | Value::Jsonb(_)) && !is_range(ty)) || *ty == Type::Json {
         return Err(invalid_parameter_error("key value must be scalar, not array, composite, or json"));
     }
     Ok(scalar_text(value, ty, context))

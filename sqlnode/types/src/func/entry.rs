@@ -147,6 +147,12 @@ pub(super) enum Parameter {
     Any,
     /// `anynonarray`: any type but an array.
     AnyNonArray,
+    /// `anyenum`: the type of `anyelement`, which must be an enum.
+    AnyEnum,
+    /// `anyrange`: the range type over `anyelement`.
+    AnyRange,
+    /// `anymultirange`: the multirange type over `anyelement`.
+    AnyMultirange,
 }
 
 /// A function declaration with its type names parsed.
@@ -194,6 +200,9 @@ pub(super) fn parse_parameter_type(word: &str) -> Parameter {
         "anyelement" => Parameter::AnyElement,
         "anyarray" => Parameter::AnyArray,
         "any" => Parameter::Any,
+        "anyenum" => Parameter::AnyEnum,
+        "anyrange" => Parameter::AnyRange,
+        "anymultirange" => Parameter::AnyMultirange,
         "anynonarray" => Parameter::AnyNonArray,
         "\"char\"" => Parameter::Exactly(Type::CharByte),
         word => Parameter::Exactly(

@@ -1,7 +1,7 @@
 //! The functions and aggregates that build `json`. Each has the spacing that it has in PostgreSQL.
 
 use super::arguments::{bool_arg, check_result_size, invalid_parameter_error};
-use super::convert::{field_name, scalar_text, to_json_key};
+use super::convert::{field_name, is_range, scalar_text, to_json_key};
 use super::entry::{Accumulator, Call, Entry};
 use super::json::object_pairs;
 use crate::context::EvalContext;
@@ -15,9 +15,9 @@ fn write_value(value: &Value, ty: &Type, comma: &str, out: &mut String, context:
     context.check_cancel()?;
     match value {
         Value::Null => out.push_str("null"),
-        _ if matches!(ty, Type::Json | Type::Jsonb) => out.push_str(&json_source(value)),
+        _ if matches!(ty.without_domain(), Type::Json | Type::Jsonb) => out.push_str(&json_source(value)),
         Value::Array(array) => write_array(&array.values, &array.dimensions, &array.element, comma, out, context)?,
-        Value::Record(record) => {
+        Value::Record(record) if !is_range(ty) => {
             out.push('{');
             for (at, (ty, field)) in record.iter().enumerate() {
                 out.push_str(if at > 0 { comma } else { "" });
@@ -130,7 +130,7 @@ impl Accumulator for JsonAgg {
 
     fn update(&mut self, arguments: &[Value], context: &EvalContext<'_>) -> Result<()> {
         if !self.content.is_empty() {
-            let starts_line = matches!(arguments, [Value::Array(_) | Value::Record(_)]);
+            let starts_line = matches!(arguments, [Value::Array(_) | Value::Record(_)]) && !is_range(&self.types[0]);
             self.content.push_str(if starts_line { ", \n " } else { ", " });
         }
         match arguments {

@@ -1,10 +1,12 @@
 //! The operators and functions that take `json` apart. Each part keeps the text that it has in the document.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::aggregate::stack_arrays;
 use super::arguments::{array_arg, int_arg, int4_value, invalid_parameter_error, text_arg};
+use super::convert::field_name;
 use super::entry::{Call, Entry, Rows};
 use crate::datum::json::{check_escapes, write_string};
 use crate::datum::json_text::{RawJson, json_source, json_value};
@@ -168,8 +170,9 @@ fn field(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 fn convert_field(json: RawJson<'_>, ty: &Type, call: &Call<'_>) -> Result<Value> {
     call.context.check_cancel()?;
-    match ty {
+    match ty.without_domain() {
         _ if json.is_null() => Ok(Value::Null),
+        _ if ty.fields().is_some() && json.type_name() != "string" => populate(&Value::Null, json, ty, call),
         Type::Json | Type::Jsonb => decode_text(json.text(), ty, &call.context.text()),
         Type::Array(element) if json.type_name() != "string" => {
             // The first element at each level decides how many dimensions there are.
@@ -179,6 +182,44 @@ fn convert_field(json: RawJson<'_>, ty: &Type, call: &Call<'_>) -> Result<Value>
         }
         _ => decode_text(&json.unquoted()?, ty, &call.context.text()),
     }
+}
+
+/// Replaces the fields of a row with the members of an object that have their names.
+fn populate(base: &Value, json: RawJson<'_>, ty: &Type, call: &Call<'_>) -> Result<Value> {
+    let base = ty.fields().filter(|_| base.is_null()).map_or_else(|| base.clone(), |fields| fields.value([]));
+    let mut record = match base {
+        Value::Record(record) if ty.fields().is_some() || *ty == Type::Record => Arc::unwrap_or_clone(record),
+        _ if *ty == Type::Record => return Err(SqlError::unsupported("populating a row of unknown type")),
+        _ => return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "first argument must be a row type")),
+    };
+    let members = json.members().ok_or_else(|| wrong_type_error("cannot call populate_composite on", json))?;
+    let members =
+        members.map(|(key, value)| Ok((key.unquoted()?.to_string(), value))).collect::<Result<BTreeMap<_, _>>>()?;
+    let mut size = SizeCounter::default();
+    for at in 0..record.len() {
+        let Some(&member) = members.get(&field_name(&record, at)) else { continue };
+        let (ty, field) = &mut record.fields[at];
+        *field = size.count_element(match ty.fields() {
+            Some(_) if member.type_name() == "object" => populate(field, member, ty, call)?,
+            _ => convert_field(member, ty, call)?,
+        })?;
+    }
+    Ok(Value::Record(Arc::new(record)))
+}
+
+fn populate_record(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    if a[1].is_null() {
+        Ok(a[0].clone())
+    } else {
+        populate(&a[0], RawJson::new(&document(&a[1..])?), call.result, call)
+    }
+}
+
+fn populate_recordset(a: &[Value], call: &Call<'_>) -> Result<Rows> {
+    let text = if a[1].is_null() { Cow::Borrowed("[]") } else { document(&a[1..])? };
+    let json = RawJson::new(&text);
+    let objects = json.elements().ok_or_else(|| wrong_type_error("cannot populate a set of rows from", json))?;
+    collect_rows(objects.map(|object| populate(&a[0], object, call.result, call)), call)
 }
 
 fn convert_array(json: RawJson<'_>, dimensions: usize, element: &Type, call: &Call<'_>) -> Result<Value> {
@@ -220,6 +261,17 @@ pub(super) const FUNCTIONS: &[Entry] = &[
 pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[
     Entry::scalar("_json_field", "json text anyelement", "anyelement", field).stable().non_strict(),
     Entry::scalar("_json_field", "jsonb text anyelement", "anyelement", field).stable().non_strict(),
+];
+
+pub(super) const POPULATE_FUNCTIONS: &[Entry] = &[
+    Entry::scalar("json_populate_record", "anyelement json", "anyelement", populate_record).stable().non_strict(),
+    Entry::scalar("jsonb_populate_record", "anyelement jsonb", "anyelement", populate_record).stable().non_strict(),
+    Entry::set_returning("json_populate_recordset", "anyelement json", "anyelement", populate_recordset)
+        .stable()
+        .non_strict(),
+    Entry::set_returning("jsonb_populate_recordset", "anyelement jsonb", "anyelement", populate_recordset)
+        .stable()
+        .non_strict(),
 ];
 
 pub(super) const OPERATORS: &[Entry] = &[

@@ -30,7 +30,7 @@ const PASSING: [&str; 4] = ["min", "max", "array_agg", "unnest"];
 
 /// Gives a function's arguments and result the lengths of the given `char(n)` types, where these matter.
 pub(super) fn keep_padding(mut function: ResolvedFunction, given: &[Type]) -> ResolvedFunction {
-    for (at, ty) in given.iter().enumerate() {
+    for (at, ty) in given.iter().map(Type::without_domain).enumerate() {
         let padded @ Type::Char(Some(_)) = ty.element().unwrap_or(ty) else { continue };
         let is_uncast = function.arguments[at] == ty.base();
         if at == 0 && OBSERVING.contains(&function.name) {

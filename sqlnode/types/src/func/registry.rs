@@ -72,6 +72,9 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             regression::VERSION_6_FUNCTIONS,
             string::VERSION_6_FUNCTIONS,
             zoned_time::VERSION_6_FUNCTIONS,
+            super::enums::VERSION_7_FUNCTIONS,
+            super::range::VERSION_7_FUNCTIONS,
+            json_text::POPULATE_FUNCTIONS,
         ],
     );
     for line in OTHER_NAMES.lines().filter(|line| !line.starts_with('#')) {
@@ -111,7 +114,12 @@ pub(super) static OPERATORS: LazyLock<Table> = LazyLock::new(|| {
             pattern::OPERATORS,
             string::OPERATORS,
         ],
-        &[bits::VERSION_6_OPERATORS, network::VERSION_6_OPERATORS, zoned_time::VERSION_6_OPERATORS],
+        &[
+            bits::VERSION_6_OPERATORS,
+            network::VERSION_6_OPERATORS,
+            zoned_time::VERSION_6_OPERATORS,
+            super::range::VERSION_7_OPERATORS,
+        ],
     );
     for function in compare::comparison_operators() {
         table.entry(function.name).or_default().push(function);
@@ -224,6 +232,9 @@ pub fn all_functions() -> impl Iterator<Item = Signature> {
         Parameter::AnyElement => "anyelement".to_string(),
         Parameter::AnyArray => "anyarray".to_string(),
         Parameter::Any => "any".to_string(),
+        Parameter::AnyEnum => "anyenum".to_string(),
+        Parameter::AnyRange => "anyrange".to_string(),
+        Parameter::AnyMultirange => "anymultirange".to_string(),
         Parameter::AnyNonArray => "anynonarray".to_string(),
     };
     FUNCTIONS.values().flatten().map(move |function| Signature {
@@ -290,6 +301,9 @@ mod tests {
             },
             Type::Int2vector | Type::Oidvector => &["", "1 2"],
             Type::Record | Type::Void | Type::NodeTree => &[],
+            Type::Derived(derived) if derived.name == "int4range" => &["empty", "(,)", "[-2147483648,2147483647)"],
+            Type::Derived(derived) if derived.name == "int4multirange" => &["{}", "{(,0),[1,)}"],
+            Type::Derived(_) => &[],
             _ => &[
                 "",
                 "é",
@@ -354,6 +368,11 @@ mod tests {
         let stand_in = |parameter: &Parameter| match parameter {
             Parameter::Exactly(ty) => ty.clone(),
             Parameter::AnyArray => Type::array_of(Type::Int4),
+            Parameter::AnyEnum => {
+                Type::derive((20_000, 20_001), "public", "e", crate::TypeKind::Enum(crate::EnumLabels::new([])))
+            }
+            Parameter::AnyRange => Type::by_name("int4range").unwrap(),
+            Parameter::AnyMultirange => Type::by_name("int4multirange").unwrap(),
             _ => Type::Int4,
         };
         let mut all = Vec::new();

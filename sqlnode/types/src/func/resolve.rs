@@ -84,7 +84,9 @@ struct Candidate {
 }
 
 fn choose_overload(functions: &'static [Function], arguments: &[Type]) -> Resolution {
-    let arguments: Vec<Type> = arguments.iter().map(Type::base).collect();
+    // A domain counts as its base type, but a polymorphic parameter can take it as it is.
+    let given: Vec<Type> = arguments.iter().map(Type::base).collect();
+    let arguments: Vec<Type> = arguments.iter().map(|ty| ty.without_domain().base()).collect();
     // First assume that untyped literals have the type that all typed arguments share (rule 5 above), if that gives an
     // exact match. So in `x = 'literal'`, the literal has the type of `x`.
     let known: Vec<&Type> = arguments.iter().filter(|ty| **ty != Type::Unknown).collect();
@@ -109,7 +111,7 @@ fn choose_overload(functions: &'static [Function], arguments: &[Type]) -> Resolu
         return Resolution::One(candidate.into_resolved());
     }
     let mut candidates: Vec<Candidate> = Vec::new();
-    for candidate in functions.iter().filter_map(|function| Candidate::new(function, &arguments)) {
+    for candidate in functions.iter().filter_map(|function| Candidate::new(function, &given)) {
         // Skip a polymorphic overload that instantiates to the same types as an earlier concrete one.
         if candidates.iter().all(|earlier| earlier.types != candidate.types) {
             candidates.push(candidate);
@@ -171,6 +173,21 @@ fn find_exact_match(functions: &'static [Function], arguments: &[Type]) -> Optio
     Candidate::new(found, arguments)
 }
 
+/// Returns the type of `anyelement` for an overload on enums or ranges. One of those must have a type, and all typed
+/// arguments must agree without casts.
+fn enum_or_subtype(parameters: &[&Parameter], arguments: &[Type]) -> Option<Type> {
+    let typed =
+        || parameters.iter().zip(arguments.iter().map(Type::without_domain)).filter(|(_, ty)| **ty != Type::Unknown);
+    let element = typed().find_map(|(parameter, ty)| match parameter {
+        Parameter::AnyEnum => ty.enum_labels().map(|_| ty),
+        Parameter::AnyRange | Parameter::AnyMultirange => ty.range_subtype(),
+        _ => None,
+    })?;
+    typed()
+        .all(|(parameter, ty)| **parameter != Parameter::AnyElement || ty.same_base(element))
+        .then(|| element.clone())
+}
+
 impl Candidate {
     /// Instantiates an overload for the arguments, or returns `None` if they do not cast implicitly.
     fn new(function: &'static Function, arguments: &[Type]) -> Option<Candidate> {
@@ -190,6 +207,11 @@ impl Candidate {
         let mut polymorphic = false;
         for (parameter, argument) in parameters.iter().zip(arguments) {
             match (parameter, argument) {
+                (Parameter::AnyElement, ty)
+                    if function.name == "array_agg" && ty.is_domain() && ty.without_domain().element().is_some() =>
+                {
+                    return None;
+                }
                 (Parameter::AnyElement, ty) => {
                     polymorphic = true;
                     given.push(ty.clone());
@@ -197,9 +219,9 @@ impl Candidate {
                 (Parameter::AnyArray, Type::Unknown) => polymorphic = true,
                 (Parameter::AnyArray, ty) => {
                     polymorphic = true;
-                    given.push(ty.element()?.clone());
+                    given.push(ty.without_domain().element()?.clone());
                 }
-                (Parameter::AnyNonArray, ty) if ty.element().is_some() => return None,
+                (Parameter::AnyNonArray, ty) if ty.without_domain().element().is_some() => return None,
                 _ => {}
             }
         }
@@ -207,12 +229,25 @@ impl Candidate {
         if polymorphic && needs_known && given.iter().all(|ty| *ty == Type::Unknown) {
             return None;
         }
-        let element = if polymorphic { common_type(&given, "argument").ok()? } else { Type::Unknown };
+        let is_exact =
+            |p: &&Parameter| matches!(p, Parameter::AnyEnum | Parameter::AnyRange | Parameter::AnyMultirange);
+        let element = if parameters.iter().any(is_exact) {
+            enum_or_subtype(&parameters, arguments)?
+        } else if polymorphic {
+            common_type(&given, "argument").ok()?
+        } else {
+            Type::Unknown
+        };
         let concrete = |parameter: &Parameter, argument: &Type| match parameter {
             Parameter::Exactly(ty) => ty.clone(),
-            Parameter::AnyElement => element.clone(),
+            Parameter::AnyElement | Parameter::AnyEnum => element.clone(),
+            Parameter::AnyRange => element.range_types().map_or(Type::Void, |[range, _]| range.clone()),
+            Parameter::AnyMultirange => element.range_types().map_or(Type::Void, |[_, multirange]| multirange.clone()),
             Parameter::AnyArray => Type::array_of(element.clone()),
             Parameter::Any | Parameter::AnyNonArray if *argument == Type::Unknown => Type::Text,
+            Parameter::Any | Parameter::AnyNonArray if argument.is_domain() && function.name != "pg_typeof" => {
+                argument.without_domain().base()
+            }
             Parameter::Any | Parameter::AnyNonArray => argument.clone(),
         };
         let types: Vec<Type> = parameters.iter().zip(arguments).map(|(p, a)| concrete(p, a)).collect();

@@ -41,7 +41,7 @@ fn role_name(a: &[Value], call: &Call<'_>) -> Result<Value> {
     name_value(found.map_or_else(|| format!("unknown (OID={oid})"), |role| role.name))
 }
 
-fn format_type(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn format_type(a: &[Value], call: &Call<'_>) -> Result<Value> {
     if a[0].is_null() {
         return Ok(Value::Null);
     }
@@ -51,8 +51,12 @@ fn format_type(a: &[Value], _: &Call<'_>) -> Result<Value> {
         Some(ty) if a[1].is_null() => ty.name_without_modifier(),
         Some(ty) => ty.to_string(),
         None if oid == 0 => "-".to_string(),
-        None => "???".to_string(),
+        None => call.context.catalog.user_type_name(oid).unwrap_or_else(|| "???".to_string()),
     })
+}
+
+fn type_is_visible(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(Value::Bool(call.context.catalog.user_type_is_visible(int_arg(&a[0]) as u32).unwrap_or(true)))
 }
 
 fn table_is_visible(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -126,6 +130,11 @@ fn comment(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let oid = int_arg(&a[0]) as u32;
     let of = match catalog.schema_name(oid) {
         Some(_) => "pg_namespace",
+        None if catalog.user_type_name(oid).is_some()
+            && catalog.relation_kind(oid) != Some(crate::context::RelationKind::Table) =>
+        {
+            "pg_type"
+        }
         None => "pg_class",
     };
     if a.get(1).is_some_and(|named| text_arg(named) != of) {
@@ -161,8 +170,10 @@ fn to_regclass(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(call.context.catalog.relation_oid(text_arg(&a[0])).map_or(Value::Null, Value::Oid))
 }
 
-fn to_regtype(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(Type::by_name(text_arg(&a[0])).map_or(Value::Null, |ty| Value::Oid(ty.oid())))
+fn to_regtype(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let name = text_arg(&a[0]);
+    let oid = Type::by_written_name(name).or_else(|| Type::by_name(name)).map(|ty| ty.oid());
+    Ok(oid.or_else(|| call.context.catalog.user_type_oid(name)).map_or(Value::Null, Value::Oid))
 }
 
 fn to_regnamespace(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -249,7 +260,7 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("pg_get_userbyid", "oid", "name", role_name).stable(),
     Entry::scalar("format_type", "oid int4", "text", format_type).stable().non_strict(),
     Entry::scalar("pg_table_is_visible", "oid", "bool", table_is_visible).stable(),
-    Entry::scalar("pg_type_is_visible", "oid", "bool", always_true).stable(),
+    Entry::scalar("pg_type_is_visible", "oid", "bool", type_is_visible).stable(),
     Entry::scalar("pg_function_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_opclass_is_visible", "oid", "bool", always_true).stable(),
     Entry::scalar("pg_operator_is_visible", "oid", "bool", always_true).stable(),
