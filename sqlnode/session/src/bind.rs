@@ -48,6 +48,9 @@ pub(crate) fn bind_portal(
         for (index, (bytes, ty)) in bind.params.iter().zip(types).enumerate() {
             params.push(match bytes {
                 None => Value::Null,
+                Some(bytes) if ty.user_defined().is_some() => {
+                    rockpool_sql::undecoded_param(bytes, formats[index] == Format::Binary)
+                }
                 Some(bytes) => decode(bytes, ty, formats[index], &context).map_err(|error| {
                     let detail = format!("parameter ${} of type {ty}", index + 1);
                     if error.detail.is_some() { error } else { error.with_detail(detail) }
@@ -67,10 +70,10 @@ pub(crate) fn bind_portal(
 /// Estimates the peak memory needed to decode a parameter. An array or JSON document can have one item per two bytes.
 fn estimate_decode_bytes(bytes: &[u8], ty: &Type, format: Format) -> usize {
     let begins_item = |byte: &&u8| matches!(**byte, b',' | b':' | b'[' | b'{');
-    let items = match (ty, format) {
+    let items = match (ty.without_domain(), format) {
         // Each element of a binary array has a four-byte length prefix.
-        (Type::Array(_), Format::Binary) => bytes.len() / 4,
-        (Type::Array(_) | Type::Json | Type::Jsonb, _) => bytes.iter().filter(begins_item).count(),
+        (Type::Array(_) | Type::Derived(_), Format::Binary) => bytes.len() / 4,
+        (Type::Array(_) | Type::Derived(_) | Type::Json | Type::Jsonb, _) => bytes.iter().filter(begins_item).count(),
         _ => 0,
     };
     2 * bytes.len() + PER_ELEMENT_MEMORY_BYTES * items

@@ -61,10 +61,10 @@ mod stored_table;
 mod system;
 
 pub use aliases::*;
-pub use catalog::{VERSION_KEY as CATALOG_VERSION_KEY, is_table_busy, table_key_range, table_of_key};
+pub use catalog::{FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_table_busy, table_key_range, table_of_key};
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
 pub use copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};
-pub use env::row_bytes;
+pub use env::{row_bytes, undecoded_param};
 pub use jobs::{
     JobRunner, JobStep, Reclaimer, TemporarySchema, UnusedRanges, running_jobs, set_schema_change_mode,
     take_started_job,

@@ -353,7 +353,12 @@ fn prepare_with_catalog(
     session: &SessionInfo,
     hints: &[Option<Type>],
 ) -> Result<Prepared> {
-    let has_locking_clause;
+    let current = |ty: &Type| match ty.user_defined() {
+        Some(_) => catalog.current_type(ty, &crate::session::search_path(session)),
+        None => Ok(ty.clone()),
+    };
+    let hints = &hints.iter().map(|hint| hint.as_ref().map(current).transpose()).collect::<Result<Vec<_>>>()?;
+    let (has_locking_clause, names_user_type);
     let (params, touched, columns, action, asked, calls_nextval, sequences, plan_bytes) = {
         let runtime = Runtime::new(&catalog, session, &[]);
         let mut binder = Binder::new(&catalog, session, &runtime, statement.source(), hints);
@@ -361,6 +366,7 @@ fn prepare_with_catalog(
         let asked = runtime.depends_on_catalog();
         let calls_nextval = binder.calls_nextval;
         has_locking_clause = binder.has_locking_clause;
+        names_user_type = binder.names_user_type;
         let sequences = if calls_nextval { predict_sequence_use(&action, &runtime) } else { vec![] };
         let (params, touched) = binder.finish();
         (params, touched, columns, action, asked, calls_nextval, sequences, runtime.used_bytes())
@@ -369,12 +375,17 @@ fn prepare_with_catalog(
         Some(Relation::Table(table)) => Some((table, touched.change)),
         _ => None,
     });
-    let reads = dependency_keys(&catalog, tables).into_iter().collect();
+    let mut reads: Vec<Vec<u8>> = dependency_keys(&catalog, tables).into_iter().collect();
+    if names_user_type || params.iter().any(|ty| ty.user_defined().is_some()) {
+        reads.push(crate::catalog::TYPES_VERSION_KEY.to_vec());
+    }
     // While the catalog has old-format entries, depend on all of it: nodes of the older release signal schema changes
     // only through the catalog version key.
     let reads_all = asked || matches!(action, Action::Ddl) || !catalog.outdated.is_empty();
     let is_referred_to = |table| catalog.referencing_foreign_keys(table).next().is_some();
     let is_short = match action.only_part() {
+        // These are decoded and checked as part of the statement.
+        _ if params.iter().any(|ty| ty.user_defined().is_some() && ty.enum_labels().is_none()) => false,
         Some(MainPlan::Query(plan)) => plan.has_bounded_cost(),
         Some(MainPlan::Change(Change::Insert(insert))) => insert.has_bounded_cost(),
         Some(MainPlan::Change(Change::Update(update))) => update.has_bounded_cost() && !is_referred_to(update.table.id),
@@ -593,6 +604,7 @@ fn execute_up_to_date_plan(
         );
         return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     }
+    let params = &crate::env::decode_params(params, &prepared.params, &prepared.catalog, session)?;
     let runtime = Runtime::new(&prepared.catalog, session, params);
     if let Action::Nothing(tag) = prepared.action {
         return Ok(Outcome::Done(CommandTag::Command(tag)));
@@ -624,6 +636,9 @@ fn run_prepared(
     runtime: &Runtime<'_>,
     sink: &mut dyn RowSink,
 ) -> Result<CommandTag> {
+    for (value, ty) in runtime.params.iter().zip(&prepared.params).filter(|(_, ty)| ty.has_domain()) {
+        exec::check_domains(value, ty, &Context::new(&*store, runtime))?;
+    }
     let tag = match &prepared.action {
         Action::Run(plan) => exec::run_statement(plan, prepared.calls_nextval, store, runtime, sink)?,
         Action::Analyze(plan) => {

@@ -1,8 +1,9 @@
 //! Tables as the change feed needs them: where their rows are stored, and how to read one as text without a query.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rockpool_types::{Result, Store, TextContext, Value, encode_text, quote_identifier};
+use rockpool_types::{Result, Store, TextContext, Type, TypeKind, Value, encode_text, quote_identifier};
 
 use crate::catalog::{Table, TableColumn, decode_stored_row, index_prefix, is_temporary_schema};
 use crate::compat::read_catalog;
@@ -52,6 +53,20 @@ fn text(value: &Value, column: &TableColumn) -> Option<String> {
     (!value.is_null()).then(|| encode_text(value, &column.ty, &TextContext::utc()))
 }
 
+/// Returns true if two versions of a type give each earlier value the same text. `seen` holds the types compared so far.
+fn prints_alike(then: &Type, now: &Type, seen: &mut BTreeSet<u32>) -> bool {
+    let changeable = then.user_defined().zip(now.user_defined()).filter(|(old, _)| then == now && seen.insert(old.oid));
+    match changeable.map(|(old, new)| (&old.kind, &new.kind)) {
+        Some((TypeKind::Enum(old), TypeKind::Enum(new))) => old.values().all(|it| old.label(&it) == new.label(&it)),
+        Some((TypeKind::Domain(old), TypeKind::Domain(new))) => prints_alike(old, new, seen),
+        Some((TypeKind::Composite(old), TypeKind::Composite(new))) => {
+            old.types().len() == new.types().len()
+                && old.types().iter().zip(new.types()).all(|(old, new)| prints_alike(old, new, seen))
+        }
+        _ => then == now,
+    }
+}
+
 impl StoredTable {
     fn new(table: &Arc<Table>) -> StoredTable {
         let describe = |(at, column): (usize, &TableColumn)| StoredColumn {
@@ -93,7 +108,7 @@ impl StoredTable {
     pub fn continues(&self, earlier: &StoredTable) -> bool {
         let (now, then) = (&*self.table, &*earlier.table);
         let keeps_values = |(now, then): (&TableColumn, &TableColumn)| {
-            let keeps_type = now.ty == then.ty || only_widens(&then.ty, &now.ty);
+            let keeps_type = prints_alike(&then.ty, &now.ty, &mut BTreeSet::new()) || only_widens(&then.ty, &now.ty);
             now.dropped || (keeps_type && text(&now.missing, now) == text(&then.missing, then))
         };
         self.row_prefix == earlier.row_prefix

@@ -169,7 +169,8 @@ fn declared_param_type(oid: u32) -> Result<Option<Type>, SqlError> {
     if oid == 0 || oid == Type::Unknown.oid() {
         return Ok(None);
     }
-    let known = Type::from_oid(oid, -1);
+    let known =
+        Type::from_oid(oid, -1).or_else(|| (oid >= rockpool_sql::FIRST_USER_OID).then(|| Type::unresolved_oid(oid)));
     known
         .map(Some)
         .ok_or_else(|| SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type with OID {oid} does not exist")))

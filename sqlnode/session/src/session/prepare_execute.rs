@@ -30,7 +30,7 @@ impl SqlSession {
     pub(super) fn start_prepare(&mut self, name: String, text: &str) -> Result<(), SqlError> {
         self.check_can_prepare(&name)?;
         let (types, body_start) = split_statement(text);
-        let hints = types.into_iter().map(parameter_type).collect::<Result<_, _>>()?;
+        let hints = types.into_iter().map(parameter_type).collect();
         let (mut statements, memory) = parse_text(&text[body_start..], &self.block)?;
         let is_plannable = |body: &Statement| {
             matches!(body.kind(), StatementKind::Query { .. } | StatementKind::Dml | StatementKind::Unsupported(_))
@@ -63,7 +63,9 @@ impl SqlSession {
             if arguments.iter().any(|argument| has_subquery(argument)) {
                 return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot use subquery in EXECUTE parameter"));
             }
-            let columns = |(argument, ty)| format!("CAST(({argument}) AS {ty}), CASE WHEN false THEN ({argument}) END");
+            let columns = |(argument, ty): (_, &Type)| {
+                format!("CAST(({argument}) AS {}), CASE WHEN false THEN ({argument}) END", ty.qualified_name())
+            };
             let columns: Vec<String> = arguments.iter().zip(types).map(columns).collect();
             // The driver hands over the rows of such a cursor as values, and never streams them.
             let sql = format!("DECLARE arguments CURSOR WITH HOLD FOR SELECT {}", columns.join(", "));
@@ -117,7 +119,7 @@ fn without_position(mut error: SqlError) -> SqlError {
 }
 
 /// Resolves a declared parameter type. `unknown` asks for inference.
-fn parameter_type(name: &str) -> Result<Option<Type>, SqlError> {
+fn parameter_type(name: &str) -> Option<Type> {
     let name = name.split_whitespace().collect::<Vec<_>>().join(" ");
     // A parameter's type has no modifier.
     let plain = match name.split_once('(').zip(name.rsplit_once(')')) {
@@ -125,7 +127,7 @@ fn parameter_type(name: &str) -> Result<Option<Type>, SqlError> {
         None => name.clone(),
     };
     match Type::by_name(&plain).or_else(|| Type::by_written_name(&plain)) {
-        Some(ty) => Ok(Some(ty.base()).filter(|ty| *ty != Type::Unknown)),
-        None => Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{name}\" does not exist"))),
+        Some(ty) => Some(ty.base()).filter(|ty| *ty != Type::Unknown),
+        None => Some(Type::unresolved_name(&name)),
     }
 }

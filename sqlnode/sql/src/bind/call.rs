@@ -8,6 +8,7 @@ use sqlparser::ast::helpers::attached_token::AttachedToken;
 use sqlparser::ast::{self, FunctionArg, FunctionArgExpr, FunctionArguments};
 
 use super::named_arguments::parameter_names;
+use super::user_type::check_result_of;
 use super::{Aggregates, Binder, SetFunctions};
 use crate::name::{case_fold_ident, name_parts};
 use crate::plan::{AggregateCall, Expr, FunctionCall, Intrinsic, Position, SequenceCall, SortKey, SubqueryKind};
@@ -258,7 +259,7 @@ impl Binder<'_> {
                     Expr::Call { args, .. } if !args.is_empty() => args[0].ty(),
                     _ => left.ty(),
                 };
-                let ty = match (left.ty(), compared) {
+                let ty = match (left.ty().without_domain().clone(), compared) {
                     (Type::Unknown, compared) => compared,
                     (
                         Type::Int2 | Type::Int4 | Type::Int8 | Type::Numeric(_),
@@ -303,7 +304,7 @@ impl Binder<'_> {
         }
         let function = resolve_function(name, &types).map_err(|error| error.at(pos.get()))?;
         let args = self.coerce_args(args, &function.arguments, positions, pos)?;
-        Ok(Expr::Call { function: function.into(), args, position: pos })
+        Ok(check_result_of(name, Expr::Call { function: function.into(), args, position: pos }))
     }
 
     fn coerce_args(
@@ -529,11 +530,11 @@ impl Binder<'_> {
                 && other.args.iter().zip(&bound.args).all(|(a, b)| a.is_structurally_equal(b) && !a.is_volatile())
         };
         if let Some(same) = list.iter().find(alike) {
-            return Ok(Expr::column(same.column, ty));
+            return Ok(check_result_of(&call.name, Expr::column(same.column, ty)));
         }
         let column = bound.column;
         list.push(bound);
-        Ok(Expr::column(column, ty))
+        Ok(check_result_of(&call.name, Expr::column(column, ty)))
     }
 
     /// Binds a call that is used as a row source, in FROM or in a select list.

@@ -5,6 +5,7 @@ use sqlparser::ast::{self, BinaryOperator};
 
 use super::Binder;
 use super::expr::{not, operator_symbol, row_fields};
+use super::user_type::without_domain;
 use crate::plan::{CompareOp, Expr, Plan, Position, Subquery, SubqueryKind};
 
 fn too_many_dimensions(dimensions: usize) -> SqlError {
@@ -77,7 +78,7 @@ impl Binder<'_> {
         }
         let mut bound = Vec::new();
         for item in items {
-            let nested = element.map(|element| Type::array_of(element.clone()));
+            let nested = element.cloned().map(|it| if row_fields(item).is_some() { it } else { Type::array_of(it) });
             bound.push((self.bind_with_type_hint(item, nested.as_ref())?, self.expr_position(item)));
         }
         let types: Vec<Type> = bound.iter().map(|(item, _)| item.ty()).collect();
@@ -123,18 +124,27 @@ impl Binder<'_> {
                 .at(self.expr_position(whole).get())
                 .with_hint("Put the array into parentheses: (ARRAY[...])[1]."));
         }
-        let mut array = match dots {
+        let mut value = match dots {
             0 => self.bind_expr(root)?,
             _ => self.bind_expr(&ast::Expr::CompoundIdentifier(names))?,
         };
-        let mut chain = &chain[dots..];
-        while let [ast::AccessExpr::Dot(field), rest @ ..] = chain {
-            array = self.bind_field(array, field, whole)?;
-            chain = rest;
+        let is_subscript = |access: &ast::AccessExpr| matches!(access, ast::AccessExpr::Subscript(_));
+        for step in chain[dots..].chunk_by(|a, b| is_subscript(a) && is_subscript(b)) {
+            value = match step {
+                [ast::AccessExpr::Dot(field)] => self.bind_field(value, field, whole)?,
+                subscripts => self.apply_subscripts(without_domain(value), subscripts, root, whole)?,
+            };
         }
-        if chain.is_empty() {
-            return Ok(array);
-        }
+        Ok(value)
+    }
+
+    fn apply_subscripts(
+        &mut self,
+        array: Expr,
+        chain: &[ast::AccessExpr],
+        root: &ast::Expr,
+        whole: &ast::Expr,
+    ) -> Result<Expr> {
         if array.ty().element().is_some() && chain.len() > ARRAY_DIMENSIONS_MAX {
             return Err(too_many_dimensions(chain.len()).at(self.expr_position(whole).get()));
         }
@@ -214,7 +224,7 @@ impl Binder<'_> {
     }
 
     /// Binds slice subscripts into an array of lower bounds and an array of upper bounds.
-    fn bind_slice_bounds(&mut self, subscripts: &[&ast::Subscript]) -> Result<(Expr, Expr)> {
+    pub(super) fn bind_slice_bounds(&mut self, subscripts: &[&ast::Subscript]) -> Result<(Expr, Expr)> {
         let mut bound = |ast: Option<&ast::Expr>, otherwise: i32| match ast {
             // An omitted bound becomes an extreme value, which is later clamped to the array's bounds.
             None => Ok(Expr::Constant(Value::Int4(otherwise), Type::Int4)),
@@ -244,41 +254,6 @@ impl Binder<'_> {
         Ok((Expr::Array(lowers, integers()), Expr::Array(uppers, integers())))
     }
 
-    /// Binds `column[2] = value` as an expression that returns the array with that element or slice replaced.
-    pub(super) fn bind_subscript_assignment(
-        &mut self,
-        (before, column): (Expr, &crate::catalog::TableColumn),
-        subscripts: &[ast::Subscript],
-        value: &ast::Expr,
-    ) -> Result<Expr> {
-        let pos = self.expr_position(value);
-        let Type::Array(element) = &column.ty else {
-            if column.ty == Type::Jsonb {
-                return Err(self.unsupported_error("a subscripted assignment to a jsonb column", value));
-            }
-            let ty = &column.ty;
-            let message = format!("cannot subscript type {ty} because it does not support subscripting");
-            return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(pos.get()));
-        };
-        let refer: Vec<&ast::Subscript> = subscripts.iter().collect();
-        let slices = refer.iter().any(|subscript| matches!(subscript, ast::Subscript::Slice { .. }));
-        let value = self.bind_expr(value)?;
-        let wanted = if slices { &column.ty } else { element };
-        let value = match value.ty() {
-            Type::Unknown => self.coerce(value, wanted, CastContext::Assignment, pos)?,
-            _ => self.coerce_for_assignment(value, wanted, &column.name).map_err(|error| error.at(pos.get()))?,
-        };
-        if slices {
-            let (lowers, uppers) = self.bind_slice_bounds(&refer)?;
-            let assigned =
-                self.resolve_scalar_function("array_assign_slice", vec![before, value, lowers, uppers], pos)?;
-            return self.coerce_for_assignment(assigned, &column.ty, &column.name);
-        }
-        let (_, indexes) = self.bind_slice_bounds(&refer)?;
-        let assigned = self.resolve_scalar_function("array_assign", vec![before, value, indexes], pos)?;
-        self.coerce_for_assignment(assigned, &column.ty, &column.name)
-    }
-
     /// Binds `left op ANY (...)` or `ALL (...)` over a subquery or an array.
     pub(super) fn bind_any_all(
         &mut self,
@@ -304,9 +279,9 @@ impl Binder<'_> {
         let array = match self.bind_expr(inner)? {
             array if array.ty() == Type::Unknown => {
                 let element = if left.ty() == Type::Unknown { Type::Text } else { left.ty() };
-                self.coerce(array, &Type::array_of(element.base()), CastContext::Implicit, array_pos)?
+                self.coerce(array, &Type::array_of(element.without_domain().base()), CastContext::Implicit, array_pos)?
             }
-            array => array,
+            array => without_domain(array),
         };
         let Some(element) = array.ty().element().cloned() else {
             let message = "op ANY/ALL (array) requires array on right side";
@@ -326,7 +301,7 @@ impl Binder<'_> {
         element: Type,
     ) -> Result<(Expr, Expr)> {
         let left = match left.ty() {
-            Type::Unknown => self.coerce(left, &element.base(), CastContext::Implicit, position)?,
+            Type::Unknown => self.coerce(left, &element.without_domain().base(), CastContext::Implicit, position)?,
             _ => left,
         };
         let operands = ((Expr::Element(0, left.ty()), position), (Expr::Element(1, element), position));

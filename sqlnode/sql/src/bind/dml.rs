@@ -17,10 +17,10 @@ use crate::plan::{
     RowChecks, SequenceCall, Update, decode_stored_expr,
 };
 
-/// An INSERT target: a column, or an element or slice of an array column.
+/// An INSERT target: a column, or a field, element or slice of one.
 struct InsertTarget {
     column: usize,
-    part: Option<Vec<ast::Subscript>>,
+    part: Option<Vec<ast::AccessExpr>>,
 }
 
 /// The columns that an INSERT gives values for.
@@ -72,15 +72,17 @@ impl Binder<'_> {
         if column.hidden && column.generated.is_none() {
             return Ok(Expr::RowId);
         }
-        match &column.default {
-            Some(default) if !column.dropped => {
-                let default = decode_stored_expr(default, None)?;
-                self.calls_nextval |=
-                    default.any_subexpr(&|part| matches!(part, Expr::Sequence { call: SequenceCall::Next, .. }));
-                Ok(default)
-            }
-            _ => Ok(Expr::null(column.ty.clone())),
+        if column.dropped || column.generated.is_some() {
+            return Ok(Expr::null(column.ty.clone()));
         }
+        let of_domain = self.catalog.domain(&column.ty).map(|domain| domain.default.as_ref());
+        let default = match column.default.as_ref().or(of_domain.flatten()) {
+            Some(default) => decode_stored_expr(default, None)?,
+            None => Expr::null(column.ty.without_domain().clone()),
+        };
+        self.calls_nextval |=
+            default.any_subexpr(&|part| matches!(part, Expr::Sequence { call: SequenceCall::Next, .. }));
+        if of_domain.is_some() { self.coerce_for_assignment(default, &column.ty, &column.name) } else { Ok(default) }
     }
 
     fn bind_insert(&mut self, insert: &ast::Insert) -> Result<Insert> {
@@ -127,7 +129,7 @@ impl Binder<'_> {
 
     pub(super) fn bind_insert_targets(&self, columns: &[ast::ObjectName], target: &Target) -> Result<InsertTargets> {
         let mut targets = InsertTargets { list: vec![], named: !columns.is_empty(), beyond: None };
-        let add = |list: &mut Vec<InsertTarget>, name: &str, part: Option<Vec<ast::Subscript>>| {
+        let add = |list: &mut Vec<InsertTarget>, name: &str, part: Option<Vec<ast::AccessExpr>>| {
             let at = target.position(name)?;
             if list.iter().any(|other| other.column == at && (part.is_none() || other.part.is_none())) {
                 let message = format!("column \"{name}\" specified more than once");
@@ -137,10 +139,7 @@ impl Binder<'_> {
             Ok(())
         };
         for column in columns {
-            let [name] = name_parts(column)?.try_into().map_err(|_| SqlError::unsupported("a qualified target"))?;
-            let ident = column.0.first().and_then(|part| part.as_ident());
-            let part =
-                ident.and_then(|ident| self.source.extracted_clauses().target_subscripts(ident)).map(<[_]>::to_vec);
+            let (name, part) = self.split_target(column)?;
             add(&mut targets.list, &name, part).map_err(|error| error.at(self.name_position(column)))?;
         }
         if !targets.named {
@@ -232,7 +231,7 @@ impl Binder<'_> {
                 let own = is_default_keyword(ast) || (numbers_itself && overriding == Some(Overriding::User));
                 values[at] = Some(if let Some(part) = &target.part {
                     let before = values[at].take().unwrap_or_else(|| Expr::null(table.columns[at].ty.clone()));
-                    self.bind_subscript_assignment((before, &table.columns[at]), part, ast)?
+                    self.bind_part_assignment(before, &table.columns[at].name, part, ast)?
                 } else if own {
                     self.default_value(table, at)?
                 } else {
@@ -250,12 +249,15 @@ impl Binder<'_> {
 
     /// Binds an expression that is assigned to a column, casting it to the column's type.
     fn bind_column_value(&mut self, ast: &ast::Expr, table: &Table, at: usize) -> Result<Expr> {
-        let column = &table.columns[at];
-        let expr = self.bind_expr(ast)?;
+        self.bind_assigned_value(ast, &table.columns[at].ty, &table.columns[at].name)
+    }
+
+    pub(super) fn bind_assigned_value(&mut self, ast: &ast::Expr, ty: &Type, name: &str) -> Result<Expr> {
+        let expr = self.bind_row_for(ast, Some(ty)).unwrap_or_else(|| self.bind_expr(ast))?;
         let pos = self.expr_position(ast);
         match expr.ty() {
-            Type::Unknown => self.coerce(expr, &column.ty, CastContext::Assignment, pos),
-            _ => self.coerce_for_assignment(expr, &column.ty, &column.name).map_err(|error| error.at(pos.get())),
+            Type::Unknown => self.coerce(expr, ty, CastContext::Assignment, pos),
+            _ => self.coerce_for_assignment(expr, ty, name).map_err(|error| error.at(pos.get())),
         }
     }
 
@@ -430,15 +432,8 @@ impl Binder<'_> {
         for assignment in assignments {
             for (name, value) in self.split_assignment(assignment)? {
                 let pos = name.0.first().and_then(|part| part.as_ident()).and_then(|ident| self.ident_position(ident));
-                let parts = name_parts(name)?;
-                let [column] = parts.as_slice() else {
-                    let message = format!("column \"{}\" of relation \"{}\" does not exist", parts[0], target.name);
-                    return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos));
-                };
-                let at = target.position(column).map_err(|error| error.at(pos))?;
-                let first = name.0.first().and_then(|part| part.as_ident());
-                let part =
-                    first.and_then(|ident| self.source.extracted_clauses().target_subscripts(ident)).map(<[_]>::to_vec);
+                let (column, part) = self.split_target(name)?;
+                let at = target.position(&column).map_err(|error| error.at(pos))?;
                 let earlier = bound.iter().position(|other| other.column == at);
                 if earlier.is_some_and(|earlier| part.is_none() || !parts_of.contains(&earlier)) {
                     let message = format!("multiple assignments to same column \"{column}\"");
@@ -446,9 +441,12 @@ impl Binder<'_> {
                 }
                 let value = match value {
                     AssignedValue::Written(value) => value,
+                    AssignedValue::Bound(_) if part.is_some() => {
+                        return Err(SqlError::unsupported("assigning a subquery's column to a part of a column").at(pos));
+                    }
                     AssignedValue::Bound(value) => {
                         self.reject_generated_always(table, at, true)?;
-                        let value = self.coerce_for_assignment(value, &table.columns[at].ty, column)?;
+                        let value = self.coerce_for_assignment(value, &table.columns[at].ty, &column)?;
                         bound.push(Assignment { column: at, value });
                         continue;
                     }
@@ -459,7 +457,7 @@ impl Binder<'_> {
                         Some(earlier) => bound[earlier].value.clone(),
                         None => Expr::column(target.scan.columns[at].0, table.columns[at].ty.clone()),
                     };
-                    let value = self.bind_subscript_assignment((before, &table.columns[at]), &part, value)?;
+                    let value = self.bind_part_assignment(before, &table.columns[at].name, &part, value)?;
                     match earlier {
                         Some(earlier) => bound[earlier].value = value,
                         None => {

@@ -38,7 +38,7 @@ impl Binder<'_> {
             Ast::QualifiedWildcard(name, _) => self.bind_star_as_row(name),
             Ast::Value(value) => self.bind_literal(&value.value, self.position(value.span).into()),
             Ast::TypedString(typed) => {
-                let ty = super::bind_type(&typed.data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
+                let ty = self.bind_type(&typed.data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
                 // Unlike a cast to `bit`, the literal `bit '101'` keeps its length.
                 let ty = if typed.data_type == ast::DataType::Bit(None) { Type::Bit(None) } else { ty };
                 let text = self.bind_literal(&typed.value.value, Position::default())?;
@@ -97,7 +97,7 @@ impl Binder<'_> {
             Ast::AnyOp { left, compare_op, right, .. } => self.bind_any_all(left, compare_op, right, false, ast),
             Ast::AllOp { left, compare_op, right } => self.bind_any_all(left, compare_op, right, true, ast),
             Ast::Cast { kind: ast::CastKind::Cast | ast::CastKind::DoubleColon, expr, data_type, format: None } => {
-                let ty = super::bind_type(data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
+                let ty = self.bind_type(data_type).map_err(|error| error.at(self.expr_position(ast).get()))?;
                 let position = self.expr_position(expr);
                 let expr = self.bind_with_type_hint(expr, Some(&ty))?;
                 self.coerce(expr, &ty, CastContext::Explicit, position)
@@ -127,7 +127,9 @@ impl Binder<'_> {
                 })?;
                 let expr = self.bind_expr(expr)?;
                 let ty = expr.ty();
-                let texts = |ty: &Type| matches!(ty, Type::Text | Type::Varchar(_) | Type::Char(_) | Type::Name);
+                let texts = |ty: &Type| {
+                    matches!(ty.without_domain(), Type::Text | Type::Varchar(_) | Type::Char(_) | Type::Name)
+                };
                 if ty != Type::Unknown && !texts(ty.element().unwrap_or(&ty)) {
                     let message = format!("collations are not supported by type {ty}");
                     return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(self.expr_position(ast).get()));
@@ -200,8 +202,8 @@ impl Binder<'_> {
     pub(super) fn bind_with_type_hint(&mut self, ast: &ast::Expr, ty: Option<&Type>) -> Result<Expr> {
         match ast {
             ast::Expr::Nested(inner) => self.bind_with_type_hint(inner, ty),
-            ast::Expr::Array(array) => self.bind_array(&array.elem, ty.and_then(Type::element)),
-            other => self.bind_expr(other),
+            ast::Expr::Array(array) => self.bind_array(&array.elem, ty.and_then(|ty| ty.without_domain().element())),
+            other => self.bind_row_for(other, ty).unwrap_or_else(|| self.bind_expr(other)),
         }
     }
 

@@ -3,6 +3,7 @@
 //! ```text
 //!   scope                name resolution
 //!   types                type names
+//!   user_type            user-defined types, and casts to them
 //!   names                references to columns and whole rows
 //!   expr                 scalar expressions
 //!   call                 functions and aggregates
@@ -21,6 +22,7 @@
 //!   query                set operations, ORDER BY, LIMIT
 //!   target               the table or view that a statement modifies
 //!   dml                  INSERT, UPDATE, DELETE
+//!   part_assignment      assignments to fields and elements
 //!   merge                MERGE
 //!   explain              the options of EXPLAIN
 //!   foreign_key_actions  cascades and other referential actions
@@ -44,6 +46,7 @@ mod named_arguments;
 mod names;
 mod ordered_set;
 mod output_name;
+mod part_assignment;
 mod query;
 mod record;
 mod relation;
@@ -53,6 +56,7 @@ mod stored;
 mod table_function;
 mod target;
 mod types;
+mod user_type;
 mod window;
 mod with;
 
@@ -191,6 +195,8 @@ pub(crate) struct Binder<'a> {
     views: relation::ViewContext,
     /// Stored tables referenced anywhere in the statement.
     touched: Vec<TableAccess>,
+    /// True if the statement names a user-defined type anywhere.
+    pub(crate) names_user_type: bool,
     /// True if the statement calls `nextval` anywhere.
     pub(crate) calls_nextval: bool,
     /// True if the statement has a locking clause, such as `FOR UPDATE`, anywhere.
@@ -256,6 +262,7 @@ impl<'a> Binder<'a> {
             expr_depth: 0,
             set_functions: SetFunctions::Refused("this clause"),
             touched: vec![],
+            names_user_type: false,
             calls_nextval: false,
             has_locking_clause: false,
         }
@@ -368,6 +375,12 @@ impl<'a> Binder<'a> {
                 self.params[number] = plain.clone();
                 return self.coerce(Expr::Param(number, plain), to, context, position);
             }
+            Expr::Constant(Value::Null, _) | Expr::Constant(_, Type::Unknown) if to.has_domain() => {
+                return self.coerce_literal_to_domain(expr, to, context, position);
+            }
+            Expr::Record(values, None) if to.fields().is_some() => {
+                return self.coerce_row(values, to, context, position);
+            }
             Expr::Constant(Value::Null, _) => return Ok(Expr::null(to.clone())),
             Expr::Constant(value, Type::Unknown) if is_session_independent(to) => {
                 let value = self
@@ -404,7 +417,7 @@ impl<'a> Binder<'a> {
     /// Coerces a clause's condition to boolean. It must be boolean or untyped.
     fn coerce_to_boolean(&mut self, expr: Expr, clause: &str) -> Result<Expr> {
         let (ty, position) = (expr.ty(), position_of(&expr));
-        if ty != Type::Bool && ty != Type::Unknown {
+        if *ty.without_domain() != Type::Bool && ty != Type::Unknown {
             let message = format!("argument of {clause} must be type boolean, not type {ty}");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(position.get()));
         }
@@ -428,6 +441,7 @@ fn is_session_independent(ty: &Type) -> bool {
         // Literals of the vector types, such as `oidvector`, may also name catalog objects.
         Type::Int2vector | Type::Oidvector => false,
         Type::Array(element) => is_session_independent(element),
+        Type::Derived(_) => ty.enum_labels().is_some() || ty.range_subtype().is_some_and(is_session_independent),
         _ => true,
     }
 }

@@ -14,7 +14,7 @@ pub(super) fn default_column_name(ast: &ast::Expr) -> Option<String> {
 fn implied_column_name(ast: &ast::Expr) -> Option<(String, bool)> {
     use ast::Expr as Ast;
     let type_name = |ty: &ast::DataType| {
-        let ty = super::bind_type(ty).ok()?;
+        let Ok(ty) = super::bind_type(ty) else { return Some((crate::name::written_type_name(ty).pop()?, false)) };
         Some((ty.element().unwrap_or(&ty).internal_name(), false))
     };
     let own = |name: &str| Some((name.to_string(), true));

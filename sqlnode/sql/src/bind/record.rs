@@ -38,6 +38,10 @@ impl Binder<'_> {
 
     /// Returns the fields of a record, or of the records in an array, if they are known before execution.
     pub(super) fn fields_of(&self, expr: &Expr) -> Option<Fields> {
+        let ty = expr.ty();
+        if let Some(fields) = ty.fields() {
+            return Some(fields.names().iter().cloned().zip(fields.types().iter().cloned()).collect());
+        }
         match expr {
             Expr::Record(fields, names) => {
                 let name = |at: usize| names.as_ref().map_or_else(|| format!("f{}", at + 1), |names| names[at].clone());
@@ -74,7 +78,7 @@ impl Binder<'_> {
             return Err(self.unsupported_error("this kind of field", whole));
         };
         let (name, pos, ty) = (case_fold_ident(field), self.ident_position(field), row.ty());
-        if ty != Type::Record {
+        if ty != Type::Record && ty.fields().is_none() {
             let message = format!("column notation .{name} applied to type {ty}, which is not a composite type");
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos));
         }
@@ -84,7 +88,7 @@ impl Binder<'_> {
         match fields.iter().position(|(other, _)| *other == name) {
             Some(at) => Ok(select_field(&row, at, &fields)),
             None => {
-                let message = format!("column \"{name}\" not found in data type record");
+                let message = format!("column \"{name}\" not found in data type {ty}");
                 Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message).at(pos))
             }
         }
@@ -92,19 +96,25 @@ impl Binder<'_> {
 
     /// Returns each field of a record with its name, or `None` if they are unknown.
     pub(super) fn expand_record(&self, row: &Expr) -> Result<Option<Vec<(String, Expr)>>> {
-        let Some(fields) = self.fields_of(row).filter(|_| row.ty() == Type::Record) else { return Ok(None) };
+        let Some(fields) = self.fields_of(row).filter(|_| row.ty().element().is_none()) else { return Ok(None) };
         let field = |(at, (name, _)): (usize, &(String, Type))| {
             let field = select_field(row, at, &fields);
             self.charge_expr_memory(&field).map(|()| (name.clone(), field))
         };
-        fields.iter().enumerate().map(field).collect::<Result<_>>().map(Some)
+        let known = self.known_field_count(&row.ty()).unwrap_or(fields.len());
+        fields.iter().take(known).enumerate().map(field).collect::<Result<_>>().map(Some)
     }
 
     /// A row IS NOT NULL only if no field is NULL, so this is not the negation of IS NULL.
     pub(super) fn bind_is_not_null(&mut self, ast: &ast::Expr) -> Result<Expr> {
-        let is_not_null = |value| not(Expr::IsNull(Box::new(value)));
+        let is_not_null = |value: Expr| match value.ty() {
+            // The test does not look into a field that is itself a row.
+            ty if ty.fields().is_some() => not(Expr::Same(Box::new(value), Box::new(Expr::null(ty)))),
+            _ => not(Expr::IsNull(Box::new(value))),
+        };
         let value = self.bind_defaulting_to_text(ast)?;
         Ok(match self.expand_record(&value)? {
+            Some(fields) if fields.is_empty() && value.ty() != Type::Record => is_not_null(value),
             Some(fields) => Expr::And(fields.into_iter().map(|(_, field)| is_not_null(field)).collect()),
             None => is_not_null(value),
         })

@@ -24,7 +24,7 @@ const VIEW_EXPR_DEPTH_MAX: usize = 300;
 #[derive(Default)]
 pub(super) struct ViewContext {
     /// The view whose text is being bound.
-    expanding: Option<Arc<View>>,
+    pub(super) expanding: Option<Arc<View>>,
     expansions: usize,
     /// While a view is defined: the relations that its query names, with the column ids of each reference.
     defining: Option<Vec<(ViewSource, Vec<Vec<ColumnId>>)>>,
@@ -133,7 +133,7 @@ impl Binder<'_> {
         }
     }
 
-    fn view_source(&self, written: &[String]) -> Option<&ViewSource> {
+    pub(super) fn view_source(&self, written: &[String]) -> Option<&ViewSource> {
         self.views.expanding.as_ref()?.sources.iter().find(|source| source.written == written)
     }
 
@@ -248,9 +248,10 @@ impl Binder<'_> {
                 SharedCtePlan::Recursion(recursion) => plans.extend([&recursion.base, &recursion.step]),
             }
         }
-        let mut read = BTreeSet::new();
+        let (mut read, mut types) = (BTreeSet::new(), BTreeSet::new());
         for plan in plans {
             plan.walk_exprs(&mut |expr| {
+                types.extend(super::user_type::type_relied_on(expr));
                 // The binder leaves the type open where a projection merely passes all its input on.
                 if let Expr::Column { id, ty, .. } = expr
                     && *ty != Type::Unknown
@@ -266,7 +267,10 @@ impl Binder<'_> {
             source.used.dedup();
             source
         };
-        Ok((columns, sources.into_iter().map(finish).collect()))
+        Ok((
+            columns,
+            sources.into_iter().map(finish).chain(types.iter().map(|ty| ViewSource::of_type(&[], ty))).collect(),
+        ))
     }
 
     /// Notes a relation that the view being defined names. Without column `ids`, it uses all columns.
@@ -278,7 +282,7 @@ impl Binder<'_> {
         }
     }
 
-    fn add_view_source(&mut self, source: ViewSource, ids: Option<&[ColumnId]>) {
+    pub(super) fn add_view_source(&mut self, source: ViewSource, ids: Option<&[ColumnId]>) {
         let (Some(sources), None) = (&mut self.views.defining, &self.views.expanding) else { return };
         let ids = ids.map(<[_]>::to_vec);
         match sources.iter_mut().find(|(known, _)| known.written == source.written) {

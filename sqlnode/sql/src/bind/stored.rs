@@ -52,14 +52,15 @@ impl Binder<'_> {
     }
 
     /// Replaces session-dependent literals (time zone, search path, current time) with their current values.
-    fn freeze_session_literals(&self, expr: &mut Expr) -> Result<()> {
+    pub(super) fn freeze_session_literals(&self, expr: &mut Expr) -> Result<()> {
         expr.children_mut().into_iter().try_for_each(|part| self.freeze_session_literals(part))?;
         if let Expr::Cast { expr: literal, to, context, position } = expr
             && let Expr::Constant(value, Type::Unknown) = literal.as_ref()
         {
             let value =
                 self.runtime.with_eval_context(|eval| rockpool_types::cast(value, &Type::Unknown, to, *context, eval));
-            *expr = Expr::Constant(value.map_err(|error| error.at(position.get()))?, to.clone());
+            let constant = Expr::Constant(value.map_err(|error| error.at(position.get()))?, to.clone());
+            if to.has_domain() { **literal = constant } else { *expr = constant }
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use sqlparser::ast;
 
 use super::call::{CallParts, with_stars_as_rows};
 use super::record::Fields;
-use super::{Binder, Scope, ScopeColumn, ScopeTable, bind_type};
+use super::{Binder, Scope, ScopeColumn, ScopeTable};
 use crate::catalog::Relation;
 use crate::name::{case_fold_ident, name_parts};
 use crate::plan::{Expr, FunctionCall, Plan, Position};
@@ -63,7 +63,9 @@ impl JsonRecordFunction {
 
 /// Rejects a call outside FROM to a function that works only there.
 pub(super) fn reject_outside_from(name: &str) -> Result<()> {
-    JsonRecordFunction::by_name(name).map_or(Ok(()), |_| Err(SqlError::unsupported(format!("{name} outside FROM"))))
+    JsonRecordFunction::by_name(name)
+        .filter(|kind| !kind.populates)
+        .map_or(Ok(()), |_| Err(SqlError::unsupported(format!("{name} outside FROM"))))
 }
 
 impl Binder<'_> {
@@ -97,7 +99,9 @@ impl Binder<'_> {
                 let (plan, entry) = binder.bind_system_table(table);
                 return Ok((plan, Scope { tables: vec![binder.apply_alias(entry, alias)?] }));
             }
-            if let Some(kind) = JsonRecordFunction::by_name(&name) {
+            if let Some(kind) = JsonRecordFunction::by_name(&name)
+                && !(kind.populates && parts.args.first().is_some_and(|base| binder.is_composite_base(base)))
+            {
                 return binder.bind_json_records(&kind, &parts, alias, ordinality, pos);
             }
             if name == "unnest" && parts.args.len() > 1 {
@@ -106,6 +110,9 @@ impl Binder<'_> {
             if two_outputs(&name).is_none() && function_kind(&name).is_none_or(|kind| kind == FunctionKind::Scalar) {
                 let call = ast::Expr::Function(function.as_ref().clone());
                 let value = binder.without_set_functions("functions in FROM", |binder| binder.bind_expr(&call))?;
+                if value.ty() == Type::Record && JsonRecordFunction::by_name(&name).is_some() {
+                    return Err(SqlError::unsupported("an anonymous base row in FROM").at(pos.get()));
+                }
                 return binder.bind_scalar_as_table(&name, value, alias, ordinality);
             }
             let Some(outputs) = two_outputs(&name) else {
@@ -160,7 +167,7 @@ impl Binder<'_> {
         let ordinality = ordinality.then(|| self.new_column_id());
         columns.extend(ordinality.map(|id| ScopeColumn::new("ordinality", id, Type::Int8)));
         let functions = calls.into_iter().map(|(_, call)| call).collect();
-        Ok((Plan::Functions { functions, ordinality }, self.function_scope(name, columns, alias)?))
+        self.function_scope(name, Plan::Functions { functions, ordinality }, columns, alias)
     }
 
     fn bind_scalar_as_table(
@@ -177,12 +184,34 @@ impl Binder<'_> {
             row.push(Expr::Constant(Value::Int8(1), Type::Int8));
         }
         let plan = Plan::Rows { columns: columns.iter().map(|column| column.id).collect(), rows: vec![row] };
-        Ok((plan, self.function_scope(name, columns, alias)?))
+        self.function_scope(name, plan, columns, alias)
     }
 
-    fn function_scope(&self, name: &str, columns: Vec<ScopeColumn>, alias: Option<&ast::TableAlias>) -> Result<Scope> {
-        let entry = ScopeTable { name: Some(name.to_string()), columns, scalar: true, ..ScopeTable::default() };
-        Ok(Scope { tables: vec![self.apply_alias(entry, alias)?] })
+    fn function_scope(
+        &mut self,
+        name: &str,
+        plan: Plan,
+        columns: Vec<ScopeColumn>,
+        alias: Option<&ast::TableAlias>,
+    ) -> Result<(Plan, Scope)> {
+        let scalar = columns.iter().all(|column| column.ty.fields().is_none());
+        let (plan, columns) =
+            if scalar { (plan, columns) } else { self.expand_composite_outputs(name, plan, &columns)? };
+        let entry = ScopeTable { name: Some(name.to_string()), columns, scalar, ..ScopeTable::default() };
+        Ok((plan, Scope { tables: vec![self.apply_alias(entry, alias)?] }))
+    }
+
+    /// True if a base row of `json_populate_record` is a value of a composite type. `NULL::table` is not bound as one,
+    /// so that a view can follow renames of the table's columns.
+    fn is_composite_base(&self, base: &ast::Expr) -> bool {
+        match base {
+            ast::Expr::Cast { expr, data_type, .. } if is_null(expr) => {
+                let parts = crate::name::written_type_name(data_type);
+                let is_type = self.view_source(&crate::catalog::ViewSource::type_name(&parts)).is_some();
+                is_type || (parts != ["record"] && !matches!(self.find_relation(&parts), Ok(Some(_))))
+            }
+            other => super::expr::row_fields(other).is_none(),
+        }
     }
 
     /// Binds `json_to_record` and its family as a projection that converts one member of the object for each column.
@@ -248,13 +277,12 @@ impl Binder<'_> {
         alias: Option<&ast::TableAlias>,
         pos: Position,
     ) -> Result<(Fields, Option<ast::TableAlias>)> {
-        let is_null = |ast: &ast::Expr| matches!(ast, ast::Expr::Value(value) if value.value == ast::Value::Null);
         let row_type = match base {
             None => None,
             Some(ast::Expr::Cast { expr, data_type: ast::DataType::Custom(name, _), .. }) if is_null(expr) => {
                 Some(name_parts(name)?).filter(|parts| *parts != ["record"])
             }
-            Some(other) => return Err(self.unsupported_error("a base row other than NULL::table", other)),
+            Some(other) => return Err(self.unsupported_error("an anonymous base row in FROM", other)),
         };
         if let Some(parts) = row_type {
             let Some(Relation::Table(table) | Relation::View(table)) = self.find_relation(&parts)? else {
@@ -282,7 +310,7 @@ impl Binder<'_> {
                     format!("column name \"{name}\" specified more than once"),
                 ));
             }
-            fields.push((name, bind_type(ty)?));
+            fields.push((name, self.bind_type(ty)?));
         }
         if fields.is_empty() || fields.len() < definitions.len() {
             let message = "a column definition list is required for functions returning \"record\"";
@@ -295,4 +323,8 @@ impl Binder<'_> {
 /// Returns the column name of a function's only output, if that has no name of its own.
 fn output_name(function: &str, alias: Option<&ast::TableAlias>) -> String {
     alias.map_or_else(|| function.to_string(), |alias| case_fold_ident(&alias.name))
+}
+
+fn is_null(ast: &ast::Expr) -> bool {
+    matches!(ast, ast::Expr::Value(value) if value.value == ast::Value::Null)
 }

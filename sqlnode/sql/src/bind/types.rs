@@ -79,7 +79,7 @@ pub(super) fn parse_qualified_interval(interval: &ast::Interval) -> Result<(Inte
     }
 }
 
-/// Resolves a parsed type name.
+/// Resolves the parsed name of a built-in type.
 pub(crate) fn bind_type(ty: &DataType) -> Result<Type> {
     Ok(match ty {
         DataType::Bool | DataType::Boolean => Type::Bool,

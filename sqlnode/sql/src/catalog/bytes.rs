@@ -87,12 +87,14 @@ impl Writer {
 
 pub(crate) struct Reader<'a> {
     rest: &'a [u8],
+    /// Looks up user-defined types. Without it they are left unresolved.
+    pub(crate) types: Option<&'a dyn Fn(u32) -> Option<Type>>,
 }
 
 impl<'a> Reader<'a> {
     pub(crate) fn new(bytes: &'a [u8]) -> Result<Self> {
         match bytes.split_first() {
-            Some((&CATALOG_FORMAT_VERSION, rest)) => Ok(Reader { rest }),
+            Some((&CATALOG_FORMAT_VERSION, rest)) => Ok(Reader { rest, types: None }),
             Some((format, _)) => Err(SqlError::corrupted(format!(
                 "a catalog entry has format {format}, and this program reads formats up to {VERSION_6_TABLE_FORMAT}: use a later release"
             ))),
@@ -102,7 +104,7 @@ impl<'a> Reader<'a> {
 
     /// Creates a reader for the bytes after the format byte, which the caller has checked.
     pub(crate) fn after_format_byte(rest: &'a [u8]) -> Self {
-        Reader { rest }
+        Reader { rest, types: None }
     }
 
     pub(crate) fn is_at_end(&self) -> bool {
@@ -164,7 +166,13 @@ impl<'a> Reader<'a> {
 
     pub(crate) fn read_type(&mut self) -> Result<Type> {
         let (oid, modifier) = (self.read_u32()?, self.read_u32()? as i32);
-        Type::from_oid(oid, modifier).ok_or_else(|| SqlError::corrupted(format!("unknown type {oid} in the catalog")))
+        let user_defined = || match self.types {
+            Some(find) => find(oid),
+            None => (oid >= super::FIRST_USER_OID).then(|| Type::unresolved_oid(oid)),
+        };
+        Type::from_oid(oid, modifier)
+            .or_else(user_defined)
+            .ok_or_else(|| SqlError::corrupted(format!("unknown type {oid} in the catalog")))
     }
 
     /// Reads a value of the given type.

@@ -10,15 +10,25 @@ use super::{
     Table, TableColumn, TableJob, VERSION_6_TABLE_FORMAT, View, Writer,
 };
 
+/// Separates the relations that an expression refers to from its user-defined types. No object has this OID.
+const TYPES_FOLLOW: u32 = u32::MAX;
+
 pub(crate) fn write_expression(w: &mut Writer, expression: &StoredExpr) {
     w.write_column_positions(expression.referenced_columns());
-    w.write_count(expression.referenced_relations().len());
-    expression.referenced_relations().iter().for_each(|&oid| w.write_u32(oid));
+    let mut oids = expression.referenced_relations().to_vec();
+    if !expression.user_types().is_empty() {
+        oids.extend([TYPES_FOLLOW].into_iter().chain(expression.user_types().iter().map(Type::oid)));
+    }
+    w.write_count(oids.len());
+    oids.into_iter().for_each(|oid| w.write_u32(oid));
     w.write_bytes(expression.serialized_tree());
 }
 
-fn read_expression(r: &mut Reader<'_>) -> Result<StoredExpr> {
-    Ok(StoredExpr::new(r.read_column_positions()?, r.read_list(Reader::read_u32)?, r.read_bytes()?.to_vec()))
+pub(super) fn read_expression(r: &mut Reader<'_>) -> Result<StoredExpr> {
+    let (columns, mut oids) = (r.read_column_positions()?, r.read_list(Reader::read_u32)?);
+    let types = oids.split_off(oids.iter().rposition(|oid| *oid == TYPES_FOLLOW).unwrap_or(oids.len()));
+    let types = types.into_iter().skip(1).map(Type::unresolved_oid).collect();
+    Ok(StoredExpr::new(columns, oids, r.read_bytes()?.to_vec()).with_user_types(types))
 }
 
 fn encode_referential_action(action: ReferentialAction) -> u8 {

@@ -10,12 +10,26 @@ use rockpool_types::{TextContext, Type, Value, decode_text, encode_text};
 pub(crate) struct StoredExpr {
     columns: Vec<usize>,
     relations: Vec<u32>,
+    types: Vec<Type>,
     tree: Arc<[u8]>,
 }
 
 impl StoredExpr {
     pub(crate) fn new(columns: Vec<usize>, relations: Vec<u32>, tree: Vec<u8>) -> Self {
-        StoredExpr { columns, relations, tree: tree.into() }
+        StoredExpr { columns, relations, types: vec![], tree: tree.into() }
+    }
+
+    pub(crate) fn with_user_types(self, types: Vec<Type>) -> Self {
+        StoredExpr { types, ..self }
+    }
+
+    /// Returns the user-defined types to which the tree refers by OID.
+    pub(crate) fn user_types(&self) -> &[Type] {
+        &self.types
+    }
+
+    pub(super) fn user_types_mut(&mut self) -> &mut [Type] {
+        &mut self.types
     }
 
     /// Returns the distinct positions of the columns that the expression reads. A whole-row reference adds none.

@@ -20,6 +20,9 @@ mod job_progress;
 mod rows;
 mod storage;
 mod temporary;
+mod type_changes;
+mod types;
+mod user_type;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,10 +45,13 @@ pub(crate) use storage::{
 pub use storage::{VERSION_KEY, is_table_busy, table_key_range, table_of_key};
 use temporary::resolve_schema_name;
 pub(crate) use temporary::{OnCommit, TEMPORARY_ALIAS, is_temporary_schema};
+pub(crate) use type_changes::TYPES_VERSION_KEY;
+pub(crate) use types::is_dangling;
+pub(crate) use user_type::{Domain, EnumLabel, TypeDefinition, UserType};
 pub(crate) use view::{CheckOption, View, ViewSource};
 
 /// The first OID for user objects. Lower OIDs are reserved for built-in objects, as in PostgreSQL.
-pub(crate) const FIRST_USER_OID: u32 = 16_384;
+pub const FIRST_USER_OID: u32 = 16_384;
 pub(crate) const PUBLIC_SCHEMA_OID: u32 = 2_200;
 /// The built-in schemas and their OIDs.
 const BUILT_IN_SCHEMAS: &[(&str, u32)] = &[
@@ -60,7 +66,7 @@ pub(crate) const DEFAULT_OWNER: &str = "root";
 /// Maximum number of columns in a table, including dropped ones.
 pub(crate) const TABLE_COLUMNS_MAX: usize = 1_600;
 /// Maximum identifier length in bytes. PostgreSQL truncates at this length.
-const NAME_BYTES_MAX: usize = 63;
+pub(crate) const NAME_BYTES_MAX: usize = 63;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TableColumn {
@@ -434,6 +440,7 @@ pub(crate) struct Catalog {
     pub(crate) next_id: u32,
     schemas: BTreeMap<String, Schema>,
     tables: BTreeMap<u32, Arc<Table>>,
+    types: types::Types,
     sequences: BTreeMap<u32, Arc<Sequence>>,
     names: BTreeMap<(String, String), Relation>,
     /// Comments, keyed by OID and column number (0 for the object itself).
@@ -482,7 +489,7 @@ impl Catalog {
         let schemas = self.schemas.into_values().collect();
         let sequences = self.sequences.into_values().map(Arc::unwrap_or_clone).collect();
         let assembled = Catalog::from_parts(self.version, self.next_id, schemas, tables, sequences);
-        Catalog { comments: self.comments, outdated, ..assembled }
+        Catalog { comments: self.comments, types: self.types, outdated, ..assembled }
     }
 
     /// Returns all schemas, ordered by name.

@@ -10,6 +10,8 @@
 //!   01 06 <table id>           progress of a migration's backfill: see compat/backfill.rs
 //!   01 07 <job id>             progress of a schema job: see job_progress.rs
 //!   01 08 <schema name>        when a temporary schema's session was last known to run: see jobs/temporary.rs
+//!   01 14 <type id>            enum, domain or composite type
+//!   01 15                      written when a user-defined type changes
 //!   02 <sequence id> ...       a sequence's last value and its epoch: see sequences.rs
 //!   03 <table id> <index id>   rows and index entries
 //! ```
@@ -85,6 +87,9 @@ pub(crate) fn dependency_keys<'a>(
     while let Some((table, is_changed)) = open.pop() {
         keys.insert(object_key(TABLE_KEY_TAG, table.id));
         keys.insert(name_key(&table.name));
+        if !catalog.types.resolved.is_empty() && !table.user_types().is_empty() {
+            keys.insert(super::TYPES_VERSION_KEY.to_vec());
+        }
         if is_changed && changed.insert(table.id) {
             let parents = table.foreign_keys.iter().filter_map(|key| catalog.table_by_id(key.parent));
             open.extend(parents.map(|parent| (parent, false)));
@@ -94,7 +99,7 @@ pub(crate) fn dependency_keys<'a>(
     keys
 }
 
-fn object_key(kind: u8, id: u32) -> Vec<u8> {
+pub(super) fn object_key(kind: u8, id: u32) -> Vec<u8> {
     let mut key = vec![1, kind];
     key.extend(id.to_be_bytes());
     key
@@ -153,7 +158,9 @@ impl Catalog {
                 _ => sequences.push(decode_sequence(&convert(Entry::Sequence(id), bytes)?)?),
             }
         }
+        let types = super::types::Types::resolve(super::UserType::read_all(store)?, &mut tables)?;
         let mut catalog = Catalog::from_parts(version, next_id, schemas, tables, sequences);
+        catalog.types = types;
         catalog.comments = read_comments(store)?;
         // `pg_dump` expects this comment, and writes a statement for any other.
         catalog.comments.entry((PUBLIC_SCHEMA_OID, 0)).or_insert_with(|| "standard public schema".to_owned());
@@ -186,7 +193,7 @@ pub(crate) fn require_no_job(table: &Table) -> Result<()> {
 /// Writes the catalog objects of one schema change, followed by a new catalog version.
 pub(crate) struct CatalogWriter<'a> {
     store: &'a mut dyn Store,
-    catalog: &'a Catalog,
+    pub(super) catalog: &'a Catalog,
     next_id: u32,
     /// The first thing written that needs cluster version 6.
     pub(crate) version_6_feature: Option<&'static str>,
@@ -280,6 +287,7 @@ impl<'a> CatalogWriter<'a> {
     /// Stores a table in place of one that may have a job.
     pub(crate) fn put_table_after_job(&mut self, table: &Table) -> Result<()> {
         self.version_6_feature = self.version_6_feature.or(table.version_6_feature());
+        self.change_row_type(table)?;
         let before = self.catalog.table_by_id(table.id);
         before.map_or(Ok(()), |before| self.drop_constraint_comments(before, Some(table)))?;
         let place = |table: &Table| (table.schema.clone(), table.name.clone());

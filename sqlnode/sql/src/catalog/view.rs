@@ -3,7 +3,7 @@
 //! The query is stored as text, together with what its names meant when the view was created. So later renames, new
 //! columns and the reader's search path don't change its meaning.
 
-use rockpool_types::{Result, SqlError};
+use rockpool_types::{Result, SqlError, Type};
 
 use super::bytes::{Reader, Writer};
 
@@ -25,7 +25,7 @@ pub(crate) struct View {
     pub populated: bool,
 }
 
-/// A table, view or sequence that a view's query names, as it was when the view was created.
+/// A table, view, sequence or type that a view's query names, as it was when the view was created.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ViewSource {
     /// The case-folded parts of the name in the query.
@@ -35,6 +35,23 @@ pub(crate) struct ViewSource {
     pub columns: Vec<(usize, String)>,
     /// The positions of the columns that the query reads.
     pub used: Vec<usize>,
+}
+
+impl ViewSource {
+    /// Returns the `written` form of a type's name, which starts with an empty part to differ from a relation's.
+    pub(crate) fn type_name(parts: &[String]) -> Vec<String> {
+        [&[String::new()], parts].concat()
+    }
+
+    /// `parts` is empty for a type that the query uses without naming it.
+    pub(crate) fn of_type(parts: &[String], ty: &Type) -> ViewSource {
+        let columns = ty.fields().into_iter().flat_map(|fields| fields.names()).cloned().enumerate().collect();
+        ViewSource { written: ViewSource::type_name(parts), id: ty.oid(), columns, used: vec![] }
+    }
+
+    pub(crate) fn is_type(&self) -> bool {
+        self.written.first().is_some_and(String::is_empty)
+    }
 }
 
 /// Whether rows that are written through a view must be visible in it.
@@ -53,6 +70,10 @@ impl View {
     /// Returns the OIDs of the relations that the query names, which may repeat.
     pub(crate) fn dependencies(&self) -> impl Iterator<Item = u32> {
         self.sources.iter().map(|source| source.id).chain(self.constants.iter().map(|(_, id)| *id))
+    }
+
+    pub(crate) fn type_sources(&self) -> impl Iterator<Item = &ViewSource> {
+        self.sources.iter().filter(|source| source.is_type())
     }
 
     pub(crate) fn reads_column(&self, relation: u32, column: usize) -> bool {

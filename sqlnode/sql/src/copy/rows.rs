@@ -53,7 +53,7 @@ impl CopyDecoder {
     pub fn insert_sql(&self, rows: usize) -> String {
         let width = self.columns.len();
         let Some(condition) = &self.copy.condition else { return self.copy.insert_sql(rows, width) };
-        let values = super::values_sql(rows, width, |at| format!("::{}", self.columns[at].1));
+        let values = super::values_sql(rows, width, |at| format!("::{}", self.columns[at].1.qualified_name()));
         let names: Vec<String> = self.columns.iter().map(|(name, _)| quote_identifier(name)).collect();
         let (table, names) = (quote_identifier(&self.copy.table), names.join(", "));
         format!("{} SELECT * FROM ({values}) AS {table} ({names}) WHERE {condition}", self.copy.insert_head())

@@ -9,7 +9,7 @@ use rockpool_types::PG_CATALOG;
 
 use crate::catalog::{Catalog, Relation};
 use crate::name::{case_fold_ident, name_parts};
-use crate::parse::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree};
+use crate::parse::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree, TypeAction, TypeStatement};
 use crate::plan::TableAccess;
 use crate::session::{SessionInfo, search_path};
 
@@ -25,6 +25,10 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
     let mut found = AccessCollector { catalog, path: search_path(session), touched: vec![] };
     let ast = match statement {
         SyntaxTree::Sql(ast) => ast,
+        SyntaxTree::Type(statement) => {
+            found.add_type_statement(statement);
+            return found.touched;
+        }
         SyntaxTree::Alter(alter) => {
             found.add_altered(alter);
             return found.touched;
@@ -103,6 +107,24 @@ impl AccessCollector<'_> {
         }
     }
 
+    fn add_type_statement(&mut self, statement: &TypeStatement) {
+        match &statement.action {
+            TypeAction::CreateEnum(_) | TypeAction::CreateDomain(..) | TypeAction::CreateComposite(_) => {
+                return self.add_new(&statement.names[0]);
+            }
+            TypeAction::SetSchema(schema) => self.add(&case_fold_ident(schema), ""),
+            _ => {}
+        }
+        statement.names.iter().for_each(|name| self.add_type(name));
+    }
+
+    fn add_type(&mut self, name: &ast::ObjectName) {
+        let ty = self.catalog.resolve_type(&name_parts(name).unwrap_or_default(), &self.path);
+        if let Some(entry) = ty.and_then(|ty| self.catalog.user_type(ty.oid())) {
+            self.add(&entry.schema, &entry.name);
+        }
+    }
+
     fn add_schema(&mut self, name: &ast::ObjectName) {
         if let Ok(parts) = name_parts(name) {
             self.add(&parts.join("."), "");
@@ -126,6 +148,7 @@ impl AccessCollector<'_> {
         let mut table = column.clone();
         table.0.pop();
         self.add_existing(&table);
+        self.add_type(&table);
     }
 
     /// Records a relation that the statement creates.

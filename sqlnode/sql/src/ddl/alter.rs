@@ -8,7 +8,7 @@ use sqlparser::ast::{self, AlterColumnOperation, AlterTableOperation as Op};
 
 use super::generated::{drop_unused_expressions, generated_from, reject_type_change};
 use super::{Ddl, validate_new_identifier};
-use crate::bind::{Binder, bind_type};
+use crate::bind::Binder;
 use crate::catalog::{ColumnConversion, Table, decode_stored_row, encode_stored_row, index_prefix};
 use crate::env::Context;
 use crate::exec;
@@ -95,7 +95,7 @@ impl Ddl<'_> {
                 Ok(())
             }
             AlterColumnOperation::SetDataType { data_type, using, .. } => {
-                let ty = bind_type(data_type)?;
+                let ty = self.binder().bind_type(data_type)?;
                 self.reject_type_change_under_view(table, at)?;
                 reject_type_change(table, at, &ty, using.is_some())?;
                 self.change_column_type(table, at, ty.clone(), using.as_ref())?;
@@ -161,14 +161,23 @@ impl Ddl<'_> {
         if is_generated { self.fill_generated_column(table, at) } else { self.fill_new_column(table, at) }?;
         self.add_column_constraints(table, def)?;
         // A column without a default is NULL in every row, which satisfies any foreign key.
-        let keys = if table.columns[at].default.is_none() && !is_generated { table.foreign_keys.len() } else { keys };
+        let keys = if table.columns[at].default.is_none() && !is_generated && !table.columns[at].ty.is_domain() {
+            table.foreign_keys.len()
+        } else {
+            keys
+        };
         self.validate_new_constraints(table, keys, indexes, checks)
     }
 
     /// Gives existing rows a new column's default. A default that is the same for all rows is stored in the catalog.
     fn fill_new_column(&mut self, table: &mut Table, at: usize) -> Result<()> {
         let column = &table.columns[at];
-        let value = match &column.default {
+        let default = match column.ty.is_domain() {
+            true if !self.has_rows(table)? => return Ok(()),
+            true => Some(self.store_expression(&self.binder().default_value(table, at)?)?),
+            false => column.default.clone(),
+        };
+        let value = match &default {
             None => Value::Null,
             Some(stored) => {
                 let mut default = decode_stored_expr(stored, None)?;
@@ -182,15 +191,17 @@ impl Ddl<'_> {
                 exec::eval_constant(&default, &Context::new(self.writer.store(), self.runtime))?
             }
         };
-        if column.not_null && value.is_null() {
-            let prefix = index_prefix(table.id, table.primary_index().id);
-            let mut rows = self.writer.store().scan(&prefix, &prefix_end(&prefix), Direction::Forward)?;
-            if rows.next().transpose()?.is_some() {
-                return Err(contains_nulls_error(table, &column.name));
-            }
+        if column.not_null && value.is_null() && self.has_rows(table)? {
+            return Err(contains_nulls_error(table, &column.name));
         }
         table.columns[at].missing = value;
         Ok(())
+    }
+
+    fn has_rows(&mut self, table: &Table) -> Result<bool> {
+        let prefix = index_prefix(table.id, table.primary_index().id);
+        let mut rows = self.writer.store().scan(&prefix, &prefix_end(&prefix), Direction::Forward)?;
+        Ok(rows.next().transpose()?.is_some())
     }
 
     /// Writes a new column's default into all existing rows.
@@ -351,7 +362,13 @@ impl Ddl<'_> {
         Err(SqlError::new(SqlState::UNDEFINED_OBJECT, message))
     }
 
-    fn drop_column(&mut self, table: &mut Table, name: &ast::Ident, if_exists: bool, cascade: bool) -> Result<()> {
+    pub(super) fn drop_column(
+        &mut self,
+        table: &mut Table,
+        name: &ast::Ident,
+        if_exists: bool,
+        cascade: bool,
+    ) -> Result<()> {
         let at = match table.column_position(&case_fold_ident(name)) {
             Some(at) => at,
             None if if_exists => return Ok(()),

@@ -145,6 +145,9 @@ impl Ddl<'_> {
 
     fn rename_schema(&mut self, schema: &mut Schema, name: String) -> Result<()> {
         self.check_new_schema_name(&name)?;
+        for entry in self.catalog.user_types().filter(|entry| entry.schema == schema.name) {
+            self.writer.put_type(&crate::catalog::UserType { schema: name.clone(), ..entry.clone() })?;
+        }
         for table in self.catalog.tables_and_views().filter(|table| table.schema == schema.name) {
             self.writer.put_table(&Table { schema: name.clone(), ..Table::clone(table) })?;
         }
@@ -168,7 +171,7 @@ impl Ddl<'_> {
     }
 
     /// Returns the name of the schema `to`, after checking that relations with these names may move there.
-    fn destination<'n>(
+    pub(super) fn destination<'n>(
         &self,
         from: &str,
         to: &ast::Ident,
@@ -197,7 +200,7 @@ impl Ddl<'_> {
     }
 
     /// The role need not exist, so that a dump restores without the roles of its origin.
-    fn role_name(&self, owner: &ast::Owner) -> String {
+    pub(super) fn role_name(&self, owner: &ast::Owner) -> String {
         match owner {
             ast::Owner::Ident(name) => case_fold_ident(name),
             _ => self.runtime.session.user.clone(),

@@ -18,6 +18,11 @@ impl Ddl<'_> {
         let parts = name_parts(name)?;
         let shown = parts.join(".");
         let wrong = |error: SqlError| error.at(self.name_position(name));
+        if kind == Kind::Column
+            && let Some((oid, column)) = self.find_attribute(&parts).transpose()?
+        {
+            return self.writer.put_comment(oid, column, text.filter(|text| !text.is_empty())).map(|()| "COMMENT");
+        }
         let (oid, column) = match (kind, self.find_comment_target(kind, &parts).map_err(wrong)?) {
             (Kind::Table, Some(Relation::Table(table))) if table.view.is_none() => (table.id, 0),
             (Kind::MaterializedView, Some(Relation::Table(table))) if table.view.is_some() => (table.id, 0),

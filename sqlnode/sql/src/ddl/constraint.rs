@@ -404,6 +404,7 @@ fn name_in_index(column: &TableColumn) -> &str {
 
 /// Returns true if a foreign key column of type `a` may reference a column of type `b`.
 pub(super) fn fk_types_compatible(a: &Type, b: &Type) -> bool {
+    let (a, b) = (a.without_domain(), b.without_domain());
     let integers = |ty: &Type| matches!(ty, Type::Int2 | Type::Int4 | Type::Int8);
     let texts = |ty: &Type| matches!(ty, Type::Text | Type::Varchar(_));
     a.same_base(b) || (integers(a) && integers(b)) || (texts(a) && texts(b))

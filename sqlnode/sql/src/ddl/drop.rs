@@ -50,13 +50,6 @@ impl Ddl<'_> {
                 }
                 Ok("DROP SCHEMA")
             }
-            // User-defined types are unsupported and never exist, so DROP IF EXISTS has nothing to do.
-            ObjectType::Type if if_exists => {
-                for name in names {
-                    self.notice_does_not_exist("type", &name_parts(name)?.join("."));
-                }
-                Ok("DROP TYPE")
-            }
             other => Err(SqlError::unsupported(format!("DROP {other}"))),
         }
     }
@@ -133,6 +126,7 @@ impl Ddl<'_> {
         let owner_of = |sequence: &Sequence| sequence.owned_by.and_then(|(id, _)| table_of(id));
         let owned = self.catalog.sequences().filter(|sequence| owner_of(sequence).is_some());
         let going: BTreeMap<u32, &Arc<Sequence>> = sequences.iter().chain(owned).map(|s| (s.id, s)).collect();
+        self.release_types(&tables.iter().map(|table| table.id).chain(going.keys().copied()).collect(), cascade)?;
         let mut changed: BTreeMap<u32, Table> = BTreeMap::new();
         for table in tables {
             for (child, key) in
@@ -248,7 +242,11 @@ impl Ddl<'_> {
             let message = format!("schema \"{shown}\" is required by the system");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
-        let tables = self.catalog.tables_and_views().map(|table| &table.schema);
+        let tables = self
+            .catalog
+            .tables_and_views()
+            .map(|table| &table.schema)
+            .chain(self.catalog.user_types().map(|entry| &entry.schema));
         let empty = tables.chain(self.catalog.sequences().map(|sequence| &sequence.schema)).all(|it| *it != shown);
         if !cascade && !empty {
             let message = format!("cannot drop schema {shown} because other objects depend on it");
@@ -264,6 +262,8 @@ impl Ddl<'_> {
         let sequences: Vec<Arc<Sequence>> =
             self.catalog.sequences().filter(|sequence| sequence.schema == schema.name).cloned().collect();
         self.drop_relations(&tables, &sequences, true)?;
+        let types: Vec<_> = self.catalog.user_types().filter(|entry| entry.schema == schema.name).collect();
+        self.drop_types(&types, true)?;
         self.writer.drop_schema(schema.id)
     }
 }

@@ -9,7 +9,10 @@ mod alter;
 mod alter_object;
 mod comment;
 mod constraint;
+mod domain;
 mod drop;
+mod drop_type;
+mod enum_type;
 mod generated;
 mod identity;
 mod index;
@@ -23,6 +26,7 @@ mod sequence;
 mod table;
 mod table_as;
 mod temporary;
+mod user_type;
 mod view;
 
 use std::sync::Arc;
@@ -56,6 +60,8 @@ pub(super) struct Ddl<'a> {
     /// Sequences that this statement created for serial and identity columns.
     created_sequences: Vec<Sequence>,
     mode: SchemaChangeMode,
+    /// True if a type was dropped with CASCADE, and what depends on it has yet to be.
+    has_dangling_types: bool,
     /// Set while the statement is planned as a job. It then touches no rows, and drops nothing.
     row_work: Option<RowWork>,
 }
@@ -106,6 +112,9 @@ fn run_with_catalog(
             return ddl.create_table_as(create, query);
         }
         SyntaxTree::Sql(ast) => ast,
+        SyntaxTree::Type(change) => {
+            return ddl.run_and_finish(|ddl| ddl.run_type_statement(change).map(|()| change.tag));
+        }
         SyntaxTree::Alter(alter) => return ddl.run_and_finish(|ddl| ddl.alter(alter).map(|()| alter.tag)),
         SyntaxTree::CreateView(create) => return ddl.create_view(create),
         SyntaxTree::Refresh(refresh) => return ddl.refresh(refresh),
@@ -135,7 +144,17 @@ impl<'a> Ddl<'a> {
     fn new(catalog: &'a Catalog, runtime: &'a Runtime<'a>, source: &'a Source, store: &'a mut dyn Store) -> Self {
         let (path, writer) = (search_path(runtime.session), CatalogWriter::new(store, catalog));
         let mode = lock_session_state(&runtime.session.state).schema_changes.mode;
-        Ddl { catalog, runtime, source, path, writer, created_sequences: vec![], mode, row_work: None }
+        Ddl {
+            catalog,
+            runtime,
+            source,
+            path,
+            writer,
+            created_sequences: vec![],
+            mode,
+            has_dangling_types: false,
+            row_work: None,
+        }
     }
 
     /// Runs a schema change and, if it succeeds, writes the new catalog version.
@@ -144,7 +163,8 @@ impl<'a> Ddl<'a> {
         self.finish(CommandTag::Command(tag))
     }
 
-    fn finish(self, tag: CommandTag) -> Result<CommandTag> {
+    fn finish(mut self, tag: CommandTag) -> Result<CommandTag> {
+        self.drop_dependents_of_types()?;
         self.writer.version_6_feature.map_or(Ok(()), |what| self.runtime.session.require_version_6(what))?;
         self.writer.write_new_version(self.catalog.version, self.runtime.random_nonce())?;
         Ok(tag)
@@ -245,7 +265,8 @@ impl<'a> Ddl<'a> {
     }
 
     fn require_free_name(&self, schema: &str, name: &str) -> Result<()> {
-        match self.catalog.relation(schema, name) {
+        let composite = self.catalog.user_type_named(schema, name).filter(|entry| entry.attributes().is_some());
+        match self.catalog.relation(schema, name).map(Relation::id).or(composite.map(|entry| entry.id)) {
             Some(_) => Err(SqlError::new(SqlState::DUPLICATE_TABLE, format!("relation \"{name}\" already exists"))),
             None => Ok(()),
         }

@@ -4,7 +4,7 @@ use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast::{self, ColumnOption};
 
 use super::{Ddl, validate_new_identifier};
-use crate::bind::{Binder, bind_type};
+use crate::bind::Binder;
 use crate::catalog::{
     Deferral, Identity, Index, OnCommit, StoredExpr, TABLE_COLUMNS_MAX, Table, TableColumn, check_identifier_length,
     is_system_column, is_temporary_schema,
@@ -106,7 +106,7 @@ impl Ddl<'_> {
         let serial = serial_type(&def.data_type);
         column.ty = match &serial {
             Some(ty) => ty.clone(),
-            None => bind_type(&def.data_type).map_err(|error| error.at(place))?,
+            None => self.binder().bind_type(&def.data_type).map_err(|error| error.at(place))?,
         };
         if matches!(column.ty, Type::Int2vector | Type::Oidvector | Type::NodeTree) {
             return Err(SqlError::unsupported(format!("a column of type {}", column.ty)).at(place));

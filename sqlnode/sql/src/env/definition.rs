@@ -75,10 +75,14 @@ impl Definitions<'_> {
 
     /// Renders a `pg_node_tree` value as SQL, for `pg_get_expr()`.
     pub(crate) fn render_node_tree(&self, tree: &str, table: u32, pretty: bool) -> Option<String> {
-        let table = self.catalog.table_by_id(table)?;
+        // The expressions of a domain come with 0 or the OID of `pg_type`.
+        let table =
+            if table < crate::catalog::FIRST_USER_OID { None } else { Some(self.catalog.table_by_id(table)?.as_ref()) };
         let tree = read_node_tree(tree)?;
-        let Ok(expr) = decode_expr_tree(&tree, Some(table)) else { return unbound_sql_text(&tree) };
-        Some(deparse(&expr, &Deparser { pretty, table: Some(table), text: self.text }))
+        let Ok(expr) = decode_expr_tree(&tree, table, &|oid| self.catalog.type_by_oid(oid)) else {
+            return unbound_sql_text(&tree);
+        };
+        Some(deparse(&expr, &Deparser { pretty, table, text: self.text }))
     }
 
     /// Renders an index's key column or expression. Only a function call may stand without parentheses.
@@ -128,6 +132,11 @@ impl Definitions<'_> {
 
     /// Renders a constraint as SQL, such as `PRIMARY KEY (...)` or `CHECK (...)`.
     pub(crate) fn render_constraint(&self, oid: u32, pretty: bool) -> Option<String> {
+        let mut of_domains = self.catalog.user_types().filter_map(|entry| entry.as_domain()).flat_map(|it| &it.checks);
+        if let Some(check) = of_domains.find(|check| check.id == oid) {
+            let condition = self.render_expression(&check.condition, None, pretty);
+            return Some(format!("CHECK ({condition}){}", validity_sql(check.valid)));
+        }
         self.catalog.tables().find_map(|table| {
             if let Some(index) = table.indexes.iter().find(|index| index.id == oid && index.constraint) {
                 let noun = if index.primary { "PRIMARY KEY" } else { "UNIQUE" };

@@ -3,6 +3,7 @@
 //! ```text
 //!   runtime       session, parameters, time, randomness, memory
 //!   names         lookups between names and OIDs
+//!   params        parameters that are decoded when the statement runs
 //!   definition    indexes, constraints and expressions rendered as SQL
 //!   result_cache  cached subquery results and materialized rows
 //!   row_table     hash tables keyed by rows
@@ -12,6 +13,7 @@
 mod definition;
 mod empty_store;
 mod names;
+mod params;
 mod result_cache;
 mod row_table;
 mod runtime;
@@ -19,6 +21,8 @@ mod runtime;
 pub(crate) use definition::Definitions;
 pub(crate) use empty_store::EmptyStore;
 pub(crate) use names::{name_resolver, text_context};
+pub(crate) use params::decode_params;
+pub use params::undecoded_param;
 pub(crate) use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};
 pub(crate) use row_table::RowTable;
 pub use runtime::row_bytes;

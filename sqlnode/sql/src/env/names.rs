@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use rockpool_types::{
-    CatalogLookup, IntervalStyle, RelationKind, Result, Role, SqlError, SqlState, Store, TextContext, name_parts,
+    CatalogLookup, IntervalStyle, RelationKind, Result, Role, SqlError, SqlState, Store, TextContext, Type, name_parts,
     quote_identifier,
 };
 
@@ -42,6 +42,9 @@ impl NameResolver<'_> {
 
     fn relation_name_by_oid(&self, oid: u32) -> Option<(String, String)> {
         let system = || crate::system::TABLES.iter().find(|table| table.oid == oid).map(|it| (it.schema, it.name));
+        if let Some(entry) = self.catalog.user_type(oid) {
+            return entry.attributes().map(|_| (entry.schema.clone(), entry.name.clone()));
+        }
         let (schema, name) = if oid < FIRST_USER_OID { system()? } else { self.catalog.name_by_id(oid)? };
         Some((schema.to_owned(), name.to_owned()))
     }
@@ -80,7 +83,8 @@ impl CatalogLookup for NameResolver<'_> {
             [schema, name] => crate::system::find_table(schema, name),
             _ => None,
         };
-        table.map(|table| table.oid)
+        let composite = || self.catalog.user_type(self.user_type_oid(name)?).filter(|it| it.attributes().is_some());
+        table.map(|table| table.oid).or_else(|| Some(composite()?.id))
     }
 
     fn relation_name(&self, oid: u32) -> Option<String> {
@@ -95,12 +99,37 @@ impl CatalogLookup for NameResolver<'_> {
     fn relation_is_visible(&self, oid: u32) -> Option<bool> {
         self.catalog_with_dependency();
         let (schema, name) = self.relation_name_by_oid(oid)?;
+        if self.catalog.user_type(oid).is_some() {
+            return self.user_type_is_visible(oid);
+        }
         let path = search_path(self.session);
         let first = path.iter().find(|candidate| {
             self.catalog_with_dependency().relation(candidate, &name).is_some()
                 || crate::system::find_table(candidate, &name).is_some()
         });
         Some(first == Some(&schema))
+    }
+
+    fn user_type_oid(&self, name: &str) -> Option<u32> {
+        self.catalog_with_dependency().resolve_written_type(name, &search_path(self.session)).map(|ty| ty.oid())
+    }
+
+    fn user_type_name(&self, oid: u32) -> Option<String> {
+        let ty = self.catalog_with_dependency().type_by_oid(oid)?;
+        Some(match self.user_type_is_visible(oid)? {
+            true => quote_identifier(&ty.user_defined()?.name) + ty.element().map_or("", |_| "[]"),
+            false => ty.qualified_name(),
+        })
+    }
+
+    fn user_type_is_visible(&self, oid: u32) -> Option<bool> {
+        let ty = self.catalog_with_dependency().type_by_oid(oid)?;
+        let (ty, path) = (ty.user_defined()?, search_path(self.session));
+        let found = self.catalog.resolve_type(std::slice::from_ref(&ty.name), &path);
+        Some(
+            found.is_some_and(|found| found.oid() == ty.oid)
+                && Type::by_written_name(&quote_identifier(&ty.name)).is_none(),
+        )
     }
 
     fn schema_oid(&self, name: &str) -> Option<u32> {

@@ -54,6 +54,10 @@ pub(crate) struct Runtime<'a> {
     pub(crate) materialized: RefCell<BTreeMap<usize, super::MaterializeState>>,
     /// Memoized results of correlated subqueries.
     pub(crate) memos: RefCell<BTreeMap<usize, super::MemoCache>>,
+    /// The decoded constraints of domains by OID, each with its depth.
+    pub(crate) domain_checks: RefCell<BTreeMap<u32, std::rc::Rc<(crate::plan::Expr, usize)>>>,
+    /// The total depth of the constraints of domains that are being evaluated.
+    pub(crate) domain_depth: Cell<usize>,
     /// Materialized rows of CTEs.
     pub(crate) ctes: RefCell<BTreeMap<usize, std::rc::Rc<Vec<Row>>>>,
     /// Working tables of recursive CTEs: the rows from the previous iteration.
@@ -124,6 +128,8 @@ impl<'a> Runtime<'a> {
             once: RefCell::default(),
             materialized: RefCell::default(),
             memos: RefCell::default(),
+            domain_checks: RefCell::default(),
+            domain_depth: Cell::new(0),
             ctes: RefCell::default(),
             work: RefCell::default(),
             duplicate_keys: RefCell::default(),

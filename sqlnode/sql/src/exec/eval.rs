@@ -132,6 +132,9 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
                 false => Value::Bool(op.is_satisfied_by(left.cmp(&right))),
             }
         }
+        Expr::Cast { expr, to, context, .. } if to.has_domain() => {
+            return super::domain::eval_checked_cast(expr, to, *context, env, ctx);
+        }
         Expr::Cast { expr, to, context, position } => {
             let value = eval(expr, env, ctx)?;
             rockpool_types::cast(&value, &expr.ty(), to, *context, &ctx.eval)
@@ -308,7 +311,10 @@ pub(super) fn eval_any_all(
 
 /// Builds an array from values. Values that are arrays become its inner dimensions.
 fn build_array(values: Vec<Value>, element: rockpool_types::Type) -> Result<Value> {
-    if !values.iter().any(|value| matches!(value, Value::Array(_))) {
+    // The arrays of a domain are elements, unless they are already arrays of that domain.
+    let is_dimension =
+        |value: &Value| matches!(value, Value::Array(inner) if !element.is_domain() || inner.element == element);
+    if !values.iter().any(is_dimension) {
         return Ok(Value::Array(Arc::new(Array::flat(element, values))));
     }
     let mut dimensions: Option<Vec<(usize, i32)>> = None;

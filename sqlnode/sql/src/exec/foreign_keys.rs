@@ -202,6 +202,11 @@ impl<'a> ForeignChecks<'a> {
                             },
                             _ => Value::Null,
                         };
+                        super::check_domains(
+                            &changed[column],
+                            &child.columns[column].ty,
+                            &Context::new(&*store, runtime),
+                        )?;
                     }
                     compute_generated(&referrer.checks, &mut changed, &Context::new(&*store, runtime))?;
                     replace_row(store, child, &referrer.checks, &row, &changed, runtime)?;
@@ -305,7 +310,7 @@ pub(super) fn parent_row_exists(
 fn cast_to_key_type(value: &Value, ty: &Type) -> Option<Value> {
     let (Value::Int2(_) | Value::Int4(_) | Value::Int8(_)) = value else { return Some(value.clone()) };
     let number = value.as_i64()?;
-    match ty {
+    match ty.without_domain() {
         Type::Int2 => i16::try_from(number).ok().map(Value::Int2),
         Type::Int4 => i32::try_from(number).ok().map(Value::Int4),
         _ => Some(Value::Int8(number)),

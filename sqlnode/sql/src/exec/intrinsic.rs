@@ -31,6 +31,7 @@ pub(super) fn eval_intrinsic(
             Ok(record.get(*at).map_or(Value::Null, |(_, field)| field.clone()))
         }
         (Intrinsic::Field(_), _) => Ok(Value::Null),
+        (Intrinsic::WithField(at), [row, field]) => with_field(row, *at, field, ty).bounded(),
         (Intrinsic::Variadic(function), [fixed @ .., rest]) => call_variadic(function, fixed, rest, ctx),
         (Intrinsic::Mode, [sorted]) => Ok(mode(elements(sorted))),
         (Intrinsic::PercentileCont, [sorted, fractions]) => {
@@ -46,6 +47,16 @@ pub(super) fn eval_intrinsic(
         }
         _ => Err(SqlError::internal(format!("{} has the wrong number of arguments", op.name()))),
     }
+}
+
+fn with_field(row: &Value, at: usize, field: &Value, ty: &Type) -> Value {
+    let mut row = ty.fields().filter(|_| row.is_null()).map_or_else(|| row.clone(), |fields| fields.value([]));
+    if let Value::Record(record) = &mut row
+        && let Some((_, value)) = Arc::make_mut(record).fields.get_mut(at)
+    {
+        *value = field.clone();
+    }
+    row
 }
 
 fn eval_cached(number: usize, expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value> {

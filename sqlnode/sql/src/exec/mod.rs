@@ -10,6 +10,7 @@ mod cast_ranges;
 mod changes;
 mod deferred;
 mod dml;
+mod domain;
 mod eval;
 mod foreign_keys;
 mod intrinsic;
@@ -35,6 +36,7 @@ pub(crate) use deferred::{
     check_deferred_constraints, count_entries_up_to_two, index_key_prefix, reject_pending_checks, set_constraints,
 };
 pub(crate) use dml::format_key;
+pub(crate) use domain::{check_domain_depth, check_domains, domain_check_depth, satisfies_domain_check};
 pub(crate) use foreign_keys::check_foreign_key;
 pub(crate) use job_rows::{JobRows, JobWrite, copy_link_prefix};
 

@@ -77,7 +77,7 @@ fn spans_for_path(
     let mut so_far = vec![Span::point(index_prefix(table.id, index.id))];
     let mut has_null = false;
     for (part, &column) in path.parts.iter().zip(&index.columns) {
-        let found = spans_for_key_part(part, &table.columns[column].ty, env, ctx)?;
+        let found = spans_for_key_part(part, table.columns[column].ty.without_domain(), env, ctx)?;
         has_null |= found.iter().any(|span| span.start == [NULL_KEY_TAG]);
         let mut longer = Vec::with_capacity(so_far.len() * found.len());
         for before in &so_far {

@@ -23,6 +23,7 @@ fn is_session_independent(ty: &Type) -> bool {
     use rockpool_types::TypeCategory;
     matches!(ty.category(), TypeCategory::Boolean | TypeCategory::Numeric | TypeCategory::String | TypeCategory::User)
         && !ty.is_oid()
+        && !ty.is_domain()
 }
 
 fn fold_expr(expr: &mut Expr, ctx: &Context<'_>) {

@@ -59,7 +59,7 @@ impl ConstraintExtractor<'_> {
     fn column_position_and_type(&self, expr: &Expr) -> Option<(usize, Type)> {
         let Expr::Column { id, .. } = expr else { return None };
         let (_, place) = self.scan.columns.iter().find(|(column, _)| column == id)?;
-        Some((*place, self.scan.table.columns[*place].ty.clone()))
+        Some((*place, self.scan.table.columns[*place].ty.without_domain().clone()))
     }
 
     /// Matches an expression that is a column of the scan or a cast of one.
@@ -122,14 +122,15 @@ impl ConstraintExtractor<'_> {
                 let test = KeyTest::Same { compared: side.compared.clone(), value: (**value).clone() };
                 Some(side.into_constraint(test, shape, exact))
             }
-            Expr::IsNull(expr) => {
+            // A row of NULLs IS NULL too, but has another key.
+            Expr::IsNull(expr) if expr.ty().fields().is_none() => {
                 let (place, _) = self.column_position_and_type(expr)?;
                 Some(ColumnConstraint { place, test: KeyTest::Null(true), shape: KeyShape::One, exact: true })
             }
             Expr::Column { ty: Type::Bool, .. } => self.extract_boolean_test(condition, true),
             Expr::IsTruth(expr, wanted) => self.extract_boolean_test(expr, *wanted),
             Expr::Not(inner) => match inner.as_ref() {
-                Expr::IsNull(expr) => {
+                Expr::IsNull(expr) if expr.ty().fields().is_none() => {
                     let (place, _) = self.column_position_and_type(expr)?;
                     let shape = KeyShape::Range(false, false);
                     Some(ColumnConstraint { place, test: KeyTest::Null(false), shape, exact: true })

@@ -18,6 +18,7 @@ pub(crate) enum SyntaxTree {
     /// A statement parsed by `sqlparser`.
     Sql(ast::Statement),
     Alter(Alter),
+    Type(super::user_type::TypeStatement),
     CreateView(CreateView),
     Refresh(Refresh),
     /// `COMMENT ON CONSTRAINT name ON table IS ...`
@@ -33,14 +34,13 @@ pub(crate) enum SyntaxTree {
 }
 
 /// DROP command tags for the unsupported kinds of object.
-const UNSUPPORTED_OBJECT_TAGS: [&str; 28] = [
+const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP ACCESS METHOD",
     "DROP AGGREGATE",
     "DROP CAST",
     "DROP COLLATION",
     "DROP CONVERSION",
     "DROP DATABASE",
-    "DROP DOMAIN",
     "DROP EVENT TRIGGER",
     "DROP EXTENSION",
     "DROP FOREIGN DATA WRAPPER",
@@ -60,7 +60,6 @@ const UNSUPPORTED_OBJECT_TAGS: [&str; 28] = [
     "DROP TEXT SEARCH",
     "DROP TRANSFORM",
     "DROP TRIGGER",
-    "DROP TYPE",
     "DROP USER MAPPING",
 ];
 
@@ -128,6 +127,9 @@ pub(super) fn parse_custom_statement(
     };
     if let Some(tree) = definition {
         return Ok(Some((tree, StatementKind::Ddl)));
+    }
+    if let Some(statement) = super::user_type::parse_type_statement(parser)? {
+        return Ok(Some((SyntaxTree::Type(statement), StatementKind::Ddl)));
     }
     if parser.parse_keywords(&[Keyword::COMMENT, Keyword::ON, Keyword::CONSTRAINT]) {
         return Ok(Some((comment_on_constraint(parser)?, StatementKind::Ddl)));
@@ -199,10 +201,6 @@ fn classify_unsupported(parser: &Parser<'_>) -> Option<StatementKind> {
         .filter_map(|tag| Some((*tag, tag.strip_prefix("DROP ")?)))
         .find(|(_, object)| starts_with_words(&words[1 + skipped..], object))?;
     let behind = 1 + skipped + object.split(' ').count();
-    if tag == "DROP TYPE" && verb == "DROP" && starts_with_words(&words[behind..], "IF EXISTS") {
-        // Leave this to the DDL code, which sends a notice for each name.
-        return None;
-    }
     if verb == "CREATE" && object == "EXTENSION" {
         // Leave this to the DDL code, since some extensions are built in.
         return None;

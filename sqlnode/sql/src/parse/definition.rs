@@ -11,7 +11,7 @@ use super::dialect::{SequenceOption, parse_sequence_option, peek_word_uppercase}
 use crate::catalog::{CheckOption, Identity};
 use crate::name::case_fold_ident;
 
-type Parsed<T> = Result<T, ParserError>;
+pub(super) type Parsed<T> = Result<T, ParserError>;
 
 /// The kind of object that an ALTER statement names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ pub(crate) struct Refresh {
 }
 
 /// Consumes the words of an upper-case phrase, if they come next. Not all of them are keywords to `sqlparser`.
-fn take_words(parser: &mut Parser<'_>, phrase: &str) -> bool {
+pub(super) fn take_words(parser: &mut Parser<'_>, phrase: &str) -> bool {
     let found = phrase.split(' ').enumerate().all(|(at, word)| peek_word_uppercase(parser, at) == word);
     if found {
         phrase.split(' ').for_each(|_| parser.advance_token());
@@ -110,11 +110,11 @@ fn take_words(parser: &mut Parser<'_>, phrase: &str) -> bool {
     found
 }
 
-fn take_any(parser: &mut Parser<'_>, phrases: &[&str]) -> bool {
+pub(super) fn take_any(parser: &mut Parser<'_>, phrases: &[&str]) -> bool {
     phrases.iter().any(|phrase| take_words(parser, phrase))
 }
 
-fn unexpected<T>(parser: &Parser<'_>, wanted: &str) -> Parsed<T> {
+pub(super) fn unexpected<T>(parser: &Parser<'_>, wanted: &str) -> Parsed<T> {
     parser.expected_ref(wanted, parser.peek_token_ref())
 }
 

@@ -21,6 +21,7 @@ mod respell;
 mod rewrite;
 mod size_estimate;
 mod system_time;
+mod user_type;
 pub(crate) mod view_text;
 
 use std::ops::Range;
@@ -45,6 +46,7 @@ pub(crate) use rewrite::KEY_LOCK_MARKER;
 pub(crate) use rewrite::Overriding;
 use rewrite::{ExtractedClauses, rewrite_tokens};
 use rockpool_types::{Result, SqlError, SqlState};
+pub(crate) use user_type::{AttributeChange, DomainChange, EnumChange, TypeAction, TypeStatement};
 
 /// The recursion limit given to `sqlparser`, covering parentheses, subqueries and other nesting.
 pub(crate) const PARSE_DEPTH_MAX: usize = 60;

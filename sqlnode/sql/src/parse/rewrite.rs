@@ -26,8 +26,8 @@ pub(crate) struct ExtractedClauses {
     using: BTreeMap<Location, ast::Ident>,
     /// Conditions from `ON CONFLICT (a) WHERE condition`, keyed by the first column's location.
     conflicts: BTreeMap<Location, ast::Expr>,
-    /// Subscripts of assignment targets such as `a[1][2:3]`, keyed by the column's location.
-    subscripts: BTreeMap<Location, Vec<ast::Subscript>>,
+    /// Subscripts of assignment targets such as `a[1][2:3].b`, keyed by the location of the name before them.
+    subscripts: BTreeMap<Location, Vec<ast::AccessExpr>>,
     /// `OVERRIDING ...` clauses, keyed by the location of the INSERT keyword.
     overriding: BTreeMap<Location, Overriding>,
 }
@@ -53,7 +53,7 @@ impl ExtractedClauses {
     }
 
     /// Returns the subscripts on an assignment's target column.
-    pub(crate) fn target_subscripts(&self, column: &ast::Ident) -> Option<&[ast::Subscript]> {
+    pub(crate) fn target_subscripts(&self, column: &ast::Ident) -> Option<&[ast::AccessExpr]> {
         self.subscripts.get(&column.span.start).map(Vec::as_slice)
     }
 
@@ -542,14 +542,18 @@ impl Rewriter<'_> {
 
     /// Handles an assignment target, extracting its subscripts if it has any.
     fn rewrite_assignment_target(&mut self, at: usize) -> Result<usize> {
-        if !self.is_word(at) || !self.is_token_at(at + 1, &Token::LBracket) {
+        let mut last = at;
+        while self.is_word(last) && self.is_token_at(last + 1, &Token::Period) {
+            last += 2;
+        }
+        if !self.is_word(last) || !self.is_token_at(last + 1, &Token::LBracket) {
             return Ok(at);
         }
-        self.copy_tokens(at..at + 1);
-        self.extract_subscripts(at)
+        self.copy_tokens(at..last + 1);
+        self.extract_subscripts(last)
     }
 
-    /// Extracts the subscripts that follow a column name.
+    /// Extracts the subscripts that follow a name, with the fields after them.
     fn extract_subscripts(&mut self, column: usize) -> Result<usize> {
         let mut at = column + 1;
         let mut subscripts = Vec::new();
@@ -560,12 +564,13 @@ impl Rewriter<'_> {
                 parser.parse_multi_dim_subscript(&mut chain)?;
                 Ok(chain)
             })?;
-            for access in chain {
-                if let ast::AccessExpr::Subscript(subscript) = access {
-                    subscripts.push(subscript);
-                }
-            }
+            subscripts.extend(chain);
             at = close + 1;
+            while self.is_token_at(at, &Token::Period) && self.is_word(at + 1) {
+                let field = self.parse_token_range(at + 1..at + 2, |parser| parser.parse_identifier())?;
+                subscripts.push(ast::AccessExpr::Dot(ast::Expr::Identifier(field)));
+                at += 2;
+            }
         }
         self.extracted.subscripts.insert(self.token_location(column), subscripts);
         Ok(at)

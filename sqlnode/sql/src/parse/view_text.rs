@@ -12,7 +12,7 @@ use sqlparser::tokenizer::Token;
 
 use super::{Source, parse_one, tokenize};
 use crate::catalog::{Catalog, Table, View, ViewSource};
-use crate::name::{case_fold_ident, name_parts};
+use crate::name::{array_element, case_fold_ident, name_parts};
 
 /// A range of bytes with the text that replaces it.
 type Edit = (Range<usize>, String);
@@ -58,6 +58,7 @@ struct Mentions {
     /// The WITH queries of each enclosing query, and how many of them are in scope.
     scopes: Vec<(Vec<String>, usize)>,
     cte_names: BTreeSet<String>,
+    types: Vec<ast::DataType>,
 }
 
 impl Visitor for Mentions {
@@ -93,6 +94,10 @@ impl Visitor for Mentions {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { alias: Some(alias), .. } | TableFactor::Function { alias: Some(alias), .. } = factor
+        {
+            self.types.extend(alias.columns.iter().filter_map(|column| column.data_type.clone()));
+        }
         if let TableFactor::Table { name, alias, args: None, .. } = factor {
             let parts = name_parts(name).unwrap_or_default();
             let mut ctes = self.scopes.iter().flat_map(|(names, in_scope)| names.iter().take(*in_scope));
@@ -104,6 +109,9 @@ impl Visitor for Mentions {
     }
 
     fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
+        if let ast::Expr::Cast { data_type, .. } | ast::Expr::TypedString(ast::TypedString { data_type, .. }) = expr {
+            self.types.push(data_type.clone());
+        }
         if let ast::Expr::CompoundIdentifier(parts) = expr
             && parts.len() > 2
         {
@@ -134,6 +142,9 @@ pub(crate) fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup:
     let has_names = renderer.edit_select_list(query, &names) || names == view.names;
     for (name, alias) in std::mem::take(&mut renderer.mentions.relations) {
         renderer.edit_relation(&name, alias.as_ref());
+    }
+    for ty in std::mem::take(&mut renderer.mentions.types) {
+        renderer.edit_type(&ty);
     }
     let text = replace_ranges(&text, renderer.edits);
     Ok(match has_names {
@@ -214,6 +225,16 @@ impl<'a> Renderer<'a> {
         }
         self.edits.extend(edits);
         true
+    }
+
+    /// Replaces the name of a user-defined type or row type with its present one.
+    fn edit_type(&mut self, ty: &ast::DataType) -> Option<()> {
+        let ast::DataType::Custom(name, _) = array_element(ty).unwrap_or(ty) else { return None };
+        let written = ViewSource::type_name(&name_parts(name).ok()?);
+        let source = self.view.sources.iter().find(|source| source.written == written)?;
+        let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
+        self.edits.push((range, self.lookup.user_type_name(source.id)?));
+        Some(())
     }
 
     /// Replaces a relation's name with its present one, and hides later changes to it behind an alias.

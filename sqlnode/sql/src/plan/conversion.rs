@@ -59,6 +59,7 @@ impl Conversion {
             (Type::Cidr, Type::Inet) | (Type::Bit(_), Type::Varbit(None)) | (Type::Varbit(_), Type::Bit(None)) => {
                 Conversion::Same
             }
+            (Type::Derived(_), Type::Record) => Conversion::Same,
             (Varchar(_) | Text, Char(None)) => Conversion::Trimmed,
             (Int2, Int4 | Int8) | (Int4, Int8) | (Float4, Float8) => Conversion::Ordered,
             (column, Numeric(None)) if is_integer(column) => Conversion::Ordered,

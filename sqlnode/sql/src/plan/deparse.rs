@@ -5,7 +5,7 @@
 
 use rockpool_types::{CastContext, TextContext, Type, Value, encode_text, quote_identifier};
 
-use super::{Expr, SequenceCall};
+use super::{Expr, Intrinsic, SequenceCall};
 use crate::catalog::Table;
 
 /// Options and context for deparsing an expression.
@@ -48,11 +48,6 @@ const UNSUPPORTED_PLACEHOLDER: &str = "?";
 fn quote_literal(text: &str) -> String {
     let plain = format!("'{}'", text.replace('\'', "''"));
     if text.contains('\\') { format!("E{}", plain.replace('\\', "\\\\")) } else { plain }
-}
-
-/// Returns a type's name as written after `::`.
-fn type_name(ty: &Type) -> String {
-    ty.to_string()
 }
 
 impl Deparser<'_> {
@@ -120,7 +115,7 @@ impl Deparser<'_> {
                 let text = format!("{left} {symbol} {word} ({})", self.render_expr(array, ParentKind::Nothing));
                 self.parenthesize(text, self.needs_no_parentheses(parent))
             }
-            Expr::Array(list, ty) if list.is_empty() => format!("ARRAY[]::{}", type_name(ty)),
+            Expr::Array(list, ty) if list.is_empty() => format!("ARRAY[]::{}", self.type_name(ty)),
             Expr::Array(list, _) => format!("ARRAY[{}]", self.render_list(list)),
             Expr::Subscript { array, indexes, .. } => {
                 let array = match array.as_ref() {
@@ -146,10 +141,28 @@ impl Deparser<'_> {
                 format!("{}.*", self.table.map_or_else(String::new, |t| quote_identifier(&t.name)))
             }
             Expr::Record(list, None) => format!("ROW({})", self.render_list(list)),
-            Expr::Param(..) | Expr::Element(..) | Expr::Subquery(_) | Expr::RowId | Expr::Intrinsic { .. } => {
-                UNSUPPORTED_PLACEHOLDER.to_string()
+            Expr::Element(..) => "VALUE".to_string(),
+            Expr::Intrinsic { op, args, .. } => {
+                self.render_field(op, args).unwrap_or_else(|| UNSUPPORTED_PLACEHOLDER.to_string())
             }
+            Expr::Param(..) | Expr::Subquery(_) | Expr::RowId => UNSUPPORTED_PLACEHOLDER.to_string(),
         }
+    }
+
+    /// Returns a type's name as written after `::`.
+    fn type_name(&self, ty: &Type) -> String {
+        ty.user_defined().and_then(|_| self.text.catalog.user_type_name(ty.oid())).unwrap_or_else(|| ty.to_string())
+    }
+
+    fn render_field(&self, op: &Intrinsic, args: &[Expr]) -> Option<String> {
+        let (Intrinsic::Field(at), [row]) = (op, args) else { return None };
+        let (name, text) =
+            (quote_identifier(row.ty().fields()?.names().get(*at)?), self.render_expr(row, ParentKind::Nothing));
+        Some(if matches!(row, Expr::Intrinsic { .. } | Expr::Subscript { .. }) {
+            format!("{text}.{name}")
+        } else {
+            format!("({text}).{name}")
+        })
     }
 
     fn render_column(&self, place: usize) -> String {
@@ -226,23 +239,27 @@ impl Deparser<'_> {
 
     fn render_cast(&self, expr: &Expr, to: &Type) -> String {
         match expr {
+            _ if *to == Type::Record => self.render_expr(expr, ParentKind::Cast),
+            Expr::Record(_, None) if to.fields().is_some() => {
+                format!("{}::{}", self.render_expr(expr, ParentKind::Cast), self.type_name(to))
+            }
             // A constant cast to its own base type prints as a typed literal.
             Expr::Constant(value, ty) if ty.same_base(to) && !value.is_null() => {
-                format!("{}::{}", quote_literal(&encode_text(value, ty, &self.text)), type_name(to))
+                format!("{}::{}", quote_literal(&encode_text(value, ty, &self.text)), self.type_name(to))
             }
             _ => {
                 let inner = self.render_expr(expr, ParentKind::Cast);
                 let inner = if self.pretty { inner } else { format!("({inner})") };
-                format!("{inner}::{}", type_name(to))
+                format!("{inner}::{}", self.type_name(to))
             }
         }
     }
 
     fn render_constant(&self, value: &Value, ty: &Type) -> String {
         let text = encode_text(value, ty, &self.text);
-        let labelled = |text: &str| format!("{}::{}", quote_literal(text), type_name(ty));
+        let labelled = |text: &str| format!("{}::{}", quote_literal(text), self.type_name(ty));
         match (value, ty) {
-            (Value::Null, _) => format!("NULL::{}", type_name(ty)),
+            (Value::Null, _) => format!("NULL::{}", self.type_name(ty)),
             (Value::Bool(truth), _) => truth.to_string(),
             (Value::Int4(number), _) if *number >= 0 => text,
             (Value::Numeric(_), _) if text.starts_with(|c: char| c.is_ascii_digit()) && text.contains('.') => text,

@@ -123,11 +123,13 @@ pub(crate) enum SequenceCall {
     Set,
 }
 
-/// An operation that the executor implements itself. None is ever stored in the catalog.
+/// An operation that the executor implements itself. Only a field can be stored in the catalog.
 #[derive(Clone, Debug)]
 pub(crate) enum Intrinsic {
     /// The field of a record at this position.
     Field(usize),
+    /// A composite value, with the field at this position replaced by the second argument.
+    WithField(usize),
     /// Its argument, which is constant within a statement and evaluated once. The cache id is set when columns are
     /// resolved.
     Cached(usize),
@@ -149,6 +151,7 @@ impl Intrinsic {
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Intrinsic::Field(_) => "field",
+            Intrinsic::WithField(_) => "with_field",
             Intrinsic::Cached(_) => "cached",
             Intrinsic::Variadic(function) => function.name,
             Intrinsic::PercentileCont => "percentile_cont",
@@ -254,7 +257,8 @@ pub(crate) enum Expr {
         comparison: Box<Expr>,
         all: bool,
     },
-    /// A placeholder in an ANY or ALL comparison, for the left operand (0) or the current element (1).
+    /// A placeholder in an ANY or ALL comparison, for the left operand (0) or the current element (1). Outside one,
+    /// it is `VALUE` in the constraint of a domain.
     Element(usize, Type),
     Array(Vec<Expr>, Type),
     /// A row constructor. It has field names only if it is a table's whole row.
@@ -432,7 +436,7 @@ impl Expr {
             Expr::Call { function, .. } => function.volatility != rockpool_types::func::Volatility::Immutable,
             Expr::Cast { expr, to, .. } => !rockpool_types::is_immutable_cast(&expr.ty(), to),
             Expr::Sequence { .. } | Expr::RowId | Expr::Param(..) | Expr::Subquery(_) => true,
-            Expr::Intrinsic { .. } => true,
+            Expr::Intrinsic { op, .. } => !matches!(**op, Intrinsic::Field(_)),
             _ => false,
         })
     }

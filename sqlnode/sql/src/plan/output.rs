@@ -9,7 +9,7 @@ use super::ColumnId;
 pub struct Column {
     /// The name that the client sees.
     pub name: String,
-    /// The column's type, including its modifier.
+    /// The column's type, including its modifier. A domain is reported as its base type.
     pub ty: Type,
     /// The OID of the source table if this is a stored column passed through unchanged, otherwise 0.
     pub table_oid: u32,
@@ -29,7 +29,7 @@ pub(crate) struct OutputColumn {
 impl OutputColumn {
     pub(crate) fn to_public_column(&self) -> Column {
         let (table_oid, column_number) = self.source.unwrap_or((0, 0));
-        Column { name: self.name.clone(), ty: self.ty.clone(), table_oid, column_number }
+        Column { name: self.name.clone(), ty: self.ty.without_domain().clone(), table_oid, column_number }
     }
 }
 

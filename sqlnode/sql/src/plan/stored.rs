@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use rockpool_types::func::find_resolved;
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 
-use super::{ColumnId, CompareOp, Expr, Position, SequenceCall};
+use super::{ColumnId, CompareOp, Expr, Intrinsic, Position, SequenceCall};
 use crate::catalog::{Reader, StoredExpr, Table, Writer};
 
 const TAG_CONSTANT: u8 = 1;
@@ -41,6 +41,7 @@ const TAG_SUBSCRIPT: u8 = 21;
 const TAG_SEQUENCE_CALL: u8 = 22;
 /// Tag for unbound SQL text from an earlier catalog format. It only occurs as the root of an expression.
 const TAG_UNBOUND_SQL: u8 = 23;
+const TAG_FIELD: u8 = 110;
 
 const CAST_CONTEXTS: [CastContext; 3] = [CastContext::Implicit, CastContext::Assignment, CastContext::Explicit];
 const SEQUENCE_CALLS: [SequenceCall; 4] =
@@ -52,7 +53,14 @@ pub(crate) fn encode_stored_expr(expr: &Expr) -> Result<StoredExpr> {
     let mut encoder = Encoder { out: Writer::new(), columns: BTreeSet::new(), relations: BTreeSet::new() };
     encoder.encode_expr(expr)?;
     let Encoder { out, columns, relations } = encoder;
-    Ok(StoredExpr::new(columns.into_iter().collect(), relations.into_iter().collect(), out.finish()))
+    Ok(StoredExpr::new(columns.into_iter().collect(), relations.into_iter().collect(), out.finish())
+        .with_user_types(user_types_in(expr)))
+}
+
+fn user_types_in(expr: &Expr) -> Vec<Type> {
+    let mut types = BTreeSet::new();
+    expr.walk(&mut |part| types.extend(Some(part.ty()).filter(|ty| ty.user_defined().is_some())));
+    types.into_iter().collect()
 }
 
 /// Stores SQL text in place of a bound expression. It can be shown and dropped, but not loaded.
@@ -71,12 +79,16 @@ pub(crate) fn unbound_sql_text(tree: &[u8]) -> Option<String> {
 
 /// Decodes a stored expression against the table's current columns.
 pub(crate) fn decode_stored_expr(stored: &StoredExpr, over: Option<&Table>) -> Result<Expr> {
-    decode_expr_tree(stored.serialized_tree(), over)
+    decode_expr_tree(stored.serialized_tree(), over, &|oid| {
+        stored.user_types().iter().find(|ty| ty.oid() == oid).cloned()
+    })
 }
 
-/// Like [`decode_stored_expr`], but takes the serialized expression tree.
-pub(crate) fn decode_expr_tree(tree: &[u8], over: Option<&Table>) -> Result<Expr> {
-    read_expr(&mut Reader::new(tree)?, over)
+/// Like [`decode_stored_expr`], but takes the serialized expression tree and a lookup of user-defined types.
+pub(crate) fn decode_expr_tree(tree: &[u8], over: Option<&Table>, types: &dyn Fn(u32) -> Option<Type>) -> Result<Expr> {
+    let mut reader = Reader::new(tree)?;
+    reader.types = Some(types);
+    read_expr(&mut reader, over)
 }
 
 struct Encoder {
@@ -222,9 +234,12 @@ impl Encoder {
                 let message = format!("there is no parameter ${}", number + 1);
                 Err(SqlError::new(SqlState::UNDEFINED_PARAMETER, message))
             }
-            Expr::Intrinsic { .. } => {
-                Err(SqlError::unsupported("VARIADIC or a field of a computed row in a stored expression"))
-            }
+            Expr::Intrinsic { op, args, ty } => match **op {
+                Intrinsic::Field(at) if args[0].ty().fields().is_some() => {
+                    self.encode_typed_list(TAG_FIELD, ty, args).map(|()| self.out.write_count(at))
+                }
+                _ => Err(SqlError::unsupported("VARIADIC or a field of a computed row in a stored expression")),
+            },
             Expr::Subquery(_) | Expr::RowId => {
                 Err(SqlError::internal("subqueries and row ids can't be stored in the catalog"))
             }
@@ -273,7 +288,16 @@ fn read_expr(r: &mut Reader<'_>, over: Option<&Table>) -> Result<Expr> {
         }
         TAG_CAST => {
             let (to, context) = (r.read_type()?, enum_from_index(&CAST_CONTEXTS, r.read_byte()?)?);
-            Expr::Cast { expr: one(r)?, to, context, position }
+            let mut expr = one(r)?;
+            // The type may have gained fields since.
+            if let (Expr::Record(values, None), Some(fields)) = (expr.as_mut(), to.fields()) {
+                values.extend(fields.types().iter().skip(values.len()).cloned().map(Expr::null));
+            }
+            Expr::Cast { expr, to, context, position }
+        }
+        TAG_FIELD => {
+            let (ty, row) = (r.read_type()?, list(r)?);
+            Expr::intrinsic(Intrinsic::Field(r.read_count()?), row, ty)
         }
         TAG_AND => Expr::And(list(r)?),
         TAG_OR => Expr::Or(list(r)?),

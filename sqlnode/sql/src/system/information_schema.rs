@@ -32,11 +32,11 @@ pub(super) const TABLE_DEFINITIONS: &[TableDefinition] = &[
     ("sequences", sequences_rows),
 ];
 
-fn yes_or_no(value: bool) -> Value {
+pub(super) fn yes_or_no(value: bool) -> Value {
     text(if value { "YES" } else { "NO" })
 }
 
-fn nulls(count: usize) -> impl Iterator<Item = Value> {
+pub(super) fn nulls(count: usize) -> impl Iterator<Item = Value> {
     std::iter::repeat_n(Value::Null, count)
 }
 
@@ -50,7 +50,10 @@ fn schemata_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row
 }
 
 /// Returns the tables and plain views, except the temporary ones of other sessions.
-fn listed_tables<'a>(catalog: &'a Catalog, context: &'a EvalContext<'_>) -> impl Iterator<Item = &'a Arc<Table>> {
+pub(super) fn listed_tables<'a>(
+    catalog: &'a Catalog,
+    context: &'a EvalContext<'_>,
+) -> impl Iterator<Item = &'a Arc<Table>> {
     let is_foreign = |table: &Table| {
         is_temporary_schema(&table.schema) && context.catalog.relation_is_visible(table.id) != Some(true)
     };
@@ -82,7 +85,7 @@ fn is_updatable(table: &Table) -> bool {
 fn view_sources<'a>(catalog: &'a Catalog, context: &'a EvalContext<'_>) -> Vec<(Row, &'a Table, &'a ViewSource)> {
     let mut found = Vec::new();
     for view in listed_tables(catalog, context) {
-        for source in view.view.iter().flat_map(|view| &view.sources) {
+        for source in view.view.iter().flat_map(|view| &view.sources).filter(|source| !source.is_type()) {
             let Some(table) = catalog.table_by_id(source.id) else { continue };
             let names = [view, table].map(|it| [text(context.database), text(&it.schema), text(&it.name)]);
             found.push((names.concat(), table.as_ref(), source));
@@ -168,6 +171,41 @@ fn nullable_int4(value: Option<i32>) -> Value {
     value.map_or(Value::Null, int4)
 }
 
+/// The columns that describe a type in several views.
+pub(super) struct TypeDescription {
+    pub(super) name_and_lengths: [Value; 3],
+    pub(super) precisions: [Value; 4],
+}
+
+impl TypeDescription {
+    pub(super) fn of(ty: &Type) -> Self {
+        let TypeAttributes { characters, precision, radix, scale, seconds } = type_attributes(ty);
+        let name = match ty {
+            Type::Array(_) => text("ARRAY"),
+            Type::Char(_) => text("character"),
+            _ if ty.user_defined().is_some() => text("USER-DEFINED"),
+            other => text(other.base().to_string()),
+        };
+        let octets = match ty {
+            Type::Text | Type::Varchar(None) => Some(1 << 30),
+            _ => characters.map(|length| length.saturating_mul(4)),
+        };
+        TypeDescription {
+            name_and_lengths: [name, nullable_int4(characters), nullable_int4(octets)],
+            precisions: [precision, radix, scale, seconds].map(nullable_int4),
+        }
+    }
+}
+
+/// Returns the database, schema and name of a type.
+pub(super) fn type_name_columns(ty: &Type, context: &EvalContext<'_>) -> Row {
+    vec![
+        text(context.database),
+        text(ty.user_defined().map_or("pg_catalog", |it| &it.schema)),
+        text(ty.internal_name()),
+    ]
+}
+
 struct ColumnRow<'a> {
     schema: &'a str,
     table: &'a str,
@@ -182,18 +220,8 @@ struct ColumnRow<'a> {
 
 impl ColumnRow<'_> {
     fn to_row(&self, context: &EvalContext<'_>) -> Row {
-        let type_attributes = type_attributes(self.ty);
-        let base = self.ty.base();
-        let shown = match &base {
-            Type::Array(_) => "ARRAY".to_string(),
-            Type::Char(_) => "character".to_string(),
-            other => other.to_string(),
-        };
-        let octets = match self.ty {
-            Type::Varchar(Some(length)) | Type::Char(Some(length)) => Some((*length as i32).saturating_mul(4)),
-            Type::Text | Type::Varchar(None) => Some(1 << 30),
-            _ => None,
-        };
+        let base = if let Some(rockpool_types::TypeKind::Domain(base)) = self.ty.kind() { base } else { self.ty };
+        let TypeDescription { name_and_lengths, precisions } = TypeDescription::of(base);
         let mut row = vec![
             text(context.database),
             text(self.schema),
@@ -202,16 +230,10 @@ impl ColumnRow<'_> {
             int4(self.position as i32),
             nullable_text(self.default.as_deref()),
             yes_or_no(!self.not_null),
-            text(shown),
-            nullable_int4(type_attributes.characters),
-            nullable_int4(octets),
-            nullable_int4(type_attributes.precision),
-            nullable_int4(type_attributes.radix),
-            nullable_int4(type_attributes.scale),
-            nullable_int4(type_attributes.seconds),
         ];
-        row.extend(nulls(11));
-        row.extend([text(context.database), text("pg_catalog"), text(base.internal_name())]);
+        row.extend(name_and_lengths.into_iter().chain(precisions).chain(nulls(8)));
+        row.extend(if self.ty.is_domain() { type_name_columns(self.ty, context) } else { nulls(3).collect() });
+        row.extend(type_name_columns(base, context));
         row.extend(nulls(4));
         row.extend([text(self.position.to_string()), yes_or_no(false), yes_or_no(self.identity.is_some())]);
         match self.identity {
@@ -258,7 +280,7 @@ fn columns_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>
                         .generated
                         .as_ref()
                         .and_then(|it| context.catalog.expression(it.to_pg_node_tree().as_str()?, table.id, false)),
-                    not_null: column.not_null,
+                    not_null: column.not_null || catalog.domain(&column.ty).is_some_and(|it| it.not_null),
                     identity: column.identity.zip(numbering),
                 }
                 .to_row(context)
@@ -415,14 +437,16 @@ fn referential_constraints(catalog: &Catalog, context: &EvalContext<'_>) -> Resu
 }
 
 fn check_constraints(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let rows = catalog.tables().flat_map(|table| {
-        table.checks.iter().map(move |check| {
-            // Show only the condition of the `CHECK (...)` definition.
-            let definition = context.catalog.constraint_definition(check.id, false).unwrap_or_default();
-            let condition = definition.strip_prefix("CHECK ").unwrap_or_default();
-            vec![text(context.database), text(&table.schema), text(&check.name), text(condition)]
-        })
-    });
+    let of_domains = catalog.user_types().filter_map(|entry| Some((&entry.schema, &entry.as_domain()?.checks)));
+    let rows =
+        catalog.tables().map(|table| (&table.schema, &table.checks)).chain(of_domains).flat_map(|(schema, checks)| {
+            checks.iter().map(move |check| {
+                // Show only the condition of the `CHECK (...)` definition.
+                let definition = context.catalog.constraint_definition(check.id, false).unwrap_or_default();
+                let condition = definition.strip_prefix("CHECK ").unwrap_or_default();
+                vec![text(context.database), text(schema), text(&check.name), text(condition)]
+            })
+        });
     Ok(rows.collect())
 }
 

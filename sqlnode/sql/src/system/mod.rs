@@ -5,6 +5,7 @@
 //!   relations           rows of pg_class, pg_attribute, pg_index, pg_constraint, pg_attrdef, pg_sequence, ...
 //!   views               rows of pg_views, pg_matviews, pg_rewrite and pg_depend
 //!   server              rows of pg_namespace, pg_type, pg_database, pg_roles, pg_settings, ...
+//!   user_types          rows of pg_enum and pg_range, and those of user-defined types in pg_type
 //!   operators           rows of pg_proc, pg_operator, pg_cast, pg_opclass, ...
 //!   signature           text forms of regproc and regprocedure
 //!   activity            rows of pg_stat_activity
@@ -28,6 +29,8 @@ mod schema_jobs;
 mod server;
 mod signature;
 mod statistics;
+mod user_type_views;
+mod user_types;
 mod views;
 
 use std::collections::BTreeMap;
@@ -84,8 +87,10 @@ fn parse_column_list(list: &'static str) -> Vec<(&'static str, Type)> {
 pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     let ours =
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
+    let ours = ours.chain(user_types::ROWS);
     let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).chain(views::ROWS).copied().collect();
-    let standard: BTreeMap<&str, Rows> = information_schema::TABLE_DEFINITIONS.iter().copied().collect();
+    let standard: BTreeMap<&str, Rows> =
+        information_schema::TABLE_DEFINITIONS.iter().chain(user_type_views::TABLE_DEFINITIONS).copied().collect();
     let table = |line: &'static str| {
         let mut words = line.splitn(5, ' ');
         let mut next = || words.next().expect("each system relation has four fields before its columns");

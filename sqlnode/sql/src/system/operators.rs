@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use rockpool_types::func::{FunctionKind, Signature, all_functions, operator_exists};
-use rockpool_types::{EvalContext, Result, Type, Value};
+use rockpool_types::{EvalContext, Result, Type, TypeKind, Value};
 
 use super::TableDefinition;
 use super::data::{self, data_lines, split_fields};
@@ -251,7 +251,11 @@ pub(crate) struct OperatorClass {
 impl OperatorClass {
     /// Returns true if this class can index columns of the given type.
     pub(crate) fn accepts_type(&self, ty: &Type) -> bool {
-        match (self.ty, ty) {
+        match (self.ty, ty.without_domain()) {
+            ("anyenum", ty) => ty.enum_labels().is_some(),
+            ("anyrange", ty) => matches!(ty.kind(), Some(TypeKind::Range(_))),
+            ("anymultirange", ty) => matches!(ty.kind(), Some(TypeKind::Multirange(_))),
+            ("record", ty) => ty.fields().is_some(),
             ("anyarray", ty) => ty.element().is_some(),
             ("text", ty) => matches!(ty, Type::Text | Type::Varchar(_)),
             (name, ty) => ty.internal_name() == name,

@@ -57,6 +57,7 @@ struct Relation<'a> {
     id: u32,
     name: &'a str,
     schema: u32,
+    row_type: u32,
     method: u32,
     kind: char,
     columns: usize,
@@ -73,7 +74,7 @@ impl Relation<'_> {
             oid(self.id),
             text(self.name),
             oid(self.schema),
-            oid(0),
+            oid(self.row_type),
             oid(0),
             oid(self.owner),
             oid(self.method),
@@ -128,6 +129,7 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
         relations.push(Relation {
             id: table.id,
             name: &table.name,
+            row_type: if table.has_row_type() { table.id } else { 0 },
             method,
             kind,
             columns: numbered_columns(table).count(),
@@ -155,6 +157,10 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
         let (id, name, owner) = (sequence.id, sequence.name.as_str(), sequence_owner(catalog, sequence));
         relations.push(Relation { id, name, kind: 'S', columns: 3, ..placed(&sequence.schema, owner) });
     }
+    for (entry, attributes) in catalog.user_types().filter_map(|entry| Some((entry, entry.attributes()?))) {
+        let (id, name, columns) = (entry.id, entry.name.as_str(), attributes.len());
+        relations.push(Relation { id, name, row_type: id, kind: 'c', columns, ..placed(&entry.schema, &entry.owner) });
+    }
     for table in SYSTEM_TABLES.iter() {
         let (kind, method) = if table.is_view { ('v', 0) } else { ('r', HEAP_AM_OID) };
         let (id, name, columns) = (table.oid, table.name, table.columns.len());
@@ -181,12 +187,6 @@ impl Attribute<'_> {
             if self.dropped { format!("........pg.dropped.{}........", self.number) } else { self.name.to_string() };
         let length = self.ty.length();
         let varies = length < 0;
-        let align = match length {
-            1 => 'c',
-            2 => 's',
-            8 | 16 => 'd',
-            _ => 'i',
-        };
         vec![
             oid(self.relation),
             text(name),
@@ -198,12 +198,8 @@ impl Attribute<'_> {
             int4(-1),
             int4(self.ty.typmod()),
             boolean(!varies && length <= 8),
-            char(align),
-            char(match self.ty {
-                Type::Numeric(_) => 'm',
-                _ if varies => 'x',
-                _ => 'p',
-            }),
+            super::row::alignment(self.ty),
+            super::row::storage_strategy(self.ty),
             Value::CharByte(0),
             boolean(self.not_null),
             boolean(self.has_default),
@@ -258,12 +254,24 @@ fn pg_attribute(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             rows.push(simple_attribute_row(sequence.id, name, ty, at + 1, true));
         }
     }
+    for entry in catalog.user_types() {
+        for (number, it) in (1..).zip(entry.attributes().unwrap_or_default()) {
+            rows.push(
+                Attribute { dropped: it.dropped, ..simple_attribute(entry.id, &it.name, &it.ty, number, false) }
+                    .to_pg_attribute_row(),
+            );
+        }
+    }
     rows.extend(SYSTEM_ATTRIBUTES.iter().cloned());
     Ok(rows)
 }
 
 /// Builds the `pg_attribute` row for a column without a default or identity.
 fn simple_attribute_row(relation: u32, name: &str, ty: &Type, number: usize, not_null: bool) -> Row {
+    simple_attribute(relation, name, ty, number, not_null).to_pg_attribute_row()
+}
+
+fn simple_attribute<'a>(relation: u32, name: &'a str, ty: &'a Type, number: usize, not_null: bool) -> Attribute<'a> {
     Attribute {
         relation,
         name,
@@ -275,7 +283,6 @@ fn simple_attribute_row(relation: u32, name: &str, ty: &Type, number: usize, not
         identity: None,
         dropped: false,
     }
-    .to_pg_attribute_row()
 }
 
 /// The `pg_attribute` rows of the system tables, cached because they are numerous and constant.
@@ -357,6 +364,9 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 
 fn pg_description(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |(id, column, comment): (u32, u32, &str)| {
+        if column == 0 && catalog.user_type(id).is_some() {
+            return vec![oid(id), oid(super::row::PG_TYPE_OID), int4(0), text(comment)];
+        }
         if column == CONSTRAINT_COMMENT_COLUMN {
             return vec![oid(id), oid(PG_CONSTRAINT_OID), int4(0), text(comment)];
         }
@@ -427,7 +437,7 @@ impl Constraint<'_> {
 }
 
 fn pg_constraint(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let mut rows = Vec::new();
+    let mut rows = super::user_types::constraint_rows(catalog);
     for table in catalog.tables() {
         for index in visible_indexes(table).filter(|index| index.constraint) {
             let kind = if index.primary { 'p' } else { 'u' };

@@ -6,6 +6,7 @@ use rockpool_types::{Type, Value};
 pub(super) const ROOT_ROLE_OID: u32 = 10;
 /// The OID of `pg_class`.
 pub(super) const PG_CLASS_OID: u32 = 1259;
+pub(super) const PG_TYPE_OID: u32 = 1247;
 pub(super) const PG_CONSTRAINT_OID: u32 = 2606;
 /// The oid of `pg_namespace`.
 pub(super) const PG_NAMESPACE_OID: u32 = 2615;
@@ -62,10 +63,30 @@ pub(super) fn catalog_vector(element: Type, values: Vec<Value>) -> Value {
 
 /// Returns the OID of a type's collation, or 0 if it has none.
 pub(super) fn collation_oid(ty: &Type) -> u32 {
-    match ty {
+    match ty.without_domain() {
         Type::Name => C_COLLATION_OID,
         Type::Array(element) => collation_oid(element),
         ty if ty.is_text() && *ty != Type::Unknown => DEFAULT_COLLATION_OID,
         _ => 0,
     }
+}
+
+/// Returns a type's `attalign` or `typalign`.
+pub(super) fn alignment(ty: &Type) -> Value {
+    char(match ty.length() {
+        1 => 'c',
+        2 => 's',
+        8 | 16 => 'd',
+        _ if ty.fields().is_some() => 'd',
+        _ => 'i',
+    })
+}
+
+/// Returns a type's `attstorage` or `typstorage`.
+pub(super) fn storage_strategy(ty: &Type) -> Value {
+    char(match ty.without_domain() {
+        Type::Numeric(_) | Type::Inet | Type::Cidr => 'm',
+        ty if ty.length() < 0 => 'x',
+        _ => 'p',
+    })
 }

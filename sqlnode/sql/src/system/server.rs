@@ -123,8 +123,8 @@ static TYPE_ROWS: LazyLock<Vec<Row>> = LazyLock::new(|| {
     Type::all().chain(arrays).filter_map(|ty| type_row(&ty)).collect()
 });
 
-fn pg_type(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    Ok(TYPE_ROWS.clone())
+fn pg_type(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    Ok(TYPE_ROWS.iter().cloned().chain(super::user_types::type_rows(catalog, &TYPE_ROWS, context)).collect())
 }
 
 fn pg_am(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

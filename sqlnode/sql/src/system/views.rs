@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{EvalContext, Result, Value};
+use rockpool_types::{EvalContext, Result, Type, Value};
 
 use super::TableDefinition;
 use super::relations::{default_oid, numbered_columns, shown_default, visible_indexes};
 use super::row::{
-    INTERNAL_EXTENSION_OID, PG_CLASS_OID, PG_CONSTRAINT_OID, PG_NAMESPACE_OID, boolean, char, int4, nullable_text, oid,
-    text,
+    INTERNAL_EXTENSION_OID, PG_CLASS_OID, PG_CONSTRAINT_OID, PG_NAMESPACE_OID, PG_TYPE_OID, boolean, char, int4,
+    nullable_text, oid, text,
 };
 use crate::catalog::{Catalog, Table, View};
 use crate::session::Row;
@@ -80,6 +80,7 @@ impl Dependencies {
         for (number, default) in numbered_columns(table).filter_map(|(number, it)| Some((number, shown_default(it)?))) {
             let object = (PG_ATTRDEF_OID, default_oid(table, number), 0);
             self.add(object, column(table.id, number - 1), 'a');
+            self.add_used_types(object, default.user_types());
             default.referenced_relations().iter().for_each(|&id| self.add(object, relation(id), 'n'));
         }
     }
@@ -99,8 +100,38 @@ impl Dependencies {
         }
         for check in &table.checks {
             let (object, condition) = (constraint(check.id), &check.condition);
+            self.add_used_types(object, condition.user_types());
             condition.referenced_columns().iter().for_each(|&at| self.add(object, column(table.id, at), 'a'));
             condition.referenced_relations().iter().for_each(|&id| self.add(object, relation(id), 'n'));
+        }
+    }
+
+    fn add_used_types<'t>(&mut self, object: Object, types: impl IntoIterator<Item = &'t Type>) {
+        types
+            .into_iter()
+            .filter(|ty| ty.user_defined().is_some())
+            .for_each(|ty| self.add(object, (PG_TYPE_OID, ty.oid(), 0), 'n'));
+    }
+
+    fn add_types(&mut self, catalog: &Catalog) {
+        for (ty, _) in super::user_types::owned_types(catalog) {
+            let (id, object) = (ty.oid(), (PG_TYPE_OID, ty.oid(), 0));
+            self.add((PG_TYPE_OID, ty.array_oid(), 0), object, 'i');
+            let table = catalog.table_by_id(id).map(|table| &table.columns[..]);
+            let attributes = catalog.user_type(id).and_then(|entry| entry.attributes());
+            table.into_iter().for_each(|_| self.add(object, relation(id), 'i'));
+            attributes.into_iter().for_each(|_| self.add(relation(id), object, 'i'));
+            for (at, it) in table.or(attributes).unwrap_or_default().iter().enumerate() {
+                self.add_used_types(column(id, at), Some(&it.ty).filter(|_| !it.dropped && !it.hidden));
+            }
+            let Some(domain) = catalog.domain(&ty) else { continue };
+            self.add_used_types(object, [&domain.base]);
+            domain.checks.iter().for_each(|check| self.add((PG_CONSTRAINT_OID, check.id, 0), object, 'a'));
+            let checks = domain.checks.iter().map(|check| ((PG_CONSTRAINT_OID, check.id, 0), &check.condition));
+            for (object, expression) in checks.chain(domain.default.iter().map(|default| (object, default))) {
+                self.add_used_types(object, expression.user_types());
+                expression.referenced_relations().iter().for_each(|&id| self.add(object, relation(id), 'n'));
+            }
         }
     }
 
@@ -110,7 +141,8 @@ impl Dependencies {
         view.constants.iter().for_each(|&(_, id)| self.add(rule, relation(id), 'n'));
         let may_group =
             view.query.to_lowercase().split(|c: char| !c.is_alphanumeric() && c != '_').any(|word| word == "group");
-        for source in &view.sources {
+        view.type_sources().for_each(|source| self.add(rule, (PG_TYPE_OID, source.id, 0), 'n'));
+        for source in view.sources.iter().filter(|source| !source.is_type()) {
             source.used.iter().for_each(|&at| self.add(rule, column(source.id, at), 'n'));
             if source.used.is_empty() {
                 self.add(rule, relation(source.id), 'n');
@@ -146,6 +178,7 @@ fn pg_depend(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         found.add_defaults(table);
         found.add_constraints(table);
     }
+    found.add_types(catalog);
     catalog.views().for_each(|(table, view)| found.add_view(catalog, table, view));
     found.add_internal_objects(catalog);
     Ok(found.0)

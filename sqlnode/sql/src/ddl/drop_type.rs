@@ -1,0 +1,187 @@
+//! Drops user-defined types, and what depends on them or on the row type of a dropped table.
+//!
+//! CASCADE works in rounds. Each reloads the catalog, and drops objects that refer to a type that is gone.
+
+use std::collections::BTreeSet;
+
+use rockpool_types::{Result, SqlState, Type};
+use sqlparser::ast;
+
+use super::Ddl;
+use super::drop::dependent_objects_error;
+use super::generated::drop_unused_expressions;
+use crate::catalog::{
+    Catalog, FIRST_USER_OID, StoredExpr, Table, TableColumn, TypeDefinition, UserType, View, is_dangling,
+};
+use crate::parse::TypeStatement;
+
+fn is_broken(expression: &StoredExpr) -> bool {
+    expression.user_types().iter().any(is_dangling)
+}
+
+fn is_broken_column(column: &TableColumn) -> bool {
+    !column.dropped && (is_dangling(&column.ty) || column.generated.as_ref().is_some_and(is_broken))
+}
+
+fn is_broken_view(catalog: &Catalog, table: &Table, view: &View) -> bool {
+    let reads_broken_column = view.sources.iter().any(|source| {
+        let columns = catalog.table_by_id(source.id).map_or(&[][..], |table| &table.columns);
+        source.used.iter().filter_map(|at| columns.get(*at)).any(is_broken_column)
+    });
+    reads_broken_column
+        || table.visible_columns().any(|(_, column)| is_broken_column(column))
+        || view.type_sources().any(|source| catalog.type_by_oid(source.id).is_none())
+}
+
+/// Returns one object that stays and depends on one of `going` as a type or in a domain, with the OID of that one.
+fn find_dependent(catalog: &Catalog, going: &BTreeSet<u32>) -> Option<(String, u32)> {
+    let oid = |ty: &Type| ty.user_defined().map(|ty| ty.oid);
+    let in_table = catalog.tables_and_views().filter(|table| !going.contains(&table.id)).find_map(|table| {
+        let named = table.view.iter().flat_map(|view| view.type_sources()).map(|source| source.id);
+        let used = table.user_types().into_iter().filter_map(oid).chain(named).find(|id| going.contains(id))?;
+        let column = table.visible_columns().find(|(_, column)| oid(&column.ty) == Some(used));
+        let column = column.map(|(_, column)| format!("column {} of ", column.name)).unwrap_or_default();
+        Some((format!("{column}{} {}", table.kind_name(), table.name), used))
+    });
+    in_table.or_else(|| {
+        catalog.user_types().filter(|entry| !going.contains(&entry.id)).find_map(|entry| {
+            let types = entry.parts().chain(entry.expressions().flat_map(StoredExpr::user_types)).filter_map(oid);
+            let relations = entry.expressions().flat_map(StoredExpr::referenced_relations).copied();
+            types.chain(relations).find(|id| going.contains(id)).map(|used| (format!("type {}", entry.name), used))
+        })
+    })
+}
+
+impl Ddl<'_> {
+    pub(super) fn drop_named_types(&mut self, statement: &TypeStatement, if_exists: bool, cascade: bool) -> Result<()> {
+        let mut entries = Vec::new();
+        for name in &statement.names {
+            match self.require_type(name, statement) {
+                Ok(entry) => entries.push(entry),
+                Err(error) => self.skip_if(if_exists && error.state == SqlState::UNDEFINED_OBJECT, error)?,
+            }
+        }
+        self.drop_types(&entries, cascade)
+    }
+
+    pub(super) fn drop_types(&mut self, entries: &[&UserType], cascade: bool) -> Result<()> {
+        self.release_types(&entries.iter().map(|entry| entry.id).collect(), cascade)?;
+        entries.iter().try_for_each(|entry| self.writer.drop_type(entry))
+    }
+
+    /// Prepares to drop types and relations. What depends on them through types is dropped when the statement ends.
+    pub(super) fn release_types(&mut self, going: &BTreeSet<u32>, cascade: bool) -> Result<()> {
+        let Some((dependent, id)) = find_dependent(self.catalog, going) else { return Ok(()) };
+        self.has_dangling_types = true;
+        if cascade {
+            return Ok(());
+        }
+        let (noun, name) = match (self.catalog.user_type(id), self.catalog.table_by_id(id)) {
+            (Some(entry), _) => ("type", entry.name.as_str()),
+            (None, Some(table)) => (table.kind_name(), table.name.as_str()),
+            (None, None) => ("sequence", self.catalog.name_by_id(id).unwrap_or_default().1),
+        };
+        Err(dependent_objects_error(noun, name, format!("{dependent} depends on {noun} {name}")))
+    }
+
+    pub(super) fn drop_dependents_of_types(&mut self) -> Result<()> {
+        while self.has_dangling_types {
+            self.runtime.count_row_and_check_cancel()?;
+            let catalog = Catalog::read(self.writer.store())?;
+            let mut round = Ddl::new(&catalog, self.runtime, self.source, self.writer.store());
+            round.mode = self.mode;
+            // Attributes come last, because they can be dropped only from a type that nothing stores.
+            self.has_dangling_types = round.drop_broken_domains()?
+                || round.drop_broken_views()?
+                || round.repair_tables()?
+                || round.drop_broken_attributes()?;
+        }
+        Ok(())
+    }
+
+    fn notice_cascade_to(&self, object: String) {
+        self.send_notice(SqlState::SUCCESSFUL_COMPLETION, format!("drop cascades to {object}"));
+    }
+
+    /// Like the other steps of a round, returns true if it changed anything.
+    fn drop_broken_domains(&mut self) -> Result<bool> {
+        let (catalog, mut changed) = (self.catalog, false);
+        let is_gone = |id: &u32| *id >= FIRST_USER_OID && catalog.name_by_id(*id).is_none();
+        let is_broken = |it: &StoredExpr| is_broken(it) || it.referenced_relations().iter().any(is_gone);
+        for (entry, domain) in catalog.user_types().filter_map(|entry| Some((entry, entry.as_domain()?))) {
+            if is_dangling(&domain.base) || domain.default.as_ref().is_some_and(is_broken) {
+                self.notice_cascade_to(format!("type {}", entry.name));
+                self.writer.drop_type(entry)?;
+            } else if entry.expressions().any(is_broken) {
+                let mut domain = domain.clone();
+                for check in domain.checks.extract_if(.., |check| is_broken(&check.condition)) {
+                    self.notice_cascade_to(format!("constraint {}", check.name));
+                    self.writer.drop_comments(check.id)?;
+                }
+                self.writer.put_type(&UserType { definition: TypeDefinition::Domain(domain), ..entry.clone() })?;
+            } else {
+                continue;
+            }
+            changed = true;
+        }
+        Ok(changed)
+    }
+
+    fn drop_broken_views(&mut self) -> Result<bool> {
+        let broken = self.catalog.views().filter(|(table, view)| is_broken_view(self.catalog, table, view));
+        let views: Vec<Table> = broken.map(|(table, _)| Table::clone(table)).collect();
+        self.notice_cascade(&views);
+        self.drop_relations(&views, &[], true).map(|()| !views.is_empty())
+    }
+
+    fn repair_tables(&mut self) -> Result<bool> {
+        let mut broken: Vec<_> =
+            self.catalog.tables_and_views().filter(|it| it.user_types().into_iter().any(is_dangling)).collect();
+        // A referenced column can be dropped only after the columns that reference it, in a later round.
+        let is_free = |table: &Table| {
+            let mut referenced =
+                self.catalog.referencing_foreign_keys(table.id).flat_map(|(_, key)| &key.parent_columns);
+            !referenced.any(|at| is_broken_column(&table.columns[*at]))
+        };
+        if broken.iter().any(|table| is_free(table)) {
+            broken.retain(|table| is_free(table));
+        }
+        broken.iter().try_for_each(|table| self.repair_table(Table::clone(table))).map(|()| !broken.is_empty())
+    }
+
+    fn repair_table(&mut self, mut table: Table) -> Result<()> {
+        while let Some(name) =
+            table.columns.iter().find(|it| !it.hidden && is_broken_column(it)).map(|it| it.name.clone())
+        {
+            self.notice_cascade_to(format!("column {name} of table {}", table.name));
+            self.drop_column(&mut table, &ast::Ident::with_quote('"', name), false, true)?;
+        }
+        table.checks.retain(|check| !is_broken(&check.condition));
+        for column in &mut table.columns {
+            column.default.take_if(|default| is_broken(default));
+        }
+        let columns = &table.columns;
+        for index in table.indexes.extract_if(1.., |index| {
+            index.predicate.as_ref().is_some_and(is_broken)
+                || index.columns.iter().any(|at| is_broken_column(&columns[*at]))
+        }) {
+            self.discard_index(table.id, index.id)?;
+        }
+        drop_unused_expressions(&mut table);
+        self.writer.put_table(&table)
+    }
+
+    fn drop_broken_attributes(&mut self) -> Result<bool> {
+        let broken: Vec<&UserType> = self.catalog.user_types().filter(|entry| entry.parts().any(is_dangling)).collect();
+        for &entry in &broken {
+            let mut attributes = entry.attributes().unwrap_or_default().to_vec();
+            for (number, attribute) in (1..).zip(&mut attributes).filter(|(_, attribute)| is_broken_column(attribute)) {
+                self.notice_cascade_to(format!("column {} of composite type {}", attribute.name, entry.name));
+                self.writer.put_comment(entry.id, number, None)?;
+                attribute.dropped = true;
+            }
+            self.writer.put_type(&UserType { definition: TypeDefinition::Composite(attributes), ..entry.clone() })?;
+        }
+        Ok(!broken.is_empty())
+    }
+}
