@@ -10,7 +10,7 @@
 //! * a value read through a view may be cached if no later write has affected its slot;
 //! * a cached value is valid for every view that includes the write recorded with it.
 
-use rockpool_engine::kv::{Direction, Pair, Scan, StoreError, View, WriteBatch, WriteOp, stem};
+use rockpool_engine::kv::{Cursor, Direction, Pair, Scan, StoreError, View, WriteBatch, WriteOp, stem};
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -162,6 +162,10 @@ impl<V: View> View for CachedView<V> {
 
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a> {
         self.view.scan(start, end, direction)
+    }
+
+    fn cursor<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Box<dyn Cursor + 'a> {
+        self.view.cursor(start, end, direction)
     }
 
     fn scan_once<'a>(&'a self, start: &[u8], end: &[u8]) -> Scan<'a> {

@@ -3,8 +3,8 @@
 use crate::compaction_filter::GarbageRules;
 use crate::deleted_ranges::disk_bytes;
 use crate::edition::Edition;
-use rockpool_engine::kv::{Direction, Pair, Scan, StoreError, View, after_stem};
-use rocksdb::{IteratorMode, ReadOptions, ReadTier, Snapshot};
+use rockpool_engine::kv::{Cursor, Direction, Pair, PairRef, Scan, StoreError, View, after_stem};
+use rocksdb::{DBRawIterator, ReadOptions, ReadTier, Snapshot};
 use std::sync::Arc;
 
 self_cell::self_cell!(
@@ -33,20 +33,25 @@ impl RocksView {
         self.cell.borrow_owner().convert_error_and_flag_damage(error)
     }
 
-    fn scan_pairs(&self, start: &[u8], end: &[u8], direction: Direction, mut options: ReadOptions) -> Scan<'_> {
-        if start >= end {
-            return Box::new(std::iter::empty());
+    fn open_cursor(&self, start: &[u8], end: &[u8], direction: Direction, mut options: ReadOptions) -> RocksCursor<'_> {
+        let mut cursor = RocksCursor { view: self, pairs: None, direction, has_started: false };
+        if start < end {
+            options.set_total_order_seek(true);
+            options.set_iterate_lower_bound(start);
+            options.set_iterate_upper_bound(end);
+            cursor.pairs = Some(self.cell.borrow_dependent().raw_iterator_opt(options));
         }
-        options.set_total_order_seek(true);
-        options.set_iterate_lower_bound(start);
-        options.set_iterate_upper_bound(end);
-        let mode = match direction {
-            Direction::Forward => IteratorMode::Start,
-            Direction::Backward => IteratorMode::End,
-        };
-        let pairs = self.cell.borrow_dependent().iterator_opt(mode, options);
-        Box::new(pairs.map(|pair| {
-            pair.map(|(key, value)| (key.into_vec(), value.into_vec())).map_err(|error| self.convert_error(error))
+        cursor
+    }
+
+    fn scan_pairs(&self, start: &[u8], end: &[u8], direction: Direction, options: ReadOptions) -> Scan<'_> {
+        let mut cursor = self.open_cursor(start, end, direction, options);
+        Box::new(std::iter::from_fn(move || {
+            let pair = cursor.next_pair().transpose()?.map(|(key, value)| (key.to_vec(), value.to_vec()));
+            if pair.is_err() {
+                cursor.pairs = None;
+            }
+            Some(pair)
         }))
     }
 
@@ -82,9 +87,40 @@ impl View for RocksView {
         self.scan_pairs(start, end, direction, self.read_options())
     }
 
+    fn cursor<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Box<dyn Cursor + 'a> {
+        Box::new(self.open_cursor(start, end, direction, self.read_options()))
+    }
+
     fn scan_once<'a>(&'a self, start: &[u8], end: &[u8]) -> Scan<'a> {
         let mut options = self.read_options();
         options.fill_cache(false);
         self.scan_pairs(start, end, Direction::Forward, options)
+    }
+}
+
+/// Lends pairs from RocksDB's own blocks and memtables.
+struct RocksCursor<'a> {
+    view: &'a RocksView,
+    /// `None` if there is nothing to read.
+    pairs: Option<DBRawIterator<'a>>,
+    direction: Direction,
+    has_started: bool,
+}
+
+impl Cursor for RocksCursor<'_> {
+    fn next_pair(&mut self) -> Result<Option<PairRef<'_>>, StoreError> {
+        let view = self.view;
+        let Some(pairs) = &mut self.pairs else { return Ok(None) };
+        match (std::mem::replace(&mut self.has_started, true), self.direction) {
+            (true, Direction::Forward) => pairs.next(),
+            (true, Direction::Backward) => pairs.prev(),
+            (false, Direction::Forward) => pairs.seek_to_first(),
+            (false, Direction::Backward) => pairs.seek_to_last(),
+        }
+        let pair = pairs.item();
+        if pair.is_none() {
+            pairs.status().map_err(|error| view.convert_error(error))?;
+        }
+        Ok(pair)
     }
 }

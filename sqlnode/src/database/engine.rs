@@ -7,7 +7,7 @@ use rockpool_runtime::{Engine, EngineError, ErrorClass, LockOwner, Refusal, Retr
 use rockpool_session::PastTime;
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 use rockpool_sqlstore::{CommitStep, EngineStore, store_error};
-use rockpool_types::{LockReason, RowLockStatus, RowLockStrength, Scratch};
+use rockpool_types::{LockReason, RowLockStatus, RowLockStrength, Scratch, ValueScan};
 
 use super::DbError;
 
@@ -146,6 +146,15 @@ impl Store for Transaction {
 
     fn glance_scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
         self.store.glance_scan(start, end, direction)
+    }
+
+    fn glance_values<'a>(
+        &'a self,
+        start: &[u8],
+        end: &[u8],
+        direction: Direction,
+    ) -> Result<ValueScan<'a>, StoreError> {
+        self.store.glance_values(start, end, direction)
     }
 
     fn lock(&self, key: &[u8], strength: RowLockStrength, reason: LockReason) -> Result<RowLockStatus, StoreError> {

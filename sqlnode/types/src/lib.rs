@@ -46,4 +46,5 @@ pub use error::{ErrorClass, ErrorFields, Result, SqlError, SqlState};
 pub use locks::{AdvisoryLockInfo, AdvisoryLocks, LockKey, LockMode, LockScope, RowLockInfo};
 pub use store::{
     Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, Store, StoreError,
+    ValueCursor, ValueScan, scan_values,
 };

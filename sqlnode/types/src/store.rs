@@ -12,6 +12,31 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 /// An iterator over the key-value pairs of a range scan.
 pub type Scan<'a> = Box<dyn Iterator<Item = Result<Pair, StoreError>> + 'a>;
 
+/// A range scan that lends each value instead of allocating it, and skips the keys.
+pub trait ValueCursor {
+    fn next_value(&mut self) -> Result<Option<&[u8]>, StoreError>;
+}
+
+/// The values of a range scan.
+pub type ValueScan<'a> = Box<dyn ValueCursor + 'a>;
+
+/// Reduces a scan to its values.
+pub fn scan_values(pairs: Scan<'_>) -> ValueScan<'_> {
+    Box::new(PairValues { pairs, current: None })
+}
+
+struct PairValues<'a> {
+    pairs: Scan<'a>,
+    current: Option<Pair>,
+}
+
+impl ValueCursor for PairValues<'_> {
+    fn next_value(&mut self) -> Result<Option<&[u8]>, StoreError> {
+        self.current = self.pairs.next().transpose()?;
+        Ok(self.current.as_ref().map(|(_, value)| value.as_slice()))
+    }
+}
+
 /// The direction of a range scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
@@ -136,6 +161,16 @@ pub trait Store {
     /// Like [`Store::scan`], for rows that a query reads. Under READ COMMITTED the range is not added to the read set.
     fn glance_scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
         self.scan(start, end, direction)
+    }
+
+    /// Like [`Store::glance_scan`], but lends the values.
+    fn glance_values<'a>(
+        &'a self,
+        start: &[u8],
+        end: &[u8],
+        direction: Direction,
+    ) -> Result<ValueScan<'a>, StoreError> {
+        self.glance_scan(start, end, direction).map(scan_values)
     }
 
     /// Records a request to lock `key`, without blocking. The store's owner acquires the locks after the statement, and

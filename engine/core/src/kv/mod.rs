@@ -37,6 +37,26 @@ pub type Pair = (Vec<u8>, Vec<u8>);
 /// An iterator over the key/value pairs of a scan.
 pub type Scan<'a> = Box<dyn Iterator<Item = Result<Pair, StoreError>> + 'a>;
 
+/// A key and its value, borrowed from a [`Cursor`].
+pub type PairRef<'a> = (&'a [u8], &'a [u8]);
+
+/// A scan that lends each pair instead of allocating it.
+pub trait Cursor {
+    fn next_pair(&mut self) -> Result<Option<PairRef<'_>>, StoreError>;
+}
+
+struct ScanCursor<'a> {
+    pairs: Scan<'a>,
+    current: Option<Pair>,
+}
+
+impl Cursor for ScanCursor<'_> {
+    fn next_pair(&mut self) -> Result<Option<PairRef<'_>>, StoreError> {
+        self.current = self.pairs.next().transpose()?;
+        Ok(self.current.as_ref().map(|(key, value)| (&key[..], &value[..])))
+    }
+}
+
 /// The key order of a scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
@@ -118,6 +138,11 @@ pub trait View: Send + Sync {
 
     /// Iterates lazily over the pairs with `start <= key < end`.
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a>;
+
+    /// Like [`View::scan`], but lends the pairs.
+    fn cursor<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Box<dyn Cursor + 'a> {
+        Box::new(ScanCursor { pairs: self.scan(start, end, direction), current: None })
+    }
 
     /// Scans forward without filling the cache, for one-off bulk reads.
     fn scan_once<'a>(&'a self, start: &[u8], end: &[u8]) -> Scan<'a> {

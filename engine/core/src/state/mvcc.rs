@@ -14,8 +14,8 @@
 //! A hot key can have thousands of versions between garbage collections. A scan steps over the first few, which is
 //! cheaper than a seek, and then seeks to the next key.
 
-use crate::codec::{StateKeys, Version, corruption_error, decode_data_suffix, verify_checksum};
-use crate::kv::{Direction, Pair, Scan, StoreError, View};
+use crate::codec::{StateKeys, Version, corruption_error, decode_data_suffix, split_version, verify_checksum};
+use crate::kv::{Cursor, Direction, Pair, StoreError, View, after_stem, stem};
 use crate::request::Timestamp;
 use std::sync::Arc;
 
@@ -73,10 +73,23 @@ impl MvccView {
     /// Iterates lazily over the pairs with `start <= key < end`.
     pub fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> MvccScan<'a> {
         let (from, to) = (self.keys.versions_start(start), self.keys.versions_start(end));
-        let versions: Scan<'a> =
-            if start < end { self.view.scan(&from, &to, direction) } else { Box::new(std::iter::empty()) };
+        let versions = (start < end).then(|| self.view.cursor(&from, &to, direction));
         let (view, keys, at) = (&*self.view, self.keys, self.at);
-        MvccScan { view, keys, at, from, to, direction, versions, current: None, ended: false }
+        let (current, finished) = Default::default();
+        MvccScan { view, keys, at, from, to, direction, versions, current, finished, value_bytes: 0 }
+    }
+
+    /// Returns the first key with `start <= key < end`, in scan order, that has any version, visible or not.
+    pub(crate) fn first_stored_key(
+        &self,
+        start: &[u8],
+        end: &[u8],
+        direction: Direction,
+    ) -> Result<Option<Vec<u8>>, StoreError> {
+        let (from, to) = (self.keys.versions_start(start), self.keys.versions_start(end));
+        let Some((full, stored)) = self.view.scan(&from, &to, direction).next().transpose()? else { return Ok(None) };
+        verify_checksum(&full, &stored)?;
+        Ok(Some(decode_version_key(self.keys, &full)?.0))
     }
 }
 
@@ -92,11 +105,14 @@ fn decode_version_value<'a>(full_key: &[u8], value: &'a [u8]) -> Result<Option<&
     })
 }
 
-/// The scan's state for the current user key.
-struct CurrentKey {
-    key: Vec<u8>,
-    /// The current key's visible MVCC version found so far, as store key and stored value.
-    found: Option<Pair>,
+/// What a scan has seen of one key's versions. The buffers are reused for later keys.
+#[derive(Default)]
+struct KeyVersions {
+    /// The store key of the visible version, or of any version while none is found.
+    full: Vec<u8>,
+    /// The stored value of the visible version.
+    stored: Vec<u8>,
+    is_found: bool,
     /// The number of versions stepped over since the last seek.
     walked: usize,
 }
@@ -109,65 +125,97 @@ pub struct MvccScan<'a> {
     from: Vec<u8>,
     to: Vec<u8>,
     direction: Direction,
-    versions: Scan<'a>,
-    current: Option<CurrentKey>,
-    ended: bool,
+    /// `None` once the scan has ended or failed.
+    versions: Option<Box<dyn Cursor + 'a>>,
+    current: KeyVersions,
+    /// The key before `current`, all of whose versions have been seen. The scan's position is here.
+    finished: KeyVersions,
+    /// The length of the value, which is the end of `finished.stored`.
+    value_bytes: usize,
 }
 
 impl MvccScan<'_> {
-    /// Returns a key's visible pair, if any, once all its versions have been seen.
-    fn visible_pair(current: Option<CurrentKey>) -> Result<Option<Pair>, StoreError> {
-        let Some(CurrentKey { key, found: Some((full, stored)), .. }) = current else { return Ok(None) };
-        Ok(decode_version_value(&full, &stored)?.map(|value| (key, value.to_vec())))
+    /// Moves to the next visible pair and verifies its checksum. Returns false at the end.
+    pub(crate) fn advance(&mut self) -> Result<bool, StoreError> {
+        self.find_visible_pair().inspect_err(|_| self.versions = None)
     }
 
-    /// Counts a version of the current key, and seeks past the rest if there are many.
-    fn count_version_or_seek(&mut self) -> Result<(), StoreError> {
-        let Some(current) = self.current.as_mut() else { return Ok(()) };
-        current.walked += 1;
-        if current.walked < VERSIONS_WALKED_MAX {
-            return Ok(());
+    /// Decodes the key that the scan has advanced to.
+    pub(crate) fn key(&self) -> Result<Vec<u8>, StoreError> {
+        Ok(decode_version_key(self.keys, &self.finished.full)?.0)
+    }
+
+    /// Returns the value that the scan has advanced to.
+    pub(crate) fn value(&self) -> &[u8] {
+        &self.finished.stored[self.finished.stored.len() - self.value_bytes..]
+    }
+
+    fn find_visible_pair(&mut self) -> Result<bool, StoreError> {
+        while self.versions.is_some() {
+            if self.read_version()?
+                && self.finished.is_found
+                && let Some(value) = decode_version_value(&self.finished.full, &self.finished.stored)?
+            {
+                self.value_bytes = value.len();
+                return Ok(true);
+            }
         }
+        Ok(false)
+    }
+
+    /// Reads one version. Returns true if that finishes a key.
+    fn read_version(&mut self) -> Result<bool, StoreError> {
+        let Some(versions) = &mut self.versions else { return Ok(false) };
+        let Some((full, stored)) = versions.next_pair()? else {
+            std::mem::swap(&mut self.current, &mut self.finished);
+            self.versions = None;
+            return Ok(true);
+        };
+        let Some((_, timestamp)) = self.keys.suffix(full).ok().and_then(split_version) else {
+            return Err(corruption_error(full, "not a valid MVCC version key"));
+        };
+        let current = &mut self.current;
+        let is_next_key = stem(full) != stem(&current.full);
+        if is_next_key {
+            std::mem::swap(current, &mut self.finished);
+            (current.is_found, current.walked) = (false, 0);
+        }
+        let is_visible = timestamp <= self.at && (self.direction == Direction::Backward || !current.is_found);
+        if is_next_key || is_visible {
+            current.full.clear();
+            current.full.extend_from_slice(full);
+        }
+        if is_visible {
+            current.stored.clear();
+            current.stored.extend_from_slice(stored);
+            current.is_found = true;
+        }
+        current.walked += 1;
+        if current.walked >= VERSIONS_WALKED_MAX {
+            self.seek_past_versions()?;
+        }
+        Ok(is_next_key)
+    }
+
+    /// Skips the versions of the current key that can't be the visible one.
+    #[cold]
+    fn seek_past_versions(&mut self) -> Result<(), StoreError> {
+        let current = &mut self.current;
         current.walked = 0;
-        let wanted = self.keys.version_key(&current.key, self.at);
-        let after = self.keys.versions_end(&current.key);
-        match self.direction {
+        let wanted = self.keys.version_key(&decode_version_key(self.keys, &current.full)?.0, self.at);
+        self.versions = Some(match self.direction {
             Direction::Forward => {
-                let next = if current.found.is_some() { &after } else { &wanted };
-                self.versions = self.view.scan(next, &self.to, Direction::Forward);
+                let next = if current.is_found { after_stem(&wanted) } else { wanted };
+                self.view.cursor(&next, &self.to, Direction::Forward)
             }
             Direction::Backward => {
-                current.found = self.view.version_from(&wanted)?;
-                self.versions =
-                    self.view.scan(&self.from, &self.keys.versions_start(&current.key), Direction::Backward);
+                if let Some((full, stored)) = self.view.version_from(&wanted)? {
+                    (current.full, current.stored, current.is_found) = (full, stored, true);
+                }
+                self.view.cursor(&self.from, stem(&wanted), Direction::Backward)
             }
-        }
+        });
         Ok(())
-    }
-
-    fn step(&mut self) -> Result<Option<Pair>, StoreError> {
-        loop {
-            let Some(version) = self.versions.next() else {
-                self.ended = true;
-                return Self::visible_pair(self.current.take());
-            };
-            let (full, stored) = version?;
-            let (key, timestamp) = decode_version_key(self.keys, &full)?;
-            let before = match &self.current {
-                Some(current) if current.key == key => None,
-                _ => self.current.replace(CurrentKey { key, found: None, walked: 0 }),
-            };
-            if let Some(current) = self.current.as_mut()
-                && timestamp <= self.at
-                && (self.direction == Direction::Backward || current.found.is_none())
-            {
-                current.found = Some((full, stored));
-            }
-            self.count_version_or_seek()?;
-            if let Some(pair) = Self::visible_pair(before)? {
-                return Ok(Some(pair));
-            }
-        }
     }
 }
 
@@ -175,16 +223,10 @@ impl Iterator for MvccScan<'_> {
     type Item = Result<Pair, StoreError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.ended {
-            return None;
-        }
-        match self.step() {
-            Ok(pair) => pair.map(Ok),
-            Err(error) => {
-                self.ended = true;
-                self.current = None;
-                Some(Err(error))
-            }
+        match self.advance() {
+            Ok(true) => Some(self.key().map(|key| (key, self.value().to_vec()))),
+            Ok(false) => None,
+            Err(error) => Some(Err(error)),
         }
     }
 }
@@ -193,7 +235,7 @@ impl Iterator for MvccScan<'_> {
 mod tests {
     use super::*;
     use crate::codec::add_checksum;
-    use crate::kv::{MemoryState, StateStore, WriteBatch};
+    use crate::kv::{MemoryState, Scan, StateStore, WriteBatch};
     use rockpool_proto::GroupId;
     use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,5 +1,6 @@
 //! Optimistic transactions: reads and buffered writes over a view, and the leader's commit validation.
 
+mod gaps;
 mod reads;
 mod spill;
 mod staged_window;

@@ -41,11 +41,10 @@ impl ReadSetBuilder {
 
     /// Records a point read.
     pub(super) fn key(&mut self, key: &[u8]) {
-        if self.is_covered_by_span(key) || self.keys.contains(key) {
+        if self.is_covered_by_span(key) || !self.keys.insert(key.to_vec()) {
             return;
         }
         self.keys_bytes += key.len();
-        self.keys.insert(key.to_vec());
         if self.keys.len() > READ_KEYS_MAX || self.keys_bytes > READ_KEYS_BYTES_MAX {
             self.coalesce_keys();
         }
@@ -74,13 +73,15 @@ impl ReadSetBuilder {
         }
         let (mut start, mut end) = (start, end);
         // Merge with overlapping or adjacent spans: one that starts earlier, and any that start inside.
-        if let Some((before, before_end)) = self.spans.range(..=start.clone()).next_back()
+        if let Some((before, before_end)) = self.spans.range::<Vec<u8>, _>(..=&start).next_back()
             && *before_end >= start
         {
+            if *before_end >= end {
+                return;
+            }
             start = before.clone();
-            end = end.max(before_end.clone());
         }
-        while let Some((inside, inside_end)) = self.spans.range(start.clone()..=end.clone()).next() {
+        while let Some((inside, inside_end)) = self.spans.range::<Vec<u8>, _>(&start..=&end).next() {
             let (inside, inside_end) = (inside.clone(), inside_end.clone());
             self.spans.remove(&inside);
             end = end.max(inside_end);

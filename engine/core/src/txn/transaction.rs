@@ -9,17 +9,20 @@
 mod advance;
 mod spilling;
 
+use super::gaps::Gaps;
 use super::reads::{ReadSetBuilder, after};
 use super::spill::SpillState;
 use crate::codec::{StateKeys, StateMeta};
 use crate::error::TransactionError;
 use crate::kv::{Direction, Pair, StoreError, View};
 use crate::request::{CommitRequest, LockTicket, Timestamp, TxnId, write_size_bytes};
-use crate::state::{History, MvccView, with_published_writes};
+use crate::state::{History, MvccScan, MvccView, with_published_writes};
 use rockpool_proto::{ClusterVersion, GroupId, limits};
 use std::cell::RefCell;
-use std::collections::{BTreeMap, btree_map};
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::iter::Peekable;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// A position in a transaction's writes that it can roll back to.
@@ -41,6 +44,7 @@ type StoredPairs<'a> = Box<dyn Iterator<Item = Result<Pair, TransactionError>> +
 /// Reads from one snapshot, and buffers writes until the commit.
 pub struct Transaction {
     snapshot: MvccView,
+    gaps: RefCell<Gaps>,
     group: GroupId,
     read_timestamp: Timestamp,
     reads: RefCell<ReadSetBuilder>,
@@ -72,6 +76,7 @@ impl Transaction {
         let keys = StateKeys { group, generation: meta.generation };
         Ok(Transaction {
             snapshot: MvccView::new(with_published_writes(view, keys, &meta), keys, read_timestamp),
+            gaps: RefCell::default(),
             group,
             read_timestamp,
             reads: RefCell::default(),
@@ -128,19 +133,25 @@ impl Transaction {
             return Ok(written);
         }
         self.record_read(key);
-        self.snapshot.get(key).map_err(|error| report_read_error(&self.on_error, error))
+        self.stored_value(key)
     }
 
     /// Reads `key` without adding it to the read set. Use [`Transaction::note_read`] to add it later.
     pub fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TransactionError> {
         match self.own_write(key)? {
             Some(written) => Ok(written),
-            None => self.snapshot.get(key).map_err(|error| report_read_error(&self.on_error, error)),
+            None => self.stored_value(key),
         }
     }
 
+    fn stored_value(&self, key: &[u8]) -> Result<Option<Vec<u8>>, TransactionError> {
+        self.gaps.borrow_mut().get(&self.snapshot, key).map_err(|error| report_read_error(&self.on_error, error))
+    }
+
     fn own_write(&self, key: &[u8]) -> Result<Option<Write>, TransactionError> {
-        match self.writes.get(key) {
+        // A bulk load mostly asks for keys after all that it has written.
+        let may_be_buffered = self.writes.last_key_value().is_some_and(|(last, _)| key <= last.as_slice());
+        match may_be_buffered.then(|| self.writes.get(key)).flatten() {
             Some(written) => Ok(Some(written.clone())),
             None => self.spilled_write(key),
         }
@@ -163,6 +174,7 @@ impl Transaction {
     pub fn fork(&self) -> Transaction {
         Transaction {
             snapshot: self.snapshot.clone(),
+            gaps: RefCell::default(),
             reads: RefCell::default(),
             settled: ReadSetBuilder::default(),
             ticket: None,
@@ -210,24 +222,19 @@ impl Transaction {
         direction: Direction,
         reads: Option<&'a RefCell<ReadSetBuilder>>,
     ) -> TransactionScan<'a> {
-        let own: OwnWrites<'a> = if start < end {
-            let range: btree_map::Range<'a, _, _> = self.writes.range(start.to_vec()..end.to_vec());
-            match direction {
+        let range = self.writes.range::<[u8], _>((Bound::Included(start), Bound::Excluded(end.max(start))));
+        let source = if range.clone().next().is_none() && !self.is_spilled() {
+            ScanSource::Snapshot(Box::new(self.snapshot.scan(start, end, direction)), &self.on_error)
+        } else {
+            let own: OwnWrites<'a> = match direction {
                 Direction::Forward => Box::new(range),
                 Direction::Backward => Box::new(range.rev()),
-            }
-        } else {
-            Box::new(std::iter::empty())
+            };
+            let stored = self.scan_stored(start, end, direction).peekable();
+            ScanSource::Merged(MergedPairs { direction, stored, own: own.peekable() }, Pair::default())
         };
-        TransactionScan {
-            reads,
-            direction,
-            start: start.to_vec(),
-            end: end.to_vec(),
-            stored: self.scan_stored(start, end, direction).peekable(),
-            own: own.peekable(),
-            progress: ScanProgress::Untouched,
-        }
+        let (start, end) = (start.to_vec(), end.to_vec());
+        TransactionScan { reads, direction, start, end, source, progress: ScanProgress::Untouched }
     }
 
     pub fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), TransactionError> {
@@ -292,17 +299,25 @@ impl Transaction {
             return Err(TransactionError::KeyTooLong { bytes: key.len(), max: limits::KEY_BYTES_MAX });
         }
         self.make_room_for(&key, &value)?;
-        let bytes = self.writes_bytes - self.buffered_bytes(&key) + write_size_bytes(&key, value.as_ref());
+        let entry = self.writes.entry(key);
+        let replaced_bytes = match &entry {
+            Entry::Occupied(entry) => write_size_bytes(entry.key(), entry.get().as_ref()),
+            Entry::Vacant(_) => 0,
+        };
+        let bytes = self.writes_bytes - replaced_bytes + write_size_bytes(entry.key(), value.as_ref());
         if bytes > limits::TRANSACTION_WRITES_BYTES_MAX {
             return Err(TransactionError::TooLarge { max: limits::TRANSACTION_WRITES_BYTES_MAX });
         }
         self.writes_bytes = bytes;
-        if self.marked {
-            let before = self.writes.insert(key.clone(), value);
-            self.undo.push((key, before));
-        } else {
-            self.writes.insert(key, value);
-        }
+        let undo_key = self.marked.then(|| entry.key().clone());
+        let before = match entry {
+            Entry::Occupied(mut entry) => Some(entry.insert(value)),
+            Entry::Vacant(entry) => {
+                entry.insert(value);
+                None
+            }
+        };
+        self.undo.extend(undo_key.map(|key| (key, before)));
         Ok(())
     }
 
@@ -324,8 +339,8 @@ fn report_read_error(on_error: &Option<ErrorCallback>, error: StoreError) -> Tra
 enum ScanProgress {
     /// The scan has not been polled.
     Untouched,
-    /// The last key that the scan returned.
-    Taken(Vec<u8>),
+    /// The scan has returned the pair at its position.
+    Taken,
     /// The scan reached its end or failed. After a failure the transaction will not commit.
     Exhausted,
 }
@@ -337,12 +352,24 @@ pub struct TransactionScan<'a> {
     direction: Direction,
     start: Vec<u8>,
     end: Vec<u8>,
-    stored: Peekable<StoredPairs<'a>>,
-    own: Peekable<OwnWrites<'a>>,
+    source: ScanSource<'a>,
     progress: ScanProgress,
 }
 
-impl TransactionScan<'_> {
+enum ScanSource<'a> {
+    /// The transaction has written nothing in the range.
+    Snapshot(Box<MvccScan<'a>>, &'a Option<ErrorCallback>),
+    /// The merged pairs, and the one that was returned last.
+    Merged(MergedPairs<'a>, Pair),
+}
+
+struct MergedPairs<'a> {
+    direction: Direction,
+    stored: Peekable<StoredPairs<'a>>,
+    own: Peekable<OwnWrites<'a>>,
+}
+
+impl MergedPairs<'_> {
     fn step(&mut self) -> Option<Result<Pair, TransactionError>> {
         loop {
             let stored = match self.stored.peek() {
@@ -371,28 +398,57 @@ impl TransactionScan<'_> {
     }
 }
 
+impl TransactionScan<'_> {
+    /// Like [`Iterator::next`], but lends the value and leaves the key undecoded.
+    pub fn next_value(&mut self) -> Result<Option<&[u8]>, TransactionError> {
+        self.progress = ScanProgress::Exhausted;
+        let value = match &mut self.source {
+            ScanSource::Snapshot(scan, on_error) => {
+                if !scan.advance().map_err(|error| report_read_error(on_error, error))? {
+                    return Ok(None);
+                }
+                scan.value()
+            }
+            ScanSource::Merged(pairs, last) => {
+                let Some(pair) = pairs.step() else { return Ok(None) };
+                *last = pair?;
+                &last.1
+            }
+        };
+        self.progress = ScanProgress::Taken;
+        Ok(Some(value))
+    }
+
+    fn last_key(&self) -> Result<Vec<u8>, TransactionError> {
+        match &self.source {
+            ScanSource::Snapshot(scan, on_error) => scan.key().map_err(|error| report_read_error(on_error, error)),
+            ScanSource::Merged(_, (key, _)) => Ok(key.clone()),
+        }
+    }
+}
+
 impl Iterator for TransactionScan<'_> {
     type Item = Result<Pair, TransactionError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let item = self.step();
-        self.progress = match &item {
-            Some(Ok((key, _))) => ScanProgress::Taken(key.clone()),
-            Some(Err(_)) | None => ScanProgress::Exhausted,
-        };
-        item
+        let value = self.next_value().transpose()?.map(<[u8]>::to_vec);
+        Some(value.and_then(|value| Ok((self.last_key()?, value))))
     }
 }
 
 impl Drop for TransactionScan<'_> {
     fn drop(&mut self) {
         let Some(reads) = self.reads else { return };
+        let last = match self.progress {
+            ScanProgress::Untouched => return,
+            ScanProgress::Taken => self.last_key().ok(),
+            ScanProgress::Exhausted => None,
+        };
         let (start, end) = (std::mem::take(&mut self.start), std::mem::take(&mut self.end));
-        let (start, end) = match (&self.progress, self.direction) {
-            (ScanProgress::Untouched, _) => return,
-            (ScanProgress::Exhausted, _) => (start, end),
-            (ScanProgress::Taken(last), Direction::Forward) => (start, after(last)),
-            (ScanProgress::Taken(last), Direction::Backward) => (last.clone(), end),
+        let (start, end) = match (&last, self.direction) {
+            (None, _) => (start, end),
+            (Some(last), Direction::Forward) => (start, after(last)),
+            (Some(last), Direction::Backward) => (last.clone(), end),
         };
         reads.borrow_mut().span(start, end);
     }

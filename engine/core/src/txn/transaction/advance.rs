@@ -64,6 +64,7 @@ impl Transaction {
         };
         if conflict.is_none() {
             (self.snapshot, self.read_timestamp) = (newer.snapshot, newer.read_timestamp);
+            self.gaps.take();
         }
         Ok(conflict)
     }
