@@ -23,28 +23,45 @@ use crate::error::{Result, SqlError};
 pub struct ColumnId(pub u32);
 
 const ROW_FORMAT_VERSION: u8 = 1;
+/// The space reserved for each column of a row that is being encoded.
+const TYPICAL_COLUMN_BYTES: usize = 12;
 
+#[cold]
 fn corrupted_row_error() -> SqlError {
     SqlError::corrupted("a stored row is malformed")
 }
 
 /// Encodes a row; the columns must come in ascending order of their ids.
 pub fn encode_row<'a>(columns: impl IntoIterator<Item = (ColumnId, &'a Value)>) -> Result<Vec<u8>> {
-    let mut out = vec![ROW_FORMAT_VERSION];
-    let mut payload = Vec::new();
+    let columns = columns.into_iter();
+    let mut out = Vec::with_capacity(columns.size_hint().1.unwrap_or(0).min(64) * TYPICAL_COLUMN_BYTES);
+    out.push(ROW_FORMAT_VERSION);
     let mut before = None;
     for (id, value) in columns {
         debug_assert!(before < Some(id), "columns come in ascending order");
         before = Some(id);
         write_varint(u64::from(id.0) << 1 | u64::from(value.is_null()), &mut out);
         if !value.is_null() {
-            payload.clear();
-            encode_value(value, &mut payload)?;
-            write_varint(payload.len() as u64, &mut out);
-            out.extend(&payload);
+            encode_with_length(value, &mut out)?;
         }
     }
     Ok(out)
+}
+
+/// Appends a value's length and encoding. Most lengths take one byte, so the value is rarely moved.
+fn encode_with_length(value: &Value, out: &mut Vec<u8>) -> Result<()> {
+    let start = out.len();
+    out.push(0);
+    encode_value(value, out)?;
+    let (length, end) = (out.len() - start - 1, out.len());
+    out[start] = length as u8;
+    if length >= 0x80 {
+        out[start] |= 0x80;
+        write_varint(length as u64 >> 7, out);
+        let more = out.len() - end;
+        out[start + 1..].rotate_right(more);
+    }
+    Ok(())
 }
 
 /// An iterator over the columns of a stored row.
@@ -64,23 +81,33 @@ impl<'a> RowReader<'a> {
 
     /// Decodes the requested columns, which must be in ascending order of id. Yields `None` for a column that the row
     /// lacks.
-    pub fn columns<'t>(self, wanted: impl IntoIterator<Item = (ColumnId, &'t Type)>) -> Result<Vec<Option<Value>>> {
-        let mut out = Vec::new();
-        let mut stored = self.peekable();
-        for (id, ty) in wanted {
-            let is_before = |column: &Result<(ColumnId, Option<&[u8]>)>| matches!(column, Ok((have, _)) if *have < id);
-            while stored.next_if(is_before).is_some() {}
-            let is_here = |column: &Result<(ColumnId, Option<&[u8]>)>| match column {
-                Ok((have, _)) => *have == id,
-                Err(_) => true,
-            };
-            out.push(match stored.next_if(is_here).transpose()? {
-                None => None,
-                Some((_, None)) => Some(Value::Null),
-                Some((_, Some(bytes))) => Some(decode_value(bytes, ty)?),
-            });
+    pub fn columns<'t>(mut self, wanted: impl IntoIterator<Item = (ColumnId, &'t Type)>) -> Result<Vec<Option<Value>>> {
+        wanted.into_iter().map(|(id, ty)| self.column(id, ty)).collect()
+    }
+
+    /// Skips to a column and decodes it. Returns `None` if the row lacks it. Ids must ascend from call to call.
+    #[inline]
+    pub fn column(&mut self, id: ColumnId, ty: &Type) -> Result<Option<Value>> {
+        // Most columns have an id and a length of one byte each.
+        while let [head @ 0..0x80, length @ 0..0x80, rest @ ..] = self.rest
+            && head & 1 == 0
+            && u32::from(head >> 1) < id.0
+            && let Some(rest) = rest.get(usize::from(*length)..)
+        {
+            self.rest = rest;
         }
-        Ok(out)
+        loop {
+            let before = self.rest;
+            match self.next().transpose()? {
+                Some((found, _)) if found < id => {}
+                Some((found, None)) if found == id => return Ok(Some(Value::Null)),
+                Some((found, Some(bytes))) if found == id => return decode_value(bytes, ty).map(Some),
+                _ => {
+                    self.rest = before;
+                    return Ok(None);
+                }
+            }
+        }
     }
 }
 
@@ -217,7 +244,13 @@ fn encode_numeric(value: &Numeric, out: &mut Vec<u8>) {
         Numeric::Finite { digits, scale } => {
             out.push(0);
             write_varint(u64::from(*scale), out);
-            out.extend(digits.to_signed_bytes_be());
+            match i64::try_from(digits) {
+                Ok(small) => {
+                    let redundant_sign_bits = (small ^ (small >> 63)).leading_zeros() - 1;
+                    out.extend(&small.to_be_bytes()[redundant_sign_bits as usize / 8..]);
+                }
+                Err(_) => out.extend(digits.to_signed_bytes_be()),
+            }
         }
     }
 }
@@ -332,6 +365,10 @@ fn decode_numeric(bytes: &[u8]) -> Result<Numeric> {
             let scale = u32::try_from(read_varint(&mut rest)?).map_err(|_| corrupted_row_error())?;
             if scale > crate::datum::NUMERIC_SCALE_MAX || rest.is_empty() {
                 return Err(corrupted_row_error());
+            }
+            if rest.len() <= size_of::<i64>() {
+                let small = rest[1..].iter().fold(i64::from(rest[0] as i8), |high, byte| high << 8 | i64::from(*byte));
+                return Ok(Numeric::Finite { digits: BigInt::from(small), scale });
             }
             Numeric::new(BigInt::from_signed_bytes_be(rest), scale).map_err(|_| corrupted_row_error())
         }

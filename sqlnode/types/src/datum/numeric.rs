@@ -41,7 +41,19 @@ pub enum Numeric {
 use Numeric::{Finite, NaN, NegativeInfinity, PositiveInfinity};
 
 pub(crate) fn power_of_ten(exponent: u32) -> BigInt {
-    BigInt::from(10u8).pow(exponent)
+    10u64.checked_pow(exponent).map_or_else(|| BigInt::from(10u8).pow(exponent), BigInt::from)
+}
+
+/// Returns two numbers' digits at a common scale, and that scale, if they fit machine integers. A `BigInt` of one word
+/// is stored inline, so arithmetic on these allocates nothing.
+#[inline]
+fn align_small(a: &Numeric, b: &Numeric) -> Option<(i64, i64, u32)> {
+    let ((a, s), (b, t)) = (a.as_small()?, b.as_small()?);
+    Some(match s.cmp(&t) {
+        Ordering::Equal => (a, b, s),
+        Ordering::Less => (a.checked_mul(10i64.checked_pow(t - s)?)?, b, t),
+        Ordering::Greater => (a, b.checked_mul(10i64.checked_pow(s - t)?)?, s),
+    })
 }
 
 /// Returns `dividend / divisor`, rounded half away from zero.
@@ -61,8 +73,8 @@ fn overflow_error() -> SqlError {
 }
 
 fn decimal_digit_count(value: &BigUint) -> i64 {
-    if *value == BigUint::ZERO {
-        return 1;
+    if let Ok(small) = u64::try_from(value) {
+        return i64::from(small.checked_ilog10().unwrap_or(0)) + 1;
     }
     // The logarithmic estimate of the digit count is exact or one too small.
     let estimate = ((value.bits() - 1) as f64 * std::f64::consts::LOG10_2) as u32;
@@ -72,6 +84,7 @@ fn decimal_digit_count(value: &BigUint) -> i64 {
 
 impl Numeric {
     /// Returns the approximate memory used by the digits.
+    #[inline]
     pub fn memory_bytes(&self) -> usize {
         match self {
             Numeric::Finite { digits, .. } => 32 + (digits.bits() / 8) as usize,
@@ -80,6 +93,7 @@ impl Numeric {
     }
 
     /// Creates a finite number. Rounds an excessive scale, and fails on an excessive magnitude.
+    #[inline]
     pub fn new(digits: BigInt, scale: u32) -> Result<Numeric> {
         if scale > NUMERIC_SCALE_MAX {
             return Finite { digits, scale }.round(NUMERIC_SCALE_MAX as i32);
@@ -104,10 +118,11 @@ impl Numeric {
             Some(b'+') => (false, &text[1..]),
             _ => (false, text),
         };
-        match body.to_ascii_lowercase().as_str() {
-            "nan" if body.len() == text.len() => return Ok(Some(NaN)),
-            "inf" | "infinity" => return Ok(Some(if negative { NegativeInfinity } else { PositiveInfinity })),
-            _ => {}
+        if text.eq_ignore_ascii_case("nan") {
+            return Ok(Some(NaN));
+        }
+        if body.eq_ignore_ascii_case("inf") || body.eq_ignore_ascii_case("infinity") {
+            return Ok(Some(if negative { NegativeInfinity } else { PositiveInfinity }));
         }
         let (mantissa, exponent) = match body.find(['e', 'E']) {
             Some(at) => (&body[..at], Some(&body[at + 1..])),
@@ -138,8 +153,12 @@ impl Numeric {
         if whole.len() as i64 > NUMERIC_INTEGER_DIGITS_MAX || scale > i64::from(NUMERIC_SCALE_MAX) {
             return Err(overflow_error());
         }
-        let all = format!("{}0{whole}{fraction}", if negative { "-" } else { "" });
-        let digits = BigInt::parse_bytes(all.as_bytes(), 10).unwrap_or_default();
+        let append = |high: u64, digit: u8| high.checked_mul(10)?.checked_add(u64::from(digit - b'0'));
+        let magnitude = match whole.bytes().chain(fraction.bytes()).try_fold(0, append) {
+            Some(small) => BigInt::from(small),
+            None => BigInt::parse_bytes([whole, fraction].concat().as_bytes(), 10).unwrap_or_default(),
+        };
+        let digits = if negative { -magnitude } else { magnitude };
         let number = if scale < 0 {
             Numeric::new(digits * power_of_ten(scale.unsigned_abs() as u32), 0)?
         } else {
@@ -174,12 +193,23 @@ impl Numeric {
         }
     }
 
+    #[inline]
+    fn as_small(&self) -> Option<(i64, u32)> {
+        let Finite { digits, scale } = self else { return None };
+        Some((i64::try_from(digits).ok()?, *scale))
+    }
+
     fn align_scales(a: (&BigInt, u32), b: (&BigInt, u32)) -> (BigInt, BigInt, u32) {
         let scale = a.1.max(b.1);
         (a.0 * power_of_ten(scale - a.1), b.0 * power_of_ten(scale - b.1), scale)
     }
 
     pub fn add(&self, other: &Numeric) -> Result<Numeric> {
+        if let Some((a, b, scale)) = align_small(self, other)
+            && let Some(sum) = a.checked_add(b)
+        {
+            return Numeric::new(BigInt::from(sum), scale);
+        }
         match (self, other) {
             (Finite { digits: a, scale: s }, Finite { digits: b, scale: t }) if s == t => Numeric::new(a + b, *s),
             (Finite { digits: a, scale: s }, Finite { digits: b, scale: t }) => {
@@ -206,10 +236,20 @@ impl Numeric {
     }
 
     pub fn subtract(&self, other: &Numeric) -> Result<Numeric> {
+        if let Some((a, b, scale)) = align_small(self, other)
+            && let Some(difference) = a.checked_sub(b)
+        {
+            return Numeric::new(BigInt::from(difference), scale);
+        }
         self.add(&other.negate())
     }
 
     pub fn multiply(&self, other: &Numeric) -> Result<Numeric> {
+        if let (Some((a, s)), Some((b, t))) = (self.as_small(), other.as_small())
+            && let Some(product) = a.checked_mul(b)
+        {
+            return Numeric::new(BigInt::from(product), s + t);
+        }
         match (self, other) {
             (Finite { digits: a, scale: s }, Finite { digits: b, scale: t }) => Numeric::new(a * b, s + t),
             (NaN, _) | (_, NaN) => Ok(NaN),
@@ -292,7 +332,10 @@ impl Numeric {
         let Finite { digits, scale } = self else { return Ok(self.clone()) };
         let places = places.clamp(-(NUMERIC_INTEGER_DIGITS_MAX as i32), NUMERIC_SCALE_MAX as i32);
         let drop = i64::from(*scale) - i64::from(places);
-        if drop <= 0 {
+        if drop == 0 {
+            return Numeric::new(digits.clone(), *scale);
+        }
+        if drop < 0 {
             return Numeric::new(digits * power_of_ten(drop.unsigned_abs() as u32), places as u32);
         }
         let cut = divide(digits, &power_of_ten(drop as u32));
@@ -448,6 +491,9 @@ impl PartialOrd for Numeric {
 
 impl Ord for Numeric {
     fn cmp(&self, other: &Self) -> Ordering {
+        if let Some((a, b, _)) = align_small(self, other) {
+            return a.cmp(&b);
+        }
         match (self, other) {
             (Finite { digits: a, scale: s }, Finite { digits: b, scale: t }) if s == t => a.cmp(b),
             (Finite { digits: a, scale: s }, Finite { digits: b, scale: t }) => {

@@ -15,7 +15,12 @@ impl Value {
     /// deeply.
     #[inline]
     pub fn bounded(self) -> Result<Value> {
-        SizeCounter::default().count_value(&self, 0).map(|()| self)
+        match self {
+            Value::Null | Value::Bool(_) | Value::Int4(_) | Value::Int8(_) | Value::Float8(_) | Value::Date(_) => {
+                Ok(self)
+            }
+            _ => SizeCounter::default().count_value(&self, 0).map(|()| self),
+        }
     }
 }
 

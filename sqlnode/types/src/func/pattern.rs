@@ -38,6 +38,9 @@ fn parse_like(pattern: &str, fold: bool) -> Result<Vec<LikeToken>> {
 
 /// Matches a LIKE pattern greedily, backtracking only to the last `%`. Takes O(text × pattern) time.
 fn like(subject: &str, pattern: &str, fold: bool, context: &EvalContext<'_>) -> Result<bool> {
+    if !fold && !pattern.bytes().any(|byte| matches!(byte, b'_' | b'\\')) {
+        return Ok(has_parts_in_order(subject, pattern));
+    }
     let steps = parse_like(pattern, fold)?;
     let lower = |c: char| if fold { c.to_lowercase().next().unwrap_or(c) } else { c };
     let subject: Vec<char> = subject.chars().map(lower).collect();
@@ -62,6 +65,14 @@ fn like(subject: &str, pattern: &str, fold: bool, context: &EvalContext<'_>) -> 
         }
     }
     Ok(steps[step..].iter().all(|step| matches!(step, LikeToken::AnyMany)))
+}
+
+/// Matches a LIKE pattern whose only special character is `%`, by substring search.
+fn has_parts_in_order(subject: &str, pattern: &str) -> bool {
+    let Some((prefix, rest)) = pattern.split_once('%') else { return subject == pattern };
+    let (middle, suffix) = rest.rsplit_once('%').unwrap_or(("", rest));
+    let Some(between) = subject.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix)) else { return false };
+    middle.split('%').try_fold(between, |rest, part| Some(rest.split_once(part)?.1)).is_some()
 }
 
 fn matches_like(a: &[Value], call: &Call<'_>, fold: bool, wanted: bool) -> Result<Value> {
