@@ -65,6 +65,7 @@ pub use catalog::{FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_table_b
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
 pub use copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};
 pub use env::{row_bytes, undecoded_param};
+pub use jobs::{AutoAnalysis, WriteCounts};
 pub use jobs::{
     JobRunner, JobStep, Reclaimer, TemporarySchema, UnusedRanges, running_jobs, set_schema_change_mode,
     take_started_job,

@@ -16,6 +16,7 @@ use crate::bind::{Binder, has_analyze_option};
 use crate::catalog::{
     Catalog, CatalogVersion, Relation, Sequence, depend_on_whole_catalog, dependency_keys, read_version,
 };
+use crate::catalog::{StatisticsCache, Table};
 use crate::compat;
 use crate::ddl;
 use crate::env::{Context, EmptyStore, Runtime, name_resolver};
@@ -47,7 +48,7 @@ const LITERAL_SETTINGS: [&str; 6] =
 
 /// The bounded catalog and plan caches shared by all sessions of a node. Clones share the same caches.
 #[derive(Clone, Debug, Default)]
-pub struct Caches(Arc<Mutex<CacheState>>);
+pub struct Caches(Arc<Mutex<CacheState>>, StatisticsCache);
 
 #[derive(Debug, Default)]
 struct CacheState {
@@ -77,6 +78,10 @@ impl Caches {
         Self::default()
     }
 
+    pub(crate) fn statistics(&self) -> &StatisticsCache {
+        &self.1
+    }
+
     fn lock_state(&self) -> MutexGuard<'_, CacheState> {
         self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
@@ -87,7 +92,7 @@ impl Caches {
         if let Some(catalog) = self.lock_state().catalogs.get(&version) {
             return Ok(catalog.clone());
         }
-        let catalog = Arc::new(compat::read_catalog(store)?);
+        let catalog = read_catalog_with(store, self.statistics())?;
         let mut cache = self.lock_state();
         while cache.catalogs.len() >= CACHED_CATALOGS_MAX {
             cache.catalogs.pop_first();
@@ -127,6 +132,12 @@ impl Caches {
     }
 }
 
+fn read_catalog_with(store: &dyn Store, statistics: &StatisticsCache) -> Result<Arc<Catalog>> {
+    let mut catalog = compat::read_catalog(store)?;
+    catalog.statistics = statistics.clone();
+    Ok(Arc::new(catalog))
+}
+
 /// The executable form of a prepared statement.
 #[derive(Debug)]
 enum Action {
@@ -138,6 +149,8 @@ enum Action {
     SetConstraints(Vec<Vec<String>>, bool),
     /// The output lines of EXPLAIN.
     Explain(Vec<String>),
+    /// ANALYZE or VACUUM, with its command tag.
+    CollectStatistics(&'static str, Vec<Arc<Table>>),
     Nothing(&'static str),
 }
 
@@ -161,6 +174,7 @@ pub struct Prepared {
     sequences: Vec<(Arc<Sequence>, u32)>,
     /// The plan's estimated memory in bytes, beyond the estimate for its parsed statement.
     plan_bytes: usize,
+    statistics_epoch: u64,
     is_short: bool,
 }
 
@@ -209,6 +223,14 @@ impl Prepared {
                 Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).with_routine("RevalidateCachedQuery"))
             }
         }
+    }
+
+    /// Returns true if new statistics may allow a better plan. A text that is too long for the cache keeps its plan.
+    fn has_outdated_statistics(&self) -> bool {
+        !self.is_short
+            && !self.touched.is_empty()
+            && self.statement.source_bytes() <= PLAN_TEXT_BYTES_MAX
+            && self.statistics_epoch != self.catalog.statistics.lock().epoch
     }
 
     /// Adds the plan's catalog dependencies to the transaction's read set.
@@ -289,7 +311,7 @@ impl Prepared {
         match &self.action {
             Action::Run(plan) | Action::Analyze(plan) => plan.changes().next().is_none(),
             Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..) => true,
-            Action::Ddl => false,
+            Action::Ddl | Action::CollectStatistics(..) => false,
         }
     }
 }
@@ -325,7 +347,7 @@ pub fn prepare(
         cluster_version: session.cluster_version(),
         hints: param_hints.to_vec(),
     };
-    if let Some(plan) = caches.cached_plan(&key) {
+    if let Some(plan) = caches.cached_plan(&key).filter(|plan| !plan.has_outdated_statistics()) {
         return Ok(plan);
     }
     let plan = Arc::new(prepare_uncached(statement, catalog, store, session, param_hints)?);
@@ -359,6 +381,7 @@ fn prepare_with_catalog(
     };
     let hints = &hints.iter().map(|hint| hint.as_ref().map(current).transpose()).collect::<Result<Vec<_>>>()?;
     let (has_locking_clause, names_user_type);
+    let statistics_epoch = catalog.statistics.lock().epoch;
     let (params, touched, columns, action, asked, calls_nextval, sequences, plan_bytes) = {
         let runtime = Runtime::new(&catalog, session, &[]);
         let mut binder = Binder::new(&catalog, session, &runtime, statement.source(), hints);
@@ -395,6 +418,7 @@ fn prepare_with_catalog(
     let statement = statement.clone();
     Ok(Prepared {
         is_short,
+        statistics_epoch,
         statement,
         catalog,
         params,
@@ -445,8 +469,7 @@ fn plan_statement(
         }
         (StatementKind::Nothing(tag), _) => return Ok((None, Action::Nothing(tag))),
         (StatementKind::Upkeep(tag), SyntaxTree::Upkeep(tables)) => {
-            tables.iter().try_for_each(|(name, columns)| binder.check_columns_exist(name, columns))?;
-            return Ok((None, Action::Nothing(tag)));
+            return Ok((None, Action::CollectStatistics(tag, binder.bind_analyzed_tables(tables)?)));
         }
         (StatementKind::SetConstraints { names, deferred }, _) => {
             return Ok((None, Action::SetConstraints(names.clone(), *deferred)));
@@ -520,11 +543,26 @@ pub fn replan_if_stale(
 ) -> Result<Arc<Prepared>> {
     // A schema change binds its query again when it runs, so privileges must be checked under the present search path.
     if !matches!(prepared.action, Action::Ddl) && !prepared.is_stale(store)? {
-        return Ok(Arc::clone(prepared));
+        return Ok(replan_for_statistics(prepared, store, session, caches).unwrap_or_else(|| Arc::clone(prepared)));
     }
     let fresh = prepare(&prepared.statement, store, session, caches, &prepared.param_type_hints())?;
     prepared.check_same_result_type(&fresh)?;
     Ok(fresh)
+}
+
+/// Plans a statement with newer statistics, if there are any and its names still mean the same tables.
+fn replan_for_statistics(
+    prepared: &Prepared,
+    store: &dyn Store,
+    session: &SessionInfo,
+    caches: &Caches,
+) -> Option<Arc<Prepared>> {
+    if !prepared.has_outdated_statistics() {
+        return None;
+    }
+    let fresh = prepare(&prepared.statement, store, session, caches, &prepared.param_type_hints()).ok()?;
+    (fresh.reads == prepared.reads && fresh.columns == prepared.columns && fresh.params == prepared.params)
+        .then_some(fresh)
 }
 
 /// Replans a statement if its plan is stale. Returns `None` otherwise.
@@ -532,7 +570,7 @@ fn replan_stale_uncached(prepared: &Prepared, store: &dyn Store, session: &Sessi
     if !prepared.is_stale(store)? {
         return Ok(None);
     }
-    let catalog = Arc::new(compat::read_catalog(store)?);
+    let catalog = read_catalog_with(store, &prepared.catalog.statistics)?;
     let fresh = prepare_uncached(&prepared.statement, catalog, store, session, &prepared.param_type_hints())?;
     prepared.check_same_result_type(&fresh)?;
     Ok(Some(fresh))
@@ -655,6 +693,10 @@ fn run_prepared(
             CommandTag::Command("SET CONSTRAINTS")
         }
         Action::Explain(lines) => send_lines(lines, sink)?,
+        Action::CollectStatistics(tag, tables) => {
+            exec::analyze_tables(tables, store, runtime)?;
+            CommandTag::Command(tag)
+        }
         Action::Nothing(tag) => CommandTag::Command(tag),
     };
     exec::store_changed_sequences(store, runtime)?;

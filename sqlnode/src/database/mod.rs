@@ -15,6 +15,7 @@
 //!
 //! A stateless node has no engine, and runs the same transactions on an existing database (`external`).
 
+mod auto_analyze;
 mod engine;
 mod executor;
 mod external;
@@ -174,10 +175,12 @@ impl Database {
 
     /// Commits a transaction from [`Database::begin`]. [`DbError::Conflict`], [`DbError::Unavailable`] and
     /// [`DbError::Overloaded`] guarantee that nothing was written.
-    pub async fn commit(&self, transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
+    pub async fn commit(&self, mut transaction: Transaction) -> Result<Option<Timestamp>, DbError> {
+        let write_counts = transaction.store_mut().take_write_counts();
         let committed = transaction.commit(self.engine()?).await?;
         if let Some(timestamp) = committed {
             self.shared.last_commit.fetch_max(timestamp.0, Ordering::SeqCst);
+            write_counts.report(self.caches());
         }
         Ok(committed)
     }

@@ -99,6 +99,7 @@ impl Database {
         tokio::select! {
             never = self.watch_jobs_forever() => never,
             never = self.reclaim_forever() => never,
+            never = self.analyze_forever() => never,
             never = self.drop_expired_schemas_forever() => never,
         }
     }
@@ -165,7 +166,7 @@ impl Database {
     }
 
     /// Reads this node's replica on a thread that may block.
-    async fn read_replica<T: Send + 'static>(
+    pub(super) async fn read_replica<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Transaction, &Database) -> T + Send + 'static,
     ) -> Result<T, SqlError> {
@@ -175,7 +176,7 @@ impl Database {
 }
 
 /// Interrupts a batch whose result nobody waits for any more.
-struct CancelOnDrop(Arc<AtomicBool>);
+pub(super) struct CancelOnDrop(pub(super) Arc<AtomicBool>);
 
 impl Drop for CancelOnDrop {
     fn drop(&mut self) {
@@ -183,7 +184,7 @@ impl Drop for CancelOnDrop {
     }
 }
 
-async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, SqlError> {
+pub(super) async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, SqlError> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| SqlError::internal(format!("background work failed: {error}")))

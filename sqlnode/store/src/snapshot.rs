@@ -2,10 +2,10 @@
 
 use rockpool_engine::{ReadSet, Timestamp, Transaction};
 use rockpool_session::LockingMode;
-use rockpool_types::{Direction, Savepoint, Scan, Store, StoreError};
+use rockpool_types::{Direction, Savepoint, Scan, Scratch, Store, StoreError, ValueScan};
 
 use crate::convert::{engine_direction, store_error};
-use crate::store::EngineStore;
+use crate::store::{EngineScratch, EngineStore, EngineValues};
 
 /// A transaction's snapshot with its writes so far. A reference to it is a read-only [`Store`].
 pub struct StoreSnapshot {
@@ -69,6 +69,22 @@ impl Store for &StoreSnapshot {
         Ok(Box::new(
             self.inner.peek_scan(start, end, engine_direction(direction)).map(|pair| pair.map_err(store_error)),
         ))
+    }
+
+    fn glance_values<'a>(
+        &'a self,
+        start: &[u8],
+        end: &[u8],
+        direction: Direction,
+    ) -> Result<ValueScan<'a>, StoreError> {
+        if self.tracks_reads {
+            self.inner.note_span(start, end);
+        }
+        Ok(Box::new(EngineValues(self.inner.peek_scan(start, end, engine_direction(direction)))))
+    }
+
+    fn scratch(&self, held_bytes: usize) -> Option<Box<dyn Scratch>> {
+        Some(Box::new(EngineScratch(self.inner.scratch_map(held_bytes)?)))
     }
 
     fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {

@@ -3,10 +3,14 @@
 use std::cell::RefCell;
 use std::time::Duration;
 
-use rockpool_engine::{LockCall, LockMark, LockOutcome, LockStatus, RowLocks, ScratchMap, Timestamp, Transaction};
+use rockpool_engine::{
+    LockCall, LockMark, LockOutcome, LockStatus, RowLocks, ScratchMap, Timestamp, Transaction, TransactionScan,
+};
 use rockpool_session::{LockResult, LockingMode, TransactionState};
+use rockpool_sql::WriteCounts;
 use rockpool_types::{
     Direction, LockReason, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError, Store, StoreError,
+    ValueCursor, ValueScan,
 };
 
 use crate::convert::{denial_error, engine_direction, engine_lock_strength, lock_need, lock_result, store_error};
@@ -33,6 +37,7 @@ pub struct EngineStore {
     savepoints: Vec<(String, LockMark)>,
     /// The size of the read set before any statement added to it.
     baseline: usize,
+    write_counts: WriteCounts,
 }
 
 /// The result of the last `peek`, valid until the next write, rollback or advance.
@@ -65,6 +70,7 @@ impl EngineStore {
             statement_start: Savepoint(0),
             savepoints: Vec::new(),
             baseline: 0,
+            write_counts: WriteCounts::default(),
         }
     }
 
@@ -179,6 +185,11 @@ impl EngineStore {
         }
     }
 
+    /// Returns how much was written to each table, for the driver to report after the commit.
+    pub fn take_write_counts(&mut self) -> WriteCounts {
+        std::mem::take(&mut self.write_counts)
+    }
+
     /// Returns the engine's transaction with its lock ticket, for the driver to commit.
     pub fn into_transaction(mut self) -> Transaction {
         self.inner.rely_on(self.locks.get_mut().ticket());
@@ -268,6 +279,19 @@ impl Store for EngineStore {
         }
     }
 
+    fn glance_values<'a>(
+        &'a self,
+        start: &[u8],
+        end: &[u8],
+        direction: Direction,
+    ) -> Result<ValueScan<'a>, StoreError> {
+        let direction = engine_direction(direction);
+        Ok(Box::new(EngineValues(match self.skips_read_set() {
+            true => self.inner.peek_scan(start, end, direction),
+            false => self.inner.scan(start, end, direction),
+        })))
+    }
+
     fn lock(&self, key: &[u8], strength: RowLockStrength, reason: LockReason) -> Result<RowLockStatus, StoreError> {
         let Some(need) = self.mode.and_then(|mode| lock_need(reason, mode)) else { return Ok(RowLockStatus::No) };
         match self.locks.borrow_mut().want(key, engine_lock_strength(strength), need) {
@@ -284,11 +308,13 @@ impl Store for EngineStore {
 
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
         self.peeked.take();
+        self.write_counts.count(&key);
         self.inner.put(key, value).map_err(store_error)
     }
 
     fn delete(&mut self, key: Vec<u8>) -> Result<(), StoreError> {
         self.peeked.take();
+        self.write_counts.count(&key);
         self.inner.delete(key).map_err(store_error)
     }
 
@@ -302,7 +328,15 @@ impl Store for EngineStore {
     }
 }
 
-struct EngineScratch(ScratchMap);
+pub(crate) struct EngineValues<'a>(pub(crate) TransactionScan<'a>);
+
+impl ValueCursor for EngineValues<'_> {
+    fn next_value(&mut self) -> Result<Option<&[u8]>, StoreError> {
+        self.0.next_value().map_err(store_error)
+    }
+}
+
+pub(crate) struct EngineScratch(pub(crate) ScratchMap);
 
 impl Scratch for EngineScratch {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {

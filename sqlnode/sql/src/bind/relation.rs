@@ -115,6 +115,7 @@ impl Binder<'_> {
             columns,
             conditions: vec![],
             access: Access::Full,
+            partial_indexes: vec![],
             direction: Direction::Forward,
         }
     }

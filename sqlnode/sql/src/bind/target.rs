@@ -67,16 +67,32 @@ impl Target {
 impl Binder<'_> {
     /// Checks that a name in LOCK refers to a table or view.
     pub(crate) fn check_lockable(&mut self, name: &ast::ObjectName) -> Result<()> {
-        self.check_columns_exist(name, &[])
+        if self.find_system_table(&name_parts(name)?).is_none() {
+            self.resolve_modified_relation(name)?;
+        }
+        Ok(())
     }
 
-    /// Checks that a table and the given columns exist. Columns of system tables are not checked.
-    pub(crate) fn check_columns_exist(&mut self, name: &ast::ObjectName, columns: &[ast::Ident]) -> Result<()> {
-        if self.find_system_table(&name_parts(name)?).is_some() {
-            return Ok(());
+    /// Resolves the tables of ANALYZE or VACUUM, and checks that their columns exist. An empty list means all tables.
+    pub(crate) fn bind_analyzed_tables(
+        &mut self,
+        named: &[(ast::ObjectName, Vec<ast::Ident>)],
+    ) -> Result<Vec<Arc<Table>>> {
+        if named.is_empty() {
+            let own = self.session.temporary_schema();
+            let is_visible =
+                |schema: &String| !crate::catalog::is_temporary_schema(schema) || own.as_ref() == Some(schema);
+            return Ok(self.catalog.tables().filter(|table| is_visible(&table.schema)).cloned().collect());
         }
-        let table = self.resolve_modified_relation(name)?;
-        columns.iter().try_for_each(|column| table.column_or_error(&case_fold_ident(column)).map(|_| ()))
+        let mut tables = Vec::new();
+        for (name, columns) in named {
+            if self.find_system_table(&name_parts(name)?).is_none() {
+                let table = self.resolve_modified_relation(name)?;
+                columns.iter().try_for_each(|column| table.column_or_error(&case_fold_ident(column)).map(drop))?;
+                tables.push(table);
+            }
+        }
+        Ok(tables)
     }
 
     fn resolve_modified_relation(&mut self, name: &ast::ObjectName) -> Result<Arc<Table>> {

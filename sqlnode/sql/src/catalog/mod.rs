@@ -18,6 +18,8 @@ mod codec;
 mod expression;
 mod job_progress;
 mod rows;
+mod statistics;
+mod statistics_cache;
 mod storage;
 mod temporary;
 mod type_changes;
@@ -37,6 +39,8 @@ pub(crate) use job_progress::{JobPhase, JobProgress};
 pub(crate) use rows::{
     decode_columns, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key, row_storage_key,
 };
+pub(crate) use statistics::{ColumnStatistics, TableStatistics, TableSummary};
+pub(crate) use statistics_cache::StatisticsCache;
 pub(crate) use storage::{
     CONSTRAINT_COMMENT_COLUMN, CatalogVersion, CatalogWriter, Entry, ROWS_KEY_TAG, depend_on_whole_catalog,
     dependency_keys, index_prefix, read_version, require_no_job, scan_raw_entries, sequence_epoch_key,
@@ -437,6 +441,8 @@ impl Relation {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Catalog {
     pub(crate) version: CatalogVersion,
+    /// The node's statistics, which all versions of the catalog share.
+    pub(crate) statistics: StatisticsCache,
     pub(crate) next_id: u32,
     schemas: BTreeMap<String, Schema>,
     tables: BTreeMap<u32, Arc<Table>>,

@@ -12,11 +12,12 @@
 use rockpool_types::codec::{ColumnId, KeyOrder, RowReader, encode_key, encode_row};
 use rockpool_types::{Result, Value};
 
+use super::storage::TYPICAL_KEY_BYTES;
 use super::{Index, Table, index_prefix};
 
 /// Encodes a row's primary key columns, without the index prefix.
 pub(crate) fn encode_primary_key_columns(table: &Table, row: &[Value]) -> Result<Vec<u8>> {
-    let mut suffix = Vec::new();
+    let mut suffix = Vec::with_capacity(TYPICAL_KEY_BYTES);
     for &column in &table.primary_index().columns {
         encode_key(&row[column], KeyOrder::ASCENDING, &mut suffix)?;
     }
@@ -53,24 +54,32 @@ pub(crate) fn encode_stored_row(table: &Table, row: &[Value]) -> Result<Vec<u8>>
 
 /// Decodes a stored row. Dropped columns read as NULL, and later ones as their value for older rows.
 pub(crate) fn decode_stored_row(table: &Table, bytes: &[u8]) -> Result<Vec<Value>> {
-    let places: Vec<usize> = (0..table.columns.len()).collect();
-    let mut row = vec![Value::Null; table.columns.len()];
-    decode_columns(table, bytes, &places, |at, value| row[places[at]] = value)?;
+    let (mut reader, mut row) = (RowReader::new(bytes)?, Vec::with_capacity(table.columns.len()));
+    for place in 0..table.columns.len() {
+        row.push(decode_column(table, place, &mut reader)?);
+    }
     Ok(row)
 }
 
 /// Decodes the columns at the given ascending positions, passing each value to `take` with its index in that list.
-pub(crate) fn decode_columns(
+pub(crate) fn decode_columns<'p>(
     table: &Table,
     bytes: &[u8],
-    places: &[usize],
+    places: impl IntoIterator<Item = &'p usize>,
     mut take: impl FnMut(usize, Value),
 ) -> Result<()> {
-    let live = || places.iter().enumerate().filter(|(_, place)| !table.columns[**place].dropped);
-    let wanted = live().map(|(_, &place)| (ColumnId(place as u32), &table.columns[place].ty));
-    let values = RowReader::new(bytes)?.columns(wanted)?;
-    for ((at, &place), value) in live().zip(values) {
-        take(at, value.unwrap_or_else(|| table.columns[place].missing.clone()));
+    let mut reader = RowReader::new(bytes)?;
+    for (at, place) in places.into_iter().enumerate() {
+        take(at, decode_column(table, *place, &mut reader)?);
     }
     Ok(())
+}
+
+#[inline]
+fn decode_column(table: &Table, place: usize, reader: &mut RowReader<'_>) -> Result<Value> {
+    let column = &table.columns[place];
+    if column.dropped {
+        return Ok(Value::Null);
+    }
+    Ok(reader.column(ColumnId(place as u32), &column.ty)?.unwrap_or_else(|| column.missing.clone()))
 }

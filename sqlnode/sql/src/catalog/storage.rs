@@ -12,6 +12,7 @@
 //!   01 08 <schema name>        when a temporary schema's session was last known to run: see jobs/temporary.rs
 //!   01 14 <type id>            enum, domain or composite type
 //!   01 15                      written when a user-defined type changes
+//!   01 20, 01 21               statistics of tables and columns: see statistics.rs
 //!   02 <sequence id> ...       a sequence's last value and its epoch: see sequences.rs
 //!   03 <table id> <index id>   rows and index entries
 //! ```
@@ -395,9 +396,13 @@ pub(crate) fn write_sequence_epoch(store: &mut dyn Store, id: u32, epoch: u64) -
     Ok(store.put(sequence_epoch_key(id), epoch.to_be_bytes().to_vec())?)
 }
 
+/// The space reserved for a key, so that appending its columns rarely reallocates it.
+pub(super) const TYPICAL_KEY_BYTES: usize = 32;
+
 /// Returns the key prefix of an index's entries.
 pub(crate) fn index_prefix(table: u32, index: u32) -> Vec<u8> {
-    let mut key = vec![ROWS_KEY_TAG];
+    let mut key = Vec::with_capacity(TYPICAL_KEY_BYTES);
+    key.push(ROWS_KEY_TAG);
     key.extend(table.to_be_bytes());
     key.extend(index.to_be_bytes());
     key

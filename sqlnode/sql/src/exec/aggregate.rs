@@ -1,4 +1,6 @@
 //! Hash aggregation, with one accumulator per group and aggregate. Groups are output in key order.
+//!
+//! Once the hash table is full, the rows of further groups are sorted, and those groups are aggregated one at a time.
 
 use std::collections::BTreeSet;
 
@@ -6,9 +8,14 @@ use rockpool_types::func::Accumulator;
 use rockpool_types::{Result, Value};
 
 use super::cancellable_sort::sort_cancellably;
-use super::eval::{Env, all_true, eval, eval_all, eval_into};
+use super::eval::{Env, all_true, eval_each, eval_into};
+use super::held_memory::HeldMemory;
 use super::operators::compare_sort_keys;
+use super::reader::eval_or_borrow;
+use super::sorter::{KeyGroups, Sorter};
+use super::spill_file::SpillFile;
 use super::{Context, Frame, Rows, for_each_row};
+use crate::env::{RowTable, row_bytes};
 use crate::plan::{AggregateCall, ColumnId, Expr, GroupingSets, Plan};
 use crate::session::Row;
 
@@ -18,8 +25,26 @@ struct AggregateState {
     seen: BTreeSet<Row>,
     /// Sort keys and arguments of an aggregate with ORDER BY.
     ordered: Vec<(Row, Row)>,
-    /// Reusable buffer for one row's arguments.
+}
+
+/// The estimated memory of one aggregate in one group.
+const STATE_BYTES: usize = 128;
+
+/// Starts, updates and finishes the aggregates of groups.
+struct Aggregator<'a> {
+    calls: &'a [(ColumnId, AggregateCall)],
+    /// Reusable buffer for one call's arguments.
     args: Row,
+    memory: HeldMemory<'a>,
+    frame: Option<&'a Frame<'a>>,
+    ctx: &'a Context<'a>,
+}
+
+struct Groups<'a> {
+    aggregator: Aggregator<'a>,
+    table: RowTable<Vec<AggregateState>>,
+    /// The rows of the groups that are not in `table`.
+    overflow: Option<Sorter<'a>>,
 }
 
 pub(super) fn open_aggregate<'a>(
@@ -30,49 +55,34 @@ pub(super) fn open_aggregate<'a>(
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
 ) -> Result<Rows<'a>> {
-    let start = || -> Result<Vec<AggregateState>> {
-        let state = |(_, call): &(ColumnId, AggregateCall)| {
-            let accumulator = call.function.accumulator()?;
-            Ok(AggregateState { accumulator, seen: BTreeSet::new(), ordered: vec![], args: vec![] })
-        };
-        aggregates.iter().map(state).collect()
-    };
-    let accumulate = |states: &mut Vec<AggregateState>, env: Env<'_>| {
-        aggregates.iter().zip(states).try_for_each(|((_, call), state)| accumulate_row(call, state, env, ctx))
-    };
+    let mut aggregator = Aggregator::new(aggregates, frame, ctx);
     if groups.is_empty() && sets.is_none() {
         // Without GROUP BY there is exactly one group, even for empty input.
-        let mut states = start()?;
-        for_each_row(input, frame, ctx, &mut |row| accumulate(&mut states, Env::new(row, frame)))?;
-        return Ok(Box::new(finish_groups(vec![(vec![], states)], aggregates, ctx)));
+        let mut states = aggregator.start(&[])?;
+        for_each_row(input, frame, ctx, &mut |row| aggregator.update(&mut states, row))?;
+        return Ok(Box::new(std::iter::once(aggregator.finish(vec![], states))));
     }
-    let start_group = |key: &Row| {
-        ctx.runtime.charge_row_memory(key)?;
-        ctx.runtime.charge_memory_bytes(128 * aggregates.len())?;
-        start()
-    };
-    let (mut table, mut key, mut set_key) = (ctx.runtime.new_row_table(), Row::new(), Row::new());
+    let mut all = Groups { aggregator, table: ctx.runtime.new_row_table(), overflow: None };
+    let (mut key, mut set_key) = (Row::new(), Row::new());
     let omitted = sets.map_or(&[][..], |sets| &sets.omitted);
     // An empty grouping set has a group even for empty input.
     for (at, omitted) in omitted.iter().enumerate().filter(|(_, omitted)| omitted.len() == groups.len()) {
         key.resize(groups.len(), Value::Null);
         key_in_set(&key, at, omitted, &mut set_key);
-        table.get_or_insert(&set_key, || start_group(&set_key))?;
+        all.table.get_or_insert(&set_key, || all.aggregator.start(&set_key))?;
     }
     for_each_row(input, frame, ctx, &mut |row| {
         let env = Env::new(row, frame);
         eval_into(&mut key, groups.iter().map(|(_, expr)| expr), env, ctx)?;
         if sets.is_none() {
-            return accumulate(table.get_or_insert(&key, || start_group(&key))?, env);
+            return all.add_row(&key, row);
         }
         omitted.iter().enumerate().try_for_each(|(at, omitted)| {
             key_in_set(&key, at, omitted, &mut set_key);
-            accumulate(table.get_or_insert(&set_key, || start_group(&set_key))?, env)
+            all.add_row(&set_key, row)
         })
     })?;
-    let mut sorted: Vec<_> = table.into_entries().collect();
-    sort_cancellably(&mut sorted, |a, b| a.0.cmp(&b.0), &ctx.eval)?;
-    Ok(Box::new(finish_groups(sorted, aggregates, ctx)))
+    all.into_rows()
 }
 
 /// Builds a row's group key for the grouping set at position `set`.
@@ -82,65 +92,109 @@ fn key_in_set(key: &Row, set: usize, omitted: &[usize], into: &mut Row) {
     into.push(Value::Int4(set as i32 + 1));
 }
 
-fn finish_groups<'a>(
-    table: Vec<(Row, Vec<AggregateState>)>,
-    aggregates: &'a [(ColumnId, AggregateCall)],
-    ctx: &'a Context<'a>,
-) -> impl Iterator<Item = Result<Row>> + 'a {
-    table.into_iter().map(move |(mut row, states)| {
-        for ((_, call), mut state) in aggregates.iter().zip(states) {
-            if call.order.is_empty() {
-                for args in &state.seen {
-                    ctx.eval.check_cancel()?;
-                    state.accumulator.update(args, &ctx.eval)?;
-                }
-            }
-            sort_cancellably(&mut state.ordered, |a, b| compare_sort_keys(&call.order, &a.0, &b.0), &ctx.eval)?;
-            for (_, args) in &state.ordered {
-                ctx.eval.check_cancel()?;
-                state.accumulator.update(args, &ctx.eval)?;
-            }
-            ctx.eval.check_cancel()?;
-            row.push(state.accumulator.finish(&ctx.eval)?.bounded()?);
+impl<'a> Groups<'a> {
+    fn add_row(&mut self, key: &[Value], row: &[Value]) -> Result<()> {
+        let Groups { aggregator, table, overflow } = self;
+        if let Some(states) = table.get_mut(key) {
+            return aggregator.update(states, row);
         }
-        Ok(row)
-    })
+        if overflow.is_none()
+            && let Some(scratch) = aggregator.memory.scratch_if_full()
+        {
+            *overflow = Some(Sorter::ascending(key.len(), &SpillFile::new(scratch), aggregator.ctx));
+        }
+        if let Some(overflow) = overflow {
+            return overflow.push(&[row, key]);
+        }
+        let states = table.get_or_insert(key, || aggregator.start(key))?;
+        aggregator.update(states, row)
+    }
+
+    fn into_rows(self) -> Result<Rows<'a>> {
+        let Groups { aggregator, table, overflow } = self;
+        let mut hashed: Vec<_> = table.into_entries().collect();
+        sort_cancellably(&mut hashed, |a, b| a.0.cmp(&b.0), &aggregator.ctx.eval)?;
+        let (mut hashed, mut sorted) = (hashed.into_iter().peekable(), overflow.map(KeyGroups::new).transpose()?);
+        Ok(Box::new(std::iter::from_fn(move || {
+            let sorted_key = sorted.as_ref().and_then(KeyGroups::next_key);
+            if let Some((key, states)) = hashed.next_if(|(key, _)| sorted_key.is_none_or(|other| key[..] < *other)) {
+                return Some(aggregator.finish(key, states));
+            }
+            let key = sorted_key?.to_vec();
+            Some(aggregator.aggregate_sorted_group(key, sorted.as_mut()?))
+        })))
+    }
 }
 
-fn accumulate_row(call: &AggregateCall, state: &mut AggregateState, env: Env<'_>, ctx: &Context<'_>) -> Result<()> {
-    if let Some(filter) = &call.filter
-        && !all_true(std::slice::from_ref(filter), env, ctx)?
-    {
-        return Ok(());
+impl<'a> Aggregator<'a> {
+    fn new(calls: &'a [(ColumnId, AggregateCall)], frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Self {
+        Aggregator { calls, args: Row::new(), memory: HeldMemory::new(ctx), frame, ctx }
     }
-    if !call.distinct && call.order.is_empty() {
-        state.args.clear();
-        for arg in &call.args {
-            state.args.push(eval(arg, env, ctx)?);
+
+    fn start(&mut self, key: &[Value]) -> Result<Vec<AggregateState>> {
+        self.memory.charge(row_bytes(key) + STATE_BYTES * self.calls.len())?;
+        let mut states = Vec::with_capacity(self.calls.len());
+        for (_, call) in self.calls {
+            states.push(AggregateState {
+                accumulator: call.function.accumulator()?,
+                seen: BTreeSet::new(),
+                ordered: vec![],
+            });
         }
-        if state.accumulator.keeps_rows() {
-            ctx.runtime.charge_row_memory(&state.args)?;
-        }
-        return state.accumulator.update(&state.args, &ctx.eval);
+        Ok(states)
     }
-    let args = eval_all(&call.args, env, ctx)?;
-    if call.distinct && call.order.is_empty() {
-        if !state.seen.contains(&args) {
-            ctx.runtime.charge_row_memory(&args)?;
-            state.seen.insert(args);
+
+    fn update(&mut self, states: &mut [AggregateState], row: &[Value]) -> Result<()> {
+        let (env, ctx) = (Env::new(row, self.frame), self.ctx);
+        for ((_, call), state) in self.calls.iter().zip(states) {
+            if !all_true(call.filter.as_slice(), env, ctx)? {
+                continue;
+            }
+            let args = eval_or_borrow(&mut self.args, &call.args, env, ctx)?;
+            if call.distinct {
+                if state.seen.contains(args) {
+                    continue;
+                }
+                self.memory.charge(row_bytes(args))?;
+                state.seen.insert(args.to_vec());
+            }
+            if !call.order.is_empty() {
+                let keys = eval_each(call.order.iter().map(|key| &key.expr), env, ctx)?;
+                self.memory.charge(row_bytes(&keys) + row_bytes(args))?;
+                state.ordered.push((keys, args.to_vec()));
+            } else if !call.distinct {
+                if state.accumulator.keeps_rows() {
+                    self.memory.charge(row_bytes(args))?;
+                }
+                state.accumulator.update(args, &ctx.eval)?;
+            }
         }
-        return Ok(());
+        Ok(())
     }
-    if call.distinct {
-        if state.seen.contains(&args) {
-            return Ok(());
+
+    /// Appends a group's results to its key.
+    fn finish(&self, mut row: Row, states: Vec<AggregateState>) -> Result<Row> {
+        let eval = &self.ctx.eval;
+        row.reserve_exact(states.len());
+        for ((_, call), mut state) in self.calls.iter().zip(states) {
+            sort_cancellably(&mut state.ordered, |a, b| compare_sort_keys(&call.order, &a.0, &b.0), eval)?;
+            let unordered = state.seen.iter().take_while(|_| call.order.is_empty());
+            for args in unordered.chain(state.ordered.iter().map(|(_, args)| args)) {
+                eval.check_cancel()?;
+                state.accumulator.update(args, eval)?;
+            }
+            row.push(state.accumulator.finish(eval)?.bounded()?);
         }
-        ctx.runtime.charge_row_memory(&args)?;
-        state.seen.insert(args.clone());
+        eval.check_cancel().map(|()| row)
     }
-    let keys = call.order.iter().map(|key| eval(&key.expr, env, ctx)).collect::<Result<Row>>()?;
-    ctx.runtime.charge_row_memory(&keys)?;
-    ctx.runtime.charge_row_memory(&args)?;
-    state.ordered.push((keys, args));
-    Ok(())
+
+    fn aggregate_sorted_group(&self, key: Row, rows: &mut KeyGroups<'_>) -> Result<Row> {
+        // An aggregator of its own releases the group's memory at its end.
+        let mut single = Aggregator::new(self.calls, self.frame, self.ctx);
+        let mut states = single.start(&key)?;
+        while let Some(row) = rows.next_with_key(&key)? {
+            single.update(&mut states, &row)?;
+        }
+        single.finish(key, states)
+    }
 }

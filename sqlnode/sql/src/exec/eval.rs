@@ -264,7 +264,7 @@ fn unresolved_slot_error() -> SqlError {
 }
 
 /// Borrows the value of an expression that needs no evaluation, such as a column or a constant.
-fn try_borrow_value<'v>(expr: &'v Expr, env: Env<'v>) -> Option<&'v Value> {
+pub(super) fn try_borrow_value<'v>(expr: &'v Expr, env: Env<'v>) -> Option<&'v Value> {
     match expr {
         Expr::Column { slot, .. } => env.value_at(*slot),
         Expr::Constant(value, _) => Some(value),

@@ -4,15 +4,17 @@
 //! strategy never affects the result. The right side is read only once there is a left row. Pairs are tested in place
 //! and copied only if they match.
 
-use std::rc::Rc;
-
 use rockpool_types::{Result, Value};
 
-use super::eval::{Env, all_true, eval_into};
+use super::eval::{Env, all_true};
+use super::held_memory::HeldMemory;
+use super::merge_join::MergeJoin;
 use super::read_ahead::LeftRows;
-use super::{Context, Frame, Rows, collect_rows, for_each_row, open_plan};
+use super::reader::{Reader, eval_or_borrow, from_rows, open_reader};
+use super::spill_file::SpillFile;
+use super::{Context, Frame, for_each_row};
 use crate::env::{RowTable, row_bytes};
-use crate::plan::{Join, JoinKind, Strategy};
+use crate::plan::{Expr, Join, JoinKind, Strategy};
 use crate::session::Row;
 
 /// The number of right rows at which a hash join first reads ahead on its left side. It does so again at each doubling.
@@ -20,228 +22,273 @@ const READ_AHEAD_RIGHT_ROWS_MIN: usize = 1_024;
 /// It then reads at most one left row for this many right rows.
 const RIGHT_ROWS_PER_LEFT_ROW: usize = 4;
 
-/// A join's build side: the right rows, their match flags and an index by key. A semi or anti join on equal keys alone
-/// stores only the keys.
-struct BuildSide {
-    rows: Vec<Row>,
-    matched: Vec<bool>,
-    by_key: Option<RowTable<Rc<Vec<usize>>>>,
+/// Ends a chain of right rows.
+const NO_ROW: usize = usize::MAX;
+
+/// A join's right rows, chained by key. In a nested loop join, all have the empty key. A semi or anti join on equal keys
+/// alone stores only the keys.
+struct BuildSide<'a> {
+    rows: Vec<RightRow>,
+    /// The positions of each key's first and last row.
+    by_key: RowTable<(usize, usize)>,
+    memory: HeldMemory<'a>,
 }
 
-pub(super) fn open_join<'a>(join: &'a Join, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Rows<'a>> {
-    let left = open_plan(&join.left, frame, ctx)?;
+struct RightRow {
+    values: Box<[Value]>,
+    /// The position of the next row with the same key.
+    next: usize,
+    is_matched: bool,
+}
+
+pub(super) fn open_join<'a>(join: &'a Join, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Reader<'a>> {
+    let left = open_reader(&join.left, frame, ctx)?;
     let right_width = join.right.output_columns().len();
-    if let Strategy::Lateral = join.strategy {
-        return Ok(Box::new(left.flat_map(move |row| {
-            match row.and_then(|row| run_lateral(join, row, right_width, frame, ctx)) {
-                Ok(rows) => Box::new(rows.into_iter().map(|row| {
-                    ctx.runtime.release_memory(row_bytes(&row));
-                    Ok(row)
-                })) as Rows<'a>,
-                Err(error) => Box::new(std::iter::once(Err(error))),
-            }
-        })));
-    }
-    let (left, left_width) = (LeftRows::new(left, ctx), join.left.output_columns().len());
-    let (build_side, current, unmatched_right, key) = (None, None, None, Row::new());
-    Ok(Box::new(JoinIter {
-        join,
-        frame,
-        ctx,
-        left,
-        build_side,
-        left_width,
-        right_width,
-        current,
-        unmatched_right,
-        key,
-    }))
+    let keys: (&[Expr], &[Expr]) = match &join.strategy {
+        Strategy::Lateral => return Ok(lateral_rows(join, left, right_width, frame, ctx)),
+        Strategy::Nested => (&[], &[]),
+        Strategy::Hash { left_keys, right_keys } => (left_keys, right_keys),
+    };
+    let (left, right) = (LeftRows::new(left, ctx), BuildSide::new(ctx));
+    let (left_row, key, phase) = (Row::new(), Row::new(), Phase::Start);
+    let mut state = HashJoin { join, keys, frame, ctx, left, right, right_width, left_row, key, phase };
+    Ok(Box::new(move |row| state.read_next(row)))
 }
 
-/// The iterator of a nested loop or hash join.
-struct JoinIter<'a> {
+/// A running nested loop or hash join.
+struct HashJoin<'a> {
     join: &'a Join,
+    /// The left and the right keys.
+    keys: (&'a [Expr], &'a [Expr]),
     frame: Option<&'a Frame<'a>>,
     ctx: &'a Context<'a>,
     left: LeftRows<'a>,
-    build_side: Option<BuildSide>,
-    left_width: usize,
+    right: BuildSide<'a>,
     right_width: usize,
-    current: Option<ProbeRow>,
-    /// Reusable buffer for a left row's key.
+    left_row: Row,
+    /// Reusable buffer for a key.
     key: Row,
-    /// The right rows with their match flags, set once the left side is exhausted so that unmatched ones can be output.
-    unmatched_right: Option<std::iter::Zip<std::vec::IntoIter<Row>, std::vec::IntoIter<bool>>>,
+    phase: Phase<'a>,
 }
 
-/// The left row that is currently being joined.
-struct ProbeRow {
-    row: Row,
-    candidates: Candidates,
-    /// Number of candidate right rows tested so far.
-    tried: usize,
-    found: bool,
+enum Phase<'a> {
+    Start,
+    NextLeftRow,
+    /// The left row has been read, but not looked up.
+    Probe,
+    /// The left row has had a match, and the right row at this position is its next candidate.
+    MoreMatches(usize),
+    /// The rest of the result: the unmatched right rows, or all rows of a join that spilled.
+    Rest(Reader<'a>),
 }
 
-/// Positions of the right rows that may match a left row.
-enum Candidates {
-    All,
-    Some(Rc<Vec<usize>>),
-    None,
-}
-
-impl Iterator for JoinIter<'_> {
-    type Item = Result<Row>;
-
-    fn next(&mut self) -> Option<Result<Row>> {
-        self.next_joined_row().transpose()
-    }
-}
-
-impl JoinIter<'_> {
-    fn next_joined_row(&mut self) -> Result<Option<Row>> {
-        let only_left = self.join.kind.is_semi_or_anti();
+impl<'a> HashJoin<'a> {
+    fn read_next(&mut self, row: &mut Row) -> Result<bool> {
         loop {
-            if let Some(mut current) = self.current.take() {
-                if only_left {
-                    let found = self.has_match(&mut current)?;
-                    if found == (self.join.kind == JoinKind::Semi) {
-                        return Ok(Some(current.row));
+            match &mut self.phase {
+                Phase::Start => self.phase = self.start()?,
+                Phase::NextLeftRow => {
+                    self.phase = if self.left.read_next(&mut self.left_row)? {
+                        Phase::Probe
+                    } else {
+                        self.unmatched_right_rows()
                     }
-                    continue;
                 }
-                if let Some(at) = self.next_match(&mut current)? {
-                    let row = self.concat_rows(&current.row, at);
-                    self.current = Some(current);
-                    return Ok(Some(row));
+                Phase::Probe => {
+                    if self.probe(row)? {
+                        return Ok(true);
+                    }
                 }
-                if !current.found && matches!(self.join.kind, JoinKind::Left | JoinKind::Full) {
-                    return Ok(Some(pad_with_nulls(current.row, self.right_width)));
+                &mut Phase::MoreMatches(candidate) => {
+                    self.phase = Phase::NextLeftRow;
+                    if let Some(at) = self.next_match(candidate)? {
+                        self.output_pair(at, row);
+                        return Ok(true);
+                    }
                 }
-            }
-            if let Some(unmatched_right) = &mut self.unmatched_right {
-                let next = unmatched_right.find(|(_, matched)| !matched);
-                return Ok(next.map(|(row, _)| {
-                    let mut whole = vec![Value::Null; self.left_width];
-                    whole.extend(row);
-                    whole
-                }));
-            }
-            let next = self.left.next_row()?;
-            let outputs_unmatched_right = matches!(self.join.kind, JoinKind::Right | JoinKind::Full);
-            if self.build_side.is_none() && (next.is_some() || outputs_unmatched_right) {
-                self.build_side = Some(self.build_right_side(next.as_ref().filter(|_| !outputs_unmatched_right))?);
-            }
-            match next {
-                Some(row) => {
-                    let candidates = self.find_candidates(&row)?;
-                    self.current = Some(ProbeRow { row, candidates, tried: 0, found: false });
-                }
-                None => {
-                    let (rows, matched) = match self.build_side.take() {
-                        Some(build_side) if outputs_unmatched_right => (build_side.rows, build_side.matched),
-                        _ => (vec![], vec![]),
-                    };
-                    self.unmatched_right = Some(rows.into_iter().zip(matched));
-                }
+                Phase::Rest(read) => return read(row),
             }
         }
     }
 
-    /// Reads the right side. `first_left` is given if unmatched right rows may be dropped.
-    fn build_right_side(&mut self, mut first_left: Option<&Row>) -> Result<BuildSide> {
-        let (join, frame, ctx) = (self.join, self.frame, self.ctx);
-        let Strategy::Hash { left_keys, right_keys } = &join.strategy else {
-            let rows = collect_rows(&join.right, frame, ctx)?;
-            return Ok(BuildSide { matched: vec![false; rows.len()], rows, by_key: None });
-        };
-        let (mut rows, mut by_key) = (Vec::new(), ctx.runtime.new_row_table::<Rc<Vec<usize>>>());
-        let (only_keys, mut key, mut count) = (needs_only_keys(join), Row::new(), 0usize);
-        let mut wanted: Option<RowTable<()>> = None;
+    fn start(&mut self) -> Result<Phase<'a>> {
+        let mut has_left_row = self.left.read_next(&mut self.left_row)?;
+        if (has_left_row || self.join.kind.keeps_unmatched_right())
+            && let Some(mut spilled) = self.build_right_side()?
+        {
+            while has_left_row {
+                let key = eval_or_borrow(&mut self.key, self.keys.0, Env::new(&self.left_row, self.frame), self.ctx)?;
+                spilled.push_left(&self.left_row, key)?;
+                has_left_row = self.left.read_next(&mut self.left_row)?;
+            }
+            return Ok(Phase::Rest(from_rows(spilled.finish(self.join, self.frame, self.ctx)?)));
+        }
+        Ok(if has_left_row { Phase::Probe } else { self.unmatched_right_rows() })
+    }
+
+    /// Reads the right side. Returns the join that has taken its rows, if they don't fit in memory.
+    fn build_right_side(&mut self) -> Result<Option<MergeJoin<'a>>> {
+        let (join, (left_keys, right_keys), frame, ctx) = (self.join, self.keys, self.frame, self.ctx);
+        let (only_keys, mut count) = (needs_only_keys(join), 0usize);
+        let may_read_left = std::cell::LazyCell::new(|| !left_keys.is_empty() && !join.left.has_side_effects());
+        let mut reads_ahead = !join.kind.keeps_unmatched_right();
+        let (mut wanted, mut spilled) = (None::<RowTable<()>>, None::<MergeJoin<'a>>);
         for_each_row(&join.right, frame, ctx, &mut |row| {
             count += 1;
-            if let Some(first) = first_left.filter(|_| count >= READ_AHEAD_RIGHT_ROWS_MIN && count.is_power_of_two()) {
-                if join.left.has_side_effects() {
-                    first_left = None;
-                } else if self.left.read_ahead(count / RIGHT_ROWS_PER_LEFT_ROW)? {
-                    (wanted, first_left) = (self.left.key_set(first, left_keys, frame)?, None);
-                }
+            let is_due = reads_ahead && count >= READ_AHEAD_RIGHT_ROWS_MIN && count.is_power_of_two();
+            if is_due && *may_read_left && self.left.read_ahead(count / RIGHT_ROWS_PER_LEFT_ROW)? {
+                (wanted, reads_ahead) = (self.left.key_set(&self.left_row, left_keys, frame)?, false);
             }
-            eval_into(&mut key, right_keys, Env::new(row, frame), ctx)?;
-            if wanted.as_ref().is_some_and(|wanted| wanted.get(&key).is_none()) {
+            let key = eval_or_borrow(&mut self.key, right_keys, Env::new(row, frame), ctx)?;
+            if wanted.as_ref().is_some_and(|wanted| wanted.get(key).is_none()) {
                 return Ok(());
             }
-            // A key that contains NULL never matches. Its row is still stored, for right and full joins.
-            if !key.iter().any(Value::is_null) {
-                let places =
-                    by_key.get_or_insert(&key, || ctx.runtime.charge_row_memory(&key).map(|()| Rc::default()))?;
-                if !only_keys {
-                    Rc::make_mut(places).push(rows.len());
-                }
+            let row = (!only_keys).then_some(row);
+            if let Some(spilled) = &mut spilled {
+                return spilled.push_right(row.unwrap_or_default(), key);
             }
-            if !only_keys {
-                ctx.runtime.charge_memory_bytes(row_bytes(row))?;
-                rows.push(row.to_vec());
+            self.right.insert(row, key)?;
+            if let Some(scratch) = self.right.memory.scratch_if_full()
+                && *may_read_left
+            {
+                let merge = spilled.insert(MergeJoin::new(right_keys.len(), &SpillFile::new(scratch), ctx));
+                std::mem::replace(&mut self.right, BuildSide::new(ctx)).move_to(merge, right_keys, frame, ctx)?;
+                reads_ahead = false;
             }
             Ok(())
         })?;
-        Ok(BuildSide { matched: vec![false; rows.len()], rows, by_key: Some(by_key) })
+        Ok(spilled)
     }
 
-    fn find_candidates(&mut self, left: &Row) -> Result<Candidates> {
-        let by_key = self.build_side.as_ref().and_then(|build_side| build_side.by_key.as_ref());
-        let (Some(by_key), Strategy::Hash { left_keys, .. }) = (by_key, &self.join.strategy) else {
-            return Ok(Candidates::All);
-        };
-        if by_key.is_empty() {
-            return Ok(Candidates::None);
-        }
-        eval_into(&mut self.key, left_keys, Env::new(left, self.frame), self.ctx)?;
-        Ok(by_key.get(&self.key).cloned().map_or(Candidates::None, Candidates::Some))
-    }
-
-    /// Returns the position of the next matching right row.
-    fn next_match(&mut self, current: &mut ProbeRow) -> Result<Option<usize>> {
-        let Some(build_side) = &mut self.build_side else { return Ok(None) };
-        loop {
-            let at = match &current.candidates {
-                Candidates::All if current.tried < build_side.rows.len() => current.tried,
-                Candidates::Some(places) if current.tried < places.len() => places[current.tried],
-                _ => return Ok(None),
-            };
-            current.tried += 1;
-            self.ctx.runtime.count_row_and_check_cancel()?;
-            let env = Env::joined(&current.row, &build_side.rows[at], self.frame);
-            if all_true(&self.join.on, env, self.ctx)? {
-                build_side.matched[at] = true;
-                current.found = true;
-                return Ok(Some(at));
+    /// Looks up the left row. Returns true if it gives a row of the result.
+    fn probe(&mut self, row: &mut Row) -> Result<bool> {
+        self.phase = Phase::NextLeftRow;
+        let mut found = None;
+        if !self.right.by_key.is_empty() {
+            let key = eval_or_borrow(&mut self.key, self.keys.0, Env::new(&self.left_row, self.frame), self.ctx)?;
+            if let Some(&(first, _)) = self.right.by_key.get(key) {
+                found = if needs_only_keys(self.join) { Some(first) } else { self.next_match(first)? };
             }
         }
+        match (self.join.kind, found) {
+            (JoinKind::Semi, Some(_)) | (JoinKind::Anti, None) => std::mem::swap(row, &mut self.left_row),
+            (JoinKind::Semi | JoinKind::Anti, _) | (JoinKind::Inner | JoinKind::Right, None) => return Ok(false),
+            (_, Some(at)) => self.output_pair(at, row),
+            (JoinKind::Left | JoinKind::Full, None) => {
+                row.clear();
+                row.append(&mut self.left_row);
+                row.resize(row.len() + self.right_width, Value::Null);
+            }
+        }
+        Ok(true)
     }
 
-    fn has_match(&mut self, current: &mut ProbeRow) -> Result<bool> {
-        match &current.candidates {
-            Candidates::None => Ok(false),
-            Candidates::Some(_) if self.join.on.is_empty() => Ok(true),
-            _ => Ok(self.next_match(current)?.is_some()),
+    /// Returns the position of the first matching right row in the chain from `at`.
+    fn next_match(&mut self, mut at: usize) -> Result<Option<usize>> {
+        while let Some(right) = self.right.rows.get_mut(at) {
+            self.ctx.runtime.count_row_and_check_cancel()?;
+            if all_true(&self.join.on, Env::joined(&self.left_row, &right.values, self.frame), self.ctx)? {
+                right.is_matched = true;
+                return Ok(Some(at));
+            }
+            at = right.next;
         }
+        Ok(None)
     }
 
-    /// Concatenates a left row and the right row at position `at`.
-    fn concat_rows(&self, left: &Row, at: usize) -> Row {
-        let mut row = Vec::with_capacity(self.left_width + self.right_width);
-        row.extend_from_slice(left);
-        if let Some(build_side) = &self.build_side {
-            row.extend_from_slice(&build_side.rows[at]);
+    fn output_pair(&mut self, at: usize, row: &mut Row) {
+        let right = &self.right.rows[at];
+        row.clear();
+        if right.next == NO_ROW {
+            row.append(&mut self.left_row);
+        } else {
+            row.extend_from_slice(&self.left_row);
+            self.phase = Phase::MoreMatches(right.next);
         }
-        row
+        row.extend_from_slice(&right.values);
+    }
+
+    fn unmatched_right_rows(&mut self) -> Phase<'a> {
+        if !self.join.kind.keeps_unmatched_right() {
+            self.right = BuildSide::new(self.ctx);
+            return Phase::Rest(Box::new(|_| Ok(false)));
+        }
+        let (nulls, ctx) = (vec![Value::Null; self.join.left.output_columns().len()], self.ctx);
+        let unmatched = std::mem::take(&mut self.right.rows).into_iter().filter(|right| !right.is_matched);
+        let padded = unmatched.map(move |right| ctx.eval.check_cancel().map(|()| [&nulls[..], &right.values].concat()));
+        Phase::Rest(from_rows(Box::new(padded)))
+    }
+}
+
+impl<'a> BuildSide<'a> {
+    fn new(ctx: &'a Context<'a>) -> Self {
+        BuildSide { rows: vec![], by_key: ctx.runtime.new_row_table(), memory: HeldMemory::new(ctx) }
+    }
+
+    fn insert(&mut self, row: Option<&[Value]>, key: &[Value]) -> Result<()> {
+        let at = self.rows.len();
+        // A key that contains NULL never matches. Its row is still stored, for right and full joins.
+        if !key.iter().any(Value::is_null) {
+            let (_, last) = self.by_key.get_or_insert(key, || self.memory.charge(row_bytes(key)).map(|()| (at, at)))?;
+            if let Some(previous) = self.rows.get_mut(std::mem::replace(last, at)) {
+                previous.next = at;
+            }
+        }
+        if let Some(row) = row {
+            self.memory.charge(row_bytes(row))?;
+            self.rows.push(RightRow { values: row.into(), next: NO_ROW, is_matched: false });
+        }
+        Ok(())
+    }
+
+    fn move_to(
+        mut self,
+        merge: &mut MergeJoin<'_>,
+        keys: &[Expr],
+        frame: Option<&Frame<'_>>,
+        ctx: &Context<'_>,
+    ) -> Result<()> {
+        for (key, _) in self.by_key.into_entries() {
+            self.memory.release(row_bytes(&key));
+            if self.rows.is_empty() {
+                merge.push_right(&[], &key)?;
+            }
+        }
+        let mut key = Row::new();
+        for RightRow { values, .. } in self.rows {
+            self.memory.release(row_bytes(&values));
+            merge.push_right(&values, eval_or_borrow(&mut key, keys, Env::new(&values, frame), ctx)?)?;
+        }
+        Ok(())
     }
 }
 
 /// Returns true for a semi or anti hash join without further conditions, which needs only the right side's keys.
 fn needs_only_keys(join: &Join) -> bool {
     join.kind.is_semi_or_anti() && join.on.is_empty() && matches!(join.strategy, Strategy::Hash { .. })
+}
+
+fn lateral_rows<'a>(
+    join: &'a Join,
+    mut read_left: Reader<'a>,
+    right_width: usize,
+    frame: Option<&'a Frame<'a>>,
+    ctx: &'a Context<'a>,
+) -> Reader<'a> {
+    let mut pending = Vec::<Row>::new().into_iter();
+    Box::new(move |row| {
+        loop {
+            if let Some(next) = pending.next() {
+                ctx.runtime.release_memory(row_bytes(&next));
+                *row = next;
+                return Ok(true);
+            }
+            if !read_left(row)? {
+                return Ok(false);
+            }
+            pending = run_lateral(join, std::mem::take(row), right_width, frame, ctx)?.into_iter();
+        }
+    })
 }
 
 /// Runs a lateral join for one left row, padding with NULLs if a left join finds no match. The result is charged to the
@@ -256,8 +303,8 @@ fn run_lateral(
     let mut found = ctx.runtime.with_memory_scope(|| -> Result<Vec<Row>> {
         let inner = Frame { row: &left, parent: frame };
         let mut found = Vec::new();
-        for right in open_plan(&join.right, Some(&inner), ctx)? {
-            let right = right?;
+        let (mut read, mut right) = (open_reader(&join.right, Some(&inner), ctx)?, Row::new());
+        while read(&mut right)? {
             if all_true(&join.on, Env::joined(&left, &right, frame), ctx)? {
                 if join.kind.is_semi_or_anti() {
                     // Semi and anti joins need only the first match.
@@ -266,7 +313,7 @@ fn run_lateral(
                 }
                 let mut row = Vec::with_capacity(left.len() + right_width);
                 row.extend_from_slice(&left);
-                row.extend(right);
+                row.append(&mut right);
                 ctx.runtime.charge_row_memory(&row)?;
                 found.push(row);
             }

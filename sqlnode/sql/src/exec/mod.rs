@@ -1,36 +1,45 @@
 //! The executor, which runs plans in the iterator (Volcano) model.
 //!
 //! Rows are read from the store lazily, so a LIMIT reads, and adds to the transaction's read set, no more than it
-//! needs. Buffered data (sorts, hash tables) is charged to a bounded memory budget. The rows that a statement
-//! modifies overflow to disk instead (`spool`).
+//! needs. Buffered data is charged to a bounded memory budget. Sorts, groups, DISTINCT and hash joins continue on disk
+//! (`sorter`), and so do the rows that a statement modifies (`spool`).
 
 mod aggregate;
+mod analyze;
 mod cancellable_sort;
 mod cast_ranges;
 mod changes;
 mod deferred;
+mod distinct;
 mod dml;
 mod domain;
 mod eval;
 mod foreign_keys;
+mod held_memory;
 mod intrinsic;
 mod job_rows;
 mod join;
 mod lock;
 mod materialize;
 mod merge;
+mod merge_join;
 mod operators;
 mod read_ahead;
+mod reader;
 mod recursive;
 mod scan;
+mod scan_filter;
 mod snapshot;
+mod sorter;
 mod spans;
+mod spill_file;
 mod spool;
 mod subquery;
 mod window;
 mod window_aggregate;
 mod window_frame;
 
+pub(crate) use analyze::{analyze_tables, collect_statistics, is_analyzable};
 pub(crate) use changes::{run_insert, run_statement};
 pub(crate) use deferred::{
     check_deferred_constraints, count_entries_up_to_two, index_key_prefix, reject_pending_checks, set_constraints,
@@ -39,6 +48,7 @@ pub(crate) use dml::format_key;
 pub(crate) use domain::{check_domain_depth, check_domains, domain_check_depth, satisfies_domain_check};
 pub(crate) use foreign_keys::check_foreign_key;
 pub(crate) use job_rows::{JobRows, JobWrite, copy_link_prefix};
+pub(crate) use spans::key_ranges;
 
 use std::ops::ControlFlow;
 
@@ -93,7 +103,7 @@ fn open_operator<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Cont
         Plan::Rows { rows, .. } => {
             Ok(Box::new(rows.iter().map(move |row| eval::eval_all(row, Env::new(&[], frame), ctx))))
         }
-        Plan::Scan(scan) => scan::open_scan(scan, frame, ctx),
+        Plan::Scan(scan) => scan::open_scan(scan, frame, ctx).map(reader::into_rows),
         Plan::System { table, .. } => {
             ctx.runtime.mark_catalog_dependency();
             Ok(Box::new((table.rows)(ctx.runtime.catalog, &ctx.eval)?.into_iter().map(Ok)))
@@ -101,28 +111,9 @@ fn open_operator<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Cont
         Plan::Functions { functions, ordinality } => {
             operators::open_table_functions(functions, ordinality.is_some(), frame, ctx)
         }
-        Plan::Filter { input, conditions } => {
-            let rows = open_plan(input, frame, ctx)?;
-            Ok(Box::new(rows.filter_map(move |row| {
-                let row = match row {
-                    Ok(row) => row,
-                    Err(error) => return Some(Err(error)),
-                };
-                match eval::all_true(conditions, Env::new(&row, frame), ctx) {
-                    Ok(true) => Some(Ok(row)),
-                    Ok(false) => None,
-                    Err(error) => Some(Err(error)),
-                }
-            })))
-        }
-        Plan::Project { input, columns } => {
-            let rows = open_plan(input, frame, ctx)?;
-            Ok(Box::new(rows.map(move |row| {
-                let row = row?;
-                eval::eval_each(columns.iter().map(|(_, expr)| expr), Env::new(&row, frame), ctx)
-            })))
-        }
-        Plan::Join(join) => join::open_join(join, frame, ctx),
+        Plan::Filter { input, conditions } => reader::open_filter(input, conditions, frame, ctx).map(reader::into_rows),
+        Plan::Project { input, columns } => reader::open_project(input, columns, frame, ctx).map(reader::into_rows),
+        Plan::Join(join) => join::open_join(join, frame, ctx).map(reader::into_rows),
         Plan::Materialize(kept) => materialize::open_materialized(kept, frame, ctx),
         Plan::Aggregate { input, groups, aggregates, sets } => {
             aggregate::open_aggregate(input, groups, aggregates, sets.as_ref(), frame, ctx)
@@ -134,7 +125,9 @@ fn open_operator<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Cont
             };
             Ok(Box::new(open_plan(input, frame, ctx)?.filter_map(move |row| row.and_then(locked).transpose())))
         }
-        Plan::Distinct { input, keys } => operators::open_distinct(input, keys, frame, ctx),
+        Plan::Distinct { input, keys } => {
+            Ok(distinct::distinct_rows(reader::open_reader(input, frame, ctx)?, Some(keys), frame, ctx))
+        }
         Plan::Sort { input, keys, top } => operators::open_sort(input, keys, top.as_ref(), frame, ctx),
         Plan::Limit { input, bounds } => operators::open_limit(input, bounds, frame, ctx),
         Plan::SetOperation { op, all, left, right, .. } => {
@@ -156,8 +149,13 @@ fn for_each_row(
     let is_counting = ctx.runtime.row_counts.borrow().is_some();
     match plan {
         Plan::Materialize(kept) if !is_counting => materialize::for_each_materialized(kept, frame, ctx, visit),
-        Plan::Scan(scan) if !is_counting => scan::for_each_scanned(scan, frame, ctx, visit),
-        _ => open_plan(plan, frame, ctx)?.try_for_each(|row| visit(&row?)),
+        _ => {
+            let (mut read, mut row) = (reader::open_reader(plan, frame, ctx)?, Row::new());
+            while read(&mut row)? {
+                visit(&row)?;
+            }
+            Ok(())
+        }
     }
 }
 

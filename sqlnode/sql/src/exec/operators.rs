@@ -1,13 +1,15 @@
-//! Operators for sorting, LIMIT, DISTINCT, set operations, table functions and CTEs.
+//! Operators for sorting, LIMIT, set operations, table functions and CTEs.
 
 use std::cmp::Ordering;
 use std::rc::Rc;
 
 use rockpool_types::{Result, SqlError, SqlState, Value};
 
-use super::cancellable_sort::sort_cancellably;
+use super::distinct::distinct_rows;
 use super::eval::{Env, eval, eval_all, eval_into};
-use super::{Context, Frame, Rows, collect_rows, concat_row_streams, open_plan};
+use super::reader::from_rows;
+use super::sorter::Sorter;
+use super::{Context, Frame, Rows, collect_rows, concat_row_streams, for_each_row, open_plan};
 use crate::env::{RowTable, row_bytes};
 use crate::plan::{Expr, FunctionCall, LimitBounds, Plan, SetOperation, SortKey};
 use crate::session::Row;
@@ -102,37 +104,12 @@ pub(super) fn open_sort<'a>(
         }
         None => usize::MAX,
     };
-    let mut rows: Vec<(Row, Row)> = Vec::new();
-    let order = |a: &(Row, Row), b: &(Row, Row)| compare_sort_keys(keys, &a.0, &b.0);
-    for row in open_plan(input, frame, ctx)? {
-        let row = row?;
-        let env = Env::new(&row, frame);
-        let key = keys.iter().map(|key| eval(&key.expr, env, ctx)).collect::<Result<Row>>()?;
-        ctx.runtime.charge_memory_bytes(row_bytes(&row) + row_bytes(&key))?;
-        rows.push((key, row));
-        // Top-N sort: truncate whenever the buffer reaches twice the limit, which keeps the cost linear in the input.
-        if rows.len() >= wanted.saturating_mul(2).saturating_add(64) {
-            sort_cancellably(&mut rows, order, &ctx.eval)?;
-            for (key, row) in rows.drain(wanted..) {
-                ctx.runtime.release_memory(row_bytes(&row) + row_bytes(&key));
-            }
-        }
-    }
-    sort_cancellably(&mut rows, order, &ctx.eval)?;
-    Ok(Box::new(rows.into_iter().map(|(_, row)| ctx.eval.check_cancel().map(|()| row))))
-}
-
-pub(super) fn open_distinct<'a>(
-    input: &'a Plan,
-    keys: &'a [Expr],
-    frame: Option<&'a Frame<'a>>,
-    ctx: &'a Context<'a>,
-) -> Result<Rows<'a>> {
-    let (mut seen, mut key) = (ctx.runtime.new_row_table(), Row::new());
-    Ok(filter_rows(open_plan(input, frame, ctx)?, move |row| {
-        eval_into(&mut key, keys, Env::new(row, frame), ctx)?;
-        insert_distinct(&mut seen, &key, ctx)
-    }))
+    let (mut sorter, mut key) = (Sorter::new(keys, wanted, ctx), Row::new());
+    for_each_row(input, frame, ctx, &mut |row| {
+        eval_into(&mut key, keys.iter().map(|key| &key.expr), Env::new(row, frame), ctx)?;
+        sorter.push(&[row, &key])
+    })?;
+    sorter.finish()
 }
 
 pub(super) fn open_set_operation<'a>(
@@ -151,7 +128,7 @@ pub(super) fn open_set_operation<'a>(
         if all {
             return Ok(Box::new(rows));
         }
-        return Ok(filter_rows(rows, move |row| insert_distinct(&mut seen, row, ctx)));
+        return Ok(distinct_rows(from_rows(Box::new(rows)), None, frame, ctx));
     }
     // The number of unmatched copies of each right row.
     let mut counts: RowTable<usize> = ctx.runtime.new_row_table();

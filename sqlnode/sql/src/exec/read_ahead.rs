@@ -1,6 +1,6 @@
 //! The left input of a join, which can be read ahead while a large right side is hashed.
 //!
-//! There are no statistics to tell which side is smaller. If the left side ends first, its keys are known, and the join
+//! Estimates can be wrong about which side is smaller. If the left side ends first, its keys are known, and the join
 //! need not store the right rows that have none of them. The order of the result is unchanged.
 
 use std::collections::VecDeque;
@@ -9,7 +9,8 @@ use rockpool_types::Result;
 
 use super::eval::{Env, eval_into};
 use super::operators::insert_distinct;
-use super::{Context, Frame, Rows};
+use super::reader::Reader;
+use super::{Context, Frame};
 use crate::env::{RowTable, row_bytes};
 use crate::plan::Expr;
 use crate::session::Row;
@@ -17,32 +18,35 @@ use crate::session::Row;
 pub(super) struct LeftRows<'a> {
     ahead: VecDeque<Result<Row>>,
     /// The rows after `ahead`, or `None` once they have ended or failed.
-    rest: Option<Rows<'a>>,
+    rest: Option<Reader<'a>>,
     ctx: &'a Context<'a>,
 }
 
 impl<'a> LeftRows<'a> {
-    pub(super) fn new(rows: Rows<'a>, ctx: &'a Context<'a>) -> Self {
+    pub(super) fn new(rows: Reader<'a>, ctx: &'a Context<'a>) -> Self {
         LeftRows { ahead: VecDeque::new(), rest: Some(rows), ctx }
     }
 
-    pub(super) fn next_row(&mut self) -> Result<Option<Row>> {
-        match self.ahead.pop_front() {
-            Some(row) => row.inspect(|row| self.ctx.runtime.release_memory(row_bytes(row))).map(Some),
-            None => self.rest.as_mut().and_then(Iterator::next).transpose(),
-        }
+    pub(super) fn read_next(&mut self, row: &mut Row) -> Result<bool> {
+        let Some(next) = self.ahead.pop_front() else { return self.rest.as_mut().map_or(Ok(false), |read| read(row)) };
+        *row = next?;
+        self.ctx.runtime.release_memory(row_bytes(row));
+        Ok(true)
     }
 
     /// Reads until `count` rows are buffered. Returns true if there are no more. An error waits for its turn.
     pub(super) fn read_ahead(&mut self, count: usize) -> Result<bool> {
-        while self.ahead.len() < count {
-            let next = self.rest.as_mut().and_then(Iterator::next);
-            let Some(Ok(row)) = next else {
-                self.ahead.extend(next);
+        let runtime = self.ctx.runtime;
+        while self.ahead.len() < count && runtime.used_bytes() < runtime.available_bytes() {
+            let mut row = Row::new();
+            let found = self.rest.as_mut().map_or(Ok(false), |read| read(&mut row));
+            if found != Ok(true) {
+                self.ahead.extend(found.err().map(Err));
                 self.rest = None;
                 return Ok(true);
-            };
-            self.ctx.runtime.charge_row_memory(&row)?;
+            }
+            row.shrink_to_fit();
+            runtime.charge_row_memory(&row)?;
             self.ahead.push_back(Ok(row));
         }
         Ok(false)

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::ops::Bound;
 
-use rockpool_types::{Direction, Result, Scan, Store};
+use rockpool_types::{Direction, Result, Scan, Store, ValueScan, scan_values};
 
 use super::{Context, Runtime};
 
@@ -38,6 +38,18 @@ pub(super) fn get(key: &[u8], ctx: &Context<'_>) -> Result<Option<Vec<u8>>> {
         Some(original) => Ok(original.clone()),
         None => Ok(ctx.store.glance(key)?),
     }
+}
+
+pub(super) fn values<'a>(
+    start: &[u8],
+    end: &[u8],
+    direction: Direction,
+    ctx: &'a Context<'a>,
+) -> Result<ValueScan<'a>> {
+    if ctx.runtime.overwritten.borrow().is_none() {
+        return Ok(ctx.store.glance_values(start, end, direction)?);
+    }
+    scan(start, end, direction, ctx).map(scan_values)
 }
 
 pub(super) fn scan<'a>(start: &[u8], end: &[u8], direction: Direction, ctx: &'a Context<'a>) -> Result<Scan<'a>> {

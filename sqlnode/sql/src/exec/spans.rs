@@ -6,10 +6,10 @@ use rockpool_types::{Result, SqlError, Type, Value};
 
 use super::Context;
 use super::cast_ranges::{ValueRange, matching_ranges};
-use super::eval::{Env, eval};
+use super::eval::{Env, eval, try_borrow_value};
 use crate::catalog::{Index, Table, index_prefix};
-use crate::plan::{CompareOp, KeyPart, KeyPath, KeyTest, like_prefix};
-use std::ops::Bound;
+use crate::plan::{CompareOp, Conversion, Expr, KeyPart, KeyPath, KeyTest, like_prefix};
+use std::ops::{Bound, Range};
 
 /// A half-open key range, `start..end`.
 #[derive(Clone, Debug)]
@@ -74,6 +74,11 @@ fn spans_for_path(
     ctx: &Context<'_>,
     out: &mut Vec<Span>,
 ) -> Result<()> {
+    if let Some(key) = key_of_equalities(table, index, path, env, ctx)? {
+        let single = index.is_immediately_unique() && path.parts.len() == index.columns.len();
+        out.push(Span { single, ..Span::point(key) });
+        return Ok(());
+    }
     let mut so_far = vec![Span::point(index_prefix(table.id, index.id))];
     let mut has_null = false;
     for (part, &column) in path.parts.iter().zip(&index.columns) {
@@ -98,6 +103,34 @@ fn spans_for_path(
     let full = index.is_immediately_unique() && !has_null && path.parts.len() == index.columns.len();
     out.extend(so_far.into_iter().map(|span| Span { single: full && span.point, ..span }));
     Ok(())
+}
+
+/// Builds the key for the most common path directly: each column equals a value that is at hand and needs no conversion.
+fn key_of_equalities(
+    table: &Table,
+    index: &Index,
+    path: &KeyPath,
+    env: Env<'_>,
+    ctx: &Context<'_>,
+) -> Result<Option<Vec<u8>>> {
+    let mut key = index_prefix(table.id, index.id);
+    for part in &path.parts {
+        let [KeyTest::Compare { compared, op: CompareOp::Eq, value }] = &part.tests[..] else { return Ok(None) };
+        let value = match value {
+            Expr::Param(number, _) => ctx.runtime.params.get(*number),
+            other => try_borrow_value(other, env),
+        };
+        let is_plain = compared.conversion == Conversion::Same && !matches!(compared.ty, Type::Char(_));
+        let Some(value) = value.filter(|value| is_plain && !value.is_null()) else { return Ok(None) };
+        encode_key(value, KeyOrder::ASCENDING, &mut key)?;
+    }
+    Ok(Some(key))
+}
+
+/// Returns the sorted, disjoint ranges of a column's key encoding that satisfy conditions with constant values.
+pub(crate) fn key_ranges(part: &KeyPart, column: &Type, ctx: &Context<'_>) -> Result<Vec<Range<Vec<u8>>>> {
+    let spans = spans_for_key_part(part, column, Env::new(&[], None), ctx)?;
+    Ok(spans.into_iter().map(|span| span.start..span.end).collect())
 }
 
 /// Returns the ranges that one key column may take, encoded without the preceding columns.

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 
-use rockpool_types::{Result, Scratch, SqlError, Store};
+use rockpool_types::{Result, Scratch, Store};
 
 use super::Runtime;
+use super::spill_file::damaged_error;
 use crate::catalog::{Table, decode_stored_row, encode_stored_row};
 use crate::env::row_bytes;
 use crate::session::Row;
@@ -132,10 +133,6 @@ impl EncodedRows {
 fn split_row(bytes: &[u8]) -> Result<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk().ok_or_else(damaged_error)?;
     rest.split_at_checked(usize::from_be_bytes(*length)).ok_or_else(damaged_error)
-}
-
-fn damaged_error() -> SqlError {
-    SqlError::internal("the statement's temporary rows are damaged")
 }
 
 /// A set of row keys.

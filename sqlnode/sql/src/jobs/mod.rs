@@ -13,12 +13,14 @@
 mod batch;
 mod reclaim;
 mod runner;
+mod statistics;
 mod temporary;
 
 use rockpool_types::{Result, Store};
 
 pub use reclaim::{Reclaimer, UnusedRanges};
 pub use runner::{JobRunner, JobStep};
+pub use statistics::{AutoAnalysis, WriteCounts};
 pub use temporary::TemporarySchema;
 
 use crate::prepare::Caches;

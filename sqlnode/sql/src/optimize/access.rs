@@ -1,20 +1,28 @@
 //! Access path selection: replaces full scans with index lookups or range scans where the conditions allow it.
 
 use super::sargable::{ColumnConstraint, ConstraintExtractor, intersect_shapes};
+use super::selectivity::Estimator;
 use crate::catalog::Index;
 use crate::env::Runtime;
 use crate::plan::{Access, ColumnId, Expr, KeyPart, KeyPath, KeyShape, Plan, Scan};
 
 /// Maximum number of keys produced by combining value lists across index columns, summed over all branches of an OR.
 const COMBINED_KEYS_MAX: usize = 10_000;
+/// The score of a lookup of at most one row, and of a list of such lookups.
+pub(super) const SINGLE_ROW_SCORE: u32 = 1_000;
+pub(super) const ROW_LIST_SCORE: u32 = 500;
 
-pub(super) fn choose_access_paths(mut plan: Plan, _runtime: &Runtime<'_>) -> Plan {
+pub(super) fn choose_access_paths(mut plan: Plan, runtime: &Runtime<'_>) -> Plan {
     super::for_each_operator(&mut plan, &mut |plan| {
         if let Plan::Scan(scan) = plan
             && matches!(scan.access, Access::Full)
         {
             let own: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
-            choose_access_path(scan, &own);
+            if choose_access_path(scan, &own) < SINGLE_ROW_SCORE
+                && let Some(estimator) = Estimator::for_scan(scan, runtime)
+            {
+                estimator.reconsider_access(scan);
+            }
         }
     });
     plan
@@ -97,7 +105,7 @@ impl AccessPath {
 /// Returns the best access path through one index. It is a full index scan if no condition constrains the first column.
 pub(super) fn best_path_for_index(scan: &Scan, index: usize, unknown: &[ColumnId]) -> Option<AccessPath> {
     let chosen = &scan.table.indexes[index];
-    if chosen.predicate.is_some() {
+    if chosen.predicate.is_some() && !scan.partial_indexes.contains(&index) {
         return None;
     }
     let reader = ConstraintExtractor { scan, unknown };
@@ -117,6 +125,10 @@ pub(super) fn best_path_for_index(scan: &Scan, index: usize, unknown: &[ColumnId
         {
             best = candidate;
         }
+    }
+    // A partial index has fewer entries, so it wins a tie, and is better than a full scan.
+    if chosen.predicate.is_some() && best.score < ROW_LIST_SCORE {
+        best.score += 2;
     }
     Some(best)
 }
@@ -140,7 +152,7 @@ fn or_branches_access(
     let keys_max = COMBINED_KEYS_MAX / arms.len().max(1);
     let (mut paths, mut exact) = (Vec::new(), true);
     // An OR scores no higher than a lookup of a list of keys. It gets the same small bonus for using the primary index.
-    let (mut score, mut used): (u32, Option<Vec<usize>>) = (500 + u32::from(index == 0), None);
+    let (mut score, mut used): (u32, Option<Vec<usize>>) = (ROW_LIST_SCORE + u32::from(index == 0), None);
     for arm in arms {
         let conjuncts = arm.clone().into_conjuncts();
         let own: Vec<Vec<ColumnConstraint>> =
@@ -218,8 +230,8 @@ fn score_path(chosen: &Index, index: usize, path: &KeyPath) -> u32 {
         KeyShape::Range(low, high) => u32::from(low) * 20 + u32::from(high) * 20,
     };
     let score = match (full, path.fixed_prefix_len() == path.parts.len()) {
-        (true, true) => 1_000,
-        (true, false) => 500,
+        (true, true) => SINGLE_ROW_SCORE,
+        (true, false) => ROW_LIST_SCORE,
         (false, _) => path.parts.iter().map(each).sum(),
     };
     // Score a LIKE pattern that is unknown at planning time just above a full scan, since it may turn out to have a

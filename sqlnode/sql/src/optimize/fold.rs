@@ -26,7 +26,7 @@ fn is_session_independent(ty: &Type) -> bool {
         && !ty.is_domain()
 }
 
-fn fold_expr(expr: &mut Expr, ctx: &Context<'_>) {
+pub(super) fn fold_expr(expr: &mut Expr, ctx: &Context<'_>) {
     if rewrite_as_comparison(expr) {
         expr.children_mut().into_iter().for_each(|operand| fold_expr(operand, ctx));
     }
@@ -154,7 +154,7 @@ fn factor_out_common_conjuncts(expr: &mut Expr) {
     fold_and_or(common, false, expr);
 }
 
-fn is_same_condition(a: &Expr, b: &Expr) -> bool {
+pub(super) fn is_same_condition(a: &Expr, b: &Expr) -> bool {
     let mirrored = || match (a, b) {
         (Expr::Compare { op, left, right }, Expr::Compare { op: other, left: other_left, right: other_right }) => {
             op.flipped() == *other && left.is_structurally_equal(other_right) && right.is_structurally_equal(other_left)

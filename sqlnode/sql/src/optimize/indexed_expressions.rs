@@ -23,7 +23,7 @@ fn expression_of(scan: &Scan, at: usize) -> Option<Expr> {
     use_scan_columns(&mut expr, scan).map(|()| expr)
 }
 
-fn use_scan_columns(expr: &mut Expr, scan: &Scan) -> Option<()> {
+pub(super) fn use_scan_columns(expr: &mut Expr, scan: &Scan) -> Option<()> {
     if let Expr::Column { id, .. } = expr {
         *id = scan.columns.iter().find(|(_, at)| *at == id.table_position())?.0;
     }

@@ -1,4 +1,4 @@
-//! Greedy join ordering and join strategy selection.
+//! Greedy join ordering and join strategy selection, for tables without statistics.
 //!
 //! A tree of inner joins is flattened into inputs and conditions. Ordering starts with the input that has the fewest
 //! estimated rows. It then repeatedly adds an input that can be looked up by key from those already joined, or else the
@@ -9,6 +9,7 @@ use rockpool_types::Type;
 use super::access::choose_access_path;
 use super::estimate_row_count;
 use super::pull_up::split_equality;
+use super::selectivity::Estimator;
 use crate::env::Runtime;
 use crate::plan::{Access, ColumnId, Expr, Join, JoinKind, Plan, Strategy};
 
@@ -17,8 +18,19 @@ const INDEX_LOOKUP_COST_ROWS: f64 = 3.0;
 /// Minimum assumed cost, in rows, of scanning a join side instead of looking it up, however selective its filters are.
 const SCAN_COST_ROWS_MIN: f64 = 200.0;
 
-pub(super) fn optimize_joins(plan: Plan, _runtime: &Runtime<'_>) -> Plan {
-    reorder_joins_recursively(plan)
+pub(super) fn optimize_joins(plan: Plan, runtime: &Runtime<'_>) -> Plan {
+    let is_searchable = (1..super::join_search::RELATIONS_MAX).contains(&count_joins(&plan));
+    match is_searchable.then(|| Estimator::new(&plan, runtime)).flatten() {
+        Some(estimator) => super::join_graph::plan_joins(plan, None, &estimator),
+        None => reorder_joins_recursively(plan),
+    }
+}
+
+fn count_joins(plan: &Plan) -> usize {
+    if super::has_independent_inputs(plan) {
+        return 0;
+    }
+    usize::from(matches!(plan, Plan::Join(_))) + plan.inputs().into_iter().map(count_joins).sum::<usize>()
 }
 
 fn reorder_joins_recursively(mut plan: Plan) -> Plan {
@@ -280,6 +292,12 @@ fn choose_strategy(mut join: Join) -> Plan {
         return Plan::Join(Box::new(join));
     }
     choose_local_access(&mut join.right);
+    hash_if_possible(join)
+}
+
+/// Makes a join's equalities its hash keys. Without any, it is a nested loop join.
+pub(super) fn hash_if_possible(mut join: Join) -> Plan {
+    let (left, right) = (join.left.output_columns(), join.right.output_columns());
     let (mut left_keys, mut right_keys, mut on) = (vec![], vec![], vec![]);
     for condition in std::mem::take(&mut join.on) {
         match split_equality(condition, &|id| left.contains(&id), &|id| right.contains(&id)) {

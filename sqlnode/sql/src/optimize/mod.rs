@@ -1,7 +1,8 @@
 //! The rule-based optimizer. Each rule preserves the result and can be disabled separately.
 //!
-//! There are no table statistics. A scan's cost is estimated from its access path (point lookup, range or full scan),
-//! which is enough to start at the table whose key a statement gives and look up the others from there.
+//! Where a query's tables have statistics, indexes and joins are chosen by cost (`selectivity`, `cost`, `join_graph`,
+//! `join_search`). Otherwise a scan is judged by its access path (point lookup, range or full scan), which is enough to
+//! start at the table whose key a statement gives and look up the others from there (`joins`).
 //!
 //! # Subqueries
 //!
@@ -21,17 +22,23 @@
 
 mod access;
 mod cache;
+mod cost;
 mod fold;
 mod indexed_expressions;
 mod inline;
+mod join_graph;
+mod join_search;
 mod joins;
 mod materialize;
 mod minmax;
 mod order;
+mod partial_indexes;
 mod prune;
 mod pull_up;
 mod pushdown;
+mod restrictions;
 mod sargable;
+mod selectivity;
 mod statement;
 mod unnest;
 
@@ -84,6 +91,7 @@ const RULES: &[(&str, Rule)] = &[
     ("fold", fold::fold_constants),
     ("push", pushdown::push_down_filters),
     ("unnest", unnest::unnest_subqueries),
+    ("partial", partial_indexes::find_usable_indexes),
     ("indexed", indexed_expressions::read_indexed_expressions),
     ("keep", materialize::materialize_repeated_subplans),
     ("joins", joins::optimize_joins),

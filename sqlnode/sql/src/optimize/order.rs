@@ -43,7 +43,7 @@ fn remove_redundant_sorts(mut plan: Plan, limited: bool) -> Plan {
 }
 
 /// Returns a sort key's column and direction, if it is a plain column with the NULL ordering of an index.
-fn plain_column_sort_key(key: &SortKey) -> Option<(ColumnId, bool)> {
+pub(super) fn plain_column_sort_key(key: &SortKey) -> Option<(ColumnId, bool)> {
     match &key.expr {
         Expr::Column { id, .. } if key.nulls_first == key.descending => Some((*id, key.descending)),
         _ => None,
@@ -51,21 +51,11 @@ fn plain_column_sort_key(key: &SortKey) -> Option<(ColumnId, bool)> {
 }
 
 /// Tries to make a plan return rows in the wanted order without sorting. Returns true on success.
-fn try_use_index_order(plan: &mut Plan, wanted: &[(ColumnId, bool)], limited: bool) -> bool {
+pub(super) fn try_use_index_order(plan: &mut Plan, wanted: &[(ColumnId, bool)], limited: bool) -> bool {
     match plan {
         Plan::Filter { input, .. } => try_use_index_order(input, wanted, limited),
         Plan::Project { input, columns } => {
-            let inner = |(id, descending): &(ColumnId, bool)| {
-                let (_, expr) = columns.iter().find(|(column, _)| column == id)?;
-                match expr {
-                    Expr::Column { id, .. } => Some((*id, *descending)),
-                    _ => None,
-                }
-            };
-            match wanted.iter().map(inner).collect::<Option<Vec<_>>>() {
-                Some(wanted) => try_use_index_order(input, &wanted, limited),
-                None => false,
-            }
+            order_before_projection(wanted, columns).is_some_and(|wanted| try_use_index_order(input, &wanted, limited))
         }
         // Joins preserve the order of left rows, but guarantee none among the matches of one left row.
         Plan::Join(join) => {
@@ -76,6 +66,18 @@ fn try_use_index_order(plan: &mut Plan, wanted: &[(ColumnId, bool)], limited: bo
         Plan::Scan(scan) => provide_order_by_scan(scan, wanted, limited),
         _ => false,
     }
+}
+
+/// Expresses an order in terms of a projection's input, if its columns are only passed on.
+pub(super) fn order_before_projection(
+    wanted: &[(ColumnId, bool)],
+    columns: &[(ColumnId, Expr)],
+) -> Option<Vec<(ColumnId, bool)>> {
+    let inner = |(id, descending): &(ColumnId, bool)| match columns.iter().find(|(column, _)| column == id)? {
+        (_, Expr::Column { id, .. }) => Some((*id, *descending)),
+        _ => None,
+    };
+    wanted.iter().map(inner).collect()
 }
 
 fn provide_order_by_scan(scan: &mut Scan, wanted: &[(ColumnId, bool)], limited: bool) -> bool {
@@ -148,7 +150,7 @@ fn switch_to_ordered_index(scan: &mut Scan, places: &[usize], limited: bool) -> 
     }
 }
 
-/// Returns an access path's score without the tie-breaking bonus for the primary index.
+/// Returns an access path's score without the tie-breaking bonus for a primary or partial index.
 pub(super) fn score_without_bonus(score: u32) -> u32 {
     score - score % 10
 }

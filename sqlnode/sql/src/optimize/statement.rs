@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use rockpool_types::Result;
 
+use super::selectivity::Estimator;
 use super::{Rules, enabled_rules, estimate_row_count, optimize, optimize_subqueries, walk_expr_mut};
 use crate::env::Runtime;
 use crate::plan::{
@@ -45,7 +46,8 @@ impl<'a> Optimizer<'a> {
             match query {
                 SharedCtePlan::Plan(number, plan) => {
                     let plan = optimizer.optimize_and_resolve(Arc::unwrap_or_clone(plan), once)?;
-                    let rows = estimate_row_count(&plan);
+                    let rows = Estimator::new(&plan, runtime)
+                        .map_or_else(|| estimate_row_count(&plan), |it| it.estimate(&plan).rows);
                     optimizer.plans.insert(number, (Arc::new(plan), rows));
                 }
                 SharedCtePlan::Recursion(recursion) => {

@@ -181,7 +181,7 @@ pub enum StatementKind {
     Copy(Box<CopyStatement>),
     /// A role statement. The caller executes it, because the caller stores the passwords.
     Role(RoleStatement),
-    /// `VACUUM` or `ANALYZE`, with its command tag. These only check that the named tables exist.
+    /// `VACUUM` or `ANALYZE`, with its command tag. Both collect statistics.
     Upkeep(&'static str),
     /// A statement that is accepted as a no-op, such as `REINDEX` or `CHECKPOINT`, with its command tag.
     Nothing(&'static str),

@@ -105,11 +105,17 @@ impl KeyPath {
     }
 
     pub(crate) fn exprs(&self) -> Vec<&Expr> {
-        self.parts.iter().flat_map(|part| &part.tests).flat_map(KeyTest::exprs).collect()
+        self.parts.iter().flat_map(KeyPart::exprs).collect()
     }
 
     pub(crate) fn exprs_mut(&mut self) -> Vec<&mut Expr> {
         self.parts.iter_mut().flat_map(|part| &mut part.tests).flat_map(KeyTest::exprs_mut).collect()
+    }
+}
+
+impl KeyPart {
+    pub(crate) fn exprs(&self) -> impl Iterator<Item = &Expr> {
+        self.tests.iter().flat_map(KeyTest::exprs)
     }
 }
 

@@ -198,6 +198,8 @@ pub(crate) struct Scan {
     pub(crate) columns: Vec<(ColumnId, usize)>,
     pub(crate) conditions: Vec<Expr>,
     pub(crate) access: Access,
+    /// The positions of the partial indexes that hold every row that the query needs.
+    pub(crate) partial_indexes: Vec<usize>,
     pub(crate) direction: Direction,
 }
 
@@ -235,6 +237,10 @@ impl JoinKind {
     /// Returns true for semi and anti joins, which output only left columns.
     pub(crate) fn is_semi_or_anti(self) -> bool {
         matches!(self, JoinKind::Semi | JoinKind::Anti)
+    }
+
+    pub(crate) fn keeps_unmatched_right(self) -> bool {
+        matches!(self, JoinKind::Right | JoinKind::Full)
     }
 }
 

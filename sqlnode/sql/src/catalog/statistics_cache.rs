@@ -1,0 +1,39 @@
+//! The statistics that a node plans with, and the writes that it has committed since they were collected.
+//!
+//! This is outside of transactions, which is safe because statistics choose among plans and never change a result.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::statistics::TableStatistics;
+
+/// Clones share the same state.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct StatisticsCache(Arc<Mutex<NodeStatistics>>);
+
+#[derive(Debug, Default)]
+pub(crate) struct NodeStatistics {
+    pub(crate) tables: BTreeMap<u32, Arc<TableStatistics>>,
+    /// Rises whenever `tables` changes, so that cached plans are made again.
+    pub(crate) epoch: u64,
+    /// The number of keys written, by table and index OID.
+    pub(crate) writes: BTreeMap<(u32, u32), u64>,
+    /// The primary indexes, with their tables, that automatic analysis has looked at.
+    pub(crate) examined: BTreeSet<(u32, u32)>,
+}
+
+impl StatisticsCache {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, NodeStatistics> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn get(&self, table: u32) -> Option<Arc<TableStatistics>> {
+        self.lock().tables.get(&table).cloned()
+    }
+
+    pub(crate) fn install(&self, statistics: TableStatistics) {
+        let mut state = self.lock();
+        state.tables.insert(statistics.summary.table, Arc::new(statistics));
+        state.epoch += 1;
+    }
+}
