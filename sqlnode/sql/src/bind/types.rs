@@ -115,7 +115,11 @@ pub(crate) fn bind_type(ty: &DataType) -> Result<Type> {
             Type::Varbit(length.map(bind_bit_length).transpose()?)
         }
         DataType::Interval { fields: None, precision } => with_fraction_digits(Type::Interval(None), *precision)?,
-        DataType::Interval { .. } => return Err(SqlError::unsupported("an interval type with a field restriction")),
+        DataType::Interval { fields: Some(fields), precision } => {
+            Type::interval_with_fields(&fields.to_string(), precision.map(|digits| digits.min(6) as u8)).ok_or_else(
+                || SqlError::new(SqlState::SYNTAX_ERROR, "only the seconds of an interval have a precision"),
+            )?
+        }
         DataType::JSON => Type::Json,
         DataType::JSONB => Type::Jsonb,
         DataType::Regclass => Type::Regclass,

@@ -62,7 +62,7 @@ pub struct FieldRange {
 
 impl FieldRange {
     /// The default range: a number without a unit means seconds, and nothing is truncated.
-    const UNRESTRICTED: FieldRange = FieldRange { first: Unit::Second, last: Unit::Second };
+    pub(super) const UNRESTRICTED: FieldRange = FieldRange { first: Unit::Second, last: Unit::Second };
 
     /// Returns the range `first TO last`, or `None` if SQL has no such range.
     pub fn named(first: &str, last: &str) -> Option<FieldRange> {
@@ -77,7 +77,7 @@ impl FieldRange {
     }
 
     /// Truncates an interval to the smallest field in the range.
-    fn truncate(self, interval: Interval) -> Interval {
+    pub(super) fn truncate(self, interval: Interval) -> Interval {
         let Interval { months, days, micros } = interval;
         let whole = |unit: i64| Interval { months, days, micros: micros - micros % unit };
         match self.last {

@@ -11,24 +11,24 @@ use std::fmt::Write;
 
 use super::Interval;
 use super::calendar::{SECOND_MICROS, print_interval, write_fraction};
-use super::interval::parse_interval;
+use super::interval::{FieldRange, parse_interval_within};
 use crate::context::IntervalStyle;
 use crate::error::Result;
 
 impl IntervalStyle {
     /// Parses an interval. In the `sql_standard` style, a leading minus applies to all fields if it is the only sign.
-    pub(crate) fn parse_interval(self, text: &str) -> Result<Interval> {
+    pub(crate) fn parse_interval(self, text: &str, fields: FieldRange) -> Result<Interval> {
         if self == IntervalStyle::SqlStandard
             && let Some(rest) = text.trim_start().strip_prefix('-')
             && !rest.split_whitespace().skip(1).any(|word| word.starts_with(['-', '+']))
         {
-            let interval = parse_interval(rest)?;
+            let interval = parse_interval_within(rest, fields)?;
             let negated = (interval.months.checked_neg(), interval.days.checked_neg(), interval.micros.checked_neg());
             if let (Some(months), Some(days), Some(micros)) = negated {
                 return Ok(Interval { months, days, micros });
             }
         }
-        parse_interval(text)
+        parse_interval_within(text, fields)
     }
 
     /// Formats an interval in this style.
@@ -218,12 +218,12 @@ mod tests {
     #[test]
     fn formats_intervals_like_postgresql() {
         for (text, expected) in EXPECTED_OUTPUTS {
-            let interval = parse_interval(text).unwrap();
+            let interval = parse_interval_within(text, FieldRange::UNRESTRICTED).unwrap();
             let styles = [IntervalStyle::PostgresVerbose, IntervalStyle::SqlStandard, IntervalStyle::Iso8601];
             assert_eq!(styles.map(|style| style.format_interval(&interval)), *expected, "{text}");
             for style in styles {
                 assert_eq!(
-                    style.parse_interval(&style.format_interval(&interval)).unwrap(),
+                    style.parse_interval(&style.format_interval(&interval), FieldRange::UNRESTRICTED).unwrap(),
                     interval,
                     "{text} in {style:?}"
                 );
@@ -233,8 +233,9 @@ mod tests {
 
     #[test]
     fn sql_standard_leading_minus_negates_all_fields() {
-        let read =
-            |style: IntervalStyle, text| IntervalStyle::Postgres.format_interval(&style.parse_interval(text).unwrap());
+        let read = |style: IntervalStyle, text| {
+            IntervalStyle::Postgres.format_interval(&style.parse_interval(text, FieldRange::UNRESTRICTED).unwrap())
+        };
         assert_eq!(read(IntervalStyle::SqlStandard, "-1 2:03:04"), "-1 days -02:03:04");
         assert_eq!(read(IntervalStyle::SqlStandard, "-1 +2:03:04"), "-1 days +02:03:04");
         assert_eq!(read(IntervalStyle::Postgres, "-1 2:03:04"), "-1 days +02:03:04");

@@ -32,6 +32,7 @@ mod encoding;
 mod enum_labels;
 pub(crate) mod expansion;
 pub mod interval;
+mod interval_fields;
 mod interval_style;
 pub(crate) mod json;
 pub(crate) mod json_text;

@@ -99,9 +99,10 @@ pub fn decode_text(text: &str, ty: &Type, context: &TextContext<'_>) -> Result<V
         }
         Type::Inet | Type::Cidr => Network::parse(text, ty)?.to_value(),
         Type::Bit(_) | Type::Varbit(_) => bits::fit(bits::parse(text)?, ty, false)?,
-        Type::Interval(_) => {
-            round_fractional_seconds(Value::Interval(context.interval_style.parse_interval(text)?), ty)?
-        }
+        Type::Interval(_) => round_fractional_seconds(
+            Value::Interval(context.interval_style.parse_interval(text, ty.field_range())?),
+            ty,
+        )?,
         Type::Jsonb => Value::json(Json::parse(text)?),
         Type::Json => json_value(text, context.catalog)?,
         Type::Regclass => Value::Oid(parse_reg_oid(trimmed, SqlState::UNDEFINED_TABLE, "relation", |name| {
@@ -166,8 +167,10 @@ pub(super) fn fit_text_to_length(text: &str, length: u32, ty: &Type, cut: bool) 
     Ok(Arc::from(&text[..end]))
 }
 
-/// Rounds fractional seconds to the type's precision. Ties round away from 2000-01-01, as in PostgreSQL.
+/// Fits a value to its type's fields and precision. Ties round away from 2000-01-01, as in PostgreSQL.
 pub(super) fn round_fractional_seconds(value: Value, ty: &Type) -> Result<Value> {
+    let value =
+        if let Value::Interval(span) = value { Value::Interval(ty.field_range().truncate(span)) } else { value };
     let Some(digits) = ty.fraction() else { return Ok(value) };
     let step = 10i64.pow(6 - u32::from(digits.min(6)));
     let round = |micros: i64| {

@@ -47,6 +47,7 @@ pub enum Type {
     /// SQL's `time without time zone`, with an optional number of fractional digits.
     Time(Option<u8>),
     /// SQL's `interval`, with an optional number of fractional digits.
+    /// Values above 6 also hold fields: read them with [`Type::fraction`] and [`Type::interval_fields`].
     Interval(Option<u8>),
     Jsonb,
     /// The `json` type, which keeps its text.
@@ -316,11 +317,8 @@ impl Type {
     /// Returns the fractional-second precision set by [`Type::with_fraction`].
     pub fn fraction(&self) -> Option<u8> {
         match self {
-            Type::Timestamptz(digits)
-            | Type::Timestamp(digits)
-            | Type::Time(digits)
-            | Type::Timetz(digits)
-            | Type::Interval(digits) => *digits,
+            Type::Timestamptz(digits) | Type::Timestamp(digits) | Type::Time(digits) | Type::Timetz(digits) => *digits,
+            Type::Interval(modifier) => modifier.and_then(super::interval_fields::precision),
             _ => None,
         }
     }
@@ -351,8 +349,7 @@ impl Type {
                 i32::try_from(*length).unwrap_or(i32::MAX - 4) + 4
             }
             Type::Bit(Some(length)) | Type::Varbit(Some(length)) => i32::try_from(*length).unwrap_or(i32::MAX),
-            // The upper 16 bits are the interval's field mask, here all fields.
-            Type::Interval(Some(digits)) => 0x7fff << 16 | i32::from(*digits),
+            Type::Interval(Some(modifier)) => super::interval_fields::to_typmod(*modifier),
             Type::Array(element) => element.typmod(),
             other => other.fraction().map_or(-1, i32::from),
         }
@@ -362,6 +359,9 @@ impl Type {
     pub fn with_typmod(&self, typmod: i32) -> Type {
         if typmod < 0 {
             return self.base();
+        }
+        if let Type::Interval(_) = self {
+            return super::interval_fields::from_typmod(typmod);
         }
         if let Some(ty) = self.with_fraction((typmod & 0xff) as u8) {
             return ty;
@@ -483,6 +483,10 @@ impl fmt::Display for Type {
             Type::Bit(Some(length)) | Type::Varbit(Some(length)) => write!(f, "{}({length})", self.info().display),
             Type::Array(element) => write!(f, "{element}[]"),
             Type::Derived(derived) => write!(f, "{derived}"),
+            Type::Interval(_) => {
+                let fields = self.interval_fields().map(|fields| format!(" {fields}")).unwrap_or_default();
+                write!(f, "interval{fields}{}", self.fraction().map(|digits| format!("({digits})")).unwrap_or_default())
+            }
             other => match (other.info().display, other.fraction()) {
                 // The precision follows the first word: `timestamp(3) with time zone`.
                 (display, Some(digits)) => match display.split_once(' ') {
