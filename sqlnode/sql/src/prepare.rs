@@ -406,9 +406,13 @@ fn prepare_with_catalog(
     // only through the catalog version key.
     let reads_all = asked || matches!(action, Action::Ddl) || !catalog.outdated.is_empty();
     let is_referred_to = |table| catalog.referencing_foreign_keys(table).next().is_some();
+    let has_partitions = |it: &TableAccess| {
+        catalog.relation(&it.schema, &it.name).is_some_and(|found| catalog.partitions.is_member(found.id()))
+    };
     let is_short = match action.only_part() {
         // These are decoded and checked as part of the statement.
         _ if params.iter().any(|ty| ty.user_defined().is_some() && ty.enum_labels().is_none()) => false,
+        _ if !catalog.partitions.is_empty() && touched.iter().any(has_partitions) => false,
         Some(MainPlan::Query(plan)) => plan.has_bounded_cost(),
         Some(MainPlan::Change(Change::Insert(insert))) => insert.has_bounded_cost(),
         Some(MainPlan::Change(Change::Update(update))) => update.has_bounded_cost() && !is_referred_to(update.table.id),

@@ -83,6 +83,18 @@ pub trait CatalogLookup {
     fn view_definition(&self, _oid: u32) -> Option<String> {
         None
     }
+    /// Returns what follows PARTITION BY in a table's definition.
+    fn partition_key_definition(&self, _table: u32) -> Option<String> {
+        None
+    }
+    /// Returns the condition that the rows of a partition satisfy.
+    fn partition_constraint(&self, _table: u32) -> Option<String> {
+        None
+    }
+    /// Returns a member of a partition tree followed by its ancestors, and nothing for any other relation.
+    fn partition_ancestors(&self, _oid: u32) -> Vec<u32> {
+        Vec::new()
+    }
     /// Returns the last value that a sequence has handed out or reserved, or `None` if it has not been used.
     fn sequence_last_value(&self, _oid: u32, _store: Option<&dyn Store>) -> Result<Option<i64>> {
         Ok(None)

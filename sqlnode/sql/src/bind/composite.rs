@@ -177,20 +177,7 @@ impl Binder<'_> {
                 Ok(Expr::Subscript { array: Box::new(array), indexes: bound, ty: element })
             }
             Type::Jsonb => {
-                let mut path = Vec::new();
-                for (index, pos) in indexes {
-                    let ty = index.ty();
-                    if !can_cast(&ty, &Type::Int4, CastContext::Implicit)
-                        && !can_cast(&ty, &Type::Text, CastContext::Implicit)
-                    {
-                        let message = format!("subscript type {ty} is not supported");
-                        return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
-                            .at(pos.get())
-                            .with_hint("jsonb subscript must be coercible to either integer or text."));
-                    }
-                    path.push(self.coerce(index, &Type::Text, CastContext::Explicit, pos)?);
-                }
-                let (pos, path) = (self.expr_position(root), Expr::Array(path, Type::array_of(Type::Text)));
+                let (pos, path) = (self.expr_position(root), self.jsonb_subscript_path(indexes)?);
                 self.resolve_binary_operator("#>", (array, pos), (path, pos))
             }
             // A name's characters are numbered from 0. `pg_dump` recognizes array types by the first.
@@ -208,6 +195,41 @@ impl Binder<'_> {
                 Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(self.expr_position(whole).get()))
             }
         }
+    }
+
+    fn jsonb_subscript_path(&mut self, indexes: Vec<(Expr, Position)>) -> Result<Expr> {
+        let mut path = Vec::new();
+        for (index, pos) in indexes {
+            let ty = index.ty();
+            if !can_cast(&ty, &Type::Int4, CastContext::Implicit) && !can_cast(&ty, &Type::Text, CastContext::Implicit)
+            {
+                let message = format!("subscript type {ty} is not supported");
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message)
+                    .at(pos.get())
+                    .with_hint("jsonb subscript must be coercible to either integer or text."));
+            }
+            path.push(self.coerce(index, &Type::Text, CastContext::Explicit, pos)?);
+        }
+        Ok(Expr::Array(path, Type::array_of(Type::Text)))
+    }
+
+    pub(super) fn bind_jsonb_assignment(
+        &mut self,
+        before: Expr,
+        subscripts: &[ast::AccessExpr],
+        value: &ast::Expr,
+    ) -> Result<Expr> {
+        let (pos, mut indexes) = (self.expr_position(value), Vec::new());
+        for subscript in subscripts {
+            let ast::AccessExpr::Subscript(ast::Subscript::Index { index }) = subscript else {
+                return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, "jsonb subscript does not support slices"));
+            };
+            indexes.push((self.bind_expr(index)?, self.expr_position(index)));
+        }
+        let is_array = indexes.first().is_some_and(|(index, _)| matches!(index.ty(), Type::Int2 | Type::Int4));
+        let (path, value) = (self.jsonb_subscript_path(indexes)?, self.bind_expr(value)?);
+        let value = self.coerce_for_assignment(value, &Type::Jsonb, "")?;
+        self.resolve_scalar_function("_jsonb_assign", vec![before, path, value, Expr::boolean(is_array)], pos)
     }
 
     /// Binds an array slice such as `array[2:3][:]`. If one subscript is a slice, all are, and a plain `n` means `1:n`.

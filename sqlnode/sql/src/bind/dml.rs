@@ -309,18 +309,10 @@ impl Binder<'_> {
                     Some(condition) => self.bind_arbiter_predicate(&condition, table)?,
                     None => vec![],
                 };
-                let mut wanted = Vec::new();
-                for name in names {
-                    wanted.push(
-                        target.position(&case_fold_ident(name)).map_err(|error| error.at(self.ident_position(name)))?,
-                    );
-                }
-                wanted.sort_unstable();
+                let wanted = self.bind_arbiter_keys(names, target)?;
                 let mut found = Vec::new();
                 for (at, index) in table.indexes.iter().enumerate() {
-                    let mut columns = index.columns.clone();
-                    columns.sort_unstable();
-                    if !index.is_immediately_unique() || columns != wanted {
+                    if !index.is_immediately_unique() || !super::arbiter::has_keys(table, index, &wanted)? {
                         continue;
                     }
                     // A partial index can be the arbiter only if the ON CONFLICT condition implies its predicate.
@@ -442,7 +434,9 @@ impl Binder<'_> {
                 let value = match value {
                     AssignedValue::Written(value) => value,
                     AssignedValue::Bound(_) if part.is_some() => {
-                        return Err(SqlError::unsupported("assigning a subquery's column to a part of a column").at(pos));
+                        return Err(
+                            SqlError::unsupported("assigning a subquery's column to a part of a column").at(pos)
+                        );
                     }
                     AssignedValue::Bound(value) => {
                         self.reject_generated_always(table, at, true)?;

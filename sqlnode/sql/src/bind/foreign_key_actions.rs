@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use rockpool_types::Result;
 
 use super::Binder;
-use crate::catalog::{ReferentialAction, Table};
+use crate::catalog::{Catalog, ReferentialAction, Table};
 use crate::plan::{ForeignKeyActions, RowChecks};
 
 /// A row change that can trigger foreign key actions.
@@ -17,6 +17,17 @@ pub(super) enum RowEvent {
     Removed,
     /// An update that may change the columns at these positions.
     Changed(Vec<usize>),
+}
+
+/// Returns what a change to one member of a partition tree can mean for the members that are referenced.
+fn events_in_tree(catalog: &Catalog, table: u32) -> Vec<(u32, RowEvent)> {
+    if !catalog.partitions.is_member(table) {
+        return vec![];
+    }
+    let root = |id: u32| catalog.partitions.lineage(id).last();
+    let keys = catalog.tables().flat_map(|child| &child.foreign_keys).filter(|key| root(key.parent) == root(table));
+    keys.flat_map(|key| [(key.parent, RowEvent::Removed), (key.parent, RowEvent::Changed(key.parent_columns.clone()))])
+        .collect()
 }
 
 impl Binder<'_> {
@@ -30,6 +41,7 @@ impl Binder<'_> {
         let mut open: Vec<_> = events.into_iter().map(|event| (table.id, event)).collect();
         let mut seen: BTreeSet<_> = open.iter().cloned().collect();
         while let Some((parent, event)) = open.pop() {
+            open.extend(events_in_tree(catalog, parent).into_iter().filter(|event| seen.insert(event.clone())));
             for (child, key) in catalog.referencing_foreign_keys(parent) {
                 let action = match &event {
                     RowEvent::Removed => key.on_delete,

@@ -55,12 +55,16 @@ impl Binder<'_> {
         let mut clause =
             GroupBy { items, windows, grouping: Grouping { groups: vec![], aggregates, sets: None, calls: vec![] } };
         let mut sets: Sets = vec![vec![]];
-        for ast in exprs {
+        let is_distinct =
+            matches!(exprs.first(), Some(ast::Expr::Identifier(it)) if it.value == crate::parse::DISTINCT_MARKER);
+        for ast in &exprs[usize::from(is_distinct)..] {
             let factor = self.bind_grouping_element(ast, &mut clause)?;
             let count = sets.len() * factor.len();
             self.charge_sets(count, if count > 1 { clause.grouping.groups.len() + 1 } else { 0 })?;
             sets = sets.iter().flat_map(|set| factor.iter().map(move |more| union(set, more))).collect();
         }
+        let mut seen = std::collections::BTreeSet::new();
+        sets.retain(|set| !is_distinct || seen.insert(set.clone()));
         let mut grouping = clause.grouping;
         if sets.len() > 1 {
             self.charge_sets(sets.len(), grouping.groups.len())?;

@@ -60,7 +60,10 @@ fn project_primary_keys(plan: &mut Plan, is_named: &mut dyn FnMut(&Scan) -> bool
     match plan {
         Plan::Scan(scan) if is_named(scan) => {
             let column = |&at: &usize| Expr::column(scan.columns[at].0, scan.table.columns[at].ty.clone());
-            let key = scan.table.primary_index().columns.iter().map(column).collect();
+            let key = match scan.is_partitioned {
+                true => scan.columns.iter().map(|(_, at)| column(at)).collect(),
+                false => scan.table.primary_index().columns.iter().map(column).collect(),
+            };
             tables.push(LockedTable { table: scan.table.clone(), key });
         }
         Plan::Project { columns, .. } => {

@@ -25,6 +25,10 @@
 //!   part_assignment      assignments to fields and elements
 //!   merge                MERGE
 //!   explain              the options of EXPLAIN
+//!   arbiter              the target of ON CONFLICT
+//!   partitions           ONLY and `tableoid` of partitioned tables
+//!   rows_from            ROWS FROM
+//!   traversal            SEARCH and CYCLE
 //!   foreign_key_actions  cascades and other referential actions
 //!   stored               expressions stored in the catalog: defaults, checks, index predicates
 //! ```
@@ -32,6 +36,7 @@
 //! Quoted literals and parameters start untyped and take their type from context. A parameter's first typed use decides
 //! its type; without one it is text.
 
+mod arbiter;
 mod call;
 mod composite;
 mod dml;
@@ -47,14 +52,17 @@ mod names;
 mod ordered_set;
 mod output_name;
 mod part_assignment;
+mod partitions;
 mod query;
 mod record;
 mod relation;
+mod rows_from;
 mod scope;
 mod select;
 mod stored;
 mod table_function;
 mod target;
+mod traversal;
 mod types;
 mod user_type;
 mod window;
@@ -114,6 +122,7 @@ struct Cte {
     hidden_scopes: usize,
     /// True if the CTE may reference itself (WITH RECURSIVE).
     recursive: bool,
+    traversal: Option<Arc<crate::parse::Traversal>>,
 }
 
 /// An uncorrelated CTE, computed once for all references.

@@ -28,7 +28,7 @@ impl Binder<'_> {
             }
             let mut tables = scope.tables.iter().filter(|table| table.oid.is_some() && is_system_column(name));
             match (tables.next(), tables.next()) {
-                (Some(table), None) => return system_column(table, name),
+                (Some(table), None) => return self.system_column(table, name),
                 (Some(_), Some(_)) => {
                     return Err(SqlError::new(
                         SqlState::AMBIGUOUS_COLUMN,
@@ -60,7 +60,7 @@ impl Binder<'_> {
             (Some(_), Some(_)) => {
                 Err(SqlError::new(SqlState::AMBIGUOUS_COLUMN, format!("column reference \"{name}\" is ambiguous")))
             }
-            (None, _) if entry.oid.is_some() && is_system_column(name) => system_column(entry, name),
+            (None, _) if entry.oid.is_some() && is_system_column(name) => self.system_column(entry, name),
             (None, _) => {
                 let message = format!("column {}.{name} does not exist", entry.name.as_deref().unwrap_or_default());
                 Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message))
@@ -101,12 +101,15 @@ impl Binder<'_> {
         }
         Err(SqlError::new(SqlState::UNDEFINED_TABLE, format!("missing FROM-clause entry for table \"{table}\"")))
     }
-}
 
-fn system_column(table: &ScopeTable, name: &str) -> Result<Expr> {
-    match (name, table.oid, table.xmax) {
-        ("xmax", _, Some(id)) => Ok(Expr::column(id, Type::Int8)),
-        ("tableoid", Some(oid), _) => Ok(table.null_if_missing(Expr::Constant(Value::Oid(oid), Type::Oid))),
-        _ => Err(SqlError::unsupported(format!("the system column {name}"))),
+    fn system_column(&self, table: &ScopeTable, name: &str) -> Result<Expr> {
+        match (name, table.oid, table.xmax) {
+            ("xmax", _, Some(id)) => Ok(Expr::column(id, Type::Int8)),
+            ("tableoid", Some(oid), _) => {
+                Ok(table
+                    .null_if_missing(self.bind_leaf_oid(table)?.unwrap_or(Expr::Constant(Value::Oid(oid), Type::Oid))))
+            }
+            _ => Err(SqlError::unsupported(format!("the system column {name}"))),
+        }
     }
 }

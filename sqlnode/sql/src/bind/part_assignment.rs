@@ -86,7 +86,7 @@ impl Binder<'_> {
         let (ty, pos) = (array.ty(), self.expr_position(value));
         let Type::Array(element) = &ty else {
             if ty == Type::Jsonb {
-                return Err(self.unsupported_error("a subscripted assignment to a jsonb column", value));
+                return self.bind_jsonb_assignment(array, path, value);
             }
             let message = format!("cannot subscript type {ty} because it does not support subscripting");
             return Err(SqlError::new(SqlState::DATATYPE_MISMATCH, message).at(pos.get()));

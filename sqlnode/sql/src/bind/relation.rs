@@ -71,6 +71,12 @@ impl Binder<'_> {
             return self.bind_cte(at, alias);
         }
         let (mut plan, entry) = self.bind_relation(&parts).map_err(|error| error.at(pos))?;
+        if self.excludes_partitions(name, &entry) {
+            if self.views.defining.is_some() {
+                return Err(SqlError::unsupported("ONLY before a partitioned table in a view").at(pos));
+            }
+            plan = plan.with_filter(vec![Expr::boolean(false)]);
+        }
         let scope = Scope { tables: vec![self.apply_alias(entry, alias)?] };
         match &mut plan {
             Plan::Scan(scan) => scan.alias = scope.tables[0].name.clone().unwrap_or_default(),
@@ -111,7 +117,9 @@ impl Binder<'_> {
         let columns = (0..table.columns.len()).map(|at| (self.new_column_id(), at)).collect();
         Scan {
             alias: table.name.clone(),
-            table,
+            is_partitioned: self.catalog.partitions.is_partitioned(table.id),
+            pruning: Default::default(),
+            table: self.catalog.with_complete_indexes(table),
             columns,
             conditions: vec![],
             access: Access::Full,

@@ -20,6 +20,14 @@ impl Binder<'_> {
         Ok(bound)
     }
 
+    /// Binds an element of a key, which keeps its own type, as it does as the operand of IS NULL.
+    pub(crate) fn bind_key_expr(&mut self, ast: &ast::Expr, table: &Table) -> Result<Expr> {
+        match self.bind_stored_expr(&ast::Expr::IsNull(Box::new(ast.clone())), Some(table), &Type::Bool)? {
+            Expr::IsNull(bound) => Ok(*bound),
+            _ => Err(SqlError::unsupported("this expression as a key")),
+        }
+    }
+
     /// Like [`bind_stored_expr`](Self::bind_stored_expr), but leaves session-dependent literals to be evaluated at
     /// execution time.
     pub(crate) fn bind_stored_expr_unfolded(

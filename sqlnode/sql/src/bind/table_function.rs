@@ -77,6 +77,9 @@ impl Binder<'_> {
         ordinality: bool,
         left: Option<&Scope>,
     ) -> Result<(Plan, Scope, bool)> {
+        if name_parts(name)? == [crate::parse::ROWS_FROM_MARKER] {
+            return self.bind_rows_from(&list.args, alias, ordinality, left);
+        }
         let pos: Position = self.name_position(name).into();
         let function = ast::Function {
             name: name.clone(),
@@ -104,6 +107,9 @@ impl Binder<'_> {
             {
                 return binder.bind_json_records(&kind, &parts, alias, ordinality, pos);
             }
+            if let ("pg_partition_tree", [root], false) = (name.as_str(), parts.args.as_slice(), ordinality) {
+                return binder.bind_partition_tree(root, alias);
+            }
             if name == "unnest" && parts.args.len() > 1 {
                 return binder.bind_unnest(parts.args.iter().copied(), alias, ordinality);
             }
@@ -118,6 +124,7 @@ impl Binder<'_> {
             let Some(outputs) = two_outputs(&name) else {
                 let call = binder.bind_function_call(&parts, pos)?;
                 let output = VALUE_FUNCTIONS.contains(&name.as_str()).then_some("value");
+                let output = output.or((name == "pg_partition_ancestors").then_some("relid"));
                 return binder.bind_set_functions(&name, vec![(output, call)], alias, ordinality);
             };
             let mut calls = Vec::new();

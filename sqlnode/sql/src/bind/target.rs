@@ -119,7 +119,9 @@ impl Binder<'_> {
         if alias.as_ref().is_some_and(|alias| !alias.columns.is_empty()) {
             return Err(SqlError::unsupported("a column alias list on the target table"));
         }
-        self.bind_target(name, alias.as_ref().map(|alias| case_fold_ident(&alias.name)))
+        let mut target = self.bind_target(name, alias.as_ref().map(|alias| case_fold_ident(&alias.name)))?;
+        target.scan.conditions.extend(self.excludes_partitions(name, &target.entry).then(|| Expr::boolean(false)));
+        Ok(target)
     }
 
     pub(super) fn bind_target(&mut self, name: &ast::ObjectName, alias: Option<String>) -> Result<Target> {

@@ -10,6 +10,7 @@ use super::{
     Aggregates, Binder, BoundQuery, CTE_BINDINGS_MAX, Cte, OuterQuery, OutputColumn, Scope, SharedCte, SharedRows,
 };
 use crate::name::case_fold_ident;
+use crate::parse::Traversal;
 use crate::plan::{Change, Expr, JoinKind, Plan, Position, Recursion, SharedCtePlan};
 
 /// The assumed number of rows that a data-modifying CTE returns.
@@ -25,6 +26,10 @@ fn malformed_recursion_error(name: &str, recursive: bool, error: SqlError) -> Sq
     let message =
         format!("recursive query \"{name}\" does not have the form non-recursive-term UNION [ALL] recursive-term");
     SqlError::new(SqlState::INVALID_RECURSION, message).at(error.position)
+}
+
+fn not_recursive_error() -> SqlError {
+    SqlError::new(SqlState::SYNTAX_ERROR, "SEARCH and CYCLE need a recursive WITH query")
 }
 
 /// Returns true if a recursive CTE's working table is on the nullable side of an outer join.
@@ -100,9 +105,15 @@ impl Binder<'_> {
                 return Err(SqlError::new(SqlState::DUPLICATE_ALIAS, message).at(self.ident_position(&cte.alias.name)));
             }
             names.push(name.clone());
+            let traversal = self.source.extracted_clauses().traversal(cte);
+            if traversal.is_some() && (!with.recursive || change_statement(&cte.query).is_some()) {
+                return Err(not_recursive_error());
+            }
             let changing = self.bind_changing_cte(&cte.query, is_top_level);
             let shared = match changing.map_err(|error| malformed_recursion_error(&name, with.recursive, error))? {
-                None => self.bind_uncorrelated_cte(&name, &aliases, &cte.query, with.recursive)?,
+                None => {
+                    self.bind_uncorrelated_cte(&name, &aliases, &cte.query, with.recursive, traversal.as_deref())?
+                }
                 changing => changing,
             };
             if let Some(shared) = &shared
@@ -130,6 +141,7 @@ impl Binder<'_> {
                 visible,
                 outer,
                 hidden_scopes: self.hidden_scopes,
+                traversal,
                 recursive,
             });
         }
@@ -155,12 +167,15 @@ impl Binder<'_> {
         aliases: &[String],
         query: &ast::Query,
         recursive: bool,
+        traversal: Option<&Traversal>,
     ) -> Result<Option<SharedCte>> {
         let is_work = |cte: &Cte| matches!(cte.shared, Some(SharedCte { rows: SharedRows::Work { .. }, .. }));
         let at_top = self.scopes.is_empty() && !self.ctes.iter().any(|cte| cte.shared.is_none() || is_work(cte));
         self.recursion_barriers += 1;
         let bound = self.without_outer_scopes(|binder| {
-            if recursive && let Some((recursion, columns)) = binder.try_bind_recursive_cte(name, aliases, query)? {
+            if recursive
+                && let Some((recursion, columns)) = binder.try_bind_recursive_cte(name, aliases, query, traversal)?
+            {
                 let (number, recursion) = (recursion.number, Arc::new(recursion));
                 binder.shared.push(SharedCtePlan::Recursion(Arc::clone(&recursion)));
                 return Ok(SharedCte { number, rows: SharedRows::Recursion(recursion), columns });
@@ -187,7 +202,8 @@ impl Binder<'_> {
     /// Binds a correlated CTE at one of its references.
     pub(super) fn bind_correlated_cte(&mut self, cte: &Cte) -> Result<BoundQuery> {
         if cte.recursive
-            && let Some((recursion, mut columns)) = self.try_bind_recursive_cte(&cte.name, &cte.aliases, &cte.query)?
+            && let Some((recursion, mut columns)) =
+                self.try_bind_recursive_cte(&cte.name, &cte.aliases, &cte.query, cte.traversal.as_deref())?
         {
             for column in &mut columns {
                 column.id = self.new_column_id();
@@ -211,14 +227,16 @@ impl Binder<'_> {
         name: &str,
         aliases: &[String],
         query: &ast::Query,
+        traversal: Option<&Traversal>,
     ) -> Result<Option<(Recursion, Vec<OutputColumn>)>> {
+        let not_recursive = || traversal.map_or(Ok(None), |_| Err(not_recursive_error()));
         let SetExpr::SetOperation { op: SetOperator::Union, set_quantifier, left, right } =
             without_parentheses(&query.body)
         else {
-            return Ok(None);
+            return not_recursive();
         };
         if !has_only_body(query) {
-            return Ok(None);
+            return not_recursive();
         }
         let (visible, right) = (self.ctes.len(), without_parentheses(right));
         self.charge_cte_limit()?;
@@ -237,16 +255,20 @@ impl Binder<'_> {
         }
         let (base, step) = bound?;
         if !self.recursive.contains(&number) {
-            return Ok(None);
+            return not_recursive();
         }
-        let columns = base.columns.clone();
+        let mut columns = base.columns.clone();
         let (base, step) = (self.project_base_term(base), self.project_recursive_term(name, step, &columns)?);
         if work_table_is_nullable(&step, number, false) {
             let message = format!("recursive reference to query \"{name}\" must not appear within an outer join");
             return Err(SqlError::new(SqlState::INVALID_RECURSION, message));
         }
         let all = *set_quantifier == SetQuantifier::All;
-        Ok(Some((Recursion { number, base, step, all, correlated: false }, columns)))
+        let mut recursion = Recursion { number, base, step, all, correlated: false };
+        if let Some(traversal) = traversal {
+            recursion = self.add_traversal(traversal, recursion, &mut columns, aliases)?;
+        }
+        Ok(Some((recursion, columns)))
     }
 
     fn bind_recursive_union(
@@ -267,7 +289,17 @@ impl Binder<'_> {
         let shared = Some(SharedCte { number, rows, columns: base.columns.clone() });
         let (visible, aliases) = (self.ctes.len(), aliases.to_vec());
         let (name, query) = (name.to_string(), query.clone());
-        self.ctes.push(Cte { name, query, aliases, shared, visible, outer: (0, 0), hidden_scopes: 0, recursive: true });
+        self.ctes.push(Cte {
+            name,
+            query,
+            aliases,
+            shared,
+            visible,
+            outer: (0, 0),
+            hidden_scopes: 0,
+            traversal: None,
+            recursive: true,
+        });
         let step = arm(self, right, Some(&types));
         self.ctes.truncate(visible);
         Ok((base, step?))

@@ -12,6 +12,8 @@ use super::{
 
 /// Separates the relations that an expression refers to from its user-defined types. No object has this OID.
 const TYPES_FOLLOW: u32 = u32::MAX;
+/// Set in the byte of a foreign key's deferral, from cluster version 7.
+const MATCH_FULL_FLAG: u8 = 0x80;
 
 pub(crate) fn write_expression(w: &mut Writer, expression: &StoredExpr) {
     w.write_column_positions(expression.referenced_columns());
@@ -60,8 +62,8 @@ fn encode_deferral(deferral: Deferral) -> u8 {
     }
 }
 
-fn read_deferral(r: &mut Reader<'_>) -> Result<Deferral> {
-    Ok(match r.read_byte()? {
+fn decode_deferral(byte: u8) -> Result<Deferral> {
+    Ok(match byte {
         0 => Deferral::Never,
         1 => Deferral::Immediate,
         2 => Deferral::Deferred,
@@ -131,7 +133,7 @@ pub(super) fn encode_table(table: &Table) -> Result<Vec<u8>> {
         w.write_column_positions(&key.parent_columns);
         w.write_byte(encode_referential_action(key.on_delete));
         w.write_byte(encode_referential_action(key.on_update));
-        w.write_byte(encode_deferral(key.deferral));
+        w.write_byte(encode_deferral(key.deferral) | if key.match_full { MATCH_FULL_FLAG } else { 0 });
     }
     w.write_count(table.checks.len());
     for check in &table.checks {
@@ -265,7 +267,7 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
         let (unique, primary, constraint) = (r.read_bool()?, r.read_bool()?, r.read_bool()?);
         let predicate = r.read_optional(read_expression)?;
         let (forms, included) = (r.read_list(read_column_options)?, r.read_column_positions()?);
-        let deferral = read_deferral(r)?;
+        let deferral = decode_deferral(r.read_byte()?)?;
         Ok(Index {
             id,
             name,
@@ -284,8 +286,20 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
         let (id, name, columns, parent, parent_columns) =
             (r.read_u32()?, r.read_text()?, r.read_column_positions()?, r.read_u32()?, r.read_column_positions()?);
         let (on_delete, on_update) = (read_referential_action(r)?, read_referential_action(r)?);
-        let deferral = read_deferral(r)?;
-        Ok(ForeignKey { id, name, columns, parent, parent_columns, on_delete, on_update, deferral, valid: true })
+        let flags = r.read_byte()?;
+        let (deferral, match_full) = (decode_deferral(flags & !MATCH_FULL_FLAG)?, flags & MATCH_FULL_FLAG != 0);
+        Ok(ForeignKey {
+            id,
+            match_full,
+            name,
+            columns,
+            parent,
+            parent_columns,
+            on_delete,
+            on_update,
+            deferral,
+            valid: true,
+        })
     })?;
     let checks = r.read_list(|r| {
         Ok(Check { id: r.read_u32()?, name: r.read_text()?, condition: read_expression(r)?, valid: true })

@@ -17,6 +17,9 @@ mod bytes;
 mod codec;
 mod expression;
 mod job_progress;
+mod partition_bounds;
+mod partition_hash;
+mod partitions;
 mod rows;
 mod statistics;
 mod statistics_cache;
@@ -36,6 +39,9 @@ pub(crate) use bytes::{CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VE
 pub(crate) use codec::write_expression;
 pub(crate) use expression::{StoredExpr, read_node_tree};
 pub(crate) use job_progress::{JobPhase, JobProgress};
+pub(crate) use partition_bounds::{PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd};
+pub(crate) use partition_hash::is_hashable;
+pub(crate) use partitions::{BOUND_NODE_TREE, PARTITION_LEVELS_MAX};
 pub(crate) use rows::{
     decode_columns, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key, row_storage_key,
 };
@@ -215,6 +221,8 @@ pub(crate) struct ForeignKey {
     pub on_delete: ReferentialAction,
     /// The action when a referenced key is updated.
     pub on_update: ReferentialAction,
+    /// True for `MATCH FULL`, under which a key must have no NULL or only NULLs.
+    pub match_full: bool,
     /// When the foreign key is checked.
     pub deferral: Deferral,
     /// False for `NOT VALID`: rows from before the constraint may violate it.
@@ -449,6 +457,7 @@ pub(crate) struct Catalog {
     types: types::Types,
     sequences: BTreeMap<u32, Arc<Sequence>>,
     names: BTreeMap<(String, String), Relation>,
+    pub(crate) partitions: partitions::Partitions,
     /// Comments, keyed by OID and column number (0 for the object itself).
     comments: BTreeMap<(u32, u32), String>,
     /// The catalog entries that are still stored in an earlier format.
@@ -495,7 +504,7 @@ impl Catalog {
         let schemas = self.schemas.into_values().collect();
         let sequences = self.sequences.into_values().map(Arc::unwrap_or_clone).collect();
         let assembled = Catalog::from_parts(self.version, self.next_id, schemas, tables, sequences);
-        Catalog { comments: self.comments, types: self.types, outdated, ..assembled }
+        Catalog { comments: self.comments, partitions: self.partitions, types: self.types, outdated, ..assembled }
     }
 
     /// Returns all schemas, ordered by name.
@@ -664,7 +673,7 @@ pub(crate) fn check_identifier_length(name: &str) -> Result<()> {
     Ok(())
 }
 
-fn truncate_name(name: &str, bytes_max: usize) -> &str {
+pub(crate) fn truncate_name(name: &str, bytes_max: usize) -> &str {
     let mut end = name.len().min(bytes_max);
     while !name.is_char_boundary(end) {
         end -= 1;

@@ -91,6 +91,10 @@ pub(crate) fn dependency_keys<'a>(
         if !catalog.types.resolved.is_empty() && !table.user_types().is_empty() {
             keys.insert(super::TYPES_VERSION_KEY.to_vec());
         }
+        if catalog.partitions.is_member(table.id) {
+            // Its rows are subject to the definitions of the whole tree, and of whatever references a member.
+            return BTreeSet::from([VERSION_KEY.to_vec()]);
+        }
         if is_changed && changed.insert(table.id) {
             let parents = table.foreign_keys.iter().filter_map(|key| catalog.table_by_id(key.parent));
             open.extend(parents.map(|parent| (parent, false)));
@@ -165,6 +169,7 @@ impl Catalog {
         catalog.comments = read_comments(store)?;
         // `pg_dump` expects this comment, and writes a statement for any other.
         catalog.comments.entry((PUBLIC_SCHEMA_OID, 0)).or_insert_with(|| "standard public schema".to_owned());
+        catalog.partitions = super::partitions::Partitions::read(store, &catalog)?;
         Ok(catalog)
     }
 }
@@ -255,16 +260,20 @@ impl<'a> CatalogWriter<'a> {
         Ok(())
     }
 
-    /// Removes the comments on an object and its columns.
+    /// Removes the comments on an object and its columns, and its place in a partition tree.
     pub(crate) fn drop_comments(&mut self, oid: u32) -> Result<()> {
+        self.drop_partition_entries(oid)?;
         let end = comment_key(oid + 1, 0);
         let found = self.store.scan(&comment_key(oid, 0), &end, Direction::Forward)?;
         let keys: Vec<Vec<u8>> = found.map(|pair| Ok(pair?.0)).collect::<Result<_>>()?;
         keys.into_iter().try_for_each(|key| Ok(self.store.delete(key)?))
     }
 
-    /// Moves the comments on an index, and on its constraint, to the index's new OID.
+    /// Moves the comments on an index and on its constraint, and its link to a parent index, to its new OID.
     pub(crate) fn move_index_comments(&mut self, old: u32, new: u32) -> Result<()> {
+        if !self.catalog.partitions.is_empty() {
+            self.move_link(old, new)?;
+        }
         for column in [0, CONSTRAINT_COMMENT_COLUMN] {
             if let Some(text) = self.store.get(&comment_key(old, column))? {
                 self.store.delete(comment_key(old, column))?;
@@ -332,6 +341,7 @@ impl<'a> CatalogWriter<'a> {
             table.checks.iter().map(|check| check.id).chain(table.foreign_keys.iter().map(|key| key.id)).collect()
         };
         let gone = &ids(before) - &after.map(ids).unwrap_or_default();
+        gone.iter().try_for_each(|id| self.unlink(*id))?;
         gone.into_iter().try_for_each(|id| self.put_comment(id, CONSTRAINT_COMMENT_COLUMN, None))
     }
 

@@ -49,6 +49,7 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
     };
     match ast {
         Ast::CreateTable(create) => {
+            create.partition_of.iter().for_each(|parent| found.add_existing(parent));
             found.add_new(&create.name);
             create.columns.iter().for_each(|column| found.add_column_references(column));
             create.constraints.iter().for_each(|constraint| found.add_constraint_references(constraint));
@@ -90,6 +91,7 @@ impl AccessCollector<'_> {
         for action in &alter.actions {
             match action {
                 AlterAction::SetSchema(schema) => self.add(&case_fold_ident(schema), ""),
+                AlterAction::Partition(name, _) => self.add_existing(name),
                 AlterAction::Sequence(options) => {
                     for option in options {
                         if let SequenceOption::OwnedBy(Some(column)) = option {

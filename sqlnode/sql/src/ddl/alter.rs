@@ -170,7 +170,7 @@ impl Ddl<'_> {
     }
 
     /// Gives existing rows a new column's default. A default that is the same for all rows is stored in the catalog.
-    fn fill_new_column(&mut self, table: &mut Table, at: usize) -> Result<()> {
+    pub(super) fn fill_new_column(&mut self, table: &mut Table, at: usize) -> Result<()> {
         let column = &table.columns[at];
         let default = match column.ty.is_domain() {
             true if !self.has_rows(table)? => return Ok(()),
@@ -327,6 +327,15 @@ impl Ddl<'_> {
         if !valid && !matches!(constraint, ast::TableConstraint::Check(_) | ast::TableConstraint::ForeignKey(_)) {
             let message = "only CHECK and FOREIGN KEY constraints can be marked NOT VALID";
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
+        }
+        match constraint {
+            ast::TableConstraint::PrimaryKeyUsingIndex(given) => {
+                return self.add_constraint_using_index(table, given, true);
+            }
+            ast::TableConstraint::UniqueUsingIndex(given) => {
+                return self.add_constraint_using_index(table, given, false);
+            }
+            _ => {}
         }
         let (keys, indexes, checks) = (table.foreign_keys.len(), table.indexes.len(), table.checks.len());
         self.add_table_constraint(table, constraint)?;

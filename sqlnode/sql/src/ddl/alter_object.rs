@@ -23,6 +23,7 @@ fn applies_to_view(view: &Table, action: &AlterAction) -> bool {
     match action {
         AlterAction::Rename(_) | AlterAction::SetSchema(_) | AlterAction::Owner(_) | AlterAction::Options(_) => true,
         AlterAction::Storage { .. } => !view.is_plain_view(),
+        AlterAction::DropExpression { .. } | AlterAction::Partition(..) => false,
         AlterAction::Table(operation) => match operation.as_ref() {
             Op::RenameColumn { .. } => true,
             Op::AlterColumn {
@@ -49,6 +50,9 @@ impl Ddl<'_> {
         if alter.kind != ObjectKind::Table && relation.kind_name() != wanted {
             return Err(self.wrong_kind_error(&alter.name, &wanted));
         }
+        if self.alter_partition_tree(relation, alter)? {
+            return Ok(());
+        }
         match relation {
             Relation::Table(table) | Relation::View(table) => {
                 exec::reject_pending_checks(table, self.runtime)?;
@@ -66,7 +70,7 @@ impl Ddl<'_> {
         }
     }
 
-    fn apply_table_action(&mut self, table: &mut Table, action: &AlterAction) -> Result<()> {
+    pub(super) fn apply_table_action(&mut self, table: &mut Table, action: &AlterAction) -> Result<()> {
         if table.view.is_some() && !applies_to_view(table, action) {
             return Err(wrong_action_error(table.kind_name(), &table.name));
         }
@@ -92,7 +96,10 @@ impl Ddl<'_> {
             AlterAction::Identity(column, change) => self.alter_identity(table, column, change)?,
             AlterAction::Deferral(name, characteristics) => self.alter_deferral(table, name, *characteristics)?,
             AlterAction::Table(operation) => self.apply_alter_operation(table, operation)?,
-            AlterAction::Sequence(_) => return Err(wrong_action_error("table", &table.name)),
+            AlterAction::DropExpression { column, if_exists } => self.drop_expression(table, column, *if_exists)?,
+            AlterAction::Partition(..) | AlterAction::Sequence(_) => {
+                return Err(wrong_action_error("table", &table.name));
+            }
         }
         Ok(())
     }

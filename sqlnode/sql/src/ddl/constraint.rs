@@ -144,6 +144,7 @@ impl Ddl<'_> {
             .chain(table.foreign_keys.iter().map(|key| &key.name))
             .chain(table.checks.iter().map(|check| &check.name))
             .chain([&table.name])
+            .chain(&self.claimed_names)
             .cloned()
             .collect();
         match given {
@@ -267,12 +268,14 @@ impl Ddl<'_> {
         key: &ast::ForeignKeyConstraint,
     ) -> Result<()> {
         let deferral = deferral_from_ast(&key.characteristics)?;
-        match key.match_kind {
-            None | Some(ast::ConstraintReferenceMatchKind::Simple) => {}
+        let can_store_full = self.runtime.session.require_version(7, "MATCH FULL on several columns");
+        let match_full = match key.match_kind {
+            None | Some(ast::ConstraintReferenceMatchKind::Simple) => false,
             // The two differ only for a key in which some columns, but not all, are NULL.
-            Some(ast::ConstraintReferenceMatchKind::Full) if columns.len() == 1 => {}
-            Some(_) => return Err(SqlError::unsupported("MATCH FULL on several columns, or MATCH PARTIAL,")),
-        }
+            Some(ast::ConstraintReferenceMatchKind::Full) if columns.len() == 1 => can_store_full.is_ok(),
+            Some(ast::ConstraintReferenceMatchKind::Full) => can_store_full.map(|()| true)?,
+            Some(_) => return Err(SqlError::unsupported("MATCH PARTIAL")),
+        };
         let parts = name_parts(&key.foreign_table)?;
         let own = parts.last() == Some(&table.name)
             && match parts.as_slice() {
@@ -317,7 +320,9 @@ impl Ddl<'_> {
             let message = "number of referencing and referenced columns for foreign key disagree";
             return Err(SqlError::new(SqlState::INVALID_FOREIGN_KEY, message));
         }
-        if !parent.indexes.iter().any(|index| index.can_be_referenced_by(&parent_columns)) {
+        if !parent.indexes.iter().any(|index| {
+            index.can_be_referenced_by(&parent_columns) && self.catalog.is_complete_index(parent.id, index.id)
+        }) {
             let same = |index: &&Index| {
                 index.columns.len() == parent_columns.len()
                     && index.columns.iter().all(|column| parent_columns.contains(column))
@@ -363,6 +368,7 @@ impl Ddl<'_> {
             name,
             columns,
             parent: parent_id,
+            match_full,
             parent_columns,
             on_delete,
             on_update,
@@ -421,7 +427,7 @@ fn referential_action_from_ast(given: Option<ast::ReferentialAction>) -> Referen
 }
 
 /// Converts a constraint's DEFERRABLE and INITIALLY clauses to a `Deferral`.
-fn deferral_from_ast(characteristics: &Option<ast::ConstraintCharacteristics>) -> Result<Deferral> {
+pub(super) fn deferral_from_ast(characteristics: &Option<ast::ConstraintCharacteristics>) -> Result<Deferral> {
     let Some(given) = characteristics else { return Ok(Deferral::Never) };
     if given.enforced == Some(false) {
         return Err(SqlError::unsupported("an unenforced constraint"));
@@ -438,7 +444,7 @@ fn deferral_from_ast(characteristics: &Option<ast::ConstraintCharacteristics>) -
 }
 
 /// Rejects a deferrable primary key. Rows are stored under that key, so even temporary duplicates are impossible.
-fn reject_deferrable_primary_key(characteristics: &Option<ast::ConstraintCharacteristics>) -> Result<()> {
+pub(super) fn reject_deferrable_primary_key(characteristics: &Option<ast::ConstraintCharacteristics>) -> Result<()> {
     match deferral_from_ast(characteristics)? {
         Deferral::Never => Ok(()),
         Deferral::Immediate | Deferral::Deferred => Err(SqlError::unsupported("a deferrable primary key")),

@@ -119,6 +119,7 @@ impl Ddl<'_> {
         sequences: &[Arc<Sequence>],
         cascade: bool,
     ) -> Result<()> {
+        let tables = &self.catalog.with_partitions(tables)[..];
         let views = self.dependent_views(tables, sequences, cascade)?;
         self.notice_cascade(&views);
         let tables = &[tables, &views].concat();
@@ -130,7 +131,7 @@ impl Ddl<'_> {
         let mut changed: BTreeMap<u32, Table> = BTreeMap::new();
         for table in tables {
             for (child, key) in
-                self.catalog.referencing_foreign_keys(table.id).filter(|(child, _)| table_of(child.id).is_none())
+                self.catalog.foreign_keys_to_rows(table.id).filter(|(child, _)| table_of(child.id).is_none())
             {
                 if !cascade {
                     let detail =

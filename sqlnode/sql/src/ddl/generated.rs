@@ -90,11 +90,7 @@ impl Ddl<'_> {
 
     /// Adds a hidden column for an indexed expression, and returns its position. The caller fills it.
     pub(super) fn add_indexed_expression(&self, table: &mut Table, expr: &ast::Expr) -> Result<usize> {
-        // As the operand of IS NULL, the expression keeps its own type.
-        let test = ast::Expr::IsNull(Box::new(expr.clone()));
-        let Expr::IsNull(bound) = self.binder().bind_stored_expr(&test, Some(table), &Type::Bool)? else {
-            return Err(SqlError::unsupported("an index over this expression"));
-        };
+        let bound = self.binder().bind_key_expr(expr, table)?;
         let stored = store_immutable(&bound, "index expression")?;
         // Checks that there is room. No user's column can have this name.
         check_new_column(table, "\0")?;
@@ -102,6 +98,22 @@ impl Ddl<'_> {
         let column = TableColumn::new(self.render(&stored, table, true), bound.ty());
         table.columns.push(TableColumn { generated: Some(stored), hidden: true, ..column });
         Ok(table.columns.len() - 1)
+    }
+
+    /// Turns a generated column into an ordinary one, which keeps its values.
+    pub(super) fn drop_expression(&self, table: &mut Table, name: &ast::Ident, if_exists: bool) -> Result<()> {
+        let at = table.column_or_error(&case_fold_ident(name))?;
+        if table.columns[at].generated.take().is_none() {
+            let message = format!(
+                "column \"{}\" of relation \"{}\" is not a generated column",
+                table.columns[at].name, table.name
+            );
+            if !if_exists {
+                return Err(SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message));
+            }
+            self.send_notice(SqlState::SUCCESSFUL_COMPLETION, format!("{message}, skipping"));
+        }
+        Ok(())
     }
 
     /// Computes a new generated column for the existing rows.
@@ -125,7 +137,7 @@ impl Ddl<'_> {
 }
 
 /// Encodes an expression whose value is stored, and so must depend on nothing but its row's columns.
-fn store_immutable(bound: &Expr, place: &str) -> Result<StoredExpr> {
+pub(super) fn store_immutable(bound: &Expr, place: &str) -> Result<StoredExpr> {
     if bound.has_subquery() {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {place}")));
     }

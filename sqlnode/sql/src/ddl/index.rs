@@ -123,7 +123,7 @@ impl Ddl<'_> {
             deferral,
             nulls_not_distinct: unique && create.nulls_distinct == Some(false),
         };
-        self.change_table(table, "CREATE INDEX", |ddl, table| {
+        self.add_index_to_tree(table, &create.table_name, |ddl, table| {
             for column in &widened.columns[table.columns.len()..] {
                 table.columns.push(column.clone());
                 ddl.fill_generated_column(table, table.columns.len() - 1)?;
@@ -210,7 +210,7 @@ impl Ddl<'_> {
 
     /// Validates an operator class for a column type. Returns `None` for the type's default class. All classes behave
     /// the same, because text already sorts bytewise, as the pattern classes require.
-    fn resolve_operator_class(&self, name: &ast::ObjectName, ty: &Type) -> Result<Option<String>> {
+    pub(super) fn resolve_operator_class(&self, name: &ast::ObjectName, ty: &Type) -> Result<Option<String>> {
         let parts = name_parts(name)?;
         let [.., bare] = parts.as_slice() else {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "an operator class needs a name"));
@@ -251,6 +251,7 @@ impl Ddl<'_> {
     pub(super) fn drop_index(&mut self, name: &ast::ObjectName, if_exists: bool, cascade: bool) -> Result<()> {
         let Some((mut table, at)) = self.find_index(name, if_exists)? else { return Ok(()) };
         let index = table.indexes[at].clone();
+        self.check_index_not_inherited(&index)?;
         if index.constraint || at == 0 {
             let message = format!(
                 "cannot drop index {0} because constraint {0} on table {1} requires it",
@@ -263,7 +264,7 @@ impl Ddl<'_> {
         table.indexes.remove(at);
         super::generated::drop_unused_expressions(&mut table);
         self.discard_index(table.id, index.id)?;
-        self.writer.put_table(&table)
+        self.put_table_and_partitions(&table)
     }
 
     /// Rejects dropping the only unique index that a foreign key relies on.

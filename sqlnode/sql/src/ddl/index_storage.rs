@@ -43,6 +43,10 @@ impl Ddl<'_> {
 
     /// Gives an index a new OID, under which it has no keys.
     pub(super) fn renumber_index(&mut self, table: &mut Table, at: usize) -> Result<()> {
+        // A partitioned table has no keys, and its partitions' indexes refer to the OID.
+        if self.catalog.partitions.is_partitioned(table.id) {
+            return Ok(());
+        }
         let new = self.writer.allocate_oid();
         let old = std::mem::replace(&mut table.indexes[at].id, new);
         if let Some(work) = &mut self.row_work {

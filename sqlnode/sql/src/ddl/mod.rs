@@ -19,6 +19,7 @@ mod index;
 mod index_storage;
 mod job;
 mod like;
+mod partitions;
 mod rekey;
 mod rename;
 mod row_work;
@@ -27,6 +28,7 @@ mod table;
 mod table_as;
 mod temporary;
 mod user_type;
+mod using_index;
 mod view;
 
 use std::sync::Arc;
@@ -59,6 +61,8 @@ pub(super) struct Ddl<'a> {
     writer: CatalogWriter<'a>,
     /// Sequences that this statement created for serial and identity columns.
     created_sequences: Vec<Sequence>,
+    /// The names that this statement has given to the indexes of partitions.
+    claimed_names: Vec<String>,
     mode: SchemaChangeMode,
     /// True if a type was dropped with CASCADE, and what depends on it has yet to be.
     has_dangling_types: bool,
@@ -151,6 +155,7 @@ impl<'a> Ddl<'a> {
             path,
             writer,
             created_sequences: vec![],
+            claimed_names: vec![],
             mode,
             has_dangling_types: false,
             row_work: None,
@@ -364,17 +369,19 @@ impl<'a> Ddl<'a> {
         let mut tables: Vec<Table> = Vec::new();
         for target in &truncate.table_names {
             let table = self.table_for_update(&target.name)?;
+            if self.catalog.partitions.is_partitioned(table.id)
+                && self.source.extracted_clauses().follows_only(&target.name)
+            {
+                return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, "cannot truncate only a partitioned table"));
+            }
             if tables.iter().all(|listed| listed.id != table.id) {
                 tables.push(table);
             }
         }
-        let mut next = 0;
+        let (mut tables, mut next) = (self.catalog.with_partitions(&tables), 0);
         while next < tables.len() {
-            let referrers: Vec<Table> = self
-                .catalog
-                .referencing_foreign_keys(tables[next].id)
-                .map(|(child, _)| child.as_ref().clone())
-                .collect();
+            let referrers: Vec<Table> =
+                self.catalog.foreign_keys_to_rows(tables[next].id).map(|(child, _)| child.as_ref().clone()).collect();
             for child in referrers {
                 if tables.iter().any(|table| table.id == child.id) {
                     continue;

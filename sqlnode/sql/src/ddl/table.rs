@@ -24,8 +24,8 @@ pub(super) fn row_id_column() -> TableColumn {
 impl Ddl<'_> {
     pub(super) fn create_table(&mut self, create: &ast::CreateTable) -> Result<&'static str> {
         let Some(mut table) = self.start_table(create)? else { return Ok("CREATE TABLE") };
-        let mut models = Vec::new();
-        for column in &create.columns {
+        let (parent, mut models) = (self.start_partition(&mut table, create)?, Vec::new());
+        for column in create.columns.iter().filter(|_| parent.is_none()) {
             match self.add_like_columns(&mut table, column)? {
                 Some(model) => models.push(model),
                 None => self.add_column(&mut table, column)?,
@@ -39,6 +39,7 @@ impl Ddl<'_> {
         for constraint in &create.constraints {
             self.add_table_constraint(&mut table, constraint)?;
         }
+        self.finish_partitioning(&mut table, create, parent.as_ref())?;
         add_row_id_key(&mut table);
         self.writer.put_table(&table)?;
         Ok("CREATE TABLE")
@@ -47,6 +48,10 @@ impl Ddl<'_> {
     /// Returns the empty definition that CREATE TABLE starts from, or `None` if IF NOT EXISTS skips the statement.
     pub(super) fn start_table(&mut self, create: &ast::CreateTable) -> Result<Option<Table>> {
         reject_unsupported_clauses(create)?;
+        let has_key = self.source.extracted_clauses().partition_by(&create.name).is_some();
+        if create.query.is_some() && (has_key || create.partition_of.is_some()) {
+            return Err(SqlError::new(SqlState::SYNTAX_ERROR, "CREATE TABLE AS cannot define partitions"));
+        }
         let place = self.resolve_new_relation_name(&create.name, create.if_not_exists, create.temporary)?;
         let Some((schema, name)) = place else { return Ok(None) };
         let on_commit = match create.on_commit {
@@ -262,8 +267,8 @@ fn reject_unsupported_clauses(create: &ast::CreateTable) -> Result<()> {
         (create.or_replace, "CREATE OR REPLACE TABLE"),
         (create.external || create.dynamic || create.iceberg, "this kind of table"),
         (create.like.is_some() || create.clone.is_some(), "CREATE TABLE LIKE"),
-        (create.inherits.is_some() || create.partition_of.is_some(), "inheritance and partitions"),
-        (create.partition_by.is_some() || create.for_values.is_some(), "partitions"),
+        (create.inherits.is_some(), "inheritance"),
+        (create.partition_by.is_some(), "this form of PARTITION BY"),
         (create.without_rowid || create.strict, "this table option"),
         (options || create.comment.is_some() || create.order_by.is_some(), "this table option"),
         (create.primary_key.is_some() || create.cluster_by.is_some(), "this table option"),

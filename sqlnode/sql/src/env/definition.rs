@@ -75,6 +75,9 @@ impl Definitions<'_> {
 
     /// Renders a `pg_node_tree` value as SQL, for `pg_get_expr()`.
     pub(crate) fn render_node_tree(&self, tree: &str, table: u32, pretty: bool) -> Option<String> {
+        if tree == crate::catalog::BOUND_NODE_TREE {
+            return self.render_partition_bound(table);
+        }
         // The expressions of a domain come with 0 or the OID of `pg_type`.
         let table =
             if table < crate::catalog::FIRST_USER_OID { None } else { Some(self.catalog.table_by_id(table)?.as_ref()) };
@@ -89,6 +92,10 @@ impl Definitions<'_> {
     fn render_key(&self, table: &Table, column: usize, pretty: bool) -> String {
         let column = &table.columns[column];
         let Some(stored) = column.indexed_expression() else { return quote_identifier(&column.name) };
+        self.render_key_expression(stored, table, pretty)
+    }
+
+    pub(super) fn render_key_expression(&self, stored: &StoredExpr, table: &Table, pretty: bool) -> String {
         let text = self.render_expression(stored, Some(table), pretty);
         let is_call = matches!(decode_stored_expr(stored, Some(table)), Ok(Expr::Call { .. } | Expr::Coalesce(..)))
             && self.render_expression(stored, Some(table), false).starts_with(|c: char| c.is_ascii_alphabetic());
@@ -115,8 +122,9 @@ impl Definitions<'_> {
             true => String::new(),
             false => format!("{}.", quote_identifier(&table.schema)),
         };
+        let only = if self.catalog.partitions.is_partitioned(table.id) { "ONLY " } else { "" };
         let mut text = format!(
-            "CREATE {}INDEX {} ON {schema}{} USING btree ({}){}{}",
+            "CREATE {}INDEX {} ON {only}{schema}{} USING btree ({}){}{}",
             if index.unique { "UNIQUE " } else { "" },
             quote_identifier(&index.name),
             quote_identifier(&table.name),
@@ -158,6 +166,7 @@ impl Definitions<'_> {
                 render_column_list(table, &key.columns),
                 render_column_list(parent, &key.parent_columns)
             );
+            text.extend(key.match_full.then_some(" MATCH FULL"));
             for (event, what) in [("UPDATE", key.on_update), ("DELETE", key.on_delete)] {
                 if what != ReferentialAction::NoAction {
                     text.push_str(&format!(" ON {event} {}", referential_action_sql(what)));

@@ -14,6 +14,7 @@ mod definition;
 mod empty_store;
 mod names;
 mod params;
+mod partitions;
 mod result_cache;
 mod row_table;
 mod runtime;

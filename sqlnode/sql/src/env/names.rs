@@ -8,7 +8,7 @@ use rockpool_types::{
 };
 
 use super::Definitions;
-use crate::catalog::{Catalog, FIRST_USER_OID, Relation};
+use crate::catalog::{Catalog, FIRST_USER_OID, NAME_BYTES_MAX, Relation, truncate_name};
 use crate::parse::view_text::render_view;
 use crate::sequences::read_position;
 use crate::session::{SessionInfo, search_path};
@@ -63,7 +63,7 @@ pub(crate) fn text_context<'a>(session: &'a SessionInfo, catalog: &'a dyn Catalo
 
 /// Splits a qualified name such as `a."B c"` into case-folded parts.
 fn split_qualified_name(name: &str) -> Option<Vec<String>> {
-    Some(name_parts(name)?.into_iter().map(|(part, _)| part).collect())
+    Some(name_parts(name)?.into_iter().map(|(part, _)| truncate_name(&part, NAME_BYTES_MAX).to_owned()).collect())
 }
 
 impl CatalogLookup for NameResolver<'_> {
@@ -154,6 +154,21 @@ impl CatalogLookup for NameResolver<'_> {
 
     fn expression(&self, tree: &str, table: u32, pretty: bool) -> Option<String> {
         self.definition_renderer().render_node_tree(tree, table, pretty)
+    }
+
+    fn partition_key_definition(&self, table: u32) -> Option<String> {
+        self.definition_renderer().render_partition_key(table)
+    }
+
+    fn partition_constraint(&self, table: u32) -> Option<String> {
+        self.definition_renderer().render_partition_constraint(table)
+    }
+
+    fn partition_ancestors(&self, oid: u32) -> Vec<u32> {
+        let catalog = self.catalog_with_dependency();
+        let is_member = catalog.partitions.parent(oid).is_some()
+            || crate::system::partition_relations(catalog).any(|(id, _)| id == oid);
+        catalog.partitions.lineage(oid).filter(|_| is_member).collect()
     }
 
     fn column_default(&self, table: u32, at: usize) -> Option<String> {

@@ -61,6 +61,9 @@ pub(crate) struct Runtime<'a> {
     pub(crate) domain_depth: Cell<usize>,
     /// Materialized rows of CTEs.
     pub(crate) ctes: RefCell<BTreeMap<usize, std::rc::Rc<Vec<Row>>>>,
+    /// The key expressions of partitioned tables, and the checks of leaves, as far as rows have needed them.
+    pub(crate) partition_keys: RefCell<BTreeMap<u32, std::rc::Rc<Vec<crate::plan::Expr>>>>,
+    pub(crate) partition_checks: RefCell<BTreeMap<u32, std::rc::Rc<crate::plan::RowChecks>>>,
     /// Working tables of recursive CTEs: the rows from the previous iteration.
     pub(crate) work: RefCell<BTreeMap<usize, std::rc::Rc<Vec<Row>>>>,
     /// Keys that were temporarily duplicated in deferrable unique indexes, with their table and index OIDs.
@@ -113,6 +116,8 @@ impl<'a> Runtime<'a> {
     pub(crate) fn new(catalog: &'a Catalog, session: &'a SessionInfo, params: &'a [Value]) -> Self {
         Runtime {
             session,
+            partition_keys: RefCell::default(),
+            partition_checks: RefCell::default(),
             params,
             catalog,
             interval_style: interval_style(session),

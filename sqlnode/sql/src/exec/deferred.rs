@@ -189,6 +189,7 @@ pub(crate) fn set_constraints(names: &[Vec<String>], wait: bool, ctx: &Context<'
     for name in names {
         chosen.extend(resolve_constraint_name(name, runtime)?);
     }
+    chosen.extend(runtime.catalog.partitions.parts_of(&chosen));
     let kept: Vec<(Violation, ViolationDetails)> = {
         let mut state = lock_session_state(&runtime.session.state);
         let deferred = &mut state.deferred;

@@ -10,6 +10,7 @@ use super::changes::Applied;
 use super::eval::{Env, all_true, eval};
 use super::foreign_keys::ForeignChecks;
 use super::lock::{changes_unique_key, lock_for_change};
+use super::partitions::{self, convert_row, route, route_update, stored_key, storing_table};
 use super::spool::{KeySet, QueuedRow, RowQueue};
 use super::{Context, Runtime, deferred, open_plan, snapshot};
 use crate::catalog::{
@@ -29,6 +30,9 @@ pub(super) fn compute_generated(checks: &RowChecks, row: &mut Row, ctx: &Context
 
 /// Checks a row against its table's NOT NULL and CHECK constraints.
 pub(super) fn check_row_constraints(table: &Table, checks: &RowChecks, row: &Row, ctx: &Context<'_>) -> Result<()> {
+    if let Some(leaf) = route(table, row, ctx.store, ctx.runtime)? {
+        return check_row_constraints(&leaf.table, &leaf.checks, &leaf.row, ctx);
+    }
     for (column, value) in table.columns.iter().zip(row) {
         if column.not_null && !column.dropped && value.is_null() {
             let message = format!(
@@ -50,7 +54,7 @@ pub(super) fn check_row_constraints(table: &Table, checks: &RowChecks, row: &Row
                 .with_constraint(name));
         }
     }
-    Ok(())
+    partitions::check_bounds(table, row, ctx)
 }
 
 /// Checks that a new row is visible in the views that have a check option.
@@ -65,7 +69,7 @@ fn check_views(table: &Table, checks: &[ViewCheck], row: &Row, ctx: &Context<'_>
     Ok(())
 }
 
-fn format_failing_row(table: &Table, row: &Row, ctx: &Context<'_>) -> String {
+pub(super) fn format_failing_row(table: &Table, row: &Row, ctx: &Context<'_>) -> String {
     let shown = table.visible_columns().map(|(at, column)| match &row[at] {
         Value::Null => "null".to_string(),
         value => rockpool_types::encode_text(value, &column.ty, &ctx.eval.text()),
@@ -108,6 +112,16 @@ fn find_unique_conflict(
     only: &[usize],
     ctx: &Context<'_>,
 ) -> Result<Option<(usize, Vec<u8>)>> {
+    if let Some(leaf) = route(table, row, ctx.store, ctx.runtime)? {
+        let own = |at: &usize| ctx.runtime.catalog.partitions.inherited_index(&leaf.table, table.indexes[*at].id);
+        return find_unique_conflict(
+            &leaf.table,
+            &leaf.checks,
+            &leaf.row,
+            &Vec::from_iter(only.iter().filter_map(own)),
+            ctx,
+        );
+    }
     let suffix = encode_primary_key_columns(table, row)?;
     for (at, index) in table.indexes.iter().enumerate() {
         let asked = only.is_empty() || only.contains(&at);
@@ -138,6 +152,9 @@ pub(super) fn put_row(
     claim: Option<LockReason>,
     runtime: &Runtime<'_>,
 ) -> Result<()> {
+    if let Some(leaf) = route(table, row, store, runtime)? {
+        return put_row(store, &leaf.table, &leaf.checks, &leaf.row, claim, runtime);
+    }
     let suffix = encode_primary_key_columns(table, row)?;
     for (at, index) in table.indexes.iter().enumerate() {
         let ctx = Context::new(&*store, runtime);
@@ -181,14 +198,14 @@ pub(super) fn remove_row(store: &mut dyn Store, table: &Table, row: &Row, runtim
 
 /// Returns true if only a change of its key columns can make a row need another row's index entry. That does not hold
 /// for a partial or deferrable unique index, or one that is being built.
-fn only_keys_compete(table: &Table) -> bool {
+pub(super) fn only_keys_compete(table: &Table) -> bool {
     let mut unique_indexes = table.indexes.iter().filter(|index| index.unique);
     table.job.is_none() && unique_indexes.all(|index| index.is_immediately_unique() && index.predicate.is_none())
 }
 
 /// Writes an update that changes no unique key, in a table where [`only_keys_compete`]. An index entry holds only the
 /// row's keys, so it is left alone unless they change.
-fn update_in_place(
+pub(super) fn update_in_place(
     store: &mut dyn Store,
     table: &Table,
     checks: &RowChecks,
@@ -219,6 +236,9 @@ pub(super) fn replace_row(
     new: &Row,
     runtime: &Runtime<'_>,
 ) -> Result<()> {
+    if let Some((leaf, new)) = route_update(table, (old, new), store, runtime)? {
+        return replace_row(store, &leaf.table, &leaf.checks, &leaf.row, &new, runtime);
+    }
     check_row_constraints(table, checks, new, &Context::new(&*store, runtime))?;
     let rekeyed = changes_unique_key(table, old, new);
     lock_for_change(store, &row_storage_key(table, old)?, rekeyed)?;
@@ -292,7 +312,7 @@ pub(super) fn apply_insert<'a>(
     let mut touched = KeySet::default();
     let mut count = 0;
     while let Some(QueuedRow { mut row, .. }) = rows.pop(runtime)? {
-        ensure_unused_row_id(&*store, table, &mut row)?;
+        ensure_unused_row_id(&*store, table, &mut row, runtime)?;
         check_row_constraints(table, &insert.checks, &row, &Context::new(&*store, runtime))?;
         let stored = match &insert.conflict {
             None => Some(row),
@@ -303,7 +323,8 @@ pub(super) fn apply_insert<'a>(
                     None => Some(row),
                     Some((_, suffix)) => {
                         if matches!(conflict.action, ConflictAction::Nothing) {
-                            lock_conflicting_row(ctx.store, table, &suffix)?;
+                            let holder = storing_table(table, &row, ctx.store, runtime)?;
+                            lock_conflicting_row(ctx.store, &holder, &suffix)?;
                         }
                         apply_on_conflict_action(
                             insert,
@@ -328,7 +349,7 @@ pub(super) fn apply_insert<'a>(
         put_row(store, table, &insert.checks, &row, Some(reason), runtime)?;
         if insert.conflict.is_some() {
             check_views(table, &insert.view_checks, &row, &Context::new(&*store, runtime))?;
-            touched.insert(row_storage_key(table, &row)?, store)?;
+            touched.insert(stored_key(table, &row, store, runtime)?, store)?;
         }
         foreign.record_insert(table, &row, store, runtime)?;
         if !returned_first {
@@ -340,8 +361,18 @@ pub(super) fn apply_insert<'a>(
 }
 
 /// Increments a hidden row id until it is unused, since two rows may be inserted in the same microsecond.
-pub(super) fn ensure_unused_row_id(store: &dyn Store, table: &Table, row: &mut Row) -> Result<()> {
+pub(super) fn ensure_unused_row_id(
+    store: &dyn Store,
+    table: &Table,
+    row: &mut Row,
+    runtime: &Runtime<'_>,
+) -> Result<()> {
     if table.has_primary_key() {
+        return Ok(());
+    }
+    if let Some(mut leaf) = route(table, row, store, runtime)? {
+        ensure_unused_row_id(store, &leaf.table, &mut leaf.row, runtime)?;
+        *row = convert_row((&leaf.table, &leaf.row), table);
         return Ok(());
     }
     let at = table.primary_index().columns[0];
@@ -367,7 +398,8 @@ fn apply_on_conflict_action(
         return Ok(None);
     };
     let table = &insert.table;
-    let mut key = index_prefix(table.id, table.primary_index().id);
+    let holder = storing_table(table, &excluded, store, runtime)?;
+    let mut key = index_prefix(holder.id, holder.primary_index().id);
     key.extend(suffix);
     if touched.contains(&key)? || snapshot::is_written(&key, runtime) {
         let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
@@ -376,7 +408,8 @@ fn apply_on_conflict_action(
     }
     lock_for_change(store, &key, false)?;
     let bytes = store.get(&key)?.ok_or_else(|| SqlError::corrupted("an index entry has no row"))?;
-    let old = decode_stored_row(table, &bytes)?;
+    let old = decode_stored_row(&holder, &bytes)?;
+    let old = if holder.id == table.id { old } else { convert_row((&holder, &old), table) };
     let mut both = old.clone();
     both.extend(excluded);
     let mut new = old.clone();
@@ -395,7 +428,7 @@ fn apply_on_conflict_action(
         check_views(table, &insert.view_checks, &new, &ctx)?;
     }
     replace_row(store, table, &insert.checks, &old, &new, runtime)?;
-    touched.insert(row_storage_key(table, &new)?, store)?;
+    touched.insert(stored_key(table, &new, store, runtime)?, store)?;
     foreign.record_update(table, old, &new, store, runtime)?;
     Ok(Some(new))
 }
@@ -415,7 +448,7 @@ pub(super) fn apply_update<'a>(
         for row in open_plan(&update.source, None, &ctx)? {
             let mut row = row?;
             // A target row that joins with several rows is updated only once.
-            let key = row_storage_key(table, &row)?;
+            let key = stored_key(table, &row, ctx.store, runtime)?;
             if seen.contains(&key)? || snapshot::is_written(&key, runtime) {
                 continue;
             }
@@ -451,6 +484,9 @@ pub(super) fn write_updates(
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
 ) -> Result<()> {
+    if runtime.catalog.partitions.is_partitioned(table.id) {
+        return partitions::write_updates_to_leaves(table, changes, foreign, store, runtime);
+    }
     let (mut moving, may_stay) = (RowQueue::default(), only_keys_compete(table));
     while let Some(QueuedRow { row: old, new: Some(new), .. }) = changes.pop(runtime)? {
         if may_stay && !changes_unique_key(table, &old, &new) {
@@ -484,7 +520,7 @@ pub(super) fn apply_delete<'a>(
         let mut seen = KeySet::default();
         for row in open_plan(&delete.source, None, &ctx)? {
             let mut row = row?;
-            let key = row_storage_key(table, &row)?;
+            let key = stored_key(table, &row, ctx.store, runtime)?;
             lock_for_change(ctx.store, &key, true)?;
             if !seen.contains(&key)? && !snapshot::is_written(&key, runtime) {
                 seen.insert(key, ctx.store)?;
@@ -508,6 +544,8 @@ pub(super) fn write_deletions(
     runtime: &Runtime<'_>,
 ) -> Result<()> {
     while let Some(QueuedRow { row, .. }) = removed.pop(runtime)? {
+        let leaf = route(table, &row, store, runtime)?;
+        let (table, row) = leaf.as_ref().map_or((table, row), |leaf| (leaf.table.as_ref(), leaf.row.clone()));
         remove_row(store, table, &row, runtime)?;
         foreign.record_delete(table, row, store, runtime)?;
     }

@@ -15,6 +15,7 @@ use rockpool_types::{
 use super::deferred;
 use super::dml::{compute_generated, format_key, remove_row, replace_row};
 use super::lock::lock_for_change;
+use super::partitions::{TableRow, convert_row, leaf_for_columns, route, route_update};
 use super::spool::{QueuedRow, RowQueue};
 use super::{Context, Runtime};
 use crate::catalog::{Catalog, ForeignKey, ReferentialAction, Table, decode_stored_row, index_prefix, row_storage_key};
@@ -54,6 +55,9 @@ impl<'a> ForeignChecks<'a> {
         store: &dyn Store,
         runtime: &Runtime<'_>,
     ) -> Result<()> {
+        if let Some(leaf) = route(table, row, store, runtime)? {
+            return self.record_insert(&leaf.table, &leaf.row, store, runtime);
+        }
         if !table.foreign_keys.is_empty() {
             self.added.push(table, (row.clone(), None), store, runtime)?;
         }
@@ -67,6 +71,7 @@ impl<'a> ForeignChecks<'a> {
         store: &dyn Store,
         runtime: &Runtime<'_>,
     ) -> Result<()> {
+        self.record_in_tree(runtime.catalog.partitions.parent(table.id), (table, &old), None, store, runtime)?;
         if runtime.catalog.referencing_foreign_keys(table.id).next().is_some() {
             self.removed.push(table, (old, None), store, runtime)?;
         }
@@ -81,6 +86,16 @@ impl<'a> ForeignChecks<'a> {
         store: &dyn Store,
         runtime: &Runtime<'_>,
     ) -> Result<()> {
+        if let Some((leaf, new)) = route_update(table, (&old, new), store, runtime)? {
+            return self.record_update(&leaf.table, leaf.row, &new, store, runtime);
+        }
+        self.record_in_tree(
+            runtime.catalog.partitions.parent(table.id),
+            (table, &old),
+            Some((table, new)),
+            store,
+            runtime,
+        )?;
         let referring =
             table.foreign_keys.iter().any(|key| key_values(&old, &key.columns) != key_values(new, &key.columns));
         if referring {
@@ -92,6 +107,44 @@ impl<'a> ForeignChecks<'a> {
             .any(|(_, key)| !is_identical_key(&old, new, &key.parent_columns));
         if referred {
             self.removed.push(table, (old, Some(new.clone())), store, runtime)?;
+        }
+        Ok(())
+    }
+
+    /// Records that an update has moved a row from one leaf to another.
+    pub(super) fn record_move(
+        &mut self,
+        old: TableRow<'_>,
+        (table, new): (&Table, &Row),
+        store: &dyn Store,
+        runtime: &Runtime<'_>,
+    ) -> Result<()> {
+        self.record_insert(table, new, store, runtime)?;
+        self.record_in_tree(Some(old.0.id), old, Some((table, new)), store, runtime)
+    }
+
+    /// Records a leaf's change for the table `first` and its ancestors. It is a deletion for those that the row leaves.
+    fn record_in_tree(
+        &mut self,
+        first: Option<u32>,
+        old: TableRow<'_>,
+        new: Option<TableRow<'_>>,
+        store: &dyn Store,
+        runtime: &Runtime<'_>,
+    ) -> Result<()> {
+        let catalog = runtime.catalog;
+        let members = first.into_iter().flat_map(|id| catalog.partitions.lineage(id));
+        for table in members
+            .filter(|id| catalog.referencing_foreign_keys(*id).next().is_some())
+            .filter_map(|id| catalog.table_by_id(id))
+        {
+            let new = new.filter(|(leaf, _)| catalog.partitions.lineage(leaf.id).any(|id| id == table.id));
+            self.removed.push(
+                table,
+                (convert_row(old, table), new.map(|new| convert_row(new, table))),
+                store,
+                runtime,
+            )?;
         }
         Ok(())
     }
@@ -250,7 +303,7 @@ pub(super) fn referenced_table<'a>(key: &ForeignKey, catalog: &'a Catalog) -> Re
 fn reference_is_valid(key: &ForeignKey, row: &[Value], ctx: &Context<'_>) -> Result<bool> {
     let values = key_values(row, &key.columns);
     if values.iter().any(Value::is_null) {
-        return Ok(true);
+        return Ok(!key.match_full || values.iter().all(Value::is_null));
     }
     parent_row_exists(referenced_table(key, ctx.runtime.catalog)?, &key.parent_columns, &values, ctx)
 }
@@ -268,9 +321,12 @@ pub(super) fn missing_parent_error(table: &Table, key: &ForeignKey, row: &[Value
     let parent = ctx.runtime.catalog.table_by_id(key.parent).map_or("", |parent| parent.name.as_str());
     let message =
         format!("insert or update on table \"{}\" violates foreign key constraint \"{}\"", table.name, key.name);
-    let shown = format_key(table, &key.columns, row, ctx);
+    let detail = match key.columns.iter().any(|at| row[*at].is_null()) {
+        true => "Under MATCH FULL, either all columns of the key are null or none.".to_owned(),
+        false => format!("Key {} is not present in table \"{parent}\".", format_key(table, &key.columns, row, ctx)),
+    };
     SqlError::new(SqlState::FOREIGN_KEY_VIOLATION, message)
-        .with_detail(format!("Key {shown} is not present in table \"{parent}\"."))
+        .with_detail(detail)
         .with_table(&table.schema, &table.name)
         .with_constraint(&key.name)
 }
@@ -282,6 +338,14 @@ pub(super) fn parent_row_exists(
     values: &[Value],
     ctx: &Context<'_>,
 ) -> Result<bool> {
+    if values.iter().any(Value::is_null) {
+        return Ok(false);
+    }
+    if ctx.runtime.catalog.partitions.is_partitioned(parent.id) {
+        let Some(leaf) = leaf_for_columns(parent, columns, values, ctx)? else { return Ok(false) };
+        let own = columns.iter().map(|at| leaf.column_or_error(&parent.columns[*at].name));
+        return parent_row_exists(leaf, &own.collect::<Result<Vec<_>>>()?, values, ctx);
+    }
     let Some(index) = parent.indexes.iter().find(|index| index.can_be_referenced_by(columns)) else {
         return Ok(first_referencing_row(parent, columns, values, ctx)?.is_some());
     };
@@ -307,7 +371,7 @@ pub(super) fn parent_row_exists(
 
 /// Converts an integer to the width of the column being searched, since key encoding depends on the type. Returns
 /// `None` if it is out of range, so that no row can match.
-fn cast_to_key_type(value: &Value, ty: &Type) -> Option<Value> {
+pub(super) fn cast_to_key_type(value: &Value, ty: &Type) -> Option<Value> {
     let (Value::Int2(_) | Value::Int4(_) | Value::Int8(_)) = value else { return Some(value.clone()) };
     let number = value.as_i64()?;
     match ty.without_domain() {

@@ -33,6 +33,10 @@ pub(super) fn eval_intrinsic(
         (Intrinsic::Field(_), _) => Ok(Value::Null),
         (Intrinsic::WithField(at), [row, field]) => with_field(row, *at, field, ty).bounded(),
         (Intrinsic::Variadic(function), [fixed @ .., rest]) => call_variadic(function, fixed, rest, ctx),
+        (Intrinsic::LeafOid(table, columns), values) => {
+            Ok(super::partitions::leaf_for_columns(table, columns, values, ctx)?
+                .map_or(Value::Null, |leaf| Value::Oid(leaf.id)))
+        }
         (Intrinsic::Mode, [sorted]) => Ok(mode(elements(sorted))),
         (Intrinsic::PercentileCont, [sorted, fractions]) => {
             for_each_fraction(elements(sorted), fractions, ty, |sorted, fraction| interpolate(sorted, fraction, ctx))

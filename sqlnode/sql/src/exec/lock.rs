@@ -19,11 +19,14 @@ pub(super) fn lock_source_rows(
     for LockedTable { table, key } in tables {
         let parts = eval_all(key, env, ctx)?;
         // A NULL key means that an outer join found no row to lock.
-        if parts.iter().any(Value::is_null) {
+        if parts.iter().all(Value::is_null) {
             continue;
         }
         let mut key = index_prefix(table.id, table.primary_index().id);
-        parts.iter().try_for_each(|part| encode_key(part, KeyOrder::ASCENDING, &mut key))?;
+        match ctx.runtime.catalog.partitions.is_partitioned(table.id) {
+            true => key = super::partitions::stored_key(table, &parts, ctx.store, ctx.runtime)?,
+            false => parts.iter().try_for_each(|part| encode_key(part, KeyOrder::ASCENDING, &mut key))?,
+        }
         match ctx.store.lock(&key, strength, reason)? {
             RowLockStatus::Yes => {}
             RowLockStatus::No => ctx.store.note(&key)?,

@@ -9,9 +9,9 @@ use super::dml::{
 use super::eval::{Env, all_true, eval, eval_all};
 use super::foreign_keys::ForeignChecks;
 use super::lock::{changes_unique_key, lock_for_change};
+use super::partitions::stored_key;
 use super::spool::{KeySet, QueuedRow, RowQueue};
 use super::{Context, Runtime, open_plan, snapshot};
-use crate::catalog::row_storage_key;
 use crate::plan::{Merge, MergeAction};
 use crate::session::Row;
 
@@ -38,7 +38,7 @@ pub(super) fn apply_merge<'a>(merge: &'a Merge, store: &mut dyn Store, runtime: 
     write_deletions(table, pending.deletions, &mut foreign, store, runtime)?;
     write_updates(table, &merge.checks, pending.updates, &mut foreign, store, runtime)?;
     while let Some(QueuedRow { mut row, .. }) = pending.insertions.pop(runtime)? {
-        ensure_unused_row_id(&*store, table, &mut row)?;
+        ensure_unused_row_id(&*store, table, &mut row, runtime)?;
         put_row(store, table, &merge.checks, &row, Some(LockReason::Constraint), runtime)?;
         foreign.record_insert(table, &row, store, runtime)?;
     }
@@ -74,12 +74,12 @@ impl PendingChanges {
                     new[assignment.column] = eval(&assignment.value, env, ctx)?;
                 }
                 compute_generated(&merge.checks, &mut new, ctx)?;
-                self.claim(row_storage_key(table, old)?, changes_unique_key(table, old, &new), ctx)?;
+                self.claim(stored_key(table, old, ctx.store, ctx.runtime)?, changes_unique_key(table, old, &new), ctx)?;
                 check_row_constraints(table, &merge.checks, &new, ctx)?;
                 self.updates.push(table, (old.to_vec(), Some(new)), ctx.store, ctx.runtime)?;
             }
             MergeAction::Delete => {
-                self.claim(row_storage_key(table, old)?, true, ctx)?;
+                self.claim(stored_key(table, old, ctx.store, ctx.runtime)?, true, ctx)?;
                 self.deletions.push(table, (old.to_vec(), None), ctx.store, ctx.runtime)?;
             }
         }

@@ -24,6 +24,7 @@ mod materialize;
 mod merge;
 mod merge_join;
 mod operators;
+mod partitions;
 mod read_ahead;
 mod reader;
 mod recursive;
@@ -48,6 +49,7 @@ pub(crate) use dml::format_key;
 pub(crate) use domain::{check_domain_depth, check_domains, domain_check_depth, satisfies_domain_check};
 pub(crate) use foreign_keys::check_foreign_key;
 pub(crate) use job_rows::{JobRows, JobWrite, copy_link_prefix};
+pub(crate) use partitions::{is_within_bounds, partition_key, references_partition};
 pub(crate) use spans::key_ranges;
 
 use std::ops::ControlFlow;

@@ -12,6 +12,9 @@ use crate::plan::{Access, KeyPath, Scan};
 use crate::session::Row;
 
 pub(super) fn open_scan<'a>(scan: &'a Scan, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Reader<'a>> {
+    if scan.is_partitioned {
+        return super::partitions::open_partitioned_scan(scan, frame, ctx).map(super::reader::from_rows);
+    }
     let mut cursor = open_cursor(scan, frame, ctx)?;
     Ok(Box::new(move |row| cursor.read_next(row)))
 }

@@ -17,14 +17,14 @@ pub(super) struct Span {
     pub(super) start: Vec<u8>,
     pub(super) end: Vec<u8>,
     /// True if the range is exactly the keys that have one given value in each index column processed so far.
-    point: bool,
+    pub(super) point: bool,
     /// True if `start` is the only possible key in the range, which allows a point lookup.
     pub(super) single: bool,
 }
 
 /// The first byte of an encoded non-NULL key column. NULL sorts after all values.
 const NON_NULL_KEY_TAG: u8 = 0x02;
-const NULL_KEY_TAG: u8 = 0x03;
+pub(super) const NULL_KEY_TAG: u8 = 0x03;
 
 impl Span {
     fn range(start: Vec<u8>, end: Vec<u8>) -> Span {
@@ -134,7 +134,7 @@ pub(crate) fn key_ranges(part: &KeyPart, column: &Type, ctx: &Context<'_>) -> Re
 }
 
 /// Returns the ranges that one key column may take, encoded without the preceding columns.
-fn spans_for_key_part(part: &KeyPart, column: &Type, env: Env<'_>, ctx: &Context<'_>) -> Result<Vec<Span>> {
+pub(super) fn spans_for_key_part(part: &KeyPart, column: &Type, env: Env<'_>, ctx: &Context<'_>) -> Result<Vec<Span>> {
     let mut found: Option<Vec<Span>> = None;
     for test in &part.tests {
         let accepted = spans_for_key_test(test, column, env, ctx)?;

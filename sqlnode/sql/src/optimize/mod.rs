@@ -33,6 +33,7 @@ mod materialize;
 mod minmax;
 mod order;
 mod partial_indexes;
+mod partitions;
 mod prune;
 mod pull_up;
 mod pushdown;
@@ -98,6 +99,7 @@ const RULES: &[(&str, Rule)] = &[
     ("minmax", minmax::use_index_ends),
     ("access", access::choose_access_paths),
     ("order", order::optimize_sorts),
+    ("partitions", partitions::plan_pruning),
     ("prune", prune::prune_unused_columns),
 ];
 

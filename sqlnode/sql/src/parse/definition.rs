@@ -8,6 +8,7 @@ use sqlparser::parser::{IsOptional, Parser, ParserError};
 use sqlparser::tokenizer::{Location, Token};
 
 use super::dialect::{SequenceOption, parse_sequence_option, peek_word_uppercase};
+use super::partitions::{PartitionChange, parse_partition_change};
 use crate::catalog::{CheckOption, Identity};
 use crate::name::case_fold_ident;
 
@@ -56,6 +57,12 @@ pub(crate) enum AlterAction {
         index: Option<Ident>,
     },
     Identity(Ident, IdentityChange),
+    DropExpression {
+        column: Ident,
+        if_exists: bool,
+    },
+    /// ATTACH PARTITION or DETACH PARTITION, which is its statement's only action.
+    Partition(ObjectName, PartitionChange),
     /// `ALTER CONSTRAINT name [NOT] DEFERRABLE [INITIALLY ...]`
     Deferral(Ident, ast::ConstraintCharacteristics),
     Sequence(Vec<SequenceOption>),
@@ -126,6 +133,8 @@ pub(super) fn parse_alter(parser: &mut Parser<'_>) -> Parsed<Option<Alter>> {
         vec![AlterAction::Rename(parser.parse_identifier()?)]
     } else if kind != ObjectKind::Schema && kind != ObjectKind::Index && take_words(parser, "SET SCHEMA") {
         vec![AlterAction::SetSchema(parser.parse_identifier()?)]
+    } else if let Some((partition, change)) = parse_partition_change(parser, kind == ObjectKind::Index)? {
+        vec![AlterAction::Partition(partition, change)]
     } else {
         parser.parse_comma_separated(|parser| parse_alter_action(parser, kind))?
     };
@@ -172,6 +181,9 @@ fn parse_alter_action(parser: &mut Parser<'_>, kind: ObjectKind) -> Parsed<Alter
         let column = parser.parse_identifier()?;
         if let Some(change) = parse_identity_change(parser)? {
             return Ok(AlterAction::Identity(column, change));
+        }
+        if take_words(parser, "DROP EXPRESSION") {
+            return Ok(AlterAction::DropExpression { column, if_exists: take_words(parser, "IF EXISTS") });
         }
         if parse_column_storage(parser)? {
             return Ok(AlterAction::Storage { column: Some(column), index: None });

@@ -13,6 +13,10 @@ use crate::name::case_fold_ident;
 pub(crate) const LIKE_MARKER: &str = "\0like";
 /// The type of the columns that CREATE TABLE AS only names.
 pub(crate) const UNTYPED_MARKER: &str = "\0untyped";
+/// The first item of `GROUP BY DISTINCT`.
+pub(crate) const DISTINCT_MARKER: &str = "\0distinct";
+/// The function whose arguments are the calls in `ROWS FROM (...)`.
+pub(crate) const ROWS_FROM_MARKER: &str = "\0rows from";
 
 /// The frame exclusions of a window, with their markers.
 const FRAME_EXCLUSIONS: [(&str, Option<&str>); 4] =
@@ -112,7 +116,40 @@ impl Respeller {
             .or_else(|| self.replace_variadic(rest))
             .or_else(|| self.replace_frame_exclusion(rest))
             .or_else(|| self.flatten_grouping_sets(rest))
+            .or_else(|| self.replace_grouping_quantifier(rest))
+            .or_else(|| self.replace_rows_from(rest))
             .or_else(|| self.replace_table_element(rest))
+    }
+
+    fn replace_grouping_quantifier(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let length = starts_with(rest, "GROUP BY DISTINCT").or_else(|| starts_with(rest, "GROUP BY ALL"))?;
+        self.out.extend_from_slice(&rest[..2]);
+        if is_word(rest.get(2), "DISTINCT") {
+            self.emit(rest[2].span, [marker(DISTINCT_MARKER), Token::Comma]);
+        }
+        Some(length)
+    }
+
+    /// Replaces ROWS FROM before a function call. Before anything else, `rows` is the last column of a select list.
+    fn replace_rows_from(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let length = starts_with(rest, "ROWS FROM")?;
+        let call = rest.get(length + 1..).filter(|_| is_token(rest.get(length), &Token::LParen))?;
+        let is_query = ["SELECT", "VALUES"].iter().any(|word| is_word(call.first(), word));
+        let is_call = !is_query && name_length(call) > 0 && is_token(call.get(name_length(call)), &Token::LParen);
+        is_call.then(|| self.emit(rest[0].span, [marker(ROWS_FROM_MARKER)]))?;
+        Some(length)
+    }
+
+    /// Turns `name [WITH OPTIONS]` in the column list of a partition into the start of a column definition.
+    fn replace_partition_column(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        if ["CONSTRAINT", "CHECK", "UNIQUE", "PRIMARY", "FOREIGN", "EXCLUDE"]
+            .iter()
+            .any(|word| is_word(rest.first(), word))
+        {
+            return None;
+        }
+        self.emit(rest[0].span, [rest[0].token.clone(), marker(UNTYPED_MARKER)]);
+        Some(1 + starts_with(&rest[1..], "WITH OPTIONS").unwrap_or(0))
     }
 
     /// Turns `LIKE table [options]`, and a name without a type, into column definitions of CREATE TABLE.
@@ -122,7 +159,13 @@ impl Respeller {
         starts_with(head, "CREATE")?;
         let name = 1 + head.iter().take(4).position(|token| is_word(Some(token), "TABLE"))?;
         let name = name + starts_with(&head[name..], "IF NOT EXISTS").unwrap_or(0);
-        if name + name_length(&head[name..]) != head.len() {
+        let after_name = &head[name + name_length(&head[name..])..];
+        if let Some(words) = starts_with(after_name, "PARTITION OF")
+            && words + name_length(&after_name[words..]) == after_name.len()
+        {
+            return self.replace_partition_column(rest);
+        }
+        if !after_name.is_empty() {
             return None;
         }
         if starts_with(rest, "LIKE").is_none() {
@@ -166,7 +209,7 @@ impl Respeller {
         Some(1)
     }
 
-    /// Removes ONLY from `ONLY name` and `ONLY (name)`. Without inheritance it has no effect.
+    /// Removes ONLY from `ONLY name` and `ONLY (name)`. `rewrite` has noted where it stood.
     fn remove_only(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         starts_with(rest, "ONLY")?;
         if !self.follows_word(&WORDS_BEFORE_ONLY) && !self.begins_list_item() {

@@ -2,6 +2,8 @@
 //! before parsing, and source positions are preserved. Removed clauses that have a meaning go into a side table, keyed
 //! by the location of the token that they belong to.
 
+pub(super) mod clauses;
+
 use std::collections::BTreeMap;
 
 use rockpool_types::{Result, SqlError};
@@ -13,6 +15,7 @@ use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Whitespace};
 use super::dialect::RockpoolDialect;
 use super::respell::respell;
 use super::{PARSE_DEPTH_MAX, Source, errors};
+use crate::catalog::{NAME_BYTES_MAX, truncate_name};
 
 /// Marks `NO KEY` or `KEY` in a rewritten locking clause, as a table name that no statement can spell.
 pub(crate) const KEY_LOCK_MARKER: &str = "\0";
@@ -30,6 +33,7 @@ pub(crate) struct ExtractedClauses {
     subscripts: BTreeMap<Location, Vec<ast::AccessExpr>>,
     /// `OVERRIDING ...` clauses, keyed by the location of the INSERT keyword.
     overriding: BTreeMap<Location, Overriding>,
+    tables: clauses::TableClauses,
 }
 
 /// An INSERT's OVERRIDING clause, which selects the value for identity columns.
@@ -69,8 +73,7 @@ impl ExtractedClauses {
 }
 
 /// Unsupported clauses of ALTER statements.
-const UNSUPPORTED_ALTER_CLAUSES: [&str; 3] = ["ATTACH PARTITION", "DETACH PARTITION", "NO INHERIT"];
-const UNSUPPORTED_CTE_CLAUSES: [&str; 2] = ["SEARCH BREADTH FIRST", "SEARCH DEPTH FIRST"];
+const UNSUPPORTED_ALTER_CLAUSES: [&str; 1] = ["NO INHERIT"];
 const UNSUPPORTED_CLAUSES: [&str; 1] = ["CURRENT OF"];
 
 struct Rewriter<'a> {
@@ -87,6 +90,8 @@ struct Rewriter<'a> {
     sets: Vec<usize>,
     /// Token index of the current statement's INSERT keyword.
     insert: Option<usize>,
+    /// Token index of the name in the current CREATE TABLE, until its PARTITION BY is extracted.
+    created_table: Option<usize>,
 }
 
 /// Returns the rewritten tokens without whitespace, and the clauses extracted from them.
@@ -94,12 +99,16 @@ pub(super) fn rewrite_tokens(
     tokens: Vec<TokenWithSpan>,
     source: &Source,
 ) -> Result<(Vec<TokenWithSpan>, ExtractedClauses)> {
-    let tokens = respell(&strip_whitespace(tokens));
+    let (tables, tokens) = {
+        let written = strip_whitespace(tokens);
+        (clauses::TableClauses::new(&written), respell(&written))
+    };
     let mut rewriter = Rewriter {
         tokens: &tokens,
         source,
         out: Vec::with_capacity(tokens.len()),
-        extracted: ExtractedClauses::default(),
+        extracted: ExtractedClauses { tables, ..ExtractedClauses::default() },
+        created_table: None,
         begins: 0,
         modes: false,
         depth: 0,
@@ -113,11 +122,14 @@ pub(super) fn rewrite_tokens(
     Ok((rewriter.out, rewriter.extracted))
 }
 
-/// Drops whitespace, and concatenates string literals that are separated by a newline.
+/// Drops whitespace, truncates long identifiers, and concatenates string literals that are separated by a newline.
 fn strip_whitespace(tokens: Vec<TokenWithSpan>) -> Vec<TokenWithSpan> {
     let mut kept: Vec<TokenWithSpan> = Vec::with_capacity(tokens.len());
     let mut newline = false;
-    for token in tokens {
+    for mut token in tokens {
+        if let Token::Word(word) = &mut token.token {
+            word.value.truncate(truncate_name(&word.value, NAME_BYTES_MAX).len());
+        }
         match (&token.token, kept.last_mut().map(|last| &mut last.token)) {
             (Token::Whitespace(blank), _) => {
                 newline |= matches!(blank, Whitespace::Newline | Whitespace::SingleLineComment { .. });
@@ -226,6 +238,7 @@ impl Rewriter<'_> {
                 self.copy_tokens(at..at + 1);
                 (self.begins, self.modes, self.depth, self.insert) = (at + 1, false, 0, None);
                 self.sets.clear();
+                self.created_table = None;
                 return Ok(at + 1);
             }
             Token::LParen | Token::LBracket => self.depth += 1,
@@ -307,7 +320,11 @@ impl Rewriter<'_> {
             K::INSERT => self.insert = Some(at),
             K::INTO if self.insert.is_some() => return self.rewrite_insert_columns(at).map(Some),
             K::USING if self.is_token_at(at + 1, &Token::LParen) => return Ok(self.extract_using_alias(at)),
-            K::CONFLICT if self.is_token_at(at + 1, &Token::LParen) => return self.extract_on_conflict_condition(at),
+            K::CONFLICT
+                if self.keyword_at(at.saturating_sub(1)) == K::ON && self.is_token_at(at + 1, &Token::LParen) =>
+            {
+                return self.extract_on_conflict_condition(at);
+            }
             K::SET if !begins => {
                 self.copy_tokens(at..at + 1);
                 self.sets.push(self.depth);
@@ -318,9 +335,9 @@ impl Rewriter<'_> {
             K::WHERE | K::FROM | K::RETURNING if self.sets.last() == Some(&self.depth) => {
                 self.sets.pop();
             }
-            K::ROWS if self.keyword_at(at + 1) == K::FROM && self.is_token_at(at + 2, &Token::LParen) => {
-                return Err(self.unsupported_error("ROWS FROM", at));
-            }
+            K::TABLE if self.keyword_at(self.begins) == K::CREATE => self.created_table = Some(at + 1),
+            K::PARTITION if self.depth == 0 => return self.extract_partition_by(at),
+            _ if self.starts_traversal(at) => return self.extract_traversal(at).map(Some),
             _ if self.insert.is_some() && self.is_word_named(at, "overriding") => {
                 return Ok(self.extract_overriding(at));
             }
@@ -401,7 +418,6 @@ impl Rewriter<'_> {
 
     /// Returns the name of the unsupported clause that starts at this token, if any.
     fn unsupported_clause(&self, at: usize) -> Option<&'static str> {
-        let behind_bracket = at > self.begins && self.tokens[at - 1].token == Token::RParen;
         let first = self.keyword_at(self.begins);
         let words =
             |name: &str| name.split(' ').enumerate().all(|(behind, word)| self.is_word_named(at + behind, word));
@@ -412,7 +428,6 @@ impl Rewriter<'_> {
                     .then_some(&"CREATE SCHEMA with objects in it")
             }
             () if first == Keyword::ALTER => UNSUPPORTED_ALTER_CLAUSES.iter().find(|name| words(name)),
-            () if behind_bracket => UNSUPPORTED_CTE_CLAUSES.iter().find(|name| words(name)),
             () => UNSUPPORTED_CLAUSES.iter().find(|name| words(name)),
         };
         found.copied()
@@ -487,17 +502,9 @@ impl Rewriter<'_> {
     /// Extracts the condition of `ON CONFLICT (a, b) WHERE condition DO ...`.
     fn extract_on_conflict_condition(&mut self, at: usize) -> Result<Option<usize>> {
         let Some(close) = self.closing_bracket(at + 1) else { return Ok(None) };
-        for (inner, token) in self.tokens.iter().enumerate().take(close).skip(at + 2) {
-            let place = self.source.char_position(token.span.start);
-            if token.token == Token::LParen {
-                return Err(SqlError::unsupported("ON CONFLICT over an expression").at(place));
-            }
-            if inner > at + 2 && matches!(token.token, Token::Word(_)) && self.is_word(inner - 1) {
-                return Err(SqlError::unsupported("ON CONFLICT with a collation or operator class").at(place));
-            }
-        }
-        if self.keyword_at(close + 1) != Keyword::WHERE || !self.is_word(at + 2) {
-            return Ok(None);
+        self.extract_conflict_target(at, close)?;
+        if self.keyword_at(close + 1) != Keyword::WHERE {
+            return Ok(Some(close + 1));
         }
         let (mut end, mut depth) = (close + 2, 0usize);
         while end < self.tokens.len() {
@@ -518,7 +525,6 @@ impl Rewriter<'_> {
             return Err(errors::syntax_error_near(&rest, self.source));
         }
         self.extracted.conflicts.insert(self.token_location(at + 2), condition);
-        self.copy_tokens(at..close + 1);
         Ok(Some(end))
     }
 

@@ -133,6 +133,8 @@ pub(crate) enum Intrinsic {
     /// Its argument, which is constant within a statement and evaluated once. The cache id is set when columns are
     /// resolved.
     Cached(usize),
+    /// The OID of the leaf that holds a row of a partitioned table. The arguments are the columns at these positions.
+    LeafOid(Arc<Table>, Vec<usize>),
     /// A call whose last argument is an array of the values for a variadic parameter.
     Variadic(Arc<ResolvedFunction>),
     /// The ordered-set aggregates. The first argument is the array of a group's sorted values, without NULLs.
@@ -153,6 +155,7 @@ impl Intrinsic {
             Intrinsic::Field(_) => "field",
             Intrinsic::WithField(_) => "with_field",
             Intrinsic::Cached(_) => "cached",
+            Intrinsic::LeafOid(..) => "tableoid",
             Intrinsic::Variadic(function) => function.name,
             Intrinsic::PercentileCont => "percentile_cont",
             Intrinsic::PercentileDisc => "percentile_disc",

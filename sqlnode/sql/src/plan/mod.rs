@@ -184,7 +184,7 @@ pub(crate) struct Materialize {
 #[derive(Clone, Debug)]
 pub(crate) struct LockedTable {
     pub(crate) table: Arc<Table>,
-    /// The table's primary key columns.
+    /// The table's primary key columns, or all columns of a partitioned table.
     pub(crate) key: Vec<Expr>,
 }
 
@@ -201,6 +201,17 @@ pub(crate) struct Scan {
     /// The positions of the partial indexes that hold every row that the query needs.
     pub(crate) partial_indexes: Vec<usize>,
     pub(crate) direction: Direction,
+    /// True if the rows are those of the table's partitions.
+    pub(crate) is_partitioned: bool,
+    pub(crate) pruning: Pruning,
+}
+
+/// Conditions by which a scan can skip partitions. The scan checks them for each row too.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Pruning {
+    /// The position of the column that each part of `path` constrains.
+    pub(crate) columns: Vec<usize>,
+    pub(crate) path: KeyPath,
 }
 
 /// The access method of a scan.
@@ -400,7 +411,9 @@ impl Plan {
     pub(crate) fn exprs(&self) -> Vec<&Expr> {
         match self {
             Plan::Rows { rows, .. } => rows.iter().flatten().collect(),
-            Plan::Scan(scan) => scan.access.exprs().into_iter().chain(&scan.conditions).collect(),
+            Plan::Scan(scan) => {
+                scan.access.exprs().into_iter().chain(&scan.conditions).chain(scan.pruning.path.exprs()).collect()
+            }
             Plan::System { .. } | Plan::SetOperation { .. } | Plan::With { .. } => vec![],
             Plan::Recursive { .. } | Plan::Work { .. } => vec![],
             Plan::Functions { functions, .. } => functions.iter().flat_map(|call| &call.args).collect(),
@@ -434,7 +447,13 @@ impl Plan {
     pub(crate) fn exprs_mut(&mut self) -> Vec<&mut Expr> {
         match self {
             Plan::Rows { rows, .. } => rows.iter_mut().flatten().collect(),
-            Plan::Scan(scan) => scan.access.exprs_mut().into_iter().chain(&mut scan.conditions).collect(),
+            Plan::Scan(scan) => scan
+                .access
+                .exprs_mut()
+                .into_iter()
+                .chain(&mut scan.conditions)
+                .chain(scan.pruning.path.exprs_mut())
+                .collect(),
             Plan::System { .. } | Plan::SetOperation { .. } | Plan::With { .. } => vec![],
             Plan::Recursive { .. } | Plan::Work { .. } => vec![],
             Plan::Functions { functions, .. } => functions.iter_mut().flat_map(|call| &mut call.args).collect(),

@@ -117,6 +117,7 @@ impl Resolver<'_> {
             Plan::Scan(scan) => {
                 let layout: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
                 self.resolve_expr_list(Access::exprs_mut(&mut scan.access), &[])?;
+                self.resolve_expr_list(scan.pruning.path.exprs_mut(), &[])?;
                 self.resolve_expr_list(&mut scan.conditions, &layout)
             }
             Plan::System { .. } => Ok(()),

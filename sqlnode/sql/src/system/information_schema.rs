@@ -231,7 +231,8 @@ impl ColumnRow<'_> {
             nullable_text(self.default.as_deref()),
             yes_or_no(!self.not_null),
         ];
-        row.extend(name_and_lengths.into_iter().chain(precisions).chain(nulls(8)));
+        let fields = base.interval_fields().map(|_| base.to_string().replace("interval ", "").to_uppercase());
+        row.extend(name_and_lengths.into_iter().chain(precisions).chain([nullable_text(fields)]).chain(nulls(7)));
         row.extend(if self.ty.is_domain() { type_name_columns(self.ty, context) } else { nulls(3).collect() });
         row.extend(type_name_columns(base, context));
         row.extend(nulls(4));
@@ -428,7 +429,11 @@ fn referential_constraints(catalog: &Catalog, context: &EvalContext<'_>) -> Resu
             text(context.database),
             text(&parent.schema),
             nullable_text(key.map(|key| &key.name)),
-            text("NONE"),
+            text(if constraint.table.foreign_keys.iter().any(|key| key.name == constraint.name && key.match_full) {
+                "FULL"
+            } else {
+                "NONE"
+            }),
             referential_action_value(on_update),
             referential_action_value(on_delete),
         ])

@@ -22,6 +22,7 @@ mod data;
 mod information_schema;
 mod locks;
 mod operators;
+mod partitions;
 mod relations;
 mod roles;
 mod row;
@@ -37,6 +38,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub(crate) use operators::{function_name, operator_class};
+pub(crate) use partitions::{partition_relations, partition_trees};
 pub use roles::StoredRole;
 pub(crate) use roles::{list_roles, stored_role};
 pub(crate) use signature::{function_arguments, function_oid, function_result, procedure_oid, procedure_signature};
@@ -88,6 +90,7 @@ pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     let ours =
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
     let ours = ours.chain(user_types::ROWS);
+    let ours = ours.chain(partitions::ROWS);
     let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).chain(views::ROWS).copied().collect();
     let standard: BTreeMap<&str, Rows> =
         information_schema::TABLE_DEFINITIONS.iter().chain(user_type_views::TABLE_DEFINITIONS).copied().collect();

@@ -166,7 +166,7 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
         let (id, name, columns) = (table.oid, table.name, table.columns.len());
         relations.push(Relation { id, name, method, kind, columns, ..placed(table.schema, DEFAULT_OWNER) });
     }
-    Ok(relations.iter().map(Relation::to_pg_class_row).collect())
+    Ok(super::partitions::amend_pg_class(catalog, relations.iter().map(Relation::to_pg_class_row).collect()))
 }
 
 struct Attribute<'a> {
@@ -262,6 +262,7 @@ fn pg_attribute(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             );
         }
     }
+    let mut rows = super::partitions::amend_pg_attribute(catalog, rows);
     rows.extend(SYSTEM_ATTRIBUTES.iter().cloned());
     Ok(rows)
 }
@@ -359,7 +360,7 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             index.predicate.as_ref().map_or(Value::Null, StoredExpr::to_pg_node_tree),
         ]
     };
-    Ok(all_indexes(catalog).map(row).collect())
+    Ok(super::partitions::amend_pg_index(catalog, all_indexes(catalog).map(row).collect()))
 }
 
 fn pg_description(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -416,7 +417,7 @@ impl Constraint<'_> {
             foreign(&|key| oid(key.parent), oid(0)),
             foreign(&|key| referential_action_code(key.on_update), char(' ')),
             foreign(&|key| referential_action_code(key.on_delete), char(' ')),
-            foreign(&|_| char('s'), char(' ')),
+            foreign(&|key| char(if key.match_full { 'f' } else { 's' }), char(' ')),
             boolean(true),
             int4(0),
             boolean(true),
@@ -471,7 +472,7 @@ fn pg_constraint(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             );
         }
     }
-    Ok(rows)
+    Ok(super::partitions::amend_pg_constraint(catalog, rows))
 }
 
 fn pg_sequence(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

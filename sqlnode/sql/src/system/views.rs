@@ -181,5 +181,9 @@ fn pg_depend(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     found.add_types(catalog);
     catalog.views().for_each(|(table, view)| found.add_view(catalog, table, view));
     found.add_internal_objects(catalog);
+    for (id, table) in super::partition_relations(catalog) {
+        let kind = if id == table.id { 'a' } else { 'P' };
+        catalog.partitions.parent(id).into_iter().for_each(|parent| found.add(relation(id), relation(parent), kind));
+    }
     Ok(found.0)
 }

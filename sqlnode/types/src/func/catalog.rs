@@ -66,13 +66,19 @@ pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[
         Ok(Box::new(options(a).map(|[name, _]| Ok(name))))
     }),
     Entry::set_returning("_pg_option_values", "text[]", "text", |a, _| Ok(Box::new(options(a).map(|[_, it]| Ok(it))))),
+    Entry::scalar("pg_get_partition_constraintdef", "oid", "text", |a, call| {
+        Ok(call.context.catalog.partition_constraint(int_arg(&a[0]) as u32).map_or(Value::Null, Value::text))
+    })
+    .stable(),
+    Entry::scalar("pg_partition_root", "regclass", "regclass", |a, call| {
+        Ok(call.context.catalog.partition_ancestors(int_arg(&a[0]) as u32).pop().map_or(Value::Null, Value::Oid))
+    })
+    .stable(),
     Entry::scalar("pg_sequence_last_value", "regclass", "int8", sequence_last_value).volatile(),
     // These describe objects and states that do not exist here.
     Entry::scalar("pg_get_function_sqlbody", "oid", "text", always_null).stable(),
     Entry::scalar("pg_get_function_arg_default", "oid int4", "text", always_null).stable(),
-    Entry::scalar("pg_get_partition_constraintdef", "oid", "text", always_null).stable(),
     Entry::scalar("pg_get_statisticsobjdef", "oid", "text", always_null).stable(),
-    Entry::scalar("pg_partition_root", "regclass", "regclass", always_null).stable(),
     Entry::scalar("pg_relation_filepath", "regclass", "text", always_null).stable(),
     Entry::scalar("pg_column_compression", "any", "text", always_null).stable(),
     Entry::scalar("pg_jit_available", "", "bool", |_, _| Ok(Value::Bool(false))).stable(),

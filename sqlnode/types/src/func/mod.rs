@@ -32,6 +32,7 @@ mod entry;
 mod enums;
 mod format;
 mod json;
+mod json_assign;
 mod json_output;
 mod json_text;
 mod locks;

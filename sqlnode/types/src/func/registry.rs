@@ -63,6 +63,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             catalog::VERSION_6_FUNCTIONS,
             degrees::VERSION_6_FUNCTIONS,
             json::VERSION_6_FUNCTIONS,
+            super::json_assign::FUNCTIONS,
             json_output::VERSION_6_FUNCTIONS,
             json_text::VERSION_6_FUNCTIONS,
             math::VERSION_6_FUNCTIONS,

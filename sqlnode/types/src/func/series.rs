@@ -140,9 +140,10 @@ fn string_rows(a: &[Value], _: &Call<'_>) -> Result<Rows> {
     rows_from_values(super::string::split_string(a)?)
 }
 
-/// Implements `pg_partition_ancestors`, which returns no rows because tables cannot be partitioned.
-fn no_rows(_: &[Value], _: &Call<'_>) -> Result<Rows> {
-    rows_from_values(Vec::new())
+fn partition_ancestors(a: &[Value], call: &Call<'_>) -> Result<Rows> {
+    rows_from_values(
+        call.context.catalog.partition_ancestors(int_arg(&a[0]) as u32).into_iter().map(Value::Oid).collect::<Vec<_>>(),
+    )
 }
 
 /// The field names of the records returned by [`expand_array`].
@@ -171,7 +172,7 @@ fn expand_array_field(a: &[Value], _: &Call<'_>) -> Result<Value> {
 }
 
 pub(super) const FUNCTIONS: &[Entry] = &[
-    Entry::set_returning("pg_partition_ancestors", "regclass", "regclass", no_rows).stable(),
+    Entry::set_returning("pg_partition_ancestors", "regclass", "regclass", partition_ancestors).stable(),
     Entry::set_returning("generate_series", "int4 int4", "int4", integer_series),
     Entry::set_returning("generate_series", "int4 int4 int4", "int4", integer_series),
     Entry::set_returning("generate_series", "int8 int8", "int8", integer_series),

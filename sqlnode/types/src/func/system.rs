@@ -282,7 +282,10 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("pg_get_triggerdef", "oid bool", "text", always_null).stable(),
     Entry::scalar("pg_get_ruledef", "oid", "text", always_null).stable(),
     Entry::scalar("pg_get_ruledef", "oid bool", "text", always_null).stable(),
-    Entry::scalar("pg_get_partkeydef", "oid", "text", always_null).stable(),
+    Entry::scalar("pg_get_partkeydef", "oid", "text", |a, call| {
+        Ok(call.context.catalog.partition_key_definition(int_arg(&a[0]) as u32).map_or(Value::Null, Value::text))
+    })
+    .stable(),
     Entry::scalar("pg_get_statisticsobjdef_columns", "oid", "text", always_null).stable(),
     Entry::scalar("pg_get_serial_sequence", "text text", "text", serial_sequence).stable(),
     Entry::scalar("pg_get_function_result", "oid", "text", function_result).stable(),

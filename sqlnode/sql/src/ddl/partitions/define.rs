@@ -1,0 +1,227 @@
+//! Executes the PARTITION BY and PARTITION OF clauses of CREATE TABLE.
+
+use std::collections::BTreeSet;
+
+use rockpool_types::{Result, SqlError, SqlState, Type, Value};
+use sqlparser::ast::{self, ColumnOption, ForValues, PartitionBoundValue};
+
+use super::fail;
+use crate::catalog::{
+    OnCommit, PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd, Table, is_hashable,
+};
+use crate::ddl::Ddl;
+use crate::ddl::generated::store_immutable;
+use crate::env::Context;
+use crate::exec;
+use crate::name::case_fold_ident;
+use crate::parse::{KeyElement, PartitionBy};
+use crate::plan::{CacheIdAllocator, Expr, resolve_exprs};
+
+const KEY_PARTS_MAX: usize = 32;
+
+/// Checks that every unique index contains the partition key, so that equal rows meet in one partition.
+pub(super) fn check_unique_indexes(table: &Table, partitioning: &Partitioning) -> Result<()> {
+    let unique = table.declared_indexes().iter().filter(|index| index.unique);
+    for index in unique {
+        if !partitioning.key.iter().all(|part| part.column.is_some_and(|at| index.columns.contains(&at))) {
+            let message = "unique constraint on partitioned table must include all partitioning columns";
+            return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                .with_detail(format!("\"{}\" does not contain the partition key of \"{}\".", index.name, table.name)));
+        }
+    }
+    Ok(())
+}
+
+/// Rejects the tables that cannot be part of a tree.
+pub(super) fn check_may_be_member(table: &Table) -> Result<()> {
+    // Access to a partitioned table is access to its partitions.
+    if matches!(table.schema.as_str(), "meta" | "system") {
+        return Err(SqlError::unsupported(format!("partitioning in the schema {}", table.schema)));
+    }
+    Ok(())
+}
+
+impl Ddl<'_> {
+    /// Gives a new partition its parent's columns, with the statement's options. Returns the parent.
+    pub(in crate::ddl) fn start_partition(
+        &mut self,
+        table: &mut Table,
+        create: &ast::CreateTable,
+    ) -> Result<Option<Table>> {
+        let Some(name) = &create.partition_of else { return Ok(None) };
+        let parent = self.table_for_update(name)?;
+        self.inherit_columns(&parent, 0, table)?;
+        let mut named = BTreeSet::new();
+        for def in &create.columns {
+            let at = table.column_or_error(&case_fold_ident(&def.name))?;
+            let column = &mut table.columns[at];
+            if !named.insert(at) {
+                return fail(
+                    SqlState::DUPLICATE_COLUMN,
+                    format!("column \"{}\" specified more than once", column.name),
+                );
+            }
+            for option in &def.options {
+                match &option.option {
+                    ColumnOption::NotNull => column.not_null = true,
+                    ColumnOption::Default(value) if column.generated.is_none() => {
+                        column.default = self.bind_column_default(value, &column.ty)?;
+                    }
+                    ColumnOption::Default(_) | ColumnOption::Generated { .. } | ColumnOption::Collation(_) => {
+                        return Err(SqlError::unsupported(format!("{} for this column of a partition", option.option)));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        Ok(Some(parent))
+    }
+
+    /// Attaches a new table to its parent and stores its partition key, if it has those.
+    pub(in crate::ddl) fn finish_partitioning(
+        &mut self,
+        table: &mut Table,
+        create: &ast::CreateTable,
+        parent: Option<&Table>,
+    ) -> Result<()> {
+        if let (Some(parent), Some(bound)) = (parent, &create.for_values) {
+            self.add_partition(parent, table, bound)?;
+        }
+        let Some(clause) = self.source.extracted_clauses().partition_by(&create.name) else { return Ok(()) };
+        self.runtime.session.require_version(7, "a partitioned table")?;
+        check_may_be_member(table)?;
+        if table.on_commit == OnCommit::DeleteRows {
+            return Err(SqlError::unsupported("ON COMMIT DELETE ROWS for a partitioned table"));
+        }
+        let partitioning = self.bind_partition_key(table, clause)?;
+        check_unique_indexes(table, &partitioning)?;
+        self.writer.put_partition_key(table.id, &partitioning)
+    }
+
+    fn bind_partition_key(&self, table: &Table, clause: &PartitionBy) -> Result<Partitioning> {
+        let name = case_fold_ident(&clause.strategy);
+        let Some(strategy) = PartitionStrategy::ALL.into_iter().find(|it| it.name() == name) else {
+            return fail(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized partitioning strategy \"{name}\""));
+        };
+        if clause.key.len() > KEY_PARTS_MAX {
+            return fail(SqlState::TOO_MANY_COLUMNS, format!("a partition key has at most {KEY_PARTS_MAX} columns"));
+        }
+        if strategy == PartitionStrategy::List && clause.key.len() > 1 {
+            return fail(SqlState::INVALID_OBJECT_DEFINITION, "the key of a list partitioning has only one column");
+        }
+        let key = clause.key.iter().map(|element| self.bind_key_part(table, element)).collect::<Result<Vec<_>>>()?;
+        match key.iter().find(|part| strategy == PartitionStrategy::Hash && !is_hashable(part.ty.without_domain())) {
+            Some(part) => Err(SqlError::unsupported(format!("hash partitioning by type {}", part.ty))),
+            None => Ok(Partitioning::new(strategy, key)),
+        }
+    }
+
+    fn bind_key_part(&self, table: &Table, (given, class): &KeyElement) -> Result<PartitionKeyPart> {
+        let bound = self.binder().bind_key_expr(given, table)?;
+        let (expr, ty) = (store_immutable(&bound, "partition key expression")?, bound.ty());
+        let read = expr.referenced_columns();
+        if read.is_empty() || read.iter().any(|at| table.columns[*at].generated.is_some()) {
+            return fail(
+                SqlState::INVALID_OBJECT_DEFINITION,
+                "cannot use a constant or a generated column as partition key",
+            );
+        }
+        if ty == Type::Record {
+            return fail(SqlState::INVALID_TABLE_DEFINITION, "a partition key cannot have pseudo-type record");
+        }
+        if ty == Type::Json || rockpool_types::func::resolve_operator("<", Some(&ty), &ty).is_err() {
+            return fail(SqlState::UNDEFINED_OBJECT, format!("data type {ty} has no default operator class"));
+        }
+        class.iter().try_for_each(|class| self.resolve_operator_class(class, &ty).map(drop))?;
+        let column = matches!(bound, Expr::Column { .. }).then_some(read[0]);
+        let element = ty.without_domain().element().unwrap_or(&ty);
+        if element.without_domain().fields().is_some() || (column.is_none() && !expr.user_types().is_empty()) {
+            return Err(SqlError::unsupported(
+                "a composite type, or an expression with a user-defined type, as partition key",
+            ));
+        }
+        Ok(PartitionKeyPart { expr, column, ty })
+    }
+
+    pub(super) fn bind_bound(&mut self, parent: &Partitioning, given: &ForValues) -> Result<PartitionBound> {
+        match (given, parent.strategy) {
+            (ForValues::Default, PartitionStrategy::Range | PartitionStrategy::List) => Ok(PartitionBound::Default),
+            (ForValues::In(list), PartitionStrategy::List) => {
+                let values = list.iter().map(|value| self.eval_bound_value(value, &parent.key[0].ty));
+                let (mut values, mut seen) = (values.collect::<Result<Vec<_>>>()?, BTreeSet::new());
+                values.retain(|value| seen.insert(value.clone()));
+                Ok(PartitionBound::List(values))
+            }
+            (ForValues::From { from, to }, PartitionStrategy::Range) => {
+                let (from, to) = (self.bind_range_ends(parent, from)?, self.bind_range_ends(parent, to)?);
+                if from >= to {
+                    return fail(SqlState::INVALID_OBJECT_DEFINITION, "empty range bound specified for partition");
+                }
+                Ok(PartitionBound::Range(from, to))
+            }
+            (ForValues::With { modulus, remainder }, PartitionStrategy::Hash) => {
+                hash_bound(parent, *modulus, *remainder)
+            }
+            (_, strategy) => fail(
+                SqlState::INVALID_TABLE_DEFINITION,
+                format!("invalid bound specification for a {} partition", strategy.name()),
+            ),
+        }
+    }
+
+    fn bind_range_ends(&mut self, parent: &Partitioning, given: &[PartitionBoundValue]) -> Result<Vec<RangeEnd>> {
+        if given.len() != parent.key.len() {
+            return fail(
+                SqlState::INVALID_TABLE_DEFINITION,
+                "FROM and TO need one value for each column of the partition key",
+            );
+        }
+        let mut ends = Vec::new();
+        for (given, part) in given.iter().zip(&parent.key) {
+            let end = match given {
+                PartitionBoundValue::MinValue => RangeEnd::Min,
+                PartitionBoundValue::MaxValue => RangeEnd::Max,
+                PartitionBoundValue::Expr(value) => RangeEnd::At(self.eval_bound_value(value, &part.ty)?),
+            };
+            if end == RangeEnd::At(Value::Null) {
+                return fail(SqlState::INVALID_OBJECT_DEFINITION, "cannot specify NULL in range bound");
+            }
+            if ends.last().is_some_and(|last| !matches!(last, RangeEnd::At(_)) && *last != end) {
+                return fail(
+                    SqlState::DATATYPE_MISMATCH,
+                    "MINVALUE or MAXVALUE must be repeated to the end of its bound",
+                );
+            }
+            ends.push(end);
+        }
+        Ok(ends)
+    }
+
+    fn eval_bound_value(&mut self, given: &ast::Expr, ty: &Type) -> Result<Value> {
+        let refused = || fail(SqlState::FEATURE_NOT_SUPPORTED, "cannot use a column or subquery in a partition bound");
+        let mut value = match self.binder().bind_stored_expr(given, None, ty) {
+            Err(error) if error.state == SqlState::UNDEFINED_COLUMN => return refused(),
+            Ok(value) if value.has_subquery() => return refused(),
+            other => other?,
+        };
+        resolve_exprs(&mut [&mut value], &[], &mut CacheIdAllocator::default())?;
+        exec::eval_constant(&value, &Context::new(self.writer.store(), self.runtime))
+    }
+}
+
+fn hash_bound(parent: &Partitioning, modulus: u64, remainder: u64) -> Result<PartitionBound> {
+    if remainder >= modulus || i32::try_from(modulus).is_err() {
+        return fail(
+            SqlState::INVALID_TABLE_DEFINITION,
+            "the modulus of a hash partition must be an integer above its remainder",
+        );
+    }
+    let (modulus, remainder) = (modulus as u32, remainder as u32);
+    match parent.hashes.keys().find(|other| !modulus.is_multiple_of(**other) && !other.is_multiple_of(modulus)) {
+        Some(other) => fail(
+            SqlState::INVALID_OBJECT_DEFINITION,
+            format!("modulus {modulus} is neither a factor nor a multiple of another partition's modulus {other}"),
+        ),
+        None => Ok(PartitionBound::Hash { modulus, remainder }),
+    }
+}

@@ -1,0 +1,26 @@
+//! Schema changes of partitioned tables.
+//!
+//! ```text
+//!   define    PARTITION BY and PARTITION OF, with their keys and bounds
+//!   attach    ATTACH PARTITION and DETACH PARTITION
+//!   alter     which changes a member of a tree allows, and how they reach its partitions
+//!   inherit   gives a partition the columns, indexes and constraints of its parent
+//! ```
+
+mod alter;
+mod attach;
+mod define;
+mod inherit;
+
+use std::collections::BTreeMap;
+
+use rockpool_types::{Result, SqlError, SqlState};
+
+use crate::catalog::Table;
+
+/// The new definitions of the partitions that a statement has changed so far, by OID.
+type Changed = BTreeMap<u32, Table>;
+
+fn fail<T>(state: SqlState, message: impl Into<String>) -> Result<T> {
+    Err(SqlError::new(state, message))
+}

@@ -1,0 +1,73 @@
+//! Executes `ADD CONSTRAINT ... USING INDEX`, which turns a unique index into a constraint.
+
+use rockpool_types::{Result, SqlError, SqlState};
+use sqlparser::ast;
+
+use super::Ddl;
+use super::constraint::{deferral_from_ast, reject_deferrable_primary_key};
+use crate::catalog::{Deferral, Table};
+use crate::name::case_fold_ident;
+
+impl Ddl<'_> {
+    pub(super) fn add_constraint_using_index(
+        &mut self,
+        table: &mut Table,
+        given: &ast::ConstraintUsingIndex,
+        primary: bool,
+    ) -> Result<()> {
+        let at = self.find_convertible_index(table, &case_fold_ident(&given.index_name))?;
+        let name = match given.name.as_ref().map(case_fold_ident).filter(|name| *name != table.indexes[at].name) {
+            // The name may be that of a key which an earlier action of the statement dropped.
+            Some(name)
+                if self
+                    .catalog
+                    .table_by_id(table.id)
+                    .is_some_and(|it| it.indexes.iter().any(|old| old.name == name)) =>
+            {
+                self.choose_constraint_name(table, Some(name), &[], "")?
+            }
+            Some(name) => self.choose_constraint_name(table, Some(name), &[], "key")?,
+            None => table.indexes[at].name.clone(),
+        };
+        if primary {
+            reject_deferrable_primary_key(&given.characteristics)?;
+            // Rows are stored under their primary key, so the index cannot be reused.
+            let index = table.indexes.remove(at);
+            self.discard_index(table.id, index.id)?;
+            self.add_primary_key(table, None, index.columns)?;
+            (table.indexes[0].name, table.indexes[0].included) = (name, index.included);
+            return Ok(());
+        }
+        if deferral_from_ast(&given.characteristics)? != Deferral::Never {
+            return Err(SqlError::unsupported("a deferrable constraint USING INDEX"));
+        }
+        (table.indexes[at].name, table.indexes[at].constraint) = (name, true);
+        Ok(())
+    }
+
+    fn find_convertible_index(&self, table: &Table, name: &str) -> Result<usize> {
+        let found =
+            table.indexes.iter().enumerate().find(|(at, index)| index.name == name && (*at > 0 || index.constraint));
+        let partitions = &self.catalog.partitions;
+        let (state, reason) = match found {
+            None if self.catalog.relation(&table.schema, name).is_none() => {
+                (SqlState::UNDEFINED_OBJECT, "does not exist")
+            }
+            None => (SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "does not belong to this table"),
+            Some((_, index)) if index.constraint => {
+                (SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, "already belongs to a constraint")
+            }
+            Some((_, index)) if partitions.is_partitioned(table.id) || partitions.parent(index.id).is_some() => {
+                return Err(SqlError::unsupported("USING INDEX with a partitioned index"));
+            }
+            Some((at, index)) => {
+                let has_expression = index.columns.iter().any(|column| table.columns[*column].hidden);
+                if index.unique && index.predicate.is_none() && index.forms.is_empty() && !has_expression {
+                    return Ok(at);
+                }
+                (SqlState::WRONG_OBJECT_TYPE, "must be unique, and have no condition, expression or sort options")
+            }
+        };
+        Err(SqlError::new(state, format!("index \"{name}\" {reason}")))
+    }
+}
