@@ -36,6 +36,7 @@ pub(crate) struct Cursor {
     stream: Option<StreamHandle>,
     bytes: usize,
     _memory: MemoryReservation,
+    _listed: Arc<rockpool_types::CursorInfo>,
     at: usize,
     /// The cursor's position in the session's order of declarations.
     number: u64,
@@ -163,7 +164,7 @@ impl Cursors {
     /// `memory` is the reservation for the rows.
     pub(crate) fn add(
         &mut self,
-        declared: DeclareCursor,
+        (declared, listed): (DeclareCursor, Arc<rockpool_types::CursorInfo>),
         query: Arc<Prepared>,
         rows: Vec<Row>,
         stream: Option<StreamHandle>,
@@ -173,7 +174,18 @@ impl Cursors {
         self.declared += 1;
         let bytes = rows.iter().map(row_bytes).sum();
         let (rows, number) = (Arc::new(rows), self.declared);
-        self.open.push(Cursor { declared, query, rows, stream, bytes, _memory: memory, at: 0, number, committed });
+        self.open.push(Cursor {
+            declared,
+            query,
+            rows,
+            stream,
+            bytes,
+            _memory: memory,
+            _listed: listed,
+            at: 0,
+            number,
+            committed,
+        });
     }
 
     pub(crate) fn get(&self, name: &str) -> Result<&Cursor, SqlError> {

@@ -48,3 +48,15 @@ pub trait Backends {
     /// Returns the current time, in microseconds since the Unix epoch.
     fn now_us(&self) -> i64;
 }
+
+/// An open cursor, as `pg_cursors` shows it.
+#[derive(Clone, Debug)]
+pub struct CursorInfo {
+    pub name: String,
+    pub statement: String,
+    pub hold: bool,
+    pub binary: bool,
+    pub scroll: bool,
+    /// Microseconds since the Unix epoch.
+    pub declared_us: i64,
+}

@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::backends::Backends;
+use crate::backends::{Backends, CursorInfo};
 use crate::error::{Result, SqlError, SqlState};
 use crate::locks::AdvisoryLocks;
 use crate::store::Store;
@@ -82,6 +82,10 @@ pub trait CatalogLookup {
     /// Returns a view's query as SQL.
     fn view_definition(&self, _oid: u32) -> Option<String> {
         None
+    }
+    /// Returns the session's open cursors.
+    fn cursors(&self) -> Vec<CursorInfo> {
+        Vec::new()
     }
     /// Returns what follows PARTITION BY in a table's definition.
     fn partition_key_definition(&self, _table: u32) -> Option<String> {

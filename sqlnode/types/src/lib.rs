@@ -29,7 +29,7 @@ mod locks;
 mod store;
 
 pub use aliases::*;
-pub use backends::{BackendInfo, BackendSignal, Backends};
+pub use backends::{BackendInfo, BackendSignal, Backends, CursorInfo};
 pub use context::{
     CatalogLookup, DATABASE_OID, EvalContext, INFORMATION_SCHEMA, IntervalStyle, NoCatalog, PG_CATALOG, Random,
     RelationKind, Role, Settings, TextContext,

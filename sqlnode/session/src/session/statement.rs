@@ -323,7 +323,16 @@ impl SqlSession {
             (BufferedRows::Encoded(rows), _) => waiting = UnfetchedRows::new(rows, tag.clone(), memory),
             (BufferedRows::Rows(query, rows), StatementKind::Declare(cursor)) => {
                 let committed = self.block.transaction_status() == TransactionStatus::Idle;
-                self.block.cursors_mut().add(cursor.clone(), query, rows, stream, committed, memory);
+                let info = self.block.session_info();
+                let listed = info.list_cursor(rockpool_types::CursorInfo {
+                    name: cursor.name.clone(),
+                    statement: statement.text().to_owned(),
+                    hold: cursor.hold,
+                    binary: cursor.binary,
+                    scroll: cursor.scroll,
+                    declared_us: info.statement_time_us,
+                });
+                self.block.cursors_mut().add((cursor.clone(), listed), query, rows, stream, committed, memory);
                 tag = CommandTag::Command("DECLARE CURSOR");
             }
             (BufferedRows::Nothing | BufferedRows::Rows(..), _) => {}

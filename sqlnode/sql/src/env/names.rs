@@ -160,6 +160,10 @@ impl CatalogLookup for NameResolver<'_> {
         self.definition_renderer().render_partition_key(table)
     }
 
+    fn cursors(&self) -> Vec<rockpool_types::CursorInfo> {
+        self.session.listed_cursors()
+    }
+
     fn partition_constraint(&self, table: u32) -> Option<String> {
         self.definition_renderer().render_partition_constraint(table)
     }

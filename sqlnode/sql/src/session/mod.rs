@@ -3,6 +3,7 @@
 //! Time and randomness are inputs. The crate reads no clock or system RNG, so a run can be reproduced from its seed.
 
 mod cluster_version;
+mod cursor_list;
 mod deferred;
 mod memory;
 mod schema_changes;

@@ -25,6 +25,8 @@ pub struct SessionState {
     pub notices: Vec<Notice>,
     /// The current transaction's deferred constraint state.
     pub(crate) deferred: Deferred,
+    /// The rows of `pg_cursors`, which the cursors themselves keep alive.
+    pub(crate) cursors: Vec<std::sync::Weak<rockpool_types::CursorInfo>>,
     pub(crate) schema_changes: SchemaChanges,
     /// The version of the session's cluster, or `None` for a store that no other program shares.
     pub(crate) cluster_version: Option<u64>,

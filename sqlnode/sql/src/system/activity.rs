@@ -9,7 +9,17 @@ use super::row::{int4, nullable_text, oid, text};
 use crate::catalog::Catalog;
 use crate::session::Row;
 
-pub(super) const ROWS: &[TableDefinition] = &[("pg_stat_activity", pg_stat_activity)];
+pub(super) const ROWS: &[TableDefinition] = &[("pg_stat_activity", pg_stat_activity), ("pg_cursors", pg_cursors)];
+
+fn pg_cursors(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let rows = context.catalog.cursors().into_iter().map(|cursor| {
+        let mut row = vec![Value::text(cursor.name), Value::text(cursor.statement)];
+        row.extend([cursor.hold, cursor.binary, cursor.scroll].map(Value::Bool));
+        row.push(Value::Timestamptz(cursor.declared_us - UNIX_OFFSET_MICROS));
+        row
+    });
+    Ok(rows.collect())
+}
 
 fn pg_stat_activity(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let sessions = match context.backends() {
