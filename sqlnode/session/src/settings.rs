@@ -10,7 +10,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rockpool_sql::{SetValue, SqlError, SqlState};
-use rockpool_types::{Encoding, IntervalStyle, date_style_setting, time_zone_setting};
+use rockpool_types::{Encoding, IntervalStyle, TextSearchConfiguration, date_style_setting, time_zone_setting};
 
 use crate::duration::{duration, format_duration};
 use quantity::Quantity;
@@ -45,6 +45,7 @@ enum SettingType {
     Encoding,
     /// An output style, an order of day and month, or both.
     DateStyle,
+    TextSearchConfiguration,
     /// A time zone name or offset.
     TimeZone,
     /// One of the listed values, compared case-insensitively. Any Boolean stands for `on` or `off`.
@@ -98,7 +99,11 @@ const KNOWN_SETTINGS: &[SettingDefinition] = &[
     unreported_setting("client_min_messages", "notice", SettingType::OneOf(MESSAGE_LEVELS)),
     unreported_setting("default_table_access_method", "heap", SettingType::Text),
     unreported_setting("default_tablespace", "", SettingType::Text),
-    unreported_setting("default_text_search_config", "pg_catalog.simple", SettingType::Text),
+    unreported_setting(
+        "default_text_search_config",
+        TextSearchConfiguration::DEFAULT,
+        SettingType::TextSearchConfiguration,
+    ),
     unreported_setting("default_transaction_deferrable", "off", SettingType::Bool),
     unreported_setting("default_transaction_isolation", "serializable", SettingType::OneOf(ISOLATION_LEVELS)),
     unreported_setting("default_with_oids", "off", SettingType::OneOf(&["off"])),
@@ -213,6 +218,10 @@ impl SettingType {
                     "one of ISO, SQL, Postgres and German, and one of MDY, DMY and YMD are expected".to_owned()
                 })
             }
+            SettingType::TextSearchConfiguration => match TextSearchConfiguration::by_name(text) {
+                Some(found) => Ok(format!("pg_catalog.{}", found.name)),
+                None => Err("pg_ts_config lists the text search configurations".to_owned()),
+            },
             SettingType::TimeZone => time_zone_setting(text).ok_or_else(|| {
                 "a name such as UTC or Europe/Berlin, or hours east of Greenwich, is expected".to_owned()
             }),

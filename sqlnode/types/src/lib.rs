@@ -34,6 +34,7 @@ pub use context::{
     CatalogLookup, DATABASE_OID, EvalContext, INFORMATION_SCHEMA, IntervalStyle, NoCatalog, PG_CATALOG, Random,
     RelationKind, Role, Settings, TextContext,
 };
+pub use datum::TextSearchConfiguration;
 pub use datum::{
     ARRAY_DIMENSIONS_MAX, Array, CastContext, DAY_MICROS, Encoding, Interval, JSON_DEPTH_MAX, Json, KEY_WORDS,
     NUMERIC_INTEGER_DIGITS_MAX, NUMERIC_SCALE_MAX, Numeric, Record, SECOND_MICROS, Type, TypeCategory,

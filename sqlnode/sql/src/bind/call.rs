@@ -515,7 +515,7 @@ impl Binder<'_> {
         let bound = self.bind_function_call(&call, pos)?;
         let ty = bound.function.result.clone();
         let fields = match (bound.function.name, bound.args.as_slice()) {
-            ("unnest", [array]) => self.fields_of(array),
+            ("unnest", [array]) if array.ty() != Type::Tsvector => self.fields_of(array),
             _ => super::table_function::output_fields(&bound.function),
         };
         self.remember_fields(bound.column, fields);
@@ -543,12 +543,8 @@ impl Binder<'_> {
             let message = format!("{} is not an aggregate function", call.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos.get()));
         }
-        let mut args = Vec::new();
-        let mut positions = Vec::new();
-        for arg in &call.args {
-            args.push(self.bind_expr(arg)?);
-            positions.push(self.expr_position(arg));
-        }
+        let args = self.bind_named_arguments(call, pos)?;
+        let positions: Vec<Position> = call.args.iter().map(|arg| self.expr_position(arg)).collect();
         let types: Vec<Type> = args.iter().map(Expr::ty).collect();
         let function = resolve_function(&call.name, &types).map_err(|error| error.at(pos.get()))?;
         if function.kind == FunctionKind::Aggregate {

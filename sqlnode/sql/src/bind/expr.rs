@@ -394,6 +394,7 @@ impl Binder<'_> {
             UnaryOperator::Plus => "+",
             UnaryOperator::BitwiseNot => "~",
             UnaryOperator::PGAbs => "@",
+            UnaryOperator::PGPrefixFactorial => "!!",
             UnaryOperator::PGSquareRoot => "|/",
             UnaryOperator::PGCubeRoot => "||/",
             other => return Err(self.unsupported_error(&format!("the operator {other}"), whole)),

@@ -1,6 +1,6 @@
 //! Binds function calls in FROM.
 
-use rockpool_types::func::{FunctionKind, ResolvedFunction, function_kind, resolve_function};
+use rockpool_types::func::{FunctionKind, ResolvedFunction, function_kind, record_outputs, resolve_function};
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
 
@@ -9,7 +9,7 @@ use super::record::Fields;
 use super::{Binder, Scope, ScopeColumn, ScopeTable};
 use crate::catalog::Relation;
 use crate::name::{case_fold_ident, name_parts};
-use crate::plan::{Expr, FunctionCall, Plan, Position};
+use crate::plan::{Expr, FunctionCall, Intrinsic, Plan, Position};
 
 /// The functions with two outputs. Each output has a name, and an internal function that produces it.
 const TWO_OUTPUT_FUNCTIONS: [(&str, [(&str, &str); 2]); 6] = [
@@ -30,6 +30,9 @@ fn two_outputs(function: &str) -> Option<[(&'static str, &'static str); 2]> {
 
 /// Returns the fields of the records that a function returns in a select list.
 pub(super) fn output_fields(function: &ResolvedFunction) -> Option<Fields> {
+    if let Some(outputs) = record_outputs(function.name, &function.arguments) {
+        return Some(outputs.into());
+    }
     let field = |(name, maker): (&str, &str)| {
         Some((name.to_string(), resolve_function(maker, &function.arguments).ok()?.result))
     };
@@ -171,10 +174,21 @@ impl Binder<'_> {
             ScopeColumn::new(output.unwrap_or(&unnamed), call.column, call.function.result.clone())
         };
         let mut columns: Vec<ScopeColumn> = calls.iter().map(column).collect();
+        let mut fields = Vec::new();
+        for (at, (_, call)) in calls.iter().enumerate().rev() {
+            let Some(outputs) = record_outputs(call.function.name, &call.function.arguments) else { continue };
+            let expand = |(number, (name, ty)): (usize, (String, Type))| {
+                let (id, record) = (self.new_column_id(), Expr::column(call.column, Type::Record));
+                fields.push((id, Expr::intrinsic(Intrinsic::Field(number), vec![record], ty.clone())));
+                ScopeColumn::new(&name, id, ty)
+            };
+            columns.splice(at..=at, outputs.into_iter().enumerate().map(expand));
+        }
         let ordinality = ordinality.then(|| self.new_column_id());
         columns.extend(ordinality.map(|id| ScopeColumn::new("ordinality", id, Type::Int8)));
         let functions = calls.into_iter().map(|(_, call)| call).collect();
-        self.function_scope(name, Plan::Functions { functions, ordinality }, columns, alias)
+        let plan = Plan::Functions { functions, ordinality };
+        self.function_scope(name, if fields.is_empty() { plan } else { plan.with_columns(fields) }, columns, alias)
     }
 
     fn bind_scalar_as_table(

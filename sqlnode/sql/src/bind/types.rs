@@ -122,6 +122,8 @@ pub(crate) fn bind_type(ty: &DataType) -> Result<Type> {
         }
         DataType::JSON => Type::Json,
         DataType::JSONB => Type::Jsonb,
+        DataType::TsVector => Type::Tsvector,
+        DataType::TsQuery => Type::Tsquery,
         DataType::Regclass => Type::Regclass,
         DataType::Array(
             ArrayElemTypeDef::SquareBracket(element, _)

@@ -13,6 +13,7 @@ use super::expansion::ExpansionLimit;
 use super::network::Network;
 use super::size_limits::SizeCounter;
 use super::text::{fit_text_to_length, round_fractional_seconds};
+use super::text_search::wire::{read_query, read_vector, write_query, write_vector};
 use super::zoned_time::ZonedTime;
 use super::{Array, Interval, Json, Numeric, Type, Value, bits, decode_text, encode_text};
 use crate::context::TextContext;
@@ -24,6 +25,7 @@ const NUMERIC_POSITIVE_INFINITY: u16 = 0xd000;
 const NUMERIC_NEGATIVE_INFINITY: u16 = 0xf000;
 const IPV4_FAMILY: u8 = 2;
 const IPV6_FAMILY: u8 = 3;
+const JSONPATH_VERSION: u8 = 1;
 
 /// Appends a value in binary format. NULL appends nothing, since the protocol marks it with a length of -1.
 pub fn encode_binary(value: &Value, ty: &Type, out: &mut Vec<u8>) {
@@ -58,6 +60,12 @@ pub(super) fn write_binary(value: &Value, ty: &Type, context: &TextContext<'_>, 
             let bits = bits::bits_of(value);
             out.extend((bits.len() as u32).to_be_bytes().into_iter().chain(bits::pack(&bits)));
         }
+        Value::Bytea(_) if *ty == Type::Jsonpath => {
+            out.push(JSONPATH_VERSION);
+            out.extend(encode(encode_text(value, ty, context))?);
+        }
+        Value::Bytea(bytes) if *ty == Type::Tsvector => write_vector(bytes, context.client_encoding(), out)?,
+        Value::Bytea(bytes) if *ty == Type::Tsquery => write_query(bytes, context.client_encoding(), out)?,
         Value::Bytea(_) if matches!(ty, Type::Timetz(_)) => {
             let time = ZonedTime::of(value);
             out.extend(time.micros.to_be_bytes().into_iter().chain((-time.seconds_east).to_be_bytes()));
@@ -273,6 +281,12 @@ pub(super) fn read_binary(bytes: &[u8], ty: &Type, context: &TextContext<'_>) ->
             }
             Value::json(Json::parse(&reader.read_rest_as_text()?)?)
         }
+        Type::Jsonpath => match reader.take_array()? {
+            [JSONPATH_VERSION] => decode_text(&reader.read_rest_as_text()?, ty, context)?,
+            _ => return Err(malformed_binary_error(ty)),
+        },
+        Type::Tsvector => Value::bytes(read_vector(&mut reader.bytes, context.client_encoding())?),
+        Type::Tsquery => Value::bytes(read_query(&mut reader.bytes, context.client_encoding())?),
         Type::Json => decode_text(&reader.read_rest_as_text()?, ty, context)?,
         ty if ty.is_oid() => Value::Oid(u32::from_be_bytes(reader.take_array()?)),
         Type::Array(element) => decode_array(&mut reader, element)?,

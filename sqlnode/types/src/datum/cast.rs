@@ -181,7 +181,7 @@ pub fn cast(value: &Value, from: &Type, to: &Type, how: CastContext, context: &E
         (Value::Jsonb(json), to) if !matches!(to, Type::Jsonb | Type::Json) => {
             return cast_json(json, to, how, context);
         }
-        (Value::Bytea(_), Type::Inet) => value.clone(),
+        (Value::Bytea(_), Type::Inet | Type::Jsonpath | Type::Tsvector | Type::Tsquery) => value.clone(),
         (Value::Bytea(_), Type::Cidr) => Network::of(value).without_host().to_value(),
         (Value::Bytea(_), Type::Bit(_) | Type::Varbit(_)) => bits::fit(bits::bits_of(value), to, how == Explicit)?,
         (Value::Bytea(_), Type::Int4) => {

@@ -10,8 +10,9 @@
 //!   json_text  json as text            date_style    the `DateStyle` setting
 //!   encoding   character encodings     wire          either format, in the client's encoding
 //!   bits       bit strings             network       inet and cidr
-//!   zoned_time timetz
 //!   derived    enums, domains, composite types and ranges; `derived_*` have their formats and casts
+//!   zoned_time timetz                  json_path     jsonpath
+//!   text_search   tsvector, tsquery and the text search configurations
 //!   cast       casts: which exist, where they are allowed, and their evaluation
 //! ```
 //!
@@ -35,6 +36,7 @@ pub mod interval;
 mod interval_fields;
 mod interval_style;
 pub(crate) mod json;
+pub(crate) mod json_path;
 pub(crate) mod json_text;
 mod names;
 pub(crate) mod network;
@@ -42,6 +44,7 @@ mod numeric;
 pub(crate) mod range;
 pub(crate) mod size_limits;
 pub(crate) mod text;
+pub(crate) mod text_search;
 mod time_tokens;
 mod time_zone;
 mod ty;
@@ -62,6 +65,7 @@ pub use json::{JSON_DEPTH_MAX, Json};
 pub use names::{KEY_WORDS, name_parts, quote_identifier};
 pub use numeric::{NUMERIC_INTEGER_DIGITS_MAX, NUMERIC_SCALE_MAX, Numeric};
 pub use text::{decode_text, encode_text};
+pub use text_search::configuration::TextSearchConfiguration;
 pub use time_zone::{time_zone_of_offset, time_zone_setting};
 pub use ty::{Type, TypeCategory};
 pub use value::{Array, Interval, Record, Value};

@@ -9,8 +9,11 @@ use super::array_text::{parse_array, print_array};
 use super::calendar;
 use super::date_style::DateStyle;
 use super::derived_text::{parse_derived, print_derived};
+use super::json_path;
 use super::json_text::json_value;
 use super::network::Network;
+use super::text_search::configuration::TextSearchConfiguration;
+use super::text_search::{query, query_syntax, vector};
 use super::zoned_time::ZonedTime;
 use super::{Json, Numeric, Type, Value, bits, datetime, quote_identifier};
 use crate::context::TextContext;
@@ -105,6 +108,19 @@ pub fn decode_text(text: &str, ty: &Type, context: &TextContext<'_>) -> Result<V
         )?,
         Type::Jsonb => Value::json(Json::parse(text)?),
         Type::Json => json_value(text, context.catalog)?,
+        Type::Jsonpath => json_path::parse(reject_nul(text)?.as_bytes()).map(|_| Value::bytes(text))?,
+        Type::Tsvector => Value::bytes(vector::parse(reject_nul(text)?)?),
+        Type::Tsquery => Value::bytes(query_syntax::parse(reject_nul(text)?)?),
+        Type::Regconfig => {
+            Value::Oid(parse_reg_oid(trimmed, SqlState::UNDEFINED_OBJECT, "text search configuration", |name| {
+                TextSearchConfiguration::by_name(name).map(|it| it.oid)
+            })?)
+        }
+        Type::Regdictionary => {
+            Value::Oid(parse_reg_oid(trimmed, SqlState::UNDEFINED_OBJECT, "text search dictionary", |name| {
+                TextSearchConfiguration::by_dictionary_name(name).map(|it| it.dictionary_oid)
+            })?)
+        }
         Type::Regclass => Value::Oid(parse_reg_oid(trimmed, SqlState::UNDEFINED_TABLE, "relation", |name| {
             context.catalog.relation_oid(name)
         })?),
@@ -320,6 +336,9 @@ pub fn encode_text(value: &Value, ty: &Type, context: &TextContext<'_>) -> Strin
         Value::Bytea(_) if matches!(ty, Type::Inet | Type::Cidr) => Network::of(value).print(ty),
         Value::Bytea(_) if matches!(ty, Type::Bit(_) | Type::Varbit(_)) => bits::print(value),
         Value::Bytea(_) if matches!(ty, Type::Timetz(_)) => ZonedTime::of(value).print(),
+        Value::Bytea(bytes) if *ty == Type::Jsonpath => json_path::print(bytes),
+        Value::Bytea(bytes) if *ty == Type::Tsvector => vector::print(bytes),
+        Value::Bytea(bytes) if *ty == Type::Tsquery => query::print(bytes),
         Value::Bytea(bytes) if context.catalog.setting("bytea_output") == Some("escape") => print_escaped_bytes(bytes),
         Value::Bytea(bytes) => format!("\\x{}", hex::encode(bytes)),
         Value::Uuid(value) => value.hyphenated().to_string(),
@@ -382,6 +401,8 @@ fn print_oid(oid: u32, ty: &Type, context: &TextContext<'_>) -> String {
         }
         Type::Regproc if oid != 0 => context.catalog.function_name(oid),
         Type::Regprocedure if oid != 0 => context.catalog.procedure_signature(oid),
+        Type::Regconfig => TextSearchConfiguration::by_oid(oid).map(|it| it.name.to_owned()),
+        Type::Regdictionary => TextSearchConfiguration::by_dictionary_oid(oid).map(|it| it.dictionary_name()),
         Type::Oid => Some(oid.to_string()),
         _ => None,
     };

@@ -87,6 +87,16 @@ pub enum Type {
     Varbit(Option<u32>),
     /// An enum, a domain, a composite type, a range or a multirange.
     Derived(Arc<DerivedType>),
+    /// An SQL/JSON path.
+    Jsonpath,
+    /// A document prepared for text search.
+    Tsvector,
+    /// A text search query.
+    Tsquery,
+    /// `regconfig`: the OID of a text search configuration.
+    Regconfig,
+    /// `regdictionary`: the OID of a text search dictionary.
+    Regdictionary,
 }
 
 /// PostgreSQL's type categories, which decide what is preferred when several conversions are possible.
@@ -175,6 +185,11 @@ const BUILT_IN_TYPES: &[TypeInfo] = rows! {
     Type::Timetz(None),   1266, 1270, "timetz",       "time with time zone",         12, DateTime false;
     Type::Bit(None),      1560, 1561, "bit",          "bit",                         -1, BitString false;
     Type::Varbit(None),   1562, 1563, "varbit",       "bit varying",                 -1, BitString true;
+    Type::Jsonpath,       4072, 4073, "jsonpath",     "jsonpath",                    -1, User     false;
+    Type::Tsvector,       3614, 3643, "tsvector",     "tsvector",                    -1, User     false;
+    Type::Tsquery,        3615, 3645, "tsquery",      "tsquery",                     -1, User     false;
+    Type::Regconfig,      3734, 3735, "regconfig",    "regconfig",                    4, Numeric  false;
+    Type::Regdictionary,  3769, 3770, "regdictionary", "regdictionary",                4, Numeric  false;
 };
 
 impl Type {
@@ -439,12 +454,19 @@ impl Type {
     #[inline]
     pub(crate) fn is_bytes(&self) -> bool {
         matches!(self, Type::Bytea | Type::Inet | Type::Cidr | Type::Timetz(_) | Type::Bit(_) | Type::Varbit(_))
+            || matches!(self, Type::Jsonpath | Type::Tsvector | Type::Tsquery)
     }
 
     /// Returns whether nodes below cluster version 6 lack this type, so that nothing stored may use it.
     pub fn needs_version_6(&self) -> bool {
         let ty = self.element().unwrap_or(self);
         matches!(ty, Type::Inet | Type::Cidr | Type::Timetz(_) | Type::Bit(_) | Type::Varbit(_))
+    }
+
+    /// Like [`needs_version_6`](Self::needs_version_6), for cluster version 7.
+    pub fn needs_version_7(&self) -> bool {
+        let ty = self.element().unwrap_or(self);
+        matches!(ty, Type::Jsonpath | Type::Tsvector | Type::Tsquery | Type::Regconfig | Type::Regdictionary)
     }
 
     /// Returns the type's name when no modifier is known. `character` and `bit` then do not mean a length of one.
@@ -462,7 +484,7 @@ impl Type {
         matches!(
             self,
             Type::Oid | Type::Regclass | Type::Regtype | Type::Regproc | Type::Regprocedure | Type::Regnamespace
-        )
+        ) || matches!(self, Type::Regconfig | Type::Regdictionary)
     }
 
     fn info(&self) -> &'static TypeInfo {

@@ -26,7 +26,7 @@ pub enum Value {
     /// A `text`, `varchar`, `char(n)` (without padding) or `name` value, an untyped literal, or a `json` value whose
     /// text differs from what its tree would print.
     Text(Arc<str>),
-    /// A `bytea`, or the sortable encoding of an `inet`, `cidr`, `bit`, `varbit` or `timetz`.
+    /// A `bytea`, or the encoding of an `inet`, `cidr`, `bit`, `varbit`, `timetz`, `jsonpath`, `tsvector` or `tsquery`.
     Bytea(Arc<[u8]>),
     Uuid(Uuid),
     /// Microseconds since 2000-01-01 00:00 UTC; `i64::MAX` and `i64::MIN` are the infinities.

@@ -71,7 +71,7 @@ pub(super) fn comparison_operators() -> Vec<Function> {
     let shared = |ty: &Type| {
         matches!(ty, Type::Unknown | Type::Void | Type::Varchar(_) | Type::Json | Type::Record | Type::Cidr)
     };
-    let own = |ty: &Type| !shared(ty) && (!ty.is_oid() || *ty == Type::Oid);
+    let own = |ty: &Type| !shared(ty) && *ty != Type::Jsonpath && (!ty.is_oid() || *ty == Type::Oid);
     let mut functions = Vec::new();
     let mut add = |left: Parameter, right: Parameter, table: &[(&'static str, ScalarFn)]| {
         for (name, body) in table {
@@ -83,7 +83,11 @@ pub(super) fn comparison_operators() -> Vec<Function> {
                 volatility: Volatility::Immutable,
                 strict: true,
                 body: Implementation::Scalar(*body),
-                needs_version_6: matches!(&left, Parameter::Exactly(ty) if ty.needs_version_6()),
+                since_version: match &left {
+                    Parameter::Exactly(ty) if ty.needs_version_7() => 7,
+                    Parameter::Exactly(ty) if ty.needs_version_6() => 6,
+                    _ => 0,
+                },
             });
         }
     };

@@ -166,8 +166,8 @@ pub(super) struct Function {
     pub(super) volatility: Volatility,
     pub(super) strict: bool,
     pub(super) body: Implementation,
-    /// True if nodes below cluster version 6 lack this overload.
-    pub(super) needs_version_6: bool,
+    /// The cluster version from which every node has this overload, or 0 if all do.
+    pub(super) since_version: u8,
 }
 
 impl Function {
@@ -190,7 +190,7 @@ impl Function {
             volatility: entry.volatility,
             strict: entry.strict,
             body: entry.body,
-            needs_version_6: false,
+            since_version: 0,
         }
     }
 }

@@ -34,11 +34,13 @@ mod format;
 mod json;
 mod json_assign;
 mod json_output;
+mod json_path;
 mod json_text;
 mod locks;
 mod math;
 mod network;
 mod number_template;
+mod outputs;
 mod padding;
 mod pattern;
 mod periods;
@@ -53,14 +55,17 @@ mod string;
 mod system;
 #[cfg(test)]
 pub(crate) mod testing;
+mod text_search;
 mod time_template;
 mod to_number;
 mod zoned_time;
 
 pub use aggregate::stack_arrays;
 pub use entry::{Accumulator, FunctionKind, Rows, Volatility};
+pub use outputs::record_outputs;
 pub use registry::{ResolvedFunction, Signature, all_functions, function_exists, function_kind, operator_exists};
 pub use resolve::{find_resolved, resolve_function, resolve_operator};
+pub use text_search::inspect::TEXT_SEARCH_PARSER_OID;
 
 #[doc(hidden)]
 pub use crate::aliases::func::*;

@@ -34,7 +34,7 @@ pub(super) fn keep_padding(mut function: ResolvedFunction, given: &[Type]) -> Re
         let padded @ Type::Char(Some(_)) = ty.element().unwrap_or(ty) else { continue };
         let is_uncast = function.arguments[at] == ty.base();
         if at == 0 && OBSERVING.contains(&function.name) {
-            function.needs_version_6 = true;
+            function.since_version = function.since_version.max(6);
         } else if is_uncast && PASSING.contains(&function.name) {
             let is_array = function.result.element().is_some();
             function.result = if is_array { Type::array_of(padded.clone()) } else { padded.clone() };

@@ -6,10 +6,11 @@ use std::sync::LazyLock;
 use super::entry::{
     Accumulator, Call, Entry, Function, FunctionKind, Implementation, Parameter, Rows, Volatility, parse_parameter_type,
 };
+use super::text_search::{headline, inspect, queries, rank, vectors};
 use super::{
     aggregate, arithmetic, array, array_assign, backends, bits, bytes, catalog, compare, convert, datetime,
-    datetime_fields, degrees, format, json, json_output, json_text, locks, math, network, number_template, pattern,
-    periods, privilege, regression, series, string, system, time_template, to_number, zoned_time,
+    datetime_fields, degrees, format, json, json_output, json_path, json_text, locks, math, network, number_template,
+    pattern, periods, privilege, regression, series, string, system, time_template, to_number, zoned_time,
 };
 use crate::context::EvalContext;
 use crate::datum::{Type, Value};
@@ -17,15 +18,12 @@ use crate::error::{Result, SqlError};
 
 type Table = BTreeMap<&'static str, Vec<Function>>;
 
-/// Builds a table from the overloads that every node has, and those that came with cluster version 6.
-fn build_table(tables: &[&[Entry]], since_version_6: &[&[Entry]]) -> Table {
+/// Builds a table from the overloads that every node has, and those that came with cluster versions 6 and 7.
+fn build_table(tables: &[&[Entry]], since_version_6: &[&[Entry]], since_version_7: &[&[Entry]]) -> Table {
     let mut table = Table::new();
-    for (tables, needs_version_6) in [(tables, false), (since_version_6, true)] {
+    for (tables, since_version) in [(tables, 0), (since_version_6, 6), (since_version_7, 7)] {
         for entry in tables.iter().copied().flatten() {
-            table
-                .entry(entry.name)
-                .or_default()
-                .push(Function { needs_version_6, ..Function::from_declaration(entry) });
+            table.entry(entry.name).or_default().push(Function { since_version, ..Function::from_declaration(entry) });
         }
     }
     table
@@ -73,9 +71,17 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             regression::VERSION_6_FUNCTIONS,
             string::VERSION_6_FUNCTIONS,
             zoned_time::VERSION_6_FUNCTIONS,
+        ],
+        &[
             super::enums::VERSION_7_FUNCTIONS,
             super::range::VERSION_7_FUNCTIONS,
             json_text::POPULATE_FUNCTIONS,
+            headline::VERSION_7_FUNCTIONS,
+            inspect::VERSION_7_FUNCTIONS,
+            json_path::VERSION_7_FUNCTIONS,
+            queries::VERSION_7_FUNCTIONS,
+            rank::VERSION_7_FUNCTIONS,
+            vectors::VERSION_7_FUNCTIONS,
         ],
     );
     for line in OTHER_NAMES.lines().filter(|line| !line.starts_with('#')) {
@@ -95,7 +101,7 @@ fn under_other_name(line: &'static str, functions: &Table) -> Option<Function> {
     let parameters: Vec<Parameter> = words.map(parse_parameter_type).collect();
     let overloads = functions.get(original).or_else(|| OPERATORS.get(original))?;
     let original = overloads.iter().find(|function| function.parameters == parameters)?;
-    Some(Function { name, needs_version_6: true, ..original.clone() })
+    Some(Function { name, since_version: original.since_version.max(6), ..original.clone() })
 }
 
 /// Operators by name; prefix operators have one argument.
@@ -115,10 +121,11 @@ pub(super) static OPERATORS: LazyLock<Table> = LazyLock::new(|| {
             pattern::OPERATORS,
             string::OPERATORS,
         ],
+        &[bits::VERSION_6_OPERATORS, network::VERSION_6_OPERATORS, zoned_time::VERSION_6_OPERATORS],
         &[
-            bits::VERSION_6_OPERATORS,
-            network::VERSION_6_OPERATORS,
-            zoned_time::VERSION_6_OPERATORS,
+            json_path::VERSION_7_OPERATORS,
+            queries::VERSION_7_OPERATORS,
+            vectors::VERSION_7_OPERATORS,
             super::range::VERSION_7_OPERATORS,
         ],
     );
@@ -142,13 +149,18 @@ pub struct ResolvedFunction {
     /// True if any NULL argument makes the result NULL. [`ResolvedFunction::call`] applies this itself.
     pub strict: bool,
     pub(super) body: Implementation,
-    pub(super) needs_version_6: bool,
+    pub(super) since_version: u8,
 }
 
 impl ResolvedFunction {
     /// Returns whether nodes below cluster version 6 lack this overload, so that no stored expression may call it.
     pub fn needs_version_6(&self) -> bool {
-        self.needs_version_6
+        self.since_version >= 6
+    }
+
+    /// Like [`needs_version_6`](Self::needs_version_6), for cluster version 7.
+    pub fn needs_version_7(&self) -> bool {
+        self.since_version >= 7
     }
 
     fn call_context<'a>(&'a self, context: &'a EvalContext<'a>) -> Call<'a> {
@@ -286,6 +298,10 @@ mod tests {
             Type::Inet | Type::Cidr => &["0.0.0.0/0", "255.255.255.255", "::/0", "ffff::/16", "::ffff:ffff"],
             Type::Bit(_) | Type::Varbit(_) => &["", "1", "xffffffff0"],
             Type::Timetz(_) => &["00:00+15:59", "24:00-15:59"],
+            Type::Jsonpath => &["$", "strict $.**[last].keyvalue()", "-$[*] % 0 == $x"],
+            Type::Tsvector => &["", "a é:1A,16383 year:2"],
+            Type::Tsquery => &["", "!a", "a:* <16384> !é | year:A"],
+            Type::Regconfig | Type::Regdictionary => &["0", "simple"],
             Type::Uuid => &["00000000-0000-0000-0000-000000000000"],
             Type::Timestamptz(_) | Type::Timestamp(_) => {
                 &["infinity", "-infinity", "4713-01-01 BC", "294276-12-31 23:59:59", "2024-02-29 12:34:56.789"]

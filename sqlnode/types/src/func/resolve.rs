@@ -266,7 +266,7 @@ impl Candidate {
             volatility: self.function.volatility,
             strict: self.function.strict,
             body: self.function.body,
-            needs_version_6: self.function.needs_version_6,
+            since_version: self.function.since_version,
         }
     }
 }

@@ -41,7 +41,7 @@ const YEARS: [&str; 5] = ["Y,YYY", "YYYY", "YYY", "YY", "Y"];
 
 /// The capitalization of a month or weekday name: `DAY`, `Day` or `day`.
 #[derive(Clone, Copy, PartialEq)]
-enum Case {
+pub(super) enum Case {
     Upper,
     Title,
     Lower,
@@ -58,7 +58,7 @@ impl Case {
 }
 
 /// One element of a date or time format template.
-enum TemplateItem {
+pub(super) enum TemplateItem {
     Field {
         name: &'static str,
         case: Case,
@@ -87,7 +87,7 @@ fn match_template_field(rest: &str) -> Option<(&'static str, Case)> {
     })
 }
 
-fn parse_template(template: &str) -> Result<Vec<TemplateItem>> {
+pub(super) fn parse_template(template: &str) -> Result<Vec<TemplateItem>> {
     check_template_size(template)?;
     let mut pieces = Vec::new();
     let mut rest = template;
@@ -363,7 +363,7 @@ fn interval_to_char(a: &[Value], _: &Call<'_>) -> Result<Value> {
 
 /// The fields that `to_date` and `to_timestamp` have parsed so far.
 #[derive(Default)]
-struct ParsedFields {
+pub(super) struct ParsedFields {
     year: i64,
     month: Option<i64>,
     day: Option<i64>,
@@ -380,14 +380,14 @@ struct ParsedFields {
     afternoon: Option<bool>,
     clock_12: bool,
     before_christ: bool,
-    zone_hours: Option<i64>,
-    zone_minutes: i64,
+    pub(super) zone_hours: Option<i64>,
+    pub(super) zone_minutes: i64,
 }
 
 /// A parser that reads a date or time string according to a template.
-struct TemplateReader<'a> {
-    rest: &'a str,
-    parsed: ParsedFields,
+pub(super) struct TemplateReader<'a> {
+    pub(super) rest: &'a str,
+    pub(super) parsed: ParsedFields,
 }
 
 fn invalid_value_error(value: &str, field: &str, detail: &str) -> SqlError {
@@ -444,7 +444,7 @@ impl TemplateReader<'_> {
         Ok(at)
     }
 
-    fn read_field(&mut self, name: &'static str, greedy: bool) -> Result<()> {
+    pub(super) fn read_field(&mut self, name: &'static str, greedy: bool) -> Result<()> {
         let short: Vec<&str> = MONTHS.iter().map(|month| &month[..3]).collect();
         match name {
             "YYYY" => self.parsed.year = self.read_number(name, 4, greedy)?.0,
@@ -594,7 +594,7 @@ fn parse_with_template(input: &str, template: &str) -> Result<ParsedFields> {
 }
 
 impl ParsedFields {
-    fn to_days_since_2000(&self, input: &str) -> Result<i64> {
+    pub(super) fn to_days_since_2000(&self, input: &str) -> Result<i64> {
         if let Some(julian) = self.julian {
             return Ok(i64::from(check_date_range(julian - 2_451_545)?));
         }
@@ -629,7 +629,7 @@ impl ParsedFields {
         Ok(i64::from(check_date_range(days_from_date(year, month, day))?))
     }
 
-    fn to_time_of_day_micros(&self, input: &str) -> Result<i64> {
+    pub(super) fn to_time_of_day_micros(&self, input: &str) -> Result<i64> {
         let (mut hour, mut minute, mut second) = (self.hour, self.minute, self.second);
         if let Some(seconds) = self.second_of_day {
             (hour, minute, second) = (seconds / 3600, seconds / 60 % 60, seconds % 60);

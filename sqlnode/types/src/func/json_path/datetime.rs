@@ -1,0 +1,158 @@
+//! The date and time items that `.datetime()` makes from strings.
+
+use std::cmp::Ordering;
+
+use crate::context::EvalContext;
+use crate::datum::Type;
+use crate::datum::calendar::{
+    DAY_MICROS, SECOND_MICROS, Zone, check_timestamp_range, out_of_range, print_date, print_time, print_timestamp,
+};
+use crate::error::{Result, SqlError, SqlState};
+use crate::func::time_template::{TemplateItem, TemplateReader, parse_template};
+
+const TIME_FIELD_PREFIXES: [&str; 10] = ["HH", "MI", "SS", "MS", "US", "FF", "AM", "PM", "A.M.", "P.M."];
+
+#[derive(Clone)]
+pub(super) struct DateTime {
+    pub(super) ty: Type,
+    days: Option<i64>,
+    /// The local time of day.
+    micros: i64,
+    seconds_east: Option<i32>,
+}
+
+fn format_error(message: impl Into<String>) -> SqlError {
+    SqlError::new(SqlState::INVALID_DATETIME_FORMAT, message)
+}
+
+/// Returns the ISO 8601 template that has the shape of `text`.
+fn iso_template(text: &str) -> String {
+    let Some((start, time)) = text.split_once(':') else { return "YYYY-MM-DD".to_owned() };
+    let date = match (start.contains('-'), start.contains('T')) {
+        (false, _) => "",
+        (true, false) => "YYYY-MM-DD ",
+        (true, true) => "YYYY-MM-DD\"T\"",
+    };
+    let zone = time.trim_end().split_once(['+', '-', ' ']);
+    let zone = zone.map_or("", |(_, zone)| if zone.contains(':') { "TZH:TZM" } else { "TZH" });
+    format!("{date}HH24:MI:SS{}{zone}", if time.contains('.') { ".US" } else { "" })
+}
+
+impl DateTime {
+    pub(super) fn parse(text: &str, template: Option<&str>) -> Result<DateTime> {
+        match template {
+            Some(template) => DateTime::parse_exactly(text, template),
+            None => DateTime::parse_exactly(text, &iso_template(text)).map_err(|_| {
+                let message = format!("datetime format is not recognized: \"{text}\"");
+                SqlError::new(SqlState::INVALID_ARGUMENT_FOR_SQL_JSON_DATETIME_FUNCTION, message)
+            }),
+        }
+    }
+
+    /// Unlike `to_timestamp`, requires every field and separator of the template, and nothing else.
+    fn parse_exactly(text: &str, template: &str) -> Result<DateTime> {
+        let (items, mut reader) =
+            (parse_template(template)?, TemplateReader { rest: text, parsed: Default::default() });
+        let (mut has_date, mut has_time, mut zone_sign) = (false, false, None);
+        for (at, item) in items.iter().enumerate() {
+            match item {
+                _ if reader.rest.is_empty() => {
+                    return Err(format_error("input string is too short for datetime format"));
+                }
+                TemplateItem::Literal(c) => {
+                    let rest = reader.rest.strip_prefix(*c);
+                    reader.rest = rest.ok_or_else(|| format_error(format!("unmatched format character \"{c}\"")))?;
+                }
+                TemplateItem::Field { name, .. } => {
+                    if name.starts_with("TZ") {
+                        zone_sign.get_or_insert(if reader.rest.trim_start().starts_with('-') { -1 } else { 1 });
+                    } else if TIME_FIELD_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
+                        has_time = true;
+                    } else {
+                        has_date = true;
+                    }
+                    let digits_follow =
+                        matches!(items.get(at + 1), Some(TemplateItem::Field { name, .. }) if *name != "TZH");
+                    reader.read_field(name, !digits_follow)?;
+                }
+            }
+        }
+        if !reader.rest.trim_start().is_empty() {
+            return Err(format_error("trailing characters remain in input string after datetime format"));
+        }
+        let (ty, fields) = (type_with(has_date, has_time, zone_sign.is_some())?, reader.parsed);
+        let (hours, minutes) = (fields.zone_hours.unwrap_or(0).abs(), fields.zone_minutes);
+        if hours > 15 || !(0..60).contains(&minutes) {
+            let message = format!("time zone displacement out of range: \"{text}\"");
+            return Err(SqlError::new(SqlState::INVALID_TIME_ZONE_DISPLACEMENT_VALUE, message));
+        }
+        let days = has_date.then(|| fields.to_days_since_2000(text)).transpose()?;
+        if let Some(days) = days.filter(|_| has_time) {
+            check_timestamp_range(days.checked_mul(DAY_MICROS).ok_or_else(|| out_of_range("timestamp"))?)?;
+        }
+        let seconds_east = zone_sign.map(|sign| sign * (hours * 3600 + minutes * 60) as i32);
+        Ok(DateTime { ty, days, micros: fields.to_time_of_day_micros(text)?, seconds_east })
+    }
+
+    fn local_micros(&self) -> i128 {
+        i128::from(self.days.unwrap_or(0)) * i128::from(DAY_MICROS) + i128::from(self.micros)
+    }
+
+    /// Prints the item in ISO 8601, with the offset that it was given.
+    pub(super) fn print(&self) -> String {
+        let mut text = match self.days {
+            Some(days) if self.ty == Type::Date => print_date(days as i32),
+            Some(_) => print_timestamp(self.local_micros() as i64, None).replacen(' ', "T", 1),
+            None => print_time(self.micros),
+        };
+        if let Some(east) = self.seconds_east {
+            let (sign, minutes) = (if east < 0 { '-' } else { '+' }, east.abs() / 60);
+            text.insert_str(
+                text.find(' ').unwrap_or(text.len()),
+                &format!("{sign}{:02}:{:02}", minutes / 60, minutes % 60),
+            );
+        }
+        text
+    }
+
+    /// Compares two items, unless only one of them has a date.
+    pub(super) fn compare(
+        &self,
+        other: &DateTime,
+        uses_time_zone: bool,
+        context: &EvalContext<'_>,
+    ) -> Result<Option<Ordering>> {
+        match (self.seconds_east, other.seconds_east) {
+            _ if self.days.is_some() != other.days.is_some() => Ok(None),
+            (None, None) => Ok(Some(self.local_micros().cmp(&other.local_micros()))),
+            (None, _) | (_, None) if !uses_time_zone => {
+                let message = format!("cannot compare {} with {} without time zone usage", self.ty, other.ty);
+                Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message)
+                    .with_hint("Use the function whose name ends in _tz."))
+            }
+            _ => Ok(Some(self.utc_order(context).cmp(&other.utc_order(context)))),
+        }
+    }
+
+    /// Returns the time in UTC and, for a time of day, the offset that breaks ties.
+    fn utc_order(&self, context: &EvalContext<'_>) -> (i128, i64) {
+        let (local, zone) = (self.local_micros(), Zone::session(context.time_zone));
+        let micros_east = match (self.seconds_east, self.days) {
+            (Some(east), _) => i64::from(east) * SECOND_MICROS,
+            (None, None) => i64::from(zone.offset_at(context.transaction_time)) * SECOND_MICROS,
+            (None, Some(_)) => i64::try_from(local).map_or(0, |local| local - zone.to_utc(local)),
+        };
+        (local - i128::from(micros_east), if self.days.is_none() { -micros_east } else { 0 })
+    }
+}
+
+fn type_with(has_date: bool, has_time: bool, has_zone: bool) -> Result<Type> {
+    match (has_date, has_time, has_zone) {
+        (true, true, true) => Ok(Type::Timestamptz(None)),
+        (true, true, false) => Ok(Type::Timestamp(None)),
+        (true, false, false) => Ok(Type::Date),
+        (false, true, true) => Ok(Type::Timetz(None)),
+        (false, true, false) => Ok(Type::Time(None)),
+        (_, false, _) => Err(format_error("datetime format has no time, and is not that of a date")),
+    }
+}
