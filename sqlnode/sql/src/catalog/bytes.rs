@@ -11,6 +11,8 @@ pub(crate) const CATALOG_FORMAT_VERSION: u8 = 3;
 pub(crate) const EXTENDED_TABLE_FORMAT: u8 = 4;
 /// The format of a table that needs cluster version 6: the extended format, followed by the newer fields.
 pub(crate) const VERSION_6_TABLE_FORMAT: u8 = 5;
+/// The format of a table that needs cluster version 7: that of version 6, followed by the newer fields.
+pub(crate) const VERSION_7_TABLE_FORMAT: u8 = 6;
 
 pub(crate) struct Writer(Vec<u8>);
 
@@ -96,7 +98,7 @@ impl<'a> Reader<'a> {
         match bytes.split_first() {
             Some((&CATALOG_FORMAT_VERSION, rest)) => Ok(Reader { rest, types: None }),
             Some((format, _)) => Err(SqlError::corrupted(format!(
-                "a catalog entry has format {format}, and this program reads formats up to {VERSION_6_TABLE_FORMAT}: use a later release"
+                "a catalog entry has format {format}, and this program reads formats up to {VERSION_7_TABLE_FORMAT}: use a later release"
             ))),
             None => Err(SqlError::corrupted("empty catalog entry")),
         }

@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use rockpool_types::{Result, SqlError, Type};
 
+use super::inverted::{INVERTED_CLASSES, InvertedClassInfo};
 use super::{
     CATALOG_FORMAT_VERSION, Check, ColumnConversion, DEFAULT_OWNER, Deferral, EXTENDED_TABLE_FORMAT, ForeignKey,
     Identity, Index, IndexColumnOptions, JobSession, OnCommit, Reader, ReferentialAction, Schema, Sequence, StoredExpr,
-    Table, TableColumn, TableJob, VERSION_6_TABLE_FORMAT, View, Writer,
+    Table, TableColumn, TableJob, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, View, Writer,
 };
 
 /// Separates the relations that an expression refers to from its user-defined types. No object has this OID.
@@ -76,11 +77,13 @@ fn read_column_options(r: &mut Reader<'_>) -> Result<IndexColumnOptions> {
         class: r.read_optional(Reader::read_text)?,
         descending: r.read_bool()?,
         nulls_first: r.read_bool()?,
+        ..IndexColumnOptions::default()
     })
 }
 
 pub(super) fn encode_table(table: &Table) -> Result<Vec<u8>> {
     let format = match () {
+        () if table.version_7_feature().is_some() => VERSION_7_TABLE_FORMAT,
         () if table.version_6_feature().is_some() => VERSION_6_TABLE_FORMAT,
         () if table.job.is_some() || table.columns.iter().any(|column| !column.missing.is_null()) => {
             EXTENDED_TABLE_FORMAT
@@ -149,6 +152,9 @@ pub(super) fn encode_table(table: &Table) -> Result<Vec<u8>> {
     if format >= VERSION_6_TABLE_FORMAT {
         write_version_6_fields(&mut w, table);
     }
+    if format >= VERSION_7_TABLE_FORMAT {
+        write_version_7_fields(&mut w, table);
+    }
     Ok(w.finish())
 }
 
@@ -180,6 +186,23 @@ fn read_version_6_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
     };
     for column in &mut table.columns {
         column.generated = r.read_optional(read_expression)?;
+    }
+    Ok(())
+}
+
+fn write_version_7_fields(w: &mut Writer, table: &Table) {
+    for form in table.indexes.iter().flat_map(|index| &index.forms) {
+        w.write_optional(InvertedClassInfo::of(form), |w, info| w.write_u32(info.oid));
+    }
+}
+
+fn read_version_7_fields(r: &mut Reader<'_>, table: &mut Table) -> Result<()> {
+    for form in table.indexes.iter_mut().flat_map(|index| &mut index.forms) {
+        form.inverted = r.read_optional(|r| {
+            let oid = r.read_u32()?;
+            let known = INVERTED_CLASSES.iter().find(|info| info.oid == oid);
+            known.map(|info| info.class).ok_or_else(|| SqlError::corrupted(format!("unknown operator class {oid}")))
+        })?;
     }
     Ok(())
 }
@@ -245,7 +268,7 @@ pub(super) fn decode_table(bytes: &[u8]) -> Result<Table> {
 /// Decodes a table. The definitions inside a job have no job of their own, which bounds the recursion.
 fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
     let (mut r, format) = match bytes.split_first() {
-        Some((&format @ (EXTENDED_TABLE_FORMAT | VERSION_6_TABLE_FORMAT), fields)) => {
+        Some((&format @ (EXTENDED_TABLE_FORMAT..=VERSION_7_TABLE_FORMAT), fields)) => {
             (Reader::after_format_byte(fields), format)
         }
         _ => (Reader::new(bytes)?, CATALOG_FORMAT_VERSION),
@@ -327,6 +350,9 @@ fn decode_table_entry(bytes: &[u8], may_have_job: bool) -> Result<Table> {
     }
     if format >= VERSION_6_TABLE_FORMAT {
         read_version_6_fields(&mut r, &mut table)?;
+    }
+    if format >= VERSION_7_TABLE_FORMAT {
+        read_version_7_fields(&mut r, &mut table)?;
     }
     let in_range = |positions: &[usize]| positions.iter().all(|&position| position < table.columns.len());
     let sound = !table.indexes.is_empty()

@@ -16,6 +16,7 @@
 mod bytes;
 mod codec;
 mod expression;
+mod inverted;
 mod job_progress;
 mod partition_bounds;
 mod partition_hash;
@@ -33,11 +34,15 @@ mod view;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use rockpool_types::codec::InvertedClass;
 use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value, quote_identifier};
 
-pub(crate) use bytes::{CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VERSION_6_TABLE_FORMAT, Writer};
+pub(crate) use bytes::{
+    CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, Writer,
+};
 pub(crate) use codec::write_expression;
 pub(crate) use expression::{StoredExpr, read_node_tree};
+pub(crate) use inverted::{INVERTED_CLASSES, InvertedClassInfo, index_entry_keys, term_key};
 pub(crate) use job_progress::{JobPhase, JobProgress};
 pub(crate) use partition_bounds::{PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd};
 pub(crate) use partition_hash::is_hashable;
@@ -145,7 +150,7 @@ pub(crate) struct Index {
     pub constraint: bool,
     /// The predicate of a partial index.
     pub predicate: Option<StoredExpr>,
-    /// Declared options per key column, stored only for display. Columns past the end of the list have none.
+    /// Declared options per key column. Columns past the end of the list have none.
     pub forms: Vec<IndexColumnOptions>,
     /// Positions of the INCLUDE columns, stored only for display. Queries still read them from the row.
     pub included: Vec<usize>,
@@ -156,6 +161,11 @@ pub(crate) struct Index {
 }
 
 impl Index {
+    /// Returns true for a GIN index, which has an entry for each term of a row, and no order.
+    pub(crate) fn is_inverted(&self) -> bool {
+        self.forms.first().is_some_and(|form| form.inverted.is_some())
+    }
+
     /// Returns true if the index can never have more than one entry for a key without NULLs. Point lookups rely on
     /// this.
     pub(crate) fn is_immediately_unique(&self) -> bool {
@@ -179,6 +189,8 @@ pub(crate) struct IndexColumnOptions {
     pub class: Option<String>,
     pub descending: bool,
     pub nulls_first: bool,
+    /// How the column is split into terms. Either all columns of an index have this, or none.
+    pub inverted: Option<InvertedClass>,
 }
 
 /// When a constraint is checked.
@@ -348,6 +360,16 @@ impl Table {
         ];
         let own = features.into_iter().find_map(|(present, name)| present.then_some(name));
         own.or_else(|| self.job.as_ref()?.target.version_6_feature())
+    }
+
+    /// Like [`version_6_feature`](Self::version_6_feature), for cluster version 7.
+    pub(crate) fn version_7_feature(&self) -> Option<&'static str> {
+        let features = [
+            (self.columns.iter().any(|column| column.ty.needs_version_7()), "a column of this type"),
+            (self.indexes.iter().any(Index::is_inverted), "a GIN index"),
+        ];
+        let own = features.into_iter().find_map(|(present, name)| present.then_some(name));
+        own.or_else(|| self.job.as_ref()?.target.version_7_feature())
     }
 
     /// Returns the primary index, which stores the rows.

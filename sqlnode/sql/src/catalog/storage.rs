@@ -203,11 +203,12 @@ pub(crate) struct CatalogWriter<'a> {
     next_id: u32,
     /// The first thing written that needs cluster version 6.
     pub(crate) version_6_feature: Option<&'static str>,
+    pub(crate) version_7_feature: Option<&'static str>,
 }
 
 impl<'a> CatalogWriter<'a> {
     pub(crate) fn new(store: &'a mut dyn Store, catalog: &'a Catalog) -> Self {
-        CatalogWriter { store, catalog, next_id: catalog.next_id, version_6_feature: None }
+        CatalogWriter { store, catalog, next_id: catalog.next_id, version_6_feature: None, version_7_feature: None }
     }
 
     /// Writes the storage key that stands for a name, so that transactions that resolved this name conflict with the
@@ -298,6 +299,7 @@ impl<'a> CatalogWriter<'a> {
     pub(crate) fn put_table_after_job(&mut self, table: &Table) -> Result<()> {
         self.version_6_feature = self.version_6_feature.or(table.version_6_feature());
         self.change_row_type(table)?;
+        self.version_7_feature = self.version_7_feature.or(table.version_7_feature());
         let before = self.catalog.table_by_id(table.id);
         before.map_or(Ok(()), |before| self.drop_constraint_comments(before, Some(table)))?;
         let place = |table: &Table| (table.schema.clone(), table.name.clone());

@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use rockpool_types::{Result, SqlError, SqlState, Store};
 
 use crate::catalog::{
-    CATALOG_FORMAT_VERSION, Catalog, CatalogWriter, EXTENDED_TABLE_FORMAT, Entry, Table, VERSION_6_TABLE_FORMAT,
-    depend_on_whole_catalog, scan_raw_entries,
+    CATALOG_FORMAT_VERSION, Catalog, CatalogWriter, Entry, Table, VERSION_7_TABLE_FORMAT, depend_on_whole_catalog,
+    scan_raw_entries,
 };
 pub use backfill::backfill;
 pub(crate) use backfill::run_deferring_backfill;
@@ -44,7 +44,7 @@ pub fn catalog_format(store: &dyn Store) -> Result<CatalogFormat> {
     for entry in scan_raw_entries(store)? {
         match entry?.1.first() {
             // An empty entry is corrupt, which decoding will report.
-            Some(&(CATALOG_FORMAT_VERSION | EXTENDED_TABLE_FORMAT | VERSION_6_TABLE_FORMAT)) | None => {}
+            Some(&(CATALOG_FORMAT_VERSION..=VERSION_7_TABLE_FORMAT)) | None => {}
             Some(&format) if entries::is_old_format(format) => found = CatalogFormat::Outdated,
             Some(&format) => return Ok(CatalogFormat::Unknown(format)),
         }

@@ -210,8 +210,8 @@ fn unknown_formats_and_truncated_entries_are_errors() {
             changed
         };
         assert_eq!(
-            catalog_format(&with(&[VERSION_6_TABLE_FORMAT + 1])).unwrap(),
-            CatalogFormat::Unknown(VERSION_6_TABLE_FORMAT + 1)
+            catalog_format(&with(&[VERSION_7_TABLE_FORMAT + 1])).unwrap(),
+            CatalogFormat::Unknown(VERSION_7_TABLE_FORMAT + 1)
         );
         assert!((0..bytes.len()).all(|length| read_catalog(&with(&bytes[..length])).is_err()));
     }

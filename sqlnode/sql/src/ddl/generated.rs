@@ -8,11 +8,11 @@ use sqlparser::ast::{self, ColumnOption};
 use super::Ddl;
 use super::alter::contains_nulls_error;
 use super::table::check_new_column;
-use crate::catalog::{ColumnConversion, StoredExpr, Table, TableColumn, decode_stored_row, encode_stored_row};
+use crate::catalog::{ColumnConversion, Table, TableColumn, decode_stored_row, encode_stored_row};
 use crate::env::Context;
 use crate::exec;
 use crate::name::case_fold_ident;
-use crate::plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, encode_stored_expr, resolve_exprs};
+use crate::plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, resolve_exprs};
 
 fn invalid_definition_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message)
@@ -76,7 +76,8 @@ impl Ddl<'_> {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
         }
         let bound = self.binder().bind_stored_expr(expr, Some(table), &column.ty)?;
-        let stored = store_immutable(&bound, "column generation expression")?;
+        check_immutable(&bound, "column generation expression")?;
+        let stored = self.store_expression(&bound)?;
         table.columns[at].generated = Some(stored);
         let is_read = |at: &usize| generated_from(table, *at).iter().any(|reader| !table.columns[*reader].hidden);
         match (0..table.columns.len()).filter(|at| table.columns[*at].generated.is_some()).find(is_read) {
@@ -91,7 +92,8 @@ impl Ddl<'_> {
     /// Adds a hidden column for an indexed expression, and returns its position. The caller fills it.
     pub(super) fn add_indexed_expression(&self, table: &mut Table, expr: &ast::Expr) -> Result<usize> {
         let bound = self.binder().bind_key_expr(expr, table)?;
-        let stored = store_immutable(&bound, "index expression")?;
+        check_immutable(&bound, "index expression")?;
+        let stored = self.store_expression(&bound)?;
         // Checks that there is room. No user's column can have this name.
         check_new_column(table, "\0")?;
         // The name appears only in the details of errors.
@@ -136,8 +138,8 @@ impl Ddl<'_> {
     }
 }
 
-/// Encodes an expression whose value is stored, and so must depend on nothing but its row's columns.
-pub(super) fn store_immutable(bound: &Expr, place: &str) -> Result<StoredExpr> {
+/// Checks an expression whose value is stored, and so must depend on nothing but its row's columns.
+pub(super) fn check_immutable(bound: &Expr, place: &str) -> Result<()> {
     if bound.has_subquery() {
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, format!("cannot use subquery in {place}")));
     }
@@ -147,5 +149,5 @@ pub(super) fn store_immutable(bound: &Expr, place: &str) -> Result<StoredExpr> {
     if !bound.is_immutable() {
         return Err(invalid_definition_error(format!("functions in {place} must be marked IMMUTABLE")));
     }
-    encode_stored_expr(bound)
+    Ok(())
 }

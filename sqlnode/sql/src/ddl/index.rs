@@ -31,15 +31,16 @@ pub(crate) fn duplicate_key_error(table: &Table, index: &Index, row: &Row, ctx: 
 fn is_storage_parameter(option: &ast::Expr) -> bool {
     let ast::Expr::BinaryOp { left, op: ast::BinaryOperator::Eq, .. } = option else { return false };
     matches!(left.as_ref(), ast::Expr::Identifier(name)
-        if matches!(name.value.to_lowercase().as_str(), "fillfactor" | "deduplicate_items"))
+        if matches!(name.value.to_lowercase().as_str(), "fillfactor" | "deduplicate_items" | "fastupdate" | "gin_pending_list_limit"))
 }
 
 impl Ddl<'_> {
     pub(super) fn create_index(&mut self, create: &ast::CreateIndex) -> Result<&'static str> {
+        let is_inverted = matches!(create.using, Some(ast::IndexType::GIN | ast::IndexType::GiST));
         let extras = [
             (
-                !matches!(create.using, None | Some(ast::IndexType::BTree | ast::IndexType::Hash)),
-                "an index method other than btree",
+                !is_inverted && !matches!(create.using, None | Some(ast::IndexType::BTree | ast::IndexType::Hash)),
+                "an index method other than btree and gin",
             ),
             (!create.index_options.is_empty(), "an index option"),
             (!create.with.iter().all(is_storage_parameter), "an index option"),
@@ -57,6 +58,10 @@ impl Ddl<'_> {
         for column in &create.columns {
             let at = self.index_column_position(&mut widened, &column.column.expr)?;
             columns.push(at);
+            if is_inverted {
+                forms.push(self.inverted_column_options(create, column, &widened.columns[at].ty)?);
+                continue;
+            }
             // DESC and NULLS FIRST are only recorded. All indexes are stored ascending and can be scanned in either
             // direction.
             let options = &column.column.options;
@@ -69,6 +74,7 @@ impl Ddl<'_> {
                 class,
                 descending,
                 nulls_first: options.nulls_first.unwrap_or(descending),
+                inverted: None,
             });
         }
         if matches!(create.using, Some(ast::IndexType::Hash)) {
@@ -193,6 +199,10 @@ impl Ddl<'_> {
                     }
                 }
                 let suffix = &key[prefix.len()..];
+                if index.is_inverted() {
+                    exec::write_terms(store, table, index, (None, Some(&row)), suffix, self.runtime)?;
+                    continue;
+                }
                 let (entry, exclusive) = index_entry_key(table, index, &row, suffix)?;
                 if exclusive && store.get(&entry)?.is_some() {
                     return Err(duplicate_key_error(table, index, &row, &Context::new(&*store, self.runtime)));

@@ -17,6 +17,7 @@ mod generated;
 mod identity;
 mod index;
 mod index_storage;
+mod inverted_index;
 mod job;
 mod like;
 mod partitions;
@@ -170,6 +171,7 @@ impl<'a> Ddl<'a> {
 
     fn finish(mut self, tag: CommandTag) -> Result<CommandTag> {
         self.drop_dependents_of_types()?;
+        self.writer.version_7_feature.map_or(Ok(()), |what| self.runtime.session.require_version(7, what))?;
         self.writer.version_6_feature.map_or(Ok(()), |what| self.runtime.session.require_version_6(what))?;
         self.writer.write_new_version(self.catalog.version, self.runtime.random_nonce())?;
         Ok(tag)
@@ -177,6 +179,12 @@ impl<'a> Ddl<'a> {
 
     /// Encodes an expression for the catalog, unless an older node would not know one of its functions or types.
     fn store_expression(&self, expr: &Expr) -> Result<StoredExpr> {
+        let needs_version_7 = |part: &Expr| {
+            part.ty().needs_version_7() || matches!(part, Expr::Call { function, .. } if function.needs_version_7())
+        };
+        if expr.any_subexpr(&needs_version_7) {
+            self.runtime.session.require_version(7, "a stored expression with this function or type")?;
+        }
         let calls_new_function =
             |part: &Expr| matches!(part, Expr::Call { function, .. } if function.needs_version_6());
         if expr.any_subexpr(&|part| calls_new_function(part) || part.ty().needs_version_6()) {

@@ -139,6 +139,7 @@ impl Ddl<'_> {
             (0..table.indexes.len()).filter(|n| table.indexes[*n].columns.contains(&at)).collect();
         for &index in &changed {
             self.check_key_types(table, &table.indexes[index].columns)?;
+            super::inverted_index::adapt_operator_classes(table, index)?;
         }
         let (from, to) = (&before.columns[at].ty, &table.columns[at].ty);
         if using.is_none() && only_widens(from, to) {

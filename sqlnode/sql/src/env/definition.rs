@@ -124,10 +124,11 @@ impl Definitions<'_> {
         };
         let only = if self.catalog.partitions.is_partitioned(table.id) { "ONLY " } else { "" };
         let mut text = format!(
-            "CREATE {}INDEX {} ON {only}{schema}{} USING btree ({}){}{}",
+            "CREATE {}INDEX {} ON {only}{schema}{} USING {} ({}){}{}",
             if index.unique { "UNIQUE " } else { "" },
             quote_identifier(&index.name),
             quote_identifier(&table.name),
+            if index.is_inverted() { "gin" } else { "btree" },
             keys.join(", "),
             render_include_clause(table, index),
             nulls_sql(index)

@@ -9,6 +9,7 @@ use rockpool_types::{LockReason, Result, RowLockStrength, SqlError, SqlState, St
 use super::changes::Applied;
 use super::eval::{Env, all_true, eval};
 use super::foreign_keys::ForeignChecks;
+use super::inverted::write_terms;
 use super::lock::{changes_unique_key, lock_for_change};
 use super::partitions::{self, convert_row, route, route_update, stored_key, storing_table};
 use super::spool::{KeySet, QueuedRow, RowQueue};
@@ -161,6 +162,10 @@ pub(super) fn put_row(
         if at > 0 && !belongs_in_index(checks, at, row, &ctx)? {
             continue;
         }
+        if index.is_inverted() {
+            write_terms(store, table, index, (None, Some(row)), &suffix, runtime)?;
+            continue;
+        }
         let (key, exclusive) = index_entry_key(table, index, row, &suffix)?;
         if let Some(reason) = claim.filter(|_| exclusive && (at > 0 || table.has_primary_key())) {
             ctx.store.lock(&key, RowLockStrength::Claim, reason)?;
@@ -185,6 +190,10 @@ pub(super) fn put_row(
 pub(super) fn remove_row(store: &mut dyn Store, table: &Table, row: &Row, runtime: &Runtime<'_>) -> Result<()> {
     let suffix = encode_primary_key_columns(table, row)?;
     for index in &table.indexes {
+        if index.is_inverted() {
+            write_terms(store, table, index, (Some(row), None), &suffix, runtime)?;
+            continue;
+        }
         let (key, exclusive) = index_entry_key(table, index, row, &suffix)?;
         // If a partial unique index excludes this row, the entry under the row's key can belong to another row and must
         // stay.
@@ -217,6 +226,12 @@ pub(super) fn update_in_place(
     snapshot::write(store, row_key, Some(encode_stored_row(table, new)?), runtime)?;
     for (at, index) in table.indexes.iter().enumerate().skip(1) {
         if index.predicate.is_none() && index.columns.iter().all(|&column| old[column] == new[column]) {
+            continue;
+        }
+        if index.is_inverted() {
+            let listed = |row| belongs_in_index(checks, at, row, &Context::new(&*store, runtime));
+            let rows = (listed(old)?.then_some(old), listed(new)?.then_some(new));
+            write_terms(store, table, index, rows, &suffix, runtime)?;
             continue;
         }
         snapshot::write(store, index_entry_key(table, index, old, &suffix)?.0, None, runtime)?;

@@ -16,7 +16,7 @@ use rockpool_types::{EvalContext, IntervalStyle, Result, Settings, SqlError, Sto
 use super::dml::{check_row_constraints, unique_violation_error};
 use super::eval::{Env, eval};
 use crate::catalog::{
-    JobSession, Table, TableJob, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key,
+    JobSession, Table, TableJob, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_keys,
     index_prefix, row_storage_key,
 };
 use crate::env::{Context, Runtime};
@@ -68,10 +68,11 @@ pub(super) fn row_removed(store: &mut dyn Store, table: &Table, row: &[Value], s
 
 fn remove_entries(store: &mut dyn Store, table: &Table, job: &TableJob, row: &[Value], suffix: &[u8]) -> Result<()> {
     for (_, index) in job.new_indexes(table) {
-        let (key, exclusive) = index_entry_key(&job.target, index, row, suffix)?;
-        // A unique entry belongs to another row if this row is outside the index, or a duplicate not yet found.
-        if !exclusive || store.get(&key)?.is_none_or(|owner| owner == suffix) {
-            store.delete(key)?;
+        for (key, exclusive) in index_entry_keys(&job.target, index, row, suffix)? {
+            // A unique entry belongs to another row if this row is outside the index, or a duplicate not yet found.
+            if !exclusive || store.get(&key)?.is_none_or(|owner| owner == suffix) {
+                store.delete(key)?;
+            }
         }
     }
     Ok(())
@@ -175,11 +176,12 @@ impl JobRows<'_> {
             {
                 continue;
             }
-            let (key, exclusive) = index_entry_key(target, index, row, &suffix)?;
-            match if exclusive || skip_present { store.peek(&key)? } else { None } {
-                None => put(store, key, suffix.clone())?,
-                Some(owner) if owner == suffix => {}
-                Some(_) => return Ok(JobWrite::Duplicate(at)),
+            for (key, exclusive) in index_entry_keys(target, index, row, &suffix)? {
+                match if exclusive || skip_present { store.peek(&key)? } else { None } {
+                    None => put(store, key, suffix.clone())?,
+                    Some(owner) if owner == suffix => {}
+                    Some(_) => return Ok(JobWrite::Duplicate(at)),
+                }
             }
         }
         Ok(JobWrite::Done { bytes })

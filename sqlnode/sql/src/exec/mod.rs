@@ -17,6 +17,7 @@ mod eval;
 mod foreign_keys;
 mod held_memory;
 mod intrinsic;
+mod inverted;
 mod job_rows;
 mod join;
 mod lock;
@@ -48,6 +49,7 @@ pub(crate) use deferred::{
 pub(crate) use dml::format_key;
 pub(crate) use domain::{check_domain_depth, check_domains, domain_check_depth, satisfies_domain_check};
 pub(crate) use foreign_keys::check_foreign_key;
+pub(crate) use inverted::write_terms;
 pub(crate) use job_rows::{JobRows, JobWrite, copy_link_prefix};
 pub(crate) use partitions::{is_within_bounds, partition_key, references_partition};
 pub(crate) use spans::key_ranges;

@@ -3,6 +3,7 @@
 use rockpool_types::{Direction, Result, SqlError, ValueScan};
 
 use super::eval::Env;
+use super::inverted::Candidates;
 use super::reader::Reader;
 use super::scan_filter::ScanFilter;
 use super::spans::{Span, covers_whole_index, spans_for_paths};
@@ -14,6 +15,17 @@ use crate::session::Row;
 pub(super) fn open_scan<'a>(scan: &'a Scan, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Reader<'a>> {
     if scan.is_partitioned {
         return super::partitions::open_partitioned_scan(scan, frame, ctx).map(super::reader::from_rows);
+    }
+    if let Some(mut candidates) = Candidates::open(scan, &scan.table, Env::new(&[], frame), ctx)? {
+        let mut filter = ScanFilter::new(scan, frame, ctx);
+        return Ok(Box::new(move |row| {
+            while let Some((_, stored)) = candidates.next_row(ctx)? {
+                if filter.decode_if_matching(&stored, row)? {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        }));
     }
     let mut cursor = open_cursor(scan, frame, ctx)?;
     Ok(Box::new(move |row| cursor.read_next(row)))
@@ -33,7 +45,7 @@ struct Cursor<'a> {
 fn open_cursor<'a>(scan: &'a Scan, frame: Option<&'a Frame<'a>>, ctx: &'a Context<'a>) -> Result<Cursor<'a>> {
     let table = &scan.table;
     let (index, mut found) = match &scan.access {
-        Access::Full => (0, vec![Span::whole_index(table, table.primary_index())]),
+        Access::Full | Access::Inverted(_) => (0, vec![Span::whole_index(table, table.primary_index())]),
         Access::Index { index, paths, .. } => {
             let chosen = &table.indexes[*index];
             let found = spans_for_paths(table, chosen, paths, Env::new(&[], frame), ctx)?;

@@ -11,6 +11,8 @@ const COMBINED_KEYS_MAX: usize = 10_000;
 /// The score of a lookup of at most one row, and of a list of such lookups.
 pub(super) const SINGLE_ROW_SCORE: u32 = 1_000;
 pub(super) const ROW_LIST_SCORE: u32 = 500;
+/// A search of inverted indexes scores like an equality on one column.
+const INVERTED_SCORE: u32 = 100;
 
 pub(super) fn choose_access_paths(mut plan: Plan, runtime: &Runtime<'_>) -> Plan {
     super::for_each_operator(&mut plan, &mut |plan| {
@@ -52,6 +54,12 @@ pub(super) fn choose_access_path(scan: &mut Scan, unknown: &[ColumnId]) -> u32 {
         {
             best = Some(candidate);
         }
+    }
+    if best.as_ref().is_none_or(|best| best.score < INVERTED_SCORE)
+        && let Some(condition) = super::inverted::find_condition(scan, unknown)
+    {
+        scan.access = Access::Inverted(condition);
+        return INVERTED_SCORE;
     }
     best.map_or(0, |candidate| {
         let score = candidate.score;
@@ -105,7 +113,7 @@ impl AccessPath {
 /// Returns the best access path through one index. It is a full index scan if no condition constrains the first column.
 pub(super) fn best_path_for_index(scan: &Scan, index: usize, unknown: &[ColumnId]) -> Option<AccessPath> {
     let chosen = &scan.table.indexes[index];
-    if chosen.predicate.is_some() && !scan.partial_indexes.contains(&index) {
+    if chosen.is_inverted() || (chosen.predicate.is_some() && !scan.partial_indexes.contains(&index)) {
         return None;
     }
     let reader = ConstraintExtractor { scan, unknown };

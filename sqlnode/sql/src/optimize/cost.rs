@@ -17,6 +17,8 @@ const FETCH_COST: f64 = 9.0;
 const FULL_SCAN_COST_MIN: f64 = 1_000.0;
 /// The assumed value of a LIMIT or OFFSET that is not a constant.
 const ASSUMED_LIMIT: f64 = 100.0;
+/// The fraction of rows that a search of inverted indexes is assumed to find. Terms have no statistics.
+const INVERTED_SELECTIVITY: f64 = 0.005;
 
 impl Estimator<'_> {
     /// Estimates one run of a plan.
@@ -47,6 +49,7 @@ impl Estimator<'_> {
     fn estimate_scan(&self, scan: &Scan) -> Estimate {
         let (rows, cost) = match &scan.access {
             Access::Index { index, paths, .. } => self.estimate_paths(scan, *index, paths),
+            Access::Inverted(_) => (self.table_rows(&scan.table), self.inverted_cost(scan)),
             _ => (
                 self.table_rows(&scan.table),
                 self.cheapest_path(scan).map_or(self.full_scan_cost(scan), |(_, cost)| cost),
@@ -69,6 +72,10 @@ impl Estimator<'_> {
         };
         let matches = right.rows * key_fraction * self.selectivity(&join.on, None);
         Estimate::new(left.rows * rows_per_left_row(join.kind, matches), left.cost + cost)
+    }
+
+    fn inverted_cost(&self, scan: &Scan) -> f64 {
+        SEEK_COST + self.full_scan_cost(scan) * INVERTED_SELECTIVITY * FETCH_COST
     }
 
     fn full_scan_cost(&self, scan: &Scan) -> f64 {
@@ -109,10 +116,13 @@ impl Estimator<'_> {
 
     /// Replaces a scan's access path with the cheapest, and tests its most selective plain comparisons first.
     pub(super) fn reconsider_access(&self, scan: &mut Scan) {
-        if revert_to_full_scan(scan)
-            && let Some((path, _)) = self.cheapest_path(scan)
-        {
-            apply_access_path(scan, path);
+        if matches!(scan.access, Access::Inverted(_)) || revert_to_full_scan(scan) {
+            let own: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
+            let inverted = super::inverted::find_condition(scan, &own);
+            match self.cheapest_path(scan).filter(|(_, cost)| inverted.is_none() || *cost <= self.inverted_cost(scan)) {
+                Some((path, _)) => apply_access_path(scan, path),
+                None => scan.access = inverted.map_or(Access::Full, Access::Inverted),
+            }
         }
         let conditions = std::mem::take(&mut scan.conditions).into_iter();
         let rank = |condition: &Expr| match is_plain_comparison(condition) {

@@ -26,6 +26,7 @@ mod cost;
 mod fold;
 mod indexed_expressions;
 mod inline;
+mod inverted;
 mod join_graph;
 mod join_search;
 mod joins;
@@ -243,6 +244,7 @@ fn estimate_row_count(plan: &Plan) -> f64 {
         Plan::Scan(scan) => {
             let found = match &scan.access {
                 Access::Full => ASSUMED_TABLE_ROWS,
+                Access::Inverted(_) => 20.0,
                 Access::Index { index, paths, .. } => {
                     let chosen = &scan.table.indexes[*index];
                     paths.iter().map(|path| estimate_path_rows(chosen, path)).sum::<f64>().min(ASSUMED_TABLE_ROWS)

@@ -91,6 +91,7 @@ fn provide_order_by_scan(scan: &mut Scan, wanted: &[(ColumnId, bool)], limited: 
         Access::Index { index, paths, .. } => {
             index_yields_order(scan, *index, paths, &places) || switch_to_ordered_index(scan, &places, limited)
         }
+        Access::Inverted(_) => !descending && index_yields_order(scan, 0, &[KeyPath::default()], &places),
         Access::Full => {
             index_yields_order(scan, 0, &[KeyPath::default()], &places)
                 || (limited && switch_to_ordered_index(scan, &places, true))

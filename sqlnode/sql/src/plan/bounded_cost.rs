@@ -3,6 +3,7 @@
 use rockpool_types::Type;
 
 use super::{Access, Delete, Expr, Insert, KeyShape, OutputColumn, Plan, RowChecks, Update};
+use crate::catalog::{Index, Table};
 
 /// Maximum number of expression nodes per operator for a plan to count as cheap.
 const EXPR_NODES_MAX: usize = 64;
@@ -44,6 +45,11 @@ fn constraint_exprs(checks: &RowChecks) -> impl Iterator<Item = &Expr> {
     conditions.chain(checks.generated.iter().map(|assignment| &assignment.value))
 }
 
+/// An inverted index can have any number of entries for one row.
+fn has_few_entries(table: &Table) -> bool {
+    !table.indexes.iter().chain(table.job.iter().flat_map(|job| &job.target.indexes)).any(Index::is_inverted)
+}
+
 impl Plan {
     pub(crate) fn has_bounded_cost(&self) -> bool {
         match self {
@@ -67,6 +73,7 @@ impl Insert {
         self.conflict.is_none()
             && self.view_checks.is_empty()
             && self.source.has_bounded_cost()
+            && has_few_entries(&self.table)
             && are_exprs_cheap(constraint_exprs(&self.checks).chain(returning_exprs(&self.returning)))
     }
 }
@@ -76,6 +83,7 @@ impl Update {
     pub(crate) fn has_bounded_cost(&self) -> bool {
         let values = self.assignments.iter().map(|assignment| &assignment.value);
         self.source.has_bounded_cost()
+            && has_few_entries(&self.table)
             && self.view_checks.is_empty()
             && are_exprs_cheap(values.chain(constraint_exprs(&self.checks)).chain(returning_exprs(&self.returning)))
     }
@@ -84,6 +92,8 @@ impl Update {
 impl Delete {
     /// Returns true if the DELETE is cheap. The caller must also check that no foreign key references its table.
     pub(crate) fn has_bounded_cost(&self) -> bool {
-        self.source.has_bounded_cost() && are_exprs_cheap(returning_exprs(&self.returning))
+        self.source.has_bounded_cost()
+            && has_few_entries(&self.table)
+            && are_exprs_cheap(returning_exprs(&self.returning))
     }
 }

@@ -323,6 +323,13 @@ fn format_scan(scan: &Scan, names: &Names) -> String {
     let back = if scan.direction == Direction::Backward { " backward" } else { "" };
     let mut line = match &scan.access {
         Access::Full => format!("Full Scan{back} on {on}"),
+        Access::Inverted(condition) => {
+            let mut used: Vec<&str> =
+                condition.tests().iter().map(|test| table.indexes[test.index].name.as_str()).collect();
+            used.sort_unstable();
+            used.dedup();
+            format!("Inverted Scan on {on} by {}", used.join(", "))
+        }
         Access::Index { index, paths, .. } => {
             let chosen = &table.indexes[*index];
             let full =

@@ -13,6 +13,7 @@ mod deparse;
 mod dml;
 mod explain;
 mod expr;
+mod inverted;
 mod keys;
 mod output;
 mod repeatable;
@@ -33,6 +34,7 @@ pub(crate) use explain::{RowCounts, explain_statement};
 pub(crate) use expr::{
     ColumnId, CompareOp, Expr, Intrinsic, Memo, Position, SequenceCall, Slot, Subquery, SubqueryKind,
 };
+pub(crate) use inverted::{InvertedCondition, InvertedTest};
 pub(crate) use keys::{ComparisonCast, KeyPart, KeyPath, KeyShape, KeyTest, like_prefix};
 pub(crate) use output::OutputColumn;
 pub use output::{Column, TableAccess};
@@ -223,6 +225,8 @@ pub(crate) enum Access {
     /// that the paths guarantee, so that a later optimizer rule can choose another index. Column pruning clears
     /// `satisfied`.
     Index { index: usize, paths: Vec<KeyPath>, satisfied: Option<Vec<Expr>> },
+    /// A search of inverted indexes. It yields rows in ascending order of their primary key, and guarantees no condition.
+    Inverted(InvertedCondition),
 }
 
 #[derive(Clone, Debug)]
@@ -575,6 +579,7 @@ impl Access {
         match self {
             Access::Full => vec![],
             Access::Index { paths, .. } => paths.iter().flat_map(KeyPath::exprs).collect(),
+            Access::Inverted(condition) => condition.tests().into_iter().map(|test| &test.value).collect(),
         }
     }
 
@@ -582,6 +587,7 @@ impl Access {
         match self {
             Access::Full => vec![],
             Access::Index { paths, .. } => paths.iter_mut().flat_map(KeyPath::exprs_mut).collect(),
+            Access::Inverted(condition) => condition.exprs_mut(),
         }
     }
 }

@@ -30,6 +30,7 @@ mod schema_jobs;
 mod server;
 mod signature;
 mod statistics;
+mod text_search;
 mod user_type_views;
 mod user_types;
 mod views;
@@ -91,6 +92,7 @@ pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
     let ours = ours.chain(user_types::ROWS);
     let ours = ours.chain(partitions::ROWS);
+    let ours = ours.chain(text_search::ROWS);
     let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).chain(views::ROWS).copied().collect();
     let standard: BTreeMap<&str, Rows> =
         information_schema::TABLE_DEFINITIONS.iter().chain(user_type_views::TABLE_DEFINITIONS).copied().collect();

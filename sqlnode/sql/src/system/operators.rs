@@ -8,8 +8,8 @@ use rockpool_types::{EvalContext, Result, Type, TypeKind, Value};
 
 use super::TableDefinition;
 use super::data::{self, data_lines, split_fields};
-use super::row::{BTREE_AM_OID, ROOT_ROLE_OID, boolean, catalog_vector, char, int2, oid, text};
-use crate::catalog::Catalog;
+use super::row::{BTREE_AM_OID, GIN_AM_OID, ROOT_ROLE_OID, boolean, catalog_vector, char, int2, oid, text};
+use crate::catalog::{Catalog, INVERTED_CLASSES, IndexColumnOptions, InvertedClassInfo};
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[
@@ -21,7 +21,7 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_opfamily", pg_opfamily),
 ];
 
-const PG_CATALOG_OID: u32 = 11;
+pub(super) const PG_CATALOG_OID: u32 = 11;
 /// The OID of `internal`, the language of built-in functions.
 const INTERNAL_LANGUAGE_OID: u32 = 12;
 /// The first OID for functions that PostgreSQL does not have.
@@ -284,8 +284,11 @@ pub(crate) fn operator_class(name: &str) -> Option<&'static OperatorClass> {
 }
 
 /// Returns the OID of an index column's operator class: the named one, or its type's default.
-pub(super) fn operator_class_oid(ty: &Type, named: Option<&str>) -> u32 {
-    let class = match named {
+pub(super) fn operator_class_oid(ty: &Type, form: &IndexColumnOptions) -> u32 {
+    if let Some(info) = InvertedClassInfo::of(form) {
+        return info.oid;
+    }
+    let class = match &form.class {
         Some(name) => operator_class(name),
         None => BTREE_OPERATOR_CLASSES.iter().find(|class| class.is_default && class.accepts_type(ty)),
     };
@@ -299,7 +302,12 @@ fn pg_opclass(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         row.extend([oid(class.family), oid(type_oid(class.ty)), boolean(class.is_default), oid(0)]);
         row
     };
-    Ok(BTREE_OPERATOR_CLASSES.iter().map(row).collect())
+    let inverted = INVERTED_CLASSES.iter().map(|info| {
+        let mut row = vec![oid(info.oid), oid(GIN_AM_OID), text(info.name), oid(PG_CATALOG_OID), oid(ROOT_ROLE_OID)];
+        row.extend([oid(info.family), oid(type_oid(info.type_name)), boolean(info.is_default()), oid(0)]);
+        row
+    });
+    Ok(BTREE_OPERATOR_CLASSES.iter().map(row).chain(inverted).collect())
 }
 
 fn pg_opfamily(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -307,5 +315,8 @@ fn pg_opfamily(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         BTREE_OPERATOR_CLASSES.iter().map(|class| (class.family, class.family_name)).collect();
     let row =
         |(id, name): (u32, &str)| vec![oid(id), oid(BTREE_AM_OID), text(name), oid(PG_CATALOG_OID), oid(ROOT_ROLE_OID)];
-    Ok(families.into_iter().map(row).collect())
+    let inverted = INVERTED_CLASSES
+        .iter()
+        .map(|info| vec![oid(info.family), oid(GIN_AM_OID), text(info.name), oid(PG_CATALOG_OID), oid(ROOT_ROLE_OID)]);
+    Ok(families.into_iter().map(row).chain(inverted).collect())
 }

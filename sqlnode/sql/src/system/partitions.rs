@@ -39,7 +39,10 @@ fn pg_partitioned_table(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Ro
             int2(partitioning.key.len()),
             oid(partitioning.default.unwrap_or(0)),
             catalog_vector(Type::Int2, key().map(|part| int2(part.column.map_or(0, |at| at + 1))).collect()),
-            catalog_vector(Type::Oid, key().map(|part| oid(operator_class_oid(&part.ty, None))).collect()),
+            catalog_vector(
+                Type::Oid,
+                key().map(|part| oid(operator_class_oid(&part.ty, &Default::default()))).collect(),
+            ),
             catalog_vector(Type::Oid, key().map(|part| oid(collation_oid(&part.ty))).collect()),
             key().find(|part| part.column.is_none()).map_or(Value::Null, |part| part.expr.to_pg_node_tree()),
         ])

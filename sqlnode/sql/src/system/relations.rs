@@ -146,7 +146,7 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             relations.push(Relation {
                 id,
                 name,
-                method: BTREE_AM_OID,
+                method: if index.is_inverted() { super::row::GIN_AM_OID } else { BTREE_AM_OID },
                 kind: 'i',
                 columns,
                 ..placed(&table.schema, &table.owner)
@@ -325,9 +325,11 @@ fn pg_index(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             .into_iter()
             .chain(index.included.iter().map(|at| int2(at + 1)));
         let form = |at: usize| index.forms.get(at).cloned().unwrap_or_default();
-        let classes = index.columns.iter().enumerate().map(|(at, &column)| {
-            oid(super::operators::operator_class_oid(&table.columns[column].ty, form(at).class.as_deref()))
-        });
+        let classes = index
+            .columns
+            .iter()
+            .enumerate()
+            .map(|(at, &column)| oid(super::operators::operator_class_oid(&table.columns[column].ty, &form(at))));
         let options = (0..index.columns.len()).map(|at| {
             let form = form(at);
             Value::Int2(i16::from(form.descending) | i16::from(form.nulls_first) << 1)

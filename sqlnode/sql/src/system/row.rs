@@ -16,6 +16,7 @@ pub(super) const INTERNAL_EXTENSION_OID: u32 = 13_900;
 pub(super) const HEAP_AM_OID: u32 = 2;
 /// The OID of the `btree` access method, reported for indexes.
 pub(super) const BTREE_AM_OID: u32 = 403;
+pub(super) const GIN_AM_OID: u32 = 2742;
 /// The OID of the `default` collation.
 pub(super) const DEFAULT_COLLATION_OID: u32 = 100;
 /// The OID of the `C` collation.

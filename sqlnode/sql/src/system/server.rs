@@ -136,6 +136,7 @@ fn pg_am(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             char('t'),
         ],
         vec![oid(super::row::BTREE_AM_OID), text("btree"), oid(type_support_function_oid("bthandler")), char('i')],
+        vec![oid(super::row::GIN_AM_OID), text("gin"), oid(type_support_function_oid("ginhandler")), char('i')],
     ])
 }
 

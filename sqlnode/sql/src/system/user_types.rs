@@ -26,7 +26,7 @@ fn pg_enum(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 fn pg_range(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |subtype: Type| {
         let [range, multirange] = subtype.range_types()?;
-        let oids = [range.oid(), subtype.oid(), multirange.oid(), 0, operator_class_oid(&subtype, None)];
+        let oids = [range.oid(), subtype.oid(), multirange.oid(), 0, operator_class_oid(&subtype, &Default::default())];
         let functions = ["canonical", "subdiff"].map(|name| type_support_function_oid(&format!("{range}_{name}")));
         Some(oids.into_iter().chain(functions).map(oid).collect())
     };

@@ -10,7 +10,7 @@ use crate::catalog::{
     OnCommit, PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd, Table, is_hashable,
 };
 use crate::ddl::Ddl;
-use crate::ddl::generated::store_immutable;
+use crate::ddl::generated::check_immutable;
 use crate::env::Context;
 use crate::exec;
 use crate::name::case_fold_ident;
@@ -118,7 +118,8 @@ impl Ddl<'_> {
 
     fn bind_key_part(&self, table: &Table, (given, class): &KeyElement) -> Result<PartitionKeyPart> {
         let bound = self.binder().bind_key_expr(given, table)?;
-        let (expr, ty) = (store_immutable(&bound, "partition key expression")?, bound.ty());
+        check_immutable(&bound, "partition key expression")?;
+        let (expr, ty) = (self.store_expression(&bound)?, bound.ty());
         let read = expr.referenced_columns();
         if read.is_empty() || read.iter().any(|at| table.columns[*at].generated.is_some()) {
             return fail(

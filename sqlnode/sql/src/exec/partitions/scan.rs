@@ -13,6 +13,7 @@ use super::routing::{matching_position, unmatched_value};
 use crate::catalog::{Catalog, Table, decode_columns, index_prefix};
 use crate::env::Context;
 use crate::exec::eval::{Env, all_true};
+use crate::exec::inverted::Candidates;
 use crate::exec::spans::{Span, spans_for_paths};
 use crate::exec::{Frame, Rows, snapshot};
 use crate::plan::{Access, Scan};
@@ -25,7 +26,7 @@ pub(in crate::exec) fn open_partitioned_scan<'a>(
 ) -> Result<Rows<'a>> {
     let (table, env) = (&scan.table, Env::new(&[], frame));
     let (index, mut spans) = match &scan.access {
-        Access::Full => (0, vec![Span::whole_index(table, table.primary_index())]),
+        Access::Full | Access::Inverted(_) => (0, vec![Span::whole_index(table, table.primary_index())]),
         Access::Index { index, paths, .. } => {
             (*index, spans_for_paths(table, &table.indexes[*index], paths, env, ctx)?)
         }
@@ -33,7 +34,12 @@ pub(in crate::exec) fn open_partitioned_scan<'a>(
     if scan.direction == Direction::Backward {
         spans.reverse();
     }
-    let leaf = |leaf| LeafCursor::new(scan, index, leaf, ctx.runtime.catalog);
+    let leaf = |leaf| {
+        Ok(LeafCursor {
+            candidates: Candidates::open(scan, leaf, env, ctx)?,
+            ..LeafCursor::new(scan, index, leaf, ctx.runtime.catalog)?
+        })
+    };
     let mut merge = Merge {
         scan,
         ctx,
@@ -54,6 +60,8 @@ struct LeafCursor<'a> {
     places: Vec<usize>,
     outputs: Vec<usize>,
     entries: Option<rockpool_types::Scan<'a>>,
+    /// The rows that inverted indexes find, which are read instead of the primary index.
+    candidates: Option<Candidates<'a>>,
 }
 
 /// Returns the position in a leaf of an ancestor's column, which may be an indexed expression.
@@ -75,11 +83,14 @@ impl<'a> LeafCursor<'a> {
         let found =
             columns.filter_map(|(output, (_, at))| Some((leaf_position(&scan.table, *at, table, catalog)?, output)));
         let (places, outputs) = found.collect::<BTreeMap<_, _>>().into_iter().unzip();
-        Ok(LeafCursor { table, index, places, outputs, entries: None })
+        Ok(LeafCursor { table, index, places, outputs, entries: None, candidates: None })
     }
 
     /// Starts to read a range of the ancestor's index, whose keys start with `prefix`.
     fn open(&mut self, span: &Span, prefix: &[u8], direction: Direction, ctx: &'a Context<'a>) -> Result<()> {
+        if self.candidates.is_some() {
+            return Ok(());
+        }
         let own = index_prefix(self.table.id, self.table.indexes[self.index].id);
         let moved =
             |key: &[u8]| key.strip_prefix(prefix).map_or_else(|| prefix_end(&own), |rest| [&own, rest].concat());
@@ -139,7 +150,11 @@ impl Merge<'_> {
 
     fn advance(&mut self, leaf: usize) -> Result<()> {
         self.ctx.runtime.count_row_and_check_cancel()?;
-        match self.leaves[leaf].entries.as_mut().and_then(Iterator::next).transpose()? {
+        let entry = match &mut self.leaves[leaf].candidates {
+            Some(candidates) => candidates.next_row(self.ctx)?,
+            None => self.leaves[leaf].entries.as_mut().and_then(Iterator::next).transpose()?,
+        };
+        match entry {
             Some((mut key, value)) => {
                 key.drain(..if self.is_ordered { self.prefix.len() } else { key.len() });
                 self.heads.insert((key, leaf), value);
