@@ -19,6 +19,7 @@
 //! snapshot, so an empty block costs nothing. See `isolation` for the two isolation levels.
 
 mod isolation;
+mod roles;
 mod system_time;
 
 use rockpool_sql::{
@@ -29,7 +30,7 @@ use rockpool_types::{CatalogLookup, IntervalStyle, TextContext, UNIX_OFFSET_MICR
 
 use crate::cursors::{Cursors, TransactionOutcome};
 use crate::past_time::PastTime;
-use crate::settings::{Settings, format_bool, parse_bool};
+use crate::settings::{SESSION_AUTHORIZATION, Settings, format_bool, parse_bool};
 
 /// The session's transaction status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -151,6 +152,7 @@ pub(crate) struct TransactionBlock {
     chain: bool,
     notices: Vec<Notice>,
     info: SessionInfo,
+    logged_in_as_superuser: bool,
     settings_version: u64,
 }
 
@@ -180,6 +182,7 @@ impl TransactionBlock {
             chain: false,
             notices: Vec::new(),
             info: SessionInfo::new(user, database),
+            logged_in_as_superuser: superuser,
             settings_version: 0,
         };
         block.replace_settings(settings);
@@ -203,6 +206,10 @@ impl TransactionBlock {
             Kind::Savepoint(_) => Err(no_transaction_block_error("SAVEPOINT")),
             Kind::RollbackTo(name) => self.rollback_to(name),
             Kind::Release(name) => self.release_savepoint(name),
+            Kind::Set { name, value, .. } if self.switches_role(name, value) => {
+                self.enter_transaction();
+                Ok(Step::Query)
+            }
             Kind::Set { name, value, local } => self.set_setting(name, value, *local),
             Kind::SetTransaction { read_only, deferrable, session, isolation } => {
                 self.apply_isolation_clause(*isolation, *session)?;
@@ -221,7 +228,9 @@ impl TransactionBlock {
                 Ok(Step::Done("SET CONSTRAINTS"))
             }
             Kind::SetConstraints { .. } => Ok(Step::Query),
-            Kind::Reset(Some(name)) if name == "session_authorization" => Ok(Step::Done("RESET")),
+            Kind::Reset(Some(name)) if name == SESSION_AUTHORIZATION => {
+                self.reset_roles().map(|()| Step::Done("RESET"))
+            }
             Kind::Reset(name) => {
                 self.change_settings(|settings| settings.reset(name.as_deref()))?;
                 Ok(Step::Done("RESET"))
@@ -232,6 +241,7 @@ impl TransactionBlock {
                 "DISCARD ALL cannot run inside a transaction block",
             )),
             Kind::Discard(Discard::All) => {
+                self.reset_roles()?;
                 self.change_settings(|settings| settings.reset(None))?;
                 self.reset_sequences()?;
                 self.cursors.close(None)?;
@@ -468,22 +478,17 @@ impl TransactionBlock {
             self.set_isolation(value)?;
             return self.set_transaction(None, None, false);
         }
-        if name == "session_authorization" {
-            // A session always acts as its login role. Resetting `session_authorization` is accepted, because
-            // connection poolers and dumps do so without having changed it.
-            return match value {
-                SetValue::Values(role) if *role != [self.info.user.as_str()] => {
-                    Err(SqlError::unsupported("SET SESSION AUTHORIZATION to another role"))
-                }
-                _ => Ok(Step::Done("SET")),
-            };
-        }
-        if local && self.phase != TransactionStatus::Open {
+        // A local role also holds in an implicit transaction, whose later statements must not run with more privileges.
+        let holds_implicitly = self.phase == TransactionStatus::Implicit && self.switches_role(name, value);
+        if local && self.phase != TransactionStatus::Open && !holds_implicitly {
             self.notices
                 .push(warning(SqlState::NO_ACTIVE_SQL_TRANSACTION, "SET LOCAL can only be used in transaction blocks"));
             return Ok(Step::Done("SET"));
         }
-        self.change_settings(|settings| settings.set(name, value, local))?;
+        self.change_settings(|settings| match name {
+            SESSION_AUTHORIZATION => settings.set_session_user(value, local),
+            _ => settings.set(name, value, local),
+        })?;
         Ok(Step::Done("SET"))
     }
 
@@ -564,10 +569,11 @@ impl TransactionBlock {
         Ok(())
     }
 
-    fn replace_settings(&mut self, settings: Settings) {
+    fn replace_settings(&mut self, mut settings: Settings) {
         if settings == self.settings {
             return;
         }
+        self.apply_roles(&mut settings);
         self.settings_version += 1;
         self.settings = settings;
         self.info.settings = self.settings.exported();

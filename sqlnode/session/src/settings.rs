@@ -17,6 +17,8 @@ use quantity::Quantity;
 
 /// The default schemas searched for unqualified names.
 pub const DEFAULT_SEARCH_PATH: &str = "\"$user\", public";
+pub(crate) const ROLE: &str = "role";
+pub(crate) const SESSION_AUTHORIZATION: &str = "session_authorization";
 /// Maximum size of one setting's value.
 const VALUE_BYTES_MAX: usize = 8 * 1024;
 /// Maximum number of settings that a session may override.
@@ -125,7 +127,7 @@ const KNOWN_SETTINGS: &[SettingDefinition] = &[
     unreported_setting("max_prepared_transactions", "0", SettingType::Fixed),
     unreported_setting("password_encryption", "scram-sha-256", SettingType::OneOf(&["scram-sha-256"])),
     unreported_setting("quote_all_identifiers", "off", SettingType::OneOf(&["off"])),
-    unreported_setting("role", "none", SettingType::OneOf(&["none"])),
+    unreported_setting("role", "none", SettingType::Text),
     unreported_setting("row_security", "on", SettingType::Bool),
     unreported_setting("search_path", DEFAULT_SEARCH_PATH, SettingType::Text),
     unreported_setting("server_version_num", "150000", SettingType::Fixed),
@@ -278,6 +280,23 @@ impl Settings {
         initial.insert("is_superuser".to_owned(), format_bool(superuser));
     }
 
+    /// Returns the role that has authenticated.
+    pub(crate) fn login_role(&self) -> &str {
+        self.initial.get(SESSION_AUTHORIZATION).map_or("", String::as_str)
+    }
+
+    /// Executes `SET [LOCAL] SESSION AUTHORIZATION`, which also ends a `SET ROLE`.
+    pub(crate) fn set_session_user(&mut self, value: &SetValue, local: bool) -> Result<(), SqlError> {
+        let user = match value {
+            SetValue::Default => self.login_role().to_owned(),
+            SetValue::Values(values) => values.join(", "),
+        };
+        Arc::make_mut(&mut self.local).remove(SESSION_AUTHORIZATION);
+        Arc::make_mut(if local { &mut self.local } else { &mut self.session })
+            .insert(SESSION_AUTHORIZATION.to_owned(), user);
+        self.set(ROLE, &SetValue::Values(vec!["none".to_owned()]), local)
+    }
+
     /// Executes `SET [LOCAL] name = value`.
     pub fn set(&mut self, name: &str, value: &SetValue, local: bool) -> Result<(), SqlError> {
         let name = name.to_lowercase();
@@ -340,8 +359,10 @@ impl Settings {
         match name {
             Some(name) => self.set(name, &SetValue::Default, false),
             None => {
-                self.session = Arc::default();
-                self.local = Arc::default();
+                // `RESET ALL` keeps the session's roles.
+                for values in [&mut self.session, &mut self.local] {
+                    Arc::make_mut(values).retain(|name, _| name == ROLE || name == SESSION_AUTHORIZATION);
+                }
                 Ok(())
             }
         }

@@ -41,7 +41,9 @@
 //!
 //! One deliberate difference from PostgreSQL is that text sorts bytewise.
 
+mod access;
 mod aliases;
+mod authorize;
 mod bind;
 mod catalog;
 mod compat;
@@ -55,6 +57,7 @@ mod optimize;
 mod parse;
 mod plan;
 mod prepare;
+mod role_change;
 mod sequences;
 mod session;
 mod stored_table;
@@ -75,10 +78,12 @@ pub use parse::{
     Statement, StatementKind, parse, parse_with_budget,
 };
 pub use plan::{Column, TableAccess};
+pub use prepare::use_privileges_of;
 pub use prepare::{
     Caches, Outcome, Prepared, check_deferred, execute, execute_with, execute_without_backfill, prepare,
     replan_if_stale, stored_role,
 };
+pub use role_change::{RoleChange, check_connect};
 pub use sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
 pub use session::{
     BATCH_ROWS, CommandTag, Limits, MemoryBudget, MemoryReservation, Notice, Row, RowSink, SessionInfo, SessionState,

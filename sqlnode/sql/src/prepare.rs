@@ -12,6 +12,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type, Value};
 use sqlparser::ast::Statement as Ast;
 
+use crate::access::Requirement;
+use crate::authorize::{PlannedFor, authorize, capture_present};
 use crate::bind::{Binder, has_analyze_option};
 use crate::catalog::{
     Catalog, CatalogVersion, Relation, Sequence, depend_on_whole_catalog, dependency_keys, read_version,
@@ -19,10 +21,10 @@ use crate::catalog::{
 use crate::catalog::{StatisticsCache, Table};
 use crate::compat;
 use crate::ddl;
-use crate::env::{Context, EmptyStore, Runtime, name_resolver};
+use crate::env::{Context, EmptyStore, Runtime, is_role_setting, name_resolver};
 use crate::exec;
 use crate::optimize::{Optimizer, Rules, enabled_rules};
-use crate::parse::{Statement, StatementKind, SyntaxTree};
+use crate::parse::{SetValue, Statement, StatementKind, SyntaxTree};
 use crate::plan::{
     Change, Column, Expr, MainPlan, OutputColumn, RowCounts, SequenceCall, StatementPlan, TableAccess,
     explain_statement,
@@ -65,7 +67,7 @@ struct PlanKey {
     text: String,
     version: CatalogVersion,
     search_path: Vec<String>,
-    user: String,
+    planned_for: PlannedFor,
     rules: Rules,
     cluster_version: Option<u64>,
     /// The values of [`LITERAL_SETTINGS`].
@@ -147,6 +149,8 @@ enum Action {
     Ddl,
     /// `SET CONSTRAINTS`: the constraint names (empty for all), and whether to defer them.
     SetConstraints(Vec<Vec<String>>, bool),
+    /// `SET ROLE` or `SET SESSION AUTHORIZATION`: the setting, the role, and whether it is local.
+    SetRole(String, String, bool),
     /// The output lines of EXPLAIN.
     Explain(Vec<String>),
     /// ANALYZE or VACUUM, with its command tag.
@@ -163,6 +167,8 @@ pub struct Prepared {
     columns: Option<Vec<Column>>,
     action: Action,
     touched: Vec<TableAccess>,
+    requirements: Vec<Requirement>,
+    planned_for: PlannedFor,
     /// The catalog keys that the plan depends on.
     reads: Vec<Vec<u8>>,
     /// True if the plan depends on the whole catalog, not only on `reads`.
@@ -279,6 +285,20 @@ impl Prepared {
         }
     }
 
+    /// Returns true if [`execute`] can use this plan: neither the catalog nor the session's role has changed.
+    pub fn is_current(&self, store: &dyn Store, session: &SessionInfo) -> Result<bool> {
+        Ok(self.planned_for.matches(session, &self.catalog) && !self.is_stale(store)?)
+    }
+
+    /// Fails unless the session may run this plan, which must be [current](Self::is_current). [`execute`] calls this.
+    pub fn check_privileges(&self, store: &dyn Store, session: &SessionInfo) -> Result<()> {
+        match self.action {
+            // A session that has lost its role can still switch to another.
+            Action::SetRole(..) => Ok(()),
+            _ => authorize(&self.requirements, &self.touched(session), &self.catalog, store, session),
+        }
+    }
+
     /// Returns true if the statement accesses one row by primary key, computes little and calls nothing that blocks.
     pub fn is_short(&self) -> bool {
         self.is_short
@@ -310,7 +330,7 @@ impl Prepared {
     pub fn is_read_only(&self) -> bool {
         match &self.action {
             Action::Run(plan) | Action::Analyze(plan) => plan.changes().next().is_none(),
-            Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..) => true,
+            Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..) | Action::SetRole(..) => true,
             Action::Ddl | Action::CollectStatistics(..) => false,
         }
     }
@@ -321,6 +341,15 @@ impl Prepared {
 pub fn stored_role(name: &str, store: &dyn Store, caches: &Caches) -> Result<Option<system::StoredRole>> {
     let catalog = caches.get_or_load_catalog(store)?;
     system::stored_role(name, store, &catalog)
+}
+
+/// Makes the session's statements, which are about to read a store of the past, take their privileges from `present`.
+/// With `None` they take them from their own store again.
+pub fn use_privileges_of(present: Option<&dyn Store>, session: &SessionInfo, caches: &Caches) -> Result<()> {
+    let present =
+        present.map(|store| capture_present(caches.get_or_load_catalog(store)?, store, session)).transpose()?;
+    lock_session_state(&session.state).identity.present = present;
+    Ok(())
 }
 
 /// Binds and plans a statement. `param_hints` are the types that the client declared for `$1`, `$2`, ...
@@ -342,7 +371,7 @@ pub fn prepare(
         version: catalog.version,
         search_path: crate::session::search_path(session),
         settings: LITERAL_SETTINGS.map(|name| session.settings.get(name).cloned()),
-        user: session.user.clone(),
+        planned_for: PlannedFor::new(session),
         rules: enabled_rules(session),
         cluster_version: session.cluster_version(),
         hints: param_hints.to_vec(),
@@ -380,7 +409,7 @@ fn prepare_with_catalog(
         None => Ok(ty.clone()),
     };
     let hints = &hints.iter().map(|hint| hint.as_ref().map(current).transpose()).collect::<Result<Vec<_>>>()?;
-    let (has_locking_clause, names_user_type);
+    let (has_locking_clause, names_user_type, requirements);
     let statistics_epoch = catalog.statistics.lock().epoch;
     let (params, touched, columns, action, asked, calls_nextval, sequences, plan_bytes) = {
         let runtime = Runtime::new(&catalog, session, &[]);
@@ -391,6 +420,7 @@ fn prepare_with_catalog(
         has_locking_clause = binder.has_locking_clause;
         names_user_type = binder.names_user_type;
         let sequences = if calls_nextval { predict_sequence_use(&action, &runtime) } else { vec![] };
+        requirements = binder.take_requirements();
         let (params, touched) = binder.finish();
         (params, touched, columns, action, asked, calls_nextval, sequences, runtime.used_bytes())
     };
@@ -428,6 +458,8 @@ fn prepare_with_catalog(
         params,
         columns,
         action,
+        requirements,
+        planned_for: PlannedFor::new(session),
         touched,
         reads,
         reads_all,
@@ -478,6 +510,9 @@ fn plan_statement(
         (StatementKind::SetConstraints { names, deferred }, _) => {
             return Ok((None, Action::SetConstraints(names.clone(), *deferred)));
         }
+        (StatementKind::Set { name, value: SetValue::Values(role), local }, _) if is_role_setting(name) => {
+            return Ok((None, Action::SetRole(name.clone(), role.join(", "), *local)));
+        }
         (_, SyntaxTree::Sql(ast)) => ast,
         _ => return Err(SqlError::internal("session-level statement was passed to the planner")),
     };
@@ -491,6 +526,9 @@ fn plan_statement(
             // LOCK TABLE only checks that the tables exist. Reads are validated at COMMIT anyway, so nothing needs to
             // block.
             lock.tables.iter().try_for_each(|target| binder.check_lockable(&target.name))?;
+            lock.tables
+                .iter()
+                .try_for_each(|target| binder.require_lock_privilege(&target.name, lock.lock_mode.as_ref()))?;
             Ok((None, Action::Nothing("LOCK TABLE")))
         }
         (_, Ast::Explain { analyze, statement: inner, format, options, estimate, query_plan, .. }) => {
@@ -546,7 +584,7 @@ pub fn replan_if_stale(
     caches: &Caches,
 ) -> Result<Arc<Prepared>> {
     // A schema change binds its query again when it runs, so privileges must be checked under the present search path.
-    if !matches!(prepared.action, Action::Ddl) && !prepared.is_stale(store)? {
+    if !matches!(prepared.action, Action::Ddl) && prepared.is_current(store, session)? {
         return Ok(replan_for_statistics(prepared, store, session, caches).unwrap_or_else(|| Arc::clone(prepared)));
     }
     let fresh = prepare(&prepared.statement, store, session, caches, &prepared.param_type_hints())?;
@@ -571,7 +609,7 @@ fn replan_for_statistics(
 
 /// Replans a statement if its plan is stale. Returns `None` otherwise.
 fn replan_stale_uncached(prepared: &Prepared, store: &dyn Store, session: &SessionInfo) -> Result<Option<Prepared>> {
-    if !prepared.is_stale(store)? {
+    if prepared.is_current(store, session)? {
         return Ok(None);
     }
     let catalog = read_catalog_with(store, &prepared.catalog.statistics)?;
@@ -646,6 +684,7 @@ fn execute_up_to_date_plan(
         );
         return Err(SqlError::new(SqlState::PROTOCOL_VIOLATION, message));
     }
+    prepared.check_privileges(store, session)?;
     let params = &crate::env::decode_params(params, &prepared.params, &prepared.catalog, session)?;
     let runtime = Runtime::new(&prepared.catalog, session, params);
     if let Action::Nothing(tag) = prepared.action {
@@ -681,6 +720,9 @@ fn run_prepared(
     for (value, ty) in runtime.params.iter().zip(&prepared.params).filter(|(_, ty)| ty.has_domain()) {
         exec::check_domains(value, ty, &Context::new(&*store, runtime))?;
     }
+    if let (Action::Run(plan) | Action::Analyze(plan), true) = (&prepared.action, prepared.calls_nextval) {
+        runtime.changed_tables.replace(plan.changes().map(|change| change.parts().1.id).collect());
+    }
     let tag = match &prepared.action {
         Action::Run(plan) => exec::run_statement(plan, prepared.calls_nextval, store, runtime, sink)?,
         Action::Analyze(plan) => {
@@ -695,6 +737,11 @@ fn run_prepared(
         Action::SetConstraints(names, deferred) => {
             exec::set_constraints(names, *deferred, &Context::new(&*store, runtime))?;
             CommandTag::Command("SET CONSTRAINTS")
+        }
+        Action::SetRole(setting, role, local) => {
+            let context = runtime.eval_context();
+            context.catalog.authorize_setting(setting, role, Some(&*store))?;
+            context.settings.set(setting, role, *local).map(|_| CommandTag::Command("SET"))?
         }
         Action::Explain(lines) => send_lines(lines, sink)?,
         Action::CollectStatistics(tag, tables) => {

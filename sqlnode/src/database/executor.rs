@@ -45,7 +45,7 @@ impl<'a> EngineExecutor<'a> {
     }
 
     /// Returns the SQL interface of this transaction attempt.
-    pub(super) fn tx(&mut self) -> Tx<'_> {
+    pub(crate) fn tx(&mut self) -> Tx<'_> {
         let now_us = self.session.transaction_time_us;
         Tx::new(self, now_us)
     }
@@ -74,7 +74,7 @@ impl<'a> EngineExecutor<'a> {
     }
 
     /// Calls a function of `rockpool-sql` with this transaction, the node's own session and its caches.
-    pub(super) fn with_store<T>(
+    pub(crate) fn with_store<T>(
         &mut self,
         work: impl FnOnce(&mut dyn Store, &SessionInfo, &Caches) -> Result<T, SqlError>,
     ) -> Result<T, DbError> {

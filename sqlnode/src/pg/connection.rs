@@ -455,7 +455,11 @@ impl Connection {
     }
 
     async fn execute_role_statement(&mut self, role: &RoleStatement) -> Result<&'static str, SqlError> {
-        let tag = roles::execute_role_statement(&self.shared.database, &self.session.info().user, role).await?;
+        let (database, info) = (&self.shared.database, self.session.info());
+        let statement = self.session.current_statement().map(|current| current.statement);
+        let statement = statement.ok_or_else(|| SqlError::internal("there is no current statement"))?;
+        database.tell_cluster_version(info);
+        let tag = roles::execute_role_statement(database, info, statement, role).await?;
         self.shared.sessions.trigger_role_recheck();
         self.update_root_password(role);
         Ok(tag)

@@ -11,7 +11,7 @@ use rockpool_proto::limits::SQL_STATEMENT_BYTES_MAX;
 use rockpool_session::Format;
 use rockpool_sql::{
     Column, CommandTag, CopyDecoder, CopyEncoder, CopyStatement, Prepared, Row, RowSink, SequenceValues, SqlError,
-    SqlState, Statement, Type, Value,
+    SqlState, Statement, Store, Type, Value,
 };
 use rockpool_types::TextContext;
 use tokio::runtime::Handle;
@@ -19,7 +19,7 @@ use tokio::runtime::Handle;
 use super::connection::Connection;
 use super::past_query::{check_only_reads, statement_info};
 use super::run::{RunError, RunOutcome, begun, execute_with_sequence_values, send_buffer};
-use super::{ConnectionEnd, Stream, privileges};
+use super::{ConnectionEnd, Stream};
 
 /// Buffered output bytes at which COPY data is flushed to the socket.
 const FLUSH_THRESHOLD_BYTES: usize = 128 * 1024;
@@ -70,7 +70,9 @@ impl Connection {
         let prepared = self.prepare(&statement, &[]).map_err(without_position)?;
         let Connection { transaction, session, shared, .. } = self;
         let store = begun(transaction)?;
-        privileges::check_schema_access(&prepared, store, session.info(), shared.database.caches())?;
+        let present = store.past_time().is_some().then_some(&*store as &dyn Store);
+        rockpool_sql::use_privileges_of(present, session.info(), shared.database.caches())?;
+        prepared.check_privileges(store.statement_store(), session.info())?;
         if store.past_time().is_some() {
             check_only_reads(&prepared, store.statement_store())?;
         }
@@ -135,7 +137,9 @@ impl Connection {
     /// Starts `COPY FROM STDIN`, and tells the client to send its rows.
     pub(super) async fn start_copy_in(&mut self, copy: CopyStatement) -> Result<(), RunError> {
         self.select_snapshot(None).await?;
-        let target = self.prepare_generated_statement(&copy.select_sql())?;
+        // This query only describes the columns, so it needs no privilege.
+        let target = parse_single_statement(&copy.select_sql()).and_then(|query| self.prepare(&query, &[]));
+        let target = target.map_err(without_position)?;
         let decoder = CopyDecoder::new(&copy, names_and_types(&target), self.session.settings().client_encoding())?;
         let insert = self.prepare_generated_statement(&decoder.insert_sql(decoder.batch_rows()))?;
         self.output.put_copy_response(b'G', wire_format(&copy), target.columns().map_or(0, <[Column]>::len));

@@ -24,7 +24,6 @@ mod copy;
 mod frontend;
 mod login_throttle;
 mod past_query;
-mod privileges;
 mod respond;
 mod run;
 mod scram;

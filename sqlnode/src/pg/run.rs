@@ -26,7 +26,6 @@ use tokio::runtime::Handle;
 
 use super::connection::Connection;
 use super::past_query::{PAST_LOCKING_MODE, check_only_reads, statement_info};
-use super::privileges;
 use super::respond::Outbox;
 use super::streamed::BUFFERED_BYTES_MAX;
 use super::{ConnectionEnd, Stream};
@@ -192,25 +191,22 @@ impl Connection {
         left: &mut bool,
     ) -> Result<RunOutcome<(CommandTag, BufferedRows, MemoryReservation)>, RunError> {
         let Connection { transaction, session, shared, output, stream, streams, .. } = self;
-        let (store, mut present) = begun(transaction)?.statement_stores();
+        let (store, present) = begun(transaction)?.statement_stores();
         let mode = if present.is_some() { PAST_LOCKING_MODE } else { session.locking_mode() };
         let run = session.current_statement().ok_or_else(|| SqlError::internal("there is no current statement"))?;
         let statement_info = statement_info(session.info(), present.is_some());
         let (info, caches) = (&*statement_info, shared.database.caches());
         let handle = Handle::current();
         let (mut broken, mut streamed) = (None, None);
-        let is_short = run.prepared.is_some_and(|it| it.is_short() && it.is_stale(store).is_ok_and(|stale| !stale));
+        let is_short = run.prepared.is_some_and(|it| it.is_short() && it.is_current(store, info).unwrap_or(false));
         let mut work = |store: &mut EngineStore| {
             let prepared = match run.prepared {
                 Some(prepared) => rockpool_sql::replan_if_stale(prepared, store, info, caches)?,
                 None => rockpool_sql::prepare(run.statement, store, info, caches, &[])?,
             };
-            match present.as_deref_mut() {
-                Some(present) => {
-                    privileges::check_schema_access(&prepared, present, info, caches)?;
-                    check_only_reads(&prepared, store)?;
-                }
-                None => privileges::check_schema_access(&prepared, store, info, caches)?,
+            rockpool_sql::use_privileges_of(present.as_deref().map(|it| it as &dyn Store), info, caches)?;
+            if present.is_some() {
+                check_only_reads(&prepared, store)?;
             }
             let columns = prepared.columns().unwrap_or_default();
             if run.describe && prepared.columns().is_some() {

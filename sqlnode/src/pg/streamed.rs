@@ -75,7 +75,7 @@ impl Streams {
         let batch_memory = info.limits.memory.hold(0)?;
         let ((requests, requested), (produced, batches)) = (sync_channel(1), sync_channel(1));
         // Without the session's locks, the thread cannot delay their release.
-        let info = SessionInfo { locks: None, state: Arc::default(), ..info.clone() };
+        let info = SessionInfo { locks: None, state: info.detached_state(), ..info.clone() };
         let (prepared, params) = (Arc::clone(prepared), params.to_vec());
         let run = move || {
             let sink = BatchSink { snapshot: &snapshot, requested, produced, request: None };

@@ -1,15 +1,14 @@
 //! SQL login roles, stored in `system.roles` with SCRAM verifiers instead of passwords.
 //!
-//! The first node creates `root`. Only superusers create, alter and drop roles, and each such statement is its own
-//! transaction. `pg::privileges` lists what else needs a superuser. A session acts as a role only while that same role
-//! exists and may log in; see `SessionRole`.
+//! The first node creates `root`. Each statement about roles is its own transaction, and `RoleChange` decides who may
+//! run it. A session acts as a role only while that same role exists and may log in; see `SessionRole`.
 
 mod quota;
 mod session_role;
 mod settings;
 mod verifier;
 
-use rockpool_sql::{Caches, RoleAction, RoleStatement, SqlError, SqlState, Store, Type, Value};
+use rockpool_sql::{RoleAction, RoleChange, RoleStatement, SessionInfo, SqlError, SqlState, Statement, Type, Value};
 
 use crate::database::{Database, DbError, Tx, sql_error, time};
 pub(crate) use session_role::SessionRole;
@@ -27,9 +26,6 @@ pub(crate) const VERIFIER_PREFIX: &str = "SCRAM-SHA-256$";
 const NAME_BYTES_MAX: usize = 63;
 /// Maximum length of a password in bytes.
 const PASSWORD_BYTES_MAX: usize = 1_024;
-
-/// Query for whether a role is a superuser.
-const IS_SUPERUSER_SQL: &str = "SELECT superuser FROM system.roles WHERE name = $1";
 
 /// Definition of the roles table, part of the system schema.
 pub(crate) const SCHEMA: &str = "
@@ -109,10 +105,11 @@ pub(crate) fn ensure_root(tx: &mut Tx<'_>, verifier: &Verifier) -> Result<(), Db
     Ok(())
 }
 
-/// Executes CREATE, ALTER or DROP ROLE as `user`, and returns the command tag.
+/// Executes CREATE, ALTER or DROP ROLE for a session, and returns the command tag.
 pub(crate) async fn execute_role_statement(
     database: &Database,
-    user: &str,
+    session: &SessionInfo,
+    parsed: &Statement,
     statement: &RoleStatement,
 ) -> Result<&'static str, SqlError> {
     for name in &statement.names {
@@ -122,8 +119,12 @@ pub(crate) async fn execute_role_statement(
         Some(Some(password)) => Some(new_verifier(database, password)?.to_string()),
         _ => None,
     };
-    let done = database.transaction(|tx| Ok(apply_role_statement(tx, user, statement, verifier.as_deref()))).await;
-    done.map_err(sql_error)??;
+    let done = database.engine_transaction(|executor| {
+        let change = executor.with_store(|store, _, caches| RoleChange::check(parsed, store, session, caches))?;
+        write_role_rows(&mut executor.tx(), statement, verifier.as_deref())?;
+        executor.with_store(|store, own_session, caches| change.apply(store, own_session, caches))
+    });
+    done.await.map_err(sql_error)?;
     Ok(match statement.action {
         RoleAction::Create => "CREATE ROLE",
         RoleAction::Alter => "ALTER ROLE",
@@ -155,59 +156,18 @@ fn check_name(name: &str, action: RoleAction) -> Result<(), SqlError> {
     Ok(())
 }
 
-/// Applies a role statement in a transaction. The caller passes a refusal through as a value, so that it does not
-/// trigger a retry.
-fn apply_role_statement(
-    tx: &mut Tx<'_>,
-    user: &str,
-    statement: &RoleStatement,
-    verifier: Option<&str>,
-) -> Result<(), SqlError> {
-    let own = is_superuser(tx, user).map_err(sql_error)?;
-    // Any role may change its own password and default settings, except quotas.
-    let changes_what_is_its_own = statement.action == RoleAction::Alter
-        && statement.names == [user]
-        && statement.login.is_none()
-        && statement.superuser.is_none()
-        && statement.connection_limit.is_none()
-        && !statement.setting.as_ref().is_some_and(settings::changes_quota);
-    if own != Some(true) && !changes_what_is_its_own {
-        let message = "only superusers may make, change and drop roles";
-        return Err(SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message));
-    }
+/// Changes the rows of a role statement that has been checked.
+fn write_role_rows(tx: &mut Tx<'_>, statement: &RoleStatement, verifier: Option<&str>) -> Result<(), DbError> {
     for name in &statement.names {
-        let exists = is_superuser(tx, name).map_err(sql_error)?.is_some();
+        let key = [Value::text(name)];
         match statement.action {
-            RoleAction::Create if exists && statement.tolerant => {}
-            RoleAction::Create if exists => {
-                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
-            }
-            RoleAction::Create => create_role(tx, name, statement, verifier).map_err(sql_error)?,
-            RoleAction::Drop if !exists && statement.tolerant => {}
-            RoleAction::Alter | RoleAction::Drop if !exists => {
-                return Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist")));
-            }
-            RoleAction::Alter => alter_role(tx, name, statement, verifier).map_err(sql_error)?,
-            RoleAction::Drop if name == ROOT || name == user => {
-                return Err(SqlError::new(SqlState::OBJECT_IN_USE, format!("role \"{name}\" cannot be dropped")));
-            }
-            RoleAction::Drop => {
-                tx.execute("DELETE FROM system.roles WHERE name = $1", &[Value::text(name)]).map_err(sql_error)?;
-            }
+            RoleAction::Create if tx.query_opt("SELECT 1 FROM system.roles WHERE name = $1", &key)?.is_some() => {}
+            RoleAction::Create => create_role(tx, name, statement, verifier)?,
+            RoleAction::Alter => alter_role(tx, name, statement, verifier)?,
+            RoleAction::Drop => tx.execute("DELETE FROM system.roles WHERE name = $1", &key).map(drop)?,
         }
     }
     Ok(())
-}
-
-/// Returns whether a role is a superuser, or `None` if it does not exist.
-fn is_superuser(tx: &mut Tx<'_>, name: &str) -> Result<Option<bool>, DbError> {
-    let row = tx.query_opt(IS_SUPERUSER_SQL, &[Value::text(name)])?;
-    row.map(|row| row.bool(0)).transpose()
-}
-
-/// Returns whether a role exists and is a superuser, as seen by a session's transaction.
-pub(crate) fn is_superuser_in(store: &dyn Store, caches: &Caches, name: &str) -> Result<bool, SqlError> {
-    Ok(rockpool_sql::stored_role(name, store, caches)?.is_some_and(|stored| stored.role.superuser))
 }
 
 fn create_role(tx: &mut Tx<'_>, name: &str, statement: &RoleStatement, verifier: Option<&str>) -> Result<(), DbError> {

@@ -25,9 +25,10 @@ pub(crate) struct SessionRole {
 }
 
 impl SessionRole {
-    /// Loads the role with this name, if it exists and may log in.
+    /// Loads the role with this name, if it exists and may log in. Fails if it lacks the CONNECT privilege.
     pub(crate) async fn load(database: &Database, name: &str) -> Result<Option<SessionRole>, SqlError> {
         let view = database.begin().await.map_err(sql_error)?;
+        rockpool_sql::check_connect(name, super::DATABASE, &view, database.caches())?;
         let Some(stored) = rockpool_sql::stored_role(name, &view, database.caches())? else { return Ok(None) };
         let role = stored.role.clone();
         let settings = settings::parse_name_value_pairs(&role.settings);

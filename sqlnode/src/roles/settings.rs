@@ -24,11 +24,6 @@ pub(super) fn parse_name_value_pairs(listed: &[String]) -> Vec<(String, String)>
     pairs.filter(|pair| Settings::with_initial([pair.clone()]).is_ok()).collect()
 }
 
-/// Returns whether a settings change affects a quota.
-pub(super) fn changes_quota(change: &RoleSetting) -> bool {
-    matches!(change, RoleSetting::Set(name, _) | RoleSetting::Reset(Some(name)) if is_quota_setting(name))
-}
-
 /// Applies a change to a role's settings list. An invalid value is rejected now rather than at each login. `RESET ALL`
 /// keeps quotas, which can only be reset by name.
 pub(super) fn apply_setting_change(listed: &[String], change: &RoleSetting) -> Result<Vec<String>, SqlError> {

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::acl::{Privileges, RoleMembership};
 use crate::backends::{Backends, CursorInfo};
 use crate::error::{Result, SqlError, SqlState};
 use crate::locks::AdvisoryLocks;
@@ -78,6 +79,28 @@ pub trait CatalogLookup {
     /// Returns whether the search path finds such a type by its unqualified name.
     fn user_type_is_visible(&self, _oid: u32) -> Option<bool> {
         None
+    }
+    /// Returns a role's privileges on an object, or `None` for a built-in object. With a 1-based `column` they include
+    /// those on that column, and with 0 those on any column.
+    fn privileges(&self, _role: &str, _oid: u32, _column: Option<usize>) -> Option<Privileges> {
+        None
+    }
+    /// Returns how one role is a member of another, if it is.
+    fn membership(&self, member: &Role, group: &str) -> Option<RoleMembership> {
+        (member.superuser || member.name == group)
+            .then_some(RoleMembership { inherits: true, is_admin: member.superuser })
+    }
+    /// True if the current user may use tables without a grant.
+    fn has_open_access(&self) -> bool {
+        true
+    }
+    /// True if a table's policies apply to the current user.
+    fn row_security_is_active(&self, _oid: u32) -> bool {
+        false
+    }
+    /// Fails unless the session may give a setting this value.
+    fn authorize_setting(&self, _name: &str, _value: &str, _store: Option<&dyn Store>) -> Result<()> {
+        Ok(())
     }
     /// Returns a view's query as SQL.
     fn view_definition(&self, _oid: u32) -> Option<String> {

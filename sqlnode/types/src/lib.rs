@@ -18,6 +18,7 @@
 //! reads a clock, uses a global RNG or does I/O. Functions get external state from [`EvalContext`] and catalog data
 //! from [`CatalogLookup`].
 
+mod acl;
 mod aliases;
 mod backends;
 pub mod codec;
@@ -28,6 +29,7 @@ pub mod func;
 mod locks;
 mod store;
 
+pub use acl::{AclItem, Privileges, RoleMembership};
 pub use aliases::*;
 pub use backends::{BackendInfo, BackendSignal, Backends, CursorInfo};
 pub use context::{

@@ -270,7 +270,7 @@ fn shows_time_zones_like_postgresql() {
 }
 
 #[test]
-fn session_authorization_cannot_change_role() {
+fn only_a_switch_to_another_role_needs_the_store() {
     let mut session = session();
     let user = plan(&mut session, "SHOW session_authorization").map(shown_value).unwrap();
     for sql in [
@@ -280,5 +280,5 @@ fn session_authorization_cannot_change_role() {
     ] {
         assert!(matches!(plan(&mut session, sql), Ok(Step::Done("SET" | "RESET"))), "{sql}");
     }
-    assert_eq!(plan(&mut session, "SET SESSION AUTHORIZATION somebody"), Err(SqlState::FEATURE_NOT_SUPPORTED));
+    assert_eq!(plan(&mut session, "SET SESSION AUTHORIZATION somebody"), Ok(Step::Query));
 }

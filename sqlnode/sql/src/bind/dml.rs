@@ -57,13 +57,14 @@ enum AssignedValue<'v> {
 impl Binder<'_> {
     pub(crate) fn bind_change(&mut self, statement: &ast::Statement) -> Result<Change> {
         self.is_top_level = false;
-        Ok(match statement {
+        let mut change = match statement {
             ast::Statement::Insert(insert) => Change::Insert(Box::new(self.bind_insert(insert)?)),
             ast::Statement::Update(update) => Change::Update(Box::new(self.bind_update(update)?)),
             ast::Statement::Delete(delete) => Change::Delete(Box::new(self.bind_delete(delete)?)),
             ast::Statement::Merge(merge) => Change::Merge(Box::new(self.bind_merge(merge)?)),
             _ => return Err(SqlError::unsupported("this data-modifying statement")),
-        })
+        };
+        self.secure_change(&mut change).map(|()| change)
     }
 
     /// Returns a column's default expression, or NULL if it has none.
@@ -186,6 +187,7 @@ impl Binder<'_> {
         let types: Vec<Type> = targets.list.iter().map(|target| table.columns[target.column].ty.clone()).collect();
         let query = self.bind_query(query, Some(&types))?;
         let targets = targets.take(query.columns.len())?;
+        self.access.inserted.extend(targets.iter().map(|target| target.column));
         let mut given = Vec::new();
         for (&InsertTarget { column: at, .. }, column) in targets.iter().zip(&query.columns) {
             let target = &table.columns[at];
@@ -213,6 +215,7 @@ impl Binder<'_> {
     ) -> Result<Vec<Vec<Expr>>> {
         let width = rows.first().map_or(0, |row| row.content.len());
         let targets = targets.take(width)?;
+        self.access.inserted.extend(targets.iter().map(|target| target.column));
         let mut bound = Vec::new();
         // Omitted columns use the same default expression in every row.
         let mut rest = Vec::new();

@@ -24,6 +24,8 @@
 //!   dml                  INSERT, UPDATE, DELETE
 //!   part_assignment      assignments to fields and elements
 //!   merge                MERGE
+//!   privileges           the privileges that a statement needs
+//!   policy               row-level security
 //!   explain              the options of EXPLAIN
 //!   arbiter              the target of ON CONFLICT
 //!   partitions           ONLY and `tableoid` of partitioned tables
@@ -53,6 +55,8 @@ mod ordered_set;
 mod output_name;
 mod part_assignment;
 mod partitions;
+mod policy;
+mod privileges;
 mod query;
 mod record;
 mod relation;
@@ -206,6 +210,7 @@ pub(crate) struct Binder<'a> {
     touched: Vec<TableAccess>,
     /// True if the statement names a user-defined type anywhere.
     pub(crate) names_user_type: bool,
+    access: privileges::AccessContext,
     /// True if the statement calls `nextval` anywhere.
     pub(crate) calls_nextval: bool,
     /// True if the statement has a locking clause, such as `FOR UPDATE`, anywhere.
@@ -272,6 +277,7 @@ impl<'a> Binder<'a> {
             set_functions: SetFunctions::Refused("this clause"),
             touched: vec![],
             names_user_type: false,
+            access: Default::default(),
             calls_nextval: false,
             has_locking_clause: false,
         }

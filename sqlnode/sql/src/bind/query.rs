@@ -112,6 +112,7 @@ impl Binder<'_> {
         self.has_locking_clause |= !query.locks.is_empty();
         plan =
             query.locks.iter().try_fold(plan, |plan, lock| super::lock::add_lock_node(plan, lock, &self.lock_names))?;
+        self.secure_locks(&mut plan)?;
         if let Some(bounds) = bounds {
             plan = Plan::Limit { input: Box::new(plan), bounds };
         }

@@ -6,10 +6,11 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use rockpool_types::{Direction, INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value};
+use rockpool_types::{Direction, INFORMATION_SCHEMA, PG_CATALOG, Privileges, Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
 
 use super::{Aggregates, Binder, BoundQuery, Scope, ScopeColumn, ScopeTable};
+use crate::access::Securable;
 use crate::catalog::{Relation, Sequence, Table, View, ViewSource};
 use crate::name::name_parts;
 use crate::parse::{SyntaxTree, parse};
@@ -28,6 +29,16 @@ pub(super) struct ViewContext {
     expansions: usize,
     /// While a view is defined: the relations that its query names, with the column ids of each reference.
     defining: Option<Vec<(ViewSource, Vec<Vec<ColumnId>>)>>,
+}
+
+impl ViewContext {
+    pub(super) fn is_expanding(&self) -> bool {
+        self.expanding.is_some()
+    }
+
+    pub(super) fn is_defining(&self) -> bool {
+        self.defining.is_some()
+    }
 }
 
 pub(super) fn visible_column_names(table: &Table) -> Vec<(usize, String)> {
@@ -90,6 +101,7 @@ impl Binder<'_> {
         if let Some(table) = self.find_system_table(parts) {
             return Ok(self.bind_system_table(table));
         }
+        let ids_before = self.next_column;
         let (table, plan) = match self.find_relation(parts)? {
             Some(Relation::Table(table)) => {
                 if table.view.as_ref().is_some_and(|view| !view.populated) && self.views.defining.is_none() {
@@ -110,7 +122,8 @@ impl Binder<'_> {
         self.record_table_access(&table, false);
         let ids = plan.output_columns();
         self.record_view_source(&table, parts, Some(&ids));
-        Ok((plan, self.relation_scope(&table, parts, &ids)))
+        let mut entry = self.relation_scope(&table, parts, &ids);
+        Ok((self.secure_source(&table, plan, &mut entry, ids_before)?, entry))
     }
 
     pub(super) fn full_scan(&mut self, table: Arc<Table>) -> Scan {
@@ -176,6 +189,7 @@ impl Binder<'_> {
 
     /// Binds a sequence as a table of one row. Its last column in the system table is the sequence's OID.
     fn bind_sequence_state(&mut self, sequence: &Sequence, written: &[String]) -> (Plan, ScopeTable) {
+        self.require_on_relation(&Securable::sequence(self.catalog, sequence), Privileges::SELECT);
         self.touched.push(TableAccess { schema: sequence.schema.clone(), name: sequence.name.clone(), change: false });
         self.runtime.mark_catalog_dependency();
         self.add_view_source(
@@ -199,7 +213,8 @@ impl Binder<'_> {
 
     /// Binds the stored query of a view or materialized view.
     pub(crate) fn bind_view_query(&mut self, view: &Table) -> Result<BoundQuery> {
-        let query = self.within_view(view, |binder, query| binder.bind_subquery(query))?;
+        let bind = |binder: &mut Self| binder.within_view(view, |binder, query| binder.bind_subquery(query));
+        let query = self.as_view_owner(view, Privileges::SELECT, bind)?;
         if query.columns.len() != view.visible_columns().count() {
             return Err(SqlError::corrupted(format!("the query of view \"{}\" does not match its columns", view.name)));
         }

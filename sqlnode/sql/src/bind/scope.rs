@@ -1,5 +1,7 @@
 //! Scopes for name resolution: the tables and columns that are visible at each query level.
 
+use std::cell::Cell;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use rockpool_types::{Result, SqlError, SqlState, Type};
@@ -18,6 +20,8 @@ pub(super) struct ScopeColumn {
     pub(super) bare: bool,
     /// The expression that stands for a computed column of a view that the statement modifies.
     pub(super) value: Option<Arc<Expr>>,
+    /// Set when an expression refers to a column of a table or view, which then needs the SELECT privilege.
+    pub(super) is_read: Option<Rc<Cell<bool>>>,
 }
 
 /// A scope entry: a table, a subquery, or the merged columns of a join.
@@ -124,10 +128,11 @@ impl ScopeTable {
 
 impl ScopeColumn {
     pub(super) fn new(name: &str, id: ColumnId, ty: Type) -> Self {
-        ScopeColumn { name: name.to_string(), id, ty, source: None, bare: true, value: None }
+        ScopeColumn { name: name.to_string(), id, ty, source: None, bare: true, value: None, is_read: None }
     }
 
     pub(super) fn to_expr(&self, position: Position) -> Expr {
+        self.is_read.iter().for_each(|is_read| is_read.set(true));
         match &self.value {
             Some(value) => Expr::clone(value),
             None => Expr::Column { id: self.id, ty: self.ty.clone(), slot: Slot::default(), position },

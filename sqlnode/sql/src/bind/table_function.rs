@@ -24,8 +24,16 @@ const TWO_OUTPUT_FUNCTIONS: [(&str, [(&str, &str); 2]); 6] = [
 const VALUE_FUNCTIONS: [&str; 4] =
     ["json_array_elements", "json_array_elements_text", "jsonb_array_elements", "jsonb_array_elements_text"];
 
-fn two_outputs(function: &str) -> Option<[(&'static str, &'static str); 2]> {
-    TWO_OUTPUT_FUNCTIONS.iter().find(|(name, _)| *name == function).map(|(_, outputs)| *outputs)
+const ACL_OUTPUTS: [(&str, &str); 4] = [
+    ("grantor", "_pg_acl_grantors"),
+    ("grantee", "_pg_acl_grantees"),
+    ("privilege_type", "_pg_acl_privileges"),
+    ("is_grantable", "_pg_acl_options"),
+];
+
+fn named_outputs(function: &str) -> Option<Vec<(&'static str, &'static str)>> {
+    let two = TWO_OUTPUT_FUNCTIONS.iter().find(|(name, _)| *name == function).map(|(_, outputs)| outputs.to_vec());
+    two.or_else(|| (function == "aclexplode").then(|| ACL_OUTPUTS.to_vec()))
 }
 
 /// Returns the fields of the records that a function returns in a select list.
@@ -36,7 +44,7 @@ pub(super) fn output_fields(function: &ResolvedFunction) -> Option<Fields> {
     let field = |(name, maker): (&str, &str)| {
         Some((name.to_string(), resolve_function(maker, &function.arguments).ok()?.result))
     };
-    two_outputs(function.name)?.into_iter().map(field).collect()
+    named_outputs(function.name)?.into_iter().map(field).collect()
 }
 
 /// A function of the family `json[b]_to_record[set]` and `json[b]_populate_record[set]`.
@@ -116,7 +124,7 @@ impl Binder<'_> {
             if name == "unnest" && parts.args.len() > 1 {
                 return binder.bind_unnest(parts.args.iter().copied(), alias, ordinality);
             }
-            if two_outputs(&name).is_none() && function_kind(&name).is_none_or(|kind| kind == FunctionKind::Scalar) {
+            if named_outputs(&name).is_none() && function_kind(&name).is_none_or(|kind| kind == FunctionKind::Scalar) {
                 let call = ast::Expr::Function(function.as_ref().clone());
                 let value = binder.without_set_functions("functions in FROM", |binder| binder.bind_expr(&call))?;
                 if value.ty() == Type::Record && JsonRecordFunction::by_name(&name).is_some() {
@@ -124,7 +132,7 @@ impl Binder<'_> {
                 }
                 return binder.bind_scalar_as_table(&name, value, alias, ordinality);
             }
-            let Some(outputs) = two_outputs(&name) else {
+            let Some(outputs) = named_outputs(&name) else {
                 let call = binder.bind_function_call(&parts, pos)?;
                 let output = VALUE_FUNCTIONS.contains(&name.as_str()).then_some("value");
                 let output = output.or((name == "pg_partition_ancestors").then_some("relid"));

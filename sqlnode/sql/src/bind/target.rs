@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{Result, SqlError, SqlState};
+use rockpool_types::{Privileges, Result, SqlError, SqlState};
 use sqlparser::ast::{self, GroupByExpr, SetExpr, TableFactor};
 
 use super::{Binder, Scope, ScopeTable};
@@ -23,6 +23,8 @@ pub(super) struct Target {
     pub(super) is_view: bool,
     /// The views' conditions, innermost first, and for each whether new rows must satisfy it.
     conditions: Vec<(ViewCheck, bool)>,
+    /// True if one of the views is a security barrier.
+    has_barrier: bool,
 }
 
 impl Target {
@@ -36,8 +38,10 @@ impl Target {
 
     /// Returns the plan for the rows that the statement can see.
     pub(super) fn rows(&self) -> Plan {
-        let conditions = self.conditions.iter().flat_map(|(check, _)| check.condition.clone().into_conjuncts());
-        Plan::Scan(self.scan.clone()).with_filter(conditions.collect())
+        self.conditions.iter().fold(Plan::Scan(self.scan.clone()), |rows, (check, _)| {
+            let rows = rows.with_filter(check.condition.clone().into_conjuncts());
+            if self.has_barrier { rows.with_barrier() } else { rows }
+        })
     }
 
     pub(super) fn view_checks(&self) -> Vec<ViewCheck> {
@@ -126,19 +130,24 @@ impl Binder<'_> {
 
     pub(super) fn bind_target(&mut self, name: &ast::ObjectName, alias: Option<String>) -> Result<Target> {
         let (table, written) = (self.resolve_modified_relation(name)?, name_parts(name)?);
+        let (ids_before, changes) = (self.next_column, Privileges::INSERT | Privileges::UPDATE | Privileges::DELETE);
         let mut target = match &table.view {
             Some(view) if view.materialized => {
                 let message = format!("cannot change materialized view \"{}\"", table.name);
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
-            Some(_) => self.bind_view_target(&table, &written)?,
+            Some(_) => self.as_view_owner(&table, changes | Privileges::SELECT, |binder| {
+                binder.bind_view_target(&table, &written)
+            })?,
             None => {
                 let scan = self.full_scan(table.clone());
                 let ids: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
                 let entry = self.relation_scope(&table, &written, &ids);
-                Target { scan, entry, name: table.name.clone(), is_view: false, conditions: vec![] }
+                Target { scan, entry, name: table.name.clone(), is_view: false, conditions: vec![], has_barrier: false }
             }
         };
+        target.has_barrier |= self.is_barrier_view(&table);
+        self.track_target(&table, &mut target.entry, ids_before);
         if let Some(alias) = alias {
             target.scan.alias = alias.clone();
             (target.entry.name, target.entry.schema) = (Some(alias), None);

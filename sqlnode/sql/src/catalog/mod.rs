@@ -13,6 +13,8 @@
 //! Expressions are stored bound ([`StoredExpr`]), never as text, so renames and session settings can't change the
 //! meaning of a default or a check.
 
+mod access;
+mod access_storage;
 mod bytes;
 mod codec;
 mod expression;
@@ -37,6 +39,11 @@ use std::sync::Arc;
 use rockpool_types::codec::InvertedClass;
 use rockpool_types::{INFORMATION_SCHEMA, PG_CATALOG, Result, SqlError, SqlState, Type, Value, quote_identifier};
 
+pub(crate) use access::{
+    ANY_SCHEMA, AccessControl, Acl, DefaultAcl, Membership, ObjectAccess, ObjectClass, Policy, PolicyCondition,
+    RoleAccess, column_privileges,
+};
+pub(crate) use access_storage::REVOCATION_KEY;
 pub(crate) use bytes::{
     CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, Writer,
 };
@@ -474,6 +481,7 @@ pub(crate) struct Catalog {
     /// The node's statistics, which all versions of the catalog share.
     pub(crate) statistics: StatisticsCache,
     pub(crate) next_id: u32,
+    pub(crate) access: AccessControl,
     schemas: BTreeMap<String, Schema>,
     tables: BTreeMap<u32, Arc<Table>>,
     types: types::Types,
@@ -526,7 +534,14 @@ impl Catalog {
         let schemas = self.schemas.into_values().collect();
         let sequences = self.sequences.into_values().map(Arc::unwrap_or_clone).collect();
         let assembled = Catalog::from_parts(self.version, self.next_id, schemas, tables, sequences);
-        Catalog { comments: self.comments, partitions: self.partitions, types: self.types, outdated, ..assembled }
+        Catalog {
+            access: self.access,
+            comments: self.comments,
+            partitions: self.partitions,
+            types: self.types,
+            outdated,
+            ..assembled
+        }
     }
 
     /// Returns all schemas, ordered by name.

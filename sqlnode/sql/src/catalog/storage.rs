@@ -10,6 +10,7 @@
 //!   01 06 <table id>           progress of a migration's backfill: see compat/backfill.rs
 //!   01 07 <job id>             progress of a schema job: see job_progress.rs
 //!   01 08 <schema name>        when a temporary schema's session was last known to run: see jobs/temporary.rs
+//!   01 10 to 01 13             access control: see access_storage.rs
 //!   01 14 <type id>            enum, domain or composite type
 //!   01 15                      written when a user-defined type changes
 //!   01 20, 01 21               statistics of tables and columns: see statistics.rs
@@ -170,6 +171,7 @@ impl Catalog {
         // `pg_dump` expects this comment, and writes a statement for any other.
         catalog.comments.entry((PUBLIC_SCHEMA_OID, 0)).or_insert_with(|| "standard public schema".to_owned());
         catalog.partitions = super::partitions::Partitions::read(store, &catalog)?;
+        catalog.access = super::AccessControl::read(store, &catalog)?;
         Ok(catalog)
     }
 }

@@ -29,6 +29,8 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
             found.add_type_statement(statement);
             return found.touched;
         }
+        // These check the cluster's own objects themselves.
+        SyntaxTree::Access(_) => return found.touched,
         SyntaxTree::Alter(alter) => {
             found.add_altered(alter);
             return found.touched;

@@ -97,6 +97,7 @@ impl Ddl<'_> {
             AlterColumnOperation::SetDataType { data_type, using, .. } => {
                 let ty = self.binder().bind_type(data_type)?;
                 self.reject_type_change_under_view(table, at)?;
+                self.reject_type_change_under_policy(table, at)?;
                 reject_type_change(table, at, &ty, using.is_some())?;
                 self.change_column_type(table, at, ty.clone(), using.as_ref())?;
                 let Some(mut sequence) = self.identity_sequence(table, at).filter(|it| it.ty != ty) else {
@@ -401,6 +402,7 @@ impl Ddl<'_> {
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message));
         }
         self.drop_views_of_column(table, at, cascade)?;
+        self.drop_policies_of_column(table, at, cascade)?;
         let (expressions, generated): (Vec<usize>, Vec<usize>) =
             generated_from(table, at).into_iter().partition(|&reader| table.columns[reader].hidden);
         for reader in generated.into_iter().map(|reader| table.columns[reader].name.clone()).collect::<Vec<_>>() {

@@ -77,11 +77,15 @@ impl Ddl<'_> {
         match action {
             AlterAction::Rename(name) => table.name = self.free_name(&table.schema, name)?,
             AlterAction::SetSchema(schema) => self.move_table(table, schema)?,
-            AlterAction::Owner(owner) => table.owner = self.role_name(owner),
+            AlterAction::Owner(owner) => {
+                table.owner = self.role_name(owner);
+                self.set_view_security(table, &[], false);
+            }
             AlterAction::Options(options) => match &mut table.view {
                 Some(view) if !view.materialized => {
                     apply_view_options(Arc::make_mut(view), options)?;
                     require_updatable_for_check(view)?;
+                    self.set_view_security(table, options, false);
                 }
                 _ => options.iter().try_for_each(|(name, _)| check_storage_option(name))?,
             },
@@ -95,6 +99,7 @@ impl Ddl<'_> {
             }
             AlterAction::Identity(column, change) => self.alter_identity(table, column, change)?,
             AlterAction::Deferral(name, characteristics) => self.alter_deferral(table, name, *characteristics)?,
+            AlterAction::Table(operation) if self.alter_row_security(table, operation)? => {}
             AlterAction::Table(operation) => self.apply_alter_operation(table, operation)?,
             AlterAction::DropExpression { column, if_exists } => self.drop_expression(table, column, *if_exists)?,
             AlterAction::Partition(..) | AlterAction::Sequence(_) => {
@@ -210,6 +215,7 @@ impl Ddl<'_> {
     pub(super) fn role_name(&self, owner: &ast::Owner) -> String {
         match owner {
             ast::Owner::Ident(name) => case_fold_ident(name),
+            ast::Owner::SessionUser => self.runtime.session.session_user(),
             _ => self.runtime.session.user.clone(),
         }
     }

@@ -128,6 +128,7 @@ impl Ddl<'_> {
         let owned = self.catalog.sequences().filter(|sequence| owner_of(sequence).is_some());
         let going: BTreeMap<u32, &Arc<Sequence>> = sequences.iter().chain(owned).map(|s| (s.id, s)).collect();
         self.release_types(&tables.iter().map(|table| table.id).chain(going.keys().copied()).collect(), cascade)?;
+        self.drop_policies_using(|id| going.contains_key(&id) || table_of(id).is_some(), cascade)?;
         let mut changed: BTreeMap<u32, Table> = BTreeMap::new();
         for table in tables {
             for (child, key) in

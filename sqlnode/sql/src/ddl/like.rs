@@ -63,6 +63,7 @@ impl Ddl<'_> {
         let (Relation::Table(source) | Relation::View(source)) = self.require_relation(name)? else {
             return Err(self.wrong_kind_error(name, "table"));
         };
+        self.require_on_table(source, &[], rockpool_types::Privileges::SELECT)?;
         let model = Model { table: Arc::clone(source), included: included_options(def)? };
         for (from, original) in source.visible_columns() {
             check_new_column(table, &original.name)?;

@@ -4,6 +4,7 @@
 //! Work on existing rows, such as building an index or validating a constraint, happens within the statement, or is
 //! left to a job ([`SchemaChangeMode`]).
 
+mod access;
 mod affected;
 mod alter;
 mod alter_object;
@@ -41,7 +42,7 @@ pub(crate) use job::{abandon_job, publish_job};
 pub(crate) use rekey::only_widens;
 pub(crate) use temporary::{drop_temporary_schema, run_commit_actions};
 
-use rockpool_types::{Result, SqlError, SqlState, Store};
+use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, ObjectType, Statement as Ast};
 
 use crate::bind::Binder;
@@ -60,6 +61,8 @@ pub(super) struct Ddl<'a> {
     source: &'a Source,
     path: Vec<String>,
     writer: CatalogWriter<'a>,
+    /// Set once the statement changes access control.
+    access: Option<crate::catalog::AccessControl>,
     /// Sequences that this statement created for serial and identity columns.
     created_sequences: Vec<Sequence>,
     /// The names that this statement has given to the indexes of partitions.
@@ -72,6 +75,17 @@ pub(super) struct Ddl<'a> {
 }
 
 pub(crate) fn run(
+    statement: &Statement,
+    catalog: &Arc<Catalog>,
+    store: &mut dyn Store,
+    runtime: &Runtime<'_>,
+) -> Result<CommandTag> {
+    Ddl::new(catalog, runtime, statement.source(), store).check_ownership(statement.tree())?;
+    let tag = run_for_each_object(statement, catalog, store, runtime)?;
+    access::follow_schema_change(catalog, store, runtime.session).map(|()| tag)
+}
+
+fn run_for_each_object(
     statement: &Statement,
     catalog: &Arc<Catalog>,
     store: &mut dyn Store,
@@ -120,6 +134,7 @@ fn run_with_catalog(
         SyntaxTree::Type(change) => {
             return ddl.run_and_finish(|ddl| ddl.run_type_statement(change).map(|()| change.tag));
         }
+        SyntaxTree::Access(access) => return ddl.run_and_finish(|ddl| ddl.run_access_statement(access)),
         SyntaxTree::Alter(alter) => return ddl.run_and_finish(|ddl| ddl.alter(alter).map(|()| alter.tag)),
         SyntaxTree::CreateView(create) => return ddl.create_view(create),
         SyntaxTree::Refresh(refresh) => return ddl.refresh(refresh),
@@ -155,6 +170,7 @@ impl<'a> Ddl<'a> {
             source,
             path,
             writer,
+            access: None,
             created_sequences: vec![],
             claimed_names: vec![],
             mode,
@@ -170,6 +186,7 @@ impl<'a> Ddl<'a> {
     }
 
     fn finish(mut self, tag: CommandTag) -> Result<CommandTag> {
+        self.store_access_changes()?;
         self.drop_dependents_of_types()?;
         self.writer.version_7_feature.map_or(Ok(()), |what| self.runtime.session.require_version(7, what))?;
         self.writer.version_6_feature.map_or(Ok(()), |what| self.runtime.session.require_version_6(what))?;
@@ -295,6 +312,8 @@ impl<'a> Ddl<'a> {
             Ok(Some(place)) => Ok(place),
             Err(error) => Err(error),
         };
+        let place =
+            place.and_then(|place| self.authority().require_on_schema(&place.0, Privileges::CREATE).map(|()| place));
         place.map_err(|error| error.at(self.name_position(name)))
     }
 
@@ -315,14 +334,18 @@ impl<'a> Ddl<'a> {
     }
 
     fn create_schema(&mut self, name: &ast::SchemaName, if_not_exists: bool) -> Result<&'static str> {
-        let (name, owner) = match name {
-            ast::SchemaName::Simple(name) => (name, self.runtime.session.user.clone()),
-            ast::SchemaName::NamedAuthorization(name, owner) => (name, case_fold_ident(owner)),
-            ast::SchemaName::UnnamedAuthorization(_) => {
-                return Err(SqlError::unsupported("CREATE SCHEMA AUTHORIZATION"));
-            }
+        let role = |role: &ast::Ident| match case_fold_ident(role).as_str() {
+            "current_user" | "current_role" if role.quote_style.is_none() => self.role_name(&ast::Owner::CurrentUser),
+            "session_user" if role.quote_style.is_none() => self.role_name(&ast::Owner::SessionUser),
+            name => name.to_owned(),
         };
-        let [name] = name_parts(name)?
+        let (parts, owner) = match name {
+            ast::SchemaName::Simple(name) => (name_parts(name)?, self.runtime.session.user.clone()),
+            ast::SchemaName::NamedAuthorization(name, owner) => (name_parts(name)?, role(owner)),
+            ast::SchemaName::UnnamedAuthorization(owner) => (vec![role(owner)], role(owner)),
+        };
+        self.check_new_schema_owner(&owner)?;
+        let [name] = parts
             .try_into()
             .map_err(|_| SqlError::new(SqlState::SYNTAX_ERROR, "a schema name must not be qualified"))?;
         if if_not_exists && self.catalog.schema(&name).is_some() && !name.starts_with("pg_") {
@@ -404,6 +427,7 @@ impl<'a> Ddl<'a> {
             next += 1;
         }
         for table in &mut tables {
+            self.require_on_table(table, &[], Privileges::TRUNCATE)?;
             crate::catalog::require_no_job(table)?;
             (0..table.indexes.len()).try_for_each(|at| self.empty_index(table, at))?;
             if !self.is_eager() {
@@ -411,6 +435,7 @@ impl<'a> Ddl<'a> {
             }
             if matches!(truncate.identity, Some(ast::TruncateIdentityOption::Restart)) {
                 for sequence in self.catalog.owned_sequences(table.id) {
+                    self.authority().require_control(&crate::access::Securable::sequence(self.catalog, sequence))?;
                     let store = self.writer.store();
                     store.delete(crate::catalog::sequence_value_key(sequence.id))?;
                     crate::catalog::write_sequence_epoch(store, sequence.id, self.runtime.random_nonce())?;

@@ -31,6 +31,10 @@ pub(super) fn bind_new_view(create: &CreateView, binder: &mut Binder<'_>) -> Res
         return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message));
     }
     if !create.flags.recursive {
+        if create.with_data {
+            // Only a query that runs needs privileges.
+            binder.bind_query(&create.query, None)?;
+        }
         return binder.bind_view_definition(&create.query).map(|_| ());
     }
     let mut outer = parse_one(&recursive_query(create, "SELECT 1")?)?.as_query()?.clone();
@@ -54,7 +58,7 @@ pub(super) fn apply_view_options(view: &mut View, options: &[RelationOption]) ->
             ("check_option", None) => view.check = CheckOption::None,
             ("check_option", Some("local")) => view.check = CheckOption::Local,
             ("check_option", Some("cascaded")) => view.check = CheckOption::Cascaded,
-            // Every view is read with its reader's privileges, so it never guards rows that the reader may not see.
+            // These two are stored with access control.
             ("security_barrier" | "security_invoker", None | Some("true" | "false" | "on" | "off" | "1" | "0")) => {}
             ("check_option" | "security_barrier" | "security_invoker", Some(value)) => {
                 return invalid(format!("invalid value for option \"{name}\": {value}"));
@@ -116,7 +120,10 @@ impl Ddl<'_> {
         let mut table = Table { view: Some(Arc::new(view)), ..self.new_table(schema, name) };
         add_query_columns(&mut table, &columns, &create.columns)?;
         match self.catalog.relation(&table.schema, &table.name) {
-            Some(Relation::View(old)) if flags.or_replace => take_over(old, &mut table)?,
+            Some(Relation::View(old)) if flags.or_replace => {
+                self.authority().require_control(&crate::access::Securable::table(old))?;
+                take_over(old, &mut table)?
+            }
             Some(_) if flags.or_replace => return Err(self.wrong_kind_error(&create.name, "view")),
             Some(_) if create.if_not_exists => {
                 self.notice_already_exists(&table.name);
@@ -124,6 +131,7 @@ impl Ddl<'_> {
             }
             _ => self.require_free_name(&table.schema, &table.name)?,
         }
+        self.set_view_security(&table, &create.options, true);
         let updatable = !flags.materialized && self.binder().is_updatable_view(&table);
         if let Some(view) = table.view.as_mut().map(Arc::make_mut) {
             view.updatable = updatable;
@@ -179,7 +187,7 @@ impl Ddl<'_> {
 
     /// Trims a query's text, spells out `TABLE name`, and qualifies the relations that constants name. Returns the text
     /// and those constants.
-    fn normalize_query(&self, text: &str) -> Result<(String, Vec<(String, u32)>)> {
+    pub(super) fn normalize_query(&self, text: &str) -> Result<(String, Vec<(String, u32)>)> {
         let tokens = tokenize(text)?;
         let is = |at: usize, wanted: &Token| tokens.get(at).is_some_and(|(token, _)| token == wanted);
         let word = |at: usize, words: &[&str]| tokens.get(at).is_some_and(|(token, _)| is_keyword(token, words));

@@ -4,6 +4,7 @@
 //!   runtime       session, parameters, time, randomness, memory
 //!   names         lookups between names and OIDs
 //!   params        parameters that are decoded when the statement runs
+//!   roles         the checks of SET ROLE
 //!   definition    indexes, constraints and expressions rendered as SQL
 //!   result_cache  cached subquery results and materialized rows
 //!   row_table     hash tables keyed by rows
@@ -16,6 +17,7 @@ mod names;
 mod params;
 mod partitions;
 mod result_cache;
+mod roles;
 mod row_table;
 mod runtime;
 
@@ -25,6 +27,7 @@ pub(crate) use names::{name_resolver, text_context};
 pub(crate) use params::decode_params;
 pub use params::undecoded_param;
 pub(crate) use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};
+pub(crate) use roles::{check_switched_roles, is_role_setting};
 pub(crate) use row_table::RowTable;
 pub use runtime::row_bytes;
 pub(crate) use runtime::{Context, Runtime, large_value_bytes, value_memory_bytes};

@@ -3,12 +3,15 @@
 use std::cell::Cell;
 
 use rockpool_types::{
-    CatalogLookup, IntervalStyle, RelationKind, Result, Role, SqlError, SqlState, Store, TextContext, Type, name_parts,
-    quote_identifier,
+    CatalogLookup, IntervalStyle, Privileges, RelationKind, Result, Role, RoleMembership, SqlError, SqlState, Store,
+    TextContext, Type, name_parts, quote_identifier,
 };
 
 use super::Definitions;
-use crate::catalog::{Catalog, FIRST_USER_OID, NAME_BYTES_MAX, Relation, truncate_name};
+use super::roles::{check_role_setting, is_role_setting};
+use crate::access::{Authority, Securable};
+use crate::catalog::{Catalog, FIRST_USER_OID, NAME_BYTES_MAX, PolicyCondition, Relation, truncate_name};
+use crate::parse::policy_text::render_condition;
 use crate::parse::view_text::render_view;
 use crate::sequences::read_position;
 use crate::session::{SessionInfo, search_path};
@@ -144,6 +147,39 @@ impl CatalogLookup for NameResolver<'_> {
         crate::system::list_roles(self.catalog_with_dependency(), store, self.session)
     }
 
+    fn privileges(&self, role: &str, oid: u32, column: Option<usize>) -> Option<Privileges> {
+        let catalog = self.catalog_with_dependency();
+        let authority = Authority::of(catalog, self.session, role);
+        let on_columns = catalog.table_by_id(oid).zip(column).map(|(table, number)| match number.checked_sub(1) {
+            Some(at) => authority.granted_on_column(table, at),
+            None => authority.granted_on_any_column(table),
+        });
+        Some(authority.privileges(&Securable::by_id(catalog, oid)?) | on_columns.unwrap_or_default())
+    }
+
+    fn membership(&self, member: &Role, group: &str) -> Option<RoleMembership> {
+        let authority = Authority::of(self.catalog_with_dependency(), self.session, &member.name);
+        let is_implied = group == crate::access::membership::OPEN_ACCESS && authority.has_open_access;
+        authority.membership_in(group).or(is_implied.then_some(RoleMembership { inherits: true, is_admin: false }))
+    }
+
+    fn has_open_access(&self) -> bool {
+        Authority::current(self.catalog_with_dependency(), self.session).has_open_access
+    }
+
+    fn row_security_is_active(&self, oid: u32) -> bool {
+        let catalog = self.catalog_with_dependency();
+        catalog
+            .table_by_id(oid)
+            .is_some_and(|table| Authority::current(catalog, self.session).is_subject_to_policies(table))
+    }
+
+    fn authorize_setting(&self, name: &str, value: &str, store: Option<&dyn Store>) -> Result<()> {
+        store
+            .filter(|_| is_role_setting(name))
+            .map_or(Ok(()), |store| check_role_setting(name, value, self.catalog, store, self.session))
+    }
+
     fn index_definition(&self, oid: u32, column: i32, pretty: bool) -> Option<String> {
         self.definition_renderer().render_index(oid, column, pretty)
     }
@@ -153,6 +189,14 @@ impl CatalogLookup for NameResolver<'_> {
     }
 
     fn expression(&self, tree: &str, table: u32, pretty: bool) -> Option<String> {
+        let catalog = self.catalog_with_dependency();
+        if let Some(PolicyCondition::Query(view)) = crate::system::condition_of_node_tree(catalog, table, tree) {
+            // Without a text, a dump would have a policy that allows more.
+            return Some(
+                render_condition(catalog, catalog.table_by_id(table)?, view, self)
+                    .unwrap_or_else(|error| format!("/* {error} */")),
+            );
+        }
         self.definition_renderer().render_node_tree(tree, table, pretty)
     }
 
@@ -256,6 +300,9 @@ impl CatalogLookup for NameResolver<'_> {
             let name = self.relation_name(oid).unwrap_or_else(|| oid.to_string());
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, format!("\"{name}\" is not a sequence")));
         };
+        let readable = Privileges::SELECT | Privileges::USAGE;
+        let store =
+            store.filter(|_| self.privileges(&self.session.user, oid, None).is_some_and(|it| it.intersects(readable)));
         let position = store.map(|store| read_position(store, sequence)).transpose()?;
         Ok(position.and_then(|(value, called)| called.then_some(value)))
     }

@@ -6,6 +6,7 @@
 
 use rockpool_types::{LockReason, Result, RowLockStrength, SqlError, SqlState, Store, Value};
 
+use super::access::{check_policies, may_show};
 use super::changes::Applied;
 use super::eval::{Env, all_true, eval};
 use super::foreign_keys::ForeignChecks;
@@ -18,7 +19,9 @@ use crate::catalog::{
     Table, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key, index_prefix,
     row_storage_key,
 };
-use crate::plan::{ConflictAction, Delete, Expr, Insert, OnConflict, OutputColumn, RowChecks, Update, ViewCheck};
+use crate::plan::{
+    CheckedRow, ConflictAction, Delete, Expr, Insert, OnConflict, OutputColumn, RowChecks, Update, ViewCheck,
+};
 use crate::session::Row;
 
 /// Computes the generated columns of a new or changed row.
@@ -71,6 +74,9 @@ fn check_views(table: &Table, checks: &[ViewCheck], row: &Row, ctx: &Context<'_>
 }
 
 pub(super) fn format_failing_row(table: &Table, row: &Row, ctx: &Context<'_>) -> String {
+    if !may_show(table, &[], ctx) {
+        return "The failing row is not shown, because the role may not read the whole table.".to_owned();
+    }
     let shown = table.visible_columns().map(|(at, column)| match &row[at] {
         Value::Null => "null".to_string(),
         value => rockpool_types::encode_text(value, &column.ty, &ctx.eval.text()),
@@ -81,6 +87,9 @@ pub(super) fn format_failing_row(table: &Table, row: &Row, ctx: &Context<'_>) ->
 /// Formats a key for an error detail, as in `(a, b)=(1, 2)`.
 pub(crate) fn format_key(table: &Table, columns: &[usize], row: &[Value], ctx: &Context<'_>) -> String {
     let names: Vec<&str> = columns.iter().map(|&at| table.columns[at].name.as_str()).collect();
+    if !may_show(table, columns, ctx) {
+        return format!("({})", names.join(", "));
+    }
     let values: Vec<String> = columns
         .iter()
         .map(|&at| rockpool_types::encode_text(&row[at], &table.columns[at].ty, &ctx.eval.text()))
@@ -315,6 +324,7 @@ pub(super) fn apply_insert<'a>(
         for row in open_plan(&insert.source, None, &ctx)? {
             let mut row = row?;
             compute_generated(&insert.checks, &mut row, &ctx)?;
+            check_policies(table, &insert.checks, CheckedRow::Inserted, &row, &ctx)?;
             if insert.conflict.is_none() {
                 check_views(table, &insert.view_checks, &row, &ctx)?;
             }
@@ -430,6 +440,8 @@ fn apply_on_conflict_action(
     let mut new = old.clone();
     {
         let ctx = Context::new(&*store, runtime);
+        // This precedes the statement's condition, which could otherwise reveal a hidden row.
+        check_policies(table, &insert.checks, CheckedRow::BeforeUpdate, &old, &ctx)?;
         let env = Env::new(&both, None);
         if let Some(condition) = condition
             && !all_true(std::slice::from_ref(condition), env, &ctx)?
@@ -440,6 +452,7 @@ fn apply_on_conflict_action(
             new[assignment.column] = eval(&assignment.value, env, &ctx)?;
         }
         compute_generated(&insert.checks, &mut new, &ctx)?;
+        check_policies(table, &insert.checks, CheckedRow::Updated, &new, &ctx)?;
         check_views(table, &insert.view_checks, &new, &ctx)?;
     }
     replace_row(store, table, &insert.checks, &old, &new, runtime)?;
@@ -473,6 +486,7 @@ pub(super) fn apply_update<'a>(
                 new[assignment.column] = eval(&assignment.value, Env::new(&row, None), &ctx)?;
             }
             compute_generated(&update.checks, &mut new, &ctx)?;
+            check_policies(table, &update.checks, CheckedRow::Updated, &new, &ctx)?;
             if changes_unique_key(table, &row, &new) {
                 lock_for_change(ctx.store, &key, true)?;
             }

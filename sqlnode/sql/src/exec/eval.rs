@@ -384,6 +384,8 @@ fn call_sequence_function(call: SequenceCall, args: &[Value], position: Position
         SqlError::new(SqlState::OBJECT_NOT_IN_PREREQUISITE_STATE, message)
     };
     if call == SequenceCall::Last {
+        let used = lock_session_state(state).last_sequence.and_then(|id| ctx.runtime.catalog.sequence_by_id(id));
+        used.map_or(Ok(()), |sequence| super::access::check_sequence_call(call, sequence, ctx))?;
         let state = lock_session_state(state);
         let last = state.last_sequence.and_then(|id| state.sequence_values.get(&id).copied());
         return last.map(Value::Int8).ok_or_else(|| not_yet("lastval"));
@@ -405,6 +407,7 @@ fn call_sequence_function(call: SequenceCall, args: &[Value], position: Position
         let message = format!("relation with OID {oid} is not a sequence");
         return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
     };
+    super::access::check_sequence_call(call, &sequence, ctx)?;
     match call {
         SequenceCall::Next => {
             let next = next_sequence_value(&sequence, position, ctx)?;

@@ -2,6 +2,7 @@
 
 use rockpool_types::{LockReason, Result, SqlError, SqlState, Store};
 
+use super::access::check_policies;
 use super::changes::Applied;
 use super::dml::{
     check_row_constraints, compute_generated, ensure_unused_row_id, put_row, write_deletions, write_updates,
@@ -12,7 +13,7 @@ use super::lock::{changes_unique_key, lock_for_change};
 use super::partitions::stored_key;
 use super::spool::{KeySet, QueuedRow, RowQueue};
 use super::{Context, Runtime, open_plan, snapshot};
-use crate::plan::{Merge, MergeAction};
+use crate::plan::{CheckedRow, Merge, MergeAction};
 use crate::session::Row;
 
 /// The changes that a MERGE has decided on.
@@ -65,20 +66,24 @@ impl PendingChanges {
             MergeAction::Insert(values) => {
                 let mut new = eval_all(values, env, ctx)?;
                 compute_generated(&merge.checks, &mut new, ctx)?;
+                check_policies(table, &merge.checks, CheckedRow::Inserted, &new, ctx)?;
                 check_row_constraints(table, &merge.checks, &new, ctx)?;
                 self.insertions.push(table, (new, None), ctx.store, ctx.runtime)?;
             }
             MergeAction::Update(assignments) => {
+                check_policies(table, &merge.checks, CheckedRow::BeforeUpdate, old, ctx)?;
                 let mut new = old.to_vec();
                 for assignment in assignments {
                     new[assignment.column] = eval(&assignment.value, env, ctx)?;
                 }
                 compute_generated(&merge.checks, &mut new, ctx)?;
                 self.claim(stored_key(table, old, ctx.store, ctx.runtime)?, changes_unique_key(table, old, &new), ctx)?;
+                check_policies(table, &merge.checks, CheckedRow::Updated, &new, ctx)?;
                 check_row_constraints(table, &merge.checks, &new, ctx)?;
                 self.updates.push(table, (old.to_vec(), Some(new)), ctx.store, ctx.runtime)?;
             }
             MergeAction::Delete => {
+                check_policies(table, &merge.checks, CheckedRow::BeforeDelete, old, ctx)?;
                 self.claim(stored_key(table, old, ctx.store, ctx.runtime)?, true, ctx)?;
                 self.deletions.push(table, (old.to_vec(), None), ctx.store, ctx.runtime)?;
             }

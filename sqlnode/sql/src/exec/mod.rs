@@ -4,6 +4,7 @@
 //! needs. Buffered data is charged to a bounded memory budget. Sorts, groups, DISTINCT and hash joins continue on disk
 //! (`sorter`), and so do the rows that a statement modifies (`spool`).
 
+mod access;
 mod aggregate;
 mod analyze;
 mod cancellable_sort;
@@ -110,7 +111,7 @@ fn open_operator<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Cont
         Plan::Scan(scan) => scan::open_scan(scan, frame, ctx).map(reader::into_rows),
         Plan::System { table, .. } => {
             ctx.runtime.mark_catalog_dependency();
-            Ok(Box::new((table.rows)(ctx.runtime.catalog, &ctx.eval)?.into_iter().map(Ok)))
+            Ok(Box::new(table.read(ctx.runtime.catalog, &ctx.eval)?.into_iter().map(Ok)))
         }
         Plan::Functions { functions, ordinality } => {
             operators::open_table_functions(functions, ordinality.is_some(), frame, ctx)

@@ -21,6 +21,7 @@
 //! the reference.
 
 mod access;
+mod barrier;
 mod cache;
 mod cost;
 mod fold;

@@ -4,7 +4,7 @@ use crate::env::Runtime;
 use crate::plan::{ColumnId, Expr, Join, JoinKind, Plan, SetOperation};
 
 pub(super) fn push_down_filters(plan: Plan, _runtime: &Runtime<'_>) -> Plan {
-    push_conditions_into(plan, vec![])
+    super::barrier::remove_needless_barriers(push_conditions_into(plan, vec![]))
 }
 
 /// Pushes conditions as far down into a plan as is valid.
@@ -78,6 +78,10 @@ fn push_conditions_into(plan: Plan, conditions: Vec<Expr>) -> Plan {
         Plan::Sort { input, keys, top: None } => {
             let (movable, fixed) = partition_conditions(conditions, |condition| !condition.is_volatile());
             Plan::Sort { input: Box::new(push_conditions_into(*input, movable)), keys, top: None }.with_filter(fixed)
+        }
+        Plan::Limit { input, bounds } if bounds.is_barrier() => {
+            let (movable, fixed) = partition_conditions(conditions, super::barrier::may_cross_into(&input));
+            push_conditions_into(*input, movable).with_barrier().with_filter(fixed)
         }
         Plan::Lock { input, tables, strength, reason } => {
             let (movable, fixed) = partition_conditions(conditions, |condition| !condition.is_volatile());

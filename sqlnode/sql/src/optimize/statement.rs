@@ -79,6 +79,9 @@ impl<'a> Optimizer<'a> {
     }
 
     fn finish_change(&self, change: &mut Change, once: &mut CacheIdAllocator) -> Result<()> {
+        if let Some(checks) = change.policy_checks_mut() {
+            self.finish_exprs(checks.list.iter_mut().map(|check| &mut check.condition), &checks.row, once)?;
+        }
         match change {
             Change::Insert(insert) => {
                 self.finish_plan(&mut insert.source, once)?;

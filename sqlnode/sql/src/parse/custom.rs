@@ -17,6 +17,7 @@ use super::kind::{StatementKind, changes_rows};
 pub(crate) enum SyntaxTree {
     /// A statement parsed by `sqlparser`.
     Sql(ast::Statement),
+    Access(super::AccessStatement),
     Alter(Alter),
     Type(super::user_type::TypeStatement),
     CreateView(CreateView),
@@ -48,7 +49,6 @@ const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP FUNCTION",
     "DROP LANGUAGE",
     "DROP OPERATOR",
-    "DROP POLICY",
     "DROP PROCEDURE",
     "DROP PUBLICATION",
     "DROP ROUTINE",
@@ -64,26 +64,17 @@ const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
 ];
 
 /// Leading keywords of other unsupported statements.
-const UNSUPPORTED_STATEMENTS: [&str; 20] = [
-    "ALTER DEFAULT PRIVILEGES",
-    "ALTER GROUP",
+const UNSUPPORTED_STATEMENTS: &[&str] = &[
     "ALTER LARGE OBJECT",
     "ALTER SYSTEM",
     "CALL",
     "COMMIT PREPARED",
-    "CREATE GROUP",
-    "CREATE SCHEMA AUTHORIZATION",
     "DO",
-    "DROP GROUP",
-    "DROP OWNED",
-    "GRANT",
     "IMPORT FOREIGN SCHEMA",
     "LISTEN",
     "LOAD",
     "NOTIFY",
     "PREPARE TRANSACTION",
-    "REASSIGN OWNED",
-    "REVOKE",
     "ROLLBACK PREPARED",
 ];
 
@@ -130,6 +121,9 @@ pub(super) fn parse_custom_statement(
     }
     if let Some(statement) = super::user_type::parse_type_statement(parser)? {
         return Ok(Some((SyntaxTree::Type(statement), StatementKind::Ddl)));
+    }
+    if let Some(statement) = super::access::parse_access_statement(parser)? {
+        return Ok(Some((SyntaxTree::Access(statement), StatementKind::Ddl)));
     }
     if parser.parse_keywords(&[Keyword::COMMENT, Keyword::ON, Keyword::CONSTRAINT]) {
         return Ok(Some((comment_on_constraint(parser)?, StatementKind::Ddl)));

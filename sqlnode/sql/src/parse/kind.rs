@@ -376,6 +376,9 @@ fn classify_alter_role(name: &Ident, operation: &ast::AlterRoleOperation) -> Res
             ast::RoleOption::Login(login) => role.login = Some(*login),
             ast::RoleOption::SuperUser(superuser) => role.superuser = Some(*superuser),
             ast::RoleOption::ConnectionLimit(limit) => role.connection_limit = Some(parse_connection_limit(limit)?),
+            // `RoleChange` reads these from the syntax tree.
+            ast::RoleOption::Inherit(_) | ast::RoleOption::CreateRole(_) | ast::RoleOption::CreateDB(_) => {}
+            ast::RoleOption::BypassRLS(_) | ast::RoleOption::Replication(false) => {}
             other => return Ok(StatementKind::Unsupported(format!("the role option {other}"))),
         }
     }

@@ -10,6 +10,7 @@
 //! parse without recursion but make a deep tree to walk or drop, so they are counted on the tokens first. Both limits
 //! report SQLSTATE 54001 instead of overflowing the stack.
 
+mod access;
 mod cursor;
 mod custom;
 mod definition;
@@ -18,6 +19,7 @@ mod errors;
 mod fingerprint;
 mod kind;
 mod partitions;
+pub(crate) mod policy_text;
 mod respell;
 mod rewrite;
 mod size_estimate;
@@ -34,6 +36,7 @@ use sqlparser::parser::Parser;
 use sqlparser::tokenizer::{Location, Token, TokenWithSpan, Tokenizer};
 
 use crate::session::{MemoryBudget, MemoryReservation};
+pub(crate) use access::{AccessStatement, Grant, PolicyAction, PolicyClauses, Targets, WrittenCondition};
 pub use cursor::{DeclareCursor, FetchCursor, FetchDirection};
 pub(crate) use custom::SyntaxTree;
 pub(crate) use definition::{Alter, AlterAction, CreateView, IdentityChange, ObjectKind, Refresh, RelationOption};
@@ -317,7 +320,7 @@ fn parse_statements(
     }
 }
 
-/// Rewrites `CREATE USER` and `ALTER USER` as `CREATE ROLE` and `ALTER ROLE`, which `sqlparser` supports better.
+/// Rewrites statements about users and groups as statements about roles, which `sqlparser` supports better.
 /// Returns the locations of the CREATE USER statements.
 fn users_as_roles(tokens: &mut [TokenWithSpan]) -> Vec<Location> {
     let mut created = Vec::new();
@@ -329,6 +332,9 @@ fn users_as_roles(tokens: &mut [TokenWithSpan]) -> Vec<Location> {
             _ => Keyword::NoKeyword,
         };
         let (first, second) = (keyword(pair[0]), keyword(pair[1]));
+        if begins && matches!(first, Keyword::CREATE | Keyword::DROP) && second == Keyword::GROUP {
+            tokens[pair[1]].token = Token::make_keyword("ROLE");
+        }
         if begins && matches!(first, Keyword::CREATE | Keyword::ALTER) && second == Keyword::USER {
             if first == Keyword::CREATE {
                 created.push(tokens[pair[0]].span.start);

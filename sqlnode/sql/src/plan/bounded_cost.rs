@@ -42,6 +42,7 @@ fn returning_exprs(returning: &Option<Vec<(OutputColumn, Expr)>>) -> impl Iterat
 
 fn constraint_exprs(checks: &RowChecks) -> impl Iterator<Item = &Expr> {
     let conditions = checks.checks.iter().map(|(_, condition)| condition).chain(checks.predicates.iter().flatten());
+    let conditions = conditions.chain(checks.policies.list.iter().map(|check| &check.condition));
     conditions.chain(checks.generated.iter().map(|assignment| &assignment.value))
 }
 

@@ -59,6 +59,15 @@ impl Change {
         }
     }
 
+    pub(crate) fn policy_checks_mut(&mut self) -> Option<&mut super::PolicyChecks> {
+        match self {
+            Change::Insert(insert) => Some(&mut insert.checks.policies),
+            Change::Update(update) => Some(&mut update.checks.policies),
+            Change::Merge(merge) => Some(&mut merge.checks.policies),
+            Change::Delete(_) => None,
+        }
+    }
+
     /// Returns the columns of the RETURNING list.
     pub(crate) fn returning_columns(&self) -> Option<Vec<OutputColumn>> {
         let returning = match self {
@@ -94,6 +103,8 @@ pub(crate) struct RowChecks {
     pub(crate) generated: Vec<Assignment>,
     /// Names and conditions of CHECK constraints.
     pub(crate) checks: Vec<(String, Expr)>,
+    /// Set only for a statement's own target, since foreign key actions bypass policies.
+    pub(crate) policies: super::PolicyChecks,
     /// The predicate of each index, or `None` if the index is not partial.
     pub(crate) predicates: Vec<Option<Expr>>,
     /// The expressions of the table's schema job, if it has one.
@@ -237,6 +248,7 @@ impl RowChecks {
         Ok(RowChecks {
             generated: generated.collect::<Result<_>>()?,
             columns: ColumnId::all_for_table(table),
+            policies: Default::default(),
             checks: table.checks.iter().map(check).collect::<Result<_>>()?,
             predicates: table.indexes.iter().map(predicate).collect::<Result<_>>()?,
             job: table.job.as_deref().map(JobPlan::new).transpose()?.map(Box::new),

@@ -237,6 +237,7 @@ fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut Explain
             let top = if top.is_some() { "Top-N " } else { "" };
             format!("{top}Sort: {}", keys.join(", "))
         }
+        Plan::Limit { bounds, .. } if bounds.is_barrier() => "Security barrier".to_owned(),
         Plan::Limit { bounds, .. } => {
             let mut parts = Vec::new();
             if let Some(limit) = &bounds.limit {

@@ -16,6 +16,7 @@ mod expr;
 mod inverted;
 mod keys;
 mod output;
+mod policy;
 mod repeatable;
 mod resolve;
 mod stored;
@@ -38,6 +39,7 @@ pub(crate) use inverted::{InvertedCondition, InvertedTest};
 pub(crate) use keys::{ComparisonCast, KeyPart, KeyPath, KeyShape, KeyTest, like_prefix};
 pub(crate) use output::OutputColumn;
 pub use output::{Column, TableAccess};
+pub(crate) use policy::{CheckedRow, PolicyCheck, PolicyChecks};
 pub(crate) use resolve::{CacheIdAllocator, resolve_column_slots, resolve_exprs};
 pub(crate) use stored::{
     decode_expr_tree, decode_stored_expr, encode_stored_expr, encode_unbound_sql, unbound_sql_text,

@@ -5,6 +5,7 @@
 mod cluster_version;
 mod cursor_list;
 mod deferred;
+mod identity;
 mod memory;
 mod schema_changes;
 mod state;
@@ -18,6 +19,7 @@ use std::sync::{Arc, Mutex};
 
 pub(crate) use deferred::{Deferred, Side, Violation, ViolationDetails};
 pub use deferred::{clear_deferred, has_deferred};
+pub(crate) use identity::{Present, SessionRoles};
 pub use memory::{MemoryBudget, MemoryReservation};
 pub use schema_changes::SchemaChangeMode;
 pub use state::{Notice, SessionState};

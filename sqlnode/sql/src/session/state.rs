@@ -27,6 +27,7 @@ pub struct SessionState {
     pub(crate) deferred: Deferred,
     /// The rows of `pg_cursors`, which the cursors themselves keep alive.
     pub(crate) cursors: Vec<std::sync::Weak<rockpool_types::CursorInfo>>,
+    pub(crate) identity: super::identity::Identity,
     pub(crate) schema_changes: SchemaChanges,
     /// The version of the session's cluster, or `None` for a store that no other program shares.
     pub(crate) cluster_version: Option<u64>,

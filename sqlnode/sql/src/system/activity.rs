@@ -6,6 +6,7 @@ use rockpool_types::{BackendInfo, DATABASE_OID, EvalContext, Result, UNIX_OFFSET
 use super::TableDefinition;
 use super::roles::role_oid;
 use super::row::{int4, nullable_text, oid, text};
+use crate::access::membership::{MONITORING_ROLES, inherited_roles};
 use crate::catalog::Catalog;
 use crate::session::Row;
 
@@ -21,13 +22,17 @@ fn pg_cursors(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     Ok(rows.collect())
 }
 
-fn pg_stat_activity(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_stat_activity(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let sessions = match context.backends() {
         Some(backends) => backends.list()?,
         None => vec![own_session(context)],
     };
-    let superuser = context.is_superuser();
-    Ok(sessions.iter().map(|session| row(session, superuser || session.role == context.user, context)).collect())
+    let roles = inherited_roles(&catalog.access, context.user);
+    let sees_all = context.is_superuser() || MONITORING_ROLES.iter().any(|role| roles.contains(role));
+    Ok(sessions
+        .iter()
+        .map(|session| row(session, sees_all || roles.contains(session.role.as_str()), context))
+        .collect())
 }
 
 /// Describes the only session that there is outside a server.

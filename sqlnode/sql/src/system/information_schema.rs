@@ -14,9 +14,6 @@ use crate::session::Row;
 
 pub(super) const TABLE_DEFINITIONS: &[TableDefinition] = &[
     ("information_schema_catalog_name", |_, context| Ok(vec![vec![text(context.database)]])),
-    ("enabled_roles", |_, context| Ok(vec![vec![text(context.user)]])),
-    ("table_privileges", table_privileges),
-    ("role_table_grants", table_privileges),
     ("constraint_table_usage", constraint_table_usage),
     ("schemata", schemata_rows),
     ("tables", tables_rows),
@@ -49,17 +46,21 @@ fn schemata_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row
     Ok(catalog.schemas().map(row).collect())
 }
 
-/// Returns the tables and plain views, except the temporary ones of other sessions.
+/// Returns the tables and plain views that the user can use, except the temporary ones of other sessions.
 pub(super) fn listed_tables<'a>(
     catalog: &'a Catalog,
     context: &'a EvalContext<'_>,
 ) -> impl Iterator<Item = &'a Arc<Table>> {
+    let sees_all = context.catalog.has_open_access();
+    let is_usable =
+        |table: &Table| context.catalog.privileges(context.user, table.id, Some(0)).is_some_and(|it| !it.is_empty());
     let is_foreign = |table: &Table| {
         is_temporary_schema(&table.schema) && context.catalog.relation_is_visible(table.id) != Some(true)
     };
     catalog
         .tables_and_views()
         .filter(move |table| (table.view.is_none() || table.is_plain_view()) && !is_foreign(table))
+        .filter(move |table| sees_all || is_usable(table))
 }
 
 fn views_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
@@ -471,20 +472,6 @@ fn sequences_rows(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Ro
             text(sequence.increment.to_string()),
             yes_or_no(sequence.cycle),
         ]
-    });
-    Ok(rows.collect())
-}
-
-/// Lists all privileges for each table's owner. GRANT is unsupported, and access is enforced outside this crate.
-fn table_privileges(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let kinds = ["INSERT", "SELECT", "UPDATE", "DELETE", "TRUNCATE", "REFERENCES", "TRIGGER"];
-    let rows = catalog.tables().flat_map(|table| {
-        kinds.iter().map(move |kind| {
-            let (owner, database) = (text(&table.owner), text(context.database));
-            let mut row = vec![owner.clone(), owner, database, text(&table.schema), text(&table.name), text(kind)];
-            row.extend([yes_or_no(true), yes_or_no(*kind == "SELECT")]);
-            row
-        })
     });
     Ok(rows.collect())
 }

@@ -8,6 +8,8 @@
 //!   user_types          rows of pg_enum and pg_range, and those of user-defined types in pg_type
 //!   operators           rows of pg_proc, pg_operator, pg_cast, pg_opclass, ...
 //!   signature           text forms of regproc and regprocedure
+//!   access              rows of pg_policy, pg_auth_members, pg_default_acl; the ACL columns of other tables
+//!   privilege_views     rows of the SQL standard's views of privileges and roles
 //!   activity            rows of pg_stat_activity
 //!   statistics          rows of the other pg_stat views
 //!   information_schema  rows of the SQL standard's views
@@ -17,12 +19,14 @@
 //! one has a function that builds its rows in column order. Columns that don't apply are zero, false or NULL.
 //! Expressions (`pg_attrdef.adbin`) are serialized trees, which `pg_get_expr` prints as PostgreSQL does.
 
+mod access;
 mod activity;
 mod data;
 mod information_schema;
 mod locks;
 mod operators;
 mod partitions;
+mod privilege_views;
 mod relations;
 mod roles;
 mod row;
@@ -38,10 +42,11 @@ mod views;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+pub(crate) use access::condition_of_node_tree;
 pub(crate) use operators::{function_name, operator_class};
 pub(crate) use partitions::{partition_relations, partition_trees};
 pub use roles::StoredRole;
-pub(crate) use roles::{list_roles, stored_role};
+pub(crate) use roles::{is_stored_superuser, list_roles, role_exists, stored_role, undefined_role_error};
 pub(crate) use signature::{function_arguments, function_oid, function_result, procedure_oid, procedure_signature};
 
 use rockpool_types::{EvalContext, INFORMATION_SCHEMA, PG_CATALOG, Result, Type};
@@ -60,6 +65,14 @@ pub(crate) struct SystemTable {
     pub(crate) is_view: bool,
     pub(crate) columns: Vec<(&'static str, Type)>,
     pub(crate) rows: Rows,
+}
+
+impl SystemTable {
+    pub(crate) fn read(&self, catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+        let mut rows = (self.rows)(catalog, context)?;
+        access::fill_access_columns(self, &mut rows, catalog, context);
+        Ok(rows)
+    }
 }
 
 /// A system table's name with the function that computes its rows.
@@ -90,12 +103,16 @@ fn parse_column_list(list: &'static str) -> Vec<(&'static str, Type)> {
 pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     let ours =
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
-    let ours = ours.chain(user_types::ROWS);
+    let ours = ours.chain(user_types::ROWS).chain(access::ROWS);
     let ours = ours.chain(partitions::ROWS);
     let ours = ours.chain(text_search::ROWS);
     let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).chain(views::ROWS).copied().collect();
-    let standard: BTreeMap<&str, Rows> =
-        information_schema::TABLE_DEFINITIONS.iter().chain(user_type_views::TABLE_DEFINITIONS).copied().collect();
+    let standard: BTreeMap<&str, Rows> = information_schema::TABLE_DEFINITIONS
+        .iter()
+        .chain(user_type_views::TABLE_DEFINITIONS)
+        .chain(privilege_views::TABLE_DEFINITIONS)
+        .copied()
+        .collect();
     let table = |line: &'static str| {
         let mut words = line.splitn(5, ' ');
         let mut next = || words.next().expect("each system relation has four fields before its columns");

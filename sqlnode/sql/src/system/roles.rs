@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use rockpool_types::codec::{KeyOrder, encode_key, prefix_end};
-use rockpool_types::{Array, Direction, EvalContext, Result, Role, Store, Value};
+use rockpool_types::{Array, Direction, EvalContext, Result, Role, SqlError, SqlState, Store, Value};
 
 use super::row::ROOT_ROLE_OID;
+use crate::access::membership::{PREDEFINED_ROLES, is_predefined};
 use crate::catalog::{Catalog, Relation, Table, decode_stored_row, index_prefix};
 use crate::session::SessionInfo;
 
@@ -23,6 +24,9 @@ const ROLES_MAX: usize = 10_000;
 pub(super) fn role_oid(name: &str) -> u32 {
     if name == ROOT_ROLE_NAME {
         return ROOT_ROLE_OID;
+    }
+    if let Some((_, oid)) = PREDEFINED_ROLES.iter().find(|(known, _)| *known == name) {
+        return *oid;
     }
     let hash = name.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
     FIRST_ROLE_OID | (hash >> 2)
@@ -72,6 +76,19 @@ pub(crate) fn stored_role(name: &str, store: &dyn Store, catalog: &Catalog) -> R
     Ok(decode_role(table, &row).map(|role| StoredRole { role, made, key, bytes }))
 }
 
+pub(crate) fn role_exists(name: &str, store: &dyn Store, catalog: &Catalog) -> Result<bool> {
+    Ok(name == ROOT_ROLE_NAME || is_predefined(name) || stored_role(name, store, catalog)?.is_some())
+}
+
+/// Reads a role's own row, which unlike the catalog's copy also follows changes by older nodes.
+pub(crate) fn is_stored_superuser(name: &str, store: &dyn Store, catalog: &Catalog) -> Result<bool> {
+    Ok(stored_role(name, store, catalog)?.map_or(name == ROOT_ROLE_NAME, |stored| stored.role.superuser))
+}
+
+pub(crate) fn undefined_role_error(name: &str) -> SqlError {
+    SqlError::new(SqlState::UNDEFINED_OBJECT, format!("role \"{name}\" does not exist"))
+}
+
 /// Decodes a row of `system.roles`.
 fn decode_role(table: &Table, row: &[Value]) -> Option<Role> {
     let value = |name: &str| table.column_position(name).map(|at| &row[at]);
@@ -87,11 +104,15 @@ fn decode_role(table: &Table, row: &[Value]) -> Option<Role> {
     })
 }
 
-/// Returns all roles: `root` first, then the stored ones by name, then the session's own if it is missing.
+/// Returns all roles: `root` first, then the stored ones by name, the predefined ones once access control is in use,
+/// and the session's own if it is missing.
 pub(crate) fn list_roles(catalog: &Catalog, store: Option<&dyn Store>, session: &SessionInfo) -> Vec<Role> {
     let mut roles = read_stored_roles(catalog, store).unwrap_or_default();
     let root = roles.iter().position(|role| role.name == ROOT_ROLE_NAME).map(|at| roles.remove(at));
     roles.insert(0, root.unwrap_or_else(|| role_with_defaults(ROOT_ROLE_NAME, true, true)));
+    if !catalog.access.is_unused() {
+        roles.extend(PREDEFINED_ROLES.map(|(name, _)| role_with_defaults(name, false, false)));
+    }
     if roles.iter().all(|role| role.name != session.user) {
         roles.push(role_with_defaults(&session.user, true, false));
     }

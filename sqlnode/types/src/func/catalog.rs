@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use super::arguments::{array_arg, int_arg, text_arg};
 use super::entry::{Call, Entry, Rows};
-use crate::datum::{Record, Type, Value, quote_identifier};
+use crate::acl::quote_role_name;
+use crate::datum::{Record, Type, Value};
 use crate::error::{Result, SqlError, SqlState};
 
 /// Implements `acldefault`: the privileges that PUBLIC and the owner have on a new object of some kind.
@@ -29,7 +30,7 @@ fn default_privileges(a: &[Value], call: &Call<'_>) -> Result<Value> {
     };
     let (oid, roles) = (int_arg(&a[1]), call.context.catalog.roles(call.context.store));
     let owner = roles.iter().find(|role| i64::from(role.oid) == oid);
-    let owner = owner.map_or_else(|| oid.to_string(), |role| quote_identifier(&role.name));
+    let owner = owner.map_or_else(|| oid.to_string(), |role| quote_role_name(&role.name));
     let grants = [("", public), (owner.as_str(), own)].into_iter().filter(|(_, rights)| !rights.is_empty());
     Ok(Value::array(Type::Text, grants.map(|(to, rights)| Value::text(format!("{to}={rights}/{owner}"))).collect()))
 }

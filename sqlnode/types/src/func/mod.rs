@@ -13,6 +13,7 @@
 //! `LIKE` is the operator `~~`, `ILIKE` `~~*`, `NOT LIKE` `!~~`, `NOT ILIKE` `!~~*`; `EXTRACT(x FROM y)` is
 //! `extract('x', y)`; `AT TIME ZONE` is `timezone(zone, time)`; `POSITION(a IN b)` is `position(b, a)`.
 
+mod acl;
 mod aggregate;
 mod arguments;
 mod arithmetic;

@@ -1,16 +1,13 @@
 //! The `has_..._privilege` functions.
 //!
-//! There is no GRANT. Every role has all privileges on user tables, and only superusers may read or modify the
-//! cluster's own schemas.
+//! The catalog answers for its own objects. Every role may read and use the built-in ones.
 
 use super::arguments::{int_arg, text_arg};
 use super::entry::{Call, Entry};
-use crate::context::{INFORMATION_SCHEMA, PG_CATALOG, RelationKind, Role};
-use crate::datum::{Type, Value};
+use crate::acl::{AclItem, Privileges};
+use crate::context::{DATABASE_OID, RelationKind, Role};
+use crate::datum::{Type, Value, decode_text};
 use crate::error::{Result, SqlError, SqlState};
-
-/// Schemas that hold the cluster's own tables.
-const CLUSTER_SCHEMAS: [&str; 2] = ["system", "meta"];
 
 /// The privilege names that are valid for a table.
 const TABLE_PRIVILEGES: &[&str] =
@@ -24,21 +21,25 @@ const USAGE_ONLY_PRIVILEGES: &[&str] = &["USAGE"];
 const CREATE_ONLY_PRIVILEGES: &[&str] = &["CREATE"];
 const ROLE_PRIVILEGES: &[&str] = &["MEMBER", "USAGE"];
 
-/// Parses and validates a privilege list such as `SELECT, INSERT WITH GRANT OPTION`.
-fn parse_privilege_list<'a>(list: &'a str, known: &[&str]) -> Result<Vec<&'a str>> {
-    let privilege = |word: &'a str| {
-        let word = word.trim();
-        let upper = word.to_ascii_uppercase();
+pub(super) fn unrecognized_privilege_error(word: &str) -> SqlError {
+    SqlError::new(SqlState::INVALID_PARAMETER_VALUE, format!("unrecognized privilege type: \"{word}\""))
+}
+
+/// Splits a list such as `SELECT, INSERT WITH GRANT OPTION` into keywords, each with whether it asks for the option.
+fn parse_keywords<'a>(list: &str, known: &[&'a str]) -> Result<Vec<(&'a str, bool)>> {
+    let keyword = |word: &str| {
+        let upper = word.trim().to_ascii_uppercase();
         let bare = upper.trim_end_matches(" WITH GRANT OPTION").trim_end_matches(" WITH ADMIN OPTION").trim_end();
-        match known.contains(&bare) {
-            true => Ok(word),
-            false => {
-                let message = format!("unrecognized privilege type: \"{word}\"");
-                Err(SqlError::new(SqlState::INVALID_PARAMETER_VALUE, message))
-            }
-        }
+        let found =
+            known.iter().find(|known| **known == bare).ok_or_else(|| unrecognized_privilege_error(word.trim()))?;
+        Ok((*found, bare != upper))
     };
-    list.split(',').map(privilege).collect()
+    list.split(',').map(keyword).collect()
+}
+
+fn parse_privilege_list(list: &str, known: &[&str]) -> Result<Privileges> {
+    let asked = |(name, option)| Privileges::by_name(name).map(|it| if option { it.options() } else { it });
+    Ok(parse_keywords(list, known)?.into_iter().filter_map(asked).collect())
 }
 
 fn is_name_argument(ty: &Type) -> bool {
@@ -51,7 +52,7 @@ fn resolve_role_arg(value: &Value, ty: &Type, call: &Call<'_>) -> Result<Option<
     if is_name_argument(ty) {
         let name = text_arg(value);
         if name == "public" {
-            return Ok(Some(Role { name: name.to_string(), ..Role::default() }));
+            return Ok(Some(Role { name: AclItem::PUBLIC.to_owned(), ..Role::default() }));
         }
         let found = roles.into_iter().find(|role| role.name == name);
         return found
@@ -82,7 +83,7 @@ fn split_role_arg<'a>(a: &'a [Value], needs: usize, call: &'a Call<'a>) -> Resul
 }
 
 /// Looks up a relation by name or OID. Returns `None` for an unknown OID.
-fn resolve_relation_arg(value: &Value, ty: &Type, call: &Call<'_>) -> Result<Option<(u32, RelationKind)>> {
+pub(super) fn resolve_relation_arg(value: &Value, ty: &Type, call: &Call<'_>) -> Result<Option<(u32, RelationKind)>> {
     let catalog = call.context.catalog;
     let oid = match is_name_argument(ty) {
         true => catalog.relation_oid(text_arg(value)).ok_or_else(|| {
@@ -94,21 +95,10 @@ fn resolve_relation_arg(value: &Value, ty: &Type, call: &Call<'_>) -> Result<Opt
     Ok(catalog.relation_kind(oid).map(|kind| (oid, kind)))
 }
 
-/// Returns whether a role has a privilege on the objects in a schema.
-fn has_privilege(role: &Role, schema: &str, privilege: &str) -> bool {
-    let upper = privilege.to_ascii_uppercase();
-    let reads = upper == "SELECT" || upper == "USAGE";
-    match schema {
-        _ if role.superuser => true,
-        PG_CATALOG | INFORMATION_SCHEMA => reads,
-        schema if CLUSTER_SCHEMAS.contains(&schema) => false,
-        _ => role.oid != 0,
-    }
-}
-
-/// Returns whether a role has any of the requested privileges in a schema.
-fn has_any_privilege(role: &Role, schema: &str, asked: &[&str]) -> Value {
-    Value::Bool(asked.iter().any(|privilege| has_privilege(role, schema, privilege)))
+/// Returns whether a role has any of the `asked` privileges on an object.
+fn has_any_privilege(role: &Role, oid: u32, column: Option<usize>, asked: Privileges, call: &Call<'_>) -> Value {
+    let built_in = if role.superuser { asked } else { Privileges::SELECT | Privileges::USAGE | Privileges::EXECUTE };
+    Value::Bool(call.context.catalog.privileges(&role.name, oid, column).unwrap_or(built_in).intersects(asked))
 }
 
 fn has_relation_privilege(a: &[Value], call: &Call<'_>, known: &[&str]) -> Result<Value> {
@@ -116,8 +106,7 @@ fn has_relation_privilege(a: &[Value], call: &Call<'_>, known: &[&str]) -> Resul
     let found = resolve_relation_arg(&rest[0], &types[0], call)?;
     let asked = parse_privilege_list(text_arg(&rest[1]), known)?;
     let (Some(role), Some((oid, _))) = (role, found) else { return Ok(Value::Null) };
-    let schema = call.context.catalog.schema_of(oid).unwrap_or_default();
-    Ok(has_any_privilege(&role, &schema, &asked))
+    Ok(has_any_privilege(&role, oid, (known == COLUMN_PRIVILEGES).then_some(0), asked, call))
 }
 
 fn has_table_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
@@ -145,94 +134,89 @@ fn has_column_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let asked = parse_privilege_list(text_arg(&rest[2]), COLUMN_PRIVILEGES)?;
     let (Some(role), Some((oid, _))) = (role, found) else { return Ok(Value::Null) };
     let catalog = call.context.catalog;
-    if is_name_argument(&types[1]) {
-        let name = text_arg(&rest[1]);
-        if catalog.column_number(oid, name).is_none() {
-            let relation = catalog.relation_name(oid).unwrap_or_default();
-            let message = format!("column \"{name}\" of relation \"{relation}\" does not exist");
-            return Err(SqlError::new(SqlState::UNDEFINED_COLUMN, message));
-        }
-    } else if !catalog.has_column(oid, int_arg(&rest[1]) as i32) {
-        return Ok(Value::Null);
-    }
-    Ok(has_any_privilege(&role, &catalog.schema_of(oid).unwrap_or_default(), &asked))
-}
-
-fn has_schema_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (role, rest, types) = split_role_arg(a, 2, call)?;
-    let catalog = call.context.catalog;
-    let schema = match is_name_argument(&types[0]) {
-        true => {
-            let name = text_arg(&rest[0]);
-            if catalog.schema_oid(name).is_none() {
-                let message = format!("schema \"{name}\" does not exist");
-                return Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, message));
-            }
-            Some(name.to_string())
-        }
-        false => catalog.schema_name(int_arg(&rest[0]) as u32),
+    let number = match is_name_argument(&types[1]) {
+        true => catalog.column_number(oid, text_arg(&rest[1])).ok_or_else(|| {
+            let (name, relation) = (text_arg(&rest[1]), catalog.relation_name(oid).unwrap_or_default());
+            SqlError::new(
+                SqlState::UNDEFINED_COLUMN,
+                format!("column \"{name}\" of relation \"{relation}\" does not exist"),
+            )
+        })?,
+        false if catalog.has_column(oid, int_arg(&rest[1]) as i32) => int_arg(&rest[1]) as i32,
+        false => return Ok(Value::Null),
     };
-    let asked = parse_privilege_list(text_arg(&rest[1]), SCHEMA_PRIVILEGES)?;
-    let (Some(role), Some(schema)) = (role, schema) else { return Ok(Value::Null) };
-    Ok(has_any_privilege(&role, &schema, &asked))
+    Ok(has_any_privilege(&role, oid, Some(number as usize), asked, call))
 }
 
-fn has_database_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (role, rest, types) = split_role_arg(a, 2, call)?;
-    let exists = match is_name_argument(&types[0]) {
-        true if text_arg(&rest[0]) != call.context.database => {
-            let message = format!("database \"{}\" does not exist", text_arg(&rest[0]));
-            return Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, message));
-        }
-        true => true,
-        false => int_arg(&rest[0]) as u32 == crate::context::DATABASE_OID,
-    };
-    parse_privilege_list(text_arg(&rest[1]), DATABASE_PRIVILEGES)?;
-    Ok(if exists && role.is_some() { Value::Bool(true) } else { Value::Null })
-}
-
-/// Checks a privilege on a kind of object that every role may use and only superusers may create.
-fn has_public_object_privilege(
+/// Checks a privilege on an object other than a relation, which the second last argument gives by name or by OID.
+fn has_object_privilege(
     a: &[Value],
     call: &Call<'_>,
     known: &[&str],
-    exists: fn(&Value, &Type, &Call<'_>) -> bool,
+    by_name: impl Fn(&str) -> Result<u32>,
+    exists: impl Fn(u32) -> bool,
 ) -> Result<Value> {
     let (role, rest, types) = split_role_arg(a, 2, call)?;
+    let oid = match is_name_argument(&types[0]) {
+        true => Some(by_name(text_arg(&rest[0]))?),
+        false => Some(int_arg(&rest[0]) as u32).filter(|oid| exists(*oid)),
+    };
     let asked = parse_privilege_list(text_arg(&rest[1]), known)?;
-    let Some(role) = role.filter(|_| exists(&rest[0], &types[0], call)) else { return Ok(Value::Null) };
-    Ok(Value::Bool(known != CREATE_ONLY_PRIVILEGES || role.superuser || asked.is_empty()))
+    Ok(role.zip(oid).map_or(Value::Null, |(role, oid)| has_any_privilege(&role, oid, None, asked, call)))
+}
+
+fn has_schema_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let catalog = call.context.catalog;
+    let missing =
+        |name: &str| SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"));
+    let by_name = |name: &str| catalog.schema_oid(name).ok_or_else(|| missing(name));
+    has_object_privilege(a, call, SCHEMA_PRIVILEGES, by_name, |oid| catalog.schema_name(oid).is_some())
+}
+
+fn has_database_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let by_name = |name: &str| match name == call.context.database {
+        true => Ok(DATABASE_OID),
+        false => Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))),
+    };
+    has_object_privilege(a, call, DATABASE_PRIVILEGES, by_name, |oid| oid == DATABASE_OID)
 }
 
 fn has_function_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    has_public_object_privilege(a, call, FUNCTION_PRIVILEGES, |value, ty, call| {
-        is_name_argument(ty) || call.context.catalog.function_name(int_arg(value) as u32).is_some()
-    })
+    let catalog = call.context.catalog;
+    // Not every built-in function has an OID.
+    let is_built_in =
+        |name: &str| name.split('(').next().and_then(|name| super::function_kind(name.rsplit('.').next()?)).is_some();
+    let by_name =
+        |name: &str| catalog.procedure_oid(name).or_else(|error| if is_built_in(name) { Ok(0) } else { Err(error) });
+    has_object_privilege(a, call, FUNCTION_PRIVILEGES, by_name, |oid| catalog.function_name(oid).is_some())
 }
 
 fn has_type_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    has_public_object_privilege(a, call, USAGE_ONLY_PRIVILEGES, |value, ty, _| match is_name_argument(ty) {
-        true => Type::by_name(text_arg(value)).is_some(),
-        false => Type::from_oid(int_arg(value) as u32, -1).is_some(),
-    })
+    let by_name = |name: &str| Ok(int_arg(&decode_text(name, &Type::Regtype, &call.context.text())?) as u32);
+    let exists = |oid| {
+        Type::from_oid(oid, -1).is_some() || call.context.catalog.privileges(AclItem::PUBLIC, oid, None).is_some()
+    };
+    has_object_privilege(a, call, USAGE_ONLY_PRIVILEGES, by_name, exists)
 }
 
 fn has_language_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    has_public_object_privilege(a, call, USAGE_ONLY_PRIVILEGES, |_, _, _| true)
+    has_object_privilege(a, call, USAGE_ONLY_PRIVILEGES, |_| Ok(0), |_| true)
 }
 
 fn has_tablespace_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    has_public_object_privilege(a, call, CREATE_ONLY_PRIVILEGES, |_, _, _| true)
+    has_object_privilege(a, call, CREATE_ONLY_PRIVILEGES, |_| Ok(0), |_| true)
 }
 
-/// Implements `pg_has_role`. Roles cannot be granted to other roles, so each role is a member only of itself.
-/// Superusers count as members of every role.
 fn has_role(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let (who, rest, types) = split_role_arg(a, 2, call)?;
     let whose = resolve_role_arg(&rest[0], &types[0], call)?;
-    parse_privilege_list(text_arg(&rest[1]), ROLE_PRIVILEGES)?;
+    let asked = parse_keywords(text_arg(&rest[1]), ROLE_PRIVILEGES)?;
     let (Some(who), Some(whose)) = (who, whose) else { return Ok(Value::Null) };
-    Ok(Value::Bool(who.superuser || who.name == whose.name))
+    let Some(membership) = call.context.catalog.membership(&who, &whose.name) else { return Ok(Value::Bool(false)) };
+    let holds = |(name, option): (&str, bool)| {
+        if option { membership.is_admin } else { name == "MEMBER" || membership.inherits }
+    };
+    Ok(Value::Bool(asked.into_iter().any(holds)))
 }
 
 pub(super) const FUNCTIONS: &[Entry] = &[

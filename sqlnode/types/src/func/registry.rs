@@ -73,6 +73,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
             zoned_time::VERSION_6_FUNCTIONS,
         ],
         &[
+            super::acl::VERSION_7_FUNCTIONS,
             super::enums::VERSION_7_FUNCTIONS,
             super::range::VERSION_7_FUNCTIONS,
             json_text::POPULATE_FUNCTIONS,

@@ -212,7 +212,9 @@ fn set_config(a: &[Value], call: &Call<'_>) -> Result<Value> {
         return Err(SqlError::new(SqlState::NULL_VALUE_NOT_ALLOWED, "SET requires parameter name"));
     }
     let value = a[1].as_str().unwrap_or("");
-    name_value(call.context.settings.set(&text_arg(&a[0]).to_ascii_lowercase(), value, bool_arg(&a[2]))?)
+    let name = text_arg(&a[0]).to_ascii_lowercase();
+    call.context.catalog.authorize_setting(&name, value, call.context.store)?;
+    name_value(call.context.settings.set(&name, value, bool_arg(&a[2]))?)
 }
 
 fn encoding_name(a: &[Value], _: &Call<'_>) -> Result<Value> {

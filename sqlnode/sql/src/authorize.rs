@@ -1,0 +1,107 @@
+//! The checks that precede every execution of a statement.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use rockpool_types::{Privileges, Result, Store};
+
+use crate::access::meta::{META_SCHEMA, is_internal_schema};
+use crate::access::{Authority, Requirement, check_requirements, denied_error};
+use crate::catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation};
+use crate::env::check_switched_roles;
+use crate::plan::TableAccess;
+use crate::session::{Present, SessionInfo};
+use crate::system::is_stored_superuser;
+
+/// The part of a session that decides which privileges a plan needs, and which policies it has.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct PlannedFor {
+    user: String,
+    has_switched_role: bool,
+    allows_row_security: bool,
+}
+
+impl PlannedFor {
+    pub(crate) fn new(session: &SessionInfo) -> Self {
+        PlannedFor {
+            user: session.user.clone(),
+            has_switched_role: session.has_switched_role(),
+            allows_row_security: session.allows_row_security(),
+        }
+    }
+
+    pub(crate) fn matches(&self, session: &SessionInfo, catalog: &Catalog) -> bool {
+        self.user == session.user
+            && self.has_switched_role == session.has_switched_role()
+            && (catalog.access.objects.is_empty() || self.allows_row_security == session.allows_row_security())
+    }
+}
+
+/// Captures what decides on privileges while the session reads the past. `store` is that of the present.
+pub(crate) fn capture_present(catalog: Arc<Catalog>, store: &dyn Store, session: &SessionInfo) -> Result<Present> {
+    check_switched_roles(&catalog, store, session)?;
+    Ok(Present { is_superuser: is_stored_superuser(&session.user, store, &catalog)?, catalog })
+}
+
+pub(crate) fn authorize(
+    requirements: &[Requirement],
+    touched: &[TableAccess],
+    catalog: &Catalog,
+    store: &dyn Store,
+    session: &SessionInfo,
+) -> Result<()> {
+    let (roles, present) = (session.roles(), session.present());
+    let deciding = present.as_ref().map_or(catalog, |present| &present.catalog);
+    let is_switched = roles.as_ref().is_some_and(|roles| roles.is_switched());
+    if is_switched && present.is_none() {
+        check_switched_roles(catalog, store, session)?;
+    }
+    let internal = || touched.iter().filter(|touched| is_internal_schema(&touched.schema));
+    if let Some(roles) = roles.filter(|_| internal().next().is_some()) {
+        // The session's role must qualify too, so that no SECURITY DEFINER function opens these tables.
+        for role in BTreeSet::from([&roles.role, &session.user]) {
+            let authority = Authority::of(deciding, session, role);
+            let is_superuser = match &present {
+                Some(present) if *role == roles.role => present.is_superuser,
+                Some(_) => authority.is_superuser,
+                None => is_stored_superuser(role, store, catalog)?,
+            };
+            if !is_superuser {
+                internal().try_for_each(|touched| check_internal_table(touched, requirements, catalog, &authority))?;
+            }
+        }
+    }
+    if is_switched || session.user != DEFAULT_OWNER {
+        store.note(REVOCATION_KEY)?;
+    }
+    if is_switched || !deciding.access.is_unused() || !catalog.access.is_unused() {
+        check_requirements(requirements, session, catalog, present.as_ref().map(|present| &*present.catalog))?;
+    }
+    Ok(())
+}
+
+/// Fails unless an ordinary role only reads columns that were granted to it.
+fn check_internal_table(
+    touched: &TableAccess,
+    requirements: &[Requirement],
+    catalog: &Catalog,
+    authority: &Authority<'_>,
+) -> Result<()> {
+    let TableAccess { schema, name, change } = touched;
+    if let (Some(Relation::Table(table)), false) = (catalog.relation(schema, name), change) {
+        let mut needed = requirements.iter().filter(|it| it.object == table.id).peekable();
+        if needed.peek().is_some()
+            && needed.all(|it| it.privileges == Privileges::SELECT && it.is_met_by_columns(authority, table))
+        {
+            return Ok(());
+        }
+    }
+    let what = if name.is_empty() { format!("schema {schema}") } else { format!("table {schema}.{name}") };
+    Err(denied_error(format!("permission denied for {what}")).with_hint(match (schema == META_SCHEMA, change) {
+        (true, true) => {
+            "Accounts, devices and pools are changed through the services; only superusers change the rows."
+        }
+        (true, false) => "A superuser can grant SELECT on the columns that hold no secrets. Name only those.",
+        (false, _) => "Only superusers may use it.",
+    }))
+}

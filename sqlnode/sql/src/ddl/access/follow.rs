@@ -1,0 +1,62 @@
+//! Compares the catalog before and after a schema change, so that no statement needs its own code for grants.
+
+use std::collections::BTreeMap;
+
+use rockpool_types::{DATABASE_OID, Privileges, Result, Store};
+
+use super::defaults::apply_defaults;
+use crate::access::{Authority, Securable};
+use crate::catalog::{ANY_SCHEMA, AccessControl, Catalog, ObjectClass, REVOCATION_KEY, is_temporary_schema};
+use crate::session::SessionInfo;
+
+/// Checks that the user may create what is new, gives that its default privileges, and forgets what is gone.
+pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, session: &SessionInfo) -> Result<()> {
+    if before.access.is_unused() && !session.has_switched_role() {
+        return Ok(());
+    }
+    let after = Catalog::read(store)?;
+    let (authority, mut access) = (Authority::current(before, session), after.access.clone());
+    let [old, new] =
+        [before, &after].map(|catalog| Securable::all(catalog).map(|it| (it.id, it)).collect::<BTreeMap<_, _>>());
+    let schema_id = |catalog: &Catalog, object: &Securable<'_>| catalog.schema(object.schema).map(|schema| schema.id);
+    for object in new.values() {
+        let Some(was) = old.get(&object.id) else {
+            require_create(&authority, object, session)?;
+            apply_defaults(object, &after, &mut access);
+            continue;
+        };
+        if was.name != object.name || schema_id(before, was) != schema_id(&after, object) {
+            require_create(&authority, object, session)?;
+        }
+        if was.owner != object.owner {
+            store.put(REVOCATION_KEY.to_vec(), Vec::new())?;
+        }
+    }
+    forget_dropped(&mut access, &new, &after);
+    access.write_changes(&after.access, store).map(drop)
+}
+
+fn require_create(authority: &Authority<'_>, object: &Securable<'_>, session: &SessionInfo) -> Result<()> {
+    let database = Securable::database(&session.database);
+    match object.class {
+        _ if is_temporary_schema(object.schema) => authority.require(&database, Privileges::TEMPORARY),
+        ObjectClass::Schema => authority.require(&database, Privileges::CREATE),
+        _ => authority.require_on_schema(object.schema, Privileges::CREATE),
+    }
+}
+
+/// Removes the entries of dropped objects, columns and schemas, and brings the owners in the others up to date.
+fn forget_dropped(access: &mut AccessControl, objects: &BTreeMap<u32, Securable<'_>>, catalog: &Catalog) {
+    for (id, entry) in catalog.access.objects.iter().filter(|(id, _)| **id != DATABASE_OID) {
+        let Some(object) = objects.get(id) else {
+            access.cluster.has_dropped_closed |= entry.is_closed();
+            access.objects.remove(id);
+            continue;
+        };
+        let column = |at: usize| catalog.table_by_id(*id)?.columns.get(at);
+        object.entry(access).columns.retain(|at, _| column(*at).is_some_and(|column| !column.dropped));
+    }
+    for role in access.roles.values_mut() {
+        role.defaults.retain(|(schema, _), _| *schema == ANY_SCHEMA || objects.contains_key(schema));
+    }
+}

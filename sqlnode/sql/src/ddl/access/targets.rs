@@ -1,0 +1,80 @@
+//! Resolves the objects that a GRANT or REVOKE names.
+
+use rockpool_types::{PG_CATALOG, Privileges, Result, SqlError, SqlState};
+use sqlparser::ast::ObjectName;
+
+use crate::access::Securable;
+use crate::catalog::{ObjectClass, Relation};
+use crate::ddl::Ddl;
+use crate::name::{case_fold_ident, name_parts};
+use crate::parse::Targets;
+
+fn system_object_error() -> SqlError {
+    SqlError::unsupported("changing the privileges of a built-in object")
+}
+
+/// Returns true if `ALL ... IN SCHEMA` with this keyword covers an object.
+fn is_of_kind(object: &Securable<'_>, kind: &str) -> bool {
+    match kind {
+        "TABLE" => object.class == ObjectClass::Table,
+        "ROUTINE" => object.class == ObjectClass::Function,
+        _ => object.noun.eq_ignore_ascii_case(kind),
+    }
+}
+
+impl<'a> Ddl<'a> {
+    pub(super) fn resolve_targets(&self, targets: &Targets) -> Result<Vec<Securable<'a>>> {
+        match targets {
+            Targets::Named(kind, names) => names.iter().map(|name| self.resolve_target(kind, name)).collect(),
+            Targets::InSchemas(kind, schemas) => {
+                let mut objects = Vec::new();
+                for name in schemas {
+                    let schema = self.resolve_schema_target(&case_fold_ident(name))?;
+                    self.authority().require(&schema, Privileges::USAGE)?;
+                    objects.extend(
+                        Securable::all(self.catalog).filter(|it| it.schema == schema.name && is_of_kind(it, kind)),
+                    );
+                }
+                Ok(objects)
+            }
+            Targets::Unsupported(kind) => Err(SqlError::unsupported(format!("GRANT and REVOKE ON {kind}"))),
+        }
+    }
+
+    pub(super) fn resolve_schema_target(&self, name: &str) -> Result<Securable<'a>> {
+        match self.catalog.schema(name).map(Securable::schema) {
+            Some(schema) if schema.is_system_catalog() => Err(system_object_error()),
+            Some(schema) => Ok(schema),
+            None => Err(SqlError::new(SqlState::INVALID_SCHEMA_NAME, format!("schema \"{name}\" does not exist"))),
+        }
+    }
+
+    fn resolve_target(&self, kind: &str, name: &ObjectName) -> Result<Securable<'a>> {
+        let (shown, database) = (name_parts(name)?.join("."), &self.runtime.session.database);
+        match kind {
+            "SCHEMA" => self.resolve_schema_target(&shown),
+            "DATABASE" if shown == *database => Ok(Securable::database(database)),
+            "DATABASE" => {
+                Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{shown}\" does not exist")))
+            }
+            "TYPE" | "DOMAIN" => Err(system_object_error()),
+            _ => self.resolve_relation_target(kind, name),
+        }
+    }
+
+    fn resolve_relation_target(&self, kind: &str, name: &ObjectName) -> Result<Securable<'a>> {
+        let system_table = match name_parts(name)?.as_slice() {
+            [.., schema, table] => crate::system::find_table(schema, table),
+            parts => crate::system::find_table(PG_CATALOG, &parts.concat()),
+        };
+        if system_table.is_some() {
+            return Err(system_object_error());
+        }
+        let relation = self.require_relation(name)?;
+        let object = Securable::relation(self.catalog, relation);
+        if matches!(relation, Relation::Index(..)) || (kind == "SEQUENCE" && object.class != ObjectClass::Sequence) {
+            return Err(self.wrong_kind_error(name, &kind.to_lowercase()));
+        }
+        self.authority().require_on_schema(object.schema, Privileges::USAGE).map(|()| object)
+    }
+}

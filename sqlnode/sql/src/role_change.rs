@@ -1,0 +1,250 @@
+//! The part of CREATE, ALTER and DROP ROLE that concerns the catalog: who may run them, attributes, memberships and
+//! dependencies. The caller stores the role's row, which has its password.
+
+use std::sync::Arc;
+
+use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
+use sqlparser::ast::{self, RoleOption, Statement as Ast};
+
+use crate::access::acl::mentions;
+use crate::access::membership::{add_member, has_open_access, is_predefined, reaches_superuser, remove_member};
+use crate::access::{Authority, Securable, denied_error};
+use crate::catalog::{
+    AccessControl, Catalog, CatalogWriter, DEFAULT_OWNER, Membership, ObjectClass, REVOCATION_KEY,
+    depend_on_whole_catalog, is_temporary_schema,
+};
+use crate::env::{Runtime, check_switched_roles};
+use crate::name::case_fold_ident;
+use crate::parse::{RoleAction, RoleSetting, RoleStatement, Statement, StatementKind, SyntaxTree};
+use crate::prepare::Caches;
+use crate::session::{SessionInfo, send_notice};
+use crate::system::{is_stored_superuser, role_exists, undefined_role_error};
+
+/// Maximum number of dependent objects that an error lists.
+const LISTED_DEPENDENTS_MAX: usize = 100;
+
+/// A role statement that the session may run. In one transaction, call [`check`](Self::check), change the rows of
+/// `system.roles`, and call [`apply`](Self::apply).
+#[derive(Debug)]
+pub struct RoleChange {
+    before: Arc<Catalog>,
+    after: AccessControl,
+    may_revoke: bool,
+}
+
+impl RoleChange {
+    /// Checks a statement of the kind [`StatementKind::Role`], and writes nothing.
+    pub fn check(statement: &Statement, store: &dyn Store, session: &SessionInfo, caches: &Caches) -> Result<Self> {
+        let (StatementKind::Role(role), SyntaxTree::Sql(ast)) = (statement.kind(), statement.tree()) else {
+            return Err(SqlError::internal("a role statement was expected"));
+        };
+        let catalog = caches.get_or_load_catalog(store)?;
+        depend_on_whole_catalog(store)?;
+        check_switched_roles(&catalog, store, session)?;
+        let mut authority = Authority::current(&catalog, session);
+        authority.is_superuser = is_stored_superuser(&session.user, store, &catalog)?;
+        let (attributes, access) = (Attributes::of(ast), catalog.access.clone());
+        let mut planner = Planner { role, ast, attributes, authority, catalog: &catalog, store, session, access };
+        role.names.iter().try_for_each(|name| planner.plan(name))?;
+        let after = planner.access;
+        Ok(RoleChange { after, before: catalog, may_revoke: role.action != RoleAction::Create })
+    }
+
+    /// Writes the statement's changes to the catalog, if it has any.
+    pub fn apply(self, store: &mut dyn Store, session: &SessionInfo, caches: &Caches) -> Result<()> {
+        let catalog = caches.get_or_load_catalog(store)?;
+        if !self.after.write_changes(&self.before.access, store)? {
+            return Ok(());
+        }
+        if self.may_revoke && !self.before.access.is_unused() {
+            store.put(REVOCATION_KEY.to_vec(), Vec::new())?;
+        }
+        let nonce = Runtime::new(&catalog, session, &[]).random_nonce();
+        CatalogWriter::new(store, &catalog).write_new_version(catalog.version, nonce)
+    }
+}
+
+/// Fails unless a role has the CONNECT privilege on the database.
+pub fn check_connect(role: &str, database: &str, store: &dyn Store, caches: &Caches) -> Result<()> {
+    let (catalog, session) = (caches.get_or_load_catalog(store)?, SessionInfo::new(role, database));
+    Authority::current(&catalog, &session).require(&Securable::database(database), Privileges::CONNECT)
+}
+
+/// The options that the catalog stores.
+#[derive(Default, PartialEq)]
+struct Attributes {
+    inherit: Option<bool>,
+    create_role: Option<bool>,
+    create_db: Option<bool>,
+    bypass_rls: Option<bool>,
+}
+
+impl Attributes {
+    fn of(ast: &Ast) -> Self {
+        match ast {
+            Ast::CreateRole(it) => Attributes {
+                inherit: it.inherit,
+                create_role: it.create_role,
+                create_db: it.create_db,
+                bypass_rls: it.bypassrls,
+            },
+            Ast::AlterRole { operation: ast::AlterRoleOperation::WithOptions { options }, .. } => {
+                options.iter().fold(Attributes::default(), |found, option| match *option {
+                    RoleOption::Inherit(on) => Attributes { inherit: Some(on), ..found },
+                    RoleOption::CreateRole(on) => Attributes { create_role: Some(on), ..found },
+                    RoleOption::CreateDB(on) => Attributes { create_db: Some(on), ..found },
+                    RoleOption::BypassRLS(on) => Attributes { bypass_rls: Some(on), ..found },
+                    _ => found,
+                })
+            }
+            _ => Attributes::default(),
+        }
+    }
+}
+
+struct Planner<'a> {
+    role: &'a RoleStatement,
+    ast: &'a Ast,
+    attributes: Attributes,
+    authority: Authority<'a>,
+    catalog: &'a Catalog,
+    store: &'a dyn Store,
+    session: &'a SessionInfo,
+    access: AccessControl,
+}
+
+impl Planner<'_> {
+    fn plan(&mut self, name: &str) -> Result<()> {
+        self.check_permission(name)?;
+        if is_predefined(name) {
+            return Err(SqlError::new(SqlState::RESERVED_NAME, format!("role name \"{name}\" is reserved")));
+        }
+        match (self.ast, role_exists(name, self.store, self.catalog)?) {
+            (Ast::CreateRole(create), false) => self.create(name, create)?,
+            (Ast::CreateRole(_), true) | (_, false) if self.role.tolerant => return Ok(()),
+            (Ast::CreateRole(_), true) => {
+                return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("role \"{name}\" already exists")));
+            }
+            (_, false) => return Err(undefined_role_error(name)),
+            _ if self.role.action == RoleAction::Drop => self.remove(name)?,
+            _ if self.attributes == Attributes::default() => {}
+            _ => self.session.require_version(7, "this role option").map(|()| self.set_attributes(name))?,
+        }
+        if let Some(is_superuser) = self.role.superuser {
+            self.access.superusers.remove(name);
+            self.access.superusers.extend(is_superuser.then(|| name.to_owned()));
+        }
+        Ok(())
+    }
+
+    fn check_permission(&self, name: &str) -> Result<()> {
+        let role = self.role;
+        if self.authority.is_superuser {
+            return Ok(());
+        }
+        let changes_quota = matches!(&role.setting, Some(RoleSetting::Set(setting, _) | RoleSetting::Reset(Some(setting))) if setting.starts_with("quota."));
+        let is_reserved = |option: Option<bool>| option.is_some_and(|on| on || role.action == RoleAction::Alter);
+        if changes_quota || is_reserved(role.superuser) || is_reserved(self.attributes.bypass_rls) {
+            return Err(denied_error("only superusers may set SUPERUSER, BYPASSRLS and quotas"));
+        }
+        // Any role may change its own password and default settings.
+        let is_personal =
+            role.login.is_none() && role.connection_limit.is_none() && self.attributes == Attributes::default();
+        if role.action == RoleAction::Alter && name == self.authority.role && is_personal {
+            return Ok(());
+        }
+        if !self.authority.has_attribute(|it| it.create_role) {
+            return Err(denied_error("only superusers and roles with CREATEROLE may make, change and drop roles"));
+        }
+        match role.action != RoleAction::Create && reaches_superuser(&self.access, name) {
+            true => Err(denied_error("only superusers may change and drop superusers and their members")),
+            false => Ok(()),
+        }
+    }
+
+    fn set_attributes(&mut self, name: &str) {
+        let (given, entry) = (&self.attributes, self.access.role_mut(name));
+        entry.no_inherit = given.inherit.map_or(entry.no_inherit, |inherit| !inherit);
+        entry.create_role = given.create_role.unwrap_or(entry.create_role);
+        entry.create_db = given.create_db.unwrap_or(entry.create_db);
+        entry.bypass_rls = given.bypass_rls.unwrap_or(entry.bypass_rls);
+    }
+
+    /// Earlier releases ignored these clauses, so those that cannot take effect give a warning rather than an error.
+    fn create(&mut self, name: &str, create: &ast::CreateRole) -> Result<()> {
+        let groups = create.in_role.iter().chain(&create.in_group).map(|group| (group, true, false));
+        let members = create.role.iter().chain(&create.user).map(|member| (member, false, false));
+        let related: Vec<_> =
+            groups.chain(members).chain(create.admin.iter().map(|admin| (admin, false, true))).collect();
+        let session = self.session;
+        let warn = |error: SqlError| send_notice(session, SqlState::WARNING, format!("{}, skipping", error.message));
+        if let Err(error) = session.require_version(7, "this role option") {
+            if self.attributes != Attributes::default() || !related.is_empty() {
+                warn(error);
+            }
+            return Ok(());
+        }
+        self.set_attributes(name);
+        self.access.role_mut(name).is_restricted = !self.authority.is_superuser && !self.authority.has_open_access;
+        for (other, is_group, is_admin) in related {
+            let other = case_fold_ident(other);
+            if other != name && !role_exists(&other, self.store, self.catalog)? {
+                warn(undefined_role_error(&other));
+                continue;
+            }
+            let (group, member) = if is_group { (other.as_str(), name) } else { (name, other.as_str()) };
+            self.authority.require_admin(group)?;
+            add_member(&mut self.access, group, member, Membership { grantor: session.user.clone(), is_admin })?;
+        }
+        Ok(())
+    }
+
+    fn remove(&mut self, name: &str) -> Result<()> {
+        let is_own = self.session.roles().is_some_and(|roles| roles.login == name || roles.session == name);
+        if is_own || name == DEFAULT_OWNER || name == self.session.user {
+            return Err(SqlError::new(SqlState::OBJECT_IN_USE, format!("role \"{name}\" cannot be dropped")));
+        }
+        let dependents = dependents(self.catalog, name, &self.session.database);
+        if !dependents.is_empty() {
+            let message = format!("role \"{name}\" cannot be dropped because some objects depend on it");
+            return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
+                .with_detail(dependents.join("\n"))
+                .with_hint("Run REASSIGN OWNED and DROP OWNED first."));
+        }
+        for (member, _) in self.catalog.access.roles.iter().filter(|(_, entry)| entry.member_of.contains_key(name)) {
+            remove_member(&mut self.access, name, member);
+        }
+        self.access.roles.remove(name);
+        self.access.superusers.remove(name);
+        Ok(())
+    }
+}
+
+/// Describes what keeps a role from being dropped. A role with open access may leave open objects behind.
+fn dependents(catalog: &Catalog, role: &str, database: &str) -> Vec<String> {
+    let (access, is_open) = (&catalog.access, has_open_access(&catalog.access, role));
+    let of_objects = Securable::all(catalog).chain([Securable::database(database)]).filter_map(|object| {
+        let entry = access.objects.get(&object.id);
+        let is_managed = entry.is_some_and(|it| it.is_closed() || it.lists().next().is_some());
+        let may_stay = match object.class {
+            ObjectClass::Function | ObjectClass::Type => false,
+            ObjectClass::Schema if is_temporary_schema(object.name) => true,
+            _ => is_open && !is_managed,
+        };
+        let relation = match () {
+            () if object.owner == role && !may_stay => "owner of",
+            () if entry?.lists().any(|acl| mentions(acl, role)) => "privileges for",
+            () if entry?.policies.values().any(|it| it.roles.iter().any(|named| named == role)) => {
+                "target of a policy on"
+            }
+            () => return None,
+        };
+        Some(format!("{relation} {} {}", object.noun, object.name))
+    });
+    let with_defaults = access
+        .roles
+        .iter()
+        .filter(|(name, entry)| entry.defaults.values().any(|it| *name == role || mentions(&it.acl, role)));
+    let of_defaults = with_defaults.map(|(name, _)| format!("default privileges of role {name}"));
+    of_objects.chain(of_defaults).take(LISTED_DEPENDENTS_MAX).collect()
+}
