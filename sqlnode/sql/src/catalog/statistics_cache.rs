@@ -16,10 +16,19 @@ pub(crate) struct NodeStatistics {
     pub(crate) tables: BTreeMap<u32, Arc<TableStatistics>>,
     /// Rises whenever `tables` changes, so that cached plans are made again.
     pub(crate) epoch: u64,
-    /// The number of keys written, by table and index OID.
+    /// The number of keys written, by table and index OID, until they are added to `changes`.
     pub(crate) writes: BTreeMap<(u32, u32), u64>,
+    /// The number of rows changed in each table and its partitions.
+    pub(crate) changes: BTreeMap<u32, u64>,
     /// The primary indexes, with their tables, that automatic analysis has looked at.
     pub(crate) examined: BTreeSet<(u32, u32)>,
+}
+
+impl NodeStatistics {
+    pub(crate) fn restart_count(&mut self, table: u32, primary_index: u32) {
+        self.writes.remove(&(table, primary_index));
+        self.changes.remove(&table);
+    }
 }
 
 impl StatisticsCache {

@@ -1,15 +1,20 @@
 //! ANALYZE: counts a table's rows, and estimates each column's distribution from a reservoir sample.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rockpool_types::codec::{KeyOrder, encode_key};
-use rockpool_types::{Result, Store, Type, Value};
+use rockpool_types::{Result, SqlState, Store, Type, Value};
 
 use super::held_memory::HeldMemory;
+use super::partitions::matching_position;
 use super::spans::Span;
 use super::{Context, Runtime};
+use crate::access::meta::is_internal_schema;
+use crate::access::{Authority, Securable};
 use crate::catalog::{ColumnStatistics, Table, TableStatistics, TableSummary, decode_stored_row};
+use crate::session::send_notice;
 
 const SAMPLE_ROWS_MAX: usize = 10_000;
 /// A table with many columns gets a smaller sample.
@@ -21,14 +26,22 @@ const HISTOGRAM_BUCKETS_MAX: usize = 50;
 
 /// Returns false for views, and for the cluster's own tables, whose plans must not vary and whose values are secret.
 pub(crate) fn is_analyzable(table: &Table) -> bool {
-    !table.is_plain_view() && !matches!(table.schema.as_str(), "meta" | "system")
+    !table.is_plain_view() && !is_internal_schema(&table.schema)
 }
 
 /// Analyzes tables for this node's planner at once, and stores the result if the transaction may.
 pub(crate) fn analyze_tables(tables: &[Arc<Table>], store: &mut dyn Store, runtime: &Runtime<'_>) -> Result<()> {
     let may_store = !runtime.session.read_only && runtime.session.require_version(7, "statistics").is_ok();
-    for table in tables.iter().filter(|table| is_analyzable(table)) {
-        runtime.catalog.statistics.lock().writes.remove(&(table.id, table.primary_index().id));
+    let authority = Authority::current(runtime.catalog, runtime.session);
+    let with_partitions = tables.iter().flat_map(|table| runtime.catalog.partition_tree(table.id));
+    let tables: BTreeMap<u32, &Arc<Table>> = with_partitions.map(|table| (table.id, table)).collect();
+    for table in tables.into_values().filter(|table| is_analyzable(table)) {
+        if authority.require_control(&Securable::table(table)).is_err() {
+            let message = format!("table \"{}\" is skipped, because only its owner may analyze it", table.name);
+            send_notice(runtime.session, SqlState::WARNING, message);
+            continue;
+        }
+        runtime.catalog.statistics.lock().restart_count(table.id, table.primary_index().id);
         let statistics = collect_statistics(table, false, &Context::new(&*store, runtime))?;
         if may_store {
             statistics.write(store)?;
@@ -41,29 +54,13 @@ pub(crate) fn analyze_tables(tables: &[Arc<Table>], store: &mut dyn Store, runti
 /// Reads a table without adding it to the read set.
 pub(crate) fn collect_statistics(table: &Table, is_automatic: bool, ctx: &Context<'_>) -> Result<TableStatistics> {
     let runtime = ctx.runtime;
-    let capacity = SAMPLE_ROWS_MAX.min(SAMPLE_VALUES_MAX / table.columns.len().max(1));
-    let (mut sample, mut memory) = (Vec::<Vec<Sampled>>::new(), HeldMemory::new(ctx));
-    let (mut rows, mut bytes) = (0, 0);
-    let span = Span::whole_index(table, table.primary_index());
-    for pair in ctx.store.peek_scan(&span.start, &span.end)? {
-        let (_, stored) = pair?;
-        runtime.count_row_and_check_cancel()?;
-        (rows, bytes) = (rows + 1, bytes + stored.len() as i64);
-        if sample.len() == capacity {
-            let replaced = (runtime.random_nonce() % rows as u64) as usize;
-            if replaced >= capacity {
-                continue;
-            }
-            memory.release(sample.swap_remove(replaced).iter().map(Sampled::memory_bytes).sum());
-        }
-        let row: Vec<Sampled> = decode_stored_row(table, &stored)?.iter().map(Sampled::new).collect();
-        memory.charge(row.iter().map(Sampled::memory_bytes).sum())?;
-        sample.push(row);
-    }
+    let mut sample = Sample { values: vec![], rows: 0, bytes: 0, memory: HeldMemory::new(ctx) };
+    runtime.catalog.partition_tree(table.id).into_iter().try_for_each(|part| sample.add_rows(table, part, ctx))?;
+    let Sample { rows, bytes, .. } = sample;
     let columns = table.columns.iter().enumerate().filter(|(_, column)| !column.dropped && rows > 0);
     let columns = columns.map(|(place, column)| {
         ctx.eval.check_cancel()?;
-        Ok((place, describe_column(sample.iter().map(|row| &row[place]), &column.ty, rows as f64)))
+        Ok((place, describe_column(sample.values.iter().map(|row| &row[place]), &column.ty, rows as f64)))
     });
     // The nodes' clocks may differ, and the later analysis must win.
     let after_previous = runtime.catalog.statistics.get(table.id).map_or(0, |previous| previous.summary.time_us + 1);
@@ -80,10 +77,47 @@ pub(crate) fn collect_statistics(table: &Table, is_automatic: bool, ctx: &Contex
     Ok(TableStatistics { summary, columns: columns.collect::<Result<_>>()? })
 }
 
+struct Sample<'a> {
+    values: Vec<Vec<Sampled>>,
+    /// The number and size of all rows that were read.
+    rows: i64,
+    bytes: i64,
+    memory: HeldMemory<'a>,
+}
+
+impl Sample<'_> {
+    /// Reads `part`, which is the table itself or one of its partitions.
+    fn add_rows(&mut self, table: &Table, part: &Table, ctx: &Context<'_>) -> Result<()> {
+        let capacity = SAMPLE_ROWS_MAX.min(SAMPLE_VALUES_MAX / table.columns.len().max(1));
+        let place_in_part =
+            |place| if part.id == table.id { Some(place) } else { matching_position(table, place, part) };
+        let places: Vec<Option<usize>> = (0..table.columns.len()).map(place_in_part).collect();
+        let span = Span::whole_index(part, part.primary_index());
+        for pair in ctx.store.peek_scan(&span.start, &span.end)? {
+            let (_, stored) = pair?;
+            ctx.runtime.count_row_and_check_cancel()?;
+            (self.rows, self.bytes) = (self.rows + 1, self.bytes + stored.len() as i64);
+            if self.values.len() == capacity {
+                let replaced = (ctx.runtime.random_nonce() % self.rows as u64) as usize;
+                if replaced >= capacity {
+                    continue;
+                }
+                self.memory.release(self.values.swap_remove(replaced).iter().map(Sampled::memory_bytes).sum());
+            }
+            let row = decode_stored_row(part, &stored)?;
+            let row: Vec<_> =
+                places.iter().map(|at| at.map_or(Sampled::Other(0), |at| Sampled::new(&row[at]))).collect();
+            self.memory.charge(row.iter().map(Sampled::memory_bytes).sum())?;
+            self.values.push(row);
+        }
+        Ok(())
+    }
+}
+
 enum Sampled {
     Null,
     Key(Box<[u8]>),
-    /// A value that is too long or has no key encoding, with its size.
+    /// A value that is too long or can't be read as a key, with its size.
     Other(usize),
 }
 

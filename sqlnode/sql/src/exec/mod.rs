@@ -110,6 +110,10 @@ fn open_operator<'a>(plan: &'a Plan, frame: Option<&'a Frame<'a>>, ctx: &'a Cont
         }
         Plan::Scan(scan) => scan::open_scan(scan, frame, ctx).map(reader::into_rows),
         Plan::System { table, .. } => {
+            // It holds values from tables, which privileges that were since revoked must not show.
+            if table.name == "pg_stats" && ctx.runtime.session.present().is_some() {
+                return Err(rockpool_types::SqlError::unsupported("pg_stats with AS OF SYSTEM TIME"));
+            }
             ctx.runtime.mark_catalog_dependency();
             Ok(Box::new(table.read(ctx.runtime.catalog, &ctx.eval)?.into_iter().map(Ok)))
         }

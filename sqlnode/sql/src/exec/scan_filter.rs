@@ -94,7 +94,7 @@ impl<'a> ScanFilter<'a> {
         match condition {
             Expr::Compare { op, left, right } if *op != CompareOp::NotEq => {
                 let (slot, compared) = self.column_operand(left)?;
-                let column = &self.scan.table.columns[self.scan.columns[slot].1].ty;
+                let column = self.scan.table.columns[self.scan.columns[slot].1].ty.without_domain();
                 let value = self.constant(right).filter(|value| !value.is_null())?;
                 Some(Test::InRanges(slot, matching_ranges(*op, &value, column, &compared, &self.ctx.eval)))
             }
@@ -111,11 +111,11 @@ impl<'a> ScanFilter<'a> {
     /// Matches a column of the scan, or a cast of one that can be undone exactly.
     fn column_operand(&self, expr: &Expr) -> Option<(usize, ComparisonCast)> {
         let (column, to) = match expr {
-            Expr::Cast { expr, to, .. } => (expr.as_ref(), Some(to)),
+            Expr::Cast { expr, to, .. } if !to.has_domain() => (expr.as_ref(), Some(to)),
             other => (other, None),
         };
         let Expr::Column { slot: Slot { depth: 0, index }, .. } = column else { return None };
-        let own = &self.scan.table.columns[self.scan.columns.get(usize::from(*index))?.1].ty;
+        let own = self.scan.table.columns[self.scan.columns.get(usize::from(*index))?.1].ty.without_domain();
         let ty = to.unwrap_or(own).clone();
         let conversion = Conversion::classify_cast(own, &ty).filter(|conversion| conversion.is_exact())?;
         Some((usize::from(*index), ComparisonCast { conversion, ty }))

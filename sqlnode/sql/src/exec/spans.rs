@@ -129,7 +129,7 @@ fn key_of_equalities(
 
 /// Returns the sorted, disjoint ranges of a column's key encoding that satisfy conditions with constant values.
 pub(crate) fn key_ranges(part: &KeyPart, column: &Type, ctx: &Context<'_>) -> Result<Vec<Range<Vec<u8>>>> {
-    let spans = spans_for_key_part(part, column, Env::new(&[], None), ctx)?;
+    let spans = spans_for_key_part(part, column.without_domain(), Env::new(&[], None), ctx)?;
     Ok(spans.into_iter().map(|span| span.start..span.end).collect())
 }
 

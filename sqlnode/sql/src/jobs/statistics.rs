@@ -76,15 +76,20 @@ impl AutoAnalysis {
         let tables = catalog.tables().filter(|table| is_analyzable(table) && !is_temporary_schema(&table.schema));
         let tables: BTreeSet<(u32, u32)> = tables.map(|table| (table.id, table.primary_index().id)).collect();
         let (mut node, mut due) = (caches.statistics().lock(), Vec::new());
-        node.writes.retain(|ids, _| tables.contains(ids) || ids.1 >= catalog.next_id);
+        // The counts of an index that is newer than this snapshot wait for the next call.
+        let writes: Vec<_> = node.writes.extract_if(.., |(_, index), _| *index < catalog.next_id).collect();
+        for ((table, _), count) in writes.into_iter().filter(|(ids, _)| tables.contains(ids)) {
+            catalog.partitions.lineage(table).for_each(|table| *node.changes.entry(table).or_default() += count);
+        }
+        node.changes.retain(|table, _| catalog.table_by_id(*table).is_some());
         node.examined.retain(|ids| tables.contains(ids));
         for ids @ (table, primary_index) in tables {
             let known =
                 node.tables.get(&table).map(|known| known.summary).filter(|it| it.primary_index == primary_index);
             let changes_max = CHANGES_MIN + known.map_or(0, |known| known.rows) / ROWS_PER_CHANGE;
             let is_unknown = is_leader && known.is_none() && node.examined.insert(ids);
-            if is_unknown || node.writes.get(&ids).is_some_and(|changes| *changes as i64 >= changes_max) {
-                node.writes.remove(&ids);
+            if is_unknown || node.changes.get(&table).is_some_and(|changes| *changes as i64 >= changes_max) {
+                node.restart_count(table, primary_index);
                 due.push(table);
             }
         }

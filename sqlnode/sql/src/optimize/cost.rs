@@ -50,10 +50,7 @@ impl Estimator<'_> {
         let (rows, cost) = match &scan.access {
             Access::Index { index, paths, .. } => self.estimate_paths(scan, *index, paths),
             Access::Inverted(_) => (self.table_rows(&scan.table), self.inverted_cost(scan)),
-            _ => (
-                self.table_rows(&scan.table),
-                self.cheapest_path(scan).map_or(self.full_scan_cost(scan), |(_, cost)| cost),
-            ),
+            Access::Full => (self.table_rows(&scan.table), self.apply_cheapest_access(&mut scan.clone())),
         };
         Estimate::new(rows * self.selectivity(&scan.conditions, Some(scan)), cost)
     }
@@ -114,15 +111,25 @@ impl Estimator<'_> {
         (!is_worse).then_some((best, cost))
     }
 
+    /// Gives a scan that has all its conditions the cheapest access path, and returns its cost.
+    pub(super) fn apply_cheapest_access(&self, scan: &mut Scan) -> f64 {
+        let own: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
+        let inverted = super::inverted::find_condition(scan, &own);
+        let other_cost = if inverted.is_some() { self.inverted_cost(scan) } else { self.full_scan_cost(scan) };
+        if let Some((path, cost)) =
+            self.cheapest_path(scan).filter(|(_, cost)| inverted.is_none() || *cost <= other_cost)
+        {
+            apply_access_path(scan, path);
+            return cost;
+        }
+        scan.access = inverted.map_or(Access::Full, Access::Inverted);
+        other_cost
+    }
+
     /// Replaces a scan's access path with the cheapest, and tests its most selective plain comparisons first.
     pub(super) fn reconsider_access(&self, scan: &mut Scan) {
         if matches!(scan.access, Access::Inverted(_)) || revert_to_full_scan(scan) {
-            let own: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
-            let inverted = super::inverted::find_condition(scan, &own);
-            match self.cheapest_path(scan).filter(|(_, cost)| inverted.is_none() || *cost <= self.inverted_cost(scan)) {
-                Some((path, _)) => apply_access_path(scan, path),
-                None => scan.access = inverted.map_or(Access::Full, Access::Inverted),
-            }
+            self.apply_cheapest_access(scan);
         }
         let conditions = std::mem::take(&mut scan.conditions).into_iter();
         let rank = |condition: &Expr| match is_plain_comparison(condition) {

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use rockpool_types::Type;
 
-use super::access::{SINGLE_ROW_SCORE, apply_access_path};
+use super::access::SINGLE_ROW_SCORE;
 use super::cost::rows_needed;
 use super::join_search::{
     Dependent, Edge, Estimate, HASH_PROBE_COST, JoinSearch, JoinTree, Method, Relation, RelationSet, is_subset,
@@ -239,9 +239,8 @@ impl JoinGraph<'_> {
             }
             _ => scan.conditions.extend_from_slice(&input.on),
         }
-        let (path, cost) = self.estimator.cheapest_path(&scan)?;
-        let mut keys = path.paths.iter().flat_map(|path| path.exprs());
-        keys.any(|key| !key.referenced_columns().is_empty()).then_some(cost)
+        let cost = self.estimator.apply_cheapest_access(&mut scan);
+        scan.access.exprs().iter().any(|key| !key.referenced_columns().is_empty()).then_some(cost)
     }
 
     fn build(&mut self, tree: &JoinTree) -> Plan {
@@ -278,9 +277,7 @@ impl JoinGraph<'_> {
         match &mut join.right {
             Plan::Scan(scan) if method == Method::Lookup => {
                 scan.conditions.append(&mut join.on);
-                if let Some((path, _)) = self.estimator.cheapest_path(scan) {
-                    apply_access_path(scan, path);
-                }
+                self.estimator.apply_cheapest_access(scan);
             }
             // For a single left row, the right side is read only until the first match.
             _ if kind.is_semi_or_anti() && self.is_single_row(&join.left) => {}

@@ -5,7 +5,8 @@ use crate::plan::{ColumnId, Conversion, Expr, Intrinsic};
 /// Returns true for an expression of constants and built-in functions, which can be evaluated during planning.
 pub(super) fn is_known_at_planning(expr: &Expr) -> bool {
     !expr.any_subexpr(&|part| match part {
-        Expr::Constant(..) | Expr::Cast { .. } | Expr::Array(..) | Expr::Element(..) => false,
+        Expr::Cast { to, .. } => to.has_domain(),
+        Expr::Constant(..) | Expr::Array(..) | Expr::Element(..) => false,
         Expr::Call { .. } => part.is_volatile_itself(),
         Expr::Intrinsic { op, .. } => !matches!(**op, Intrinsic::Cached(_)),
         _ => true,
@@ -19,7 +20,7 @@ pub(super) fn is_plain_comparison(expr: &Expr) -> bool {
         Expr::Compare { .. } | Expr::InList { .. } | Expr::IsNull(_) | Expr::And(_) | Expr::Or(_) | Expr::Not(_) => {
             expr.children().into_iter().all(is_plain_comparison)
         }
-        Expr::Cast { expr, to, .. } if matches!(**expr, Expr::Column { .. }) => {
+        Expr::Cast { expr, to, .. } if matches!(**expr, Expr::Column { .. }) && !to.has_domain() => {
             matches!(Conversion::classify_cast(&expr.ty(), to), Some(Conversion::Same | Conversion::Ordered))
         }
         other => is_known_at_planning(other),

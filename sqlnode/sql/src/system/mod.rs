@@ -12,6 +12,7 @@
 //!   privilege_views     rows of the SQL standard's views of privileges and roles
 //!   activity            rows of pg_stat_activity
 //!   statistics          rows of the other pg_stat views
+//!   distributions       rows of pg_stats
 //!   information_schema  rows of the SQL standard's views
 //! ```
 //!
@@ -22,6 +23,7 @@
 mod access;
 mod activity;
 mod data;
+mod distributions;
 mod information_schema;
 mod locks;
 mod operators;

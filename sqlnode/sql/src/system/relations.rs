@@ -29,6 +29,9 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_sequences", pg_sequences),
 ];
 
+/// The unit of `pg_class.relpages`.
+const PAGE_BYTES: f64 = 8_192.0;
+
 pub(super) fn schema_oid(catalog: &Catalog, name: &str) -> u32 {
     catalog.schema(name).map_or(0, |schema| schema.id)
 }
@@ -66,6 +69,7 @@ struct Relation<'a> {
     has_triggers: bool,
     temporary: bool,
     view: Option<&'a View>,
+    summary: Option<&'a crate::catalog::TableSummary>,
 }
 
 impl Relation<'_> {
@@ -80,8 +84,8 @@ impl Relation<'_> {
             oid(self.method),
             oid(self.id),
             oid(0),
-            int4(0),
-            Value::Float4(-1.0),
+            int4(self.summary.map_or(0, |it| (it.bytes as f64 / PAGE_BYTES).ceil() as i32)),
+            Value::Float4(self.summary.map_or(-1.0, |it| it.rows as f32)),
             int4(0),
             oid(0),
             boolean(self.has_index),
@@ -114,6 +118,7 @@ impl Relation<'_> {
 
 fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let (mut relations, owner_oid) = (Vec::new(), super::roles::owner_oids(context));
+    let summaries = super::distributions::table_summaries(catalog, context)?;
     let placed = |schema: &str, owner: &str| Relation {
         schema: schema_oid(catalog, schema),
         owner: owner_oid(owner),
@@ -139,6 +144,7 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             // report having triggers.
             has_triggers: !table.foreign_keys.is_empty() || catalog.referencing_foreign_keys(table.id).next().is_some(),
             view: table.view.as_deref(),
+            summary: summaries.get(&table.id),
             ..placed(&table.schema, &table.owner)
         });
         for index in visible_indexes(table) {

@@ -1,10 +1,11 @@
-//! The `pg_stat` views. No per-table statistics are collected, so tables are listed with zero counters, which
+//! The `pg_stat` views. Besides what ANALYZE finds, nothing is counted per table, so the counters are zero, which
 //! monitoring tools can still aggregate.
 
 use std::sync::Arc;
 
-use rockpool_types::{DATABASE_OID, EvalContext, PG_CATALOG, Result, Type, Value};
+use rockpool_types::{DATABASE_OID, EvalContext, PG_CATALOG, Result, Type, UNIX_OFFSET_MICROS, Value};
 
+use super::distributions::{pg_stats, table_summaries};
 use super::relations::visible_indexes;
 use super::row::{boolean, int4, oid, text};
 use super::{TableDefinition, find_table};
@@ -12,12 +13,12 @@ use crate::catalog::{Catalog, Index, Sequence, Table};
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[
-    ("pg_stat_all_tables", |catalog, _| table_stats("pg_stat_all_tables", catalog)),
-    ("pg_stat_user_tables", |catalog, _| table_stats("pg_stat_user_tables", catalog)),
-    ("pg_stat_xact_all_tables", |catalog, _| table_stats("pg_stat_xact_all_tables", catalog)),
-    ("pg_stat_xact_user_tables", |catalog, _| table_stats("pg_stat_xact_user_tables", catalog)),
-    ("pg_statio_all_tables", |catalog, _| table_stats("pg_statio_all_tables", catalog)),
-    ("pg_statio_user_tables", |catalog, _| table_stats("pg_statio_user_tables", catalog)),
+    ("pg_stat_all_tables", |catalog, context| table_stats("pg_stat_all_tables", catalog, context)),
+    ("pg_stat_user_tables", |catalog, context| table_stats("pg_stat_user_tables", catalog, context)),
+    ("pg_stat_xact_all_tables", |catalog, context| table_stats("pg_stat_xact_all_tables", catalog, context)),
+    ("pg_stat_xact_user_tables", |catalog, context| table_stats("pg_stat_xact_user_tables", catalog, context)),
+    ("pg_statio_all_tables", |catalog, context| table_stats("pg_statio_all_tables", catalog, context)),
+    ("pg_statio_user_tables", |catalog, context| table_stats("pg_statio_user_tables", catalog, context)),
     ("pg_stat_all_indexes", |catalog, _| index_stats("pg_stat_all_indexes", catalog)),
     ("pg_stat_user_indexes", |catalog, _| index_stats("pg_stat_user_indexes", catalog)),
     ("pg_statio_all_indexes", |catalog, _| index_stats("pg_statio_all_indexes", catalog)),
@@ -31,6 +32,7 @@ pub(super) const ROWS: &[TableDefinition] = &[
     }),
     ("pg_stat_progress_create_index", super::schema_jobs::index_progress_rows),
     ("pg_stat_ssl", ssl),
+    ("pg_stats", pg_stats),
 ];
 
 /// Builds a view's row from the `known` columns, with zero for other counters and NULL for the rest.
@@ -47,10 +49,17 @@ fn build_view_row(view: &str, known: &[(&str, Value)]) -> Row {
     columns.iter().map(value).collect()
 }
 
-fn table_stats(view: &str, catalog: &Catalog) -> Result<Vec<Row>> {
+fn table_stats(view: &str, catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let summaries = table_summaries(catalog, context)?;
     let of = |table: &Arc<Table>| {
-        let names = [("schemaname", text(&table.schema)), ("relname", text(&table.name))];
-        build_view_row(view, &[&names[..], &[("relid", oid(table.id))]].concat())
+        let mut known =
+            vec![("relid", oid(table.id)), ("schemaname", text(&table.schema)), ("relname", text(&table.name))];
+        if let Some(summary) = summaries.get(&table.id) {
+            let time = if summary.is_automatic { "last_autoanalyze" } else { "last_analyze" };
+            known.push((time, Value::Timestamptz(summary.time_us - UNIX_OFFSET_MICROS)));
+            known.push(("n_live_tup", Value::Int8(summary.rows)));
+        }
+        build_view_row(view, &known)
     };
     Ok(catalog.tables().map(of).collect())
 }

@@ -20,7 +20,7 @@ fn row_id_position(table: &Table) -> Option<usize> {
 }
 
 /// Returns the position in `other` of a visible column or the row id of `table`.
-pub(super) fn matching_position(table: &Table, at: usize, other: &Table) -> Option<usize> {
+pub(in crate::exec) fn matching_position(table: &Table, at: usize, other: &Table) -> Option<usize> {
     let column = &table.columns[at];
     match other.columns.get(at) {
         _ if column.hidden || column.dropped => row_id_position(other).filter(|_| row_id_position(table) == Some(at)),
