@@ -3,6 +3,7 @@
 //! The two servers take turns, and their answers must be equal.
 
 mod tpch;
+mod tpch_queries;
 
 use crate::engine::postgres::{Postgres, server_can_access};
 use crate::report::{Report, Table};
@@ -98,15 +99,16 @@ async fn measure_tpch(servers: &[Server; 2], settings: &Settings, report: &mut R
     let tables = tpch::tables(settings.scale);
     for server in servers {
         eprintln!("  {}: loading TPC-H", server.name);
-        server.execute(tpch::SCHEMA).await?;
+        server.execute(tpch_queries::SCHEMA).await?;
         for (name, rows) in &tables {
             server.copy(name, rows).await?;
         }
         server.cpu_ms_until_idle(server.execute("VACUUM ANALYZE")).await?;
     }
     let (mut table, mut sum_ms, mut all_ended) = (Table::new("CPU time of TPC-H", COLUMNS), [0.0; 2], true);
-    for number in 1..=tpch::QUERIES {
-        let compared = compare(servers, &tpch::query(number, settings.scale)?, settings).await;
+    for number in 1..=tpch_queries::QUERIES {
+        let query = tpch_queries::query(number, settings.scale).context("there is no such query")?;
+        let compared = compare(servers, &query, settings).await;
         let (cpu_ms, ended) = compared.with_context(|| format!("TPC-H query {number}"))?;
         add_row(&mut table, &label(&format!("query {number}"), ended), cpu_ms);
         (sum_ms, all_ended) = ([sum_ms[0] + cpu_ms[0], sum_ms[1] + cpu_ms[1]], all_ended && ended);
