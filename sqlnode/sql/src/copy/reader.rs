@@ -195,6 +195,14 @@ impl CopyReader {
         let (csv, start, mut at) = (layout == Layout::Csv, self.consumed, self.scanned);
         while !self.ended && at < self.pending.len() {
             let rest = &self.pending[at..];
+            let plain = rest
+                .iter()
+                .take_while(|&&byte| !matches!(byte, b'\\' | b'\n' | b'\r') && byte != quote && byte != escape)
+                .count();
+            if plain > 0 {
+                at += plain;
+                continue;
+            }
             let may_end_data = rest[0] == b'\\' && (!csv || at == start);
             let escapes = if csv { self.quoted && rest[0] == escape && escape != quote } else { rest[0] == b'\\' };
             // The meaning of these bytes depends on the next ones.
@@ -256,6 +264,10 @@ impl CopyReader {
 
     fn parse_text_row(&self, text: &[u8]) -> CopyRow {
         let delimiter = self.format.delimiter;
+        if !text.contains(&b'\\') {
+            let fields = text.split(|byte| *byte == delimiter);
+            return fields.map(|field| (field != self.format.null.as_bytes()).then(|| field.to_vec())).collect();
+        }
         let mut row = Vec::new();
         let (mut raw, mut field) = (Vec::new(), Vec::new());
         let mut finish = |raw: &mut Vec<u8>, field: &mut Vec<u8>| {
@@ -320,6 +332,10 @@ impl CopyReader {
             let is_null = may_be_null && value == self.format.null.as_bytes();
             row.push((!is_null).then_some(value));
         };
+        if !text.contains(&quote) {
+            text.split(|byte| *byte == delimiter).for_each(|field| finish(&mut field.to_vec(), &mut false));
+            return row;
+        }
         let mut bytes = text.iter().copied().peekable();
         while let Some(byte) = bytes.next() {
             match byte {
