@@ -12,6 +12,7 @@ use crate::plan::JoinKind;
 pub(super) type RelationSet = u64;
 
 pub(super) const RELATIONS_MAX: usize = RelationSet::BITS as usize;
+pub(super) const EDGES_MAX: usize = 256;
 /// The number of sets kept, over all sizes. Up to eight relations, that is all of them.
 const SETS_MAX: usize = 560;
 /// Storing a row in a hash table, in the unit of [`cost`](super::cost).

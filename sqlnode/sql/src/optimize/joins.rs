@@ -8,6 +8,7 @@ use rockpool_types::Type;
 
 use super::access::choose_access_path;
 use super::estimate_row_count;
+use super::join_search::{EDGES_MAX, RELATIONS_MAX};
 use super::pull_up::split_equality;
 use super::selectivity::Estimator;
 use crate::env::Runtime;
@@ -18,19 +19,18 @@ const INDEX_LOOKUP_COST_ROWS: f64 = 3.0;
 /// Minimum assumed cost, in rows, of scanning a join side instead of looking it up, however selective its filters are.
 const SCAN_COST_ROWS_MIN: f64 = 200.0;
 
-pub(super) fn optimize_joins(plan: Plan, runtime: &Runtime<'_>) -> Plan {
-    let is_searchable = (1..super::join_search::RELATIONS_MAX).contains(&count_joins(&plan));
+pub(super) fn optimize_joins(mut plan: Plan, runtime: &Runtime<'_>) -> Plan {
+    let (mut joins, mut conditions) = (0, 0);
+    super::for_each_operator(&mut plan, &mut |plan| {
+        if let Plan::Join(join) = plan {
+            (joins, conditions) = (joins + 1, conditions + join.on.len());
+        }
+    });
+    let is_searchable = (1..RELATIONS_MAX).contains(&joins) && conditions <= EDGES_MAX;
     match is_searchable.then(|| Estimator::new(&plan, runtime)).flatten() {
         Some(estimator) => super::join_graph::plan_joins(plan, None, &estimator),
         None => reorder_joins_recursively(plan),
     }
-}
-
-fn count_joins(plan: &Plan) -> usize {
-    if super::has_independent_inputs(plan) {
-        return 0;
-    }
-    usize::from(matches!(plan, Plan::Join(_))) + plan.inputs().into_iter().map(count_joins).sum::<usize>()
 }
 
 fn reorder_joins_recursively(mut plan: Plan) -> Plan {
