@@ -547,19 +547,19 @@ impl TransactionBlock {
             Err(_) => return,
         };
         let quiet = ["warning", "error", "fatal", "panic"];
-        if self
-            .settings
-            .get("client_min_messages")
-            .is_some_and(|least| quiet.iter().any(|q| q.eq_ignore_ascii_case(least)))
-        {
-            return;
-        }
+        let is_quiet = || {
+            self.settings
+                .get("client_min_messages")
+                .is_some_and(|least| quiet.iter().any(|q| q.eq_ignore_ascii_case(least)))
+        };
         let notice = |raised: rockpool_sql::Notice| Notice {
-            level: NoticeLevel::Notice,
+            level: if raised.state.as_str().starts_with("01") { NoticeLevel::Warning } else { NoticeLevel::Notice },
             state: raised.state,
             message: raised.message,
         };
-        self.notices.extend(notices.into_iter().map(notice));
+        self.notices.extend(
+            notices.into_iter().map(notice).filter(|notice| notice.level == NoticeLevel::Warning || !is_quiet()),
+        );
     }
 
     fn change_settings(&mut self, change: impl FnOnce(&mut Settings) -> Result<(), SqlError>) -> Result<(), SqlError> {

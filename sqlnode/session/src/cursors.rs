@@ -188,6 +188,10 @@ impl Cursors {
         });
     }
 
+    pub(crate) fn position_newest(&mut self, at: usize) {
+        self.open.last_mut().into_iter().for_each(|cursor| cursor.at = at);
+    }
+
     pub(crate) fn get(&self, name: &str) -> Result<&Cursor, SqlError> {
         self.open.iter().find(|cursor| cursor.declared.name == name).ok_or_else(|| unknown_cursor_error(name))
     }

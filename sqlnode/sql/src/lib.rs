@@ -58,6 +58,7 @@ mod parse;
 mod plan;
 mod prepare;
 mod role_change;
+mod routines;
 mod sequences;
 mod session;
 mod stored_table;
@@ -83,6 +84,7 @@ pub use prepare::{
     Caches, Outcome, Prepared, check_deferred, execute, execute_with, execute_without_backfill, prepare,
     replan_if_stale, stored_role,
 };
+pub use prepare::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
 pub use role_change::{RoleChange, check_connect};
 pub use sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
 pub use session::{

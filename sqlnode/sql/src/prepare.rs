@@ -5,16 +5,20 @@
 //! the catalog has changed. A transaction conflicts only with schema changes to the tables that its plans use, not to
 //! the rest of the catalog.
 
+mod nested;
+
+pub(crate) use nested::with_read_only_routines;
+pub use nested::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type, Value};
 use sqlparser::ast::Statement as Ast;
 
 use crate::access::Requirement;
 use crate::authorize::{PlannedFor, authorize, capture_present};
-use crate::bind::{Binder, has_analyze_option};
+use crate::bind::{Binder, RoutineUsage, Variables, has_analyze_option};
 use crate::catalog::{
     Catalog, CatalogVersion, Relation, Sequence, depend_on_whole_catalog, dependency_keys, read_version,
 };
@@ -73,6 +77,24 @@ struct PlanKey {
     /// The values of [`LITERAL_SETTINGS`].
     settings: [Option<String>; LITERAL_SETTINGS.len()],
     hints: Vec<Option<Type>>,
+    /// Set for the statement of a routine.
+    variables: Option<Variables>,
+}
+
+impl PlanKey {
+    fn new(text: &str, catalog: &Catalog, session: &SessionInfo, param_hints: &[Option<Type>]) -> Self {
+        PlanKey {
+            text: text.to_string(),
+            version: catalog.version,
+            search_path: crate::session::search_path(session),
+            settings: LITERAL_SETTINGS.map(|name| session.settings.get(name).cloned()),
+            planned_for: PlannedFor::new(session),
+            rules: enabled_rules(session),
+            cluster_version: session.cluster_version(),
+            hints: param_hints.to_vec(),
+            variables: None,
+        }
+    }
 }
 
 impl Caches {
@@ -182,6 +204,9 @@ pub struct Prepared {
     plan_bytes: usize,
     statistics_epoch: u64,
     is_short: bool,
+    routines: RoutineUsage,
+    /// The cache for the plans of the routines that the statement calls.
+    caches: Weak<Mutex<CacheState>>,
 }
 
 /// The result of an execution attempt that raised no error.
@@ -320,15 +345,22 @@ impl Prepared {
         self.has_locking_clause
     }
 
+    /// Returns true if the statement calls volatile routines or may fire triggers, which can write and lock any row.
+    pub fn calls_volatile_routine(&self) -> bool {
+        self.routines.may_write
+    }
+
     /// Returns true for a query without side effects that gives the same rows whenever it runs on the same snapshot
     /// with the same [`SessionInfo`].
     pub fn is_repeatable(&self) -> bool {
         matches!(self.action.only_part(), Some(MainPlan::Query(plan)) if plan.is_repeatable())
+            && !self.routines.calls_routine
     }
 
     /// Returns true if the statement writes nothing, except that it may advance sequences.
     pub fn is_read_only(&self) -> bool {
         match &self.action {
+            _ if self.routines.may_write => false,
             Action::Run(plan) | Action::Analyze(plan) => plan.changes().next().is_none(),
             Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..) | Action::SetRole(..) => true,
             Action::Ddl | Action::CollectStatistics(..) => false,
@@ -364,22 +396,20 @@ pub fn prepare(
     // Apply the plan cache's size limit to the whole SQL text that the statement came from, since caching even a short
     // statement keeps that text alive.
     if statement.source_bytes() > PLAN_TEXT_BYTES_MAX {
-        return Ok(Arc::new(prepare_uncached(statement, catalog, store, session, param_hints)?));
+        return Ok(Arc::new(prepare_uncached(
+            statement,
+            catalog,
+            store,
+            session,
+            param_hints,
+            Arc::downgrade(&caches.0),
+        )?));
     }
-    let key = PlanKey {
-        text: statement.text().to_string(),
-        version: catalog.version,
-        search_path: crate::session::search_path(session),
-        settings: LITERAL_SETTINGS.map(|name| session.settings.get(name).cloned()),
-        planned_for: PlannedFor::new(session),
-        rules: enabled_rules(session),
-        cluster_version: session.cluster_version(),
-        hints: param_hints.to_vec(),
-    };
+    let key = PlanKey::new(statement.text(), &catalog, session, param_hints);
     if let Some(plan) = caches.cached_plan(&key).filter(|plan| !plan.has_outdated_statistics()) {
         return Ok(plan);
     }
-    let plan = Arc::new(prepare_uncached(statement, catalog, store, session, param_hints)?);
+    let plan = Arc::new(prepare_uncached(statement, catalog, store, session, param_hints, Arc::downgrade(&caches.0))?);
     caches.insert_plan(key, plan.clone());
     Ok(plan)
 }
@@ -391,11 +421,14 @@ fn prepare_uncached(
     store: &dyn Store,
     session: &SessionInfo,
     hints: &[Option<Type>],
+    caches: Weak<Mutex<CacheState>>,
 ) -> Result<Prepared> {
-    prepare_with_catalog(statement, catalog, session, hints).or_else(|error| {
-        depend_on_whole_catalog(store)?;
-        Err(error)
-    })
+    prepare_with_catalog(statement, catalog, session, hints, None)
+        .map(|prepared| Prepared { caches, ..prepared })
+        .or_else(|error| {
+            depend_on_whole_catalog(store)?;
+            Err(error)
+        })
 }
 
 fn prepare_with_catalog(
@@ -403,20 +436,23 @@ fn prepare_with_catalog(
     catalog: Arc<Catalog>,
     session: &SessionInfo,
     hints: &[Option<Type>],
+    variables: Option<Variables>,
 ) -> Result<Prepared> {
     let current = |ty: &Type| match ty.user_defined() {
         Some(_) => catalog.current_type(ty, &crate::session::search_path(session)),
         None => Ok(ty.clone()),
     };
     let hints = &hints.iter().map(|hint| hint.as_ref().map(current).transpose()).collect::<Result<Vec<_>>>()?;
-    let (has_locking_clause, names_user_type, requirements);
+    let (routines, has_locking_clause, names_user_type, requirements);
     let statistics_epoch = catalog.statistics.lock().epoch;
     let (params, touched, columns, action, asked, calls_nextval, sequences, plan_bytes) = {
         let runtime = Runtime::new(&catalog, session, &[]);
         let mut binder = Binder::new(&catalog, session, &runtime, statement.source(), hints);
+        variables.into_iter().for_each(|variables| binder.set_variables(variables));
         let (columns, action) = plan_statement(statement, &mut binder, &runtime)?;
+        routines = binder.take_routine_usage(statement);
         let asked = runtime.depends_on_catalog();
-        let calls_nextval = binder.calls_nextval;
+        let calls_nextval = binder.calls_nextval || routines.may_write;
         has_locking_clause = binder.has_locking_clause;
         names_user_type = binder.names_user_type;
         let sequences = if calls_nextval { predict_sequence_use(&action, &runtime) } else { vec![] };
@@ -440,6 +476,7 @@ fn prepare_with_catalog(
         catalog.relation(&it.schema, &it.name).is_some_and(|found| catalog.partitions.is_member(found.id()))
     };
     let is_short = match action.only_part() {
+        _ if routines.may_write || routines.calls_routine => false,
         // These are decoded and checked as part of the statement.
         _ if params.iter().any(|ty| ty.user_defined().is_some() && ty.enum_labels().is_none()) => false,
         _ if !catalog.partitions.is_empty() && touched.iter().any(has_partitions) => false,
@@ -452,6 +489,8 @@ fn prepare_with_catalog(
     let statement = statement.clone();
     Ok(Prepared {
         is_short,
+        routines,
+        caches: Weak::new(),
         statistics_epoch,
         statement,
         catalog,
@@ -513,12 +552,16 @@ fn plan_statement(
         (StatementKind::Set { name, value: SetValue::Values(role), local }, _) if is_role_setting(name) => {
             return Ok((None, Action::SetRole(name.clone(), role.join(", "), *local)));
         }
+        (_, SyntaxTree::Do(code)) => {
+            let (plan, _) = plan_rows_statement(binder.bind_inline_block(code)?, binder, runtime)?;
+            return Ok((None, Action::Run(Box::new(plan))));
+        }
         (_, SyntaxTree::Sql(ast)) => ast,
         _ => return Err(SqlError::internal("session-level statement was passed to the planner")),
     };
     match (statement.kind(), ast) {
-        (_, Ast::Query(_)) | (StatementKind::Dml, _) => {
-            let (plan, columns) = plan_rows_statement(ast, binder, runtime)?;
+        (_, Ast::Query(_) | Ast::Call(_)) | (StatementKind::Dml, _) => {
+            let (plan, columns) = plan_rows_statement(binder.bind_rows_statement(ast)?, binder, runtime)?;
             let columns = columns.map(|columns| columns.iter().map(OutputColumn::to_public_column).collect());
             Ok((columns, Action::Run(Box::new(plan))))
         }
@@ -542,7 +585,7 @@ fn plan_statement(
             ) {
                 return Err(SqlError::unsupported("EXPLAIN of this statement"));
             }
-            let (plan, _) = plan_rows_statement(inner, binder, runtime)?;
+            let (plan, _) = plan_rows_statement(binder.bind_rows_statement(inner)?, binder, runtime)?;
             let action =
                 if analyze { Action::Analyze(Box::new(plan)) } else { Action::Explain(explain_statement(&plan, None)) };
             let column = Column { name: "QUERY PLAN".to_string(), ty: Type::Text, table_oid: 0, column_number: 0 };
@@ -552,23 +595,12 @@ fn plan_statement(
     }
 }
 
-/// Binds and optimizes a query or a data-modifying statement. Also returns its result columns, if it has any.
+/// Optimizes a bound query or a data-modifying statement. Also returns its result columns, if it has any.
 fn plan_rows_statement(
-    statement: &Ast,
+    (columns, main): (Option<Vec<OutputColumn>>, MainPlan),
     binder: &mut Binder<'_>,
     runtime: &Runtime<'_>,
 ) -> Result<(StatementPlan, Option<Vec<OutputColumn>>)> {
-    binder.is_top_level = true;
-    let changing = |change: Change| (change.returning_columns(), MainPlan::Change(change));
-    let (columns, main) = match statement {
-        Ast::Query(query) => match binder.bind_change_query(query)? {
-            Some(change) => changing(change),
-            None => binder
-                .bind_query(query, None)
-                .map(|query| (Some(query.columns), MainPlan::Query(Box::new(query.plan))))?,
-        },
-        other => changing(binder.bind_change(other)?),
-    };
     let mut plan = StatementPlan { ctes: std::mem::take(&mut binder.changes), main };
     let optimizer = Optimizer::new(std::mem::take(&mut binder.shared), runtime, &mut binder.once)?;
     optimizer.finish(&mut plan, std::mem::take(&mut binder.single_use_ctes), &mut binder.once)?;
@@ -613,7 +645,14 @@ fn replan_stale_uncached(prepared: &Prepared, store: &dyn Store, session: &Sessi
         return Ok(None);
     }
     let catalog = read_catalog_with(store, &prepared.catalog.statistics)?;
-    let fresh = prepare_uncached(&prepared.statement, catalog, store, session, &prepared.param_type_hints())?;
+    let fresh = prepare_uncached(
+        &prepared.statement,
+        catalog,
+        store,
+        session,
+        &prepared.param_type_hints(),
+        prepared.caches.clone(),
+    )?;
     prepared.check_same_result_type(&fresh)?;
     Ok(Some(fresh))
 }
@@ -694,7 +733,10 @@ fn execute_up_to_date_plan(
     *runtime.numbers.borrow_mut() = numbers.clone();
     prepared.record_dependencies(store)?;
     let savepoint = store.savepoint();
-    let result = run_prepared(prepared, store, &runtime, sink);
+    let result = match prepared.catalog.routines.is_empty() && !prepared.routines.may_write {
+        true => run_prepared(prepared, store, &runtime, sink),
+        false => nested::run_with_routines(prepared, store, &runtime, sink),
+    };
     if runtime.depends_on_catalog() {
         depend_on_whole_catalog(store)?;
     }
@@ -736,6 +778,7 @@ fn run_prepared(
         }
         Action::SetConstraints(names, deferred) => {
             exec::set_constraints(names, *deferred, &Context::new(&*store, runtime))?;
+            exec::fire_deferred_triggers(false, runtime)?;
             CommandTag::Command("SET CONSTRAINTS")
         }
         Action::SetRole(setting, role, local) => {
@@ -770,6 +813,9 @@ impl RowSink for DiscardedRows {
 /// Checks deferred constraints. Call this before committing a transaction, and don't commit if it fails.
 pub fn check_deferred(store: &dyn Store, session: &SessionInfo, caches: &Caches) -> Result<()> {
     let deferred = std::mem::take(&mut lock_session_state(&session.state).deferred);
+    if deferred.trigger_queue.is_some() {
+        return Err(SqlError::unsupported("committing without running the deferred triggers"));
+    }
     if deferred.broken.is_empty() {
         return Ok(());
     }

@@ -59,12 +59,17 @@ impl AuditTrail {
                 let change = statement.filter(|statement| matches!(statement.kind(), StatementKind::Ddl));
                 self.running = change.map(|statement| statement.normalized_text());
             }
-            Output::Finished { .. } => match self.running.take() {
-                Some(change) if session.phase() == TransactionStatus::Idle => self.record(&change, Outcome::Ok, ""),
-                Some(change) if self.uncommitted.len() < UNCOMMITTED_MAX => self.uncommitted.push(change),
-                Some(change) => self.record(&change, Outcome::Unknown, "its transaction was still open"),
-                None => {}
-            },
+            Output::Finished { statement, .. } => {
+                for change in
+                    self.running.take().into_iter().chain(session.nested_schema_changes(statement).iter().cloned())
+                {
+                    match session.phase() {
+                        TransactionStatus::Idle => self.record(&change, Outcome::Ok, ""),
+                        _ if self.uncommitted.len() < UNCOMMITTED_MAX => self.uncommitted.push(change),
+                        _ => self.record(&change, Outcome::Unknown, "its transaction was still open"),
+                    }
+                }
+            }
             // An error's message may quote values, so only its code is recorded.
             Output::Reply(Reply::Error(error)) => {
                 if let Some(change) = self.running.take() {

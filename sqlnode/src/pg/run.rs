@@ -160,7 +160,7 @@ impl Connection {
             let message = "the transaction must be run again: it began before its session's advisory locks";
             return Err(SqlError::new(SqlState::SERIALIZATION_FAILURE, message));
         }
-        self.check_deferred_constraints(&transaction)?;
+        self.check_deferred_constraints(&mut transaction)?;
         self.prepare_temporary_tables_for_commit(&mut transaction)?;
         let committed = self.shared.database.commit(transaction).await.map_err(sql_error)?;
         self.last_commit = committed.unwrap_or(self.last_commit);
@@ -176,11 +176,14 @@ impl Connection {
         tokio::task::block_in_place(|| self.locks.fence_transaction(transaction, self.shared.database.caches()))
     }
 
-    /// Checks the deferred constraints before commit.
-    fn check_deferred_constraints(&self, transaction: &Transaction) -> Result<(), SqlError> {
+    /// Fires the deferred triggers and checks the deferred constraints before commit.
+    fn check_deferred_constraints(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
         let (info, caches) = (self.session.info(), self.shared.database.caches());
         match rockpool_sql::has_deferred(info) {
-            true => tokio::task::block_in_place(|| rockpool_sql::check_deferred(transaction, info, caches)),
+            true => tokio::task::block_in_place(|| {
+                rockpool_sql::run_deferred_triggers(transaction, info, caches)?;
+                rockpool_sql::check_deferred(transaction, info, caches)
+            }),
             false => Ok(()),
         }
     }

@@ -130,6 +130,22 @@ pub trait CatalogLookup {
     fn function_arguments(&self, _oid: u32) -> Option<String> {
         None
     }
+    /// Renders a part of a routine's or trigger's definition as SQL.
+    fn routine_text(&self, _oid: u32, _part: RoutineText) -> Option<String> {
+        None
+    }
+    /// Returns false for a routine that the search path does not find by its unqualified name.
+    fn routine_is_visible(&self, _oid: u32) -> bool {
+        true
+    }
+    /// Returns the value of `pg_trigger_depth()`.
+    fn trigger_depth(&self) -> usize {
+        0
+    }
+    /// Calls a user-defined routine. `call` is a `func::RoutineCall`, whose types this module can't name.
+    fn call_routine(&self, _call: &mut dyn std::any::Any, _store: Option<&dyn Store>) -> Result<()> {
+        Err(SqlError::unsupported("calling a user-defined function here"))
+    }
     /// Returns a function's result type.
     fn function_result(&self, _oid: u32) -> Option<String> {
         None
@@ -138,6 +154,24 @@ pub trait CatalogLookup {
     fn stored_bytes(&self, oid: u32, _rows: bool, _indexes: bool, _context: &EvalContext<'_>) -> Result<Option<i64>> {
         Ok(self.relation_size(oid))
     }
+}
+
+/// A part of the definition of a routine or a trigger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RoutineText {
+    Definition,
+    IdentityArguments,
+    StandardBody,
+    /// `VARIADIC ` for a variadic function.
+    LastArgumentPrefix,
+    /// The default of the parameter at this 0-based position.
+    Default(usize),
+    Trigger {
+        pretty: bool,
+    },
+    TriggerCondition,
+    TriggerAction,
 }
 
 /// A database role and its attributes.

@@ -34,7 +34,7 @@ pub use aliases::*;
 pub use backends::{BackendInfo, BackendSignal, Backends, CursorInfo};
 pub use context::{
     CatalogLookup, DATABASE_OID, EvalContext, INFORMATION_SCHEMA, IntervalStyle, NoCatalog, PG_CATALOG, Random,
-    RelationKind, Role, Settings, TextContext,
+    RelationKind, Role, RoutineText, Settings, TextContext,
 };
 pub use datum::TextSearchConfiguration;
 pub use datum::{

@@ -21,7 +21,7 @@ impl LockingMode {
     /// Returns true if a statement may request row locks. Its rows must then be buffered, since they are valid only
     /// once the locks are granted.
     pub fn may_lock(self, prepared: &Prepared) -> bool {
-        prepared.has_locking_clause() || (self.changes && !prepared.is_read_only())
+        prepared.has_locking_clause() || prepared.calls_volatile_routine() || (self.changes && !prepared.is_read_only())
     }
 }
 

@@ -287,6 +287,7 @@ impl Isolator {
 
 /// Returns true if an error may be caused by a row that another transaction is about to change. Such errors are in the
 /// SQLSTATE classes 20 to 2F, which include cardinality violations, data exceptions and constraint violations.
+/// A routine can raise any other code because of a row.
 fn depends_on_rows(error: &SqlError) -> bool {
-    error.state.as_str().starts_with('2')
+    error.state.as_str().starts_with(['2', 'P']) || error.context().is_some() && error.routine.is_some()
 }

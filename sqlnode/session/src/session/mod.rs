@@ -5,6 +5,7 @@ mod actions;
 mod extended;
 mod portal_fetch;
 mod prepare_execute;
+mod routines;
 mod statement;
 mod transaction;
 
@@ -97,6 +98,8 @@ pub struct SqlSession {
     begun: bool,
     /// True if the store transaction was begun for the current statement, so that its snapshot is fresh.
     just_begun: bool,
+    /// The last statement that ran, if its routines changed the schema, with those changes.
+    nested_changes: Option<(Arc<Statement>, Vec<String>)>,
     now: Now,
     rng: ChaCha12Rng,
     /// The setting values last reported to the client.
@@ -125,6 +128,7 @@ impl SqlSession {
             executed: false,
             begun: false,
             just_begun: false,
+            nested_changes: None,
             now: Now::default(),
             rng: ChaCha12Rng::from_seed(seed),
             reported: Vec::new(),

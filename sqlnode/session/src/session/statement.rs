@@ -253,7 +253,7 @@ impl SqlSession {
             return Ok(());
         }
         self.block.collect_statement_notices();
-        let changed = self.block.apply_changed_settings();
+        let changed = self.block.apply_changed_settings().and(self.adopt_routine_effects());
         self.begun &= !ran.unbegun;
         let Some(work) = &mut self.work else { return Err(SqlError::internal("there is no current statement")) };
         work.left |= ran.left;

@@ -153,6 +153,8 @@ impl SqlSession {
         ending: CommitTrigger,
         committed: Result<(), SqlError>,
     ) -> Result<(), SqlError> {
+        // Deferred triggers may have raised some.
+        self.block.collect_statement_notices();
         match (&ending, committed) {
             (CommitTrigger::SingleStatement(_), Err(error)) => return self.handle_failed_attempt(error),
             (_, Err(error)) => {

@@ -207,7 +207,8 @@ impl Connection<'_> {
 
     fn commit(&mut self) -> Result<(), SqlError> {
         let (Some(store), info) = (self.store.as_deref_mut(), self.session.info()) else { return Ok(()) };
-        let checked = check_deferred(store, info, &self.shared.caches);
+        let checked = rockpool_sql::run_deferred_triggers(store, info, &self.shared.caches)
+            .and_then(|()| check_deferred(store, info, &self.shared.caches));
         if checked.is_ok() {
             store.commit();
         }

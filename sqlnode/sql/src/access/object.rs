@@ -36,6 +36,11 @@ impl<'a> Securable<'a> {
         Securable { id: *id, class: ObjectClass::Sequence, noun: "sequence", schema, name, owner }
     }
 
+    pub(crate) fn routine(routine: &'a crate::catalog::Routine) -> Self {
+        let crate::catalog::Routine { id, schema, name, owner, kind, .. } = routine;
+        Securable { id: *id, class: ObjectClass::Function, noun: kind.name(), schema, name, owner }
+    }
+
     pub(crate) fn schema(schema: &'a Schema) -> Self {
         let Schema { id, name, owner } = schema;
         Securable { id: *id, class: ObjectClass::Schema, noun: "schema", schema: name, name, owner }
@@ -64,6 +69,7 @@ impl<'a> Securable<'a> {
     pub(crate) fn all(catalog: &'a Catalog) -> impl Iterator<Item = Self> {
         (catalog.schemas().map(Self::schema))
             .chain(catalog.tables_and_views().map(|table| Self::table(table)))
+            .chain(catalog.routines.all().map(|routine| Self::routine(routine)))
             .chain(catalog.sequences().map(|sequence| Self::sequence(catalog, sequence)))
     }
 
@@ -71,6 +77,7 @@ impl<'a> Securable<'a> {
         (catalog.table_by_id(id).map(|table| Self::table(table)))
             .or_else(|| Some(Self::sequence(catalog, catalog.sequence_by_id(id)?)))
             .or_else(|| catalog.schemas().find(|schema| schema.id == id).map(Self::schema))
+            .or_else(|| Some(Self::routine(catalog.routines.by_id(id)?)))
             .or_else(|| (id == DATABASE_OID).then(|| Self::database("rockpool")))
     }
 

@@ -30,11 +30,14 @@ const FUNCTIONS_WITHOUT_PARENTHESES: [&str; 10] = [
 /// The parts of a function call's syntax that the binder supports.
 pub(super) struct CallParts<'a> {
     pub(super) name: String,
+    /// The parts of the name, and the user-defined routines that it can mean.
+    pub(super) written: Vec<String>,
+    pub(super) routines: Vec<std::sync::Arc<crate::catalog::Routine>>,
     pub(super) args: Vec<&'a ast::Expr>,
     /// Named arguments, which follow the positional ones.
     pub(super) named: Vec<(String, &'a ast::Expr)>,
     /// True if the last argument is marked VARIADIC.
-    variadic: bool,
+    pub(super) variadic: bool,
     pub(super) star: bool,
     pub(super) distinct: bool,
     pub(super) order: &'a [ast::OrderByExpr],
@@ -49,7 +52,9 @@ impl Binder<'_> {
     pub(super) fn call_parts<'a>(&self, function: &'a ast::Function, pos: Position) -> Result<CallParts<'a>> {
         let refuse = |what: &str| Err(SqlError::unsupported(what).at(pos.get()));
         let parts = name_parts(&function.name)?;
+        let routines = self.find_routines(&parts);
         let name = match parts.as_slice() {
+            [.., name] if !routines.is_empty() => name.clone(),
             [name] => name.clone(),
             [schema, name] if schema == PG_CATALOG => name.clone(),
             [schema, name] if schema == INFORMATION_SCHEMA && name == "_pg_expandarray" => name.clone(),
@@ -66,6 +71,8 @@ impl Binder<'_> {
         }
         let mut call = CallParts {
             name,
+            written: parts,
+            routines,
             args: vec![],
             named: vec![],
             variadic: false,
@@ -111,11 +118,14 @@ impl Binder<'_> {
         {
             call.args.push(*array);
             (call.named, call.variadic) = (vec![], true);
-            if function_kind(&call.name).is_some_and(|kind| kind != FunctionKind::Scalar) || function.over.is_some() {
+            if function_kind(&call.name).is_some_and(|kind| kind != FunctionKind::Scalar)
+                || (function.over.is_some() && call.routines.is_empty())
+            {
                 return refuse("VARIADIC with this function");
             }
         }
-        if call.named.is_empty() || parameter_names(&call.name).is_some() {
+        call.narrow_routines();
+        if call.named.is_empty() || !call.routines.is_empty() || parameter_names(&call.name).is_some() {
             Ok(call)
         } else {
             refuse("a named argument")
@@ -150,6 +160,10 @@ impl Binder<'_> {
         if let Some(over) = &function.over {
             return self.bind_window_call(&call, over, pos);
         }
+        if !call.routines.is_empty() {
+            return self.bind_routine_expr(call, pos);
+        }
+        self.routines.usage.takes_advisory_lock |= call.name.contains("_advisory_");
         super::table_function::reject_outside_from(&call.name).map_err(|error| error.at(pos.get()))?;
         super::ordered_set::reject_missing_clause(&call).map_err(|error| error.at(pos.get()))?;
         let brackets = matches!(&function.args, FunctionArguments::List(list) if list.args.is_empty());
@@ -159,7 +173,7 @@ impl Binder<'_> {
         }
         match function_kind(&call.name) {
             Some(FunctionKind::Aggregate) => return self.bind_aggregate(call, pos),
-            Some(FunctionKind::Set) => return self.bind_set_function(call, pos),
+            Some(FunctionKind::Set) => return self.bind_set_function(call, None, pos),
             _ => {}
         }
         if call.star || call.distinct || call.filter.is_some() || !call.order.is_empty() {
@@ -307,7 +321,7 @@ impl Binder<'_> {
         Ok(check_result_of(name, Expr::Call { function: function.into(), args, position: pos }))
     }
 
-    fn coerce_args(
+    pub(super) fn coerce_args(
         &mut self,
         args: Vec<Expr>,
         types: &[Type],
@@ -364,7 +378,7 @@ impl Binder<'_> {
         Ok(Expr::Sequence { call, args: list, position: pos })
     }
 
-    fn bind_aggregate(&mut self, call: CallParts<'_>, pos: Position) -> Result<Expr> {
+    pub(super) fn bind_aggregate(&mut self, call: CallParts<'_>, pos: Position) -> Result<Expr> {
         let bound = self.within_aggregate(|binder| binder.bind_aggregate_call(&call, pos))?;
         self.add_aggregate(bound, pos)
     }
@@ -407,8 +421,7 @@ impl Binder<'_> {
             return Err(SqlError::new(SqlState::GROUPING_ERROR, message).at(pos.get()));
         }
         let alike = |other: &AggregateCall| {
-            other.function.name == bound.function.name
-                && other.function.arguments == bound.function.arguments
+            other.function.is_same_overload(&bound.function)
                 && other.distinct == bound.distinct
                 && other.order.is_empty()
                 && bound.order.is_empty()
@@ -460,7 +473,7 @@ impl Binder<'_> {
         if call.star && !call.args.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "syntax error at or near \",\"").at(pos.get()));
         }
-        if call.star && call.name != "count" {
+        if call.star && call.name != "count" && call.routines.is_empty() {
             let message = format!("function {}() does not exist", call.name);
             return Err(SqlError::new(SqlState::UNDEFINED_FUNCTION, message).at(pos.get()));
         }
@@ -472,15 +485,24 @@ impl Binder<'_> {
             let message = format!("{}(*) must be used to call a parameterless aggregate function", call.name);
             return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos.get()));
         }
-        let mut args = Vec::new();
-        let mut positions = Vec::new();
-        for arg in &call.args {
-            args.push(self.bind_expr(arg)?);
-            positions.push(self.expr_position(arg));
+        let (function, args) = if call.routines.is_empty() {
+            let mut args = Vec::new();
+            let mut positions = Vec::new();
+            for arg in &call.args {
+                args.push(self.bind_expr(arg)?);
+                positions.push(self.expr_position(arg));
+            }
+            let types: Vec<Type> = args.iter().map(Expr::ty).collect();
+            let function = resolve_function(&call.name, &types).map_err(|error| error.at(pos.get()))?;
+            let args = self.coerce_args(args, &function.arguments, &positions, pos)?;
+            (function, args)
+        } else {
+            self.resolve_routine_call(call, None, pos)?
+        };
+        if function.kind != FunctionKind::Aggregate {
+            let message = format!("{} is not an aggregate function", call.name);
+            return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message).at(pos.get()));
         }
-        let types: Vec<Type> = args.iter().map(Expr::ty).collect();
-        let function = resolve_function(&call.name, &types).map_err(|error| error.at(pos.get()))?;
-        let args = self.coerce_args(args, &function.arguments, &positions, pos)?;
         let filter = match call.filter {
             Some(filter) => {
                 let filter = self.bind_expr(filter)?;
@@ -504,7 +526,12 @@ impl Binder<'_> {
     }
 
     /// Binds a set-returning function in a select list. The input row is repeated for each row that it returns.
-    fn bind_set_function(&mut self, call: CallParts<'_>, pos: Position) -> Result<Expr> {
+    pub(super) fn bind_set_function(
+        &mut self,
+        call: CallParts<'_>,
+        bound: Option<FunctionCall>,
+        pos: Position,
+    ) -> Result<Expr> {
         if let SetFunctions::Refused(clause) = self.set_functions {
             let message = match clause {
                 "" => "aggregate function calls cannot contain set-returning function calls".to_string(),
@@ -512,7 +539,7 @@ impl Binder<'_> {
             };
             return Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, message).at(pos.get()));
         }
-        let bound = self.bind_function_call(&call, pos)?;
+        let bound = bound.map_or_else(|| self.bind_function_call(&call, pos), Ok)?;
         let ty = bound.function.result.clone();
         let fields = match (bound.function.name, bound.args.as_slice()) {
             ("unnest", [array]) if array.ty() != Type::Tsvector => self.fields_of(array),
@@ -524,8 +551,7 @@ impl Binder<'_> {
         };
         // Identical set-returning calls share one column, so ORDER BY can repeat a call from the select list.
         let alike = |other: &&FunctionCall| {
-            other.function.name == bound.function.name
-                && other.function.arguments == bound.function.arguments
+            other.function.is_same_overload(&bound.function)
                 && other.args.len() == bound.args.len()
                 && other.args.iter().zip(&bound.args).all(|(a, b)| a.is_structurally_equal(b) && !a.is_volatile())
         };

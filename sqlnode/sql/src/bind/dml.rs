@@ -9,7 +9,7 @@ use super::expr::row_fields;
 use super::foreign_key_actions::RowEvent;
 use super::target::Target;
 use super::{Aggregates, Binder, Scope, ScopeTable};
-use crate::catalog::{Identity, Table};
+use crate::catalog::{Identity, Table, TriggerEvent};
 use crate::name::{case_fold_ident, name_parts};
 use crate::parse::Overriding;
 use crate::plan::{
@@ -57,6 +57,12 @@ enum AssignedValue<'v> {
 impl Binder<'_> {
     pub(crate) fn bind_change(&mut self, statement: &ast::Statement) -> Result<Change> {
         self.is_top_level = false;
+        self.routines.event = match statement {
+            ast::Statement::Insert(_) => Some(TriggerEvent::Insert),
+            ast::Statement::Update(_) => Some(TriggerEvent::Update),
+            ast::Statement::Delete(_) => Some(TriggerEvent::Delete),
+            _ => None,
+        };
         let mut change = match statement {
             ast::Statement::Insert(insert) => Change::Insert(Box::new(self.bind_insert(insert)?)),
             ast::Statement::Update(update) => Change::Update(Box::new(self.bind_update(update)?)),
@@ -77,7 +83,9 @@ impl Binder<'_> {
             return Ok(Expr::null(column.ty.clone()));
         }
         let of_domain = self.catalog.domain(&column.ty).map(|domain| domain.default.as_ref());
-        let default = match column.default.as_ref().or(of_domain.flatten()) {
+        let stored = column.default.as_ref().or(of_domain.flatten());
+        stored.iter().flat_map(|it| it.referenced_relations()).for_each(|id| self.note_routine(*id));
+        let default = match stored {
             Some(default) => decode_stored_expr(default, None)?,
             None => Expr::null(column.ty.without_domain().clone()),
         };
@@ -213,6 +221,8 @@ impl Binder<'_> {
         targets: InsertTargets,
         overriding: Option<Overriding>,
     ) -> Result<Vec<Vec<Expr>>> {
+        let expanded = self.expand_stars_in_values(rows)?;
+        let rows = expanded.as_deref().unwrap_or(rows);
         let width = rows.first().map_or(0, |row| row.content.len());
         let targets = targets.take(width)?;
         self.access.inserted.extend(targets.iter().map(|target| target.column));

@@ -254,8 +254,11 @@ impl Binder<'_> {
 
     fn bind_param(&mut self, name: &str, position: Position) -> Result<Expr> {
         let number = name.strip_prefix('$').and_then(|digits| digits.parse::<usize>().ok());
+        if let Some(variable) = self.variables().and_then(|variables| variables.bind(&[name.to_owned()])) {
+            return variable;
+        }
         match number {
-            Some(number @ 1..=super::PARAMS_MAX) => {
+            Some(number @ 1..=super::PARAMS_MAX) if self.variables().is_none() => {
                 if self.params.len() < number {
                     self.params.resize(number, Type::Unknown);
                 }

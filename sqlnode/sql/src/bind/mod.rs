@@ -31,6 +31,7 @@
 //!   partitions           ONLY and `tableoid` of partitioned tables
 //!   rows_from            ROWS FROM
 //!   traversal            SEARCH and CYCLE
+//!   routines             user-defined functions and their variables
 //!   foreign_key_actions  cascades and other referential actions
 //!   stored               expressions stored in the catalog: defaults, checks, index predicates
 //! ```
@@ -60,6 +61,7 @@ mod privileges;
 mod query;
 mod record;
 mod relation;
+mod routines;
 mod rows_from;
 mod scope;
 mod select;
@@ -78,6 +80,7 @@ use sqlparser::ast::Ident;
 use sqlparser::tokenizer::Span;
 
 pub(crate) use explain::has_analyze_option;
+pub(crate) use routines::{RoutineUsage, Shape, Variables, aggregate_function, bind_variable_type, choose_by_types};
 pub(crate) use types::{bind_type, check_collation};
 
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
@@ -86,7 +89,8 @@ use crate::catalog::{Catalog, Table};
 use crate::env::Runtime;
 use crate::parse::Source;
 use crate::plan::{
-    CacheIdAllocator, Change, ColumnId, Expr, OutputColumn, Plan, Position, Recursion, SharedCtePlan, TableAccess,
+    CacheIdAllocator, Change, ColumnId, Expr, MainPlan, OutputColumn, Plan, Position, Recursion, SharedCtePlan,
+    TableAccess,
 };
 use crate::session::SessionInfo;
 use scope::{Scope, ScopeColumn, ScopeTable};
@@ -206,6 +210,7 @@ pub(crate) struct Binder<'a> {
     /// The fields of the computed columns that hold records, where they are known.
     record_fields: std::collections::BTreeMap<ColumnId, record::Fields>,
     views: relation::ViewContext,
+    pub(crate) routines: routines::RoutineContext,
     /// Stored tables referenced anywhere in the statement.
     touched: Vec<TableAccess>,
     /// True if the statement names a user-defined type anywhere.
@@ -266,6 +271,7 @@ impl<'a> Binder<'a> {
             grouping_calls: vec![],
             record_fields: Default::default(),
             views: Default::default(),
+            routines: Default::default(),
             once: CacheIdAllocator::default(),
             scopes: vec![],
             hidden_scopes: 0,
@@ -280,6 +286,26 @@ impl<'a> Binder<'a> {
             access: Default::default(),
             calls_nextval: false,
             has_locking_clause: false,
+        }
+    }
+
+    /// Binds a query or a data-modifying statement. Also returns its result columns, if it has any.
+    pub(crate) fn bind_rows_statement(
+        &mut self,
+        statement: &sqlparser::ast::Statement,
+    ) -> Result<(Option<Vec<OutputColumn>>, MainPlan)> {
+        use sqlparser::ast::Statement as Ast;
+        self.is_top_level = true;
+        let changing = |change: Change| (change.returning_columns(), MainPlan::Change(change));
+        match statement {
+            Ast::Query(query) => match self.bind_change_query(query)? {
+                Some(change) => Ok(changing(change)),
+                None => self
+                    .bind_query(query, None)
+                    .map(|query| (Some(query.columns), MainPlan::Query(Box::new(query.plan)))),
+            },
+            Ast::Call(call) => self.bind_procedure_call(call),
+            other => self.bind_change(other).map(changing),
         }
     }
 

@@ -18,6 +18,10 @@ impl Binder<'_> {
             Some((column, table)) => self.bind_qualified_name(table, column, position),
             None => Err(SqlError::internal("a column name has no parts")),
         };
+        let bound = match self.variables() {
+            Some(variables) => variables.choose(&names, bound),
+            None => bound,
+        };
         bound.map_err(|error| error.at(position))
     }
 
@@ -75,11 +79,20 @@ impl Binder<'_> {
 
     /// Returns the table of `name.*`.
     pub(super) fn find_star_table(&self, name: &ast::ObjectName) -> Result<&ScopeTable> {
-        self.find_scope_table(&name_parts(name)?).map_err(|error| error.at(self.name_position(name)))
+        let parts = name_parts(name)?;
+        self.find_scope_table(&parts)
+            .or_else(|error| self.row_variable(&parts).ok_or(error))
+            .map_err(|error| error.at(self.name_position(name)))
     }
 
     /// Binds `name.*` as a value, which is the whole row.
     pub(super) fn bind_star_as_row(&self, name: &ast::ObjectName) -> Result<Expr> {
+        let parts = name_parts(name)?;
+        if let Some(row) =
+            self.variables().filter(|_| self.find_scope_table(&parts).is_err()).and_then(|it| it.bind(&parts))
+        {
+            return row;
+        }
         let row = self.find_star_table(name)?.whole_row(self.name_position(name).into());
         self.charge_expr_memory(&row).map(|()| row)
     }

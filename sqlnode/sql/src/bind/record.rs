@@ -47,6 +47,10 @@ impl Binder<'_> {
                 let name = |at: usize| names.as_ref().map_or_else(|| format!("f{}", at + 1), |names| names[at].clone());
                 Some(fields.iter().enumerate().map(|(at, field)| (name(at), field.ty())).collect())
             }
+            Expr::Param(number, _) => self.variables()?.shapes.get(*number)?.fields.clone(),
+            Expr::Call { function, .. } if function.routine().is_some() => {
+                super::table_function::output_fields(function)
+            }
             Expr::Column { id, .. } => self.record_fields.get(id).cloned(),
             _ if expr.ty() != Type::Record && expr.ty().element() != Some(&Type::Record) => None,
             Expr::Subscript { array, .. } => self.fields_of(array),

@@ -81,6 +81,9 @@ impl Binder<'_> {
         {
             return self.bind_cte(at, alias);
         }
+        if let Some(bound) = self.bind_transition_table(&parts, alias)? {
+            return Ok(bound);
+        }
         let (mut plan, entry) = self.bind_relation(&parts).map_err(|error| error.at(pos))?;
         if self.excludes_partitions(name, &entry) {
             if self.views.defining.is_some() {

@@ -38,6 +38,9 @@ fn named_outputs(function: &str) -> Option<Vec<(&'static str, &'static str)>> {
 
 /// Returns the fields of the records that a function returns in a select list.
 pub(super) fn output_fields(function: &ResolvedFunction) -> Option<Fields> {
+    if let Some(routine) = function.routine() {
+        return routine.fields.clone();
+    }
     if let Some(outputs) = record_outputs(function.name, &function.arguments) {
         return Some(outputs.into());
     }
@@ -105,6 +108,9 @@ impl Binder<'_> {
         let function = with_stars_as_rows(&function);
         let (plan, scope) = self.with_lateral(left, |binder| {
             let mut parts = binder.call_parts(&function, pos)?;
+            if !parts.routines.is_empty() {
+                return binder.bind_routine_in_from(&parts, alias, ordinality, pos);
+            }
             let name = parts.name.clone();
             if let Some(table) = crate::system::find_table_function(&name)
                 && parts.args.is_empty()
@@ -162,7 +168,7 @@ impl Binder<'_> {
         self.bind_set_functions("unnest", calls, alias, ordinality)
     }
 
-    fn resolve_set_function(&mut self, name: &str, arg: Expr, pos: Position) -> Result<FunctionCall> {
+    pub(super) fn resolve_set_function(&mut self, name: &str, arg: Expr, pos: Position) -> Result<FunctionCall> {
         let function = resolve_function(name, &[arg.ty()]).map_err(|error| error.at(pos.get()))?;
         let ty = function.arguments.first().cloned().unwrap_or_else(|| arg.ty());
         let args = vec![self.coerce(arg, &ty, CastContext::Implicit, pos)?];
@@ -170,7 +176,7 @@ impl Binder<'_> {
     }
 
     /// Binds calls that run in lockstep. Each comes with the name of its output, if that has one.
-    fn bind_set_functions(
+    pub(super) fn bind_set_functions(
         &mut self,
         name: &str,
         calls: Vec<(Option<&str>, FunctionCall)>,
@@ -223,7 +229,8 @@ impl Binder<'_> {
         columns: Vec<ScopeColumn>,
         alias: Option<&ast::TableAlias>,
     ) -> Result<(Plan, Scope)> {
-        let scalar = columns.iter().all(|column| column.ty.fields().is_none());
+        let scalar =
+            columns.iter().all(|column| column.ty.fields().is_none() && !self.record_fields.contains_key(&column.id));
         let (plan, columns) =
             if scalar { (plan, columns) } else { self.expand_composite_outputs(name, plan, &columns)? };
         let entry = ScopeTable { name: Some(name.to_string()), columns, scalar, ..ScopeTable::default() };
@@ -300,7 +307,7 @@ impl Binder<'_> {
 
     /// Returns the columns of a record function, which come from a base row `NULL::table` or from the alias. Also
     /// returns what is left of the alias.
-    fn json_record_fields(
+    pub(super) fn json_record_fields(
         &mut self,
         base: Option<&ast::Expr>,
         alias: Option<&ast::TableAlias>,

@@ -23,6 +23,8 @@ pub(super) struct Target {
     pub(super) is_view: bool,
     /// The views' conditions, innermost first, and for each whether new rows must satisfy it.
     conditions: Vec<(ViewCheck, bool)>,
+    /// The rows of a view with an INSTEAD OF trigger, which then takes the place of the stored table.
+    view_rows: Option<Plan>,
     /// True if one of the views is a security barrier.
     has_barrier: bool,
 }
@@ -38,10 +40,13 @@ impl Target {
 
     /// Returns the plan for the rows that the statement can see.
     pub(super) fn rows(&self) -> Plan {
-        self.conditions.iter().fold(Plan::Scan(self.scan.clone()), |rows, (check, _)| {
-            let rows = rows.with_filter(check.condition.clone().into_conjuncts());
-            if self.has_barrier { rows.with_barrier() } else { rows }
-        })
+        self.conditions.iter().fold(
+            self.view_rows.clone().unwrap_or_else(|| Plan::Scan(self.scan.clone())),
+            |rows, (check, _)| {
+                let rows = rows.with_filter(check.condition.clone().into_conjuncts());
+                if self.has_barrier { rows.with_barrier() } else { rows }
+            },
+        )
     }
 
     pub(super) fn view_checks(&self) -> Vec<ViewCheck> {
@@ -136,6 +141,7 @@ impl Binder<'_> {
                 let message = format!("cannot change materialized view \"{}\"", table.name);
                 return Err(SqlError::new(SqlState::WRONG_OBJECT_TYPE, message));
             }
+            Some(_) if self.has_instead_trigger(&table) => self.bind_instead_target(&table, &written)?,
             Some(_) => self.as_view_owner(&table, changes | Privileges::SELECT, |binder| {
                 binder.bind_view_target(&table, &written)
             })?,
@@ -143,7 +149,15 @@ impl Binder<'_> {
                 let scan = self.full_scan(table.clone());
                 let ids: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
                 let entry = self.relation_scope(&table, &written, &ids);
-                Target { scan, entry, name: table.name.clone(), is_view: false, conditions: vec![], has_barrier: false }
+                Target {
+                    scan,
+                    entry,
+                    name: table.name.clone(),
+                    is_view: false,
+                    conditions: vec![],
+                    view_rows: None,
+                    has_barrier: false,
+                }
             }
         };
         target.has_barrier |= self.is_barrier_view(&table);
@@ -159,6 +173,25 @@ impl Binder<'_> {
     pub(crate) fn is_updatable_view(&mut self, view: &Table) -> bool {
         let target = self.bind_view_target(view, std::slice::from_ref(&view.name));
         target.is_ok_and(|target| target.entry.columns.iter().any(|column| target.position_of(column.id).is_some()))
+    }
+
+    fn bind_instead_target(&mut self, view: &Arc<Table>, written: &[String]) -> Result<Target> {
+        let scan = self.full_scan(Arc::clone(view));
+        let ids: Vec<ColumnId> = scan.columns.iter().map(|(id, _)| *id).collect();
+        let query = self.as_view_owner(view, Privileges::SELECT, |binder| binder.bind_view_query(view))?;
+        let columns =
+            ids.iter().zip(query.columns).map(|(id, column)| (*id, Expr::column(column.id, column.ty))).collect();
+        let input = Box::new(if self.is_barrier_view(view) { query.plan.with_barrier() } else { query.plan });
+        let (entry, view_rows) = (self.relation_scope(view, written, &ids), Some(Plan::Project { input, columns }));
+        Ok(Target {
+            scan,
+            entry,
+            name: view.name.clone(),
+            is_view: true,
+            conditions: vec![],
+            view_rows,
+            has_barrier: false,
+        })
     }
 
     fn bind_view_target(&mut self, view: &Table, written: &[String]) -> Result<Target> {

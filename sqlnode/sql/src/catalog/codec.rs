@@ -30,7 +30,11 @@ pub(crate) fn write_expression(w: &mut Writer, expression: &StoredExpr) {
 pub(super) fn read_expression(r: &mut Reader<'_>) -> Result<StoredExpr> {
     let (columns, mut oids) = (r.read_column_positions()?, r.read_list(Reader::read_u32)?);
     let types = oids.split_off(oids.iter().rposition(|oid| *oid == TYPES_FOLLOW).unwrap_or(oids.len()));
-    let types = types.into_iter().skip(1).map(Type::unresolved_oid).collect();
+    let types = types
+        .into_iter()
+        .skip(1)
+        .map(|oid| r.types.and_then(|find| find(oid)).unwrap_or_else(|| Type::unresolved_oid(oid)))
+        .collect();
     Ok(StoredExpr::new(columns, oids, r.read_bytes()?.to_vec()).with_user_types(types))
 }
 

@@ -37,9 +37,14 @@ impl StoredExpr {
         &self.columns
     }
 
-    /// Returns the OIDs of the relations that the expression references, such as the sequence of a `nextval`.
+    /// Returns the OIDs of the relations and routines that it references, such as the sequence of a `nextval`.
     pub(crate) fn referenced_relations(&self) -> &[u32] {
         &self.relations
+    }
+
+    /// Returns the OIDs of the relations, routines and types that the expression uses.
+    pub(crate) fn dependencies(&self) -> impl Iterator<Item = u32> {
+        self.relations.iter().copied().chain(self.types.iter().filter_map(|ty| Some(ty.user_defined()?.oid)))
     }
 
     /// Returns the serialized expression tree.

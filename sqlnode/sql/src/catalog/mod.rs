@@ -23,6 +23,7 @@ mod job_progress;
 mod partition_bounds;
 mod partition_hash;
 mod partitions;
+mod routines;
 mod rows;
 mod statistics;
 mod statistics_cache;
@@ -54,6 +55,7 @@ pub(crate) use job_progress::{JobPhase, JobProgress};
 pub(crate) use partition_bounds::{PartitionBound, PartitionKeyPart, PartitionStrategy, Partitioning, RangeEnd};
 pub(crate) use partition_hash::is_hashable;
 pub(crate) use partitions::{BOUND_NODE_TREE, PARTITION_LEVELS_MAX};
+pub(crate) use routines::*;
 pub(crate) use rows::{
     decode_columns, decode_stored_row, encode_primary_key_columns, encode_stored_row, index_entry_key, row_storage_key,
 };
@@ -62,7 +64,7 @@ pub(crate) use statistics_cache::StatisticsCache;
 pub(crate) use storage::{
     CONSTRAINT_COMMENT_COLUMN, CatalogVersion, CatalogWriter, Entry, ROWS_KEY_TAG, depend_on_whole_catalog,
     dependency_keys, index_prefix, read_version, require_no_job, scan_raw_entries, sequence_epoch_key,
-    sequence_uncalled_key, sequence_value_key, table_busy_error, write_sequence_epoch,
+    sequence_of_epoch_key, sequence_uncalled_key, sequence_value_key, table_busy_error, write_sequence_epoch,
 };
 pub use storage::{VERSION_KEY, is_table_busy, table_key_range, table_of_key};
 use temporary::resolve_schema_name;
@@ -492,6 +494,7 @@ pub(crate) struct Catalog {
     comments: BTreeMap<(u32, u32), String>,
     /// The catalog entries that are still stored in an earlier format.
     pub(crate) outdated: BTreeSet<Entry>,
+    pub(crate) routines: Routines,
 }
 
 impl Catalog {

@@ -13,6 +13,10 @@
 //!   01 10 to 01 13             access control: see access_storage.rs
 //!   01 14 <type id>            enum, domain or composite type
 //!   01 15                      written when a user-defined type changes
+//!   01 18 <routine id>         function, procedure or aggregate
+//!   01 19 <trigger id>         trigger
+//!   01 1a                      written when a routine changes
+//!   01 1b <queue> <number>     event of a deferred trigger, deleted before commit: see exec/triggers/deferred.rs
 //!   01 20, 01 21               statistics of tables and columns: see statistics.rs
 //!   02 <sequence id> ...       a sequence's last value and its epoch: see sequences.rs
 //!   03 <table id> <index id>   rows and index entries
@@ -34,7 +38,7 @@ use super::{Catalog, PUBLIC_SCHEMA_OID, Schema, Sequence, Table};
 /// The key that every schema change writes. It sorts before all rows.
 pub const VERSION_KEY: &[u8] = &[1, 0];
 const SCHEMA_KEY_TAG: u8 = 1;
-const TABLE_KEY_TAG: u8 = 2;
+pub(super) const TABLE_KEY_TAG: u8 = 2;
 const SEQUENCE_KEY_TAG: u8 = 3;
 const COMMENT_KEY_TAG: u8 = 4;
 const NAME_KEY_TAG: u8 = 5;
@@ -168,6 +172,7 @@ impl Catalog {
         let mut catalog = Catalog::from_parts(version, next_id, schemas, tables, sequences);
         catalog.types = types;
         catalog.comments = read_comments(store)?;
+        catalog.routines = super::Routines::read(store, &catalog)?;
         // `pg_dump` expects this comment, and writes a statement for any other.
         catalog.comments.entry((PUBLIC_SCHEMA_OID, 0)).or_insert_with(|| "standard public schema".to_owned());
         catalog.partitions = super::partitions::Partitions::read(store, &catalog)?;
@@ -331,6 +336,7 @@ impl<'a> CatalogWriter<'a> {
     }
 
     pub(crate) fn drop_table(&mut self, id: u32) -> Result<()> {
+        self.drop_triggers_of(id)?;
         self.drop_comments(id)?;
         if let Some(table) = self.catalog.table_by_id(id) {
             self.invalidate_name(&table.name)?;
@@ -395,6 +401,12 @@ pub(crate) fn sequence_epoch_key(id: u32) -> Vec<u8> {
     let mut key = sequence_value_key(id);
     key.push(0);
     key
+}
+
+/// Returns the sequence's OID if this is a [`sequence_epoch_key`].
+pub(crate) fn sequence_of_epoch_key(key: &[u8]) -> Option<u32> {
+    let [2, id @ .., 0] = key else { return None };
+    id.try_into().ok().map(u32::from_be_bytes)
 }
 
 /// Returns the key that repeats a sequence's last value if that was never returned, but only precedes the next one.

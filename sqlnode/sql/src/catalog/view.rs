@@ -49,6 +49,11 @@ impl ViewSource {
         ViewSource { written: ViewSource::type_name(parts), id: ty.oid(), columns, used: vec![] }
     }
 
+    /// A routine's `written` name starts with a marker and its OID, since one name may stand for several overloads.
+    pub(crate) fn of_routine(parts: &[String], id: u32) -> ViewSource {
+        ViewSource { written: [&[format!("\0{id}")], parts].concat(), id, columns: vec![], used: vec![] }
+    }
+
     pub(crate) fn is_type(&self) -> bool {
         self.written.first().is_some_and(String::is_empty)
     }
@@ -70,6 +75,14 @@ impl View {
     /// Returns the OIDs of the relations that the query names, which may repeat.
     pub(crate) fn dependencies(&self) -> impl Iterator<Item = u32> {
         self.sources.iter().map(|source| source.id).chain(self.constants.iter().map(|(_, id)| *id))
+    }
+
+    /// Returns the OIDs of the routines that the query calls by this name.
+    pub(crate) fn routines_named(&self, parts: &[String]) -> impl Iterator<Item = u32> {
+        let is_named = move |source: &&ViewSource| {
+            source.written.split_first().is_some_and(|(marker, name)| marker.starts_with('\0') && name == parts)
+        };
+        self.sources.iter().filter(is_named).map(|source| source.id)
     }
 
     pub(crate) fn type_sources(&self) -> impl Iterator<Item = &ViewSource> {

@@ -47,7 +47,11 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
             found.add_existing(table);
             return found.touched;
         }
-        SyntaxTree::Upkeep(_) | SyntaxTree::Kind => return found.touched,
+        SyntaxTree::Routine(_)
+        | SyntaxTree::Trigger(_)
+        | SyntaxTree::Do(_)
+        | SyntaxTree::Upkeep(_)
+        | SyntaxTree::Kind => return found.touched,
     };
     match ast {
         Ast::CreateTable(create) => {

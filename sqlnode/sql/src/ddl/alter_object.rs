@@ -56,6 +56,7 @@ impl Ddl<'_> {
         match relation {
             Relation::Table(table) | Relation::View(table) => {
                 exec::reject_pending_checks(table, self.runtime)?;
+                exec::reject_pending_triggers(table, self.writer.store(), self.runtime)?;
                 let change = |ddl: &mut Self, table: &mut Table| {
                     alter.actions.iter().try_for_each(|action| ddl.apply_table_action(table, action))
                 };
@@ -100,6 +101,7 @@ impl Ddl<'_> {
             AlterAction::Identity(column, change) => self.alter_identity(table, column, change)?,
             AlterAction::Deferral(name, characteristics) => self.alter_deferral(table, name, *characteristics)?,
             AlterAction::Table(operation) if self.alter_row_security(table, operation)? => {}
+            AlterAction::Table(operation) if self.change_trigger_mode(table, operation)? => {}
             AlterAction::Table(operation) => self.apply_alter_operation(table, operation)?,
             AlterAction::DropExpression { column, if_exists } => self.drop_expression(table, column, *if_exists)?,
             AlterAction::Partition(..) | AlterAction::Sequence(_) => {
@@ -165,6 +167,9 @@ impl Ddl<'_> {
         }
         for sequence in self.catalog.sequences().filter(|sequence| sequence.schema == schema.name) {
             self.writer.put_sequence_keeping_values(&Sequence { schema: name.clone(), ..Sequence::clone(sequence) })?;
+        }
+        for routine in self.catalog.routines.all().filter(|routine| routine.schema == schema.name) {
+            self.writer.put_routine(&crate::catalog::Routine { schema: name.clone(), ..routine.as_ref().clone() })?;
         }
         schema.name = name;
         Ok(())

@@ -248,7 +248,8 @@ impl Ddl<'_> {
             .catalog
             .tables_and_views()
             .map(|table| &table.schema)
-            .chain(self.catalog.user_types().map(|entry| &entry.schema));
+            .chain(self.catalog.user_types().map(|entry| &entry.schema))
+            .chain(self.catalog.routines.all().map(|routine| &routine.schema));
         let empty = tables.chain(self.catalog.sequences().map(|sequence| &sequence.schema)).all(|it| *it != shown);
         if !cascade && !empty {
             let message = format!("cannot drop schema {shown} because other objects depend on it");
@@ -266,6 +267,8 @@ impl Ddl<'_> {
         self.drop_relations(&tables, &sequences, true)?;
         let types: Vec<_> = self.catalog.user_types().filter(|entry| entry.schema == schema.name).collect();
         self.drop_types(&types, true)?;
+        let routines = self.catalog.routines.all().filter(|routine| routine.schema == schema.name);
+        self.drop_routines(&routines.map(|routine| routine.id).collect::<Vec<_>>(), true)?;
         self.writer.drop_schema(schema.id)
     }
 }

@@ -10,27 +10,26 @@ use sqlparser::ast;
 use super::Ddl;
 use super::drop::dependent_objects_error;
 use super::generated::drop_unused_expressions;
-use crate::catalog::{
-    Catalog, FIRST_USER_OID, StoredExpr, Table, TableColumn, TypeDefinition, UserType, View, is_dangling,
-};
+use crate::catalog::{Catalog, StoredExpr, Table, TableColumn, TypeDefinition, UserType, View, is_dangling};
 use crate::parse::TypeStatement;
 
-fn is_broken(expression: &StoredExpr) -> bool {
+fn is_broken(catalog: &Catalog, expression: &StoredExpr) -> bool {
     expression.user_types().iter().any(is_dangling)
+        || expression.referenced_relations().iter().any(|id| catalog.is_dropped(*id))
 }
 
-fn is_broken_column(column: &TableColumn) -> bool {
-    !column.dropped && (is_dangling(&column.ty) || column.generated.as_ref().is_some_and(is_broken))
+fn is_broken_column(catalog: &Catalog, column: &TableColumn) -> bool {
+    !column.dropped && (is_dangling(&column.ty) || column.generated.as_ref().is_some_and(|it| is_broken(catalog, it)))
 }
 
 fn is_broken_view(catalog: &Catalog, table: &Table, view: &View) -> bool {
     let reads_broken_column = view.sources.iter().any(|source| {
         let columns = catalog.table_by_id(source.id).map_or(&[][..], |table| &table.columns);
-        source.used.iter().filter_map(|at| columns.get(*at)).any(is_broken_column)
+        source.used.iter().filter_map(|at| columns.get(*at)).any(|it| is_broken_column(catalog, it))
     });
     reads_broken_column
-        || table.visible_columns().any(|(_, column)| is_broken_column(column))
-        || view.type_sources().any(|source| catalog.type_by_oid(source.id).is_none())
+        || table.visible_columns().any(|(_, column)| is_broken_column(catalog, column))
+        || view.sources.iter().any(|source| catalog.is_dropped(source.id))
 }
 
 /// Returns one object that stays and depends on one of `going` as a type or in a domain, with the OID of that one.
@@ -71,7 +70,12 @@ impl Ddl<'_> {
 
     /// Prepares to drop types and relations. What depends on them through types is dropped when the statement ends.
     pub(super) fn release_types(&mut self, going: &BTreeSet<u32>, cascade: bool) -> Result<()> {
-        let Some((dependent, id)) = find_dependent(self.catalog, going) else { return Ok(()) };
+        let going = &(going | &self.dropped_together);
+        let Some((dependent, id)) = find_dependent(self.catalog, going)
+            .or_else(|| super::routines::find_routine_dependent(self.catalog, going))
+        else {
+            return Ok(());
+        };
         self.has_dangling_types = true;
         if cascade {
             return Ok(());
@@ -79,6 +83,7 @@ impl Ddl<'_> {
         let (noun, name) = match (self.catalog.user_type(id), self.catalog.table_by_id(id)) {
             (Some(entry), _) => ("type", entry.name.as_str()),
             (None, Some(table)) => (table.kind_name(), table.name.as_str()),
+            _ if let Some(routine) = self.catalog.routines.by_id(id) => (routine.kind.name(), routine.name.as_str()),
             (None, None) => ("sequence", self.catalog.name_by_id(id).unwrap_or_default().1),
         };
         Err(dependent_objects_error(noun, name, format!("{dependent} depends on {noun} {name}")))
@@ -91,30 +96,30 @@ impl Ddl<'_> {
             let mut round = Ddl::new(&catalog, self.runtime, self.source, self.writer.store());
             round.mode = self.mode;
             // Attributes come last, because they can be dropped only from a type that nothing stores.
-            self.has_dangling_types = round.drop_broken_domains()?
+            self.has_dangling_types = round.drop_broken_routines()?
+                || round.drop_broken_domains()?
                 || round.drop_broken_views()?
                 || round.repair_tables()?
                 || round.drop_broken_attributes()?;
+            round.store_access_changes()?;
         }
         Ok(())
     }
 
-    fn notice_cascade_to(&self, object: String) {
+    pub(super) fn notice_cascade_to(&self, object: String) {
         self.send_notice(SqlState::SUCCESSFUL_COMPLETION, format!("drop cascades to {object}"));
     }
 
     /// Like the other steps of a round, returns true if it changed anything.
     fn drop_broken_domains(&mut self) -> Result<bool> {
         let (catalog, mut changed) = (self.catalog, false);
-        let is_gone = |id: &u32| *id >= FIRST_USER_OID && catalog.name_by_id(*id).is_none();
-        let is_broken = |it: &StoredExpr| is_broken(it) || it.referenced_relations().iter().any(is_gone);
         for (entry, domain) in catalog.user_types().filter_map(|entry| Some((entry, entry.as_domain()?))) {
-            if is_dangling(&domain.base) || domain.default.as_ref().is_some_and(is_broken) {
+            if is_dangling(&domain.base) || domain.default.as_ref().is_some_and(|it| is_broken(catalog, it)) {
                 self.notice_cascade_to(format!("type {}", entry.name));
                 self.writer.drop_type(entry)?;
-            } else if entry.expressions().any(is_broken) {
+            } else if entry.expressions().any(|it| is_broken(catalog, it)) {
                 let mut domain = domain.clone();
-                for check in domain.checks.extract_if(.., |check| is_broken(&check.condition)) {
+                for check in domain.checks.extract_if(.., |check| is_broken(catalog, &check.condition)) {
                     self.notice_cascade_to(format!("constraint {}", check.name));
                     self.writer.drop_comments(check.id)?;
                 }
@@ -135,13 +140,20 @@ impl Ddl<'_> {
     }
 
     fn repair_tables(&mut self) -> Result<bool> {
-        let mut broken: Vec<_> =
-            self.catalog.tables_and_views().filter(|it| it.user_types().into_iter().any(is_dangling)).collect();
+        let catalog = self.catalog;
+        let mut broken: Vec<_> = self
+            .catalog
+            .tables_and_views()
+            .filter(|it| {
+                it.user_types().into_iter().any(is_dangling)
+                    || it.stored_expressions().into_iter().any(|it| is_broken(catalog, it))
+            })
+            .collect();
         // A referenced column can be dropped only after the columns that reference it, in a later round.
         let is_free = |table: &Table| {
             let mut referenced =
                 self.catalog.referencing_foreign_keys(table.id).flat_map(|(_, key)| &key.parent_columns);
-            !referenced.any(|at| is_broken_column(&table.columns[*at]))
+            !referenced.any(|at| is_broken_column(catalog, &table.columns[*at]))
         };
         if broken.iter().any(|table| is_free(table)) {
             broken.retain(|table| is_free(table));
@@ -150,20 +162,21 @@ impl Ddl<'_> {
     }
 
     fn repair_table(&mut self, mut table: Table) -> Result<()> {
+        let catalog = self.catalog;
         while let Some(name) =
-            table.columns.iter().find(|it| !it.hidden && is_broken_column(it)).map(|it| it.name.clone())
+            table.columns.iter().find(|it| !it.hidden && is_broken_column(catalog, it)).map(|it| it.name.clone())
         {
             self.notice_cascade_to(format!("column {name} of table {}", table.name));
             self.drop_column(&mut table, &ast::Ident::with_quote('"', name), false, true)?;
         }
-        table.checks.retain(|check| !is_broken(&check.condition));
+        table.checks.retain(|check| !is_broken(catalog, &check.condition));
         for column in &mut table.columns {
-            column.default.take_if(|default| is_broken(default));
+            column.default.take_if(|default| is_broken(catalog, default));
         }
         let columns = &table.columns;
         for index in table.indexes.extract_if(1.., |index| {
-            index.predicate.as_ref().is_some_and(is_broken)
-                || index.columns.iter().any(|at| is_broken_column(&columns[*at]))
+            index.predicate.as_ref().is_some_and(|it| is_broken(catalog, it))
+                || index.columns.iter().any(|at| is_broken_column(catalog, &columns[*at]))
         }) {
             self.discard_index(table.id, index.id)?;
         }
@@ -172,10 +185,13 @@ impl Ddl<'_> {
     }
 
     fn drop_broken_attributes(&mut self) -> Result<bool> {
+        let catalog = self.catalog;
         let broken: Vec<&UserType> = self.catalog.user_types().filter(|entry| entry.parts().any(is_dangling)).collect();
         for &entry in &broken {
             let mut attributes = entry.attributes().unwrap_or_default().to_vec();
-            for (number, attribute) in (1..).zip(&mut attributes).filter(|(_, attribute)| is_broken_column(attribute)) {
+            for (number, attribute) in
+                (1..).zip(&mut attributes).filter(|(_, attribute)| is_broken_column(catalog, attribute))
+            {
                 self.notice_cascade_to(format!("column {} of composite type {}", attribute.name, entry.name));
                 self.writer.put_comment(entry.id, number, None)?;
                 attribute.dropped = true;

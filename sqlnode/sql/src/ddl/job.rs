@@ -32,6 +32,14 @@ impl Ddl<'_> {
             let mut target = table.clone();
             self.row_work = Some(Default::default());
             change(self, &mut target)?;
+            // Other sessions would run a conversion's routines with their own roles and settings.
+            let conversions = self.row_work.iter().flat_map(|work| &work.conversions);
+            if conversions
+                .flat_map(|it| it.value.referenced_relations())
+                .any(|id| self.catalog.routines.by_id(*id).is_some())
+            {
+                self.forbid_job();
+            }
             if self.try_start_job(table, target, command)? {
                 return Ok(());
             }

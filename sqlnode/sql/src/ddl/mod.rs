@@ -24,6 +24,7 @@ mod like;
 mod partitions;
 mod rekey;
 mod rename;
+mod routines;
 mod row_work;
 mod sequence;
 mod table;
@@ -70,6 +71,8 @@ pub(super) struct Ddl<'a> {
     mode: SchemaChangeMode,
     /// True if a type was dropped with CASCADE, and what depends on it has yet to be.
     has_dangling_types: bool,
+    /// The objects of several kinds that the statement drops, which may depend on each other.
+    dropped_together: std::collections::BTreeSet<u32>,
     /// Set while the statement is planned as a job. It then touches no rows, and drops nothing.
     row_work: Option<RowWork>,
 }
@@ -141,7 +144,9 @@ fn run_with_catalog(
         SyntaxTree::CommentOnConstraint { name, table, comment } => {
             return ddl.run_and_finish(|ddl| ddl.comment_on_constraint(name, table, comment.as_deref()));
         }
-        SyntaxTree::Upkeep(_) | SyntaxTree::Kind => {
+        SyntaxTree::Routine(change) => return ddl.run_and_finish(|ddl| ddl.run_routine_statement(change)),
+        SyntaxTree::Trigger(change) => return ddl.run_and_finish(|ddl| ddl.run_trigger_statement(change)),
+        SyntaxTree::Do(_) | SyntaxTree::Upkeep(_) | SyntaxTree::Kind => {
             return Err(SqlError::internal("session-level statement was passed to DDL execution"));
         }
     };
@@ -175,6 +180,7 @@ impl<'a> Ddl<'a> {
             claimed_names: vec![],
             mode,
             has_dangling_types: false,
+            dropped_together: Default::default(),
             row_work: None,
         }
     }

@@ -289,6 +289,7 @@ impl Ddl<'_> {
     }
 
     pub(super) fn reject_type_change_under_view(&self, table: &Table, at: usize) -> Result<()> {
+        self.reject_type_change_under_trigger(table, at)?;
         let Some(view) = self.views_of_column(table, at).into_iter().next() else { return Ok(()) };
         let (kind, column) = (view.kind_name(), &table.columns[at].name);
         Err(SqlError::new(SqlState::FEATURE_NOT_SUPPORTED, "cannot alter type of a column used by a view or rule")

@@ -11,7 +11,7 @@ pub(crate) struct Definitions<'a> {
     pub(crate) text: TextContext<'a>,
 }
 
-fn render_column_list(table: &Table, positions: &[usize]) -> String {
+pub(super) fn render_column_list(table: &Table, positions: &[usize]) -> String {
     positions.iter().map(|&at| quote_identifier(&table.columns[at].name)).collect::<Vec<_>>().join(", ")
 }
 

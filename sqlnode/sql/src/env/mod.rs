@@ -18,6 +18,8 @@ mod params;
 mod partitions;
 mod result_cache;
 mod roles;
+mod routine_host;
+mod routine_text;
 mod row_table;
 mod runtime;
 
@@ -28,6 +30,8 @@ pub(crate) use params::decode_params;
 pub use params::undecoded_param;
 pub(crate) use result_cache::{MaterializeState, MaterializedRows, MemoCache, SubqueryResult};
 pub(crate) use roles::{check_switched_roles, is_role_setting};
+pub(crate) use routine_host::{RoutineHost, TriggerCall};
+pub(crate) use routine_text::{routine_signature, routine_type_name};
 pub(crate) use row_table::RowTable;
 pub use runtime::row_bytes;
 pub(crate) use runtime::{Context, Runtime, large_value_bytes, value_memory_bytes};

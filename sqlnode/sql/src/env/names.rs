@@ -11,6 +11,7 @@ use super::Definitions;
 use super::roles::{check_role_setting, is_role_setting};
 use crate::access::{Authority, Securable};
 use crate::catalog::{Catalog, FIRST_USER_OID, NAME_BYTES_MAX, PolicyCondition, Relation, truncate_name};
+use crate::catalog::{Routine, RoutineType};
 use crate::parse::policy_text::render_condition;
 use crate::parse::view_text::render_view;
 use crate::sequences::read_position;
@@ -21,11 +22,12 @@ pub(super) struct NameResolver<'a> {
     pub(super) session: &'a SessionInfo,
     /// Set once a lookup has depended on the whole catalog, rather than only on the statement's own tables.
     pub(super) catalog_dependency: Cell<bool>,
+    pub(super) host: Option<&'a dyn super::RoutineHost>,
 }
 
 /// Returns a session's name resolver, for printing `regclass` and similar values.
 pub(crate) fn name_resolver<'a>(catalog: &'a Catalog, session: &'a SessionInfo) -> Box<dyn CatalogLookup + 'a> {
-    Box::new(NameResolver { catalog, session, catalog_dependency: Cell::new(false) })
+    Box::new(NameResolver { catalog, session, host: None, catalog_dependency: Cell::new(false) })
 }
 
 impl NameResolver<'_> {
@@ -41,6 +43,32 @@ impl NameResolver<'_> {
     fn find_relation(&self, name: &str) -> Option<&Relation> {
         let parts = split_qualified_name(name)?;
         self.catalog.resolve_relation(&parts, &search_path(self.session)).ok().flatten()
+    }
+
+    fn routine(&self, oid: u32) -> Option<&Routine> {
+        (oid >= FIRST_USER_OID).then(|| self.catalog_with_dependency().routines.by_id(oid))?.map(AsRef::as_ref)
+    }
+
+    fn routines_named(&self, name: &str) -> Vec<&std::sync::Arc<Routine>> {
+        self.catalog_with_dependency()
+            .routines
+            .resolve(&split_qualified_name(name).unwrap_or_default(), &search_path(self.session))
+    }
+
+    /// Looks up `name(type, ...)`.
+    fn routine_by_signature(&self, signature: &str) -> Option<u32> {
+        let (name, list) = signature.trim_end().strip_suffix(')')?.split_once('(')?;
+        let oid = |name: &str| {
+            let built_in = RoutineType::pseudo_by_name(name)
+                .or_else(|| rockpool_types::Type::by_written_name(name).map(RoutineType::Sql));
+            built_in.map(|ty| ty.oid()).or_else(|| self.user_type_oid(name))
+        };
+        let types: Vec<u32> =
+            list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(oid).collect::<Option<_>>()?;
+        self.routines_named(name)
+            .iter()
+            .find(|it| it.input_types().map(RoutineType::oid).eq(types.iter().copied()))
+            .map(|it| it.id)
     }
 
     fn relation_name_by_oid(&self, oid: u32) -> Option<(String, String)> {
@@ -267,18 +295,22 @@ impl CatalogLookup for NameResolver<'_> {
 
     fn function_oid(&self, name: &str) -> Option<u32> {
         crate::system::function_oid(name)
+            .or_else(|| if let [only] = self.routines_named(name)[..] { Some(only.id) } else { None })
     }
 
     fn function_name(&self, oid: u32) -> Option<String> {
-        crate::system::function_name(oid).map(str::to_string)
+        let Some(routine) = self.routine(oid) else { return crate::system::function_name(oid).map(str::to_string) };
+        let name = quote_identifier(&routine.name);
+        Some(if self.routine_is_visible(oid) { name } else { format!("{}.{name}", quote_identifier(&routine.schema)) })
     }
 
     fn procedure_oid(&self, signature: &str) -> Result<u32> {
-        crate::system::procedure_oid(signature)
+        crate::system::procedure_oid(signature).or_else(|error| self.routine_by_signature(signature).ok_or(error))
     }
 
     fn procedure_signature(&self, oid: u32) -> Option<String> {
         crate::system::procedure_signature(oid)
+            .or_else(|| Some(super::routine_signature(self.routine(oid)?, &self.function_name(oid)?, self)))
     }
 
     fn setting(&self, name: &str) -> Option<&str> {
@@ -309,10 +341,33 @@ impl CatalogLookup for NameResolver<'_> {
 
     fn function_arguments(&self, oid: u32) -> Option<String> {
         crate::system::function_arguments(oid)
+            .or_else(|| Some(self.definition_renderer().render_parameters(self.routine(oid)?, true)))
     }
 
     fn function_result(&self, oid: u32) -> Option<String> {
-        crate::system::function_result(oid)
+        crate::system::function_result(oid).or_else(|| self.definition_renderer().render_result(self.routine(oid)?))
+    }
+
+    fn routine_text(&self, oid: u32, part: rockpool_types::RoutineText) -> Option<String> {
+        self.definition_renderer().render_routine_text(oid, part)
+    }
+
+    fn routine_is_visible(&self, oid: u32) -> bool {
+        self.routine(oid)
+            .is_none_or(|routine| self.routines_named(&quote_identifier(&routine.name)).iter().any(|it| it.id == oid))
+    }
+
+    fn trigger_depth(&self) -> usize {
+        self.host.map_or(0, |host| host.trigger_depth())
+    }
+
+    fn call_routine(&self, call: &mut dyn std::any::Any, store: Option<&dyn Store>) -> Result<()> {
+        let (Some(call), Some(host), Some(store)) =
+            (call.downcast_mut::<rockpool_types::func::RoutineCall>(), self.host, store)
+        else {
+            return Err(SqlError::unsupported("calling a user-defined function here"));
+        };
+        host.call(&call.function, &call.values, store).map(|results| call.values = results)
     }
 
     fn relation_size(&self, oid: u32) -> Option<i64> {

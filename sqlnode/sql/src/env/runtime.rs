@@ -79,6 +79,8 @@ pub(crate) struct Runtime<'a> {
     /// Set under EXPLAIN ANALYZE.
     pub(crate) row_counts: RefCell<Option<crate::plan::RowCounts>>,
     row_ids: Cell<i64>,
+    /// The runtime that the statements of routines share with the client's statement.
+    root: Option<&'a Runtime<'a>>,
 }
 
 struct SessionSettings<'a> {
@@ -130,7 +132,8 @@ impl<'a> Runtime<'a> {
             roles: session.roles(),
             permitted_calls: RefCell::default(),
             changed_tables: RefCell::default(),
-            names: NameResolver { catalog, session, catalog_dependency: Cell::new(false) },
+            names: NameResolver { catalog, session, host: None, catalog_dependency: Cell::new(false) },
+            root: None,
             settings: SessionSettings { session },
             random: SeededRng(RefCell::new(ChaCha12Rng::from_seed(session.random_seed))),
             used_bytes: Cell::new(0),
@@ -155,6 +158,34 @@ impl<'a> Runtime<'a> {
                 session.statement_time_us.saturating_mul(4096).max(1) | i64::from(session.backend_pid & 4095),
             ),
         }
+    }
+
+    /// Lets the statement call routines. Each `number` selects another sequence of random numbers.
+    pub(crate) fn with_routines(
+        mut self,
+        host: &'a dyn super::RoutineHost,
+        root: &'a Runtime<'a>,
+        number: u64,
+    ) -> Self {
+        self.random.0.get_mut().set_stream(number);
+        (self.names.host, self.root) = (Some(host), Some(root));
+        self
+    }
+
+    pub(crate) fn host(&self) -> Option<&'a dyn super::RoutineHost> {
+        self.names.host
+    }
+
+    pub(crate) fn root(&self) -> &Runtime<'a> {
+        self.root.unwrap_or(self)
+    }
+
+    pub(crate) fn routines_may_write(&self) -> bool {
+        self.host().is_some_and(|host| host.may_write())
+    }
+
+    pub(crate) fn latest_store(&self) -> Option<Box<dyn Store + 'a>> {
+        self.host()?.latest_store()
     }
 
     /// Records that the statement depends on the whole catalog.
@@ -209,8 +240,8 @@ impl<'a> Runtime<'a> {
     /// Returns a hidden row id for a table without a primary key. Ids increase with time, so scans follow insertion
     /// order.
     pub(crate) fn next_hidden_row_id(&self) -> i64 {
-        let id = self.row_ids.get();
-        self.row_ids.set(id.wrapping_add(1));
+        let id = self.root().row_ids.get();
+        self.root().row_ids.set(id.wrapping_add(1));
         id
     }
 

@@ -92,6 +92,9 @@ fn apply_ctes<'a>(
 }
 
 fn apply<'a>(change: &'a Change, store: &mut dyn Store, runtime: &Runtime<'_>) -> Result<Applied<'a>> {
+    if let Some(mut latest) = runtime.latest_store() {
+        return super::triggers::apply_row_by_row(change, &mut *latest, &Context::new(store, runtime));
+    }
     match change {
         Change::Insert(insert) => apply_insert(insert, store, runtime),
         Change::Update(update) => apply_update(update, store, runtime),

@@ -224,6 +224,8 @@ fn resolve_constraint_name(name: &[String], runtime: &Runtime<'_>) -> Result<Vec
                 let checks = table.checks.iter().map(|check| (&check.name, check.id, Deferral::Never));
                 let indexes = table.indexes.iter().filter(|index| index.constraint);
                 let all = keys.chain(checks).chain(indexes.map(|index| (&index.name, index.id, index.deferral)));
+                let triggers = runtime.catalog.routines.triggers_of(table.id).iter();
+                let all = all.chain(triggers.filter_map(|it| Some((&it.name, it.id, it.constraint?))));
                 all.filter(|(name, ..)| *name == bare).map(|(_, id, deferral)| (id, deferral)).collect::<Vec<_>>()
             })
             .collect();

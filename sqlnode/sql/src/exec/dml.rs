@@ -62,7 +62,7 @@ pub(super) fn check_row_constraints(table: &Table, checks: &RowChecks, row: &Row
 }
 
 /// Checks that a new row is visible in the views that have a check option.
-fn check_views(table: &Table, checks: &[ViewCheck], row: &Row, ctx: &Context<'_>) -> Result<()> {
+pub(super) fn check_views(table: &Table, checks: &[ViewCheck], row: &Row, ctx: &Context<'_>) -> Result<()> {
     for ViewCheck { view, condition } in checks {
         if eval(condition, Env::new(row, None), ctx)?.as_bool() != Some(true) {
             let message = format!("new row violates check option for view \"{view}\"");
@@ -115,7 +115,7 @@ fn belongs_in_index(checks: &RowChecks, index: usize, row: &Row, ctx: &Context<'
 }
 
 /// Finds the first unique index in which `row` conflicts. Returns its position and the existing row's primary key.
-fn find_unique_conflict(
+pub(super) fn find_unique_conflict(
     table: &Table,
     checks: &RowChecks,
     row: &Row,
@@ -147,7 +147,7 @@ fn find_unique_conflict(
 }
 
 /// Locks a conflicting row, to wait for any transaction that is deleting it or changing its keys.
-fn lock_conflicting_row(store: &dyn Store, table: &Table, suffix: &[u8]) -> Result<()> {
+pub(super) fn lock_conflicting_row(store: &dyn Store, table: &Table, suffix: &[u8]) -> Result<()> {
     let key = [&index_prefix(table.id, table.primary_index().id), suffix].concat();
     store.lock(&key, RowLockStrength::KeyShare, LockReason::Constraint)?;
     Ok(())
@@ -264,6 +264,7 @@ pub(super) fn replace_row(
         return replace_row(store, &leaf.table, &leaf.checks, &leaf.row, &new, runtime);
     }
     check_row_constraints(table, checks, new, &Context::new(&*store, runtime))?;
+    super::triggers::require_unchanged(table, old, store, runtime)?;
     let rekeyed = changes_unique_key(table, old, new);
     lock_for_change(store, &row_storage_key(table, old)?, rekeyed)?;
     if !rekeyed && only_keys_compete(table) {
@@ -274,17 +275,17 @@ pub(super) fn replace_row(
 }
 
 /// Buffers the rows of a RETURNING clause.
-struct ReturningRows<'a> {
+pub(super) struct ReturningRows<'a> {
     items: Option<&'a [(OutputColumn, Expr)]>,
-    rows: Vec<Row>,
+    pub(super) rows: Vec<Row>,
 }
 
 impl<'a> ReturningRows<'a> {
-    fn new(items: Option<&'a Vec<(OutputColumn, Expr)>>) -> Self {
+    pub(super) fn new(items: Option<&'a Vec<(OutputColumn, Expr)>>) -> Self {
         ReturningRows { items: items.map(Vec::as_slice), rows: vec![] }
     }
 
-    fn add(&mut self, row: &[Value], ctx: &Context<'_>) -> Result<()> {
+    pub(super) fn add(&mut self, row: &[Value], ctx: &Context<'_>) -> Result<()> {
         if let Some(items) = self.items {
             let row = items.iter().map(|(_, expr)| eval(expr, Env::new(row, None), ctx)).collect::<Result<Row>>()?;
             ctx.runtime.charge_row_memory(&row)?;
@@ -294,7 +295,13 @@ impl<'a> ReturningRows<'a> {
     }
 
     /// Adds a row of an INSERT. Its `xmax` is 0 unless ON CONFLICT updated it, which is how clients tell the two apart.
-    fn add_inserted(&mut self, insert: &Insert, row: &[Value], is_update: bool, ctx: &Context<'_>) -> Result<()> {
+    pub(super) fn add_inserted(
+        &mut self,
+        insert: &Insert,
+        row: &[Value],
+        is_update: bool,
+        ctx: &Context<'_>,
+    ) -> Result<()> {
         match insert.row.len() > row.len() {
             true => self.add(&[row, &[Value::Int8(is_update.into())]].concat(), ctx),
             false => self.add(row, ctx),
@@ -407,6 +414,30 @@ pub(super) fn ensure_unused_row_id(
     Ok(())
 }
 
+/// Locks and reads the row that ON CONFLICT DO UPDATE is to change.
+pub(super) fn read_conflicting_row(
+    insert: &Insert,
+    excluded: &Row,
+    suffix: &[u8],
+    touched: &KeySet,
+    store: &dyn Store,
+    runtime: &Runtime<'_>,
+) -> Result<Row> {
+    let table = &insert.table;
+    let holder = storing_table(table, excluded, store, runtime)?;
+    let mut key = index_prefix(holder.id, holder.primary_index().id);
+    key.extend(suffix);
+    if touched.contains(&key)? || snapshot::is_written(&key, runtime) {
+        let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
+        return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
+            .with_hint("Ensure that no rows proposed for insertion have duplicate constrained values."));
+    }
+    lock_for_change(store, &key, false)?;
+    let bytes = store.get(&key)?.ok_or_else(|| SqlError::corrupted("an index entry has no row"))?;
+    let old = decode_stored_row(&holder, &bytes)?;
+    Ok(if holder.id == table.id { old } else { convert_row((&holder, &old), table) })
+}
+
 /// Applies the ON CONFLICT action to an existing row. Returns the new row if it was updated.
 #[allow(clippy::too_many_arguments)] // A parameter struct would be used by this one call only.
 fn apply_on_conflict_action(
@@ -423,18 +454,7 @@ fn apply_on_conflict_action(
         return Ok(None);
     };
     let table = &insert.table;
-    let holder = storing_table(table, &excluded, store, runtime)?;
-    let mut key = index_prefix(holder.id, holder.primary_index().id);
-    key.extend(suffix);
-    if touched.contains(&key)? || snapshot::is_written(&key, runtime) {
-        let message = "ON CONFLICT DO UPDATE command cannot affect row a second time";
-        return Err(SqlError::new(SqlState::CARDINALITY_VIOLATION, message)
-            .with_hint("Ensure that no rows proposed for insertion have duplicate constrained values."));
-    }
-    lock_for_change(store, &key, false)?;
-    let bytes = store.get(&key)?.ok_or_else(|| SqlError::corrupted("an index entry has no row"))?;
-    let old = decode_stored_row(&holder, &bytes)?;
-    let old = if holder.id == table.id { old } else { convert_row((&holder, &old), table) };
+    let old = read_conflicting_row(insert, &excluded, suffix, touched, store, runtime)?;
     let mut both = old.clone();
     both.extend(excluded);
     let mut new = old.clone();

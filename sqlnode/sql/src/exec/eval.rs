@@ -15,6 +15,15 @@ use crate::session::{Row, lock_session_state};
 /// Maximum nesting depth of records. Each level doubles the quotes and backslashes in their text form.
 const RECORD_DEPTH_MAX: usize = 12;
 
+/// Checks that these values may be the fields of a record.
+pub(crate) fn check_record_depth(values: &[Value]) -> Result<()> {
+    if values.iter().map(record_depth).max().unwrap_or(0) >= RECORD_DEPTH_MAX {
+        let message = format!("row values may be nested at most {RECORD_DEPTH_MAX} levels deep");
+        return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
+    }
+    Ok(())
+}
+
 fn record_depth(value: &Value) -> usize {
     match value {
         Value::Record(record) => 1 + record.fields.iter().map(|(_, field)| record_depth(field)).max().unwrap_or(0),
@@ -222,10 +231,7 @@ pub(super) fn eval(expr: &Expr, env: Env<'_>, ctx: &Context<'_>) -> Result<Value
         }
         Expr::Record(fields, names) => {
             let values = eval_all(fields, env, ctx)?;
-            if values.iter().map(record_depth).max().unwrap_or(0) >= RECORD_DEPTH_MAX {
-                let message = format!("row values may be nested at most {RECORD_DEPTH_MAX} levels deep");
-                return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));
-            }
+            check_record_depth(&values)?;
             let fields = fields.iter().map(|field| field.ty()).zip(values).collect();
             Value::Record(Arc::new(Record { fields, names: names.clone() })).bounded()?
         }
@@ -343,7 +349,7 @@ fn dimension_mismatch_error() -> SqlError {
     SqlError::new(SqlState::ARRAY_SUBSCRIPT_ERROR, message)
 }
 
-fn eval_subscript(array: &Value, indexes: &[Value]) -> Value {
+pub(crate) fn eval_subscript(array: &Value, indexes: &[Value]) -> Value {
     let Value::Array(array) = array else { return Value::Null };
     if array.dimensions.len() != indexes.len() {
         return Value::Null;
@@ -366,6 +372,12 @@ fn next_sequence_value(sequence: &Arc<Sequence>, position: Position, ctx: &Conte
         (*last, *called) = (sequences::next_value_after(sequence, Some(*last))?, true);
         return Ok(*last);
     }
+    if let Some(host) = runtime.host()
+        && let Some(next) = host.next_sequence_value(sequence)?
+    {
+        return Ok(next);
+    }
+    let runtime = runtime.root();
     let mut numbers = runtime.numbers.borrow_mut();
     numbers.take_next(sequence.id).map_or_else(
         || {
@@ -431,7 +443,9 @@ fn call_sequence_function(call: SequenceCall, args: &[Value], position: Position
             }
             let called = args.get(2).and_then(Value::as_bool).unwrap_or(true);
             let last = if called { value } else { value.saturating_sub(sequence.increment) };
-            ctx.runtime.sequences_set.borrow_mut().insert(oid, (last, called));
+            if !ctx.runtime.host().map_or(Ok(false), |host| host.set_sequence_value(oid, last, called))? {
+                ctx.runtime.sequences_set.borrow_mut().insert(oid, (last, called));
+            }
             if called {
                 lock_session_state(state).sequence_values.insert(oid, value);
             }

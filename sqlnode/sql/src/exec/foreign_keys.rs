@@ -17,7 +17,9 @@ use super::dml::{compute_generated, format_key, remove_row, replace_row};
 use super::lock::lock_for_change;
 use super::partitions::{TableRow, convert_row, leaf_for_columns, route, route_update};
 use super::spool::{QueuedRow, RowQueue};
+use super::triggers::{RowChange, TriggerQueue, require_unchanged};
 use super::{Context, Runtime};
+use crate::catalog::TriggerEvent;
 use crate::catalog::{Catalog, ForeignKey, ReferentialAction, Table, decode_stored_row, index_prefix, row_storage_key};
 use crate::plan::ForeignKeyActions;
 use crate::session::{Row, Side};
@@ -30,6 +32,8 @@ pub(super) struct ForeignChecks<'a> {
     added: RowQueue,
     /// The rows that were deleted, or whose referenced columns were updated.
     removed: RowQueue,
+    /// The triggers of the statement and of its foreign key actions.
+    pub(super) triggers: TriggerQueue,
 }
 
 pub(super) fn key_values(row: &[Value], columns: &[usize]) -> Vec<Value> {
@@ -45,7 +49,12 @@ fn is_identical_key(old: &[Value], new: &[Value], columns: &[usize]) -> bool {
 
 impl<'a> ForeignChecks<'a> {
     pub(super) fn new(referrers: &'a ForeignKeyActions) -> Self {
-        ForeignChecks { referrers, added: RowQueue::default(), removed: RowQueue::default() }
+        ForeignChecks {
+            referrers,
+            added: RowQueue::default(),
+            removed: RowQueue::default(),
+            triggers: TriggerQueue::default(),
+        }
     }
 
     pub(super) fn record_insert(
@@ -98,7 +107,8 @@ impl<'a> ForeignChecks<'a> {
         )?;
         let referring =
             table.foreign_keys.iter().any(|key| key_values(&old, &key.columns) != key_values(new, &key.columns));
-        if referring {
+        // An outer statement may be waiting to check this row under its old key.
+        if referring || (runtime.host().is_some() && super::lock::changes_unique_key(table, &old, new)) {
             self.record_insert(table, new, store, runtime)?;
         }
         let referred = runtime
@@ -150,6 +160,11 @@ impl<'a> ForeignChecks<'a> {
     }
 
     pub(super) fn run_checks_and_actions(mut self, store: &mut dyn Store, runtime: &Runtime<'_>) -> Result<()> {
+        let mut latest = runtime.latest_store();
+        let store: &mut dyn Store = match &mut latest {
+            Some(latest) => &mut **latest,
+            None => store,
+        };
         while let Some(removed) = self.removed.pop(runtime)? {
             let Some(parent) = runtime.catalog.table_by_id(removed.table) else { continue };
             let referrers: Vec<(Arc<Table>, ForeignKey)> = runtime
@@ -184,7 +199,8 @@ impl<'a> ForeignChecks<'a> {
                 }
             }
         }
-        deferred::recheck_duplicate_keys(&Context::new(&*store, runtime))
+        deferred::recheck_duplicate_keys(&Context::new(&*store, runtime))?;
+        self.triggers.fire_after(store, runtime)
     }
 
     /// Applies one foreign key's action to the rows that reference a deleted or updated row.
@@ -224,6 +240,10 @@ impl<'a> ForeignChecks<'a> {
                 rows.push(child, (row, None), ctx.store, runtime).map(ControlFlow::Continue)
             })?;
         }
+        if !matches!(action, ReferentialAction::NoAction | ReferentialAction::Restrict) {
+            let event = TriggerEvent::of_rows(true, action != ReferentialAction::Cascade || removed.new.is_some());
+            self.triggers.begin(child, event, &key.columns, &Context::new(&*store, runtime))?;
+        }
         if !is_referenced {
             return Ok(());
         }
@@ -237,7 +257,13 @@ impl<'a> ForeignChecks<'a> {
             (ReferentialAction::Cascade, None) => {
                 while let Some(QueuedRow { row, .. }) = rows.pop(runtime)? {
                     lock_for_change(store, &row_storage_key(child, &row)?, true)?;
+                    let mut change = RowChange { table: child, columns: &[], old: Some(&row), new: None };
+                    if !self.triggers.before_row(&mut change, &Context::new(&*store, runtime))? {
+                        continue;
+                    }
+                    require_unchanged(child, &row, store, runtime)?;
                     remove_row(store, child, &row, runtime)?;
+                    self.triggers.after_row(&change, &Context::new(&*store, runtime))?;
                     self.record_delete(child, row, store, runtime)?;
                 }
                 Ok(())
@@ -261,8 +287,18 @@ impl<'a> ForeignChecks<'a> {
                             &Context::new(&*store, runtime),
                         )?;
                     }
+                    let mut change =
+                        RowChange { table: child, columns: &key.columns, old: Some(&row), new: Some(changed) };
+                    let (true, Some(mut changed)) =
+                        (self.triggers.before_row(&mut change, &Context::new(&*store, runtime))?, change.new.take())
+                    else {
+                        continue;
+                    };
                     compute_generated(&referrer.checks, &mut changed, &Context::new(&*store, runtime))?;
                     replace_row(store, child, &referrer.checks, &row, &changed, runtime)?;
+                    change.new = Some(changed);
+                    self.triggers.after_row(&change, &Context::new(&*store, runtime))?;
+                    let changed = change.new.unwrap_or_default();
                     // Always recheck the updated row's foreign key: SET DEFAULT may leave its value unchanged although
                     // the parent row is gone.
                     self.record_insert(child, &changed, store, runtime)?;

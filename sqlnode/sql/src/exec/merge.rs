@@ -47,7 +47,7 @@ pub(super) fn apply_merge<'a>(merge: &'a Merge, store: &mut dyn Store, runtime: 
 }
 
 /// Returns the action of the first clause that applies to a row of the join.
-fn choose_action<'a>(merge: &'a Merge, row: &Row, ctx: &Context<'_>) -> Result<&'a MergeAction> {
+pub(super) fn choose_action<'a>(merge: &'a Merge, row: &Row, ctx: &Context<'_>) -> Result<&'a MergeAction> {
     let matched = !row[merge.table.primary_index().columns[0]].is_null();
     for clause in merge.clauses.iter().filter(|clause| clause.matched == matched) {
         if all_true(clause.condition.as_slice(), Env::new(row, None), ctx)? {
@@ -95,13 +95,14 @@ impl PendingChanges {
     /// Locks a target row, which the statement may change only once.
     fn claim(&mut self, key: Vec<u8>, affects_keys: bool, ctx: &Context<'_>) -> Result<()> {
         if self.affected.contains(&key)? || snapshot::is_written(&key, ctx.runtime) {
-            return Err(SqlError::new(
-                SqlState::CARDINALITY_VIOLATION,
-                "MERGE command cannot affect row a second time",
-            )
-            .with_hint("Make the join match each target row with at most one source row."));
+            return Err(second_change_error());
         }
         lock_for_change(ctx.store, &key, affects_keys)?;
         self.affected.insert(key, ctx.store)
     }
+}
+
+pub(super) fn second_change_error() -> SqlError {
+    SqlError::new(SqlState::CARDINALITY_VIOLATION, "MERGE command cannot affect row a second time")
+        .with_hint("Make the join match each target row with at most one source row.")
 }

@@ -38,6 +38,7 @@ mod spans;
 mod spill_file;
 mod spool;
 mod subquery;
+mod triggers;
 mod window;
 mod window_aggregate;
 mod window_frame;
@@ -49,11 +50,13 @@ pub(crate) use deferred::{
 };
 pub(crate) use dml::format_key;
 pub(crate) use domain::{check_domain_depth, check_domains, domain_check_depth, satisfies_domain_check};
+pub(crate) use eval::{check_record_depth, eval_subscript};
 pub(crate) use foreign_keys::check_foreign_key;
 pub(crate) use inverted::write_terms;
 pub(crate) use job_rows::{JobRows, JobWrite, copy_link_prefix};
 pub(crate) use partitions::{is_within_bounds, partition_key, references_partition};
 pub(crate) use spans::key_ranges;
+pub(crate) use triggers::{fire_deferred_triggers, fire_truncate_triggers, reject_pending_triggers, row_value};
 
 use std::ops::ControlFlow;
 
@@ -203,6 +206,18 @@ pub(crate) fn run_query(plan: &Plan, all: bool, ctx: &Context<'_>, sink: &mut dy
     }
     if !batch.is_empty() {
         let _ = sink.rows(batch)?;
+    }
+    Ok(count)
+}
+
+/// Passes a query's rows to `visit` until it returns false. Returns how many there were.
+pub(crate) fn visit_rows(plan: &Plan, ctx: &Context<'_>, visit: &mut dyn FnMut(Row) -> Result<bool>) -> Result<u64> {
+    let mut count = 0;
+    for row in open_plan(plan, None, ctx)? {
+        count += 1;
+        if !visit(row?)? {
+            break;
+        }
     }
     Ok(count)
 }

@@ -57,10 +57,10 @@ impl Batch<'_> {
                 let mut row = vec![Value::Null; table.columns.len()];
                 decode_columns(table, bytes, &places, |at, value| row[places[at]] = value)?;
                 let converted = rows.convert(row, || self.rows_before + done as i64, store, runtime);
-                let Some(wanted) = runtime.sequence_request.take() else { break converted? };
+                let Some(wanted) = runtime.root().sequence_request.take() else { break converted? };
                 let rows_left = u32::try_from(stored.len() - done + 1).unwrap_or(u32::MAX);
                 let count = wanted.count().max(rows_left);
-                runtime.numbers.borrow_mut().reserve_in_transaction(store, &wanted.with_count(count))?;
+                runtime.root().numbers.borrow_mut().reserve_in_transaction(store, &wanted.with_count(count))?;
             };
             checks.check(&rows, &row, &Context::new(&Unvalidated(store), runtime))?;
             match rows.write(&row, suffix, self.skip_present, store, runtime)? {
@@ -71,7 +71,7 @@ impl Batch<'_> {
                 }
             }
         }
-        runtime.numbers.borrow_mut().return_unused_values(store)?;
+        runtime.root().numbers.borrow_mut().return_unused_values(store)?;
         exec::store_changed_sequences(store, runtime)?;
         let phase = match stored[..done].last() {
             Some((last, _)) if !is_last || done < stored.len() => JobPhase::Scanning([last, &[0][..]].concat()),

@@ -141,7 +141,9 @@ impl JobRunner {
         if let (JobPhase::Scanning(from), None) = (&progress.phase, &self.failure) {
             let batch =
                 Batch { from, rows_before: progress.rows, rows_max: self.rows_max, skip_present: self.has_conflicted };
-            let (rows, phase) = batch.run(table, job, store, &runtime)?;
+            let (rows, phase) = crate::prepare::with_read_only_routines(&catalog, session, caches, |runtime| {
+                batch.run(table, job, store, runtime)
+            })?;
             (progress.rows, progress.phase) = (progress.rows + rows, phase);
         } else {
             depend_on_whole_catalog(store)?;

@@ -61,6 +61,7 @@ pub(crate) enum Targets {
     Named(&'static str, Vec<ObjectName>),
     /// `ALL ... IN SCHEMA`, with the singular keyword.
     InSchemas(&'static str, Vec<Ident>),
+    Routines(Option<crate::catalog::RoutineKind>, Vec<super::RoutineName>),
     Unsupported(&'static str),
 }
 
@@ -182,6 +183,9 @@ fn parse_targets(parser: &mut Parser<'_>) -> Parsed<Targets> {
             parser.advance_token();
         }
         return Ok(Targets::Unsupported(kind));
+    }
+    if has_kind && let Some(noun) = super::routine::take_choice(parser, &super::routine::NOUNS) {
+        return Ok(Targets::Routines(noun.kind, parser.parse_comma_separated(super::routine::parse_routine_name)?));
     }
     let kind = NAMED.into_iter().find(|kind| has_kind && take_words(parser, kind)).unwrap_or("TABLE");
     Ok(Targets::Named(kind, parser.parse_comma_separated(|parser| parser.parse_object_name(false))?))

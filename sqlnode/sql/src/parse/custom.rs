@@ -22,6 +22,10 @@ pub(crate) enum SyntaxTree {
     Type(super::user_type::TypeStatement),
     CreateView(CreateView),
     Refresh(Refresh),
+    Routine(super::RoutineStatement),
+    Trigger(super::TriggerStatement),
+    /// The PL/pgSQL code of `DO`.
+    Do(String),
     /// `COMMENT ON CONSTRAINT name ON table IS ...`
     CommentOnConstraint {
         name: ast::Ident,
@@ -37,7 +41,6 @@ pub(crate) enum SyntaxTree {
 /// DROP command tags for the unsupported kinds of object.
 const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP ACCESS METHOD",
-    "DROP AGGREGATE",
     "DROP CAST",
     "DROP COLLATION",
     "DROP CONVERSION",
@@ -46,12 +49,9 @@ const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP EXTENSION",
     "DROP FOREIGN DATA WRAPPER",
     "DROP FOREIGN TABLE",
-    "DROP FUNCTION",
     "DROP LANGUAGE",
     "DROP OPERATOR",
-    "DROP PROCEDURE",
     "DROP PUBLICATION",
-    "DROP ROUTINE",
     "DROP RULE",
     "DROP SERVER",
     "DROP STATISTICS",
@@ -59,7 +59,6 @@ const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP TABLESPACE",
     "DROP TEXT SEARCH",
     "DROP TRANSFORM",
-    "DROP TRIGGER",
     "DROP USER MAPPING",
 ];
 
@@ -67,9 +66,7 @@ const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
 const UNSUPPORTED_STATEMENTS: &[&str] = &[
     "ALTER LARGE OBJECT",
     "ALTER SYSTEM",
-    "CALL",
     "COMMIT PREPARED",
-    "DO",
     "IMPORT FOREIGN SCHEMA",
     "LISTEN",
     "LOAD",
@@ -118,6 +115,11 @@ pub(super) fn parse_custom_statement(
     };
     if let Some(tree) = definition {
         return Ok(Some((tree, StatementKind::Ddl)));
+    }
+    if matches!(peek_word_uppercase(parser, 0).as_str(), "CREATE" | "ALTER" | "DROP" | "COMMENT" | "DO")
+        && let Some(parsed) = parse_procedural_statement(parser)?
+    {
+        return Ok(Some(parsed));
     }
     if let Some(statement) = super::user_type::parse_type_statement(parser)? {
         return Ok(Some((SyntaxTree::Type(statement), StatementKind::Ddl)));
@@ -248,4 +250,18 @@ fn parse_set_constraints(parser: &mut Parser<'_>) -> Result<StatementKind, Parse
     let names = names.map_err(|error| ParserError::ParserError(error.message.clone()))?;
     let deferred = parser.expect_one_of_keywords(&[Keyword::DEFERRED, Keyword::IMMEDIATE])? == Keyword::DEFERRED;
     Ok(StatementKind::SetConstraints { names, deferred })
+}
+
+fn parse_procedural_statement(parser: &mut Parser<'_>) -> Result<Option<(SyntaxTree, StatementKind)>, ParserError> {
+    if parser.parse_keyword(Keyword::DO) {
+        return Ok(Some(match super::routine::parse_do(parser)? {
+            (language, code) if language == "plpgsql" => (SyntaxTree::Do(code), StatementKind::Query { locks: false }),
+            (language, _) => (SyntaxTree::Kind, StatementKind::Unsupported(format!("DO in the language {language}"))),
+        }));
+    }
+    let tree = match super::routine::parse_routine_statement(parser)? {
+        Some(statement) => Some(SyntaxTree::Routine(statement)),
+        None => super::trigger::parse_trigger_statement(parser)?.map(SyntaxTree::Trigger),
+    };
+    Ok(tree.map(|tree| (tree, StatementKind::Ddl)))
 }

@@ -151,7 +151,7 @@ pub enum StatementKind {
     Show(String),
     /// `RESET name`, or `RESET ALL` if `None`.
     Reset(Option<String>),
-    /// A statement that returns rows: `SELECT`, `VALUES` or `TABLE`.
+    /// A statement that returns rows: `SELECT`, `VALUES` or `TABLE`. Also `CALL` and `DO`, which may return none.
     Query {
         /// True if the top-level query has a locking clause such as `FOR UPDATE`.
         locks: bool,
@@ -436,6 +436,7 @@ pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<St
             Kind::Role(RoleStatement::new(RoleAction::Drop, names, *if_exists))
         }
         Ast::Drop { .. } => Kind::Ddl,
+        Ast::Call(_) => Kind::Query { locks: false },
         Ast::Explain { .. } => Kind::Explain,
         Ast::Prepare { name, .. } => Kind::Prepare(case_fold_ident(name)),
         Ast::Execute { name: Some(name), .. } => Kind::Execute(setting_name(name)?),

@@ -22,8 +22,10 @@ mod partitions;
 pub(crate) mod policy_text;
 mod respell;
 mod rewrite;
+mod routine;
 mod size_estimate;
 mod system_time;
+mod trigger;
 mod user_type;
 pub(crate) mod view_text;
 
@@ -52,6 +54,10 @@ pub(crate) use rewrite::Overriding;
 pub(crate) use rewrite::clauses::{Cycle, Search, Traversal};
 use rewrite::{ExtractedClauses, rewrite_tokens};
 use rockpool_types::{Result, SqlError, SqlState};
+pub(crate) use routine::{
+    CreateRoutine, ParameterSyntax, RoutineChange, RoutineName, RoutineOption, RoutineStatement, TypeSyntax,
+};
+pub(crate) use trigger::{CreateTrigger, TriggerAction, TriggerStatement};
 pub(crate) use user_type::{AttributeChange, DomainChange, EnumChange, TypeAction, TypeStatement};
 
 /// The recursion limit given to `sqlparser`, covering parentheses, subqueries and other nesting.
@@ -357,6 +363,21 @@ pub(crate) fn tokenize(sql: &str) -> Result<Vec<(Token, Range<usize>)>> {
     let tokens = tokens.map_err(|error| errors::token_error(&error, &source))?.into_iter();
     let place = |it: TokenWithSpan| (it.token, source.byte_offset(it.span.start)..source.byte_offset(it.span.end));
     Ok(tokens.filter(|token| !matches!(token.token, Token::Whitespace(_))).map(place).collect())
+}
+
+/// Parses the type of a PL/pgSQL variable.
+pub(crate) fn parse_type_name(sql: &str) -> Result<TypeSyntax> {
+    let source = Source::new(sql);
+    let tokens = Tokenizer::new(&RockpoolDialect, sql)
+        .tokenize_with_location()
+        .map_err(|error| errors::token_error(&error, &source))?;
+    check_operator_chain_depth(&tokens, &source)?;
+    let (tokens, _) = rewrite_tokens(tokens, &source)?;
+    let mut parser =
+        Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX).with_tokens_with_locations(tokens);
+    routine::parse_type(&mut parser)
+        .and_then(|ty| parser.expect_token(&Token::EOF).map(|_| ty))
+        .map_err(|error| syntax_error(error, &source))
 }
 
 /// Parses a standalone expression, such as a deparsed default or check.

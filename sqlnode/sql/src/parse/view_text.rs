@@ -59,6 +59,7 @@ struct Mentions {
     scopes: Vec<(Vec<String>, usize)>,
     cte_names: BTreeSet<String>,
     types: Vec<ast::DataType>,
+    calls: Vec<ast::ObjectName>,
 }
 
 impl Visitor for Mentions {
@@ -94,6 +95,9 @@ impl Visitor for Mentions {
     }
 
     fn pre_visit_table_factor(&mut self, factor: &TableFactor) -> ControlFlow<()> {
+        if let TableFactor::Table { name, args: Some(_), .. } | TableFactor::Function { name, .. } = factor {
+            self.calls.push(name.clone());
+        }
         if let TableFactor::Table { alias: Some(alias), .. } | TableFactor::Function { alias: Some(alias), .. } = factor
         {
             self.types.extend(alias.columns.iter().filter_map(|column| column.data_type.clone()));
@@ -109,6 +113,9 @@ impl Visitor for Mentions {
     }
 
     fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
+        if let ast::Expr::Function(function) = expr {
+            self.calls.push(function.name.clone());
+        }
         if let ast::Expr::Cast { data_type, .. } | ast::Expr::TypedString(ast::TypedString { data_type, .. }) = expr {
             self.types.push(data_type.clone());
         }
@@ -142,6 +149,9 @@ pub(crate) fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup:
     let has_names = renderer.edit_select_list(query, &names) || names == view.names;
     for (name, alias) in std::mem::take(&mut renderer.mentions.relations) {
         renderer.edit_relation(&name, alias.as_ref());
+    }
+    for name in std::mem::take(&mut renderer.mentions.calls) {
+        renderer.edit_call(&name);
     }
     for ty in std::mem::take(&mut renderer.mentions.types) {
         renderer.edit_type(&ty);
@@ -225,6 +235,14 @@ impl<'a> Renderer<'a> {
         }
         self.edits.extend(edits);
         true
+    }
+
+    /// Replaces the name of a user-defined function with its present one.
+    fn edit_call(&mut self, name: &ast::ObjectName) -> Option<()> {
+        let id = self.view.routines_named(&name_parts(name).ok()?).next()?;
+        let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
+        self.edits.push((range, self.lookup.function_name(id)?));
+        Some(())
     }
 
     /// Replaces the name of a user-defined type or row type with its present one.

@@ -56,8 +56,15 @@ impl Deparser<'_> {
             // The padding of a `char(n)` value comes from its type, so that keeps its length.
             Expr::Constant(value, ty @ Type::Char(Some(_))) => self.render_constant(value, ty),
             Expr::Constant(value, ty) => self.render_constant(value, &ty.base()),
+            // The row that a trigger's condition reads has qualified names.
+            Expr::Column { id, .. } if let Some(table @ Table { id: 0, .. }) = self.table => {
+                table.columns[id.table_position()].name.clone()
+            }
             Expr::Column { id, .. } => self.render_column(id.table_position()),
             Expr::Compare { op, left, right } => self.render_operator(left, op.symbol(), right, parent),
+            Expr::Call { function, args, .. } if let Some(routine) = function.routine() => {
+                self.render_routine_call(routine.oid, args)
+            }
             Expr::Call { function, args, .. } => self.render_call(function.name, args, parent),
             Expr::Cast { expr, to, .. } => self.render_cast(expr, to),
             Expr::And(list) => self.render_and_or(
@@ -193,6 +200,14 @@ impl Deparser<'_> {
         let (left, right) =
             (self.render_expr(left, ParentKind::Operator), self.render_expr(right, ParentKind::Operator));
         self.parenthesize(format!("{left} {symbol} {right}"), self.needs_no_parentheses(parent))
+    }
+
+    fn render_routine_call(&self, oid: u32, args: &[Expr]) -> String {
+        let (names, mut args) =
+            (self.text.catalog, args.iter().map(|arg| self.render_expr(arg, ParentKind::Nothing)).collect::<Vec<_>>());
+        let marker = names.routine_text(oid, rockpool_types::RoutineText::LastArgumentPrefix).unwrap_or_default();
+        args.last_mut().into_iter().for_each(|last| last.insert_str(0, &marker));
+        format!("{}({})", names.function_name(oid).unwrap_or_default(), args.join(", "))
     }
 
     fn render_postfix_test(&self, of: &Expr, words: &str, parent: ParentKind) -> String {

@@ -58,7 +58,7 @@ fn collect_column_names(plan: &Plan, names: &mut Names) {
         }
         Plan::Functions { functions, .. } => {
             for call in functions {
-                names.insert(call.column, call.function.name.to_string());
+                names.insert(call.column, call.function.display_name().to_string());
             }
         }
         _ => {}
@@ -106,7 +106,7 @@ fn format_expr_list(exprs: &[Expr], names: &Names, separator: &str) -> String {
 fn format_aggregate_call(call: &AggregateCall, names: &Names) -> String {
     let distinct = if call.distinct { "DISTINCT " } else { "" };
     let args = if call.args.is_empty() { "*".to_string() } else { format_expr_list(&call.args, names, ", ") };
-    format!("{}({distinct}{args})", call.function.name)
+    format!("{}({distinct}{args})", call.function.display_name())
 }
 
 fn format_window_function(call: &WindowCall, names: &Names) -> String {
@@ -165,7 +165,7 @@ fn write_plan_node(plan: &Plan, depth: usize, names: &Names, shown: &mut Explain
         Plan::Functions { functions, .. } => {
             let calls = functions
                 .iter()
-                .map(|call| format!("{}({})", call.function.name, format_expr_list(&call.args, names, ", ")));
+                .map(|call| format!("{}({})", call.function.display_name(), format_expr_list(&call.args, names, ", ")));
             format!("Function Scan: {}", calls.collect::<Vec<_>>().join(", "))
         }
         Plan::Filter { conditions, .. } => format!("Filter: {}", format_expr_list(conditions, names, " AND ")),
@@ -401,7 +401,7 @@ fn format_expr(expr: &Expr, names: &Names) -> String {
             match (word, args.as_slice()) {
                 (false, [left, right]) => format!("({} {} {})", one(left), function.name, one(right)),
                 (false, [operand]) => format!("({}{})", function.name, one(operand)),
-                _ => format!("{}({})", function.name, format_expr_list(args, names, ", ")),
+                _ => format!("{}({})", function.display_name(), format_expr_list(args, names, ", ")),
             }
         }
         Expr::Compare { op, left, right } => format!("({} {} {})", one(left), op.symbol(), one(right)),

@@ -469,9 +469,7 @@ impl Expr {
             (Expr::Constant(a, ta), Expr::Constant(b, tb)) => ta == tb && format!("{a:?}") == format!("{b:?}"),
             (Expr::Param(a, _), Expr::Param(b, _)) => a == b,
             (Expr::Column { id: a, .. }, Expr::Column { id: b, .. }) => a == b,
-            (Expr::Call { function: a, .. }, Expr::Call { function: b, .. }) => {
-                a.name == b.name && a.arguments == b.arguments
-            }
+            (Expr::Call { function: a, .. }, Expr::Call { function: b, .. }) => a.is_same_overload(b),
             (Expr::Compare { op: a, .. }, Expr::Compare { op: b, .. }) => a == b,
             (Expr::Cast { to: a, .. }, Expr::Cast { to: b, .. }) => a == b,
             (Expr::IsTruth(_, a), Expr::IsTruth(_, b)) => a == b,

@@ -10,7 +10,8 @@ use super::{Expr, Plan};
 const SEEDED_FUNCTIONS: [&str; 3] = ["random", "gen_random_uuid", "uuid_generate_v4"];
 
 fn is_repeatable(function: &ResolvedFunction) -> bool {
-    function.volatility != Volatility::Volatile || SEEDED_FUNCTIONS.contains(&function.name)
+    function.routine().is_none()
+        && (function.volatility != Volatility::Volatile || SEEDED_FUNCTIONS.contains(&function.name))
 }
 
 impl Plan {

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeSet;
 
-use rockpool_types::func::find_resolved;
+use rockpool_types::func::{FunctionKind, UserRoutine, Volatility, find_resolved};
 use rockpool_types::{CastContext, Result, SqlError, SqlState, Type, Value};
 
 use super::{ColumnId, CompareOp, Expr, Intrinsic, Position, SequenceCall};
@@ -42,8 +42,10 @@ const TAG_SEQUENCE_CALL: u8 = 22;
 /// Tag for unbound SQL text from an earlier catalog format. It only occurs as the root of an expression.
 const TAG_UNBOUND_SQL: u8 = 23;
 const TAG_FIELD: u8 = 110;
+const TAG_ROUTINE_CALL: u8 = 120;
 
 const CAST_CONTEXTS: [CastContext; 3] = [CastContext::Implicit, CastContext::Assignment, CastContext::Explicit];
+const VOLATILITIES: [Volatility; 3] = [Volatility::Immutable, Volatility::Stable, Volatility::Volatile];
 const SEQUENCE_CALLS: [SequenceCall; 4] =
     [SequenceCall::Next, SequenceCall::Curr, SequenceCall::Last, SequenceCall::Set];
 
@@ -135,6 +137,14 @@ impl Encoder {
                 self.columns.insert(id.table_position());
                 self.out.write_byte(TAG_COLUMN);
                 self.out.write_count(id.table_position());
+                Ok(())
+            }
+            Expr::Call { function, args, .. } if let Some(routine) = function.routine() => {
+                self.relations.insert(routine.oid);
+                self.encode_typed_list(TAG_ROUTINE_CALL, &function.result, args)?;
+                self.out.write_u32(routine.oid);
+                self.out.write_text(&routine.name);
+                self.out.write_byte(enum_to_index(&VOLATILITIES, &function.volatility));
                 Ok(())
             }
             Expr::Call { function, args, .. } => {
@@ -282,6 +292,7 @@ fn read_expr(r: &mut Reader<'_>, over: Option<&Table>) -> Result<Expr> {
                 find_resolved(&name, &types).ok_or_else(|| corrupted_error(&format!("there is no function {name}")))?;
             Expr::Call { function: function.into(), args: list(r)?, position }
         }
+        TAG_ROUTINE_CALL => read_routine_call(r, over)?,
         TAG_COMPARE => {
             let op = CompareOp::parse(&r.read_text()?).ok_or_else(|| corrupted_error("unknown comparison operator"))?;
             Expr::Compare { op, left: one(r)?, right: one(r)? }
@@ -348,4 +359,13 @@ fn read_expr(r: &mut Reader<'_>, over: Option<&Table>) -> Result<Expr> {
         }
         other => return Err(corrupted_error(&format!("unknown kind {other}"))),
     })
+}
+
+fn read_routine_call(r: &mut Reader<'_>, over: Option<&Table>) -> Result<Expr> {
+    let (result, args) = (r.read_type()?, r.read_list(|r| read_expr(r, over))?);
+    let (routine, volatility) =
+        (UserRoutine::new(r.read_u32()?, &r.read_text()?), enum_from_index(&VOLATILITIES, r.read_byte()?)?);
+    let function =
+        routine.resolve(args.iter().map(|arg| arg.ty().base()).collect(), result, FunctionKind::Scalar, volatility);
+    Ok(Expr::Call { function: function.into(), args, position: Position::default() })
 }

@@ -46,6 +46,8 @@ pub(crate) struct Deferred {
     /// Modes set by `SET CONSTRAINTS name`, by constraint OID. True means deferred.
     pub(crate) named: BTreeMap<u32, bool>,
     pub(crate) broken: BTreeMap<Violation, ViolationDetails>,
+    /// The random id of the queue of deferred trigger events, and the number of the last one.
+    pub(crate) trigger_queue: Option<(u64, u64)>,
 }
 
 impl Deferred {
@@ -70,9 +72,10 @@ impl Deferred {
     }
 }
 
-/// Returns true if there are pending violations for [`check_deferred`](crate::check_deferred) to recheck.
+/// Returns true if there are deferred triggers, or violations for [`check_deferred`](crate::check_deferred) to recheck.
 pub fn has_deferred(session: &SessionInfo) -> bool {
-    !lock_session_state(&session.state).deferred.broken.is_empty()
+    let deferred = &lock_session_state(&session.state).deferred;
+    !deferred.broken.is_empty() || deferred.trigger_queue.is_some()
 }
 
 /// Clears the deferred constraint state. Call this when a transaction begins, since the previous one may have failed.

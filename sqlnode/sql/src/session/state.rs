@@ -29,12 +29,27 @@ pub struct SessionState {
     pub(crate) cursors: Vec<std::sync::Weak<rockpool_types::CursorInfo>>,
     pub(crate) identity: super::identity::Identity,
     pub(crate) schema_changes: SchemaChanges,
+    pub(crate) routines: RoutineState,
     /// The version of the session's cluster, or `None` for a store that no other program shares.
     pub(crate) cluster_version: Option<u64>,
     /// The name of the session's temporary schema. A [`TemporarySchema`](crate::TemporarySchema) refers to it weakly.
     pub(crate) temporary_schema: Option<Arc<str>>,
     /// True until the driver has taken charge of that schema.
     pub(crate) temporary_schema_is_new: bool,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct RoutineState {
+    /// The last statement's [`RoutineEffects`](crate::RoutineEffects), which hold plans that this module can't name.
+    pub(crate) effects: Option<Arc<dyn std::any::Any + Send + Sync>>,
+    unnamed_cursors: u64,
+}
+
+impl RoutineState {
+    pub(crate) fn name_cursor(&mut self) -> String {
+        self.unnamed_cursors += 1;
+        format!("<unnamed portal {}>", self.unnamed_cursors)
+    }
 }
 
 /// A non-error message for the client (PostgreSQL's NOTICE).

@@ -31,6 +31,7 @@ mod partitions;
 mod privilege_views;
 mod relations;
 mod roles;
+mod routines;
 mod row;
 mod schema_jobs;
 mod server;
@@ -106,13 +107,14 @@ pub(crate) static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| {
     let ours =
         relations::ROWS.iter().chain(server::ROWS).chain(operators::ROWS).chain(statistics::ROWS).chain(locks::ROWS);
     let ours = ours.chain(user_types::ROWS).chain(access::ROWS);
-    let ours = ours.chain(partitions::ROWS);
+    let ours = ours.chain(partitions::ROWS).chain(routines::ROWS);
     let ours = ours.chain(text_search::ROWS);
     let ours: BTreeMap<&str, Rows> = ours.chain(activity::ROWS).chain(views::ROWS).copied().collect();
     let standard: BTreeMap<&str, Rows> = information_schema::TABLE_DEFINITIONS
         .iter()
         .chain(user_type_views::TABLE_DEFINITIONS)
         .chain(privilege_views::TABLE_DEFINITIONS)
+        .chain(routines::TABLE_DEFINITIONS)
         .copied()
         .collect();
     let table = |line: &'static str| {
@@ -185,6 +187,18 @@ pub(crate) fn find_table(schema: &str, name: &str) -> Option<&'static SystemTabl
 /// Looks up a table function without arguments, such as `pg_get_keywords`.
 pub(crate) fn find_table_function(name: &str) -> Option<&'static SystemTable> {
     TABLE_FUNCTIONS.iter().find(|table| table.name == name)
+}
+
+/// Fails unless a name is that of a known setting, or has the form of a custom one.
+pub(crate) fn check_setting_name(name: &str, session: &crate::session::SessionInfo) -> Result<()> {
+    let mut listed = data::data_lines(data::SETTINGS_DATA).filter_map(|line| line.split('|').next());
+    if name.contains('.') || session.settings.contains_key(name) || listed.any(|it| it.eq_ignore_ascii_case(name)) {
+        return Ok(());
+    }
+    Err(crate::SqlError::new(
+        crate::SqlState::UNDEFINED_OBJECT,
+        format!("unrecognized configuration parameter \"{name}\""),
+    ))
 }
 
 #[cfg(test)]

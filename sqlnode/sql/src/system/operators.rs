@@ -148,7 +148,11 @@ pub(super) fn type_support_function_oid(name: &str) -> u32 {
     POSTGRES_PROCEDURES.iter().find(|procedure| procedure.name == name).map_or(0, |procedure| procedure.oid)
 }
 
-fn pg_proc(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
+pub(super) fn any_function_oid(name: &str) -> u32 {
+    PROCEDURES.iter().find(|procedure| procedure.name == name).map_or(0, |procedure| procedure.oid)
+}
+
+fn pg_proc(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |procedure: &Procedure| {
         let mut row = vec![
             oid(procedure.oid),
@@ -177,10 +181,10 @@ fn pg_proc(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         row.extend(std::iter::repeat_n(Value::Null, 4));
         row
     };
-    Ok(PROCEDURES.iter().map(row).collect())
+    Ok(PROCEDURES.iter().map(row).chain(super::routines::pg_proc_rows(catalog, context)).collect())
 }
 
-fn pg_aggregate(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_aggregate(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let row = |procedure: &Procedure| {
         let mut row = vec![oid(procedure.oid), char('n'), int2(0)];
         row.extend(std::iter::repeat_n(oid(0), 8));
@@ -188,7 +192,12 @@ fn pg_aggregate(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         row.extend([Value::Int4(0), oid(0), Value::Int4(0), Value::Null, Value::Null]);
         row
     };
-    Ok(PROCEDURES.iter().filter(|procedure| procedure.kind == 'a').map(row).collect())
+    Ok(PROCEDURES
+        .iter()
+        .filter(|procedure| procedure.kind == 'a')
+        .map(row)
+        .chain(super::routines::pg_aggregate_rows(catalog))
+        .collect())
 }
 
 fn pg_operator(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {

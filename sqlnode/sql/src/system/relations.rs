@@ -142,7 +142,9 @@ fn pg_class(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
             has_index: visible_indexes(table).next().is_some(),
             // PostgreSQL enforces foreign keys with triggers, so its tools look for foreign keys only on tables that
             // report having triggers.
-            has_triggers: !table.foreign_keys.is_empty() || catalog.referencing_foreign_keys(table.id).next().is_some(),
+            has_triggers: !table.foreign_keys.is_empty()
+                || !catalog.routines.triggers_of(table.id).is_empty()
+                || catalog.referencing_foreign_keys(table.id).next().is_some(),
             view: table.view.as_deref(),
             summary: summaries.get(&table.id),
             ..placed(&table.schema, &table.owner)
@@ -380,6 +382,7 @@ fn pg_description(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
             return vec![oid(id), oid(PG_CONSTRAINT_OID), int4(0), text(comment)];
         }
         let class = if catalog.schemas().any(|schema| schema.id == id) { PG_NAMESPACE_OID } else { PG_CLASS_OID };
+        let class = super::routines::class_of(catalog, id).unwrap_or(class);
         vec![oid(id), oid(class), int4(column as i32), text(comment)]
     };
     Ok(catalog.comments().map(row).collect())
@@ -470,6 +473,15 @@ fn pg_constraint(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
                     .to_pg_constraint_row(catalog, table),
             );
         }
+        for (trigger, deferral) in
+            catalog.routines.triggers_of(table.id).iter().filter_map(|it| Some((it, it.constraint?)))
+        {
+            let (id, name, foreign, condition) = (trigger.id, trigger.name.as_str(), None, None);
+            rows.push(
+                Constraint { id, name, kind: 't', columns: &[], index: 0, foreign, condition, deferral, valid: true }
+                    .to_pg_constraint_row(catalog, table),
+            );
+        }
         for check in &table.checks {
             let (id, name, condition) = (check.id, check.name.as_str(), Some(&check.condition));
             let (kind, index, foreign, deferral) = ('c', 0, None, Deferral::Never);
@@ -502,7 +514,13 @@ fn pg_sequence(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 fn pg_tables(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     let ours = catalog.tables().filter(|table| table.view.is_none()).map(|table| {
         let has_index = visible_indexes(table).next().is_some();
-        (table.schema.as_str(), table.name.as_str(), table.owner.as_str(), has_index, !table.foreign_keys.is_empty())
+        (
+            table.schema.as_str(),
+            table.name.as_str(),
+            table.owner.as_str(),
+            has_index,
+            !table.foreign_keys.is_empty() || !catalog.routines.triggers_of(table.id).is_empty(),
+        )
     });
     let catalog_tables = SYSTEM_TABLES.iter().filter(|table| table.schema == "pg_catalog");
     let system = catalog_tables.map(|table| (table.schema, table.name, "root", false, false));

@@ -327,7 +327,11 @@ fn pg_tablespace(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
 }
 
 fn pg_language(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let mut row = vec![oid(12), text("internal"), oid(ROOT_ROLE_OID), boolean(false), boolean(false)];
-    row.extend([oid(0), oid(0), oid(0), Value::Null]);
-    Ok(vec![row])
+    let row = |(id, name): (u32, &str)| {
+        let mut row =
+            vec![oid(id), text(name), oid(ROOT_ROLE_OID), boolean(name == "plpgsql"), boolean(name != "internal")];
+        row.extend([oid(0), oid(0), oid(0), Value::Null]);
+        row
+    };
+    Ok(super::routines::LANGUAGES.map(row).into())
 }

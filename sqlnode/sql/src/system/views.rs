@@ -135,6 +135,31 @@ impl Dependencies {
         }
     }
 
+    /// Adds the dependencies of routines and triggers, and corrects the class of the routines that others depend on.
+    fn add_routines(&mut self, catalog: &Catalog) {
+        use super::routines::{PG_PROC_OID, PG_TRIGGER_OID};
+        for routine in catalog.routines.all() {
+            for id in routine.dependencies() {
+                self.add(
+                    (PG_PROC_OID, routine.id, 0),
+                    if catalog.user_type(id).is_some() { (PG_TYPE_OID, id, 0) } else { relation(id) },
+                    'n',
+                );
+            }
+        }
+        for trigger in catalog.routines.triggers() {
+            self.add((PG_TRIGGER_OID, trigger.id, 0), relation(trigger.table), 'a');
+            self.add((PG_TRIGGER_OID, trigger.id, 0), relation(trigger.function), 'n');
+        }
+        for row in &mut self.0 {
+            if let [.., class, Value::Oid(id), _, _] = &mut row[..]
+                && catalog.routines.by_id(*id).is_some()
+            {
+                *class = oid(PG_PROC_OID);
+            }
+        }
+    }
+
     fn add_view(&mut self, catalog: &Catalog, table: &Table, view: &View) {
         let rule = (PG_REWRITE_OID, rule_oid(table), 0);
         self.add(rule, relation(table.id), 'i');
@@ -185,5 +210,6 @@ fn pg_depend(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
         let kind = if id == table.id { 'a' } else { 'P' };
         catalog.partitions.parent(id).into_iter().for_each(|parent| found.add(relation(id), relation(parent), kind));
     }
+    found.add_routines(catalog);
     Ok(found.0)
 }

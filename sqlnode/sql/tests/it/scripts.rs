@@ -50,6 +50,7 @@ impl Database {
         clear_deferred(&self.session);
         let before = self.store.savepoint();
         let ran = self.run_statements(line).and_then(|answers| {
+            rockpool_sql::run_deferred_triggers(&mut self.store, &self.session, &self.caches)?;
             check_deferred(&self.store, &self.session, &self.caches)?;
             Ok(answers)
         });

@@ -77,12 +77,15 @@ pub(super) const VERSION_6_FUNCTIONS: &[Entry] = &[
     .stable(),
     Entry::scalar("pg_sequence_last_value", "regclass", "int8", sequence_last_value).volatile(),
     // These describe objects and states that do not exist here.
-    Entry::scalar("pg_get_function_sqlbody", "oid", "text", always_null).stable(),
-    Entry::scalar("pg_get_function_arg_default", "oid int4", "text", always_null).stable(),
+    Entry::scalar("pg_get_function_sqlbody", "oid", "text", super::routine::standard_body).stable(),
+    Entry::scalar("pg_get_function_arg_default", "oid int4", "text", super::routine::parameter_default).stable(),
     Entry::scalar("pg_get_statisticsobjdef", "oid", "text", always_null).stable(),
     Entry::scalar("pg_relation_filepath", "regclass", "text", always_null).stable(),
     Entry::scalar("pg_column_compression", "any", "text", always_null).stable(),
     Entry::scalar("pg_jit_available", "", "bool", |_, _| Ok(Value::Bool(false))).stable(),
-    Entry::scalar("pg_trigger_depth", "", "int4", |_, _| Ok(Value::Int4(0))).stable(),
+    Entry::scalar("pg_trigger_depth", "", "int4", |_, call| {
+        Ok(Value::Int4(call.context.catalog.trigger_depth() as i32))
+    })
+    .stable(),
     Entry::scalar("pg_opfamily_is_visible", "oid", "bool", |_, _| Ok(Value::Bool(true))).stable(),
 ];

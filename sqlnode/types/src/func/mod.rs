@@ -51,6 +51,7 @@ mod regex;
 mod registry;
 mod regression;
 mod resolve;
+mod routine;
 mod series;
 mod string;
 mod system;
@@ -66,6 +67,7 @@ pub use entry::{Accumulator, FunctionKind, Rows, Volatility};
 pub use outputs::record_outputs;
 pub use registry::{ResolvedFunction, Signature, all_functions, function_exists, function_kind, operator_exists};
 pub use resolve::{find_resolved, resolve_function, resolve_operator};
+pub use routine::{RecordFields, RoutineCall, UserAggregate, UserRoutine};
 pub use text_search::inspect::TEXT_SEARCH_PARSER_OID;
 
 #[doc(hidden)]

@@ -150,6 +150,7 @@ pub struct ResolvedFunction {
     /// True if any NULL argument makes the result NULL. [`ResolvedFunction::call`] applies this itself.
     pub strict: bool,
     pub(super) body: Implementation,
+    pub(super) routine: Option<std::sync::Arc<super::UserRoutine>>,
     pub(super) since_version: u8,
 }
 
@@ -174,6 +175,7 @@ impl ResolvedFunction {
             return Ok(Value::Null);
         }
         match self.body {
+            _ if self.routine.is_some() => Ok(self.call_routine(arguments, context)?.pop().unwrap_or(Value::Null)),
             Implementation::Scalar(body) => {
                 context.check_cancel()?;
                 body(arguments, &self.call_context(context))?.bounded()
@@ -184,6 +186,9 @@ impl ResolvedFunction {
 
     /// Creates an aggregate's accumulator for a new group.
     pub fn accumulator(&self) -> Result<Box<dyn Accumulator>> {
+        if let Some(aggregate) = self.routine().and_then(|routine| routine.aggregate.as_ref()) {
+            return Ok(aggregate.accumulator());
+        }
         match self.body {
             Implementation::Aggregate(body) => Ok(body(&self.arguments, &self.result)),
             _ => Err(SqlError::internal(format!("{} is not an aggregate", self.name))),
@@ -196,6 +201,9 @@ impl ResolvedFunction {
             return Ok(Box::new(std::iter::empty()));
         }
         match self.body {
+            _ if self.routine.is_some() && self.kind == FunctionKind::Set => {
+                Ok(Box::new(self.call_routine(arguments, context)?.into_iter().map(Ok)))
+            }
             Implementation::Set(body) => body(arguments, &self.call_context(context)),
             Implementation::Scalar(_) => Ok(Box::new(std::iter::once(Ok(self.call(arguments, context)?)))),
             Implementation::Aggregate(_) => {

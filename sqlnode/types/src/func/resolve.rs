@@ -266,6 +266,7 @@ impl Candidate {
             volatility: self.function.volatility,
             strict: self.function.strict,
             body: self.function.body,
+            routine: None,
             since_version: self.function.since_version,
         }
     }

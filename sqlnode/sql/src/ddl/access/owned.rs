@@ -45,6 +45,9 @@ impl<'a> Ddl<'a> {
         if let Some(sequence) = self.catalog.sequence_by_id(object.id) {
             return self.writer.put_sequence_keeping_values(&Sequence { owner, ..Sequence::clone(sequence) });
         }
+        if let Some(routine) = self.catalog.routines.by_id(object.id) {
+            return self.writer.put_routine(&crate::catalog::Routine { owner, ..routine.as_ref().clone() });
+        }
         self.writer.put_schema(&Schema { id: object.id, name: object.name.to_owned(), owner })
     }
 
@@ -68,6 +71,11 @@ impl<'a> Ddl<'a> {
         let tables: Vec<_> =
             objects.iter().filter_map(|it| Some(Table::clone(self.catalog.table_by_id(it.id)?))).collect();
         let sequences: Vec<_> = objects.iter().filter_map(|it| self.catalog.sequence_by_id(it.id).cloned()).collect();
+        self.dropped_together = objects.iter().map(|it| it.id).collect();
+        self.drop_routines(
+            &Vec::from_iter(objects.iter().filter(|it| it.class == ObjectClass::Function).map(|it| it.id)),
+            cascade,
+        )?;
         self.drop_relations(&tables, &sequences, cascade).map(|()| "DROP OWNED")
     }
 

@@ -17,6 +17,7 @@ fn system_object_error() -> SqlError {
 fn is_of_kind(object: &Securable<'_>, kind: &str) -> bool {
     match kind {
         "TABLE" => object.class == ObjectClass::Table,
+        "FUNCTION" => object.class == ObjectClass::Function && object.noun != "procedure",
         "ROUTINE" => object.class == ObjectClass::Function,
         _ => object.noun.eq_ignore_ascii_case(kind),
     }
@@ -36,6 +37,9 @@ impl<'a> Ddl<'a> {
                     );
                 }
                 Ok(objects)
+            }
+            Targets::Routines(kind, names) => {
+                names.iter().map(|name| self.require_routine(name, *kind).map(Securable::routine)).collect()
             }
             Targets::Unsupported(kind) => Err(SqlError::unsupported(format!("GRANT and REVOKE ON {kind}"))),
         }

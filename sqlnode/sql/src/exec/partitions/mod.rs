@@ -9,6 +9,6 @@ mod scan;
 mod write;
 
 pub(crate) use routing::{TableRow, is_within_bounds, partition_key, references_partition};
-pub(super) use routing::{convert_row, leaf_for_columns, matching_position};
+pub(super) use routing::{convert_row, find_leaf, leaf_for_columns, matching_position};
 pub(super) use scan::open_partitioned_scan;
 pub(super) use write::{check_bounds, route, route_update, stored_key, storing_table, write_updates_to_leaves};

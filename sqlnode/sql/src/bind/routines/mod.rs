@@ -1,0 +1,13 @@
+//! Binds calls of user-defined routines, and the names that their statements can use.
+
+mod call;
+mod overload;
+mod types;
+mod usage;
+mod variables;
+
+pub(crate) use overload::{aggregate_function, choose_by_types};
+pub(crate) use types::bind_variable_type;
+pub(super) use usage::RoutineContext;
+pub(crate) use usage::RoutineUsage;
+pub(crate) use variables::{Shape, Variables};

@@ -1,0 +1,210 @@
+//! The stored form of routines and triggers. An enum is stored as its position in a list, so the lists only grow.
+
+use rockpool_types::func::Volatility;
+use rockpool_types::{Result, SqlError};
+
+use super::routine::{
+    Aggregate, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions, SupportFunction,
+};
+use super::trigger::{Trigger, TriggerEvent, TriggerMode, TriggerTiming};
+use super::types::{PSEUDO_TYPES, RoutineType};
+use crate::catalog::codec::{read_expression, write_expression};
+use crate::catalog::{Deferral, Reader, Writer};
+
+const KINDS: [RoutineKind; 3] = [RoutineKind::Function, RoutineKind::Procedure, RoutineKind::Aggregate];
+const PARAMETER_MODES: [ParameterMode; 5] =
+    [ParameterMode::In, ParameterMode::Out, ParameterMode::InOut, ParameterMode::Variadic, ParameterMode::Table];
+const VOLATILITIES: [Volatility; 3] = [Volatility::Immutable, Volatility::Stable, Volatility::Volatile];
+const TRIGGER_MODES: [TriggerMode; 4] =
+    [TriggerMode::Origin, TriggerMode::Disabled, TriggerMode::Replica, TriggerMode::Always];
+const CONSTRAINTS: [Option<Deferral>; 4] =
+    [None, Some(Deferral::Never), Some(Deferral::Immediate), Some(Deferral::Deferred)];
+
+const TAG_SQL: u8 = 0;
+const TAG_PLPGSQL: u8 = 1;
+const TAG_STANDARD: u8 = 2;
+const TAG_AGGREGATE: u8 = 3;
+
+fn damaged_error() -> SqlError {
+    SqlError::corrupted("a routine or trigger in the catalog is damaged")
+}
+
+fn write_choice<T: PartialEq>(w: &mut Writer, choices: &[T], choice: &T) {
+    w.write_byte(choices.iter().position(|other| other == choice).map_or(u8::MAX, |at| at as u8));
+}
+
+fn read_choice<'c, T>(r: &mut Reader<'_>, choices: &'c [T]) -> Result<&'c T> {
+    choices.get(usize::from(r.read_byte()?)).ok_or_else(damaged_error)
+}
+
+fn write_list<T>(w: &mut Writer, items: &[T], write: impl Fn(&mut Writer, &T)) {
+    w.write_count(items.len());
+    items.iter().for_each(|item| write(w, item));
+}
+
+fn write_type(w: &mut Writer, ty: &RoutineType) {
+    w.write_optional(ty.as_sql(), Writer::write_type);
+    if let RoutineType::Pseudo(pseudo) = ty {
+        write_choice(w, &PSEUDO_TYPES, pseudo);
+    }
+}
+
+fn read_type(r: &mut Reader<'_>) -> Result<RoutineType> {
+    match r.read_optional(Reader::read_type)? {
+        Some(ty) => Ok(RoutineType::Sql(ty)),
+        None => read_choice(r, &PSEUDO_TYPES).map(RoutineType::Pseudo),
+    }
+}
+
+fn write_support(w: &mut Writer, function: &SupportFunction) {
+    w.write_bool(matches!(function, SupportFunction::BuiltIn(_)));
+    match function {
+        SupportFunction::BuiltIn(name) => w.write_text(name),
+        SupportFunction::Routine(id) => w.write_u32(*id),
+    }
+}
+
+fn read_support(r: &mut Reader<'_>) -> Result<SupportFunction> {
+    if r.read_bool()? {
+        r.read_text().map(SupportFunction::BuiltIn)
+    } else {
+        r.read_u32().map(SupportFunction::Routine)
+    }
+}
+
+fn write_body(w: &mut Writer, body: &RoutineBody) {
+    match body {
+        RoutineBody::Sql(text) | RoutineBody::Plpgsql(text) => {
+            w.write_byte(if matches!(body, RoutineBody::Sql(_)) { TAG_SQL } else { TAG_PLPGSQL });
+            w.write_text(text);
+        }
+        RoutineBody::Standard { is_expression, pieces } => {
+            w.write_byte(TAG_STANDARD);
+            w.write_bool(*is_expression);
+            write_list(w, pieces, |w, (text, id)| {
+                w.write_text(text);
+                w.write_u32(*id);
+            });
+        }
+        RoutineBody::Aggregate(aggregate) => {
+            w.write_byte(TAG_AGGREGATE);
+            write_type(w, &aggregate.state);
+            w.write_optional(aggregate.initial.as_ref(), |w, text| w.write_text(text));
+            write_support(w, &aggregate.transition);
+            w.write_optional(aggregate.finish.as_ref(), write_support);
+            w.write_optional(aggregate.combine.as_ref(), write_support);
+        }
+    }
+}
+
+fn read_body(r: &mut Reader<'_>) -> Result<RoutineBody> {
+    Ok(match r.read_byte()? {
+        TAG_SQL => RoutineBody::Sql(r.read_text()?),
+        TAG_PLPGSQL => RoutineBody::Plpgsql(r.read_text()?),
+        TAG_STANDARD => RoutineBody::Standard {
+            is_expression: r.read_bool()?,
+            pieces: r.read_list(|r| Ok((r.read_text()?, r.read_u32()?)))?,
+        },
+        TAG_AGGREGATE => RoutineBody::Aggregate(Aggregate {
+            state: read_type(r)?,
+            initial: r.read_optional(Reader::read_text)?,
+            transition: read_support(r)?,
+            finish: r.read_optional(read_support)?,
+            combine: r.read_optional(read_support)?,
+        }),
+        _ => return Err(damaged_error()),
+    })
+}
+
+pub(super) fn encode_routine(routine: &Routine) -> Vec<u8> {
+    let (mut w, options) = (Writer::new(), &routine.options);
+    w.write_u32(routine.id);
+    [&routine.schema, &routine.name, &routine.owner].iter().for_each(|text| w.write_text(text));
+    write_choice(&mut w, &KINDS, &routine.kind);
+    write_list(&mut w, &routine.parameters, |w, parameter| {
+        w.write_text(&parameter.name);
+        write_choice(w, &PARAMETER_MODES, &parameter.mode);
+        write_type(w, &parameter.ty);
+        w.write_optional(parameter.default.as_ref(), write_expression);
+    });
+    write_type(&mut w, &routine.result);
+    w.write_bool(routine.returns_set);
+    write_body(&mut w, &routine.body);
+    write_choice(&mut w, &VOLATILITIES, &options.volatility);
+    [options.strict, options.security_definer, options.leakproof].iter().for_each(|flag| w.write_bool(*flag));
+    write_list(&mut w, &options.settings, |w, (name, value)| [name, value].iter().for_each(|text| w.write_text(text)));
+    write_choice(&mut w, &Parallel::ALL, &options.parallel);
+    [options.cost, options.rows].iter().for_each(|number| w.write_u32(number.to_bits()));
+    w.finish()
+}
+
+pub(super) fn read_routine(r: &mut Reader<'_>) -> Result<Routine> {
+    let parameter = |r: &mut Reader<'_>| {
+        Ok(Parameter {
+            name: r.read_text()?,
+            mode: *read_choice(r, &PARAMETER_MODES)?,
+            ty: read_type(r)?,
+            default: r.read_optional(read_expression)?,
+        })
+    };
+    Ok(Routine {
+        id: r.read_u32()?,
+        schema: r.read_text()?,
+        name: r.read_text()?,
+        owner: r.read_text()?,
+        kind: *read_choice(r, &KINDS)?,
+        parameters: r.read_list(parameter)?,
+        result: read_type(r)?,
+        returns_set: r.read_bool()?,
+        body: read_body(r)?,
+        options: RoutineOptions {
+            volatility: *read_choice(r, &VOLATILITIES)?,
+            strict: r.read_bool()?,
+            security_definer: r.read_bool()?,
+            leakproof: r.read_bool()?,
+            settings: r.read_list(|r| Ok((r.read_text()?, r.read_text()?)))?,
+            parallel: *read_choice(r, &Parallel::ALL)?,
+            cost: f32::from_bits(r.read_u32()?),
+            rows: f32::from_bits(r.read_u32()?),
+        },
+        compiled: Default::default(),
+    })
+}
+
+pub(super) fn encode_trigger(trigger: &Trigger) -> Vec<u8> {
+    let mut w = Writer::new();
+    [trigger.id, trigger.table, trigger.function, trigger.referenced_table].iter().for_each(|id| w.write_u32(*id));
+    w.write_text(&trigger.name);
+    write_choice(&mut w, &TriggerTiming::ALL, &trigger.timing);
+    write_list(&mut w, &trigger.events, |w, event| write_choice(w, &TriggerEvent::ALL, event));
+    w.write_column_positions(&trigger.columns);
+    w.write_bool(trigger.per_row);
+    w.write_optional(trigger.condition.as_ref(), write_expression);
+    write_list(&mut w, &trigger.arguments, |w, text| w.write_text(text));
+    write_choice(&mut w, &TRIGGER_MODES, &trigger.mode);
+    for name in [&trigger.old_table, &trigger.new_table] {
+        w.write_optional(name.as_ref(), |w, name| w.write_text(name));
+    }
+    write_choice(&mut w, &CONSTRAINTS, &trigger.constraint);
+    w.finish()
+}
+
+pub(super) fn read_trigger(r: &mut Reader<'_>) -> Result<Trigger> {
+    Ok(Trigger {
+        id: r.read_u32()?,
+        table: r.read_u32()?,
+        function: r.read_u32()?,
+        referenced_table: r.read_u32()?,
+        name: r.read_text()?,
+        timing: *read_choice(r, &TriggerTiming::ALL)?,
+        events: r.read_list(|r| read_choice(r, &TriggerEvent::ALL).copied())?,
+        columns: r.read_column_positions()?,
+        per_row: r.read_bool()?,
+        condition: r.read_optional(read_expression)?,
+        arguments: r.read_list(Reader::read_text)?,
+        mode: *read_choice(r, &TRIGGER_MODES)?,
+        old_table: r.read_optional(Reader::read_text)?,
+        new_table: r.read_optional(Reader::read_text)?,
+        constraint: *read_choice(r, &CONSTRAINTS)?,
+    })
+}

@@ -1,0 +1,17 @@
+//! Functions, procedures, aggregates and triggers in the catalog.
+
+mod codec;
+mod lookup;
+mod routine;
+mod storage;
+mod trigger;
+mod types;
+
+pub(crate) use lookup::{INLINE_BLOCK_OID, Routines};
+pub(crate) use routine::{
+    Aggregate, CompiledBody, Parallel, Parameter, ParameterMode, Routine, RoutineBody, RoutineKind, RoutineOptions,
+    SupportFunction,
+};
+pub(crate) use storage::{deferred_trigger_prefix, depend_on_routines};
+pub(crate) use trigger::{Trigger, TriggerEvent, TriggerMode, TriggerTiming};
+pub(crate) use types::{Polymorphism, RoutineType};

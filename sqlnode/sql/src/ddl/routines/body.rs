@@ -1,0 +1,234 @@
+//! Checks the body of a new routine.
+
+use std::collections::BTreeMap;
+use std::ops::{ControlFlow, Range};
+
+use rockpool_plpgsql::{NameConflict, Sql};
+use rockpool_types::{Result, SqlError, SqlState, Type};
+use sqlparser::ast::{self, Visit, Visitor};
+
+use super::create::definition_error;
+use crate::bind::{Binder, Shape, Variables, bind_variable_type};
+use crate::catalog::{CompiledBody, Routine, RoutineBody};
+use crate::ddl::Ddl;
+use crate::env::Runtime;
+use crate::name::{array_element, case_fold_ident, name_parts};
+use crate::parse::{RoutineOption, Statement, StatementKind, SyntaxTree, parse, parse_one, tokenize};
+use crate::routines::{check_result_columns, compile};
+
+/// Maximum length of a routine's body, which every node keeps in memory.
+const BODY_BYTES_MAX: usize = 1 << 20;
+
+/// The names in a statement that may stand for catalog objects.
+#[derive(Default)]
+struct Mentions {
+    /// Relations and functions.
+    objects: Vec<ast::ObjectName>,
+    types: Vec<ast::ObjectName>,
+    ctes: Vec<String>,
+}
+
+impl Visitor for Mentions {
+    type Break = ();
+
+    fn pre_visit_query(&mut self, query: &ast::Query) -> ControlFlow<()> {
+        self.ctes
+            .extend(query.with.iter().flat_map(|with| &with.cte_tables).map(|cte| case_fold_ident(&cte.alias.name)));
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_relation(&mut self, name: &ast::ObjectName) -> ControlFlow<()> {
+        self.objects.push(name.clone());
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_table_factor(&mut self, factor: &ast::TableFactor) -> ControlFlow<()> {
+        if let ast::TableFactor::Function { name, .. } = factor {
+            self.objects.push(name.clone());
+        }
+        ControlFlow::Continue(())
+    }
+
+    fn pre_visit_expr(&mut self, expr: &ast::Expr) -> ControlFlow<()> {
+        match expr {
+            ast::Expr::Function(function) => self.objects.push(function.name.clone()),
+            ast::Expr::Cast { data_type, .. } => {
+                if let ast::DataType::Custom(name, _) = array_element(data_type).unwrap_or(data_type) {
+                    self.types.push(name.clone());
+                }
+            }
+            _ => {}
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+/// Splits a bound statement's text at the names of the relations, routines and types that it uses.
+fn pin_names(statement: &Statement, tree: &ast::Statement, binder: Binder<'_>) -> Vec<(String, u32)> {
+    let (mut mentions, source, path) = (Mentions::default(), statement.source(), binder.search_path());
+    let (catalog, calls) = (binder.catalog, binder.routines.call_sites.clone());
+    let (_, touched) = binder.finish();
+    let _ = tree.visit(&mut mentions);
+    let span =
+        |name: &ast::ObjectName| Some(name.0.first()?.as_ident()?.span.start..name.0.last()?.as_ident()?.span.end);
+    let relation = |name: &ast::ObjectName| {
+        let parts = name_parts(name).ok().filter(|parts| !mentions.ctes.contains(&parts.join(".")))?;
+        let id = catalog.resolve_relation(&parts, &path).ok()??.id();
+        touched.iter().any(|it| Some((&it.schema[..], &it.name[..])) == catalog.name_by_id(id)).then_some(id)
+    };
+    let objects = mentions.objects.iter().filter_map(|name| {
+        let span = span(name)?;
+        calls.get(&source.char_position(span.start)?).copied().or_else(|| relation(name)).map(|id| (span, id))
+    });
+    let types = mentions
+        .types
+        .iter()
+        .filter_map(|name| Some((span(name)?, catalog.resolve_type(&name_parts(name).ok()?, &path)?.oid())));
+    let found: BTreeMap<_, _> = objects
+        .chain(types)
+        .map(|(span, id)| (source.byte_offset(span.start), (source.byte_offset(span.end), id)))
+        .collect();
+    let (mut pieces, mut done) = (Vec::new(), 0);
+    for (start, (end, id)) in found.into_iter().chain([(source.text().len(), (0, 0))]) {
+        pieces.push((source.text().get(done..start).unwrap_or_default().to_owned(), id));
+        done = end;
+    }
+    pieces
+}
+
+fn without_trailing_comments(text: &str) -> Result<&str> {
+    Ok(&text[..tokenize(text)?.last().map_or(0, |(_, range): &(_, Range<usize>)| range.end)])
+}
+
+/// Binds the statements of a SQL routine. Returns the text of each, split by [`pin_names`].
+fn check_statements(
+    routine: &Routine,
+    statements: &[std::sync::Arc<Sql>],
+    runtime: &Runtime<'_>,
+) -> Result<Vec<Vec<(String, u32)>>> {
+    let is_standard = matches!(routine.body, RoutineBody::Standard { .. });
+    let inputs: Option<Vec<Type>> = routine.input_types().map(|ty| ty.concrete()).collect();
+    let Some((types, inputs)) = inputs.and_then(|inputs| Some((routine.call_types(&inputs)?, inputs))) else {
+        return if is_standard {
+            Err(definition_error("a function with an unquoted body cannot be polymorphic"))
+        } else {
+            Ok(vec![])
+        };
+    };
+    let (mut pinned, mut columns) = (Vec::new(), None);
+    for sql in statements {
+        let statement = parse_one(without_trailing_comments(&sql.text)?)?;
+        let tree = match (statement.kind(), statement.tree()) {
+            (StatementKind::Query { .. } | StatementKind::Dml, SyntaxTree::Sql(tree))
+                if !matches!(tree, ast::Statement::Call(_)) =>
+            {
+                tree
+            }
+            _ if is_standard => return Err(SqlError::unsupported("this kind of statement in BEGIN ATOMIC")),
+            // It may change what the rest means.
+            _ => return Ok(vec![]),
+        };
+        let mut binder = Binder::new(runtime.catalog, runtime.session, runtime, statement.source(), &[]);
+        let shapes = sql.names.iter().map(|name| Shape::of(&inputs[name.slot])).collect();
+        binder.set_variables(Variables { names: sql.names.clone(), shapes, conflict: NameConflict::UseColumn });
+        columns = binder
+            .bind_rows_statement(tree)?
+            .0
+            .map(|columns| columns.into_iter().map(|it| (it.name, it.ty)).collect::<Vec<_>>());
+        pinned.push(pin_names(&statement, tree, binder));
+    }
+    let result = Shape::of(&types.result);
+    check_result_columns(columns.as_deref(), &Shape { fields: types.outputs.or(result.fields), ..result })
+        .map(|()| pinned)
+}
+
+impl Ddl<'_> {
+    pub(super) fn define_body(&self, routine: &mut Routine, options: &[RoutineOption]) -> Result<()> {
+        routine.body = self.written_body(options)?;
+        if routine.language() == "sql"
+            && (routine.result.is_trigger() || routine.input_types().any(|it| it.as_sql() == Some(&Type::Record)))
+        {
+            return Err(definition_error("SQL functions can neither return type trigger nor take type record"));
+        }
+        let is_unchecked = self
+            .runtime
+            .session
+            .settings
+            .get("check_function_bodies")
+            .is_some_and(|value| value == "off" || value == "false");
+        if is_unchecked && !matches!(routine.body, RoutineBody::Standard { .. }) {
+            return Ok(());
+        }
+        let statements = self.check_body(routine).map_err(|mut error| {
+            error.position = None;
+            error
+        })?;
+        if let RoutineBody::Standard { is_expression, pieces } = &mut routine.body {
+            *pieces = statements.join(&(";\n ".to_owned(), 0));
+            match pieces.first_mut() {
+                Some((first, _)) if *is_expression => *first = first.trim_start_matches("SELECT ").to_owned(),
+                Some(_) => pieces.push((";".to_owned(), 0)),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn written_body(&self, options: &[RoutineOption]) -> Result<RoutineBody> {
+        let language = options
+            .iter()
+            .find_map(|it| if let RoutineOption::Language(name) = it { Some(name.as_str()) } else { None });
+        let bodies: Vec<_> = options
+            .iter()
+            .filter_map(|option| match option {
+                RoutineOption::Source(text) => Some((text.as_str(), None)),
+                RoutineOption::StandardBody { span, is_expression } => Some((
+                    self.source
+                        .text()
+                        .get(self.source.byte_offset(span.start)..self.source.byte_offset(span.end))?
+                        .trim(),
+                    Some(*is_expression),
+                )),
+                _ => None,
+            })
+            .collect();
+        match (language, &bodies[..]) {
+            (_, [(text, _)]) if text.len() > BODY_BYTES_MAX => Err(SqlError::new(
+                SqlState::PROGRAM_LIMIT_EXCEEDED,
+                format!("a routine's body may have {BODY_BYTES_MAX} bytes"),
+            )),
+            (None | Some("sql"), &[(text, Some(is_expression))]) => {
+                Ok(RoutineBody::Standard { is_expression, pieces: vec![(text.to_owned(), 0)] })
+            }
+            (Some("sql"), [(text, None)]) => Ok(RoutineBody::Sql(text.to_string())),
+            (Some("plpgsql"), [(text, None)]) => Ok(RoutineBody::Plpgsql(text.to_string())),
+            (None | Some("sql" | "plpgsql"), _) => {
+                Err(definition_error("a routine needs a language and one body in that language"))
+            }
+            (Some(name @ ("c" | "internal")), _) => Err(SqlError::unsupported(format!("LANGUAGE {name}"))),
+            (Some(name), _) => {
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("language \"{name}\" does not exist")))
+            }
+        }
+    }
+
+    fn check_body(&self, routine: &Routine) -> Result<Vec<Vec<(String, u32)>>> {
+        let (mut catalog, mut session) = (self.catalog.clone(), self.runtime.session.clone());
+        if !matches!(routine.body, RoutineBody::Standard { .. }) {
+            // A quoted body may call its own routine, and runs with its settings.
+            catalog.routines.add(routine.clone());
+            routine.options.settings.iter().try_for_each(|(name, value)| session.set_for_routine(name, value))?;
+        }
+        let runtime = Runtime::new(&catalog, &session, &[]);
+        let program = match compile(routine, &catalog)? {
+            CompiledBody::Sql(statements) => return check_statements(routine, statements, &runtime),
+            CompiledBody::Plpgsql(program) => program,
+        };
+        program.types.iter().try_for_each(|ty| bind_variable_type(ty, &runtime).map(drop))?;
+        for sql in &program.sql {
+            runtime.count_row_and_check_cancel()?;
+            parse(&sql.text)?;
+        }
+        Ok(vec![])
+    }
+}

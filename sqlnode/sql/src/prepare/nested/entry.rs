@@ -1,0 +1,107 @@
+//! The places from which routines start: a client's statement, a commit, and a batch of a schema job.
+
+use std::sync::Arc;
+
+use rockpool_types::{Result, Store};
+
+use super::cursors::RoutineCursor;
+use super::host::Host;
+use super::shared_store::SharedStore;
+use super::state::{CallState, with_stack_for_calls};
+use crate::catalog::Catalog;
+use crate::env::Runtime;
+use crate::exec;
+use crate::prepare::{Action, Caches, DiscardedRows, Prepared};
+use crate::session::{CommandTag, RowSink, SessionInfo, lock_session_state};
+
+/// What the routines of a statement leave for its session.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct RoutineEffects {
+    pub cursors: Vec<RoutineCursor>,
+    /// The normalized texts of their schema changes, for the audit log.
+    pub schema_changes: Vec<String>,
+}
+
+/// Removes and returns the effects of the session's last statement. Call this after every statement.
+pub fn take_routine_effects(session: &SessionInfo) -> RoutineEffects {
+    let effects = lock_session_state(&session.state).routines.effects.take();
+    effects.and_then(|effects| Arc::into_inner(effects.downcast().ok()?)).unwrap_or_default()
+}
+
+/// Runs a client's statement so that it can call routines.
+pub(in crate::prepare) fn run_with_routines(
+    prepared: &Prepared,
+    store: &mut dyn Store,
+    root: &Runtime<'_>,
+    sink: &mut dyn RowSink,
+) -> Result<CommandTag> {
+    let (usage, caches) = (
+        &prepared.routines,
+        Caches(prepared.caches.upgrade().unwrap_or_default(), prepared.catalog.statistics.clone()),
+    );
+    let state = CallState::new(root, &prepared.catalog, caches, true);
+    let sink = if prepared.columns.is_some() { sink } else { &mut DiscardedRows };
+    let mut run = |shared: Option<&SharedStore<'_>>, store: &mut dyn Store| {
+        let host = Host { state: &state, shared, may_write: usage.may_write, is_untrusted: false, is_nested: false };
+        let runtime = Runtime::new(root.catalog, root.session, root.params).with_routines(&host, root, 0);
+        let result = host.run_statement(prepared, store, &runtime, sink);
+        if runtime.depends_on_catalog() {
+            root.mark_catalog_dependency();
+        }
+        result
+    };
+    // Switch to a larger stack once, rather than for each row.
+    let result = if usage.may_write || matches!(prepared.action, Action::Ddl) {
+        let shared = SharedStore::new(store);
+        with_stack_for_calls(|| {
+            shared.with_snapshot(&usage.tables, &root.session.limits, |log| {
+                run(Some(&shared), &mut shared.view(Some(log)))
+            })
+        })
+    } else if usage.calls_routine {
+        with_stack_for_calls(|| run(None, store))
+    } else {
+        run(None, store)
+    };
+    let effects =
+        RoutineEffects { cursors: state.cursors.take().into_open(), schema_changes: state.schema_changes.take() };
+    let has_effects = result.is_ok() && !(effects.cursors.is_empty() && effects.schema_changes.is_empty());
+    lock_session_state(&root.session.state).routines.effects = if has_effects { Some(Arc::new(effects)) } else { None };
+    result.map(|tag| usage.tag.map_or(tag, CommandTag::Command))
+}
+
+/// Fires a transaction's deferred constraint triggers. Call this before [`check_deferred`](crate::check_deferred), and
+/// don't commit if it fails.
+pub fn run_deferred_triggers(store: &mut dyn Store, session: &SessionInfo, caches: &Caches) -> Result<()> {
+    if lock_session_state(&session.state).deferred.trigger_queue.is_none() {
+        return Ok(());
+    }
+    let catalog = caches.get_or_load_catalog(store)?;
+    let (root, shared) = (Runtime::new(&catalog, session, &[]), SharedStore::new(store));
+    let state = CallState::new(&root, &catalog, caches.clone(), false);
+    // The seed is still that of the last statement, whose random numbers must not be repeated.
+    state.skip_statement_numbers();
+    let host = Host { state: &state, shared: Some(&shared), may_write: true, is_untrusted: false, is_nested: true };
+    let runtime = Runtime::new(&catalog, session, &[]).with_routines(&host, &root, state.next_statement_number());
+    let fired = with_stack_for_calls(|| exec::fire_deferred_triggers(true, &runtime));
+    let mut kept = lock_session_state(&session.state);
+    (kept.deferred.trigger_queue, kept.changed_settings) = (None, Vec::new());
+    fired
+}
+
+/// Calls `run` with a runtime that can call routines, as long as they only read.
+pub(crate) fn with_read_only_routines<T>(
+    catalog: &Arc<Catalog>,
+    session: &SessionInfo,
+    caches: &Caches,
+    run: impl FnOnce(&Runtime<'_>) -> T,
+) -> T {
+    let root = Runtime::new(catalog, session, &[]);
+    if catalog.routines.is_empty() {
+        return run(&root);
+    }
+    let state = CallState::new(&root, catalog, caches.clone(), false);
+    let host = Host { state: &state, shared: None, may_write: false, is_untrusted: false, is_nested: false };
+    with_stack_for_calls(|| run(&Runtime::new(catalog, session, &[]).with_routines(&host, &root, 0)))
+}

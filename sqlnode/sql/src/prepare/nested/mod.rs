@@ -1,0 +1,18 @@
+//! Runs the statements of routines inside the client's statement.
+//!
+//! To the session they are all one statement: they share its snapshot, its requests for row locks and its sequence
+//! values, and run again when it does. So their effects outside the store are collected, and only the last run counts.
+
+mod cursors;
+mod entry;
+mod executor;
+mod host;
+mod plans;
+mod settings;
+mod shared_store;
+mod state;
+
+pub use cursors::RoutineCursor;
+pub(super) use entry::run_with_routines;
+pub(crate) use entry::with_read_only_routines;
+pub use entry::{RoutineEffects, run_deferred_triggers, take_routine_effects};

@@ -1,0 +1,95 @@
+//! The state that all routine calls of one client statement share.
+
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+
+use rockpool_types::{Result, SqlError, SqlState};
+
+use super::cursors::Cursors;
+use super::plans::RecentPlans;
+use super::settings::NestedSession;
+use crate::catalog::Catalog;
+use crate::env::Runtime;
+use crate::prepare::Caches;
+
+/// Maximum number of routines and triggers that are running at once.
+const CALL_DEPTH_MAX: usize = 500;
+/// The stack that one call may use: the limits on a statement keep it within 2 MiB, and the rest is for the interpreter.
+const CALL_STACK_BYTES: usize = 3 << 20;
+const STACK_SEGMENT_BYTES: usize = 8 << 20;
+
+pub(super) struct CallState<'a> {
+    /// Holds the sequence values, row ids and memory of the client's statement. It runs no plan itself.
+    pub(super) root: &'a Runtime<'a>,
+    pub(super) caches: Caches,
+    /// The catalog after the routines' own schema changes.
+    pub(super) catalog: RefCell<Arc<Catalog>>,
+    pub(super) session: RefCell<NestedSession>,
+    pub(super) plans: RefCell<RecentPlans>,
+    pub(super) cursors: RefCell<Cursors>,
+    /// The normalized texts of the schema changes so far.
+    pub(super) schema_changes: RefCell<Vec<String>>,
+    /// False at commit, when nothing can run again to get reserved sequence values.
+    pub(super) can_rerun: bool,
+    pub(super) trigger_depth: Cell<usize>,
+    call_depth: Cell<usize>,
+    statements: Cell<u64>,
+}
+
+impl<'a> CallState<'a> {
+    pub(super) fn new(root: &'a Runtime<'a>, catalog: &Arc<Catalog>, caches: Caches, can_rerun: bool) -> Self {
+        let (session, plans, cursors, schema_changes, trigger_depth, call_depth, statements) = Default::default();
+        let catalog = RefCell::new(Arc::clone(catalog));
+        CallState {
+            root,
+            caches,
+            catalog,
+            session,
+            plans,
+            cursors,
+            schema_changes,
+            can_rerun,
+            trigger_depth,
+            call_depth,
+            statements,
+        }
+    }
+
+    pub(super) fn catalog(&self) -> Arc<Catalog> {
+        Arc::clone(&self.catalog.borrow())
+    }
+
+    /// Numbers the nested statements from 1, which gives each its own random numbers.
+    pub(super) fn next_statement_number(&self) -> u64 {
+        self.statements.set(self.statements.get() + 1);
+        self.statements.get()
+    }
+
+    pub(super) fn skip_statement_numbers(&self) {
+        self.statements.set(u64::MAX / 2);
+    }
+
+    /// Calls `run` one level deeper, and on a new stack segment if the current one may not be enough.
+    pub(super) fn nested<T>(&self, run: impl FnOnce() -> Result<T>) -> Result<T> {
+        let depth = self.call_depth.get();
+        if depth >= CALL_DEPTH_MAX {
+            return Err(SqlError::new(SqlState::STATEMENT_TOO_COMPLEX, "stack depth limit exceeded")
+                .with_hint(format!("Routines and triggers may be nested at most {CALL_DEPTH_MAX} levels deep.")));
+        }
+        self.call_depth.set(depth + 1);
+        // Only a filled segment counts as memory. Most of the first one is never touched.
+        let bytes = if depth > 0 && stacker::remaining_stack().is_none_or(|left| left < CALL_STACK_BYTES) {
+            STACK_SEGMENT_BYTES
+        } else {
+            0
+        };
+        let result = self.root.charge_memory_bytes(bytes).and_then(|()| with_stack_for_calls(run));
+        self.root.release_memory(bytes);
+        self.call_depth.set(depth);
+        result
+    }
+}
+
+pub(super) fn with_stack_for_calls<T>(run: impl FnOnce() -> T) -> T {
+    stacker::maybe_grow(CALL_STACK_BYTES, STACK_SEGMENT_BYTES, run)
+}

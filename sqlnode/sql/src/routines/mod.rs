@@ -1,0 +1,12 @@
+//! Runs the bodies of functions, procedures and triggers. Their SQL goes to an [`Executor`], which `prepare` implements.
+
+mod call;
+mod convert;
+mod executor;
+mod plpgsql;
+mod sql_body;
+
+pub(crate) use call::{call_function, call_trigger, compile, run_inline_block};
+pub(crate) use executor::{Completed, Executor, Request, RowVisitor};
+pub(crate) use plpgsql::RAISE_ROUTINE;
+pub(crate) use sql_body::check_result_columns;

@@ -1,0 +1,125 @@
+//! Runs SQL statements, procedure calls and cursors.
+
+use std::sync::Arc;
+
+use rockpool_plpgsql::{CallArgument, Destination, Motion, Name, Open, Query, Slot, Sql, Target};
+use rockpool_types::{Result, SqlError, SqlState, Type, Value};
+
+use super::frame::{Frame, mismatch_error, null_error};
+use crate::bind::Shape;
+use crate::parse::FetchDirection;
+use crate::routines::convert::with_types;
+use crate::routines::executor::Request;
+use crate::session::CommandTag;
+
+impl Frame<'_> {
+    pub(super) fn query_request(&self, query: &Query) -> Result<Request> {
+        let (text, using) = match query {
+            Query::Static(sql) => return Ok(self.request(sql)),
+            Query::Dynamic(text, using) => {
+                (self.eval_text(text)?.ok_or_else(|| null_error("the query of EXECUTE"))?, using)
+            }
+        };
+        let given = using.iter().map(|value| self.eval(value).map(|(ty, value)| (Shape::of_value(&ty, &value), value)));
+        let (shapes, values) = given.chain(self.tables.iter().cloned().map(Ok)).collect::<Result<_>>()?;
+        let names = (0..using.len()).map(|slot| Name { parts: vec![format!("${}", slot + 1)], slot }).collect();
+        Ok(Request {
+            sql: Arc::new(Sql { text, names }),
+            shapes,
+            values,
+            conflict: self.program.conflict,
+            is_dynamic: true,
+            is_loop: false,
+        })
+    }
+
+    pub(super) fn run_query(&mut self, query: &Query, destination: Option<&Destination>) -> Result<()> {
+        let (request, mut first) = (self.query_request(query)?, None);
+        let strict = destination.is_some_and(|destination| destination.strict);
+        let completed = self.executor.run(&request, &mut |_, row| {
+            let goes_on = request.is_dynamic || (strict && first.is_none());
+            first.get_or_insert(row);
+            Ok(goes_on)
+        })?;
+        self.row_count = completed.tag.rows();
+        let changes_rows = !matches!(completed.tag, CommandTag::Select(_) | CommandTag::Command(_));
+        if !request.is_dynamic && (changes_rows || completed.columns.is_some()) {
+            self.set_found(self.row_count > 0 || first.is_some());
+        }
+        let failure = |state, message| Err(SqlError::new(state, message));
+        match (destination, completed.columns) {
+            (None, Some(_)) if !request.is_dynamic => {
+                failure(SqlState::SYNTAX_ERROR, "query has no destination for result data")
+                    .map_err(|error| error.with_hint("Use PERFORM to discard the rows of a SELECT."))
+            }
+            (None, _) => Ok(()),
+            (Some(_), None) => failure(SqlState::SYNTAX_ERROR, "INTO used with a command that cannot return data"),
+            _ if strict && first.is_none() => failure(SqlState::NO_DATA_FOUND, "query returned no rows"),
+            _ if self.row_count > 1 && (strict || (changes_rows && !request.is_dynamic)) => {
+                failure(SqlState::TOO_MANY_ROWS, "query returned more than one row")
+            }
+            (Some(destination), Some(columns)) => self.assign_row(&destination.targets, &columns, first),
+        }
+    }
+
+    pub(super) fn perform(&mut self, query: &Arc<Sql>) -> Result<()> {
+        self.executor
+            .run(&self.request(query), &mut |_, _| Ok(true))
+            .map(|completed| self.set_row_count(completed.tag.rows()))
+    }
+
+    pub(super) fn call(&mut self, call: &Arc<Sql>, arguments: &[CallArgument]) -> Result<()> {
+        let mut values = Vec::new();
+        let completed = self.executor.run(&self.request(call), &mut |columns, row| {
+            values = with_types(columns, row).collect();
+            Ok(true)
+        })?;
+        let parameters = completed.procedure.iter().flat_map(|procedure| &procedure.parameters).enumerate();
+        for ((at, parameter), value) in parameters.filter(|(_, it)| it.mode.is_output()).zip(values) {
+            let named = arguments.iter().find(|argument| argument.name.as_ref() == Some(&parameter.name));
+            let argument = named.or(arguments.get(at).filter(|argument| argument.name.is_none()));
+            let Some(target) = argument.and_then(|argument| argument.variable.as_ref()) else {
+                let message =
+                    format!("the argument for output parameter {} of the procedure must be a variable", at + 1);
+                return Err(SqlError::new(SqlState::SYNTAX_ERROR, message));
+            };
+            self.assign(target, value)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn cursor_name(&self, slot: Slot) -> Result<&str> {
+        self.variables[slot]
+            .value
+            .as_str()
+            .ok_or_else(|| null_error(&format!("cursor variable \"{}\"", self.name_of(slot))))
+    }
+
+    pub(super) fn open_cursor(&mut self, Open { cursor, arguments, query, scroll }: &Open) -> Result<String> {
+        if self.variables[*cursor].shape.ty != Type::Text {
+            return Err(mismatch_error(format!(
+                "variable \"{}\" must be of type cursor or refcursor",
+                self.name_of(*cursor)
+            )));
+        }
+        arguments.iter().try_for_each(|(target, value)| self.assign(target, self.eval(value)?))?;
+        let name =
+            self.executor.open_cursor(self.variables[*cursor].value.as_str(), &self.query_request(query)?, *scroll)?;
+        self.define(*cursor, (Type::Text, Value::text(&name))).map(|()| name)
+    }
+
+    pub(super) fn fetch(&mut self, cursor: Slot, motion: &Motion, targets: &[Target]) -> Result<()> {
+        let number = |count| self.eval_integer(count, "the position of a cursor");
+        let direction = match motion {
+            Motion::Absolute(row) => FetchDirection::Absolute(number(row)?),
+            Motion::Relative(distance) => FetchDirection::Relative(number(distance)?),
+            Motion::Over { count: Some(count), backward } => {
+                FetchDirection::Rows(number(count)? * if *backward { -1 } else { 1 })
+            }
+            Motion::Over { count: None, backward } => FetchDirection::All { back: *backward },
+        };
+        let (count, columns, row) = self.executor.move_cursor(self.cursor_name(cursor)?, direction)?;
+        self.set_row_count(count);
+        self.assign_row(targets, &columns, row)
+    }
+}
