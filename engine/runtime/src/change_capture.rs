@@ -3,7 +3,9 @@
 use parking_lot::Mutex;
 use rockpool_engine::kv::{Rebuild, StateStore, StoreError, View, WriteBatch};
 use rockpool_engine::{ChangeIndex, GroupId, Timestamp, WriteIndex};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use tokio::sync::watch;
 
 /// The memory for the change feed's index. A feed that is further behind scans the state.
 const FEED_INDEX_BYTES_MAX: usize = 64 << 20;
@@ -14,22 +16,59 @@ pub struct SafePointHold {
     _timestamp: Arc<Timestamp>,
 }
 
+/// Keeps the index of the latest writes. The index is freed when the last hold is dropped.
+pub struct WriteIndexHold(Arc<ChangeCapture>);
+
+impl WriteIndexHold {
+    /// Returns a receiver that is woken whenever the replica has applied writes.
+    pub fn subscribe(&self) -> watch::Receiver<()> {
+        self.0.applied.subscribe()
+    }
+}
+
+impl Drop for WriteIndexHold {
+    fn drop(&mut self) {
+        if self.0.index_holds.fetch_sub(1, Ordering::SeqCst) == 1 {
+            self.0.stop_feed_index();
+        }
+    }
+}
+
 pub(crate) struct ChangeCapture {
     /// Serves backups.
     pub(crate) index: Mutex<ChangeIndex>,
-    /// Serves change feeds.
+    /// Serves change feeds and SQL notifications.
     pub(crate) feed_index: Mutex<WriteIndex>,
+    index_holds: AtomicUsize,
+    applied: watch::Sender<()>,
     holds: Mutex<Vec<Weak<Timestamp>>>,
 }
 
 impl Default for ChangeCapture {
     fn default() -> Self {
         let feed_index = Mutex::new(WriteIndex::new(FEED_INDEX_BYTES_MAX));
-        ChangeCapture { index: Mutex::default(), feed_index, holds: Mutex::default() }
+        ChangeCapture {
+            index: Mutex::default(),
+            feed_index,
+            index_holds: AtomicUsize::new(0),
+            applied: watch::Sender::new(()),
+            holds: Mutex::default(),
+        }
     }
 }
 
 impl ChangeCapture {
+    pub(crate) fn hold_feed_index(self: &Arc<Self>) -> WriteIndexHold {
+        self.index_holds.fetch_add(1, Ordering::SeqCst);
+        WriteIndexHold(Arc::clone(self))
+    }
+
+    pub(crate) fn stop_feed_index(&self) {
+        // The content is freed outside the lock.
+        let content = self.feed_index.lock().stop();
+        drop(content);
+    }
+
     pub(crate) fn hold_safe_point(&self, at: Timestamp) -> SafePointHold {
         let (timestamp, mut holds) = (Arc::new(at), self.holds.lock());
         holds.retain(|hold| hold.strong_count() > 0);
@@ -62,7 +101,10 @@ impl StateStore for ObservedStore {
     fn write(&self, batch: &WriteBatch) -> Result<(), StoreError> {
         self.capture.index.lock().observe(batch);
         self.capture.feed_index.lock().observe(batch);
-        self.store.write(batch)
+        self.store.write(batch)?;
+        // Without receivers this does nothing.
+        self.capture.applied.send(()).ok();
+        Ok(())
     }
 
     fn flush(&self) -> Result<(), StoreError> {

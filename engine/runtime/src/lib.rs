@@ -57,7 +57,7 @@ mod transport;
 mod workers;
 
 pub use aliases::*;
-pub use change_capture::SafePointHold;
+pub use change_capture::{SafePointHold, WriteIndexHold};
 pub use compat::{TransportService, preview};
 pub use dry_run::repair_stores;
 pub use engine::{Engine, HistoryHold, LockOwner};

@@ -97,6 +97,6 @@ pub use rockpool_types::{
     AdvisoryLockInfo, AdvisoryLocks, Direction, ErrorClass, ErrorFields, LockKey, LockMode, LockScope, Pair, Result,
     Role, Savepoint, Scan, SqlError, SqlState, Store, StoreError, Type, Value,
 };
-pub use session::SchemaChangeMode;
+pub use session::{Notification, SchemaChangeMode};
 pub use stored_table::{StoredColumn, StoredRow, StoredTable, stored_tables};
 pub use system::StoredRole;

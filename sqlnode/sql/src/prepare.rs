@@ -35,7 +35,8 @@ use crate::plan::{
 };
 use crate::sequences::{SequenceRequest, SequenceValues};
 use crate::session::{
-    CommandTag, Row, RowSink, SessionInfo, count_session_output, lock_session_state, truncate_session_output,
+    ChannelCommand, CommandTag, Row, RowSink, SessionInfo, count_session_output, lock_session_state,
+    truncate_session_output,
 };
 use crate::system;
 
@@ -171,6 +172,7 @@ enum Action {
     Ddl,
     /// `SET CONSTRAINTS`: the constraint names (empty for all), and whether to defer them.
     SetConstraints(Vec<Vec<String>>, bool),
+    Channel(ChannelCommand),
     /// `SET ROLE` or `SET SESSION AUTHORIZATION`: the setting, the role, and whether it is local.
     SetRole(String, String, bool),
     /// The output lines of EXPLAIN.
@@ -362,7 +364,11 @@ impl Prepared {
         match &self.action {
             _ if self.routines.may_write => false,
             Action::Run(plan) | Action::Analyze(plan) => plan.changes().next().is_none(),
-            Action::Explain(_) | Action::Nothing(_) | Action::SetConstraints(..) | Action::SetRole(..) => true,
+            Action::Explain(_)
+            | Action::Nothing(_)
+            | Action::Channel(_)
+            | Action::SetConstraints(..)
+            | Action::SetRole(..) => true,
             Action::Ddl | Action::CollectStatistics(..) => false,
         }
     }
@@ -546,6 +552,7 @@ fn plan_statement(
         (StatementKind::Upkeep(tag), SyntaxTree::Upkeep(tables)) => {
             return Ok((None, Action::CollectStatistics(tag, binder.bind_analyzed_tables(tables)?)));
         }
+        (_, SyntaxTree::Channel(command)) => return Ok((None, Action::Channel(command.clone()))),
         (StatementKind::SetConstraints { names, deferred }, _) => {
             return Ok((None, Action::SetConstraints(names.clone(), *deferred)));
         }
@@ -737,6 +744,7 @@ fn execute_up_to_date_plan(
         true => run_prepared(prepared, store, &runtime, sink),
         false => nested::run_with_routines(prepared, store, &runtime, sink),
     };
+    let result = session.flush_notifications(store, result);
     if runtime.depends_on_catalog() {
         depend_on_whole_catalog(store)?;
     }
@@ -786,6 +794,7 @@ fn run_prepared(
             context.catalog.authorize_setting(setting, role, Some(&*store))?;
             context.settings.set(setting, role, *local).map(|_| CommandTag::Command("SET"))?
         }
+        Action::Channel(command) => command.run(store, runtime.session).map(|()| CommandTag::Command(command.tag()))?,
         Action::Explain(lines) => send_lines(lines, sink)?,
         Action::CollectStatistics(tag, tables) => {
             exec::analyze_tables(tables, store, runtime)?;

@@ -113,7 +113,7 @@ impl Database {
     }
 
     /// Returns the embedded engine, or the error that a SQL client of a stateless node sees.
-    fn engine(&self) -> Result<&Engine, DbError> {
+    pub(crate) fn engine(&self) -> Result<&Engine, DbError> {
         match &self.shared.storage {
             Storage::Embedded(engine) => Ok(engine),
             Storage::External(_) => {

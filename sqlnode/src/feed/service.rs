@@ -94,7 +94,7 @@ impl FeedService {
 }
 
 async fn serve(stream: FeedStream, feed: ChangeFeed, permit: OwnedSemaphorePermit) {
-    let (engine, permits) = (stream.engine.clone(), Arc::clone(permit.semaphore()));
+    let (engine, _index) = (stream.engine.clone(), stream.engine.keep_write_index());
     let progress =
         watch::Sender::new(Progress { needed: feed.cursor().oldest_needed(), busy_since: Some(Instant::now()) });
     let mut holds = FeedHolds::default();
@@ -108,9 +108,6 @@ async fn serve(stream: FeedStream, feed: ChangeFeed, permit: OwnedSemaphorePermi
     let kept = was_behind.then_some((holds, permit));
     tokio::time::sleep(LINGER).await;
     drop(kept);
-    if permits.available_permits() == FEEDS_MAX {
-        engine.stop_indexing_writes();
-    }
 }
 
 #[tonic::async_trait]

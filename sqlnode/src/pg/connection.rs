@@ -24,6 +24,7 @@ use super::backends::SessionBackends;
 use super::client_stream::ClientWatch;
 use super::copy::CopyIn;
 use super::frontend::{self, FrameError};
+use super::notifications::Subscription;
 use super::respond::{Outbox, Severity};
 use super::run::{Execution, RunError, begun, send_buffer};
 use super::sessions::OpenSession;
@@ -64,6 +65,8 @@ pub(super) struct Connection {
     backends: Arc<SessionBackends>,
     audit: AuditTrail,
     pub(super) streams: Streams,
+    /// Set while the session listens on any channel.
+    pub(super) subscription: Option<Subscription>,
     /// Timestamp of the session's latest commit.
     pub(super) last_commit: rockpool_runtime::Timestamp,
     /// The `COPY FROM STDIN` in progress, if any.
@@ -131,6 +134,7 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
         backends,
         audit: AuditTrail::new(shared.audit.clone(), user, superuser, from),
         streams: Streams::default(),
+        subscription: None,
         last_commit: Default::default(),
         copying: None,
         execution: None,
@@ -278,6 +282,13 @@ impl Connection {
                     None => std::future::pending().await,
                 }
             };
+            let subscription = self.subscription.as_ref().filter(|_| !in_transaction);
+            let notified = async {
+                match subscription {
+                    Some(subscription) => subscription.wait().await,
+                    None => std::future::pending().await,
+                }
+            };
             let locks = Arc::clone(&self.locks);
             tokio::select! {
                 biased;
@@ -293,6 +304,7 @@ impl Connection {
                     return Err(ConnectionEnd::Refused(SqlError::new(SqlState::ADMIN_SHUTDOWN, message)));
                 }
                 () = idle => return Ok(Some(Input::TimedOut)),
+                () = notified => self.queue_notifications()?,
             }
         }
     }
@@ -300,6 +312,10 @@ impl Connection {
     /// Executes one output of the session's state machine, and returns the resulting input for it, if any.
     async fn execute_output(&mut self, output: Output) -> Result<Option<Event>, ConnectionEnd> {
         match output {
+            Output::Reply(ready @ Reply::Ready(TransactionStatus::Idle)) => {
+                self.queue_notifications()?;
+                self.queue_reply(ready);
+            }
             Output::Reply(reply) => self.queue_reply(reply),
             Output::Flush => self.flush().await?,
             Output::Start { timeout } => self.start_statement_timer(timeout),
@@ -385,7 +401,10 @@ impl Connection {
                 self.transaction.iter_mut().for_each(|it| it.store_mut().release_savepoint(&name));
                 self.locks.release_savepoint(&name);
             }
-            Output::Unlock => self.locks.unlock_all().await,
+            Output::Unlock => {
+                self.settle_channels(Default::default());
+                self.locks.unlock_all().await;
+            }
             Output::Close(why) => return Err(why.map_or(ConnectionEnd::Closed, |why| ConnectionEnd::Refused(*why))),
         }
         Ok(None)

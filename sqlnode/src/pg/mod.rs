@@ -9,6 +9,7 @@
 //!                |-- activity                       session state, for monitoring
 //!                |-- backends, session_service      lists and signals the sessions of all nodes
 //!                |-- streamed                       runs the queries of large cursors and portals
+//!                |-- notifications                  finds notifications for the sessions that listen
 //!                |-- client_stream                  notices a disconnect during a statement
 //!                |-- audit_trail                    records role and schema changes
 //! ```
@@ -23,6 +24,7 @@ mod connection;
 mod copy;
 mod frontend;
 mod login_throttle;
+mod notifications;
 mod past_query;
 mod respond;
 mod run;
@@ -123,6 +125,7 @@ pub(crate) struct PgShared {
     throttle: login_throttle::LoginThrottle,
     admission: Arc<AdmissionControl>,
     sessions: Arc<sessions::Sessions>,
+    notifications: notifications::Notifications,
     stats_table: Arc<statement_stats::StatsTable>,
     /// Accounts for the memory used by all sessions.
     memory: MemoryBudget,
@@ -208,6 +211,7 @@ impl PgServer {
             throttle,
             admission,
             sessions: Arc::default(),
+            notifications: Default::default(),
             stats_table: Arc::default(),
             stopping: CancellationToken::new(),
         };

@@ -11,7 +11,7 @@ use pgwire::messages::response::{
 };
 use pgwire::messages::startup::{Authentication, BackendKeyData, ParameterStatus, SecretKey};
 use rockpool_session::{Format, Notice, Reply, ReportedSetting, TransactionStatus, transcode_server_frame};
-use rockpool_sql::{Column, SqlError, Type, Value};
+use rockpool_sql::{Column, Notification, SqlError, Type, Value};
 use rockpool_types::{Encoding, TextContext, encode_for_client};
 
 /// Maximum length of a text field in an error, which may echo client input.
@@ -77,6 +77,14 @@ impl Outbox {
         }
         let length = (self.buffer.len() - start - 1) as i32;
         self.buffer[start + 1..start + 5].copy_from_slice(&length.to_be_bytes());
+    }
+
+    pub(crate) fn put_notification(&mut self, notification: &Notification) {
+        let texts = self.encoding.encode_lossy(&format!("{}\0{}\0", notification.channel, notification.payload));
+        self.buffer.put_u8(b'A');
+        self.buffer.put_i32(4 + 4 + texts.len() as i32);
+        self.buffer.put_i32(notification.pid);
+        self.buffer.put_slice(&texts);
     }
 
     fn put_ready_for_query(&mut self, phase: TransactionStatus) {

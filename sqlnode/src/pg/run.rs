@@ -5,6 +5,7 @@
 //! when a statement is executed again, and `isolation` carries out the steps in between.
 
 mod isolation;
+mod listening;
 mod schema_change;
 mod system_time;
 
@@ -25,7 +26,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::runtime::Handle;
 
 use super::connection::Connection;
-use super::past_query::{PAST_LOCKING_MODE, check_only_reads, statement_info};
+use super::past_query::{PAST_LOCKING_MODE, check_only_reads, check_wrote_nothing, statement_info};
 use super::respond::Outbox;
 use super::streamed::BUFFERED_BYTES_MAX;
 use super::{ConnectionEnd, Stream};
@@ -162,8 +163,16 @@ impl Connection {
         }
         self.check_deferred_constraints(&mut transaction)?;
         self.prepare_temporary_tables_for_commit(&mut transaction)?;
-        let committed = self.shared.database.commit(transaction).await.map_err(sql_error)?;
-        self.last_commit = committed.unwrap_or(self.last_commit);
+        let (channels, read_timestamp) = (self.prepare_channels(&mut transaction)?, transaction.read_timestamp());
+        let committed = self.shared.database.commit(transaction).await.map_err(sql_error);
+        if let Ok(Some(timestamp)) = committed {
+            self.last_commit = timestamp;
+        }
+        if let Some(channels) = channels {
+            self.settle_channels(if committed.is_ok() { channels } else { self.session.info().channels() });
+        }
+        committed?;
+        self.await_notifications(read_timestamp).await;
         Ok(())
     }
 
@@ -244,6 +253,9 @@ impl Connection {
             };
             let ran =
                 execute_with_sequence_values(&prepared, run.params, store, info, &shared.database, numbers, &mut sink)?;
+            if present.is_some() {
+                check_wrote_nothing(store)?;
+            }
             let (too_large, mut memory) = (sink.is_too_large_to_keep(), sink.kept);
             drop(names);
             if too_large {

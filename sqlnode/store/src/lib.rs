@@ -9,10 +9,12 @@
 
 mod convert;
 mod feed;
+mod notifications;
 mod snapshot;
 mod store;
 
 pub use convert::{sql_lock_strength, store_error};
 pub use feed::{ChangeFeed, FeedBatch, FeedChange, FeedCursor, FeedEvent, FeedLimits, FeedStatus, TableFilter};
+pub use notifications::{CommittedNotification, Listeners, NotificationReader};
 pub use snapshot::{SnapshotReads, StoreSnapshot};
 pub use store::{CommitStep, EngineStore, UNLOCK_TIMEOUT};

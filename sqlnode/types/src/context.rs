@@ -266,7 +266,7 @@ impl CatalogLookup for NoCatalog {
     }
 }
 
-/// Access to the session's settings from SQL functions.
+/// Access to the session's settings and notification channels from SQL functions.
 pub trait Settings {
     /// Returns a setting's value as `SHOW` prints it, given its lower-case name.
     fn get(&self, name: &str) -> Option<String>;
@@ -274,6 +274,14 @@ pub trait Settings {
     fn all(&self) -> Vec<(String, String)>;
     /// Changes a setting, until the transaction's end if `local`; returns the new value.
     fn set(&self, name: &str, value: &str, local: bool) -> Result<String>;
+    /// Sends a notification when the session's transaction commits.
+    fn notify(&self, _channel: &str, _payload: &str) -> Result<()> {
+        Err(crate::error::SqlError::unsupported("pg_notify outside of a session"))
+    }
+    /// Returns the channels that the session listens on.
+    fn channels(&self) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 /// A source of random bytes: unpredictable in production, seeded in the simulator.

@@ -1,6 +1,7 @@
 //! The engine's API for reading the past.
 
 use super::{Engine, expect_done};
+use crate::change_capture::WriteIndexHold;
 use crate::error::EngineError;
 use rockpool_engine::{FoundWrites, History, Input, Timestamp, Transaction, WriteQuery};
 use tokio_util::sync::DropGuard;
@@ -34,8 +35,12 @@ impl Engine {
 
     /// Frees the index that [`Engine::find_indexed_writes`] started.
     pub fn stop_indexing_writes(&self) {
-        let content = self.shared.capture.feed_index.lock().stop();
-        drop(content);
+        self.shared.capture.stop_feed_index();
+    }
+
+    /// Registers a user of that index, which is freed when its last user has gone.
+    pub fn keep_write_index(&self) -> WriteIndexHold {
+        self.shared.capture.hold_feed_index()
     }
 
     /// Asks the leader to keep the history from `at` on. This has no effect if the safe point has passed `at`, or

@@ -51,6 +51,7 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
         | SyntaxTree::Trigger(_)
         | SyntaxTree::Do(_)
         | SyntaxTree::Upkeep(_)
+        | SyntaxTree::Channel(_)
         | SyntaxTree::Kind => return found.touched,
     };
     match ast {

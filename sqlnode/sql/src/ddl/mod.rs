@@ -146,7 +146,7 @@ fn run_with_catalog(
         }
         SyntaxTree::Routine(change) => return ddl.run_and_finish(|ddl| ddl.run_routine_statement(change)),
         SyntaxTree::Trigger(change) => return ddl.run_and_finish(|ddl| ddl.run_trigger_statement(change)),
-        SyntaxTree::Do(_) | SyntaxTree::Upkeep(_) | SyntaxTree::Kind => {
+        SyntaxTree::Do(_) | SyntaxTree::Upkeep(_) | SyntaxTree::Channel(_) | SyntaxTree::Kind => {
             return Err(SqlError::internal("session-level statement was passed to DDL execution"));
         }
     };

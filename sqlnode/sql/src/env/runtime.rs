@@ -96,6 +96,14 @@ impl Random for SeededRng {
 }
 
 impl Settings for SessionSettings<'_> {
+    fn notify(&self, channel: &str, payload: &str) -> Result<()> {
+        self.session.notify(channel, payload)
+    }
+
+    fn channels(&self) -> Vec<String> {
+        Vec::from_iter(self.session.channels())
+    }
+
     fn get(&self, name: &str) -> Option<String> {
         self.session.settings.get(name).cloned()
     }

@@ -22,6 +22,7 @@ pub(crate) enum SyntaxTree {
     Type(super::user_type::TypeStatement),
     CreateView(CreateView),
     Refresh(Refresh),
+    Channel(crate::session::ChannelCommand),
     Routine(super::RoutineStatement),
     Trigger(super::TriggerStatement),
     /// The PL/pgSQL code of `DO`.
@@ -68,9 +69,7 @@ const UNSUPPORTED_STATEMENTS: &[&str] = &[
     "ALTER SYSTEM",
     "COMMIT PREPARED",
     "IMPORT FOREIGN SCHEMA",
-    "LISTEN",
     "LOAD",
-    "NOTIFY",
     "PREPARE TRANSACTION",
     "ROLLBACK PREPARED",
 ];
@@ -126,6 +125,10 @@ pub(super) fn parse_custom_statement(
     }
     if let Some(statement) = super::access::parse_access_statement(parser)? {
         return Ok(Some((SyntaxTree::Access(statement), StatementKind::Ddl)));
+    }
+    if let Some(command) = super::channel::parse_channel_command(parser)? {
+        let kind = StatementKind::Upkeep(command.tag());
+        return Ok(Some((SyntaxTree::Channel(command), kind)));
     }
     if parser.parse_keywords(&[Keyword::COMMENT, Keyword::ON, Keyword::CONSTRAINT]) {
         return Ok(Some((comment_on_constraint(parser)?, StatementKind::Ddl)));

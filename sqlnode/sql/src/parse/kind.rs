@@ -181,7 +181,7 @@ pub enum StatementKind {
     Copy(Box<CopyStatement>),
     /// A role statement. The caller executes it, because the caller stores the passwords.
     Role(RoleStatement),
-    /// `VACUUM` or `ANALYZE`, with its command tag. Both collect statistics.
+    /// `VACUUM`, `ANALYZE`, `LISTEN`, `UNLISTEN` or `NOTIFY`, with its command tag. A read-only transaction may run them.
     Upkeep(&'static str),
     /// A statement that is accepted as a no-op, such as `REINDEX` or `CHECKPOINT`, with its command tag.
     Nothing(&'static str),
@@ -455,8 +455,6 @@ pub(super) fn classify_statement(statement: &Ast, _source: &Source) -> Result<St
         Ast::AlterRole { name, operation } => classify_alter_role(name, operation)?,
         Ast::Close { cursor: ast::CloseCursor::All } => Kind::Close(None),
         Ast::Close { cursor: ast::CloseCursor::Specific { name } } => Kind::Close(Some(case_fold_ident(name))),
-        // LISTEN is unsupported, so this is a no-op. Connection pools send it before they reuse a connection.
-        Ast::UNLISTEN { .. } => Kind::Nothing("UNLISTEN"),
         other => {
             let text = other.to_string();
             let words: Vec<&str> = text.split_whitespace().take(2).collect();

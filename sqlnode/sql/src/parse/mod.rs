@@ -11,6 +11,7 @@
 //! report SQLSTATE 54001 instead of overflowing the stack.
 
 mod access;
+mod channel;
 mod cursor;
 mod custom;
 mod definition;

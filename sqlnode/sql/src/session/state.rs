@@ -28,6 +28,7 @@ pub struct SessionState {
     /// The rows of `pg_cursors`, which the cursors themselves keep alive.
     pub(crate) cursors: Vec<std::sync::Weak<rockpool_types::CursorInfo>>,
     pub(crate) identity: super::identity::Identity,
+    pub(crate) notifications: super::notifications::NotificationState,
     pub(crate) schema_changes: SchemaChanges,
     pub(crate) routines: RoutineState,
     /// The version of the session's cluster, or `None` for a store that no other program shares.

@@ -8,6 +8,7 @@ mod interruption;
 mod limits;
 mod locks;
 mod login;
+mod notifications;
 mod raw_messages;
 mod schema_jobs;
 mod schema_objects;

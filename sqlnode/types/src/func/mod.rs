@@ -40,6 +40,7 @@ mod json_text;
 mod locks;
 mod math;
 mod network;
+mod notifications;
 mod number_template;
 mod outputs;
 mod padding;

@@ -85,6 +85,7 @@ pub fn run_deferred_triggers(store: &mut dyn Store, session: &SessionInfo, cache
     let host = Host { state: &state, shared: Some(&shared), may_write: true, is_untrusted: false, is_nested: true };
     let runtime = Runtime::new(&catalog, session, &[]).with_routines(&host, &root, state.next_statement_number());
     let fired = with_stack_for_calls(|| exec::fire_deferred_triggers(true, &runtime));
+    let fired = session.flush_notifications(&mut shared.view(None), fired);
     let mut kept = lock_session_state(&session.state);
     (kept.deferred.trigger_queue, kept.changed_settings) = (None, Vec::new());
     fired

@@ -186,6 +186,7 @@ impl Executor for NestedExecutor<'_, '_> {
         let (session, catalog) = (state.session().map(|_| state.session.borrow().clone())?, state.catalog());
         let (cursors, schema_changes) = (state.cursors.borrow().opened, state.schema_changes.borrow().len());
         let savepoint = self.host.latest_store().map(|mut store| (store.savepoint(), store));
+        let notifications = root.session.count_pending_notifications();
         let Err(error) = body() else { return Ok(None) };
         if is_for_session(&error) || root.sequence_request.borrow().is_some() {
             return Err(error);
@@ -193,6 +194,7 @@ impl Executor for NestedExecutor<'_, '_> {
         if let Some((savepoint, mut store)) = savepoint {
             store.rollback_to(savepoint);
         }
+        root.session.truncate_pending_notifications(notifications);
         state.restore_session(session);
         state.catalog.replace(catalog);
         state.schema_changes.borrow_mut().truncate(schema_changes);

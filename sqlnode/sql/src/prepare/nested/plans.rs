@@ -13,7 +13,7 @@ use rockpool_types::{Result, SqlError, SqlState, Store, Type};
 
 use crate::bind::{Shape, Variables};
 use crate::catalog::{Catalog, depend_on_whole_catalog};
-use crate::parse::{SetValue, Statement, StatementKind, parse_one, tokenize};
+use crate::parse::{SetValue, Statement, StatementKind, parse_one};
 use crate::prepare::{Action, Caches, PlanKey, Prepared, prepare_with_catalog};
 use crate::routines::Request;
 use crate::session::{SessionInfo, join_setting_values};
@@ -72,26 +72,10 @@ impl RecentPlans {
     }
 }
 
-/// Returns what a routine runs in place of SHOW or NOTIFY, which only the session could execute.
+/// Returns what a routine runs in place of SHOW, which only the session could execute.
 fn equivalent_statement(statement: &Statement) -> Option<String> {
-    let literal = |text: &str| format!("'{}'", text.replace('\'', "''"));
-    match statement.kind() {
-        StatementKind::Show(name) => Some(format!("SELECT pg_catalog.current_setting({})", literal(name))),
-        _ => {
-            let (channel, payload) = notification(statement.text())?;
-            let code =
-                format!("BEGIN PERFORM pg_catalog.pg_notify({}, {}); END", literal(&channel), payload.unwrap_or("''"));
-            Some(format!("DO {}", literal(&code)))
-        }
-    }
-}
-
-/// Returns the channel of a NOTIFY statement, and the literal of its payload.
-fn notification(text: &str) -> Option<(String, Option<&str>)> {
-    let rest = text.split_at_checked("NOTIFY".len()).filter(|(verb, _)| verb.eq_ignore_ascii_case("NOTIFY"))?.1;
-    let tokens = tokenize(rest).ok()?;
-    let (channel, _) = rockpool_types::name_parts(&rest[tokens.first()?.1.clone()])?.pop()?;
-    Some((channel, tokens.get(2).map(|(_, payload)| &rest[payload.clone()])))
+    let StatementKind::Show(name) = statement.kind() else { return None };
+    Some(format!("SELECT pg_catalog.current_setting('{}')", name.replace('\'', "''")))
 }
 
 fn check_allowed_in_routine(statement: &Statement) -> Result<()> {
