@@ -17,6 +17,8 @@ MIB ?=
 # Only the command line may set these, because other tools export the same names.
 URL :=
 STORE :=
+SEED :=
+CASES :=
 
 .PHONY: help setup build demo test lint unit pages web web-test web-bench crate simulate overlay history campaign storm squall convict fuzz audit upgrade clients interop nat fresh bench bench-engine clean
 
@@ -54,7 +56,7 @@ endif
 # The pages mostly build on one core, and the simulator needs none of them.
 test: setup ## Everything that CI checks
 	scripts/web & pages=$$!; $(MAKE) --no-print-directory simulate; wait $$pages
-	$(MAKE) --no-print-directory lint unit web-test squall
+	$(MAKE) --no-print-directory lint unit sqldiff-short web-test squall
 
 lint: web
 	npm run --silent check
@@ -136,6 +138,13 @@ release-fixtures: build ## Record a release's data and surface in tests/releases
 
 clients: build ## Run the drivers and tools of tests/clients against three nodes; ONLY=psycopg,jdbc
 	target/release/rockpool-clients $(if $(ONLY),--only $(ONLY))
+
+.PHONY: sqldiff sqldiff-short
+sqldiff: build ## Compare generated SQL on a node and on PostgreSQL 15, which it installs; MINUTES=10, ONLY=joins,triggers, SEED=, CASES=
+	@scripts/sqldiff --minutes $(MINUTES) $(if $(ONLY),--only $(ONLY)) $(if $(SEED),--seed $(SEED)) $(if $(CASES),--cases $(CASES))
+
+sqldiff-short: build
+	@scripts/sqldiff --minutes 0.4 --seed 1 --cases 10 --differences 1
 
 nat: build ## Devices behind every kind of NAT, in network namespaces with coturn; ONLY=matrix,doctor
 	@scripts/lab iproute2 nftables coturn openssl

@@ -1,0 +1,1 @@
+"""Differential testing of SQL against PostgreSQL 15. See docs/internals/sqldiff.md."""
