@@ -1,0 +1,27 @@
+//! Dumps and descriptions of partitioned tables.
+
+use super::{Database, own_file};
+
+#[test]
+fn partitions_dump_exactly_as_in_postgresql() {
+    for script in ["partitions.sql", "partitions_from_postgresql.sql"] {
+        let dump = Database::from_script(&own_file(script)).dump(&["--no-owner"]);
+        let lines: Vec<&str> = dump.lines().filter(|line| !line.is_empty() && !line.starts_with("--")).collect();
+        assert_eq!(lines, Vec::from_iter(include_str!("partitions_from_postgresql.sql").lines()), "{script}");
+    }
+}
+
+#[test]
+fn psql_describes_partitions() {
+    let database = Database::from_script(&own_file("partitions.sql"));
+    for (command, expected) in [
+        ("\\d+ payment", "Partition key: RANGE (day)"),
+        ("\\d+ payment", "payment_new DEFAULT, PARTITIONED"),
+        ("\\d+ payment_old", "Partition constraint: ((day IS NOT NULL) AND (day < '2026-01-01'::date))"),
+        ("\\d payment_card", "TABLE \"payment\" CONSTRAINT \"payment_customer_fkey\""),
+        ("\\dP+", "payment_lower_idx|root|partitioned index"),
+    ] {
+        let output = database.run("psql", &["-XA", "-c", command]);
+        assert!(output.contains(expected), "{command}: {output}");
+    }
+}
