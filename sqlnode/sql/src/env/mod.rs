@@ -22,6 +22,7 @@ mod routine_host;
 mod routine_text;
 mod row_table;
 mod runtime;
+mod sizes;
 
 pub(crate) use definition::Definitions;
 pub(crate) use empty_store::EmptyStore;

@@ -370,6 +370,17 @@ impl CatalogLookup for NameResolver<'_> {
         host.call(&call.function, &call.values, store).map(|results| call.values = results)
     }
 
+    fn stored_bytes(
+        &self,
+        oid: u32,
+        rows: bool,
+        indexes: bool,
+        context: &rockpool_types::EvalContext<'_>,
+    ) -> Result<Option<i64>> {
+        let measure = |_| super::sizes::stored_bytes(self.catalog_with_dependency(), oid, rows, indexes, context);
+        self.relation_name_by_oid(oid).map(measure).transpose()
+    }
+
     fn relation_size(&self, oid: u32) -> Option<i64> {
         self.relation_name_by_oid(oid).map(|_| 0)
     }
