@@ -585,3 +585,48 @@ fn multi_column_conditions_match_full_scan() {
         }
     });
 }
+
+#[test]
+fn a_scan_reads_only_the_partitions_that_can_match() {
+    let mut db = Database::new();
+    db.run(
+        "CREATE TABLE t (day date, kind varchar(5), n int) PARTITION BY RANGE (day);
+         CREATE TABLE past PARTITION OF t FOR VALUES FROM (MINVALUE) TO ('2020-01-01') PARTITION BY HASH (n);
+         CREATE TABLE past0 PARTITION OF past FOR VALUES WITH (MODULUS 2, REMAINDER 0);
+         CREATE TABLE past1 PARTITION OF past FOR VALUES WITH (MODULUS 2, REMAINDER 1);
+         CREATE TABLE recent PARTITION OF t FOR VALUES FROM ('2020-01-01') TO ('2021-01-01') PARTITION BY LIST (kind);
+         CREATE TABLE a PARTITION OF recent FOR VALUES IN ('a'); CREATE TABLE b PARTITION OF recent FOR VALUES IN ('b');
+         CREATE TABLE rest PARTITION OF t DEFAULT; CREATE INDEX ON t (day)",
+    )
+    .unwrap();
+    let rows = ["'1960-01-01', 'a', 1", "'1960-01-01', 'a', 3", "'2020-06-01', 'a'", "'2020-06-01', 'b'", "NULL"];
+    let leaves = rows
+        .map(|row| rockpool_sql::table_of_key(&db.record_access(&format!("INSERT INTO t VALUES ({row})")).written[0]));
+    for (condition, expected) in [
+        ("true", "+++++"),
+        ("day < current_date", "++---"),
+        ("day < '2020-01-01' AND n = 3::bigint", "-+---"),
+        ("day >= '2020-01-01' AND kind > 'a'", "---++"),
+        ("day IN ('2020-02-02', '2020-03-03') AND kind = 'a'", "--+--"),
+        ("day IS NULL", "----+"),
+    ] {
+        let read = db.record_access(&format!("SELECT * FROM t WHERE {condition}")).read.take();
+        let is_read = |leaf| read.iter().any(|(start, _)| rockpool_sql::table_of_key(start) == leaf);
+        assert_eq!(
+            String::from_iter(leaves.map(|leaf| if is_read(leaf) { '+' } else { '-' })),
+            expected,
+            "{condition}"
+        );
+    }
+}
+
+#[test]
+fn a_new_partition_conflicts_with_writes_to_its_range() {
+    let mut db = Database::new();
+    db.run("CREATE TABLE t (n int) PARTITION BY LIST (n); CREATE TABLE rest PARTITION OF t DEFAULT; CREATE TABLE u (n int)").unwrap();
+    let attach = db.record_access("ALTER TABLE t ATTACH PARTITION u FOR VALUES IN (1)");
+    for sql in ["INSERT INTO t VALUES (1)", "INSERT INTO rest VALUES (1)", "INSERT INTO u VALUES (2)"] {
+        let insert = db.record_access(sql);
+        assert!(insert.depends_on(&attach) && attach.depends_on(&insert), "{sql}");
+    }
+}

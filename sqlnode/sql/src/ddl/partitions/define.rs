@@ -35,7 +35,7 @@ pub(super) fn check_unique_indexes(table: &Table, partitioning: &Partitioning) -
 /// Rejects the tables that cannot be part of a tree.
 pub(super) fn check_may_be_member(table: &Table) -> Result<()> {
     // Access to a partitioned table is access to its partitions.
-    if matches!(table.schema.as_str(), "meta" | "system") {
+    if crate::access::meta::is_internal_schema(&table.schema) {
         return Err(SqlError::unsupported(format!("partitioning in the schema {}", table.schema)));
     }
     Ok(())

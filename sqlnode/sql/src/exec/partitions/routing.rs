@@ -104,18 +104,22 @@ fn descend<'a>(row: TableRow<'_>, ctx: &Context<'a>) -> Result<&'a Arc<Table>> {
 pub(in crate::exec) fn find_leaf<'a>(row: TableRow<'_>, ctx: &Context<'a>) -> Result<&'a Arc<Table>> {
     let (table, catalog) = (descend(row, ctx)?, ctx.runtime.catalog);
     let Some(partitioning) = catalog.partitions.partitioning(table.id) else { return Ok(table) };
+    let error =
+        SqlError::new(SqlState::CHECK_VIOLATION, format!("no partition of relation \"{}\" found for row", table.name))
+            .with_table(&table.schema, &table.name);
+    if !crate::exec::access::may_show(row.0, &[], ctx) {
+        return Err(error);
+    }
     let (definitions, mut names, mut values) = (Definitions { catalog, text: ctx.eval.text() }, vec![], vec![]);
     for (part, value) in partitioning.key.iter().zip(partition_key(table, partitioning, row, ctx)?) {
         names.push(definitions.render_key_part(part, table));
         values.push(if value.is_null() { "null".to_owned() } else { encode_text(&value, &part.ty, &definitions.text) });
     }
-    Err(SqlError::new(SqlState::CHECK_VIOLATION, format!("no partition of relation \"{}\" found for row", table.name))
-        .with_detail(format!(
-            "Partition key of the failing row contains ({}) = ({}).",
-            names.join(", "),
-            values.join(", ")
-        ))
-        .with_table(&table.schema, &table.name))
+    Err(error.with_detail(format!(
+        "Partition key of the failing row contains ({}) = ({}).",
+        names.join(", "),
+        values.join(", ")
+    )))
 }
 
 /// Returns the leaf for a row of which only some columns are known. They must include all that routing reads.
