@@ -782,7 +782,12 @@ fn run_prepared(
         }
         Action::Ddl => {
             compat::require_migrated(&prepared.catalog)?;
-            ddl::run(&prepared.statement, &prepared.catalog, store, runtime)?
+            let tag = ddl::run(&prepared.statement, &prepared.catalog, store, runtime)?;
+            ddl::run_schema_elements(&prepared.statement, store, runtime, |element, catalog, store, session| {
+                let element = prepare_uncached(element, catalog, store, session, &[])?;
+                execute(&element, &[], store, session, &mut DiscardedRows).map(drop)
+            })?;
+            tag
         }
         Action::SetConstraints(names, deferred) => {
             exec::set_constraints(names, *deferred, &Context::new(&*store, runtime))?;

@@ -26,6 +26,7 @@ mod rekey;
 mod rename;
 mod routines;
 mod row_work;
+mod schema_elements;
 mod sequence;
 mod table;
 mod table_as;
@@ -41,6 +42,7 @@ pub(crate) use alter::{check_violation_error, contains_nulls_error};
 pub(crate) use index::duplicate_key_error;
 pub(crate) use job::{abandon_job, publish_job};
 pub(crate) use rekey::only_widens;
+pub(crate) use schema_elements::run_schema_elements;
 pub(crate) use temporary::{drop_temporary_schema, run_commit_actions};
 
 use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};

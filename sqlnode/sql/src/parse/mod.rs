@@ -24,6 +24,7 @@ pub(crate) mod policy_text;
 mod respell;
 mod rewrite;
 mod routine;
+mod schema_elements;
 mod size_estimate;
 mod system_time;
 mod trigger;
@@ -149,6 +150,8 @@ pub struct Statement {
     bytes: usize,
     shape: OnceLock<u64>,
     system_time: Option<String>,
+    /// The statements that are nested in CREATE SCHEMA.
+    pub(crate) elements: Vec<Statement>,
 }
 
 impl Statement {
@@ -236,6 +239,7 @@ pub fn parse_with_budget(sql: &str, memory: &MemoryBudget) -> Result<(Vec<Statem
     let mut statements = Vec::new();
     let parser = Parser::new(&RockpoolDialect).with_recursion_limit(PARSE_DEPTH_MAX);
     parse_statements(parser.with_tokens_with_locations(tokens), &users, &source, &mut statements)?;
+    schema_elements::nest_elements(&mut statements);
     system_times.into_iter().try_for_each(|clause| attach_system_time(clause, &mut statements, &source))?;
     for statement in &mut statements {
         // Split the total estimate among the statements by text length.
@@ -323,6 +327,7 @@ fn parse_statements(
             bytes: 0,
             shape: OnceLock::new(),
             system_time: None,
+            elements: vec![],
         });
     }
 }

@@ -100,7 +100,7 @@ pub(super) fn rewrite_tokens(
     source: &Source,
 ) -> Result<(Vec<TokenWithSpan>, ExtractedClauses)> {
     let (tables, tokens) = {
-        let written = strip_whitespace(tokens);
+        let written = super::schema_elements::separate_elements(strip_whitespace(tokens));
         (clauses::TableClauses::new(&written), respell(&written))
     };
     let mut rewriter = Rewriter {
@@ -423,10 +423,6 @@ impl Rewriter<'_> {
             |name: &str| name.split(' ').enumerate().all(|(behind, word)| self.is_word_named(at + behind, word));
         let found = match () {
             () if at == self.begins => None,
-            () if self.has_keywords_at(self.begins, &[Keyword::CREATE, Keyword::SCHEMA]) => {
-                matches!(self.keyword_at(at), Keyword::CREATE | Keyword::GRANT)
-                    .then_some(&"CREATE SCHEMA with objects in it")
-            }
             () if first == Keyword::ALTER => UNSUPPORTED_ALTER_CLAUSES.iter().find(|name| words(name)),
             () => UNSUPPORTED_CLAUSES.iter().find(|name| words(name)),
         };
