@@ -51,7 +51,8 @@ class Server:
         self.roles = ROLES if with_roles else []
 
     def __enter__(self) -> "Server":
-        self.require("; ".join(["CREATE SCHEMA sqldiff", *(f"CREATE ROLE {role}" for role in self.roles)]))
+        for name in ["SCHEMA sqldiff", *(f"ROLE {role}" for role in self.roles)]:
+            self.require(f"CREATE {name}")
         return self
 
     def __exit__(self, *_: object) -> None:

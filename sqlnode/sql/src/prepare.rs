@@ -784,7 +784,7 @@ fn run_prepared(
             compat::require_migrated(&prepared.catalog)?;
             let tag = ddl::run(&prepared.statement, &prepared.catalog, store, runtime)?;
             ddl::run_schema_elements(&prepared.statement, store, runtime, |element, catalog, store, session| {
-                let element = prepare_uncached(element, catalog, store, session, &[])?;
+                let element = prepare_uncached(element, catalog, store, session, &[], Weak::new())?;
                 execute(&element, &[], store, session, &mut DiscardedRows).map(drop)
             })?;
             tag

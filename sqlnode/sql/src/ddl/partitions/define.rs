@@ -135,6 +135,10 @@ impl Ddl<'_> {
         }
         class.iter().try_for_each(|class| self.resolve_operator_class(class, &ty).map(drop))?;
         let column = matches!(bound, Expr::Column { .. }).then_some(read[0]);
+        // Replacing the function would leave rows in partitions where nothing finds them.
+        if bound.any_subexpr(&|part| matches!(part, Expr::Call { function, .. } if function.routine().is_some())) {
+            return Err(SqlError::unsupported("a user-defined function in a partition key"));
+        }
         let element = ty.without_domain().element().unwrap_or(&ty);
         if element.without_domain().fields().is_some() || (column.is_none() && !expr.user_types().is_empty()) {
             return Err(SqlError::unsupported(
