@@ -587,6 +587,6 @@ pub(super) fn update_event(assignments: &[Assignment]) -> RowEvent {
     RowEvent::Changed(assignments.iter().map(|assignment| assignment.column).collect())
 }
 
-fn is_default_keyword(ast: &ast::Expr) -> bool {
+pub(super) fn is_default_keyword(ast: &ast::Expr) -> bool {
     matches!(ast, ast::Expr::Identifier(ident) if ident.quote_style.is_none() && ident.value.eq_ignore_ascii_case("default"))
 }

@@ -80,7 +80,7 @@ impl Binder<'_> {
     ) -> Result<Option<Expr>> {
         let [key] = order.as_slice() else { return Ok(None) };
         let converts = |from: &Type, to: &Type| *from == Type::Unknown || can_cast(from, to, CastContext::Implicit);
-        let element = match (&op, key.expr.ty().base()) {
+        let element = match (&op, key.expr.ty().without_domain().base()) {
             (Intrinsic::PercentileCont, ty) if converts(&ty, &Type::Float8) => Type::Float8,
             (Intrinsic::PercentileCont, ty) if converts(&ty, &Type::Interval(None)) => Type::Interval(None),
             (Intrinsic::PercentileCont, _) => return Ok(None),

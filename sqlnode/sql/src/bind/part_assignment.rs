@@ -40,6 +40,9 @@ impl Binder<'_> {
         path: &[AccessExpr],
         value: &ast::Expr,
     ) -> Result<Expr> {
+        if super::dml::is_default_keyword(value) {
+            return Err(self.unsupported_error("setting a field or an element to DEFAULT", value));
+        }
         let ty = before.ty();
         // A domain is checked once, after the last assignment.
         let before = match before {

@@ -243,7 +243,7 @@ impl Binder<'_> {
         let has_offset = [start, end].iter().any(|bound| matches!(bound, Preceding(Some(_)) | Following(Some(_))));
         let (range_key, offset_type) = match (units, order) {
             (FrameUnits::Range, [key]) if has_offset => {
-                let (key_type, offset_type) = range_types(&key.expr.ty())?;
+                let (key_type, offset_type) = range_types(key.expr.ty().without_domain())?;
                 (
                     Some(self.coerce(key.expr.clone(), &key_type, CastContext::Implicit, Position::default())?),
                     offset_type,

@@ -13,7 +13,7 @@ pub(crate) const TYPES_VERSION_KEY: [u8; 2] = [1, 0x15];
 impl CatalogWriter<'_> {
     pub(crate) fn put_type(&mut self, entry: &UserType) -> Result<()> {
         check_lifetimes(&entry.schema, entry.parts().chain(entry.expressions().flat_map(StoredExpr::user_types)))?;
-        self.catalog.check_nesting(entry.id, &entry.name, entry.parts())?;
+        self.catalog.check_nesting(entry.id, &entry.name, entry.parts(), TYPE_DEPTH_MAX)?;
         if let (Some(before), Some(after)) =
             (self.catalog.user_type(entry.id).and_then(UserType::attributes), entry.attributes())
         {
@@ -41,7 +41,8 @@ impl CatalogWriter<'_> {
             return Err(SqlError::new(SqlState::DUPLICATE_OBJECT, format!("type \"{}\" already exists", after.name)));
         }
         check_lifetimes(&after.schema, after.user_types())?;
-        catalog.check_nesting(after.id, &after.name, after.visible_columns().map(|(_, column)| &column.ty))?;
+        let columns = after.visible_columns().map(|(_, column)| &column.ty);
+        catalog.check_nesting(after.id, &after.name, columns, TYPE_DEPTH_MAX + 1)?;
         if let Some(before) = catalog.table_by_id(after.id) {
             catalog.check_field_changes(after.id, &after.name, &before.columns, &after.columns)?;
         }
@@ -62,7 +63,13 @@ fn check_lifetimes<'t>(schema: &str, used: impl IntoIterator<Item = &'t Type>) -
 }
 
 impl Catalog {
-    fn check_nesting<'t>(&self, id: u32, name: &str, parts: impl Iterator<Item = &'t Type>) -> Result<()> {
+    fn check_nesting<'t>(
+        &self,
+        id: u32,
+        name: &str,
+        parts: impl Iterator<Item = &'t Type>,
+        limit: usize,
+    ) -> Result<()> {
         let mut depth = 1;
         for part in parts {
             if part.contains_type(id) {
@@ -75,8 +82,6 @@ impl Catalog {
             let outer = self.types.resolved.values().filter(|ty| ty.contains_type(id));
             depth += outer.map(Type::nesting_depth).max().unwrap_or(before) - before;
         }
-        // A table's own row type does not count.
-        let limit = TYPE_DEPTH_MAX + usize::from(self.table_by_id(id).is_some());
         if depth > limit {
             let message = format!("types may be nested at most {TYPE_DEPTH_MAX} levels deep");
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, message));

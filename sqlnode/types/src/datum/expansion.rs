@@ -1,6 +1,7 @@
 //! Limits the memory that numbers expand to in one array or JSON document. `1e131071` is 8 bytes of text but 54 kB in
 //! memory.
 
+use super::size_limits::SizeCounter;
 use super::{Numeric, Value};
 use crate::error::{Result, SqlError, SqlState};
 
@@ -13,7 +14,7 @@ const EXPANSION_BYTES_MAX: usize = 16 << 20;
 
 /// Tracks the memory expansion of numbers while one value is decoded.
 #[derive(Default)]
-pub(super) struct ExpansionLimit(usize);
+pub(super) struct ExpansionLimit(usize, SizeCounter);
 
 impl ExpansionLimit {
     pub(super) fn count_number(&mut self, number: Numeric) -> Result<Numeric> {
@@ -22,6 +23,8 @@ impl ExpansionLimit {
 
     /// Counts an element or field that was decoded from `read_bytes` bytes of input.
     pub(super) fn count_element(&mut self, value: Value, read_bytes: usize) -> Result<Value> {
+        // A field can be one byte of input.
+        let value = if matches!(value, Value::Record(_)) { self.1.count_element(value)? } else { value };
         self.charge_bytes(numeric_memory_bytes(&value).saturating_sub(read_bytes * EXEMPT_NUMBER_BYTES)).map(|()| value)
     }
 
