@@ -130,7 +130,7 @@ pub(crate) fn fuzz_parameter_values(input: &[u8]) -> bool {
         encode_text(value, &ty, &TextContext::utc());
         encode_binary(value, &ty, &mut Vec::new());
         let mut stored = Vec::new();
-        if *ty.element().unwrap_or(&ty) != Type::Void && encode_value(value, &mut stored).is_ok() {
+        if !matches!(ty.element().unwrap_or(&ty), Type::Void | Type::Record) && encode_value(value, &mut stored).is_ok() {
             decode_value(&stored, &ty).expect("what was stored can be read");
         }
     }
@@ -157,6 +157,8 @@ pub(crate) fn value_seeds() -> Vec<Vec<u8>> {
         "::ffff:1.2.3.4",
         "{10.0.0.0/8,::1}",
         "101100101",
+        "(1,\"20\"]",
+        "{[2024-01-01,2024-03-01),empty,(,2000-01-01]}",
         "04:05:06.789-08",
         "{04:05:06+05:30}",
         r#"{"b":1,  "a" : [1e2], "b":2}"#,

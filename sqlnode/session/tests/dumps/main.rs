@@ -2,6 +2,7 @@
 
 mod partitions;
 mod server;
+mod user_types;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -67,3 +67,21 @@ fn statement_depends_on_the_tables_that_it_reads_looks_up_or_cascades_to() {
     assert_eq!(dependencies("INSERT INTO grandchild SELECT id FROM sibling"), ["sibling", "child", "grandchild"]);
     assert_eq!(dependencies("DELETE FROM parent"), TABLES);
 }
+
+#[test]
+fn only_statements_that_use_a_type_depend_on_changes_to_types() {
+    let mut store = RecordingStore { inner: MemoryStore::new(), noted: RefCell::default() };
+    let (session, caches, types_key) = (SessionInfo::new("root", "rockpool"), Caches::new(), vec![1, 0x15]);
+    let mut depends = |sql: &str| {
+        for statement in parse(sql).unwrap() {
+            let prepared = prepare(&statement, &store, &session, &caches, &[]).unwrap();
+            execute(&prepared, &[], &mut store, &session, &mut Vec::<Row>::new()).unwrap();
+        }
+        store.noted.take().contains(&types_key)
+    };
+    depends("CREATE DOMAIN d int; CREATE TABLE typed (a d); CREATE TABLE plain (a int)");
+    assert!(depends("INSERT INTO typed VALUES (1)"));
+    assert!(depends("INSERT INTO plain VALUES (1::d)"));
+    assert!(!depends("INSERT INTO plain VALUES (1)"));
+    assert!(store.get(&types_key).unwrap().is_some());
+}

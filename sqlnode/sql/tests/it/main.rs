@@ -13,3 +13,4 @@ mod scripts;
 mod sequences;
 mod subqueries;
 mod syntax;
+mod user_types;
