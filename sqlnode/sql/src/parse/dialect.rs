@@ -102,6 +102,9 @@ impl Dialect for RockpoolDialect {
             let query = parser.parse_query();
             return Some(query.and_then(|query| parser.expect_token(&Token::RParen).map(|_| Expr::Subquery(query))));
         }
+        if starts_literal_of_named_type(parser) {
+            return Some(parse_literal_of_named_type(parser));
+        }
         // `sqlparser` drops the precision of `INTERVAL(3) '...'`, so parse that form here.
         if !parser.peek_keyword(Keyword::INTERVAL) || parser.peek_nth_token_ref(1).token != Token::LParen {
             return None;
@@ -186,6 +189,23 @@ impl Dialect for RockpoolDialect {
             generated_keyword: true,
         }))))
     }
+}
+
+/// Detects a literal such as `mood 'ok'`, which `sqlparser` accepts only for the types that are its keywords.
+fn starts_literal_of_named_type(parser: &Parser<'_>) -> bool {
+    let token = |at: usize| &parser.token_at(parser.index() + at).token;
+    match (token(0), token(1)) {
+        (Token::Word(name), Token::SingleQuotedString(_)) => name.keyword == Keyword::NoKeyword,
+        (Token::Word(_), Token::Period) => {
+            matches!((token(2), token(3)), (Token::Word(_), Token::SingleQuotedString(_)))
+        }
+        _ => false,
+    }
+}
+
+fn parse_literal_of_named_type(parser: &mut Parser<'_>) -> Result<Expr, ParserError> {
+    let data_type = ast::DataType::Custom(parser.parse_object_name(false)?, vec![]);
+    Ok(Expr::TypedString(ast::TypedString { data_type, value: parser.parse_value()?, uses_odbc_syntax: false }))
 }
 
 /// Detects a subquery such as `((SELECT 1) UNION SELECT 2)`, which `sqlparser` takes for a nested expression.
