@@ -375,6 +375,10 @@ impl Table {
     pub(crate) fn version_7_feature(&self) -> Option<&'static str> {
         let features = [
             (self.columns.iter().any(|column| column.ty.needs_version_7()), "a column of this type"),
+            (
+                self.view.as_ref().is_some_and(|view| view.type_sources().next().is_some()),
+                "a view that uses a row type",
+            ),
             (self.indexes.iter().any(Index::is_inverted), "a GIN index"),
         ];
         let own = features.into_iter().find_map(|(present, name)| present.then_some(name));

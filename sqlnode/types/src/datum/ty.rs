@@ -468,6 +468,7 @@ impl Type {
         let ty = self.element().unwrap_or(self);
         matches!(ty, Type::Jsonpath | Type::Tsvector | Type::Tsquery | Type::Regconfig | Type::Regdictionary)
             || ty.interval_fields().is_some()
+            || ty.kind().is_some()
     }
 
     /// Returns the type's name when no modifier is known. `character` and `bit` then do not mean a length of one.
