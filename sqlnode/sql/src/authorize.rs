@@ -7,7 +7,7 @@ use rockpool_types::{Privileges, Result, Store};
 
 use crate::access::meta::{META_SCHEMA, is_internal_schema};
 use crate::access::{Authority, Requirement, check_requirements, denied_error};
-use crate::catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation};
+use crate::catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, main_database};
 use crate::env::check_switched_roles;
 use crate::plan::TableAccess;
 use crate::session::{Present, SessionInfo};
@@ -73,6 +73,9 @@ pub(crate) fn authorize(
     }
     if is_switched || session.user != DEFAULT_OWNER {
         store.note(REVOCATION_KEY)?;
+        if !catalog.database.id.is_main() {
+            main_database(store).note(REVOCATION_KEY)?;
+        }
     }
     if is_switched || !deciding.access.is_unused() || !catalog.access.is_unused() {
         check_requirements(requirements, session, catalog, present.as_ref().map(|present| &*present.catalog))?;

@@ -48,6 +48,7 @@ mod bind;
 mod catalog;
 mod compat;
 mod copy;
+mod databases;
 mod ddl;
 mod env;
 mod exec;
@@ -65,9 +66,13 @@ mod stored_table;
 mod system;
 
 pub use aliases::*;
-pub use catalog::{FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_table_busy, table_key_range, table_of_key};
+pub use catalog::{
+    FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_database_dropped, is_table_busy, table_key_range,
+    table_of_key,
+};
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
 pub use copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};
+pub use databases::DatabaseInfo;
 pub use env::{row_bytes, undecoded_param};
 pub use jobs::{AutoAnalysis, WriteCounts};
 pub use jobs::{
@@ -85,7 +90,7 @@ pub use prepare::{
     replan_if_stale, stored_role,
 };
 pub use prepare::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
-pub use role_change::{RoleChange, check_connect};
+pub use role_change::RoleChange;
 pub use sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
 pub use session::{
     BATCH_ROWS, CommandTag, Limits, MemoryBudget, MemoryReservation, Notice, Row, RowSink, SessionInfo, SessionState,

@@ -53,13 +53,18 @@ const PLANS_BYTES_MAX: usize = 64 << 20;
 const LITERAL_SETTINGS: [&str; 6] =
     ["intervalstyle", "datestyle", "timezone", "extra_float_digits", "bytea_output", "standard_conforming_strings"];
 
-/// The bounded catalog and plan caches shared by all sessions of a node. Clones share the same caches.
+/// The bounded catalog and plan caches shared by a node's sessions in one database. Clones share the same caches.
 #[derive(Clone, Debug, Default)]
-pub struct Caches(Arc<Mutex<CacheState>>, StatisticsCache);
+pub struct Caches(Arc<DatabaseCaches>, StatisticsCache);
+
+#[derive(Debug, Default)]
+struct DatabaseCaches {
+    catalogs: Mutex<BTreeMap<CatalogVersion, Arc<Catalog>>>,
+    plans: Arc<Mutex<CacheState>>,
+}
 
 #[derive(Debug, Default)]
 struct CacheState {
-    catalogs: BTreeMap<CatalogVersion, Arc<Catalog>>,
     plans: BTreeMap<PlanKey, (Arc<Prepared>, u64)>,
     /// Total estimated memory of the cached plans.
     plans_bytes: usize,
@@ -103,26 +108,33 @@ impl Caches {
         Self::default()
     }
 
+    /// Returns caches for another database, whose plans count towards the same limit.
+    pub fn for_other_database(&self) -> Self {
+        let caches = DatabaseCaches { catalogs: Mutex::default(), plans: Arc::clone(&self.0.plans) };
+        Caches(Arc::new(caches), StatisticsCache::default())
+    }
+
     pub(crate) fn statistics(&self) -> &StatisticsCache {
         &self.1
     }
 
     fn lock_state(&self) -> MutexGuard<'_, CacheState> {
-        self.0.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.0.plans.lock().unwrap_or_else(|poisoned| poisoned.into_inner())
     }
 
     /// Returns the catalog that this transaction sees, decoding it on a cache miss.
     pub(crate) fn get_or_load_catalog(&self, store: &dyn Store) -> Result<Arc<Catalog>> {
         let version = read_version(store)?;
-        if let Some(catalog) = self.lock_state().catalogs.get(&version) {
+        let lock_catalogs = || self.0.catalogs.lock().unwrap_or_else(|poisoned| poisoned.into_inner());
+        if let Some(catalog) = lock_catalogs().get(&version) {
             return Ok(catalog.clone());
         }
         let catalog = read_catalog_with(store, self.statistics())?;
-        let mut cache = self.lock_state();
-        while cache.catalogs.len() >= CACHED_CATALOGS_MAX {
-            cache.catalogs.pop_first();
+        let mut catalogs = lock_catalogs();
+        while catalogs.len() >= CACHED_CATALOGS_MAX {
+            catalogs.pop_first();
         }
-        cache.catalogs.insert(version, catalog.clone());
+        catalogs.insert(version, catalog.clone());
         Ok(catalog)
     }
 
@@ -208,7 +220,7 @@ pub struct Prepared {
     is_short: bool,
     routines: RoutineUsage,
     /// The cache for the plans of the routines that the statement calls.
-    caches: Weak<Mutex<CacheState>>,
+    caches: Weak<DatabaseCaches>,
 }
 
 /// The result of an execution attempt that raised no error.
@@ -427,7 +439,7 @@ fn prepare_uncached(
     store: &dyn Store,
     session: &SessionInfo,
     hints: &[Option<Type>],
-    caches: Weak<Mutex<CacheState>>,
+    caches: Weak<DatabaseCaches>,
 ) -> Result<Prepared> {
     prepare_with_catalog(statement, catalog, session, hints, None)
         .map(|prepared| Prepared { caches, ..prepared })

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{Privileges, Result, SqlError, SqlState, Store};
+use rockpool_types::{DatabaseStore, Result, SqlError, SqlState, Store};
 use sqlparser::ast::{self, RoleOption, Statement as Ast};
 
 use crate::access::acl::mentions;
@@ -23,8 +23,8 @@ use crate::system::{is_stored_superuser, role_exists, undefined_role_error};
 /// Maximum number of dependent objects that an error lists.
 const LISTED_DEPENDENTS_MAX: usize = 100;
 
-/// A role statement that the session may run. In one transaction, call [`check`](Self::check), change the rows of
-/// `system.roles`, and call [`apply`](Self::apply).
+/// A role statement that the session may run. In one transaction of the main database, call
+/// [`check`](Self::check), change the rows of `system.roles`, and call [`apply`](Self::apply).
 #[derive(Debug)]
 pub struct RoleChange {
     before: Arc<Catalog>,
@@ -62,12 +62,6 @@ impl RoleChange {
         let nonce = Runtime::new(&catalog, session, &[]).random_nonce();
         CatalogWriter::new(store, &catalog).write_new_version(catalog.version, nonce)
     }
-}
-
-/// Fails unless a role has the CONNECT privilege on the database.
-pub fn check_connect(role: &str, database: &str, store: &dyn Store, caches: &Caches) -> Result<()> {
-    let (catalog, session) = (caches.get_or_load_catalog(store)?, SessionInfo::new(role, database));
-    Authority::current(&catalog, &session).require(&Securable::database(database), Privileges::CONNECT)
 }
 
 /// The options that the catalog stores.
@@ -199,12 +193,25 @@ impl Planner<'_> {
         Ok(())
     }
 
+    fn dependents_in_all_databases(&self, role: &str) -> Result<Vec<String>> {
+        let mut found = dependents(self.catalog, role);
+        for database in self.catalog.databases.by_id.values().filter(|database| !database.id.is_main()) {
+            let store = DatabaseStore::read_only(self.store, database.id);
+            depend_on_whole_catalog(&store)?;
+            // As in PostgreSQL, the objects stay unnamed: the user may have no right to connect there.
+            if !dependents(&Catalog::read(&store)?, role).is_empty() {
+                found.push(format!("objects in database {}", database.name));
+            }
+        }
+        Ok(found)
+    }
+
     fn remove(&mut self, name: &str) -> Result<()> {
         let is_own = self.session.roles().is_some_and(|roles| roles.login == name || roles.session == name);
         if is_own || name == DEFAULT_OWNER || name == self.session.user {
             return Err(SqlError::new(SqlState::OBJECT_IN_USE, format!("role \"{name}\" cannot be dropped")));
         }
-        let dependents = dependents(self.catalog, name, &self.session.database);
+        let dependents = self.dependents_in_all_databases(name)?;
         if !dependents.is_empty() {
             let message = format!("role \"{name}\" cannot be dropped because some objects depend on it");
             return Err(SqlError::new(SqlState::DEPENDENT_OBJECTS_STILL_EXIST, message)
@@ -221,13 +228,14 @@ impl Planner<'_> {
 }
 
 /// Describes what keeps a role from being dropped. A role with open access may leave open objects behind.
-fn dependents(catalog: &Catalog, role: &str, database: &str) -> Vec<String> {
+fn dependents(catalog: &Catalog, role: &str) -> Vec<String> {
     let (access, is_open) = (&catalog.access, has_open_access(&catalog.access, role));
-    let of_objects = Securable::all(catalog).chain([Securable::database(database)]).filter_map(|object| {
+    let databases = catalog.databases.by_id.values().filter(|_| catalog.database.id.is_main());
+    let of_objects = Securable::all(catalog).chain(databases.map(Securable::database)).filter_map(|object| {
         let entry = access.objects.get(&object.id);
         let is_managed = entry.is_some_and(|it| it.is_closed() || it.lists().next().is_some());
         let may_stay = match object.class {
-            ObjectClass::Function | ObjectClass::Type => false,
+            ObjectClass::Database | ObjectClass::Function | ObjectClass::Type => false,
             ObjectClass::Schema if is_temporary_schema(object.name) => true,
             _ => is_open && !is_managed,
         };

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use rockpool_runtime::DamagedRange;
-use rockpool_sql::{Caches, Direction, Savepoint, Scan, SessionInfo, SqlError, Store, StoreError, Value};
-use rockpool_types::quote_identifier;
+use rockpool_sql::{Caches, DatabaseInfo, Direction, Savepoint, Scan, SessionInfo, SqlError, Store, StoreError, Value};
+use rockpool_types::{DatabaseId, quote_identifier};
 
 use crate::roles::{DATABASE, ROOT};
 
@@ -41,6 +41,15 @@ impl CatalogCopy {
         let mut losses = Vec::new();
         if has_lost(&[CATALOG_PREFIX]) {
             losses.push("part of the catalog: whole tables may be missing, which can't be named here".to_owned());
+        }
+        let databases = DatabaseInfo::list_others(&self, &Caches::new()).unwrap_or_default();
+        for database in databases.iter().filter(|database| !database.is_empty) {
+            if DatabaseId::AREAS.iter().any(|area| has_lost(&database.id.prefix_in(area))) {
+                losses.push(format!(
+                    "part of database {}",
+                    quote_identifier(&database.name).replace(char::is_control, "?")
+                ));
+            }
         }
         let Ok(relations) = self.query_relations() else {
             losses.push("rows of tables that can't be named, because the catalog can't be read".to_owned());

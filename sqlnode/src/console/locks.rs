@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use rockpool_sql::{LockKey, LockMode, Value};
-use rockpool_types::RowLockStrength;
+use rockpool_types::{DatabaseId, RowLockStrength};
 use serde::Serialize;
 
 use super::DataSources;
@@ -51,12 +51,13 @@ pub(super) async fn list_lock_groups(node: &DataSources) -> Result<Vec<LockGroup
     }
     let mut tables = BTreeMap::<_, BTreeMap<_, u32>>::new();
     for lock in rows {
-        let table = tables.entry(rockpool_sql::table_of_key(&lock.key_prefix).unwrap_or_default()).or_default();
+        let (database, key) = DatabaseId::split_key(&lock.key_prefix);
+        let table = tables.entry((database, rockpool_sql::table_of_key(key).unwrap_or_default())).or_default();
         *table.entry((lock.pid, lock_mode_name(lock.strength), lock.waits_since_us)).or_default() += 1;
     }
-    let mut view = node.database.begin_stale()?;
-    for (table, alike) in tables {
-        let named = node.database.run_in_open_transaction(&mut view, |tx| {
+    for ((database, table), alike) in tables {
+        let database = node.database.open(database);
+        let named = database.run_in_open_transaction(&mut database.begin_stale()?, |tx| {
             Ok(tx.query_one("SELECT $1::int8::oid::regclass::text", &[Value::Int8(table.into())])?.text(0)?.to_owned())
         });
         // An uncommitted table's name is not visible to other sessions, so fall back to its id.

@@ -7,7 +7,7 @@ use rockpool_runtime::{Engine, EngineError, ErrorClass, LockOwner, Refusal, Retr
 use rockpool_session::PastTime;
 use rockpool_sql::{Direction, Savepoint, Scan, Store, StoreError};
 use rockpool_sqlstore::{CommitStep, EngineStore, store_error};
-use rockpool_types::{LockReason, RowLockStatus, RowLockStrength, Scratch, ValueScan};
+use rockpool_types::{DatabaseId, LockReason, RowLockStatus, RowLockStrength, Scratch, ValueScan};
 
 use super::DbError;
 
@@ -21,14 +21,13 @@ pub struct Transaction {
 }
 
 impl Transaction {
-    pub(super) async fn begin(engine: &Engine) -> Result<Transaction, DbError> {
-        Transaction::from_begin_result(engine.begin().await)
-    }
-
     pub(super) fn from_begin_result(
+        database: DatabaseId,
         begun: Result<rockpool_runtime::Transaction, EngineError>,
     ) -> Result<Transaction, DbError> {
-        begun.map(|inner| Transaction { store: EngineStore::new(inner), owner: None, past: None }).map_err(begin_error)
+        begun
+            .map(|inner| Transaction { store: EngineStore::in_database(inner, database), owner: None, past: None })
+            .map_err(begin_error)
     }
 
     /// Returns the timestamp up to which this transaction sees commits.
@@ -120,6 +119,10 @@ fn database_error(error: EngineError) -> DbError {
 }
 
 impl Store for Transaction {
+    fn database(&self) -> DatabaseId {
+        self.store.database()
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.store.get(key)
     }

@@ -26,7 +26,7 @@ impl Database {
     pub(crate) async fn begin_at(&self, past: PastTime) -> Result<Transaction, SqlError> {
         match self.engine().map_err(sql_error)?.begin_at(self.resolve_past_time(past).await?) {
             Err(EngineError::Transaction(TransactionError::TooOld)) => Err(self.too_old_error()),
-            begun => Transaction::from_begin_result(begun).map_err(sql_error),
+            begun => Transaction::from_begin_result(self.state.id, begun).map_err(sql_error),
         }
     }
 

@@ -16,6 +16,7 @@
 //! A stateless node has no engine, and runs the same transactions on an existing database (`external`).
 
 mod auto_analyze;
+mod databases;
 mod engine;
 mod executor;
 mod external;
@@ -27,11 +28,13 @@ mod sqlstate;
 pub(crate) mod statement_stats;
 mod temporary_schemas;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use rockpool_base::Backoff;
 use rockpool_metadata::database::{Backend, Work};
 pub use rockpool_metadata::database::{
@@ -39,6 +42,7 @@ pub use rockpool_metadata::database::{
 };
 use rockpool_runtime::{ClusterVersion, Engine, Timestamp};
 use rockpool_sql::{Caches, SqlError, SqlState};
+use rockpool_types::DatabaseId;
 
 use crate::traces::Span;
 pub use engine::Transaction;
@@ -56,6 +60,8 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(2), Duration::
 #[derive(Clone)]
 pub struct Database {
     shared: Arc<Shared>,
+    /// The SQL database in which transactions run: the main one, unless this handle comes from [`Database::open`].
+    state: Arc<DatabaseState>,
 }
 
 enum Storage {
@@ -66,11 +72,23 @@ enum Storage {
 struct Shared {
     storage: Storage,
     environment: Arc<dyn Environment>,
+    states: Mutex<BTreeMap<DatabaseId, Arc<DatabaseState>>>,
+    /// The timestamp of the latest commit made through this node.
+    last_commit: AtomicU64,
+}
+
+/// What the node caches for one SQL database.
+struct DatabaseState {
+    id: DatabaseId,
     caches: Caches,
     plans: PlanCache,
     numbers: sequences::SequenceCache,
-    /// The timestamp of the latest commit made through this node.
-    last_commit: AtomicU64,
+}
+
+impl DatabaseState {
+    fn new(id: DatabaseId, caches: Caches) -> Arc<Self> {
+        Arc::new(Self { id, plans: PlanCache::new(caches.clone()), caches, numbers: Default::default() })
+    }
 }
 
 impl Database {
@@ -91,9 +109,9 @@ impl Database {
     }
 
     fn over(storage: Storage, caches: Caches, environment: Arc<dyn Environment>) -> Self {
-        let plans = PlanCache::new(caches.clone());
-        let (numbers, last_commit) = Default::default();
-        Self { shared: Arc::new(Shared { storage, environment, caches, plans, numbers, last_commit }) }
+        let state = DatabaseState::new(DatabaseId::MAIN, caches);
+        let states = Mutex::new(BTreeMap::from([(state.id, Arc::clone(&state))]));
+        Self { shared: Arc::new(Shared { storage, environment, states, last_commit: AtomicU64::new(0) }), state }
     }
 
     /// Creates what the store needs to record commits, unless that exists. The embedded engine needs nothing.
@@ -124,9 +142,9 @@ impl Database {
         }
     }
 
-    /// Returns the caches shared by all SQL sessions of this node.
+    /// Returns the caches shared by this node's SQL sessions in the database.
     pub fn caches(&self) -> &Caches {
-        &self.shared.caches
+        &self.state.caches
     }
 
     /// Returns this node's clock and RNG.
@@ -137,18 +155,18 @@ impl Database {
     /// Begins an explicit transaction, for SQL sessions. It sees everything committed before this call (strict
     /// serializability). The services use [`Database::transaction`].
     pub async fn begin(&self) -> Result<Transaction, DbError> {
-        Transaction::begin(self.engine()?).await
+        Transaction::from_begin_result(self.state.id, self.engine()?.begin().await)
     }
 
     /// Begins a transaction on the local replica, whose results are valid only if it commits a write. See
     /// [`Engine::begin_local`].
     pub(crate) async fn begin_local(&self, at_least: Timestamp) -> Result<Transaction, DbError> {
-        Transaction::from_begin_result(self.engine()?.begin_local(at_least).await)
+        Transaction::from_begin_result(self.state.id, self.engine()?.begin_local(at_least).await)
     }
 
     /// Begins a possibly stale read of this node's replica, which needs no majority. See [`Engine::begin_stale`].
     pub(crate) fn begin_stale(&self) -> Result<Transaction, DbError> {
-        Transaction::from_begin_result(self.engine()?.begin_stale())
+        Transaction::from_begin_result(self.state.id, self.engine()?.begin_stale())
     }
 
     /// Runs read-only `work` once, as cheaply as the store allows: on this node's replica, which may be stale, or on a
@@ -170,7 +188,7 @@ impl Database {
 
     /// Returns the statistics of the statements that the node runs itself.
     pub(crate) fn service_statements(&self) -> &statement_stats::StatsTable {
-        self.external().map_or(&self.shared.plans.stats, ExternalStore::statistics)
+        self.external().map_or(&self.state.plans.stats, ExternalStore::statistics)
     }
 
     /// Commits a transaction from [`Database::begin`]. [`DbError::Conflict`], [`DbError::Unavailable`] and
@@ -236,7 +254,7 @@ impl Database {
         let session = executor::service_session(environment.now_us(), environment.random());
         self.tell_cluster_version(&session);
         rockpool_sql::set_schema_change_mode(&session, self.schema_change_mode(false, false));
-        EngineExecutor::new(transaction, &self.shared.plans, session)
+        EngineExecutor::new(transaction, &self.state.plans, session)
     }
 
     async fn attempt_transaction<T: Send>(

@@ -97,6 +97,13 @@ impl Database {
     /// Does this node's share of the background work of schema changes.
     pub(crate) async fn maintain_schema(&self) -> Infallible {
         tokio::select! {
+            never = self.maintain_own_schema() => never,
+            never = self.maintain_other_databases() => never,
+        }
+    }
+
+    pub(super) async fn maintain_own_schema(&self) -> Infallible {
+        tokio::select! {
             never = self.watch_jobs_forever() => never,
             never = self.reclaim_forever() => never,
             never = self.analyze_forever() => never,

@@ -78,7 +78,7 @@ impl Database {
         wanted: SequenceRequest,
         numbers: &mut SequenceValues,
     ) -> Option<SequenceRequest> {
-        let missing = self.shared.numbers.take_cached_values(&wanted, wanted.count(), numbers);
+        let missing = self.state.numbers.take_cached_values(&wanted, wanted.count(), numbers);
         (missing > 0).then(|| wanted.with_count(missing))
     }
 
@@ -89,7 +89,7 @@ impl Database {
         wanted: &SequenceRequest,
         numbers: &mut SequenceValues,
     ) -> Result<bool, DbError> {
-        let (held, key) = (&self.shared.numbers, wanted.key());
+        let (held, key) = (&self.state.numbers, wanted.key());
         let _taking = held.taking.lock().await;
         let missing = held.take_cached_values(wanted, wanted.count(), numbers);
         if missing == 0 {
@@ -112,7 +112,7 @@ impl Database {
     /// values must only increase.
     pub(crate) fn return_unused_values(&self, numbers: SequenceValues) {
         for (key, rest) in numbers.into_unused() {
-            if let Some(block) = self.shared.numbers.blocks.lock().get_mut(&key) {
+            if let Some(block) = self.state.numbers.blocks.lock().get_mut(&key) {
                 block.left.put_back(&rest);
             }
         }

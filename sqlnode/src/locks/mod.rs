@@ -25,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rockpool_proto::NodeId;
-use rockpool_sql::{AdvisoryLockInfo, LockKey, LockMode, SqlError, SqlState};
+use rockpool_sql::{AdvisoryLockInfo, LockMode, SqlError, SqlState};
 use tokio::sync::Notify;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ use crate::database::{Database, DbError, sql_error};
 
 pub(crate) use session::SessionLocks;
 pub(crate) use table::SCHEMA;
-use table::{ClaimOutcome, Heartbeat, Incarnation, LockClaim, LockHolder};
+use table::{ClaimOutcome, Heartbeat, Incarnation, LockClaim, LockHolder, LockName};
 
 /// Initial polling interval of a waiting lock request, since a release at another node does not wake it. The interval
 /// doubles.
@@ -84,7 +84,7 @@ struct Shared {
     /// This node's sessions, by process id.
     sessions: Mutex<BTreeMap<i32, Weak<SessionLocks>>>,
     /// Locks queued for release in the background.
-    pending_releases: Mutex<Vec<(LockKey, i64)>>,
+    pending_releases: Mutex<Vec<(LockName, i64)>>,
     leave: Notify,
     /// Notified when a lock is released at this node.
     released: Notify,
@@ -119,12 +119,12 @@ impl Locks {
     }
 
     /// Unregisters an ended session, and queues its locks for release.
-    fn unregister_session(&self, process: i32, claims: Vec<(LockKey, i64)>) {
+    fn unregister_session(&self, process: i32, claims: Vec<(LockName, i64)>) {
         self.0.sessions.lock().remove(&process);
         self.release_later(claims);
     }
 
-    fn release_later(&self, claims: Vec<(LockKey, i64)>) {
+    fn release_later(&self, claims: Vec<(LockName, i64)>) {
         if !claims.is_empty() {
             self.0.pending_releases.lock().extend(claims);
             self.0.leave.notify_one();
@@ -152,7 +152,7 @@ impl Locks {
     async fn acquire_lock(
         &self,
         session: &SessionLocks,
-        key: LockKey,
+        key: LockName,
         mode: LockMode,
         wait: bool,
     ) -> Result<Option<(Incarnation, i64)>, SqlError> {
@@ -273,7 +273,7 @@ impl Locks {
     }
 
     /// Releases locks immediately, in one transaction.
-    async fn release_now(&self, claims: &[(LockKey, i64)]) -> Result<(), DbError> {
+    async fn release_now(&self, claims: &[(LockName, i64)]) -> Result<(), DbError> {
         if claims.is_empty() {
             return Ok(());
         }
@@ -288,7 +288,7 @@ impl Locks {
 
     /// Lists all advisory locks in the cluster.
     pub(crate) async fn list_all_locks(&self) -> Result<Vec<AdvisoryLockInfo>, DbError> {
-        self.0.database.transaction(table::list_live_claims).await
+        self.0.database.transaction(|tx| table::list_live_claims(tx, None)).await
     }
 
     /// Sends this node's heartbeats and performs queued lock releases, until the given incarnation ends.

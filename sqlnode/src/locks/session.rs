@@ -14,11 +14,12 @@ use parking_lot::Mutex;
 use rockpool_sql::{
     AdvisoryLockInfo, AdvisoryLocks, Caches, LockKey, LockMode, LockScope, SessionInfo, SqlError, Store,
 };
+use rockpool_types::DatabaseId;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
 use super::Locks;
-use super::table::{FENCING_QUERY, Incarnation};
+use super::table::{FENCING_QUERY, Incarnation, LockName, list_live_claims};
 use crate::cancel::{CancelCause, CancelSlot, locks_lost_error};
 use crate::database::{sql_error, uuid};
 use crate::roles::{DATABASE, ROOT};
@@ -35,13 +36,13 @@ struct HeldLock {
 
 #[derive(Debug, Default)]
 struct State {
-    held: BTreeMap<(LockKey, LockMode), HeldLock>,
+    held: BTreeMap<(LockName, LockMode), HeldLock>,
     /// The transaction-scoped acquisitions, in order.
-    transaction: Vec<(LockKey, LockMode)>,
+    transaction: Vec<(LockName, LockMode)>,
     /// Savepoints, each with the number of transaction-scoped acquisitions before it.
     marks: Vec<(String, usize)>,
     /// The lock acquisitions made by the current attempt at executing a statement.
-    attempt: Vec<(LockKey, LockMode, LockScope)>,
+    attempt: Vec<(LockName, LockMode, LockScope)>,
     /// Whether a lock request is in progress.
     claiming: bool,
     warnings: Vec<String>,
@@ -50,7 +51,7 @@ struct State {
 
 impl State {
     /// Undoes one acquisition of a lock. If it was the last, returns the lock table entry to release.
-    fn undo_acquisition(&mut self, key: LockKey, mode: LockMode, scope: LockScope) -> Option<(LockKey, i64)> {
+    fn undo_acquisition(&mut self, key: LockName, mode: LockMode, scope: LockScope) -> Option<(LockName, i64)> {
         let held = self.held.get_mut(&(key, mode))?;
         match scope {
             LockScope::Session => held.session = held.session.checked_sub(1)?,
@@ -64,7 +65,7 @@ impl State {
 
     /// Undoes all but the first `retained` transaction-scoped acquisitions, and returns the lock table entries to
     /// release.
-    fn undo_acquisitions_after(&mut self, retained: usize) -> Vec<(LockKey, i64)> {
+    fn undo_acquisitions_after(&mut self, retained: usize) -> Vec<(LockName, i64)> {
         let taken = self.transaction.split_off(retained.min(self.transaction.len()));
         taken.into_iter().filter_map(|(key, mode)| self.undo_acquisition(key, mode, LockScope::Transaction)).collect()
     }
@@ -72,6 +73,7 @@ impl State {
 
 pub(crate) struct SessionLocks {
     locks: Locks,
+    database: DatabaseId,
     process: i32,
     slot: Arc<CancelSlot>,
     state: Mutex<State>,
@@ -87,9 +89,10 @@ impl fmt::Debug for SessionLocks {
 
 impl SessionLocks {
     /// Creates and registers the lock state of the session with this process id. `slot` cancels its statements.
-    pub(crate) fn new(locks: &Locks, process: i32, slot: Arc<CancelSlot>) -> Arc<SessionLocks> {
+    pub(crate) fn new(locks: &Locks, database: DatabaseId, process: i32, slot: Arc<CancelSlot>) -> Arc<SessionLocks> {
         let session = Arc::new(SessionLocks {
             locks: locks.clone(),
+            database,
             process,
             slot,
             state: Mutex::default(),
@@ -155,7 +158,7 @@ impl SessionLocks {
 
     /// Starts an attempt at a statement. On a retry (`again`), undoes the previous attempt's acquisitions.
     pub(crate) async fn begin_attempt(&self, lock_timeout: Option<Duration>, again: bool) {
-        let undone: Vec<(LockKey, i64)> = {
+        let undone: Vec<(LockName, i64)> = {
             let mut state = self.state.lock();
             state.lock_timeout = lock_timeout;
             let taken = std::mem::take(&mut state.attempt);
@@ -228,7 +231,7 @@ impl SessionLocks {
 
     /// Releases all session-scoped locks.
     pub(crate) async fn unlock_all(&self) {
-        let undone: Vec<(LockKey, i64)> = {
+        let undone: Vec<(LockName, i64)> = {
             let mut state = self.state.lock();
             let mut undone = Vec::new();
             state.held.retain(|(key, _), held| {
@@ -244,7 +247,7 @@ impl SessionLocks {
     }
 
     /// Releases locks now, or queues them for release in the background if that fails.
-    async fn release_now(&self, claims: Vec<(LockKey, i64)>) {
+    async fn release_now(&self, claims: Vec<(LockName, i64)>) {
         if let Err(error) = self.locks.release_now(&claims).await {
             tracing::debug!(%error, "the release of advisory locks is deferred");
             self.locks.release_later(claims);
@@ -285,6 +288,7 @@ impl SessionLocks {
 
 impl AdvisoryLocks for SessionLocks {
     fn acquire(&self, key: LockKey, mode: LockMode, scope: LockScope, wait: bool) -> Result<bool, SqlError> {
+        let key = LockName(self.database, key);
         if self.has_lost_locks() {
             return Err(locks_lost_error());
         }
@@ -313,6 +317,7 @@ impl AdvisoryLocks for SessionLocks {
     }
 
     fn release(&self, key: LockKey, mode: LockMode) -> Result<bool, SqlError> {
+        let key = LockName(self.database, key);
         let undone = {
             let mut state = self.state.lock();
             if state.held.get(&(key, mode)).is_none_or(|held| held.session == 0) {
@@ -341,7 +346,8 @@ impl AdvisoryLocks for SessionLocks {
     }
 
     fn list(&self) -> Result<Vec<AdvisoryLockInfo>, SqlError> {
-        Handle::current().block_on(self.locks.list_all_locks()).map_err(sql_error)
+        let listing = self.locks.0.database.transaction(|tx| list_live_claims(tx, Some(self.database)));
+        Handle::current().block_on(listing).map_err(sql_error)
     }
 }
 

@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 
 use rockpool_proto::NodeId;
 use rockpool_sql::{AdvisoryLockInfo, LockKey, LockMode, Value};
+use rockpool_types::DatabaseId;
 
 use crate::database::{DbError, Row, Tx, count, time, uuid};
 
@@ -57,11 +58,15 @@ pub(super) struct LockHolder {
     pub(super) process: i32,
 }
 
+/// Identifies a lock. As in PostgreSQL, each database has its own keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LockName(pub(super) DatabaseId, pub(super) LockKey);
+
 /// A session's request for a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct LockClaim {
     pub(super) number: i64,
-    pub(super) key: LockKey,
+    pub(super) key: LockName,
     pub(super) mode: LockMode,
 }
 
@@ -87,7 +92,7 @@ pub(super) enum ClaimOutcome {
 
 /// A granted or waiting lock request in the queue of one lock key.
 pub(super) struct QueuedClaim {
-    pub(super) key: LockKey,
+    pub(super) key: LockName,
     pub(super) ticket: i64,
     pub(super) holder: LockHolder,
     pub(super) number: i64,
@@ -103,18 +108,21 @@ impl QueuedClaim {
     }
 }
 
-fn lock_key_to_values(key: LockKey) -> [Value; 2] {
+/// `kind` is the number of the key's parts, plus twice the OID of any database but the main one. That OID is below 2^30.
+fn lock_key_to_values(LockName(database, key): LockName) -> [Value; 2] {
+    let base = if database.is_main() { 0 } else { 2 * database.0 as i32 };
     match key {
-        LockKey::One(key) => [Value::Int4(1), Value::Int8(key)],
+        LockKey::One(key) => [Value::Int4(base + 1), Value::Int8(key)],
         LockKey::Two(first, second) => {
             let both = (i64::from(first) << 32) | i64::from(second as u32);
-            [Value::Int4(2), Value::Int8(both)]
+            [Value::Int4(base + 2), Value::Int8(both)]
         }
     }
 }
 
-fn lock_key_from_columns(kind: i64, key: i64) -> LockKey {
-    if kind == 1 { LockKey::One(key) } else { LockKey::Two((key >> 32) as i32, key as i32) }
+fn lock_key_from_columns(kind: i64, key: i64) -> LockName {
+    let database = if kind <= 2 { DatabaseId::MAIN } else { DatabaseId(((kind - 1) / 2) as u32) };
+    LockName(database, if kind % 2 == 1 { LockKey::One(key) } else { LockKey::Two((key >> 32) as i32, key as i32) })
 }
 
 fn queued_claim_from_row(row: &Row) -> Result<QueuedClaim, DbError> {
@@ -130,7 +138,7 @@ fn queued_claim_from_row(row: &Row) -> Result<QueuedClaim, DbError> {
     })
 }
 
-fn claims_for_key(tx: &mut Tx<'_>, key: LockKey) -> Result<Vec<QueuedClaim>, DbError> {
+fn claims_for_key(tx: &mut Tx<'_>, key: LockName) -> Result<Vec<QueuedClaim>, DbError> {
     let rows = tx.query(
         "SELECT kind, key, ticket, run, process, claim, exclusive, granted, asked_at FROM system.advisory_locks \
          WHERE kind = $1 AND key = $2 ORDER BY ticket",
@@ -151,7 +159,7 @@ pub(super) fn all_claims(tx: &mut Tx<'_>) -> Result<Vec<QueuedClaim>, DbError> {
 
 /// Lists the first 10,000 lock requests, omitting those of expired node incarnations. The list is capped because
 /// `pg_locks` and every node's console read it.
-pub(super) fn list_live_claims(tx: &mut Tx<'_>) -> Result<Vec<AdvisoryLockInfo>, DbError> {
+pub(super) fn list_live_claims(tx: &mut Tx<'_>, only: Option<DatabaseId>) -> Result<Vec<AdvisoryLockInfo>, DbError> {
     let incarnations = tx.query("SELECT run FROM system.lock_runs", &[])?;
     let incarnations =
         incarnations.iter().map(|row| row.uuid(0).map(Incarnation)).collect::<Result<BTreeSet<_>, _>>()?;
@@ -163,9 +171,9 @@ pub(super) fn list_live_claims(tx: &mut Tx<'_>) -> Result<Vec<AdvisoryLockInfo>,
     let mut rows = Vec::new();
     for one in claims.iter().map(queued_claim_from_row) {
         let one = one?;
-        if incarnations.contains(&one.holder.incarnation) {
+        if incarnations.contains(&one.holder.incarnation) && only.is_none_or(|database| database == one.key.0) {
             let waits_since_us = (!one.granted).then_some(one.asked_at_us);
-            let (key, mode, pid, granted) = (one.key, one.mode, one.holder.process, one.granted);
+            let (key, mode, pid, granted) = (one.key.1, one.mode, one.holder.process, one.granted);
             rows.push(AdvisoryLockInfo { key, mode, pid, granted, waits_since_us });
         }
     }
@@ -297,7 +305,7 @@ pub(super) fn submit_or_poll_claim(
 }
 
 /// Deletes a claim, whether granted or waiting.
-pub(super) fn delete_claim(tx: &mut Tx<'_>, key: LockKey, number: i64) -> Result<(), DbError> {
+pub(super) fn delete_claim(tx: &mut Tx<'_>, key: LockName, number: i64) -> Result<(), DbError> {
     let [kind, key] = lock_key_to_values(key);
     tx.execute(
         "DELETE FROM system.advisory_locks WHERE kind = $1 AND key = $2 AND claim = $3",

@@ -196,6 +196,10 @@ impl Backends for SessionBackends {
         Ok(self.statement.lock().listed.insert(listed).clone())
     }
 
+    fn list_again(&self) -> Result<Vec<BackendInfo>, SqlError> {
+        self.wait_for(self.list_all())
+    }
+
     fn signal(&self, pid: i32, signal: BackendSignal, superuser: bool, wait: Duration) -> Result<bool, SqlError> {
         let signal = if signal == BackendSignal::Terminate { Signal::Terminate } else { Signal::Cancel };
         let sent = self.wait_for(self.send_signal(pid, signal, superuser))??;

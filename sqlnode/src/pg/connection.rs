@@ -33,7 +33,7 @@ use super::streamed::Streams;
 use super::{ConnectionEnd, PgShared, Stream};
 use crate::admission::WriteTimeout;
 use crate::cancel::{CancelCause, CancelRegistration, locks_lost_error, role_cannot_log_in_error};
-use crate::database::Transaction;
+use crate::database::{Database, Transaction};
 use crate::locks::SessionLocks;
 use crate::roles::{self, SessionRole};
 
@@ -61,6 +61,8 @@ pub(super) struct Connection {
     pub(super) open: OpenSession,
     pub(super) recorder: ActivityRecorder,
     pub(super) shared: Arc<PgShared>,
+    /// The session's database. That of `shared` is the main one.
+    pub(super) database: Database,
     pub(super) locks: Arc<SessionLocks>,
     backends: Arc<SessionBackends>,
     audit: AuditTrail,
@@ -88,7 +90,7 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
     // Use the idle-in-transaction timeout for writes: a client that does not read its results holds a transaction open
     // just like an idle one.
     let mut stream: Box<dyn Stream> = Box::new(WriteTimeout::new(stream, shared.options.idle_in_transaction_timeout));
-    let (open, settings) = match open_session(&user, from, settings, &registered, client, shared).await {
+    let (open, settings) = match open_session(&user, &database, from, settings, &registered, client, shared).await {
         Ok(opened) => opened,
         Err(error) => {
             output.put_error(Severity::Fatal, &error);
@@ -101,7 +103,8 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
     let seed = shared.database.environment().random();
     let mut session = SqlSession::new(&user, superuser, &database, settings, seed);
     output.put_backend_key_data(registered.process, registered.secret);
-    let locks = SessionLocks::new(&shared.locks, registered.process, Arc::clone(&registered.slot));
+    let database_id = open.session_role.database.id;
+    let locks = SessionLocks::new(&shared.locks, database_id, registered.process, Arc::clone(&registered.slot));
     let info = session.info_mut();
     shared.database.tell_cluster_version(info);
     info.backend_pid = registered.process;
@@ -130,6 +133,7 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
         ),
         open,
         shared: Arc::clone(shared),
+        database: shared.database.open(database_id),
         locks,
         backends,
         audit: AuditTrail::new(shared.audit.clone(), user, superuser, from),
@@ -155,19 +159,21 @@ pub(super) async fn serve(logged_in: AuthenticatedClient, from: SocketAddr, shar
 /// Opens a session for a role, and computes its initial settings.
 async fn open_session(
     user: &str,
+    database: &str,
     from: SocketAddr,
     asked: Vec<(String, String)>,
     registered: &CancelRegistration,
     client: ClientWatch,
     shared: &PgShared,
 ) -> Result<(OpenSession, Settings), SqlError> {
-    let session_role = SessionRole::load(&shared.database, user).await?.ok_or_else(role_cannot_log_in_error)?;
+    let session_role =
+        SessionRole::load(&shared.database, user, database).await?.ok_or_else(role_cannot_log_in_error)?;
     let activity = Activity::new(registered.process, user, from, shared.database.environment().now_us());
     let settings = initial_settings(&session_role, asked, shared)?;
     Ok((shared.sessions.open(session_role, Arc::clone(&registered.slot), activity, client, &shared.memory)?, settings))
 }
 
-/// Computes a session's initial settings: the node's defaults, overridden by the role's, overridden by the client's.
+/// Computes a session's initial settings: the node's defaults, then the database's, the role's and the client's.
 fn initial_settings(
     session_role: &SessionRole,
     asked: Vec<(String, String)>,

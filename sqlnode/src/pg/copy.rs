@@ -68,10 +68,10 @@ impl Connection {
     fn prepare_generated_statement(&mut self, sql: &str) -> Result<Arc<Prepared>, SqlError> {
         let statement = parse_single_statement(sql).map_err(without_position)?;
         let prepared = self.prepare(&statement, &[]).map_err(without_position)?;
-        let Connection { transaction, session, shared, .. } = self;
+        let Connection { transaction, session, database, .. } = self;
         let store = begun(transaction)?;
         let present = store.past_time().is_some().then_some(&*store as &dyn Store);
-        rockpool_sql::use_privileges_of(present, session.info(), shared.database.caches())?;
+        rockpool_sql::use_privileges_of(present, session.info(), database.caches())?;
         prepared.check_privileges(store.statement_store(), session.info())?;
         if store.past_time().is_some() {
             check_only_reads(&prepared, store.statement_store())?;
@@ -104,7 +104,7 @@ impl Connection {
         prepared: &Prepared,
         numbers: &mut Option<SequenceValues>,
     ) -> Result<RunOutcome<CommandTag>, RunError> {
-        let Connection { transaction, session, shared, output, stream, .. } = self;
+        let Connection { transaction, session, database, output, stream, .. } = self;
         let (store, present) = begun(transaction)?.statement_stores();
         let statement_info = statement_info(session.info(), present.is_some());
         let info = &*statement_info;
@@ -122,7 +122,7 @@ impl Connection {
         if copy.format().has_header() {
             sink.send_line();
         }
-        let run = || execute_with_sequence_values(prepared, &[], store, info, &shared.database, numbers, &mut sink);
+        let run = || execute_with_sequence_values(prepared, &[], store, info, database, numbers, &mut sink);
         let ran = tokio::task::block_in_place(run);
         sink.line.extend(copy.format().tail());
         sink.send_line();
@@ -194,18 +194,10 @@ impl Connection {
 
     async fn insert_batch(&mut self, batch: &Batch) -> Result<RunOutcome<CommandTag>, RunError> {
         let run = |connection: &mut Connection, numbers: &mut Option<SequenceValues>| {
-            let Connection { transaction, session, shared, .. } = connection;
+            let Connection { transaction, session, database, .. } = connection;
             let (store, info, mut none) = (begun(transaction)?, session.info(), Vec::<Row>::new());
             let run = || {
-                execute_with_sequence_values(
-                    &batch.insert,
-                    &batch.values,
-                    store,
-                    info,
-                    &shared.database,
-                    numbers,
-                    &mut none,
-                )
+                execute_with_sequence_values(&batch.insert, &batch.values, store, info, database, numbers, &mut none)
             };
             let ran = tokio::task::block_in_place(run);
             ran.map_err(|error| connection.with_cancel_cause(without_position(error)).into())

@@ -21,7 +21,7 @@ use rockpool_sql::{
     SessionInfo, SqlError, SqlState, Statement, StatementKind, Store, Type, Value, row_bytes,
 };
 use rockpool_sqlstore::EngineStore;
-use rockpool_types::TextContext;
+use rockpool_types::{DatabaseId, DatabaseStore, TextContext};
 use tokio::io::AsyncWriteExt;
 use tokio::runtime::Handle;
 
@@ -125,7 +125,7 @@ impl Connection {
         }
         // Check the session's role without `block_in_place`: moving this thread's tasks would cost more than the
         // check's two point reads of hot keys.
-        if let Err(error) = self.open.session_role.check_still_valid(&begun, self.shared.database.caches()) {
+        if let Err(error) = self.open.session_role.check_still_valid(&begun, self.database.caches()) {
             return Err(match error.state {
                 SqlState::ADMIN_SHUTDOWN => RunError::Connection(ConnectionEnd::Refused(error)),
                 _ => error.into(),
@@ -137,7 +137,7 @@ impl Connection {
     }
 
     async fn new_transaction(&mut self, local: bool) -> Result<Transaction, SqlError> {
-        let (database, slot, at_least) = (&self.shared.database, &self.registered.slot, self.last_commit);
+        let (database, slot, at_least) = (&self.database, &self.registered.slot, self.last_commit);
         let beginning = async { if local { database.begin_local(at_least).await } else { database.begin().await } };
         tokio::select! {
             biased;
@@ -164,7 +164,7 @@ impl Connection {
         self.check_deferred_constraints(&mut transaction)?;
         self.prepare_temporary_tables_for_commit(&mut transaction)?;
         let (channels, read_timestamp) = (self.prepare_channels(&mut transaction)?, transaction.read_timestamp());
-        let committed = self.shared.database.commit(transaction).await.map_err(sql_error);
+        let committed = self.database.commit(transaction).await.map_err(sql_error);
         if let Ok(Some(timestamp)) = committed {
             self.last_commit = timestamp;
         }
@@ -182,12 +182,13 @@ impl Connection {
         if !self.locks.holds_any_lock() {
             return Ok(true);
         }
-        tokio::task::block_in_place(|| self.locks.fence_transaction(transaction, self.shared.database.caches()))
+        let main = &mut DatabaseStore::new(transaction, DatabaseId::MAIN);
+        tokio::task::block_in_place(|| self.locks.fence_transaction(main, self.shared.database.caches()))
     }
 
     /// Fires the deferred triggers and checks the deferred constraints before commit.
     fn check_deferred_constraints(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (info, caches) = (self.session.info(), self.shared.database.caches());
+        let (info, caches) = (self.session.info(), self.database.caches());
         match rockpool_sql::has_deferred(info) {
             true => tokio::task::block_in_place(|| {
                 rockpool_sql::run_deferred_triggers(transaction, info, caches)?;
@@ -202,12 +203,12 @@ impl Connection {
         numbers: &mut Option<SequenceValues>,
         left: &mut bool,
     ) -> Result<RunOutcome<(CommandTag, BufferedRows, MemoryReservation)>, RunError> {
-        let Connection { transaction, session, shared, output, stream, streams, .. } = self;
+        let Connection { transaction, session, database, output, stream, streams, .. } = self;
         let (store, present) = begun(transaction)?.statement_stores();
         let mode = if present.is_some() { PAST_LOCKING_MODE } else { session.locking_mode() };
         let run = session.current_statement().ok_or_else(|| SqlError::internal("there is no current statement"))?;
         let statement_info = statement_info(session.info(), present.is_some());
-        let (info, caches) = (&*statement_info, shared.database.caches());
+        let (info, caches) = (&*statement_info, database.caches());
         let handle = Handle::current();
         let (mut broken, mut streamed) = (None, None);
         let is_short = run.prepared.is_some_and(|it| it.is_short() && it.is_current(store, info).unwrap_or(false));
@@ -251,8 +252,7 @@ impl Connection {
                 left,
                 broken: &mut broken,
             };
-            let ran =
-                execute_with_sequence_values(&prepared, run.params, store, info, &shared.database, numbers, &mut sink)?;
+            let ran = execute_with_sequence_values(&prepared, run.params, store, info, database, numbers, &mut sink)?;
             if present.is_some() {
                 check_wrote_nothing(store)?;
             }
@@ -333,7 +333,7 @@ impl Connection {
     pub(super) fn prepare(&self, statement: &Statement, hints: &[Option<Type>]) -> Result<Arc<Prepared>, SqlError> {
         let transaction = self.transaction.as_ref().ok_or_else(|| SqlError::internal("no transaction was begun"))?;
         let store = transaction.statement_store();
-        let (info, caches) = (self.session.info(), self.shared.database.caches());
+        let (info, caches) = (self.session.info(), self.database.caches());
         tokio::task::block_in_place(|| rockpool_sql::prepare(statement, store, info, caches, hints))
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use rockpool_proto::cluster::v1 as wire;
 use rockpool_proto::cluster::v1::sql_sessions_server::{SqlSessions, SqlSessionsServer};
 use rockpool_proto::limits::CLIENT_RPC_BYTES_MAX;
-use rockpool_types::BackendInfo;
+use rockpool_types::{BackendInfo, DatabaseId};
 use tonic::{Request, Response, Status};
 
 use super::sessions::Sessions;
@@ -47,6 +47,7 @@ fn backend_to_wire(backend: BackendInfo) -> wire::SqlSession {
     let (wait_event_type, wait_event) = backend.wait_event.unwrap_or_default();
     wire::SqlSession {
         pid: backend.pid,
+        database_oid: (!backend.database.is_main()).then_some(backend.database.0),
         role: backend.role,
         application: backend.application,
         client: backend.client.map(|client| client.to_string()).unwrap_or_default(),
@@ -64,6 +65,7 @@ fn backend_to_wire(backend: BackendInfo) -> wire::SqlSession {
 pub(super) fn backend_from_wire(session: wire::SqlSession) -> BackendInfo {
     let mut backend = BackendInfo::default();
     backend.pid = session.pid;
+    backend.database = session.database_oid.map_or(DatabaseId::MAIN, DatabaseId);
     backend.role = session.role;
     backend.application = session.application;
     backend.client = session.client.parse().ok();

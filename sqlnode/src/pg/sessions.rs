@@ -81,7 +81,7 @@ pub(super) struct OpenSession {
 }
 
 impl Sessions {
-    /// Opens a session, unless its role has reached its connection limit. Superusers are exempt.
+    /// Opens a session, unless its role or its database has reached its connection limit. Superusers are exempt.
     pub(super) fn open(
         self: &Arc<Self>,
         session_role: SessionRole,
@@ -98,6 +98,12 @@ impl Sessions {
             return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message).with_hint(
                 "Close one, connect to another node, or have a superuser ALTER ROLE ... CONNECTION LIMIT.",
             ));
+        }
+        let database = &session_role.database;
+        let of_database = open.values().filter(|open| open.session_role.database.id == database.id).count();
+        if !session_role.superuser && database.connection_limit.is_some_and(|limit| of_database >= limit as usize) {
+            let message = format!("too many connections for database \"{}\"", database.name);
+            return Err(SqlError::new(SqlState::TOO_MANY_CONNECTIONS, message));
         }
         let quota = session_role.quota;
         let sibling =
@@ -129,7 +135,14 @@ impl Sessions {
     }
 
     pub(super) fn list_backends(&self) -> Vec<BackendInfo> {
-        self.activities().iter().map(|activity| activity.to_backend_info()).collect()
+        let sessions: Vec<_> =
+            self.open.lock().values().map(|open| (Arc::clone(&open.activity), open.session_role.database.id)).collect();
+        let backends = sessions.into_iter().map(|(activity, database)| {
+            let mut backend = activity.to_backend_info();
+            backend.database = database;
+            backend
+        });
+        backends.collect()
     }
 
     /// Cancels a session's statement or ends the session, unless the request is limited to another role's sessions.
@@ -178,7 +191,9 @@ impl Sessions {
                 .check_still_valid(view, caches)
                 .is_err_and(|error| error.state == SqlState::ADMIN_SHUTDOWN);
             if lost {
-                session.slot.end_session(CancelCause::RoleLost);
+                let is_dropped =
+                    rockpool_sql::is_database_dropped(session.session_role.database.id, view).unwrap_or(false);
+                session.slot.end_session(if is_dropped { CancelCause::Terminated } else { CancelCause::RoleLost });
             }
         }
     }

@@ -209,11 +209,6 @@ async fn authenticate(
         Err(ConnectionEnd::Refused(error)) => return send_fatal_error(&mut stream, error).await,
         Err(ended) => return Err(ended),
     };
-    if database != roles::DATABASE {
-        let error = SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{database}\" does not exist"));
-        let error = error.with_hint(format!("A cluster holds one database: {}.", roles::DATABASE));
-        return send_fatal_error(&mut stream, error).await;
-    }
     output.put_authentication(Authentication::Ok);
     Ok(AuthenticatedClient {
         stream,

@@ -16,7 +16,7 @@ use verifier::ParamCounts;
 pub use verifier::Verifier;
 pub(crate) use verifier::{Key, hmac};
 
-/// The name of a cluster's only database.
+/// The name of a cluster's main database.
 pub const DATABASE: &str = "rockpool";
 /// The superuser role that the first node creates.
 pub const ROOT: &str = "root";

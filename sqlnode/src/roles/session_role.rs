@@ -1,35 +1,38 @@
-//! Checks that a session's role is still the one that logged in.
+//! Checks that a session's role is still the one that logged in, and that its database still exists.
 //!
 //! Each transaction looks up its role in its own snapshot ([`SessionRole::check_still_valid`]), a point read that joins its read
 //! set. So on every node, no transaction that begins after `DROP ROLE` or `NOLOGIN` runs, and none that began earlier
 //! commits a write. A periodic check in `pg::sessions` ends sessions that are idle or reading in an old transaction.
 
-use rockpool_sql::{Caches, SqlError, Store, StoredRole};
+use rockpool_sql::{Caches, DatabaseInfo, SessionInfo, SqlError, SqlState, Store, StoredRole};
 
 use super::quota::Quota;
 use super::settings;
 use crate::cancel::role_cannot_log_in_error;
 use crate::database::{Database, sql_error};
 
-/// A snapshot of a role, taken when its session began.
+/// A snapshot of a role and its database, taken when the session began.
 #[derive(Clone, Debug)]
 pub(crate) struct SessionRole {
     pub(crate) name: String,
     pub(crate) superuser: bool,
     stored: StoredRole,
+    pub(crate) database: DatabaseInfo,
     /// Maximum concurrent sessions of this role per node.
     pub(crate) connection_limit: Option<usize>,
     pub(crate) quota: Quota,
-    /// The role's default session settings.
+    /// The database's default session settings, followed by the role's.
     pub(crate) settings: Vec<(String, String)>,
 }
 
 impl SessionRole {
-    /// Loads the role with this name, if it exists and may log in. Fails if it lacks the CONNECT privilege.
-    pub(crate) async fn load(database: &Database, name: &str) -> Result<Option<SessionRole>, SqlError> {
-        let view = database.begin().await.map_err(sql_error)?;
-        rockpool_sql::check_connect(name, super::DATABASE, &view, database.caches())?;
-        let Some(stored) = rockpool_sql::stored_role(name, &view, database.caches())? else { return Ok(None) };
+    /// Loads the role with this name, if it exists and may log in. Fails if it cannot connect to the database.
+    pub(crate) async fn load(main: &Database, name: &str, database: &str) -> Result<Option<SessionRole>, SqlError> {
+        let view = main.begin().await.map_err(sql_error)?;
+        let session = SessionInfo::new(name, database);
+        main.tell_cluster_version(&session);
+        let database = DatabaseInfo::for_session(&session, &view, main.caches())?;
+        let Some(stored) = rockpool_sql::stored_role(name, &view, main.caches())? else { return Ok(None) };
         let role = stored.role.clone();
         let settings = settings::parse_name_value_pairs(&role.settings);
         Ok(role.login.then(|| SessionRole {
@@ -37,13 +40,27 @@ impl SessionRole {
             superuser: role.superuser,
             connection_limit: role.connection_limit.and_then(|limit| usize::try_from(limit).ok()),
             quota: Quota::from_settings(&settings),
-            settings,
+            settings: database
+                .settings
+                .iter()
+                .filter(|pair| settings::is_valid(pair))
+                .cloned()
+                .chain(settings)
+                .collect(),
+            database,
             name: role.name,
         }))
     }
 
-    /// Fails if, in this transaction's snapshot, the role was dropped, recreated or denied login.
+    /// Fails if, in this transaction's snapshot, the role was dropped, recreated or denied login, or the database was
+    /// dropped.
     pub(crate) fn check_still_valid(&self, store: &dyn Store, caches: &Caches) -> Result<(), SqlError> {
+        if rockpool_sql::is_database_dropped(self.database.id, store)? {
+            return Err(SqlError::new(
+                SqlState::ADMIN_SHUTDOWN,
+                "terminating connection because its database was dropped",
+            ));
+        }
         if self.stored.is_unchanged(store)? {
             return Ok(());
         }

@@ -21,7 +21,11 @@ pub(super) fn strings_from_array(stored: &Value) -> Vec<String> {
 pub(super) fn parse_name_value_pairs(listed: &[String]) -> Vec<(String, String)> {
     let pairs = listed.iter().filter_map(|one| one.split_once('='));
     let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    pairs.filter(|pair| Settings::with_initial([pair.clone()]).is_ok()).collect()
+    pairs.filter(is_valid).collect()
+}
+
+pub(super) fn is_valid(setting: &(String, String)) -> bool {
+    Settings::with_initial([setting.clone()]).is_ok()
 }
 
 /// Applies a change to a role's settings list. An invalid value is rejected now rather than at each login. `RESET ALL`

@@ -1,15 +1,16 @@
 //! A frozen copy of a transaction, for a query that goes on running while the transaction does other work.
 
-use rockpool_engine::{ReadSet, Timestamp, Transaction};
+use rockpool_engine::{ReadSet, Timestamp, Transaction, TransactionScan};
 use rockpool_session::LockingMode;
-use rockpool_types::{Direction, Savepoint, Scan, Scratch, Store, StoreError, ValueScan};
+use rockpool_types::{DatabaseId, Direction, Savepoint, Scan, Scratch, Store, StoreError, ValueScan};
 
 use crate::convert::{engine_direction, store_error};
-use crate::store::{EngineScratch, EngineStore, EngineValues};
+use crate::store::{EngineScratch, EngineStore, EngineValues, sql_scan};
 
 /// A transaction's snapshot with its writes so far. A reference to it is a read-only [`Store`].
 pub struct StoreSnapshot {
     inner: Transaction,
+    database: DatabaseId,
     /// False under READ COMMITTED, where the rows that a query finds do not enter the read set.
     tracks_reads: bool,
 }
@@ -22,7 +23,7 @@ pub struct SnapshotReads {
 
 impl StoreSnapshot {
     pub fn of(store: &mut EngineStore, mode: LockingMode) -> StoreSnapshot {
-        StoreSnapshot { inner: store.transaction_mut().fork(), tracks_reads: !mode.loose }
+        StoreSnapshot { inner: store.transaction_mut().fork(), database: store.database(), tracks_reads: !mode.loose }
     }
 
     /// Returns the size of the writes that were copied.
@@ -33,6 +34,14 @@ impl StoreSnapshot {
     /// Removes and returns what was read since the last call.
     pub fn take_reads(&self) -> SnapshotReads {
         SnapshotReads { reads: self.inner.take_reads(), read_timestamp: self.inner.read_timestamp() }
+    }
+
+    /// Records the whole range at once, since the transaction may commit while the scan is still open.
+    fn scan_stored(&self, start: &[u8], end: &[u8], direction: Direction) -> TransactionScan<'_> {
+        if self.tracks_reads {
+            self.inner.note_span(start, end);
+        }
+        self.inner.peek_scan(start, end, engine_direction(direction))
     }
 }
 
@@ -56,19 +65,17 @@ fn read_only_error() -> StoreError {
 }
 
 impl Store for &StoreSnapshot {
+    fn database(&self) -> DatabaseId {
+        self.database
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.note(key)?;
         self.peek(key)
     }
 
-    /// Records the whole range at once, since the transaction may commit while the scan is still open.
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
-        if self.tracks_reads {
-            self.inner.note_span(start, end);
-        }
-        Ok(Box::new(
-            self.inner.peek_scan(start, end, engine_direction(direction)).map(|pair| pair.map_err(store_error)),
-        ))
+        self.database.scan(start, end, |start, end| Ok(sql_scan(self.scan_stored(start, end, direction))))
     }
 
     fn glance_values<'a>(
@@ -77,10 +84,8 @@ impl Store for &StoreSnapshot {
         end: &[u8],
         direction: Direction,
     ) -> Result<ValueScan<'a>, StoreError> {
-        if self.tracks_reads {
-            self.inner.note_span(start, end);
-        }
-        Ok(Box::new(EngineValues(self.inner.peek_scan(start, end, engine_direction(direction)))))
+        let [start, end] = self.database.stored_range(start, end);
+        Ok(Box::new(EngineValues(self.scan_stored(&start, &end, direction))))
     }
 
     fn scratch(&self, held_bytes: usize) -> Option<Box<dyn Scratch>> {
@@ -88,12 +93,12 @@ impl Store for &StoreSnapshot {
     }
 
     fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        self.inner.peek(key).map_err(store_error)
+        self.inner.peek(&self.database.stored_key(key)).map_err(store_error)
     }
 
     fn note(&self, key: &[u8]) -> Result<(), StoreError> {
         if self.tracks_reads {
-            self.inner.note_read(key);
+            self.inner.note_read(&self.database.stored_key(key));
         }
         Ok(())
     }

@@ -9,8 +9,8 @@ use rockpool_engine::{
 use rockpool_session::{LockResult, LockingMode, TransactionState};
 use rockpool_sql::WriteCounts;
 use rockpool_types::{
-    Direction, LockReason, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError, Store, StoreError,
-    ValueCursor, ValueScan,
+    DatabaseId, Direction, LockReason, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError, Store,
+    StoreError, ValueCursor, ValueScan,
 };
 
 use crate::convert::{denial_error, engine_direction, engine_lock_strength, lock_need, lock_result, store_error};
@@ -22,8 +22,10 @@ pub const UNLOCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// and the driver requests them afterwards.
 pub struct EngineStore {
     inner: Transaction,
-    /// Caches the last `peek`, because every step of a statement reads the catalog version.
-    peeked: RefCell<Option<PeekCache>>,
+    database: DatabaseId,
+    /// Caches the last `peek` in this database and in the main one, because every step of a statement reads their catalog
+    /// versions.
+    peeked: RefCell<[Option<PeekCache>; 2]>,
     /// The executing statement's locking mode. With `None`, nothing is locked and every read enters the read set.
     mode: Option<LockingMode>,
     locks: RefCell<RowLocks>,
@@ -60,8 +62,13 @@ pub enum CommitStep {
 
 impl EngineStore {
     pub fn new(inner: Transaction) -> EngineStore {
+        EngineStore::in_database(inner, DatabaseId::MAIN)
+    }
+
+    pub fn in_database(inner: Transaction, database: DatabaseId) -> EngineStore {
         EngineStore {
             inner,
+            database,
             peeked: RefCell::default(),
             mode: None,
             locks: RefCell::default(),
@@ -234,46 +241,56 @@ impl EngineStore {
         self.mode.is_some_and(|mode| mode.loose)
     }
 
-    fn untracked_scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Scan<'a> {
-        Box::new(self.inner.peek_scan(start, end, engine_direction(direction)).map(|pair| pair.map_err(store_error)))
+    fn untracked_scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
+        self.database
+            .scan(start, end, |start, end| Ok(sql_scan(self.inner.peek_scan(start, end, engine_direction(direction)))))
     }
 }
 
 impl Store for EngineStore {
+    fn database(&self) -> DatabaseId {
+        self.database
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        self.inner.get(key).map_err(store_error)
+        self.inner.get(&self.database.stored_key(key)).map_err(store_error)
     }
 
     fn scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
-        Ok(Box::new(self.inner.scan(start, end, engine_direction(direction)).map(|pair| pair.map_err(store_error))))
+        self.database
+            .scan(start, end, |start, end| Ok(sql_scan(self.inner.scan(start, end, engine_direction(direction)))))
     }
 
     fn peek(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        let mut peeked = self.peeked.borrow_mut();
+        let peeked = &mut self.peeked.borrow_mut()[usize::from(DatabaseId::is_escaped(key))];
         if let Some(peeked) = peeked.as_ref().filter(|peeked| peeked.key == key) {
             return Ok(peeked.value.clone());
         }
-        let value = self.inner.peek(key).map_err(store_error)?;
+        let value = self.inner.peek(&self.database.stored_key(key)).map_err(store_error)?;
         *peeked = Some(PeekCache { key: key.to_vec(), value: value.clone() });
         Ok(value)
     }
 
     fn peek_scan<'a>(&'a self, start: &[u8], end: &[u8]) -> Result<Scan<'a>, StoreError> {
-        Ok(self.untracked_scan(start, end, Direction::Forward))
+        self.untracked_scan(start, end, Direction::Forward)
     }
 
     fn note(&self, key: &[u8]) -> Result<(), StoreError> {
-        self.inner.note_read(key);
+        self.inner.note_read(&self.database.stored_key(key));
         Ok(())
     }
 
     fn glance(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
-        if self.skips_read_set() { self.inner.peek(key).map_err(store_error) } else { self.get(key) }
+        if self.skips_read_set() {
+            self.inner.peek(&self.database.stored_key(key)).map_err(store_error)
+        } else {
+            self.get(key)
+        }
     }
 
     fn glance_scan<'a>(&'a self, start: &[u8], end: &[u8], direction: Direction) -> Result<Scan<'a>, StoreError> {
         if self.skips_read_set() {
-            Ok(self.untracked_scan(start, end, direction))
+            self.untracked_scan(start, end, direction)
         } else {
             self.scan(start, end, direction)
         }
@@ -285,7 +302,7 @@ impl Store for EngineStore {
         end: &[u8],
         direction: Direction,
     ) -> Result<ValueScan<'a>, StoreError> {
-        let direction = engine_direction(direction);
+        let (direction, [start, end]) = (engine_direction(direction), &self.database.stored_range(start, end));
         Ok(Box::new(EngineValues(match self.skips_read_set() {
             true => self.inner.peek_scan(start, end, direction),
             false => self.inner.scan(start, end, direction),
@@ -294,7 +311,7 @@ impl Store for EngineStore {
 
     fn lock(&self, key: &[u8], strength: RowLockStrength, reason: LockReason) -> Result<RowLockStatus, StoreError> {
         let Some(need) = self.mode.and_then(|mode| lock_need(reason, mode)) else { return Ok(RowLockStatus::No) };
-        match self.locks.borrow_mut().want(key, engine_lock_strength(strength), need) {
+        match self.locks.borrow_mut().want(&self.database.stored_key(key), engine_lock_strength(strength), need) {
             Ok(LockStatus::Yes) => Ok(RowLockStatus::Yes),
             Ok(LockStatus::No) => Ok(RowLockStatus::No),
             Ok(LockStatus::Skipped) => Ok(RowLockStatus::Skipped),
@@ -309,13 +326,13 @@ impl Store for EngineStore {
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
         self.peeked.take();
         self.write_counts.count(&key);
-        self.inner.put(key, value).map_err(store_error)
+        self.inner.put(self.database.stored_key(key).into_owned(), value).map_err(store_error)
     }
 
     fn delete(&mut self, key: Vec<u8>) -> Result<(), StoreError> {
         self.peeked.take();
         self.write_counts.count(&key);
-        self.inner.delete(key).map_err(store_error)
+        self.inner.delete(self.database.stored_key(key).into_owned()).map_err(store_error)
     }
 
     fn savepoint(&mut self) -> Savepoint {
@@ -326,6 +343,10 @@ impl Store for EngineStore {
         self.peeked.take();
         self.inner.rollback_to(rockpool_engine::Savepoint(savepoint.0));
     }
+}
+
+pub(crate) fn sql_scan(scan: TransactionScan<'_>) -> Scan<'_> {
+    Box::new(scan.map(|pair| pair.map_err(store_error)))
 }
 
 pub(crate) struct EngineValues<'a>(pub(crate) TransactionScan<'a>);

@@ -5,12 +5,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use crate::error::Result;
+use crate::store::DatabaseId;
 
 /// A session, as listed in `pg_stat_activity`. Times are microseconds since the Unix epoch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BackendInfo {
     pub pid: i32,
+    pub database: DatabaseId,
     pub role: String,
     pub application: String,
     pub client: Option<SocketAddr>,
@@ -41,6 +43,10 @@ pub enum BackendSignal {
 pub trait Backends {
     /// Lists the sessions of all nodes that answer.
     fn list(&self) -> Result<Vec<BackendInfo>>;
+    /// Like [`Backends::list`], which may repeat its first answer for the rest of the statement.
+    fn list_again(&self) -> Result<Vec<BackendInfo>> {
+        self.list()
+    }
     /// Signals the session `pid`, and waits up to `wait` for its end. Only a `superuser` may signal another role's
     /// session. Returns false and warns the client if the session is not found or does not end in time.
     fn signal(&self, pid: i32, signal: BackendSignal, superuser: bool, wait: Duration) -> Result<bool>;

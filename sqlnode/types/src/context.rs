@@ -13,8 +13,8 @@ use crate::store::Store;
 pub const PG_CATALOG: &str = "pg_catalog";
 /// The schema of the SQL standard's views on the catalog.
 pub const INFORMATION_SCHEMA: &str = "information_schema";
-/// The OID of the cluster's only database.
-pub const DATABASE_OID: u32 = 5;
+/// The OID of the database `rockpool`.
+pub const DATABASE_OID: u32 = crate::store::DatabaseId::MAIN.0;
 
 /// Catalog lookups needed by SQL functions and the `reg*` types. Every method can report a missing object.
 pub trait CatalogLookup {
@@ -83,6 +83,14 @@ pub trait CatalogLookup {
     /// Returns a role's privileges on an object, or `None` for a built-in object. With a 1-based `column` they include
     /// those on that column, and with 0 those on any column.
     fn privileges(&self, _role: &str, _oid: u32, _column: Option<usize>) -> Option<Privileges> {
+        None
+    }
+    /// Returns the OID of the database with this name.
+    fn database_oid(&self, _name: &str) -> Option<u32> {
+        None
+    }
+    /// Returns the comment on a database, which may have none, or `None` if there is no such database.
+    fn database_comment(&self, _oid: u32) -> Option<Option<String>> {
         None
     }
     /// Returns how one role is a member of another, if it is.

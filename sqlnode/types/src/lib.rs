@@ -23,6 +23,7 @@ mod aliases;
 mod backends;
 pub mod codec;
 mod context;
+mod database;
 mod datum;
 mod error;
 pub mod func;
@@ -36,6 +37,7 @@ pub use context::{
     CatalogLookup, DATABASE_OID, EvalContext, INFORMATION_SCHEMA, IntervalStyle, NoCatalog, PG_CATALOG, Random,
     RelationKind, Role, RoutineText, Settings, TextContext,
 };
+pub use database::DatabaseStore;
 pub use datum::TextSearchConfiguration;
 pub use datum::{
     ARRAY_DIMENSIONS_MAX, Array, CastContext, DAY_MICROS, Encoding, Interval, JSON_DEPTH_MAX, Json, KEY_WORDS,
@@ -48,6 +50,6 @@ pub use datum::{CompositeFields, DerivedType, EnumLabels, TypeKind, check_record
 pub use error::{ErrorClass, ErrorFields, Result, SqlError, SqlState};
 pub use locks::{AdvisoryLockInfo, AdvisoryLocks, LockKey, LockMode, LockScope, RowLockInfo};
 pub use store::{
-    Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, Store, StoreError,
-    ValueCursor, ValueScan, scan_values,
+    DatabaseId, Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, Store,
+    StoreError, ValueCursor, ValueScan, scan_values,
 };

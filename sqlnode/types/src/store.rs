@@ -129,8 +129,28 @@ pub trait Scratch {
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError>;
 }
 
+/// A database's OID, which is never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DatabaseId(pub u32);
+
+impl Default for DatabaseId {
+    fn default() -> Self {
+        DatabaseId::MAIN
+    }
+}
+
+impl DatabaseId {
+    /// The database `rockpool`, which also holds everything that belongs to the whole cluster.
+    pub const MAIN: DatabaseId = DatabaseId(5);
+}
+
 /// One transaction's read snapshot and write set.
 pub trait Store {
+    /// Returns the database whose keys this store takes. A store that wraps another must pass this on.
+    fn database(&self) -> DatabaseId {
+        DatabaseId::MAIN
+    }
+
     /// Returns the value of `key`, if any.
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError>;
 

@@ -21,6 +21,9 @@ const READ_SPANS_BYTES_MAX: usize = 4 << 20;
 /// The length of the key prefix in which SQL stores the table and index ids. Keys that share this prefix form a
 /// *region*.
 const INDEX_PREFIX_BYTES: usize = 9;
+/// The first byte and the length of the further prefix that SQL gives the rows of any database but the main one.
+const DATABASE_TAG: u8 = 5;
+const DATABASE_PREFIX_BYTES: usize = 5;
 /// The number of consecutive keys coalesced into one span.
 const KEYS_PER_SPAN: usize = 64;
 
@@ -166,7 +169,8 @@ impl ReadSetBuilder {
 
 /// Returns the prefix of `key` that identifies its table and index. A key too short for that has the empty prefix.
 pub(crate) fn index_prefix(key: &[u8]) -> &[u8] {
-    key.get(..INDEX_PREFIX_BYTES).unwrap_or_default()
+    let database_bytes = if key.first() == Some(&DATABASE_TAG) { DATABASE_PREFIX_BYTES } else { 0 };
+    key.get(..database_bytes + INDEX_PREFIX_BYTES).unwrap_or_default()
 }
 
 /// Returns the smallest key greater than `key`.

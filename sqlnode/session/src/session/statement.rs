@@ -76,6 +76,13 @@ impl SqlSession {
             }
             kind => self.block.plan_statement(kind)?,
         };
+        if let Some(command) = statement.standalone_command().filter(|_| !fresh) {
+            let message = format!("{command} cannot run inside a transaction block");
+            return Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, message));
+        }
+        if let Some((name, value)) = statement.database_setting() {
+            crate::settings::Settings::default().set(name, value, false)?;
+        }
         if let Some(time) = past_time
             && let StatementKind::Begin { read_only, .. } | StatementKind::SetTransaction { read_only, .. } =
                 statement.kind()

@@ -170,6 +170,10 @@ impl<'a> Authority<'a> {
         }
     }
 
+    pub(crate) fn require_on_database(&self, wanted: Privileges) -> Result<()> {
+        self.require(&Securable::database(&self.catalog.database), wanted)
+    }
+
     pub(crate) fn require_on_columns(&self, table: &Table, columns: &[usize], wanted: Privileges) -> Result<()> {
         match !columns.is_empty() && columns.iter().all(|at| self.granted_on_column(table, *at).intersects(wanted)) {
             true => Ok(()),

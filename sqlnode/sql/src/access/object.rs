@@ -2,13 +2,13 @@
 
 use std::borrow::Cow;
 
-use rockpool_types::{AclItem, DATABASE_OID, INFORMATION_SCHEMA, PG_CATALOG, Privileges};
+use rockpool_types::{AclItem, DatabaseId, INFORMATION_SCHEMA, PG_CATALOG, Privileges};
 
 use super::acl::replace_role;
 use super::meta::is_internal_schema;
 use crate::catalog::{
-    AccessControl, Acl, Catalog, DEFAULT_OWNER, ObjectAccess, ObjectClass, PUBLIC_SCHEMA_OID, Relation, Schema,
-    Sequence, Table,
+    AccessControl, Acl, Catalog, Database, ObjectAccess, ObjectClass, PUBLIC_SCHEMA_OID, Relation, Schema, Sequence,
+    Table,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -46,15 +46,9 @@ impl<'a> Securable<'a> {
         Securable { id: *id, class: ObjectClass::Schema, noun: "schema", schema: name, name, owner }
     }
 
-    pub(crate) fn database(name: &'a str) -> Self {
-        Securable {
-            id: DATABASE_OID,
-            class: ObjectClass::Database,
-            noun: "database",
-            schema: "",
-            name,
-            owner: DEFAULT_OWNER,
-        }
+    pub(crate) fn database(database: &'a Database) -> Self {
+        let Database { id, name, owner, .. } = database;
+        Securable { id: id.0, class: ObjectClass::Database, noun: "database", schema: "", name, owner }
     }
 
     /// An index stands for its table.
@@ -65,7 +59,7 @@ impl<'a> Securable<'a> {
         }
     }
 
-    /// Returns all objects except the database.
+    /// Returns all objects except databases.
     pub(crate) fn all(catalog: &'a Catalog) -> impl Iterator<Item = Self> {
         (catalog.schemas().map(Self::schema))
             .chain(catalog.tables_and_views().map(|table| Self::table(table)))
@@ -78,7 +72,7 @@ impl<'a> Securable<'a> {
             .or_else(|| Some(Self::sequence(catalog, catalog.sequence_by_id(id)?)))
             .or_else(|| catalog.schemas().find(|schema| schema.id == id).map(Self::schema))
             .or_else(|| Some(Self::routine(catalog.routines.by_id(id)?)))
-            .or_else(|| (id == DATABASE_OID).then(|| Self::database("rockpool")))
+            .or_else(|| catalog.databases.by_id.get(&DatabaseId(id)).map(Self::database))
     }
 
     /// Returns true for the cluster's own schemas and what they contain.

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use rockpool_types::{AclItem, Privileges};
 
+use super::database::is_database_oid;
 use super::expression::StoredExpr;
 use super::view::View;
 
@@ -121,6 +122,22 @@ impl AccessControl {
     /// Returns every policy with its table's OID and its name.
     pub(crate) fn policies(&self) -> impl Iterator<Item = (u32, &String, &Policy)> {
         self.objects.iter().flat_map(|(id, entry)| entry.policies.iter().map(|(name, policy)| (*id, name, policy)))
+    }
+
+    /// Takes from `source` what all databases share: strict mode, the attributes and memberships of roles, and the grants
+    /// on databases.
+    pub(super) fn with_shared_part(mut self, source: &AccessControl) -> Self {
+        self.cluster.is_strict = source.cluster.is_strict;
+        self.objects.retain(|id, _| !is_database_oid(*id));
+        let of_databases = source.objects.iter().filter(|(id, _)| is_database_oid(**id));
+        self.objects.extend(of_databases.map(|(id, entry)| (*id, entry.clone())));
+        let own = std::mem::replace(&mut self.roles, source.roles.clone());
+        self.roles.values_mut().for_each(|role| role.defaults.clear());
+        for (name, role) in own {
+            self.role_mut(&name).defaults = role.defaults;
+        }
+        self.remove_default_entries();
+        self
     }
 
     pub(super) fn remove_default_entries(&mut self) {

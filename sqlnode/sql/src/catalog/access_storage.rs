@@ -6,12 +6,14 @@
 //!   01 12 <role name>   attributes, memberships and default privileges of a role
 //!   01 13               written when a role may have lost a privilege
 //! ```
+//!
+//! Every database has these keys, but only the main one stores the [shared part](AccessControl::with_shared_part).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rockpool_types::codec::prefix_end;
-use rockpool_types::{AclItem, Privileges, Result, SqlError, Store};
+use rockpool_types::{AclItem, DatabaseId, DatabaseStore, Privileges, Result, SqlError, Store};
 
 use super::access::{
     AccessControl, Acl, ClusterAccess, DefaultAcl, Membership, ObjectAccess, ObjectClass, Policy, PolicyCondition,
@@ -19,7 +21,8 @@ use super::access::{
 };
 use super::bytes::{Reader, Writer};
 use super::codec::{read_expression, write_expression};
-use super::{Catalog, Relation, View, decode_stored_row, index_prefix};
+use super::database::main_database;
+use super::{Catalog, View, decode_stored_row, index_prefix};
 
 const CLUSTER_TAG: u8 = 0x10;
 const OBJECT_TAG: u8 = 0x11;
@@ -33,7 +36,15 @@ fn damaged() -> SqlError {
 
 impl AccessControl {
     pub(super) fn read(store: &dyn Store, catalog: &Catalog) -> Result<Self> {
-        let mut access = AccessControl { superusers: read_superusers(store, catalog)?, ..Default::default() };
+        let (main, mut access) = (main_database(store), Self::read_entries(store)?);
+        if !store.database().is_main() {
+            access = access.with_shared_part(&Self::read_entries(&main)?);
+        }
+        Ok(AccessControl { superusers: read_superusers(&main, catalog)?, ..access })
+    }
+
+    fn read_entries(store: &dyn Store) -> Result<Self> {
+        let mut access = AccessControl::default();
         for pair in store.peek_scan(&[1, CLUSTER_TAG], REVOCATION_KEY)? {
             let (key, bytes) = pair?;
             let r = &mut Reader::new(&bytes)?;
@@ -51,8 +62,26 @@ impl AccessControl {
         Ok(access)
     }
 
-    /// Writes the entries that differ from `before`, and returns true if there are any.
-    pub(crate) fn write_changes(mut self, before: &Self, store: &mut dyn Store) -> Result<bool> {
+    /// Writes the changes that the store's database keeps itself, and returns true if there are any.
+    pub(crate) fn write_changes(self, before: &Self, store: &mut dyn Store) -> Result<bool> {
+        if store.database().is_main() {
+            return self.write_entries(before, store);
+        }
+        let none = AccessControl::default();
+        self.with_shared_part(&none).write_entries(&before.clone().with_shared_part(&none), store)
+    }
+
+    /// Writes the changes that another database leaves to the main one, and returns true if there are any.
+    pub(crate) fn write_shared_changes(&self, store: &mut dyn Store) -> Result<bool> {
+        if store.database().is_main() {
+            return Ok(false);
+        }
+        let mut main = DatabaseStore::new(store, DatabaseId::MAIN);
+        let before = Self::read_entries(&main)?;
+        before.clone().with_shared_part(self).write_entries(&before, &mut main)
+    }
+
+    fn write_entries(mut self, before: &Self, store: &mut dyn Store) -> Result<bool> {
         self.remove_default_entries();
         if self.cluster != before.cluster {
             let mut w = Writer::new();
@@ -85,7 +114,7 @@ fn write_map_changes<K: Ord, V: PartialEq>(
 
 fn read_superusers(store: &dyn Store, catalog: &Catalog) -> Result<BTreeSet<String>> {
     let mut names = BTreeSet::new();
-    let Some(Relation::Table(table)) = catalog.relation("system", "roles") else { return Ok(names) };
+    let Some(table) = &catalog.roles_table else { return Ok(names) };
     let (Some(name), Some(flag)) = (table.column_position("name"), table.column_position("superuser")) else {
         return Ok(names);
     };

@@ -17,6 +17,7 @@ mod access;
 mod access_storage;
 mod bytes;
 mod codec;
+mod database;
 mod expression;
 mod inverted;
 mod job_progress;
@@ -49,6 +50,8 @@ pub(crate) use bytes::{
     CATALOG_FORMAT_VERSION, EXTENDED_TABLE_FORMAT, Reader, VERSION_6_TABLE_FORMAT, VERSION_7_TABLE_FORMAT, Writer,
 };
 pub(crate) use codec::write_expression;
+pub use database::is_database_dropped;
+pub(crate) use database::{DEFAULT_TEMPLATE, Database, Databases, is_database_oid, main_database};
 pub(crate) use expression::{StoredExpr, read_node_tree};
 pub(crate) use inverted::{INVERTED_CLASSES, InvertedClassInfo, index_entry_keys, term_key};
 pub(crate) use job_progress::{JobPhase, JobProgress};
@@ -63,8 +66,9 @@ pub(crate) use statistics::{ColumnStatistics, TableStatistics, TableSummary};
 pub(crate) use statistics_cache::StatisticsCache;
 pub(crate) use storage::{
     CONSTRAINT_COMMENT_COLUMN, CatalogVersion, CatalogWriter, Entry, ROWS_KEY_TAG, depend_on_whole_catalog,
-    dependency_keys, index_prefix, read_version, require_no_job, scan_raw_entries, sequence_epoch_key,
-    sequence_of_epoch_key, sequence_uncalled_key, sequence_value_key, table_busy_error, write_sequence_epoch,
+    dependency_keys, index_prefix, is_empty, read_version, renew_version, require_no_job, scan_raw_entries,
+    sequence_epoch_key, sequence_of_epoch_key, sequence_uncalled_key, sequence_value_key, table_busy_error,
+    write_sequence_epoch,
 };
 pub use storage::{VERSION_KEY, is_table_busy, table_key_range, table_of_key};
 use temporary::resolve_schema_name;
@@ -488,6 +492,11 @@ pub(crate) struct Catalog {
     pub(crate) statistics: StatisticsCache,
     pub(crate) next_id: u32,
     pub(crate) access: AccessControl,
+    /// The database that this catalog describes.
+    pub(crate) database: Database,
+    pub(crate) databases: Databases,
+    /// The main database's table `system.roles`, once it exists.
+    pub(crate) roles_table: Option<Table>,
     schemas: BTreeMap<String, Schema>,
     tables: BTreeMap<u32, Arc<Table>>,
     types: types::Types,
@@ -543,6 +552,9 @@ impl Catalog {
         let assembled = Catalog::from_parts(self.version, self.next_id, schemas, tables, sequences);
         Catalog {
             access: self.access,
+            database: self.database,
+            databases: self.databases,
+            roles_table: self.roles_table,
             comments: self.comments,
             partitions: self.partitions,
             types: self.types,

@@ -18,6 +18,7 @@
 //!   01 1a                      written when a routine changes
 //!   01 1b <queue> <number>     event of a deferred trigger, deleted before commit: see exec/triggers/deferred.rs
 //!   01 20, 01 21               statistics of tables and columns: see statistics.rs
+//!   01 28 to 01 2b             databases: see database.rs
 //!   02 <sequence id> ...       a sequence's last value and its epoch: see sequences.rs
 //!   03 <table id> <index id>   rows and index entries
 //! ```
@@ -30,10 +31,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use rockpool_types::{Direction, Pair, Result, Scan, SqlError, SqlState, Store, StoreError};
+use rockpool_types::{DatabaseId, Direction, Pair, Result, Scan, SqlError, SqlState, Store, StoreError};
 
 use super::codec::{decode_schema, decode_sequence, decode_table, encode_schema, encode_sequence, encode_table};
-use super::{Catalog, PUBLIC_SCHEMA_OID, Schema, Sequence, Table};
+use super::database::{DATABASE_OIDS, Database, Databases, main_database};
+use super::{Catalog, DEFAULT_OWNER, PUBLIC_SCHEMA_OID, Schema, Sequence, Table};
 
 /// The key that every schema change writes. It sorts before all rows.
 pub const VERSION_KEY: &[u8] = &[1, 0];
@@ -53,17 +55,41 @@ const TABLE_BUSY_ROUTINE: &str = "WaitForSchemaJob";
 pub(crate) struct CatalogVersion {
     counter: u64,
     nonce: u64,
+    database: DatabaseId,
+    /// In another database, the counter and nonce of the main one, whose roles and list of databases its catalog repeats.
+    shared: (u64, u64),
 }
 
 fn read_header(store: &dyn Store) -> Result<(CatalogVersion, u32)> {
+    let mut version = CatalogVersion { database: store.database(), ..CatalogVersion::default() };
+    if !version.database.is_main() {
+        version.shared = read_version(&main_database(store)).map(|main| (main.counter, main.nonce))?;
+    }
     let Some(bytes) = store.peek(VERSION_KEY)? else {
-        return Ok((CatalogVersion::default(), 0));
+        return Ok((version, 0));
     };
     let bytes: [u8; 20] =
         bytes.as_slice().try_into().map_err(|_| SqlError::corrupted("the catalog's version is damaged"))?;
     let number = |at: usize| u64::from_be_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
     let next_id = u32::from_be_bytes(bytes[16..].try_into().expect("four bytes"));
-    Ok((CatalogVersion { counter: number(0), nonce: number(8) }, next_id))
+    Ok((CatalogVersion { counter: number(0), nonce: number(8), ..version }, next_id))
+}
+
+fn write_header(store: &mut dyn Store, before: CatalogVersion, nonce: u64, next_id: u32) -> Result<()> {
+    let bytes = [&(before.counter + 1).to_be_bytes()[..], &nonce.to_be_bytes(), &next_id.to_be_bytes()].concat();
+    Ok(store.put(VERSION_KEY.to_vec(), bytes)?)
+}
+
+/// Writes a new version of a catalog that was changed without being loaded. `nonce` must be a fresh random number.
+pub(crate) fn renew_version(store: &mut dyn Store, nonce: u64) -> Result<()> {
+    depend_on_whole_catalog(store)?;
+    let (before, next_id) = read_header(store)?;
+    write_header(store, before, nonce, next_id)
+}
+
+/// Returns true if no schema change has ever run in a database.
+pub(crate) fn is_empty(store: &dyn Store) -> Result<bool> {
+    Ok(store.peek(VERSION_KEY)?.is_none())
 }
 
 /// Returns the catalog version that this transaction sees.
@@ -145,6 +171,18 @@ fn read_comments(store: &dyn Store) -> Result<BTreeMap<(u32, u32), String>> {
     store.peek_scan(&[1, COMMENT_KEY_TAG], &[1, COMMENT_KEY_TAG + 1])?.map(comment).collect()
 }
 
+/// Finds `system.roles` in the main database. `own` are the tables of the store's database.
+fn find_roles_table(store: &dyn Store, own: &[Table]) -> Result<Option<Table>> {
+    let is_wanted = |table: &Table| table.schema == "system" && table.name == "roles" && table.view.is_none();
+    if store.database().is_main() {
+        return Ok(own.iter().find(|table| is_wanted(table)).cloned());
+    }
+    // It is among the first tables that a cluster creates.
+    let main = main_database(store);
+    let mut tables = main.peek_scan(&[1, TABLE_KEY_TAG], &[1, TABLE_KEY_TAG + 1])?.map(|pair| decode_table(&pair?.1));
+    tables.find(|table| table.as_ref().map_or(true, is_wanted)).transpose()
+}
+
 impl Catalog {
     /// Reads the whole catalog.
     pub(crate) fn read(store: &dyn Store) -> Result<Catalog> {
@@ -157,7 +195,13 @@ impl Catalog {
         convert: &mut dyn FnMut(Entry, Vec<u8>) -> Result<Vec<u8>>,
     ) -> Result<Catalog> {
         let (version, next_id) = read_header(store)?;
-        let (mut schemas, mut tables, mut sequences) = (vec![], vec![], vec![]);
+        let databases = Databases::read(store, DEFAULT_OWNER)?;
+        // A snapshot of the past may precede the database.
+        let unlisted = || Database { id: version.database, owner: DEFAULT_OWNER.to_owned(), ..Database::default() };
+        let database = databases.by_id.get(&version.database).cloned().unwrap_or_else(unlisted);
+        // `public` belongs to the database's owner, unless a stored entry replaces this one.
+        let public = Schema { id: PUBLIC_SCHEMA_OID, name: "public".to_owned(), owner: database.owner.clone() };
+        let (mut schemas, mut tables, mut sequences) = (vec![public], vec![], vec![]);
         for pair in scan_raw_entries(store)? {
             let (key, bytes) = pair?;
             let id = key[2..].try_into().map_err(|_| SqlError::corrupted("a key of the catalog is damaged"))?;
@@ -169,7 +213,9 @@ impl Catalog {
             }
         }
         let types = super::types::Types::resolve(super::UserType::read_all(store)?, &mut tables)?;
+        let roles_table = find_roles_table(store, &tables)?;
         let mut catalog = Catalog::from_parts(version, next_id, schemas, tables, sequences);
+        (catalog.database, catalog.databases, catalog.roles_table) = (database, databases, roles_table);
         catalog.types = types;
         catalog.comments = read_comments(store)?;
         catalog.routines = super::Routines::read(store, &catalog)?;
@@ -229,7 +275,7 @@ impl<'a> CatalogWriter<'a> {
     }
 
     pub(crate) fn allocate_oid(&mut self) -> u32 {
-        let id = self.next_id;
+        let id = if DATABASE_OIDS.contains(&self.next_id) { DATABASE_OIDS.end } else { self.next_id };
         self.next_id = id.saturating_add(1);
         id
     }
@@ -381,11 +427,7 @@ impl<'a> CatalogWriter<'a> {
             return Err(SqlError::new(SqlState::PROGRAM_LIMIT_EXCEEDED, "the cluster has used up all object ids")
                 .with_hint("Copy the tables to a new cluster."));
         }
-        let mut bytes = Vec::with_capacity(20);
-        bytes.extend((before.counter + 1).to_be_bytes());
-        bytes.extend(nonce.to_be_bytes());
-        bytes.extend(self.next_id.to_be_bytes());
-        Ok(self.store.put(VERSION_KEY.to_vec(), bytes)?)
+        write_header(self.store, before, nonce, self.next_id)
     }
 }
 

@@ -12,7 +12,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use rockpool_types::codec::prefix_end;
-use rockpool_types::{Direction, Result, Savepoint, Scan, SqlError, Store, StoreError, Value};
+use rockpool_types::{DatabaseId, Direction, Result, Savepoint, Scan, SqlError, Store, StoreError, Value};
 
 use super::read_catalog;
 use crate::catalog::{
@@ -140,6 +140,10 @@ struct RowHidingStore<'a> {
 }
 
 impl Store for RowHidingStore<'_> {
+    fn database(&self) -> DatabaseId {
+        self.store.database()
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.store.get(key)
     }

@@ -30,7 +30,7 @@ pub(crate) fn affected_relations(statement: &SyntaxTree, catalog: &Catalog, sess
             return found.touched;
         }
         // These check the cluster's own objects themselves.
-        SyntaxTree::Access(_) => return found.touched,
+        SyntaxTree::Access(_) | SyntaxTree::Database(_) => return found.touched,
         SyntaxTree::Alter(alter) => {
             found.add_altered(alter);
             return found.touched;

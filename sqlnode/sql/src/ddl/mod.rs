@@ -10,6 +10,8 @@ mod alter;
 mod alter_object;
 mod comment;
 mod constraint;
+mod database;
+mod database_options;
 mod domain;
 mod drop;
 mod drop_type;
@@ -66,6 +68,8 @@ pub(super) struct Ddl<'a> {
     writer: CatalogWriter<'a>,
     /// Set once the statement changes access control.
     access: Option<crate::catalog::AccessControl>,
+    /// True if a role may have lost a privilege.
+    has_revoked: bool,
     /// Sequences that this statement created for serial and identity columns.
     created_sequences: Vec<Sequence>,
     /// The names that this statement has given to the indexes of partitions.
@@ -140,6 +144,7 @@ fn run_with_catalog(
             return ddl.run_and_finish(|ddl| ddl.run_type_statement(change).map(|()| change.tag));
         }
         SyntaxTree::Access(access) => return ddl.run_and_finish(|ddl| ddl.run_access_statement(access)),
+        SyntaxTree::Database(database) => return ddl.run_database_statement(database),
         SyntaxTree::Alter(alter) => return ddl.run_and_finish(|ddl| ddl.alter(alter).map(|()| alter.tag)),
         SyntaxTree::CreateView(create) => return ddl.create_view(create),
         SyntaxTree::Refresh(refresh) => return ddl.refresh(refresh),
@@ -178,6 +183,7 @@ impl<'a> Ddl<'a> {
             path,
             writer,
             access: None,
+            has_revoked: false,
             created_sequences: vec![],
             claimed_names: vec![],
             mode,

@@ -185,6 +185,14 @@ impl CatalogLookup for NameResolver<'_> {
         Some(authority.privileges(&Securable::by_id(catalog, oid)?) | on_columns.unwrap_or_default())
     }
 
+    fn database_oid(&self, name: &str) -> Option<u32> {
+        Some(self.catalog_with_dependency().databases.named(name).ok()?.id.0)
+    }
+
+    fn database_comment(&self, oid: u32) -> Option<Option<String>> {
+        Some(self.catalog_with_dependency().databases.by_id.get(&rockpool_types::DatabaseId(oid))?.comment.clone())
+    }
+
     fn membership(&self, member: &Role, group: &str) -> Option<RoleMembership> {
         let authority = Authority::of(self.catalog_with_dependency(), self.session, &member.name);
         let is_implied = group == crate::access::membership::OPEN_ACCESS && authority.has_open_access;

@@ -219,7 +219,8 @@ impl<'a> Runtime<'a> {
             clock_time: session.statement_time_us - UNIX_OFFSET_MICROS,
             user: &session.user,
             session_user: self.roles.as_ref().map_or(&session.user, |roles| &roles.session),
-            database: &session.database,
+            // The sessions of background work all name the main database.
+            database: if self.catalog.database.id.is_main() { &session.database } else { &self.catalog.database.name },
             search_path: &session.search_path,
             backend_pid: session.backend_pid,
             time_zone: self.time_zone,

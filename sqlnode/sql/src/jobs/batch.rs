@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use rockpool_types::codec::prefix_end;
-use rockpool_types::{Direction, Pair, Result, Savepoint, Scan, Store, StoreError, Value};
+use rockpool_types::{DatabaseId, Direction, Pair, Result, Savepoint, Scan, Store, StoreError, Value};
 
 use crate::catalog::{Check, JobPhase, Table, TableJob, decode_columns, index_prefix};
 use crate::ddl::{check_violation_error, contains_nulls_error, duplicate_key_error};
@@ -177,6 +177,10 @@ fn read_only_error() -> StoreError {
 }
 
 impl Store for Unvalidated<'_> {
+    fn database(&self) -> DatabaseId {
+        self.0.database()
+    }
+
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, StoreError> {
         self.0.peek(key)
     }

@@ -1,4 +1,4 @@
-//! Finds the keys of dropped and truncated tables, dropped indexes and failed jobs.
+//! Finds the keys of dropped and truncated tables, dropped indexes and databases, and failed jobs.
 //!
 //! Nothing records them. A transaction writes keys only under OIDs that its catalog has, and OIDs are never reused. So
 //! keys under an OID that the same snapshot's catalog lacks are unused from that snapshot on, for ever. Any node finds
@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_types::codec::prefix_end;
-use rockpool_types::{Result, Store};
+use rockpool_types::{DatabaseId, Result, Store};
 
 use crate::catalog::{Catalog, CatalogVersion, ROWS_KEY_TAG, index_prefix};
 use crate::prepare::Caches;
@@ -21,12 +21,13 @@ const SEARCH_EVERY: u32 = 100;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnusedRanges<T> {
-    /// The inclusive start and the exclusive end of each range.
+    /// The inclusive start and the exclusive end of each range, as stored keys.
     pub ranges: Vec<(Vec<u8>, Vec<u8>)>,
     pub since: T,
 }
 
-/// Tracks unused key ranges until the driver has dropped them. `T` is the store's type for the time of a snapshot.
+/// Tracks one database's unused key ranges until the driver has dropped them. That of the main database also tracks
+/// dropped databases. `T` is the store's type for the time of a snapshot.
 #[derive(Clone, Debug)]
 pub struct Reclaimer<T> {
     /// The key prefix of each unused index, with the first snapshot in which it was found.
@@ -52,7 +53,7 @@ impl<T: Copy + Ord> Reclaimer<T> {
             *observations += 1;
             return Ok(());
         }
-        let found = find_unused_prefixes(store, &catalog)?.into_iter();
+        let found = find_unused_prefixes(store, &catalog)?.into_iter().chain(find_dropped_databases(store, &catalog)?);
         self.unused = found.map(|prefix| (prefix.clone(), self.unused.get(&prefix).copied().unwrap_or(at))).collect();
         self.searched = Some((catalog.version, 0));
         Ok(())
@@ -94,12 +95,30 @@ fn find_unused_prefixes(store: &dyn Store, catalog: &Catalog) -> Result<Vec<Vec<
             match key.get(..end.len()) {
                 Some(prefix) => {
                     start = prefix_end(prefix);
-                    unused.push(prefix.to_vec());
+                    unused.push(store.database().stored_key(prefix).into_owned());
                 }
                 None => start = [&key[..], &[0]].concat(),
             }
         }
         start = prefix_end(gap_end);
+    }
+    Ok(unused)
+}
+
+fn find_dropped_databases(store: &dyn Store, catalog: &Catalog) -> Result<Vec<Vec<u8>>> {
+    let mut unused = Vec::new();
+    for area in DatabaseId::AREAS.into_iter().filter(|_| store.database().is_main()) {
+        let (mut start, end) = (area.to_vec(), prefix_end(area));
+        while unused.len() < UNUSED_MAX
+            && let Some((key, _)) = store.peek_scan(&start, &end)?.next().transpose()?
+            && let (database, _) = DatabaseId::split_key(&key)
+            && !database.is_main()
+        {
+            start = prefix_end(&database.prefix_in(area));
+            if !catalog.databases.by_id.contains_key(&database) {
+                unused.push(database.prefix_in(area));
+            }
+        }
     }
     Ok(unused)
 }

@@ -19,6 +19,7 @@ pub(crate) enum SyntaxTree {
     Sql(ast::Statement),
     Access(super::AccessStatement),
     Alter(Alter),
+    Database(super::database::DatabaseStatement),
     Type(super::user_type::TypeStatement),
     CreateView(CreateView),
     Refresh(Refresh),
@@ -45,7 +46,6 @@ const UNSUPPORTED_OBJECT_TAGS: &[&str] = &[
     "DROP CAST",
     "DROP COLLATION",
     "DROP CONVERSION",
-    "DROP DATABASE",
     "DROP EVENT TRIGGER",
     "DROP EXTENSION",
     "DROP FOREIGN DATA WRAPPER",
@@ -129,6 +129,9 @@ pub(super) fn parse_custom_statement(
     if let Some(command) = super::channel::parse_channel_command(parser)? {
         let kind = StatementKind::Upkeep(command.tag());
         return Ok(Some((SyntaxTree::Channel(command), kind)));
+    }
+    if let Some(statement) = super::database::parse_database_statement(parser)? {
+        return Ok(Some((SyntaxTree::Database(statement), StatementKind::Ddl)));
     }
     if parser.parse_keywords(&[Keyword::COMMENT, Keyword::ON, Keyword::CONSTRAINT]) {
         return Ok(Some((comment_on_constraint(parser)?, StatementKind::Ddl)));

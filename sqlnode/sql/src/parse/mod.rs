@@ -14,6 +14,7 @@ mod access;
 mod channel;
 mod cursor;
 mod custom;
+mod database;
 mod definition;
 mod dialect;
 mod errors;
@@ -43,6 +44,7 @@ use crate::session::{MemoryBudget, MemoryReservation};
 pub(crate) use access::{AccessStatement, Grant, PolicyAction, PolicyClauses, Targets, WrittenCondition};
 pub use cursor::{DeclareCursor, FetchCursor, FetchDirection};
 pub(crate) use custom::SyntaxTree;
+pub(crate) use database::{DatabaseAction, DatabaseChange, DatabaseOption, DatabaseStatement};
 pub(crate) use definition::{Alter, AlterAction, CreateView, IdentityChange, ObjectKind, Refresh, RelationOption};
 use dialect::RockpoolDialect;
 pub(crate) use dialect::SequenceOption;
@@ -174,6 +176,23 @@ impl Statement {
     /// statement on a [`Store`](crate::Store) of that time.
     pub fn system_time(&self) -> Option<&str> {
         self.system_time.as_deref()
+    }
+
+    /// Returns the command tag of a statement that must be the only one in its transaction.
+    pub fn standalone_command(&self) -> Option<&'static str> {
+        match self.tree() {
+            SyntaxTree::Database(it) if !matches!(it.action, DatabaseAction::Alter(_)) => Some(it.tag),
+            _ => None,
+        }
+    }
+
+    /// Returns the setting that `ALTER DATABASE ... SET` stores, which the caller must validate.
+    pub fn database_setting(&self) -> Option<(&str, &SetValue)> {
+        let SyntaxTree::Database(statement) = self.tree() else { return None };
+        match &statement.action {
+            DatabaseAction::Alter(DatabaseChange::Set(name, value @ SetValue::Values(_))) => Some((name, value)),
+            _ => None,
+        }
     }
 
     /// Returns the statement's fingerprint, shared by statements that differ only in literal values. It is computed

@@ -1,7 +1,7 @@
 //! The `pg_stat_activity` view. As in PostgreSQL, every role sees that a session exists, but only its own role and
 //! superusers see what it does.
 
-use rockpool_types::{BackendInfo, DATABASE_OID, EvalContext, Result, UNIX_OFFSET_MICROS, Value};
+use rockpool_types::{BackendInfo, EvalContext, Result, UNIX_OFFSET_MICROS, Value};
 
 use super::TableDefinition;
 use super::roles::role_oid;
@@ -25,20 +25,21 @@ fn pg_cursors(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
 fn pg_stat_activity(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let sessions = match context.backends() {
         Some(backends) => backends.list()?,
-        None => vec![own_session(context)],
+        None => vec![own_session(catalog, context)],
     };
     let roles = inherited_roles(&catalog.access, context.user);
     let sees_all = context.is_superuser() || MONITORING_ROLES.iter().any(|role| roles.contains(role));
     Ok(sessions
         .iter()
-        .map(|session| row(session, sees_all || roles.contains(session.role.as_str()), context))
+        .map(|session| row(session, sees_all || roles.contains(session.role.as_str()), catalog))
         .collect())
 }
 
 /// Describes the only session that there is outside a server.
-fn own_session(context: &EvalContext<'_>) -> BackendInfo {
+fn own_session(catalog: &Catalog, context: &EvalContext<'_>) -> BackendInfo {
     let mut own = BackendInfo::default();
     own.pid = context.backend_pid;
+    own.database = catalog.database.id;
     own.role = context.session_user.to_owned();
     own.application = context.settings.get("application_name").unwrap_or_default();
     own.connected_us = context.transaction_time + UNIX_OFFSET_MICROS;
@@ -49,11 +50,11 @@ fn own_session(context: &EvalContext<'_>) -> BackendInfo {
     own
 }
 
-fn row(session: &BackendInfo, visible: bool, context: &EvalContext<'_>) -> Row {
+fn row(session: &BackendInfo, visible: bool, catalog: &Catalog) -> Row {
     let time = |us: Option<i64>| us.map_or(Value::Null, |us| Value::Timestamptz(us.saturating_sub(UNIX_OFFSET_MICROS)));
     let mut row = vec![
-        oid(DATABASE_OID),
-        text(context.database),
+        oid(session.database.0),
+        nullable_text(catalog.databases.by_id.get(&session.database).map(|database| &database.name)),
         int4(session.pid),
         Value::Null,
         oid(role_oid(&session.role)),

@@ -1,6 +1,6 @@
 //! The `pg_locks` view, with advisory locks and row locks.
 
-use rockpool_types::{DATABASE_OID, EvalContext, Result, RowLockInfo, RowLockStrength, UNIX_OFFSET_MICROS, Value};
+use rockpool_types::{DatabaseId, EvalContext, Result, RowLockInfo, RowLockStrength, UNIX_OFFSET_MICROS, Value};
 
 use super::TableDefinition;
 use super::row::{boolean, int4, oid, text};
@@ -9,7 +9,7 @@ use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[("pg_locks", pg_locks)];
 
-fn pg_locks(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn pg_locks(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let Some(locks) = context.locks else { return Ok(Vec::new()) };
     let row = |lock: rockpool_types::AdvisoryLockInfo| {
         let (class, object, number) = lock.key.parts();
@@ -17,7 +17,7 @@ fn pg_locks(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
         let nothing = || Value::Null;
         vec![
             text("advisory"),
-            oid(DATABASE_OID),
+            oid(catalog.database.id.0),
             nothing(),
             nothing(),
             nothing(),
@@ -46,7 +46,8 @@ fn row_lock_row(lock: RowLockInfo) -> Row {
         RowLockStrength::Update => "AccessExclusiveLock",
     };
     let since = lock.waits_since_us.map_or(Value::Null, |at| Value::Timestamptz(at - UNIX_OFFSET_MICROS));
-    let mut row = vec![text("tuple"), oid(DATABASE_OID), table_of_key(&lock.key_prefix).map_or(Value::Null, oid)];
+    let (database, key) = DatabaseId::split_key(&lock.key_prefix);
+    let mut row = vec![text("tuple"), oid(database.0), table_of_key(key).map_or(Value::Null, oid)];
     // The columns from `page` to `objsubid` are NULL.
     row.extend(std::iter::repeat_n(Value::Null, 7));
     row.extend([

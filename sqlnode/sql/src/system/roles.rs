@@ -8,13 +8,11 @@ use rockpool_types::{Array, Direction, EvalContext, Result, Role, SqlError, SqlS
 
 use super::row::ROOT_ROLE_OID;
 use crate::access::membership::{PREDEFINED_ROLES, is_predefined};
-use crate::catalog::{Catalog, Relation, Table, decode_stored_row, index_prefix};
+use crate::catalog::{Catalog, Table, decode_stored_row, index_prefix, main_database};
 use crate::session::SessionInfo;
 
 /// The built-in superuser role.
 const ROOT_ROLE_NAME: &str = "root";
-/// The schema and name of the table that stores roles.
-const ROLES_TABLE: (&str, &str) = ("system", "roles");
 /// The first OID for roles, above those of all other objects.
 const FIRST_ROLE_OID: u32 = 1 << 30;
 /// Maximum number of roles that are listed.
@@ -60,17 +58,17 @@ impl StoredRole {
     /// Returns true if a transaction sees this role's row unchanged, and adds the row to its read set. This is cheaper
     /// than a full role lookup.
     pub fn is_unchanged(&self, store: &dyn Store) -> Result<bool> {
-        Ok(store.get(&self.key)?.is_some_and(|bytes| bytes == self.bytes))
+        Ok(main_database(store).get(&self.key)?.is_some_and(|bytes| bytes == self.bytes))
     }
 }
 
 /// Looks up a role in this transaction. The row enters the read set, so a concurrent change to the role causes a
 /// conflict.
 pub(crate) fn stored_role(name: &str, store: &dyn Store, catalog: &Catalog) -> Result<Option<StoredRole>> {
-    let Some(Relation::Table(table)) = catalog.relation(ROLES_TABLE.0, ROLES_TABLE.1) else { return Ok(None) };
+    let Some(table) = &catalog.roles_table else { return Ok(None) };
     let mut key = index_prefix(table.id, table.primary_index().id);
     encode_key(&Value::text(name), KeyOrder::ASCENDING, &mut key)?;
-    let Some(bytes) = store.get(&key)? else { return Ok(None) };
+    let Some(bytes) = main_database(store).get(&key)? else { return Ok(None) };
     let row = decode_stored_row(table, &bytes)?;
     let made = table.column_position("created_at").map_or(Value::Null, |at| row[at].clone());
     Ok(decode_role(table, &row).map(|role| StoredRole { role, made, key, bytes }))
@@ -121,8 +119,8 @@ pub(crate) fn list_roles(catalog: &Catalog, store: Option<&dyn Store>, session: 
 
 /// Reads the `system.roles` table. Returns `None` if it is missing or unreadable.
 fn read_stored_roles(catalog: &Catalog, store: Option<&dyn Store>) -> Option<Vec<Role>> {
-    let Some(Relation::Table(table)) = catalog.relation(ROLES_TABLE.0, ROLES_TABLE.1) else { return None };
+    let (table, main) = (catalog.roles_table.as_ref()?, main_database(store?));
     let prefix = index_prefix(table.id, table.primary_index().id);
-    let rows = store?.scan(&prefix, &prefix_end(&prefix), Direction::Forward).ok()?;
+    let rows = main.scan(&prefix, &prefix_end(&prefix), Direction::Forward).ok()?;
     rows.take(ROLES_MAX).map(|pair| decode_role(table, &decode_stored_row(table, &pair.ok()?.1).ok()?)).collect()
 }

@@ -1,6 +1,6 @@
 //! The progress of schema jobs: `rockpool_schema_jobs()` and `pg_stat_progress_create_index`.
 
-use rockpool_types::{DATABASE_OID, EvalContext, Result, UNIX_OFFSET_MICROS, Value};
+use rockpool_types::{EvalContext, Result, UNIX_OFFSET_MICROS, Value};
 
 use super::row::{int4, nullable_text, oid, text};
 use crate::catalog::{Catalog, JobPhase, JobProgress};
@@ -44,7 +44,8 @@ pub(super) fn index_progress_rows(catalog: &Catalog, context: &EvalContext<'_>) 
         let Some(table) = catalog.table_by_id(progress.table) else { continue };
         let Some(job) = table.job.as_ref().filter(|job| job.id == progress.id) else { continue };
         for index in job.target.indexes.iter().filter(|index| !table.has_index(index.id)) {
-            let mut row = vec![int4(progress.backend_pid), oid(DATABASE_OID), text(context.database), oid(table.id)];
+            let mut row =
+                vec![int4(progress.backend_pid), oid(catalog.database.id.0), text(context.database), oid(table.id)];
             row.extend([oid(index.id), text(&progress.command), text("building index")]);
             row.extend([0, 0, 0, 0, 0, 0, progress.rows, 0, 0].map(Value::Int8));
             rows.push(row);

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use rockpool_types::{DATABASE_OID, EvalContext, Result, Role, Type, Value, quote_identifier};
+use rockpool_types::{EvalContext, Result, Role, Type, Value, quote_identifier};
 
 use super::TableDefinition;
 use super::data::{self, data_lines, split_fields};
@@ -11,7 +11,7 @@ use super::row::{
     C_COLLATION_OID, DEFAULT_COLLATION_OID, DEFAULT_TABLESPACE_OID, INTERNAL_EXTENSION_OID, ROOT_ROLE_OID, boolean,
     char, collation_oid, int4, oid, text,
 };
-use crate::catalog::{Catalog, DEFAULT_OWNER, PUBLIC_SCHEMA_OID, Schema};
+use crate::catalog::{Catalog, DEFAULT_OWNER, Database, PUBLIC_SCHEMA_OID, Schema};
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[
@@ -19,6 +19,7 @@ pub(super) const ROWS: &[TableDefinition] = &[
     ("pg_type", pg_type),
     ("pg_am", pg_am),
     ("pg_database", pg_database),
+    ("pg_shdescription", pg_shdescription),
     ("pg_roles", pg_roles),
     ("pg_authid", pg_authid),
     ("pg_db_role_setting", pg_db_role_setting),
@@ -140,25 +141,35 @@ fn pg_am(_: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
     ])
 }
 
-fn pg_database(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    Ok(vec![vec![
-        oid(DATABASE_OID),
-        text(context.database),
-        oid(ROOT_ROLE_OID),
-        int4(6),
-        char('c'),
-        boolean(false),
-        boolean(true),
-        int4(-1),
-        Value::Null,
-        Value::Null,
-        oid(DEFAULT_TABLESPACE_OID),
-        text("C"),
-        text("C"),
-        Value::Null,
-        Value::Null,
-        Value::Null,
-    ]])
+fn pg_database(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let owner_oid = super::roles::owner_oids(context);
+    let row = |database: &Database| {
+        vec![
+            oid(database.id.0),
+            text(&database.name),
+            oid(owner_oid(&database.owner)),
+            int4(6),
+            char('c'),
+            boolean(database.is_template),
+            boolean(!database.refuses_connections),
+            int4(database.connection_limit.map_or(-1, u32::cast_signed)),
+            Value::Null,
+            Value::Null,
+            oid(DEFAULT_TABLESPACE_OID),
+            text("C"),
+            text("C"),
+            Value::Null,
+            Value::Null,
+            Value::Null,
+        ]
+    };
+    Ok(catalog.databases.by_id.values().map(row).collect())
+}
+
+fn pg_shdescription(catalog: &Catalog, _: &EvalContext<'_>) -> Result<Vec<Row>> {
+    const PG_DATABASE_OID: u32 = 1262;
+    let row = |it: &Database| Some(vec![oid(it.id.0), oid(PG_DATABASE_OID), text(it.comment.as_ref()?)]);
+    Ok(catalog.databases.by_id.values().filter_map(row).collect())
 }
 
 /// Returns a role's default settings as an array, or NULL if it has none.
@@ -212,10 +223,14 @@ fn pg_authid(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     Ok(context.catalog.roles(context.store).into_iter().map(row).collect())
 }
 
-/// Lists each role's default settings, which apply to all databases.
-fn pg_db_role_setting(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+/// Lists the default settings of each role and of each database.
+fn pg_db_role_setting(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     let roles = context.catalog.roles(context.store).into_iter().filter(|role| !role.settings.is_empty());
-    Ok(roles.map(|role| vec![oid(0), oid(role.oid), role_settings(&role.settings)]).collect())
+    let of_databases = catalog.databases.by_id.values().filter(|it| !it.settings.is_empty()).map(|database| {
+        let settings: Vec<_> = database.settings.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        vec![oid(database.id.0), oid(0), role_settings(&settings)]
+    });
+    Ok(roles.map(|role| vec![oid(0), oid(role.oid), role_settings(&role.settings)]).chain(of_databases).collect())
 }
 
 /// Returns the same rows as [`pg_user`], so passwords stay masked.

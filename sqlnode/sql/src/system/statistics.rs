@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use rockpool_types::{DATABASE_OID, EvalContext, PG_CATALOG, Result, Type, UNIX_OFFSET_MICROS, Value};
+use rockpool_types::{EvalContext, PG_CATALOG, Result, Type, UNIX_OFFSET_MICROS, Value};
 
 use super::distributions::{pg_stats, table_summaries};
 use super::relations::visible_indexes;
@@ -81,15 +81,15 @@ fn sequence_stats(view: &str, catalog: &Catalog) -> Result<Vec<Row>> {
     Ok(catalog.sequences().map(of).collect())
 }
 
-fn database_stats(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
-    let known = [("datid", oid(DATABASE_OID)), ("datname", text(context.database)), ("numbackends", int4(1))];
+fn database_stats(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+    let known = [("datid", oid(catalog.database.id.0)), ("datname", text(context.database)), ("numbackends", int4(1))];
     Ok(vec![build_view_row("pg_stat_database", &known)])
 }
 
-fn conflict_stats(_: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
+fn conflict_stats(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     Ok(vec![build_view_row(
         "pg_stat_database_conflicts",
-        &[("datid", oid(DATABASE_OID)), ("datname", text(context.database))],
+        &[("datid", oid(catalog.database.id.0)), ("datname", text(context.database))],
     )])
 }
 

@@ -16,7 +16,7 @@ use rockpool_metadata::database::Backend;
 use rockpool_metadata::meta::schema;
 use rockpool_proto::NodeId;
 use rockpool_runtime::{Engine, EngineOptions, VersionRange};
-use rockpool_sql::Caches;
+use rockpool_sql::{Caches, DatabaseInfo};
 
 use super::folder_check::{check_folder, engine_error};
 use super::stateless::record::{self, Phase};
@@ -86,7 +86,9 @@ impl StoppedNode {
         self.check_only_member(embedded).await?;
         record::claim(&self.store, cluster_id, embedded.applied_version().unwrap_or(VersionRange::KNOWN.oldest))
             .await?;
-        let left_behind = self.copy_tables(embedded, true, progress).await?;
+        let mut left_behind = self.copy_tables(embedded, true, progress).await?;
+        let databases = DatabaseInfo::list_others(&embedded.begin().await?, embedded.caches()).map_err(DbError::Sql)?;
+        left_behind.extend(databases.iter().filter(|it| !it.is_empty).map(|it| format!("database {}", it.name)));
         let authorities = Keyring::read(self.folder.path())?.state();
         let ensure_authorities = |tx: &mut Tx<'_>| -> Result<(), DbError> {
             if read_ca_state(tx)?.is_none() { write_ca_state(tx, Some(&authorities)) } else { Ok(()) }

@@ -83,7 +83,7 @@ impl Connection {
     /// Frees the statement's slot in its role's concurrency quota, and its unused sequence values.
     pub(in crate::pg) fn end_execution(&mut self) {
         if let Some(unused) = self.execution.take().and_then(|execution| execution.values) {
-            self.shared.database.return_unused_values(unused);
+            self.database.return_unused_values(unused);
         }
     }
 
@@ -94,11 +94,8 @@ impl Connection {
         {
             // Ignore the result of the release: if the transaction's row locks were lost, the next statement or the
             // commit reports it.
-            let _ = Box::pin(tokio::time::timeout(
-                UNLOCK_TIMEOUT,
-                transaction.acquire_pending_locks(&self.shared.database),
-            ))
-            .await;
+            let _ =
+                Box::pin(tokio::time::timeout(UNLOCK_TIMEOUT, transaction.acquire_pending_locks(&self.database))).await;
         }
     }
 
@@ -108,7 +105,7 @@ impl Connection {
     }
 
     async fn advance(&mut self, to: AdvanceTarget) -> Result<(), SqlError> {
-        let database = &self.shared.database;
+        let database = &self.database;
         let is_local = to == AdvanceTarget::Latest && !database.has_read_lease() && self.session.try_stale_snapshot();
         let plan = self.session.current_statement().and_then(|run| run.prepared).filter(|_| is_local).cloned();
         let (transaction, slot) = (begun(&mut self.transaction)?, &self.registered.slot);
@@ -127,7 +124,7 @@ impl Connection {
 
     fn check_role(&mut self, baseline: bool) -> Result<(), SqlError> {
         let store = begun(&mut self.transaction)?.store_mut();
-        self.open.session_role.check_still_valid(store, self.shared.database.caches())?;
+        self.open.session_role.check_still_valid(store, self.database.caches())?;
         if baseline {
             store.settle_baseline();
         }
@@ -145,7 +142,7 @@ impl Connection {
         tokio::select! {
             biased;
             () = slot.cancelled() => Err(slot.cancellation_error()),
-            taken = transaction.acquire_pending_locks(&self.shared.database) => taken.map_err(sql_error),
+            taken = transaction.acquire_pending_locks(&self.database) => taken.map_err(sql_error),
             () = tokio::time::sleep(timeout.unwrap_or_default()), if timeout.is_some() => {
                 Err(SqlError::new(SqlState::LOCK_NOT_AVAILABLE, "canceling statement due to lock timeout"))
             }
@@ -158,7 +155,7 @@ impl Connection {
     async fn allocate_values(&mut self, request: &SequenceRequest) -> Result<bool, SqlError> {
         let (values, slot) = (reserved_values(&mut self.execution)?, &self.registered.slot);
         tokio::select! {
-            taken = self.shared.database.allocate_values(request, values) => taken.map_err(sql_error),
+            taken = self.database.allocate_values(request, values) => taken.map_err(sql_error),
             () = slot.cancelled() => Err(slot.cancellation_error()),
         }
     }

@@ -9,16 +9,16 @@ impl Connection {
     /// Tells the SQL layer the cluster version, and how the current statement, if it is a schema change, may treat rows.
     pub(super) fn set_schema_change_mode(&self) {
         let session = &self.session;
-        self.shared.database.tell_cluster_version(session.info());
+        self.database.tell_cluster_version(session.info());
         if session.current_statement().is_some_and(|run| matches!(run.statement.kind(), StatementKind::Ddl)) {
-            let mode = self.shared.database.schema_change_mode(session.is_single_statement(), session.is_retry());
+            let mode = self.database.schema_change_mode(session.is_single_statement(), session.is_retry());
             rockpool_sql::set_schema_change_mode(session.info(), mode);
         }
     }
 
     /// Starts the task that keeps a new temporary schema, and runs the ON COMMIT actions of the session's tables.
     pub(super) fn prepare_temporary_tables_for_commit(&self, transaction: &mut Transaction) -> Result<(), SqlError> {
-        let (info, database) = (self.session.info(), &self.shared.database);
+        let (info, database) = (self.session.info(), &self.database);
         if !TemporarySchema::is_used_by(info) {
             return Ok(());
         }
@@ -38,7 +38,7 @@ impl Connection {
     }
 
     async fn finish_job(&mut self, runner: JobRunner) -> Result<(), SqlError> {
-        let (database, slot) = (&self.shared.database, &self.registered.slot);
+        let (database, slot) = (&self.database, &self.registered.slot);
         let limits = self.session.info().limits.clone();
         // A shutdown also cancels statements, but leaves their jobs to the other nodes.
         let cause = tokio::select! {

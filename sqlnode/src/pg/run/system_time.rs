@@ -22,7 +22,7 @@ impl Connection {
         let Some(time) = time else { return Ok(()) };
         let past = tokio::select! {
             biased;
-            past = Box::pin(self.shared.database.begin_at(time)) => past?,
+            past = Box::pin(self.database.begin_at(time)) => past?,
             () = slot.cancelled() => return Err(slot.cancellation_error()),
         };
         transaction.set_past(Some((time, past)));

@@ -174,11 +174,14 @@ fn has_schema_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
 }
 
 fn has_database_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let by_name = |name: &str| match name == call.context.database {
-        true => Ok(DATABASE_OID),
-        false => Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))),
+    let catalog = call.context.catalog;
+    let by_name = |name: &str| match catalog.database_oid(name) {
+        Some(oid) => Ok(oid),
+        None if name == call.context.database => Ok(DATABASE_OID),
+        None => Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{name}\" does not exist"))),
     };
-    has_object_privilege(a, call, DATABASE_PRIVILEGES, by_name, |oid| oid == DATABASE_OID)
+    let exists = |oid| oid == DATABASE_OID || catalog.database_comment(oid).is_some();
+    has_object_privilege(a, call, DATABASE_PRIVILEGES, by_name, exists)
 }
 
 fn has_function_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {

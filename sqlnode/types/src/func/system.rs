@@ -71,6 +71,11 @@ fn always_false(_: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Bool(false))
 }
 
+fn shobj_description(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let comment = call.context.catalog.database_comment(int_arg(&a[0]) as u32).flatten();
+    Ok(comment.filter(|_| text_arg(&a[1]) == "pg_database").map_or(Value::Null, Value::text))
+}
+
 fn always_null(_: &[Value], _: &Call<'_>) -> Result<Value> {
     Ok(Value::Null)
 }
@@ -304,7 +309,7 @@ pub(super) const FUNCTIONS: &[Entry] = &[
     Entry::scalar("obj_description", "oid name", "text", comment).stable(),
     Entry::scalar("obj_description", "oid", "text", comment).stable(),
     Entry::scalar("col_description", "oid int4", "text", column_comment).stable(),
-    Entry::scalar("shobj_description", "oid name", "text", always_null).stable(),
+    Entry::scalar("shobj_description", "oid name", "text", shobj_description).stable(),
     Entry::scalar("pg_relation_size", "regclass", "int8", |a, call| relation_size(a, true, false, call)).stable(),
     Entry::scalar("pg_table_size", "regclass", "int8", |a, call| relation_size(a, true, false, call)).stable(),
     Entry::scalar("pg_total_relation_size", "regclass", "int8", |a, call| relation_size(a, true, true, call)).stable(),

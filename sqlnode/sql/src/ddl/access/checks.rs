@@ -75,7 +75,7 @@ impl<'a> Ddl<'a> {
         }
         authority.require_membership(&owner)?;
         match object.class {
-            ObjectClass::Schema => authority.require(&Securable::database(&session.database), Privileges::CREATE),
+            ObjectClass::Schema => authority.require_on_database(Privileges::CREATE),
             _ => Authority::of(self.catalog, session, &owner).require_on_schema(object.schema, Privileges::CREATE),
         }
     }

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use rockpool_types::{DATABASE_OID, Privileges, Result, Store};
+use rockpool_types::{Privileges, Result, Store};
 
 use super::defaults::apply_defaults;
 use crate::access::{Authority, Securable};
-use crate::catalog::{ANY_SCHEMA, AccessControl, Catalog, ObjectClass, REVOCATION_KEY, is_temporary_schema};
+use crate::catalog::{
+    ANY_SCHEMA, AccessControl, Catalog, ObjectClass, REVOCATION_KEY, is_database_oid, is_temporary_schema,
+};
 use crate::session::SessionInfo;
 
 /// Checks that the user may create what is new, gives that its default privileges, and forgets what is gone.
@@ -21,12 +23,12 @@ pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, sess
     let schema_id = |catalog: &Catalog, object: &Securable<'_>| catalog.schema(object.schema).map(|schema| schema.id);
     for object in new.values() {
         let Some(was) = old.get(&object.id) else {
-            require_create(&authority, object, session)?;
+            require_create(&authority, object)?;
             apply_defaults(object, &after, &mut access);
             continue;
         };
         if was.name != object.name || schema_id(before, was) != schema_id(&after, object) {
-            require_create(&authority, object, session)?;
+            require_create(&authority, object)?;
         }
         if was.owner != object.owner {
             store.put(REVOCATION_KEY.to_vec(), Vec::new())?;
@@ -36,18 +38,17 @@ pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, sess
     access.write_changes(&after.access, store).map(drop)
 }
 
-fn require_create(authority: &Authority<'_>, object: &Securable<'_>, session: &SessionInfo) -> Result<()> {
-    let database = Securable::database(&session.database);
+fn require_create(authority: &Authority<'_>, object: &Securable<'_>) -> Result<()> {
     match object.class {
-        _ if is_temporary_schema(object.schema) => authority.require(&database, Privileges::TEMPORARY),
-        ObjectClass::Schema => authority.require(&database, Privileges::CREATE),
+        _ if is_temporary_schema(object.schema) => authority.require_on_database(Privileges::TEMPORARY),
+        ObjectClass::Schema => authority.require_on_database(Privileges::CREATE),
         _ => authority.require_on_schema(object.schema, Privileges::CREATE),
     }
 }
 
 /// Removes the entries of dropped objects, columns and schemas, and brings the owners in the others up to date.
 fn forget_dropped(access: &mut AccessControl, objects: &BTreeMap<u32, Securable<'_>>, catalog: &Catalog) {
-    for (id, entry) in catalog.access.objects.iter().filter(|(id, _)| **id != DATABASE_OID) {
+    for (id, entry) in catalog.access.objects.iter().filter(|(id, _)| !is_database_oid(**id)) {
         let Some(object) = objects.get(id) else {
             access.cluster.has_dropped_closed |= entry.is_closed();
             access.objects.remove(id);

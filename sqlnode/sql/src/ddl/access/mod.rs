@@ -21,18 +21,25 @@ mod policy;
 mod targets;
 
 pub(super) use follow::follow_schema_change;
-use rockpool_types::{AclItem, Result, SqlState};
+use rockpool_types::{AclItem, DatabaseId, DatabaseStore, Result, SqlState, Store};
 use sqlparser::ast::Owner;
 
 use super::Ddl;
 use crate::access::Authority;
 use crate::access::membership::{has_open_access, is_predefined, is_superuser};
-use crate::catalog::{AccessControl, REVOCATION_KEY};
-use crate::parse::AccessStatement;
+use crate::catalog::{AccessControl, REVOCATION_KEY, depend_on_whole_catalog, main_database, renew_version};
+use crate::parse::{AccessStatement, Targets};
 use crate::system::{role_exists, undefined_role_error};
 
 impl<'a> Ddl<'a> {
     pub(super) fn run_access_statement(&mut self, statement: &AccessStatement) -> Result<&'static str> {
+        let reads_shared_part = match statement {
+            AccessStatement::Privileges(_, targets) => matches!(targets, Targets::Named("DATABASE", _)),
+            other => !matches!(other, AccessStatement::Defaults { .. } | AccessStatement::Policy { .. }),
+        };
+        if reads_shared_part {
+            depend_on_whole_catalog(&main_database(self.writer.store()))?;
+        }
         match statement {
             AccessStatement::Privileges(grant, targets) => self.grant_on_objects(grant, targets),
             AccessStatement::Membership { grant, tag } => self.grant_roles(grant).map(|()| *tag),
@@ -50,12 +57,15 @@ impl<'a> Ddl<'a> {
     }
 
     /// Returns the statement's copy of access control, which is stored when the statement ends.
-    fn access_mut(&mut self) -> &mut AccessControl {
+    pub(super) fn access_mut(&mut self) -> &mut AccessControl {
         self.access.get_or_insert_with(|| self.catalog.access.clone())
     }
 
     pub(super) fn store_access_changes(&mut self) -> Result<()> {
         let Some(access) = self.access.take() else { return Ok(()) };
+        if access.write_shared_changes(self.writer.store())? {
+            self.announce_shared_change()?;
+        }
         match access.write_changes(&self.catalog.access, self.writer.store())? {
             true => self.runtime.session.require_version(7, "access control"),
             false => Ok(()),
@@ -63,11 +73,21 @@ impl<'a> Ddl<'a> {
     }
 
     /// Keeps the open transactions of ordinary roles from committing with the privileges that they had.
-    fn announce_revocation(&mut self) -> Result<()> {
+    pub(super) fn announce_revocation(&mut self) -> Result<()> {
+        self.has_revoked = true;
         Ok(self.writer.store().put(REVOCATION_KEY.to_vec(), Vec::new())?)
     }
 
-    fn existing_role(&mut self, role: &Owner) -> Result<String> {
+    /// Makes every database notice a change to roles or to the list of databases.
+    pub(super) fn announce_shared_change(&mut self) -> Result<()> {
+        let mut main = DatabaseStore::new(self.writer.store(), DatabaseId::MAIN);
+        if self.has_revoked {
+            main.put(REVOCATION_KEY.to_vec(), Vec::new())?;
+        }
+        renew_version(&mut main, self.runtime.random_nonce())
+    }
+
+    pub(super) fn existing_role(&mut self, role: &Owner) -> Result<String> {
         let name = self.role_name(role);
         match name == self.runtime.session.user || role_exists(&name, self.writer.store(), self.catalog)? {
             true => Ok(name),

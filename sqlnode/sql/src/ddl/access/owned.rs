@@ -29,13 +29,13 @@ impl<'a> Ddl<'a> {
     }
 
     pub(super) fn reassign_owned(&mut self, roles: &[Owner], to: &Owner) -> Result<&'static str> {
-        let ((_, objects), owner) = (self.owned_by(roles)?, self.existing_role(to)?);
+        let ((names, objects), owner) = (self.owned_by(roles)?, self.existing_role(to)?);
         self.authority().require_membership(&owner)?;
         for object in objects {
             self.check_new_owner(&object, to)?;
             self.set_owner(&object, owner.clone())?;
         }
-        Ok("REASSIGN OWNED")
+        self.reassign_databases(&names, to).map(|()| "REASSIGN OWNED")
     }
 
     fn set_owner(&mut self, object: &Securable<'_>, owner: String) -> Result<()> {

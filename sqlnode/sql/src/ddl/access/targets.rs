@@ -54,13 +54,10 @@ impl<'a> Ddl<'a> {
     }
 
     fn resolve_target(&self, kind: &str, name: &ObjectName) -> Result<Securable<'a>> {
-        let (shown, database) = (name_parts(name)?.join("."), &self.runtime.session.database);
+        let shown = name_parts(name)?.join(".");
         match kind {
             "SCHEMA" => self.resolve_schema_target(&shown),
-            "DATABASE" if shown == *database => Ok(Securable::database(database)),
-            "DATABASE" => {
-                Err(SqlError::new(SqlState::INVALID_CATALOG_NAME, format!("database \"{shown}\" does not exist")))
-            }
+            "DATABASE" => self.catalog.databases.named(&shown).map(Securable::database),
             "TYPE" | "DOMAIN" => Err(system_object_error()),
             _ => self.resolve_relation_target(kind, name),
         }

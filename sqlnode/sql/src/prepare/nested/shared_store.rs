@@ -8,8 +8,8 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 
 use rockpool_types::{
-    Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError, SqlState, Store,
-    StoreError,
+    DatabaseId, Direction, LockReason, Pair, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError,
+    SqlState, Store, StoreError,
 };
 
 use crate::catalog::{Catalog, ROWS_KEY_TAG, sequence_of_epoch_key, table_of_key};
@@ -223,6 +223,10 @@ impl StoreView<'_, '_> {
 }
 
 impl Store for StoreView<'_, '_> {
+    fn database(&self) -> DatabaseId {
+        self.shared.inner.borrow().database()
+    }
+
     fn get(&self, key: &[u8]) -> Stored<Option<Vec<u8>>> {
         self.shared.inner.borrow().get(key)
     }
