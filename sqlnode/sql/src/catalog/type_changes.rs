@@ -5,7 +5,7 @@ use rockpool_types::{Result, SqlError, SqlState, Type};
 use super::storage::object_key;
 use super::types::TYPE_DEPTH_MAX;
 use super::user_type::{TYPE_KEY_TAG, UserType};
-use super::{Catalog, CatalogWriter, StoredExpr, Table, TableColumn, is_temporary_schema};
+use super::{Catalog, CatalogWriter, PolicyCondition, StoredExpr, Table, TableColumn, View, is_temporary_schema};
 
 /// Every change to a type writes this key, and every statement that uses a user-defined type reads it.
 pub(crate) const TYPES_VERSION_KEY: [u8; 2] = [1, 0x15];
@@ -89,6 +89,35 @@ impl Catalog {
         Ok(())
     }
 
+    /// Returns the queries that are stored as text, each with the kind and name of its object.
+    pub(crate) fn stored_queries(&self) -> impl Iterator<Item = ((&str, &String), &View)> {
+        let of_policies = self.policy_conditions().filter_map(|(name, condition)| match condition {
+            PolicyCondition::Query(query) => Some((("policy", name), query.as_ref())),
+            PolicyCondition::Bound(_) => None,
+        });
+        self.views().map(|(table, view)| ((table.kind_name(), &table.name), view)).chain(of_policies)
+    }
+
+    fn policy_conditions(&self) -> impl Iterator<Item = (&String, &PolicyCondition)> {
+        self.access.policies().flat_map(|(_, name, policy)| policy.conditions().map(move |condition| (name, condition)))
+    }
+
+    /// Returns the kind and name of an object that has this type in a column or a stored expression.
+    fn find_storing_object(&self, id: u32) -> Option<(&str, &String)> {
+        let uses = |expression: &StoredExpr| expression.user_types().iter().any(|ty| ty.contains_type(id));
+        let tables = self.tables_and_views().filter(|table| table.user_types().iter().any(|ty| ty.contains_type(id)));
+        let domains = self.user_types().filter(|entry| entry.expressions().any(uses));
+        let policies = self.policy_conditions().filter(|(_, it)| matches!(it, PolicyCondition::Bound(it) if uses(it)));
+        // A trigger reads the columns of its own table by their positions, which never change.
+        let triggers = self.routines.triggers().filter(|it| it.table != id && it.condition.iter().any(uses));
+        tables
+            .map(|table| (table.kind_name(), &table.name))
+            .chain(domains.map(|entry| ("domain", &entry.name)))
+            .chain(policies.map(|(name, _)| ("policy", name)))
+            .chain(triggers.map(|trigger| ("trigger", &trigger.name)))
+            .next()
+    }
+
     /// Stored values and expressions know fields by position, and the text of a view knows them by name.
     fn check_field_changes(&self, id: u32, name: &str, before: &[TableColumn], after: &[TableColumn]) -> Result<()> {
         let pairs = || before.iter().zip(after).filter(|(old, _)| !old.dropped && !old.hidden);
@@ -96,15 +125,8 @@ impl Catalog {
         if !changes_layout && pairs().all(|(old, new)| old.name == new.name) {
             return Ok(());
         }
-        let in_table = |table: &Table| {
-            table.view.as_ref().is_some_and(|view| view.type_sources().any(|source| source.id == id))
-                || (changes_layout && table.user_types().iter().any(|ty| ty.contains_type(id)))
-        };
-        let in_domain = |entry: &&UserType| {
-            changes_layout && entry.expressions().flat_map(StoredExpr::user_types).any(|ty| ty.contains_type(id))
-        };
-        let table = self.tables_and_views().find(|table| in_table(table)).map(|it| (it.kind_name(), &it.name));
-        match table.or_else(|| self.user_types().find(in_domain).map(|entry| ("domain", &entry.name))) {
+        let mut texts = self.stored_queries().filter(|(_, query)| query.type_sources().any(|source| source.id == id));
+        match texts.next().map(|(user, _)| user).or_else(|| changes_layout.then(|| self.find_storing_object(id))?) {
             Some((kind, user)) => Err(SqlError::unsupported(format!(
                 "changing a field of type \"{name}\" while {kind} \"{user}\" uses the type"
             ))),

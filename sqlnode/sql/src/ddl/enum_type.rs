@@ -99,7 +99,7 @@ impl Ddl<'_> {
         Ok(())
     }
 
-    /// A view is stored as text, in which a renamed label would lose its meaning.
+    /// Views and some policies are stored as text, in which a renamed label would lose its meaning.
     fn reject_label_in_views(&self, id: u32, label: &str) -> Result<()> {
         // Within an array or a row, the label may have quotes and backslashes added.
         let plain = |text: &str| text.replace(['"', '\\'], "");
@@ -111,14 +111,11 @@ impl Ddl<'_> {
             Token::DollarQuotedString(quoted) => holds(&quoted.value),
             _ => false,
         };
-        for (table, view) in self.catalog.views() {
+        for ((kind, name), view) in self.catalog.stored_queries() {
             let mut types = view.type_sources().filter_map(|source| self.catalog.type_by_oid(source.id));
             if types.any(|ty| ty.contains_type(id)) && tokenize(&view.query)?.iter().any(|(token, _)| mentions(token)) {
-                return Err(SqlError::unsupported(format!(
-                    "renaming an enum label that view \"{}\" mentions",
-                    table.name
-                ))
-                .with_hint("Drop the view, rename the label and create the view again, in one transaction."));
+                return Err(SqlError::unsupported(format!("renaming an enum label that {kind} \"{name}\" mentions"))
+                    .with_hint("Drop it, rename the label and create it again, in one transaction."));
             }
         }
         Ok(())

@@ -153,7 +153,12 @@ pub(crate) fn render_view(catalog: &Catalog, table: &Table, view: &View, lookup:
     for name in std::mem::take(&mut renderer.mentions.calls) {
         renderer.edit_call(&name);
     }
+    let mut seen = BTreeSet::new();
     for ty in std::mem::take(&mut renderer.mentions.types) {
+        let has_place = matches!(array_element(&ty).unwrap_or(&ty), ast::DataType::Custom(..));
+        if !has_place && !seen.insert(crate::name::written_type_name(&ty)) {
+            continue;
+        }
         renderer.edit_type(&ty);
     }
     let text = replace_ranges(&text, renderer.edits);
@@ -247,11 +252,26 @@ impl<'a> Renderer<'a> {
 
     /// Replaces the name of a user-defined type or row type with its present one.
     fn edit_type(&mut self, ty: &ast::DataType) -> Option<()> {
-        let ast::DataType::Custom(name, _) = array_element(ty).unwrap_or(ty) else { return None };
-        let written = ViewSource::type_name(&name_parts(name).ok()?);
-        let source = self.view.sources.iter().find(|source| source.written == written)?;
-        let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
-        self.edits.push((range, self.lookup.user_type_name(source.id)?));
+        let parts = crate::name::written_type_name(ty);
+        let source = self.view.type_sources().find(|source| source.written[1..] == parts)?;
+        let present = self.lookup.user_type_name(source.id)?;
+        if let ast::DataType::Custom(name, _) = array_element(ty).unwrap_or(ty) {
+            let range = self.range_of(name.0.first()?.as_ident()?).start..self.range_of(name.0.last()?.as_ident()?).end;
+            self.edits.push((range, present));
+            return Some(());
+        }
+        // A name that the parser has as a keyword comes without its place.
+        let mut in_cast = Vec::new();
+        for ((before, _), (token, range)) in self.tokens.iter().zip(&self.tokens[1..]) {
+            let is_type =
+                *before == Token::DoubleColon || (is_keyword(before, &["AS"]) && in_cast.last() == Some(&true));
+            match token {
+                Token::LParen => in_cast.push(is_keyword(before, &["CAST"])),
+                Token::RParen => _ = in_cast.pop(),
+                _ if is_type && is_keyword(token, &[&parts[0]]) => self.edits.push((range.clone(), present.clone())),
+                _ => {}
+            }
+        }
         Some(())
     }
 

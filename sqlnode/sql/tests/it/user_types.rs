@@ -146,6 +146,11 @@ fn changes_that_would_corrupt_values_or_views_are_refused() {
         ("CREATE VIEW v AS SELECT (p).a FROM t; ALTER TYPE pair RENAME ATTRIBUTE a TO z", "0A000"),
         ("CREATE VIEW v AS SELECT m = 'ok' FROM t; ALTER TYPE mood RENAME VALUE 'ok' TO 'z'", "0A000"),
         ("CREATE VIEW v AS SELECT m = 'ok' FROM t; ALTER TYPE mood RENAME VALUE 'sad' TO 'z'", ""),
+        ("CREATE POLICY p ON t USING ((SELECT m = 'ok')); ALTER TYPE mood RENAME VALUE 'ok' TO 'z'", "0A000"),
+        (
+            "ALTER TABLE t DROP p; CREATE POLICY p ON t USING ((NULL::pair).b > ''); ALTER TYPE pair DROP ATTRIBUTE a",
+            "0A000",
+        ),
         ("CREATE TEMP TABLE brief (a int); CREATE TABLE u (a brief)", "0A000"),
         ("CREATE TABLE meta.own (a int); CREATE TABLE u (a meta.own)", "42704"),
         ("CREATE TYPE r AS RANGE (subtype = int)", "0A000"),
@@ -180,4 +185,11 @@ fn stored_types_need_cluster_version_7() {
         assert_eq!(db.run(sql), "55000", "{sql}");
     }
     assert_eq!(db.run("SELECT int4range(1, 5)::text"), "[1,5)");
+}
+
+#[test]
+fn a_view_shows_the_present_name_of_a_type_that_is_a_keyword_of_the_parser() {
+    let sql = "CREATE DOMAIN string text; CREATE VIEW v AS SELECT CAST(1::string AS string) AS string; \
+               ALTER DOMAIN string RENAME TO s; SELECT pg_get_viewdef('v')";
+    assert_eq!(Database::new().run(sql), " SELECT CAST(1::s AS s) AS string;");
 }
