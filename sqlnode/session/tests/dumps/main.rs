@@ -1,6 +1,7 @@
 //! Round trips with PostgreSQL's own `pg_dump`, `pg_restore` and `psql`, which must be on the path.
 
 mod partitions;
+mod privileges;
 mod server;
 mod user_types;
 

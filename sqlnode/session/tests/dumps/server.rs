@@ -12,8 +12,9 @@ use rockpool_session::{
     StatementResult, TransactionStatus, decode,
 };
 use rockpool_sql::{
-    Caches, Column, CommandTag, CopyReader, CopyStatement, Prepared, Row, Savepoint, SchemaChangeMode, SqlError, Store,
-    Type, Value, check_deferred, execute, parse, prepare, set_schema_change_mode,
+    Caches, Column, CommandTag, CopyReader, CopyStatement, Prepared, RoleAction, RoleChange, RoleStatement, Row,
+    Savepoint, SchemaChangeMode, SessionInfo, SqlError, Store, Type, Value, check_deferred, execute, parse, prepare,
+    set_schema_change_mode,
 };
 use rockpool_stores::MemoryStore;
 use rockpool_types::encode_text;
@@ -55,11 +56,14 @@ fn read_body(reader: &mut impl Read) -> io::Result<Vec<u8>> {
 fn serve(mut stream: TcpStream, shared: &Shared) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream.try_clone()?);
-    while ENCRYPTION_REQUESTS.contains(&read_startup_code(&mut reader)?) {
-        stream.write_all(b"N")?;
-    }
+    let user = loop {
+        match read_startup_user(&mut reader)? {
+            Some(user) => break user,
+            None => stream.write_all(b"N")?,
+        }
+    };
     let seed = [shared.sessions.fetch_add(1, Ordering::Relaxed); 32];
-    let session = SqlSession::new("root", true, "rockpool", Settings::with_initial([]).unwrap(), seed);
+    let session = SqlSession::new(&user, user == "root", "rockpool", Settings::with_initial([]).unwrap(), seed);
     set_schema_change_mode(session.info(), SchemaChangeMode::Transactional);
     let mut connection =
         Connection { session, shared, store: None, writer: BufWriter::new(stream), copying: None, clock_us: 0 };
@@ -69,9 +73,13 @@ fn serve(mut stream: TcpStream, shared: &Shared) -> io::Result<()> {
     ended
 }
 
-/// Reads a startup message, and returns its protocol version or request code.
-fn read_startup_code(reader: &mut impl Read) -> io::Result<u32> {
-    Ok(u32::from_be_bytes(*read_body(reader)?.first_chunk().unwrap()))
+/// Reads a startup message, and returns its user. Returns `None` for a request for encryption.
+fn read_startup_user(reader: &mut impl Read) -> io::Result<Option<String>> {
+    let body = read_body(reader)?;
+    let (code, parameters) = body.split_first_chunk().unwrap();
+    let user =
+        || String::from_utf8_lossy(parameters).split('\0').skip_while(|it| *it != "user").nth(1).unwrap().to_owned();
+    Ok((!ENCRYPTION_REQUESTS.contains(&u32::from_be_bytes(*code))).then(user))
 }
 
 struct Connection<'a> {
@@ -183,6 +191,7 @@ impl Connection<'_> {
                 self.send_result(rows.query(), rows.rows());
                 return ran(Ok(CommandTag::Fetch(rows.count() as u64)));
             }
+            Output::Role(role) => return ran(self.change_role(&role)),
             Output::CopyOut(copy) => return ran(self.copy_out(&copy)),
             Output::CopyIn(copy) => {
                 self.send(b'G', &[0; 3]);
@@ -199,6 +208,31 @@ impl Connection<'_> {
             _ => {}
         }
         None
+    }
+
+    /// Runs a role statement as a node does, but without passwords. The test must have created `system.roles`.
+    fn change_role(&mut self, role: &RoleStatement) -> Result<CommandTag, SqlError> {
+        self.commit()?;
+        let (store, caches) = (&mut *self.shared.store.lock().unwrap(), &self.shared.caches);
+        self.session.refresh_time_and_seed();
+        let (statement, info) = (self.session.current_statement().unwrap().statement, self.session.info());
+        let (change, node) = (RoleChange::check(statement, store, info, caches)?, SessionInfo::new("root", "rockpool"));
+        let [login, superuser] =
+            [role.login, role.superuser].map(|flag| flag.map_or("NULL".to_owned(), |on| on.to_string()));
+        for name in &role.names {
+            let sql = match role.action {
+                RoleAction::Create => format!("INSERT INTO system.roles VALUES ('{name}', {login}, {superuser})"),
+                RoleAction::Alter => format!(
+                    "UPDATE system.roles SET superuser = coalesce({superuser}, superuser) WHERE name = '{name}'"
+                ),
+                RoleAction::Drop => format!("DELETE FROM system.roles WHERE name = '{name}'"),
+            };
+            let prepared = prepare(&parse(&sql)?[0], store, &node, caches, &[])?;
+            execute(&prepared, &[], store, &node, &mut Vec::new())?;
+        }
+        change.apply(store, info, caches)?;
+        store.commit();
+        Ok(CommandTag::Command("ROLE"))
     }
 
     fn rollback(&mut self) {

@@ -7,6 +7,7 @@ mod index_lookups;
 mod index_updates;
 mod limits;
 mod memory;
+mod privileges;
 mod query_cost;
 mod schema_jobs;
 mod scripts;

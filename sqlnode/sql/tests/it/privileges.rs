@@ -1,0 +1,149 @@
+//! Access control where scripts cannot reach: kept plans, the past, error details and cluster versions.
+
+use std::sync::Arc;
+
+use rockpool_sql::{
+    Caches, Direction, Prepared, Result, Row, SessionInfo, Store, check_connect, execute, parse, prepare,
+    use_privileges_of,
+};
+use rockpool_stores::MemoryStore;
+
+const DENIED: &str = "42501";
+
+struct Database {
+    store: MemoryStore,
+    caches: Caches,
+    statements: u8,
+}
+
+fn session(role: &str) -> SessionInfo {
+    let mut session = SessionInfo::new(role, "rockpool");
+    session.set_roles(role, role, role);
+    session
+}
+
+fn state<T>(result: Result<T>) -> String {
+    result.err().map(|error| error.state.to_string()).unwrap_or_default()
+}
+
+impl Database {
+    fn new(sql: &str) -> Self {
+        let mut db = Database { store: MemoryStore::new(), caches: Caches::new(), statements: 0 };
+        db.root("CREATE TABLE system.roles (name text PRIMARY KEY, superuser bool); INSERT INTO system.roles VALUES ('ann'), ('bob');
+             CREATE TABLE t (id int PRIMARY KEY, n int CHECK (n > 0), secret text);
+             INSERT INTO t VALUES (1, 1, 'first'), (2, 2, 'second')");
+        db.root(sql);
+        db
+    }
+
+    fn prepare(&self, session: &SessionInfo, sql: &str) -> Arc<Prepared> {
+        prepare(&parse(sql).unwrap()[0], &self.store, session, &self.caches, &[]).unwrap()
+    }
+
+    fn execute(&mut self, session: &SessionInfo, prepared: &Prepared) -> Result<Vec<Row>> {
+        self.statements += 1;
+        let (session, mut rows) = (SessionInfo { random_seed: [self.statements; 32], ..session.clone() }, Vec::new());
+        execute(prepared, &[], &mut self.store, &session, &mut rows).map(|_| rows)
+    }
+
+    fn run(&mut self, session: &SessionInfo, sql: &str) -> Result<Vec<Row>> {
+        self.execute(session, &self.prepare(session, sql))
+    }
+
+    fn root(&mut self, sql: &str) {
+        for statement in parse(sql).unwrap() {
+            self.run(&session("root"), statement.text()).unwrap();
+        }
+    }
+
+    fn snapshot(&self) -> Database {
+        let mut store = MemoryStore::new();
+        for (key, value) in self.store.scan(&[], &[u8::MAX], Direction::Forward).unwrap().flatten() {
+            store.put(key, value).unwrap();
+        }
+        Database { store, caches: self.caches.clone(), statements: 0 }
+    }
+}
+
+#[test]
+fn a_kept_plan_follows_revocations_policies_and_its_user() {
+    let (mut db, ann) = (Database::new("GRANT SELECT ON t TO ann"), session("ann"));
+    let own = db.prepare(&ann, "TABLE t");
+    db.root("CREATE POLICY p ON t USING (id = 1); ALTER TABLE t ENABLE ROW LEVEL SECURITY");
+    let of_root = db.prepare(&session("root"), "TABLE t");
+    for plan in [&own, &of_root] {
+        assert_eq!(db.execute(&ann, plan).unwrap().len(), 1);
+    }
+    db.root("REVOKE SELECT ON t FROM ann");
+    assert_eq!(state(db.execute(&ann, &own)), DENIED);
+}
+
+#[test]
+fn the_past_is_read_with_the_privileges_of_the_present() {
+    const VIEW: &str = "CREATE VIEW v AS TABLE t; GRANT SELECT ON v TO ann";
+    const READER: &str = "CREATE FUNCTION f() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM t'";
+    let definer = format!("{READER} SECURITY DEFINER; REVOKE ALL ON t FROM ann");
+    for (before, since, query, expected) in [
+        ("GRANT SELECT ON t TO ann", "REVOKE SELECT ON t FROM ann", "TABLE t", DENIED),
+        ("REVOKE SELECT ON t FROM ann", "GRANT SELECT ON t TO ann", "TABLE t", ""),
+        ("", "GRANT SELECT (id) ON t TO ann", "SELECT secret FROM t", DENIED),
+        ("", "REVOKE ALL ON t FROM PUBLIC; DROP TABLE t", "TABLE t", DENIED),
+        ("", "GRANT SELECT ON t TO bob; DROP TABLE t", "TABLE t", ""),
+        ("GRANT SELECT ON t TO ann", "ALTER TABLE t ENABLE ROW LEVEL SECURITY", "TABLE t", "0A000"),
+        (VIEW, "CREATE TABLE other ()", "TABLE v", ""),
+        (VIEW, "CREATE OR REPLACE VIEW v AS SELECT * FROM t WHERE id = 1", "TABLE v", DENIED),
+        (READER, "REVOKE SELECT ON t FROM ann", "SELECT f()", DENIED),
+        (READER, "REVOKE EXECUTE ON FUNCTION f FROM PUBLIC", "SELECT f()", DENIED),
+        (&definer, "CREATE TABLE other ()", "SELECT f()", ""),
+        (&definer, "ALTER FUNCTION f() SECURITY INVOKER", "SELECT f()", DENIED),
+    ] {
+        let (mut present, ann) = (Database::new(before), session("ann"));
+        let mut past = present.snapshot();
+        present.root(since);
+        use_privileges_of(Some(&present.store), &ann, &present.caches).unwrap();
+        assert_eq!(state(past.run(&ann, query)), expected, "{since}");
+    }
+}
+
+#[test]
+fn an_error_shows_only_values_that_the_role_may_read() {
+    let mut db = Database::new("GRANT UPDATE (n) ON t TO ann; GRANT SELECT, UPDATE ON t TO bob");
+    for (role, is_shown) in [("ann", false), ("bob", true)] {
+        let error = db.run(&session(role), "UPDATE t SET n = 0").unwrap_err();
+        assert_eq!(error.detail.as_ref().unwrap().contains("first"), is_shown, "{role}");
+    }
+}
+
+#[test]
+fn a_lookup_by_key_stays_short_under_a_simple_policy() {
+    let db = Database::new("CREATE POLICY p ON t USING (n = 1); ALTER TABLE t ENABLE ROW LEVEL SECURITY");
+    assert!(db.prepare(&session("ann"), "SELECT n FROM t WHERE id = 2").is_short());
+}
+
+#[test]
+fn connecting_needs_a_privilege() {
+    let db =
+        Database::new("REVOKE CONNECT ON DATABASE rockpool FROM PUBLIC; GRANT CONNECT ON DATABASE rockpool TO bob");
+    let answers = ["ann", "bob", "root"].map(|role| state(check_connect(role, "rockpool", &db.store, &db.caches)));
+    assert_eq!(answers, [DENIED, "", ""]);
+}
+
+#[test]
+fn nothing_is_stored_that_an_older_node_would_ignore() {
+    let (mut db, root) = (Database::new(""), session("root"));
+    root.set_cluster_version(6);
+    for sql in [
+        "GRANT SELECT ON t TO ann",
+        "REVOKE ALL ON t FROM PUBLIC",
+        "GRANT ann TO bob",
+        "CREATE POLICY p ON t USING (true)",
+        "ALTER TABLE t ENABLE ROW LEVEL SECURITY",
+        "ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO PUBLIC",
+        "REVOKE pg_open_access FROM PUBLIC",
+    ] {
+        assert_eq!(state(db.run(&root, sql)), "55000", "{sql}");
+    }
+    for sql in ["CREATE VIEW v WITH (security_barrier) AS TABLE t", "DROP POLICY IF EXISTS p ON t"] {
+        assert_eq!(state(db.run(&root, sql)), "", "{sql}");
+    }
+}
