@@ -86,7 +86,7 @@ impl<'a> Authority<'a> {
             && !matches!(object.class, ObjectClass::Function | ObjectClass::Type)
             && !object.is_internal()
             && !object.is_system_catalog()
-            && self.catalog.access.objects.get(&object.id).is_none_or(|entry| !entry.is_closed())
+            && !object.is_closed(self.catalog)
     }
 
     pub(crate) fn owns(&self, object: &Securable<'_>) -> bool {
@@ -103,10 +103,8 @@ impl<'a> Authority<'a> {
     /// Fails unless the role may alter an object, as its owner or by open access.
     pub(crate) fn require_control(&self, object: &Securable<'_>) -> Result<()> {
         // Whoever controls a schema can drop what it contains.
-        let contains_closed = || {
-            let closed = self.catalog.access.objects.iter().filter(|(_, entry)| entry.is_closed());
-            closed.filter_map(|(id, _)| Securable::by_id(self.catalog, *id)).any(|it| it.schema == object.name)
-        };
+        let contains_closed =
+            || Securable::all(self.catalog).any(|it| it.schema == object.name && it.is_closed(self.catalog));
         match self.is_open(object) && !(object.class == ObjectClass::Schema && contains_closed()) {
             true => Ok(()),
             false => self.require_owner(object),

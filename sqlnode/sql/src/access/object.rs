@@ -8,7 +8,7 @@ use super::acl::replace_role;
 use super::meta::is_internal_schema;
 use crate::catalog::{
     AccessControl, Acl, Catalog, Database, ObjectAccess, ObjectClass, PUBLIC_SCHEMA_OID, Relation, Schema, Sequence,
-    Table,
+    Table, UserType,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,12 @@ impl<'a> Securable<'a> {
         Securable { id: *id, class: ObjectClass::Schema, noun: "schema", schema: name, name, owner }
     }
 
-    pub(crate) fn database(database: &'a Database) -> Self {
+    pub(crate) fn user_type(entry: &'a UserType) -> Self {
+let UserType { id, schema, name, owner, .. } = entry;
+Securable { id: *id, class: ObjectClass::Type, noun: "type", schema, name, owner }
+}
+
+pub(crate) fn database(database: &'a Database) -> Self {
         let Database { id, name, owner, .. } = database;
         Securable { id: id.0, class: ObjectClass::Database, noun: "database", schema: "", name, owner }
     }
@@ -65,11 +70,13 @@ impl<'a> Securable<'a> {
             .chain(catalog.tables_and_views().map(|table| Self::table(table)))
             .chain(catalog.routines.all().map(|routine| Self::routine(routine)))
             .chain(catalog.sequences().map(|sequence| Self::sequence(catalog, sequence)))
+            .chain(catalog.user_types().map(Self::user_type))
     }
 
     pub(crate) fn by_id(catalog: &'a Catalog, id: u32) -> Option<Self> {
         (catalog.table_by_id(id).map(|table| Self::table(table)))
             .or_else(|| Some(Self::sequence(catalog, catalog.sequence_by_id(id)?)))
+            .or_else(|| catalog.user_type(id).map(Self::user_type))
             .or_else(|| catalog.schemas().find(|schema| schema.id == id).map(Self::schema))
             .or_else(|| Some(Self::routine(catalog.routines.by_id(id)?)))
             .or_else(|| catalog.databases.by_id.get(&DatabaseId(id)).map(Self::database))
@@ -82,6 +89,14 @@ impl<'a> Securable<'a> {
 
     pub(crate) fn is_system_catalog(&self) -> bool {
         self.schema == PG_CATALOG || self.schema == INFORMATION_SCHEMA
+    }
+
+    /// Returns true if open access does not extend to the object. A table closes its partitions and sequences too.
+    pub(crate) fn is_closed(&self, catalog: &Catalog) -> bool {
+        let whole =
+            |id: &u32| catalog.partitions.parent(*id).or_else(|| Some(catalog.sequence_by_id(*id)?.owned_by?.0));
+        std::iter::successors(Some(self.id), whole)
+            .any(|id| catalog.access.objects.get(&id).is_some_and(ObjectAccess::is_closed))
     }
 
     /// Returns the list that applies until the first GRANT or REVOKE.

@@ -177,9 +177,14 @@ impl Binder<'_> {
 
     fn bind_policy_query(&mut self, used: &RelationUse, view: &Arc<View>) -> Result<Expr> {
         let table = &used.table;
-        if self.access.policy_tables.contains(&table.id) {
+        let recursion = || {
             let message = format!("infinite recursion detected in policy for relation \"{}\"", table.name);
-            return Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message));
+            Err(SqlError::new(SqlState::INVALID_OBJECT_DEFINITION, message))
+        };
+        // A policy may read its own table, unless that takes a policy with a subquery again.
+        let depth = self.access.policy_tables.iter().filter(|id| **id == table.id).count();
+        if depth > 1 {
+            return recursion();
         }
         let damaged = || SqlError::corrupted(format!("a policy of table \"{}\" is damaged", table.name));
         self.access.policy_tables.push(table.id);
@@ -194,7 +199,7 @@ impl Binder<'_> {
             });
         self.access.view_owner = outer;
         self.access.policy_tables.pop();
-        bound
+        if depth > 0 && bound.as_ref().is_ok_and(Expr::has_subquery) { recursion() } else { bound }
     }
 }
 

@@ -106,7 +106,7 @@ pub(crate) struct Policy {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum PolicyCondition {
     Bound(StoredExpr),
-    /// A condition with subqueries, which only text can hold: the WHERE clause of a query of the policy's table.
+    /// A condition that uses other objects, stored like a view: as the WHERE clause of a query of the policy's table.
     Query(Arc<View>),
 }
 

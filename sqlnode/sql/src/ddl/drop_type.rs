@@ -65,6 +65,7 @@ impl Ddl<'_> {
 
     pub(super) fn drop_types(&mut self, entries: &[&UserType], cascade: bool) -> Result<()> {
         self.release_types(&entries.iter().map(|entry| entry.id).collect(), cascade)?;
+        self.drop_policies_using(|id| entries.iter().any(|entry| entry.id == id), cascade)?;
         entries.iter().try_for_each(|entry| self.writer.drop_type(entry))
     }
 
@@ -116,6 +117,7 @@ impl Ddl<'_> {
         for (entry, domain) in catalog.user_types().filter_map(|entry| Some((entry, entry.as_domain()?))) {
             if is_dangling(&domain.base) || domain.default.as_ref().is_some_and(|it| is_broken(catalog, it)) {
                 self.notice_cascade_to(format!("type {}", entry.name));
+                self.drop_policies_using(|id| id == entry.id, true)?;
                 self.writer.drop_type(entry)?;
             } else if entry.expressions().any(|it| is_broken(catalog, it)) {
                 let mut domain = domain.clone();

@@ -440,8 +440,15 @@ impl<'a> Ddl<'a> {
             }
             next += 1;
         }
+        // A privilege on a partitioned table covers its partitions.
+        let is_covered = |table: &Table| {
+            self.catalog.partitions.parent(table.id).is_some_and(|id| tables.iter().any(|it| it.id == id))
+        };
+        tables
+            .iter()
+            .filter(|it| !is_covered(it))
+            .try_for_each(|it| self.require_on_table(it, &[], Privileges::TRUNCATE))?;
         for table in &mut tables {
-            self.require_on_table(table, &[], Privileges::TRUNCATE)?;
             crate::catalog::require_no_job(table)?;
             (0..table.indexes.len()).try_for_each(|at| self.empty_index(table, at))?;
             if !self.is_eager() {

@@ -7,7 +7,12 @@ use rockpool_types::Type;
 
 use crate::plan::{ColumnId, CompareOp, Expr, Plan};
 
-fn is_leakproof(expr: &Expr) -> bool {
+pub(super) fn is_leakproof(expr: &Expr) -> bool {
+    is_leakproof_with(expr, false)
+}
+
+/// With `allows_constants`, a part that reads no column may fail. That it was reached still tells something of the row.
+fn is_leakproof_with(expr: &Expr, allows_constants: bool) -> bool {
     let is_safe_itself = match expr {
         Expr::Constant(..) | Expr::Param(..) | Expr::Column { .. } | Expr::Element(..) => true,
         Expr::And(_) | Expr::Or(_) | Expr::Not(_) | Expr::IsNull(_) | Expr::IsTruth(..) | Expr::Quantified { .. } => {
@@ -21,10 +26,14 @@ fn is_leakproof(expr: &Expr) -> bool {
         _ => false,
     };
     match is_safe_itself {
-        true => expr.children().into_iter().all(is_leakproof),
-        false => !expr.any_subexpr(&|part| {
-            part.is_volatile_itself() || matches!(part, Expr::Column { .. } | Expr::Element(..) | Expr::Subquery(_))
-        }),
+        true => expr.children().into_iter().all(|child| is_leakproof_with(child, allows_constants)),
+        false => {
+            allows_constants
+                && !expr.any_subexpr(&|part| {
+                    part.is_volatile_itself()
+                        || matches!(part, Expr::Column { .. } | Expr::Element(..) | Expr::Subquery(_))
+                })
+        }
     }
 }
 
@@ -49,10 +58,23 @@ fn risky_columns(plan: &Plan) -> BTreeSet<ColumnId> {
     risky
 }
 
+/// Returns true if all of a plan's conditions end up in one scan, where only leakproof ones overtake them.
+fn filters_in_one_scan(plan: &Plan) -> bool {
+    match plan {
+        Plan::Filter { input, .. } | Plan::Project { input, .. } => {
+            !plan.exprs().into_iter().any(Expr::has_subquery) && filters_in_one_scan(input)
+        }
+        other => is_plain_scan(other),
+    }
+}
+
 /// Returns a test of whether a condition is leakproof, and stays so however far it moves down into a plan.
 pub(super) fn may_cross_into(plan: &Plan) -> impl Fn(&Expr) -> bool + use<> {
-    let risky = risky_columns(plan);
-    move |condition| is_leakproof(condition) && condition.referenced_columns().iter().all(|id| !risky.contains(id))
+    let (risky, allows_constants) = (risky_columns(plan), filters_in_one_scan(plan));
+    move |condition| {
+        is_leakproof_with(condition, allows_constants)
+            && condition.referenced_columns().iter().all(|id| !risky.contains(id))
+    }
 }
 
 /// Removes the barriers directly above scans if no condition is left that they would have to hold back. Joins and sorts

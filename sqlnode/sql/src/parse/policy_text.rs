@@ -1,4 +1,4 @@
-//! The text of a policy's condition that has subqueries.
+//! The text of a policy's condition that uses other objects.
 
 use rockpool_types::{CatalogLookup, Result, SqlError, quote_identifier};
 use sqlparser::tokenizer::Token;

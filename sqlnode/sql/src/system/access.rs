@@ -10,7 +10,7 @@ use super::row::{PG_CLASS_OID, PG_NAMESPACE_OID, boolean, char, int4, nullable_t
 use super::{SystemTable, TableDefinition};
 use crate::access::Securable;
 use crate::access::acl::replace_role;
-use crate::catalog::{Catalog, DEFAULT_OWNER, Policy, PolicyCondition, Table};
+use crate::catalog::{Catalog, DEFAULT_OWNER, ObjectClass, Policy, PolicyCondition, Table};
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[
@@ -79,6 +79,10 @@ pub(super) fn fill_access_columns(
 fn fill_acl(row: &mut NamedRow<'_>, acl_column: &str, roles: &BTreeSet<String>, catalog: &Catalog) -> Option<()> {
     let Value::Oid(id) = row.1[0] else { return None };
     let object = catalog.access.objects.get(&id).and_then(|_| Securable::by_id(catalog, id))?;
+    // A table shares its OID with its row type, and a composite type with its relation.
+    if (object.class == ObjectClass::Type) != (acl_column == "typacl") {
+        return None;
+    }
     let column = match row.field("attnum") {
         Some(number) => Some(usize::try_from(number.as_i64()? - 1).ok()?),
         None => None,

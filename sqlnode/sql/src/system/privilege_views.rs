@@ -97,9 +97,16 @@ impl<'a> Viewer<'a> {
     }
 
     fn usage(&self) -> Vec<Row> {
-        let rows = Securable::all(self.catalog).filter(|it| matches!(it.noun, "sequence" | "domain")).flat_map(|it| {
-            self.object_grants(&it, Privileges::USAGE, &[self.name(&it), vec![text(it.noun.to_uppercase())]].concat())
-        });
+        let domains = self.catalog.user_types().filter(|entry| entry.as_domain().is_some());
+        let domains = domains.map(|entry| Securable { noun: "domain", ..Securable::user_type(entry) });
+        let rows =
+            self.catalog.sequences().map(|it| Securable::sequence(self.catalog, it)).chain(domains).flat_map(|it| {
+                self.object_grants(
+                    &it,
+                    Privileges::USAGE,
+                    &[self.name(&it), vec![text(it.noun.to_uppercase())]].concat(),
+                )
+            });
         rows.collect()
     }
 

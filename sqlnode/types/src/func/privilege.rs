@@ -162,6 +162,9 @@ fn has_object_privilege(
         false => Some(int_arg(&rest[0]) as u32).filter(|oid| exists(*oid)),
     };
     let asked = parse_privilege_list(text_arg(&rest[1]), known)?;
+    // A row type has the OID of its table, but is as public as a built-in type.
+    let is_row_type = |oid| known == USAGE_ONLY_PRIVILEGES && call.context.catalog.relation_kind(oid).is_some();
+    let oid = oid.map(|oid| if is_row_type(oid) { 0 } else { oid });
     Ok(role.zip(oid).map_or(Value::Null, |(role, oid)| has_any_privilege(&role, oid, None, asked, call)))
 }
 
@@ -196,9 +199,7 @@ fn has_function_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 fn has_type_privilege(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let by_name = |name: &str| Ok(int_arg(&decode_text(name, &Type::Regtype, &call.context.text())?) as u32);
-    let exists = |oid| {
-        Type::from_oid(oid, -1).is_some() || call.context.catalog.privileges(AclItem::PUBLIC, oid, None).is_some()
-    };
+    let exists = |oid| Type::from_oid(oid, -1).is_some() || call.context.catalog.user_type_name(oid).is_some();
     has_object_privilege(a, call, USAGE_ONLY_PRIVILEGES, by_name, exists)
 }
 

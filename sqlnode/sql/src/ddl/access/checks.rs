@@ -7,7 +7,7 @@ use crate::access::{Authority, Securable};
 use crate::catalog::{ObjectClass, Table};
 use crate::ddl::Ddl;
 use crate::name::name_parts;
-use crate::parse::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree};
+use crate::parse::{Alter, AlterAction, ObjectKind, SequenceOption, SyntaxTree, TypeAction, TypeStatement};
 
 impl<'a> Ddl<'a> {
     pub(in crate::ddl) fn check_ownership(&self, tree: &SyntaxTree) -> Result<()> {
@@ -15,6 +15,7 @@ impl<'a> Ddl<'a> {
             _ if self.authority().is_superuser => Ok(()),
             SyntaxTree::Sql(ast) => self.check_ownership_of_ast(ast),
             SyntaxTree::Alter(alter) => self.check_alter(alter),
+            SyntaxTree::Type(statement) => self.check_type_statement(statement),
             SyntaxTree::Refresh(refresh) => self.require_control(self.named_relation(&refresh.name)?),
             SyntaxTree::CommentOnConstraint { table, .. } => self.require_control(self.named_relation(table)?),
             _ => Ok(()),
@@ -24,13 +25,16 @@ impl<'a> Ddl<'a> {
     fn check_ownership_of_ast(&self, ast: &Ast) -> Result<()> {
         let authority = self.authority();
         match ast {
+            Ast::CreateTable(create) => {
+                create.partition_of.iter().try_for_each(|parent| self.require_control(self.named_relation(parent)?))
+            }
             Ast::CreateIndex(create) => self.named_relation(&create.table_name)?.map_or(Ok(()), |table| {
                 authority.require_control(&table)?;
                 authority.require_on_schema(table.schema, Privileges::CREATE)
             }),
             Ast::CreateSequence { owned_by: Some(column), .. }
             | Ast::Comment { object_type: CommentObject::Column, object_name: column, .. } => {
-                self.require_control(self.table_of_column(column)?)
+                self.require_control_of_column(column)
             }
             Ast::Comment { object_type: CommentObject::Schema, object_name, .. } => {
                 self.require_control(self.named_schema(object_name)?)
@@ -58,12 +62,25 @@ impl<'a> Ddl<'a> {
         let Some(object) = object? else { return Ok(()) };
         self.authority().require_control(&object)?;
         alter.actions.iter().try_for_each(|action| match action {
+            AlterAction::Partition(name, _) => self.require_control(self.named_relation(name)?),
             AlterAction::Owner(owner) => self.check_new_owner(&object, owner),
             AlterAction::Sequence(options) => options.iter().try_for_each(|option| match option {
-                SequenceOption::OwnedBy(Some(column)) => self.require_control(self.table_of_column(column)?),
+                SequenceOption::OwnedBy(Some(column)) => self.require_control_of_column(column),
                 _ => Ok(()),
             }),
             _ => Ok(()),
+        })
+    }
+
+    fn check_type_statement(&self, statement: &TypeStatement) -> Result<()> {
+        let authority = self.authority();
+        statement.names.iter().filter_map(|name| self.named_type(name)).try_for_each(|object| match &statement.action {
+            TypeAction::CreateEnum(_) | TypeAction::CreateComposite(_) | TypeAction::CreateDomain(..) => Ok(()),
+            TypeAction::Drop { .. } => authority.require_drop(&object),
+            TypeAction::Owner(owner) => {
+                authority.require_owner(&object).and_then(|()| self.check_new_owner(&object, owner))
+            }
+            _ => authority.require_owner(&object),
         })
     }
 
@@ -107,7 +124,14 @@ impl<'a> Ddl<'a> {
         Ok(self.catalog.schema(&name_parts(name)?.join(".")).map(Securable::schema))
     }
 
-    fn table_of_column(&self, column: &ObjectName) -> Result<Option<Securable<'a>>> {
-        self.named_relation(&ObjectName(column.0[..column.0.len().saturating_sub(1)].to_vec()))
+    fn named_type(&self, name: &ObjectName) -> Option<Securable<'a>> {
+        let ty = self.catalog.resolve_type(&name_parts(name).ok()?, &self.path)?;
+        self.catalog.user_type(ty.oid()).map(Securable::user_type)
+    }
+
+    fn require_control_of_column(&self, column: &ObjectName) -> Result<()> {
+        let table = ObjectName(column.0[..column.0.len().saturating_sub(1)].to_vec());
+        self.require_control(self.named_type(&table))?;
+        self.require_control(self.named_relation(&table)?)
     }
 }

@@ -1,8 +1,8 @@
 //! Compares the catalog before and after a schema change, so that no statement needs its own code for grants.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use rockpool_types::{Privileges, Result, Store};
+use rockpool_types::{Privileges, Result, Store, Type};
 
 use super::defaults::apply_defaults;
 use crate::access::{Authority, Securable};
@@ -22,6 +22,12 @@ pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, sess
         [before, &after].map(|catalog| Securable::all(catalog).map(|it| (it.id, it)).collect::<BTreeMap<_, _>>());
     let schema_id = |catalog: &Catalog, object: &Securable<'_>| catalog.schema(object.schema).map(|schema| schema.id);
     for object in new.values() {
+        for ty in used_types(&after, object.id)
+            .difference(&used_types(before, object.id))
+            .filter_map(|id| before.user_type(*id))
+        {
+            authority.require(&Securable::user_type(ty), Privileges::USAGE)?;
+        }
         let Some(was) = old.get(&object.id) else {
             require_create(&authority, object)?;
             apply_defaults(object, &after, &mut access);
@@ -34,8 +40,17 @@ pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, sess
             store.put(REVOCATION_KEY.to_vec(), Vec::new())?;
         }
     }
+    access.cluster.has_dropped_closed |=
+        old.values().any(|it| it.class == ObjectClass::Table && !new.contains_key(&it.id) && it.is_closed(before));
     forget_dropped(&mut access, &new, &after);
     access.write_changes(&after.access, store).map(drop)
+}
+
+/// Returns the OIDs of the user-defined types that an object is built from.
+fn used_types(catalog: &Catalog, id: u32) -> BTreeSet<u32> {
+    let of_table = catalog.table_by_id(id).into_iter().flat_map(|table| table.user_types());
+    let of_type = catalog.user_type(id).into_iter().flat_map(|entry| entry.parts());
+    of_table.chain(of_type).filter_map(Type::user_defined).map(|ty| ty.oid).collect()
 }
 
 fn require_create(authority: &Authority<'_>, object: &Securable<'_>) -> Result<()> {
@@ -48,9 +63,8 @@ fn require_create(authority: &Authority<'_>, object: &Securable<'_>) -> Result<(
 
 /// Removes the entries of dropped objects, columns and schemas, and brings the owners in the others up to date.
 fn forget_dropped(access: &mut AccessControl, objects: &BTreeMap<u32, Securable<'_>>, catalog: &Catalog) {
-    for (id, entry) in catalog.access.objects.iter().filter(|(id, _)| !is_database_oid(**id)) {
+    for id in catalog.access.objects.keys().filter(|id| !is_database_oid(**id)) {
         let Some(object) = objects.get(id) else {
-            access.cluster.has_dropped_closed |= entry.is_closed();
             access.objects.remove(id);
             continue;
         };

@@ -8,9 +8,12 @@ use sqlparser::ast::Owner;
 use super::defaults::remove_void_defaults;
 use crate::access::acl::AclEditor;
 use crate::access::{Securable, denied_error};
-use crate::catalog::{DEFAULT_OWNER, FIRST_USER_OID, ObjectClass, Schema, Sequence, Table, is_temporary_schema};
+use crate::catalog::{
+    DEFAULT_OWNER, FIRST_USER_OID, ObjectClass, Schema, Sequence, Table, UserType, is_temporary_schema,
+};
 use crate::ddl::Ddl;
 use crate::ddl::drop::dependent_objects_error;
+
 
 impl<'a> Ddl<'a> {
     /// Resolves roles whose objects the user may dispose of, and returns them with those objects.
@@ -47,6 +50,9 @@ impl<'a> Ddl<'a> {
         }
         if let Some(routine) = self.catalog.routines.by_id(object.id) {
             return self.writer.put_routine(&crate::catalog::Routine { owner, ..routine.as_ref().clone() });
+}
+        if let Some(entry) = self.catalog.user_type(object.id) {
+            return self.writer.put_type(&UserType { owner, ..entry.clone() });
         }
         self.writer.put_schema(&Schema { id: object.id, name: object.name.to_owned(), owner })
     }
@@ -76,7 +82,8 @@ impl<'a> Ddl<'a> {
             &Vec::from_iter(objects.iter().filter(|it| it.class == ObjectClass::Function).map(|it| it.id)),
             cascade,
         )?;
-        self.drop_relations(&tables, &sequences, cascade).map(|()| "DROP OWNED")
+        self.drop_types(&Vec::from_iter(objects.iter().filter_map(|it| self.catalog.user_type(it.id))), cascade)?;
+self.drop_relations(&tables, &sequences, cascade).map(|()| "DROP OWNED")
     }
 
     /// Removes a role from all grants, default privileges and policies.

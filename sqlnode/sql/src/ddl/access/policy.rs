@@ -129,9 +129,11 @@ impl Ddl<'_> {
             error.position = None;
             error
         })?;
-        if let Ok(bound) = self.binder().bind_stored_expr(ast, Some(table), &Type::Bool)
+        if sources.len() == 1
+            && let Ok(bound) = self.binder().bind_stored_expr(ast, Some(table), &Type::Bool)
             && !bound.any_subexpr(&|part| matches!(part, Expr::Subquery(_) | Expr::Sequence { .. }))
             && let Ok(stored) = self.store_expression(&bound)
+            && stored.user_types().is_empty()
         {
             return Ok(PolicyCondition::Bound(stored));
         }

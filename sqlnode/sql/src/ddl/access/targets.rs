@@ -1,6 +1,6 @@
 //! Resolves the objects that a GRANT or REVOKE names.
 
-use rockpool_types::{PG_CATALOG, Privileges, Result, SqlError, SqlState};
+use rockpool_types::{PG_CATALOG, Privileges, Result, SqlError, SqlState, Type};
 use sqlparser::ast::ObjectName;
 
 use crate::access::Securable;
@@ -10,7 +10,7 @@ use crate::name::{case_fold_ident, name_parts};
 use crate::parse::Targets;
 
 fn system_object_error() -> SqlError {
-    SqlError::unsupported("changing the privileges of a built-in object")
+    SqlError::unsupported("changing the privileges of a built-in object or a row type")
 }
 
 /// Returns true if `ALL ... IN SCHEMA` with this keyword covers an object.
@@ -58,8 +58,22 @@ impl<'a> Ddl<'a> {
         match kind {
             "SCHEMA" => self.resolve_schema_target(&shown),
             "DATABASE" => self.catalog.databases.named(&shown).map(Securable::database),
-            "TYPE" | "DOMAIN" => Err(system_object_error()),
+            "TYPE" | "DOMAIN" => self.resolve_type_target(kind, name),
             _ => self.resolve_relation_target(kind, name),
+        }
+    }
+
+    fn resolve_type_target(&self, kind: &str, name: &ObjectName) -> Result<Securable<'a>> {
+        let parts = name_parts(name)?;
+        match self.catalog.resolve_type(&parts, &self.path).or_else(|| Type::by_name(parts.last()?)) {
+            None => {
+                Err(SqlError::new(SqlState::UNDEFINED_OBJECT, format!("type \"{}\" does not exist", parts.join("."))))
+            }
+            Some(Type::Array(_)) => {
+                Err(SqlError::new(SqlState::INVALID_GRANT_OPERATION, "cannot set privileges of array types"))
+            }
+            Some(ty) if kind == "DOMAIN" && !ty.is_domain() => Err(self.wrong_kind_error(name, "domain")),
+            Some(ty) => self.catalog.user_type(ty.oid()).map(Securable::user_type).ok_or_else(system_object_error),
         }
     }
 
