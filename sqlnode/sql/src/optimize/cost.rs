@@ -134,7 +134,7 @@ impl Estimator<'_> {
         let conditions = std::mem::take(&mut scan.conditions).into_iter();
         // The first conditions may be those of a policy or a security barrier.
         let may_overtake = |condition: &Expr| {
-            self.runtime.catalog.access.objects.is_empty() || super::barrier::is_leakproof(condition)
+            self.ctx.runtime.catalog.access.objects.is_empty() || super::barrier::is_leakproof(condition)
         };
         let rank = |condition: &Expr| match is_plain_comparison(condition) && may_overtake(condition) {
             true => self.selectivity(std::slice::from_ref(condition), Some(scan)),

@@ -151,3 +151,21 @@ async fn merge_and_with_lose_no_update_under_read_committed() {
     }
     assert_eq!(text(&observer, "SELECT string_agg(n::text, ' ' ORDER BY n) FROM seen").await, "1 2");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_revocation_reaches_prepared_statements_and_open_transactions() {
+    let server = Server::start().await;
+    let root = server.connect().await;
+    let ann = connect_as_ordinary_role(&server, &root).await;
+    root.batch_execute("CREATE TABLE t (a int PRIMARY KEY); GRANT SELECT, INSERT ON t TO ann").await.unwrap();
+    assert_eq!(sqlstate_of(root.batch_execute("DROP ROLE ann").await), "2BP01");
+    let select = ann.prepare("SELECT a FROM t WHERE a = 1").await.unwrap();
+    ann.query(&select, &[]).await.unwrap();
+    ann.batch_execute("BEGIN; INSERT INTO t VALUES (1)").await.unwrap();
+    root.batch_execute("REVOKE ALL ON t FROM ann").await.unwrap();
+    assert_eq!(sqlstate_of(ann.batch_execute("COMMIT").await), "40001");
+    assert_eq!(sqlstate_of(ann.query(&select, &[]).await), "42501");
+    assert_eq!(sqlstate_of(ann.batch_execute("COPY t TO STDOUT").await), "42501");
+    root.execute("SET ROLE ann", &[]).await.unwrap();
+    assert_eq!(sqlstate_of(root.batch_execute("SELECT a FROM t").await), "42501");
+}
