@@ -9,8 +9,10 @@ use crate::access::meta::{META_SCHEMA, is_internal_schema};
 use crate::access::{Authority, Requirement, check_requirements, denied_error};
 use crate::catalog::{Catalog, DEFAULT_OWNER, REVOCATION_KEY, Relation, main_database};
 use crate::env::check_switched_roles;
+use crate::name::name_parts;
+use crate::parse::SyntaxTree;
 use crate::plan::TableAccess;
-use crate::session::{Present, SessionInfo};
+use crate::session::{Present, SessionInfo, search_path};
 use crate::system::is_stored_superuser;
 
 /// The part of a session that decides which privileges a plan needs, and which policies it has.
@@ -41,6 +43,20 @@ impl PlannedFor {
 pub(crate) fn capture_present(catalog: Arc<Catalog>, store: &dyn Store, session: &SessionInfo) -> Result<Present> {
     check_switched_roles(&catalog, store, session)?;
     Ok(Present { is_superuser: is_stored_superuser(&session.user, store, &catalog)?, catalog })
+}
+
+/// Returns the session for refreshing another role's materialized view, whose functions must run as that role.
+pub(crate) fn refreshing_session(tree: &SyntaxTree, catalog: &Catalog, session: &SessionInfo) -> Option<SessionInfo> {
+    let SyntaxTree::Refresh(refresh) = tree else { return None };
+    let Relation::Table(view) =
+        catalog.resolve_relation(&name_parts(&refresh.name).ok()?, &search_path(session)).ok()??
+    else {
+        return None;
+    };
+    // Without functions and grants nothing is at stake, and a superuser can refresh any role's view of `meta`.
+    let matters = !catalog.routines.is_empty() || !catalog.access.is_unused();
+    (matters && Authority::current(catalog, session).inherits(&view.owner))
+        .then(|| SessionInfo { user: view.owner.clone(), ..session.clone() })
 }
 
 pub(crate) fn authorize(

@@ -17,7 +17,7 @@ use rockpool_types::{CatalogLookup, Result, SqlError, SqlState, Store, Type, Val
 use sqlparser::ast::Statement as Ast;
 
 use crate::access::Requirement;
-use crate::authorize::{PlannedFor, authorize, capture_present};
+use crate::authorize::{PlannedFor, authorize, capture_present, refreshing_session};
 use crate::bind::{Binder, RoutineUsage, Variables, has_analyze_option};
 use crate::catalog::{
     Catalog, CatalogVersion, Relation, Sequence, depend_on_whole_catalog, dependency_keys, read_version,
@@ -720,6 +720,8 @@ pub fn execute_with(
     numbers: &mut SequenceValues,
     sink: &mut dyn RowSink,
 ) -> Result<Outcome> {
+    let as_owner = refreshing_session(prepared.statement.tree(), &prepared.catalog, session);
+    let session = as_owner.as_ref().unwrap_or(session);
     match replan_stale_uncached(prepared, store, session)? {
         Some(fresh) => execute_up_to_date_plan(&fresh, params, store, session, numbers, sink),
         None => execute_up_to_date_plan(prepared, params, store, session, numbers, sink),

@@ -12,7 +12,7 @@ use super::membership::{
 use super::meta;
 use super::object::Securable;
 use crate::catalog::{Catalog, ObjectClass, Policy, RoleAccess, Table, is_temporary_schema};
-use crate::session::SessionInfo;
+use crate::session::{SessionInfo, SessionRoles};
 
 pub(crate) fn denied_error(message: impl Into<String>) -> SqlError {
     SqlError::new(SqlState::INSUFFICIENT_PRIVILEGE, message)
@@ -35,9 +35,14 @@ impl<'a> Authority<'a> {
     /// Returns a role's authority within a session. `role` may be PUBLIC.
     pub(crate) fn of(catalog: &'a Catalog, session: &SessionInfo, role: &'a str) -> Self {
         let access = &catalog.access;
-        let has_open_access = match session.has_switched_role() {
-            true => member_roles(access, role).contains(OPEN_ACCESS),
-            false => role != AclItem::PUBLIC && has_open_access(access, role),
+        // A session without open access does not get it from the owner of a view or function either.
+        let is_open = |roles: &SessionRoles| {
+            !roles.is_switched()
+                && (roles.login == role || is_superuser(access, &roles.login) || has_open_access(access, &roles.login))
+        };
+        let has_open_access = match session.roles().as_deref().is_none_or(is_open) {
+            true => role != AclItem::PUBLIC && has_open_access(access, role),
+            false => member_roles(access, role).contains(OPEN_ACCESS),
         };
         Authority {
             catalog,

@@ -47,11 +47,11 @@ impl<'a> Securable<'a> {
     }
 
     pub(crate) fn user_type(entry: &'a UserType) -> Self {
-let UserType { id, schema, name, owner, .. } = entry;
-Securable { id: *id, class: ObjectClass::Type, noun: "type", schema, name, owner }
-}
+        let UserType { id, schema, name, owner, .. } = entry;
+        Securable { id: *id, class: ObjectClass::Type, noun: "type", schema, name, owner }
+    }
 
-pub(crate) fn database(database: &'a Database) -> Self {
+    pub(crate) fn database(database: &'a Database) -> Self {
         let Database { id, name, owner, .. } = database;
         Securable { id: id.0, class: ObjectClass::Database, noun: "database", schema: "", name, owner }
     }

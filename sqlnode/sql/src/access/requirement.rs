@@ -4,7 +4,7 @@ use rockpool_types::{Privileges, Result, SqlError};
 
 use super::authority::{Authority, denied_error};
 use super::object::Securable;
-use crate::catalog::{Catalog, ObjectClass, Table};
+use crate::catalog::{Catalog, Table};
 use crate::session::SessionInfo;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -52,7 +52,7 @@ impl Requirement {
         }
     }
 
-    /// Refuses a query of the past that an earlier policy, view or function could give more than the present one.
+    /// Refuses a query of the past that an earlier policy or view could give more than the present one.
     fn check_past(&self, session: &SessionInfo, past: &Catalog, present: &Catalog) -> Result<()> {
         let has_policies = |catalog: &Catalog| {
             let authority = Authority::of(catalog, session, &self.role);
@@ -76,7 +76,7 @@ fn has_same_definition(object: &Securable<'_>, past: &Catalog, present: &Catalog
         let options = catalog.access.objects.get(&object.id).map(|it| (it.security_invoker, it.security_barrier));
         Some((table.view.clone(), table.owner.clone(), options.unwrap_or_default()))
     };
-    object.class != ObjectClass::Table || view(past) == view(present)
+    view(past) == view(present)
 }
 
 /// Checks the requirements of a plan that was made for the catalog `planned`. `present` is set if that is of the past.

@@ -54,6 +54,7 @@ impl Binder<'_> {
             ));
         }
         self.names_user_type = true;
+        ty.user_defined().into_iter().for_each(|named| self.require_schema_usage(&named.schema));
         if ty.user_defined().is_some_and(|it| self.catalog.table_by_id(it.oid).is_some()) {
             self.runtime.mark_catalog_dependency();
         }

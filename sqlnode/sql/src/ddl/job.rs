@@ -55,6 +55,13 @@ impl Ddl<'_> {
     /// Returns true if the statement may start a job, and the table is large enough for one.
     fn wants_job(&mut self, table: &Table) -> Result<bool> {
         let SchemaChangeMode::Online { rows_min } = self.mode else { return Ok(false) };
+        // A job acts as if its role had logged in, which must not give its functions open access.
+        let authority = self.authority();
+        let gains_access = !authority.has_open_access
+            && crate::access::membership::has_open_access(&self.catalog.access, authority.role);
+        if gains_access && !authority.is_superuser && !self.catalog.routines.is_empty() {
+            return Ok(false);
+        }
         // No other session writes to a temporary table.
         if crate::catalog::is_temporary_schema(&table.schema) {
             return Ok(false);

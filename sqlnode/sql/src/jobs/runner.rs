@@ -136,7 +136,11 @@ impl JobRunner {
         let (table, job) = found
             .filter(|(_, job)| job.id == self.job)
             .ok_or_else(|| SqlError::corrupted(format!("schema job {} is not in the catalog", self.job)))?;
-        let session = &SessionInfo { settings: job.session.settings.clone(), ..session.clone() };
+        // The job's expressions may call functions, which must not get the privileges of the node that runs it.
+        let (user, settings) = (&job.session.user, job.session.settings.clone());
+        let mut session = SessionInfo { settings, state: session.detached_state(), ..session.clone() };
+        session.set_roles(user, user, user);
+        let session = &session;
         let runtime = Runtime::new(&catalog, session, &[]);
         if let (JobPhase::Scanning(from), None) = (&progress.phase, &self.failure) {
             let batch =

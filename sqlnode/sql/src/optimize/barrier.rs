@@ -21,7 +21,9 @@ fn is_leakproof_with(expr: &Expr, allows_constants: bool) -> bool {
         Expr::Compare { .. } | Expr::Same(..) | Expr::InList { .. } => true,
         Expr::Cast { expr, to, .. } => never_fails(&expr.ty(), to),
         Expr::Call { function, .. } => {
-            CompareOp::parse(function.name).is_some() && function.arguments.iter().all(Type::is_text)
+            function.routine().is_none()
+                && CompareOp::parse(function.name).is_some()
+                && function.arguments.iter().all(Type::is_text)
         }
         _ => false,
     };
@@ -38,7 +40,9 @@ fn is_leakproof_with(expr: &Expr, allows_constants: bool) -> bool {
 }
 
 fn never_fails(from: &Type, to: &Type) -> bool {
-    matches!((from, to), (Type::Int2 | Type::Int4, Type::Int4 | Type::Int8)) || (from.is_text() && *to == Type::Text)
+    (from.is_domain() && from.without_domain() == to && !to.has_domain())
+        || matches!((from, to), (Type::Int2 | Type::Int4, Type::Int4 | Type::Int8))
+        || (from.is_text() && *to == Type::Text)
 }
 
 /// Returns the columns that a condition could replace with a leaky expression as it moves down.

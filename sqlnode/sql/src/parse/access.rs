@@ -1,4 +1,4 @@
-//! Parses GRANT, REVOKE, default privileges, policies, DROP OWNED and REASSIGN OWNED.
+//! Parses GRANT, REVOKE, SET ROLE, default privileges, policies, DROP OWNED and REASSIGN OWNED.
 
 use std::ops::Range;
 
@@ -9,7 +9,9 @@ use sqlparser::tokenizer::{Location, Token};
 
 use super::definition::{take_any, take_words, unexpected};
 use super::dialect::peek_word_uppercase;
+use super::kind::{SetValue, StatementKind};
 use crate::catalog::ObjectClass;
+use crate::name::case_fold_ident;
 
 type Parsed<T> = Result<T, ParserError>;
 
@@ -103,6 +105,33 @@ pub(super) fn parse_access_statement(parser: &mut Parser<'_>) -> Parsed<Option<A
         "COMMENT" if take_words(parser, "COMMENT ON POLICY") => parse_policy(parser, "COMMENT")?,
         _ => return Ok(None),
     }))
+}
+
+/// Parses `SET [SESSION | LOCAL] { ROLE | SESSION AUTHORIZATION } [TO] name`.
+pub(super) fn parse_set_role(parser: &mut Parser<'_>) -> Parsed<Option<StatementKind>> {
+    const FORMS: [&str; 6] = [
+        "SET ROLE",
+        "SET SESSION ROLE",
+        "SET LOCAL ROLE",
+        "SET SESSION AUTHORIZATION",
+        "SET SESSION SESSION AUTHORIZATION",
+        "SET LOCAL SESSION AUTHORIZATION",
+    ];
+    // A setting such as `role.name` is no role.
+    if peek_word_uppercase(parser, 0) != "SET" || (2..4).any(|at| parser.peek_nth_token_ref(at).token == Token::Period)
+    {
+        return Ok(None);
+    }
+    let Some(form) = FORMS.into_iter().find(|form| take_words(parser, form)) else { return Ok(None) };
+    if !parser.consume_token(&Token::Eq) {
+        take_words(parser, "TO");
+    }
+    let value = match take_words(parser, "DEFAULT") {
+        true => SetValue::Default,
+        false => SetValue::Values(vec![case_fold_ident(&parser.parse_identifier()?)]),
+    };
+    let name = if form.ends_with("ROLE") { "role" } else { "session_authorization" };
+    Ok(Some(StatementKind::Set { name: name.to_owned(), value, local: form.contains("LOCAL") }))
 }
 
 fn expect(parser: &mut Parser<'_>, phrase: &str) -> Parsed<()> {

@@ -123,6 +123,9 @@ pub(super) fn parse_custom_statement(
     if let Some(statement) = super::user_type::parse_type_statement(parser)? {
         return Ok(Some((SyntaxTree::Type(statement), StatementKind::Ddl)));
     }
+    if let Some(kind) = super::access::parse_set_role(parser)? {
+        return Ok(Some((SyntaxTree::Kind, kind)));
+    }
     if let Some(statement) = super::access::parse_access_statement(parser)? {
         return Ok(Some((SyntaxTree::Access(statement), StatementKind::Ddl)));
     }

@@ -294,19 +294,6 @@ fn classify_set_statement(set: &ast::Set) -> Result<StatementKind> {
             let (isolation, read_only) = parse_transaction_modes(list)?;
             StatementKind::SetTransaction { isolation, read_only, deferrable: None, session: *session }
         }
-        ast::Set::SetRole { context_modifier, role_name } => StatementKind::Set {
-            name: "role".to_string(),
-            value: SetValue::Values(vec![role_name.as_ref().map_or("none".to_string(), case_fold_ident)]),
-            local: matches!(context_modifier, Some(ast::ContextModifier::Local)),
-        },
-        ast::Set::SetSessionAuthorization(role) => StatementKind::Set {
-            name: "session_authorization".to_string(),
-            value: match &role.kind {
-                ast::SetSessionAuthorizationParamKind::Default => SetValue::Default,
-                ast::SetSessionAuthorizationParamKind::User(name) => SetValue::Values(vec![case_fold_ident(name)]),
-            },
-            local: matches!(role.scope, ast::ContextModifier::Local),
-        },
         _ => StatementKind::Unsupported("this form of SET".to_string()),
     })
 }

@@ -110,6 +110,7 @@ impl Respeller {
             return self.bracket_frame_offset(rest).or_else(|| self.replace_field_star(rest));
         }
         self.remove_only(rest)
+            .or_else(|| self.remove_encrypted(rest))
             .or_else(|| self.remove_table_star(rest))
             .or_else(|| self.replace_operator_call(rest))
             .or_else(|| self.replace_quantified_like(rest))
@@ -150,6 +151,15 @@ impl Respeller {
         }
         self.emit(rest[0].span, [rest[0].token.clone(), marker(UNTYPED_MARKER)]);
         Some(1 + starts_with(&rest[1..], "WITH OPTIONS").unwrap_or(0))
+    }
+
+    /// Drops the noise word in `ENCRYPTED PASSWORD 'text'`.
+    fn remove_encrypted(&self, rest: &[TokenWithSpan]) -> Option<usize> {
+        starts_with(rest, "ENCRYPTED PASSWORD")?;
+        let head = self.out.get(self.begins..self.begins + 3)?;
+        let is_about_role =
+            ["CREATE ROLE", "CREATE USER", "ALTER ROLE", "ALTER USER"].iter().any(|it| starts_with(head, it).is_some());
+        is_about_role.then_some(1)
     }
 
     /// Turns `LIKE table [options]`, and a name without a type, into column definitions of CREATE TABLE.

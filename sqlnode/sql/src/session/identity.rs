@@ -54,10 +54,11 @@ impl SessionInfo {
         lock_session_state(&self.state).identity.superusers.contains(role)
     }
 
-    /// Returns a new state with the same roles, for a query that runs apart from the session's later statements.
+    /// Returns a new state with the same roles and cluster version, for work that runs apart from the session's later statements.
     pub fn detached_state(&self) -> Arc<Mutex<SessionState>> {
+        let cluster_version = self.cluster_version();
         let identity = lock_session_state(&self.state).identity.clone();
-        Arc::new(Mutex::new(SessionState { identity, ..SessionState::default() }))
+        Arc::new(Mutex::new(SessionState { identity, cluster_version, ..SessionState::default() }))
     }
 
     pub(crate) fn roles(&self) -> Option<Arc<SessionRoles>> {

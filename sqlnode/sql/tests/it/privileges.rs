@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use rockpool_sql::{
-    Caches, Direction, Prepared, Result, Row, SessionInfo, Store, check_connect, execute, parse, prepare,
-    use_privileges_of,
+    Caches, DatabaseInfo, Direction, JobStep, Prepared, Result, Row, SchemaChangeMode, SessionInfo, Store, execute,
+    parse, prepare, set_schema_change_mode, take_started_job, use_privileges_of,
 };
 use rockpool_stores::MemoryStore;
 
@@ -81,7 +81,7 @@ fn a_kept_plan_follows_revocations_policies_and_its_user() {
 #[test]
 fn the_past_is_read_with_the_privileges_of_the_present() {
     const VIEW: &str = "CREATE VIEW v AS TABLE t; GRANT SELECT ON v TO ann";
-    const READER: &str = "CREATE FUNCTION f() RETURNS bigint LANGUAGE sql AS 'SELECT count(*) FROM t'";
+    const READER: &str = "CREATE FUNCTION f() RETURNS bigint STABLE LANGUAGE sql AS 'SELECT count(*) FROM t'";
     let definer = format!("{READER} SECURITY DEFINER; REVOKE ALL ON t FROM ann");
     for (before, since, query, expected) in [
         ("GRANT SELECT ON t TO ann", "REVOKE SELECT ON t FROM ann", "TABLE t", DENIED),
@@ -94,8 +94,7 @@ fn the_past_is_read_with_the_privileges_of_the_present() {
         (VIEW, "CREATE OR REPLACE VIEW v AS SELECT * FROM t WHERE id = 1", "TABLE v", DENIED),
         (READER, "REVOKE SELECT ON t FROM ann", "SELECT f()", DENIED),
         (READER, "REVOKE EXECUTE ON FUNCTION f FROM PUBLIC", "SELECT f()", DENIED),
-        (&definer, "CREATE TABLE other ()", "SELECT f()", ""),
-        (&definer, "ALTER FUNCTION f() SECURITY INVOKER", "SELECT f()", DENIED),
+        (&definer, "ALTER FUNCTION f() SECURITY INVOKER", "SELECT f()", "0A000"),
     ] {
         let (mut present, ann) = (Database::new(before), session("ann"));
         let mut past = present.snapshot();
@@ -124,7 +123,8 @@ fn a_lookup_by_key_stays_short_under_a_simple_policy() {
 fn connecting_needs_a_privilege() {
     let db =
         Database::new("REVOKE CONNECT ON DATABASE rockpool FROM PUBLIC; GRANT CONNECT ON DATABASE rockpool TO bob");
-    let answers = ["ann", "bob", "root"].map(|role| state(check_connect(role, "rockpool", &db.store, &db.caches)));
+    let answers =
+        ["ann", "bob", "root"].map(|role| state(DatabaseInfo::for_session(&session(role), &db.store, &db.caches)));
     assert_eq!(answers, [DENIED, "", ""]);
 }
 
@@ -146,4 +146,21 @@ fn nothing_is_stored_that_an_older_node_would_ignore() {
     for sql in ["CREATE VIEW v WITH (security_barrier) AS TABLE t", "DROP POLICY IF EXISTS p ON t"] {
         assert_eq!(state(db.run(&root, sql)), "", "{sql}");
     }
+}
+
+#[test]
+fn a_schema_job_has_the_privileges_of_the_role_that_started_it() {
+    let mut db = Database::new(
+        "CREATE FUNCTION peek() RETURNS text STABLE LANGUAGE sql AS 'SELECT max(secret) FROM t';
+         REVOKE ALL ON t FROM PUBLIC; CREATE TABLE own (a int); INSERT INTO own VALUES (1)",
+    );
+    let (ann, node) = (session("ann"), SessionInfo::new("root", "rockpool"));
+    set_schema_change_mode(&ann, SchemaChangeMode::Online { rows_min: 0 });
+    db.run(&ann, "ALTER TABLE own ALTER a TYPE text USING peek()").unwrap();
+    let mut runner = take_started_job(&ann).unwrap();
+    let outcome = (0..100).find_map(|_| match runner.step(&mut db.store, &node, &db.caches) {
+        JobStep::Ended(outcome) => Some(outcome),
+        _ => None,
+    });
+    assert_eq!(state(outcome.unwrap()), DENIED);
 }

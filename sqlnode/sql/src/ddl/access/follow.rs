@@ -46,11 +46,12 @@ pub(crate) fn follow_schema_change(before: &Catalog, store: &mut dyn Store, sess
     access.write_changes(&after.access, store).map(drop)
 }
 
-/// Returns the OIDs of the user-defined types that an object is built from.
+/// Returns OIDs that include those of the user-defined types that an object is built from.
 fn used_types(catalog: &Catalog, id: u32) -> BTreeSet<u32> {
     let of_table = catalog.table_by_id(id).into_iter().flat_map(|table| table.user_types());
     let of_type = catalog.user_type(id).into_iter().flat_map(|entry| entry.parts());
-    of_table.chain(of_type).filter_map(Type::user_defined).map(|ty| ty.oid).collect()
+    let of_routine = catalog.routines.by_id(id).into_iter().flat_map(|routine| routine.dependencies());
+    of_table.chain(of_type).filter_map(Type::user_defined).map(|ty| ty.oid).chain(of_routine).collect()
 }
 
 fn require_create(authority: &Authority<'_>, object: &Securable<'_>) -> Result<()> {

@@ -14,7 +14,6 @@ use crate::catalog::{
 use crate::ddl::Ddl;
 use crate::ddl::drop::dependent_objects_error;
 
-
 impl<'a> Ddl<'a> {
     /// Resolves roles whose objects the user may dispose of, and returns them with those objects.
     fn owned_by(&mut self, roles: &[Owner]) -> Result<(BTreeSet<String>, Vec<Securable<'a>>)> {
@@ -50,7 +49,7 @@ impl<'a> Ddl<'a> {
         }
         if let Some(routine) = self.catalog.routines.by_id(object.id) {
             return self.writer.put_routine(&crate::catalog::Routine { owner, ..routine.as_ref().clone() });
-}
+        }
         if let Some(entry) = self.catalog.user_type(object.id) {
             return self.writer.put_type(&UserType { owner, ..entry.clone() });
         }
@@ -83,7 +82,7 @@ impl<'a> Ddl<'a> {
             cascade,
         )?;
         self.drop_types(&Vec::from_iter(objects.iter().filter_map(|it| self.catalog.user_type(it.id))), cascade)?;
-self.drop_relations(&tables, &sequences, cascade).map(|()| "DROP OWNED")
+        self.drop_relations(&tables, &sequences, cascade).map(|()| "DROP OWNED")
     }
 
     /// Removes a role from all grants, default privileges and policies.

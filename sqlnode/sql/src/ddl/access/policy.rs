@@ -155,7 +155,7 @@ impl Ddl<'_> {
     }
 
     /// Drops the policies that `depends` selects, given their table's OID. Without `cascade`, fails if there are any.
-    pub(in crate::ddl) fn drop_dependent_policies(
+    fn drop_dependent_policies(
         &mut self,
         cascade: bool,
         depends: impl Fn(u32, &Policy) -> Option<(&'static str, String)>,
@@ -184,7 +184,8 @@ impl Ddl<'_> {
         is_dropped: impl Fn(u32) -> bool,
         cascade: bool,
     ) -> Result<()> {
-        let catalog = self.catalog;
+        let (catalog, together) = (self.catalog, self.dropped_together.clone());
+        let is_dropped = |id: u32| is_dropped(id) || together.contains(&id);
         self.drop_dependent_policies(cascade, |table, policy| {
             let used = policy.dependencies().into_iter().find(|id| !is_dropped(table) && is_dropped(*id))?;
             Securable::by_id(catalog, used).map(|object| (object.noun, object.name.to_owned()))

@@ -30,8 +30,7 @@ pub(in crate::ddl) fn find_routine_dependent(catalog: &Catalog, going: &BTreeSet
 
 impl Ddl<'_> {
     pub(in crate::ddl) fn drop_routines(&mut self, ids: &[u32], cascade: bool) -> Result<()> {
-        let together = self.dropped_together.clone();
-        self.drop_policies_using(|id| ids.contains(&id) || together.contains(&id), cascade)?;
+        self.drop_policies_using(|id| ids.contains(&id), cascade)?;
         self.release_types(&ids.iter().copied().collect(), cascade)?;
         ids.iter().try_for_each(|id| self.writer.drop_routine(*id))
     }

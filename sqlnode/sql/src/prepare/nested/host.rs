@@ -49,8 +49,11 @@ impl Host<'_, '_> {
             if planner.session.present().is_some() && routine.options.security_definer {
                 return Err(SqlError::unsupported("a SECURITY DEFINER function under AS OF SYSTEM TIME"));
             }
-            Authority::current(&planner.catalog, &planner.session)
-                .require(&Securable::routine(routine), Privileges::EXECUTE)?;
+            let catalog =
+                planner.session.present().map_or_else(|| Arc::clone(&planner.catalog), |present| present.catalog);
+            let current = catalog.routines.by_id(routine.id).map_or(routine, Arc::as_ref);
+            Authority::current(&catalog, &planner.session)
+                .require(&Securable::routine(current), Privileges::EXECUTE)?;
             permitted.insert(routine.id);
         }
         Ok(())
