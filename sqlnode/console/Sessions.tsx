@@ -19,7 +19,7 @@ type Session = {
 type Lock = {
   pid: number;
   node: number | null;
-  kind: "row" | "advisory";
+  kind: "row" | "table" | "advisory";
   target: string;
   mode: string;
   count: number;
@@ -85,7 +85,7 @@ export function Sessions(props: { overview: Overview }) {
       class: "wide",
       cell: (it) => (
         <>
-          {it.kind === "row" ? `${counted(it.count, "row")} of` : "advisory lock"} <code dir="ltr">{it.target}</code>
+          {it.kind === "row" ? `${counted(it.count, "row")} of` : `${it.kind} lock`} <code dir="ltr">{it.target}</code>
         </>
       ),
     },

@@ -67,8 +67,8 @@ mod system;
 
 pub use aliases::*;
 pub use catalog::{
-    FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_database_dropped, is_table_busy, table_key_range,
-    table_of_key,
+    FIRST_USER_OID, VERSION_KEY as CATALOG_VERSION_KEY, is_database_dropped, is_row_key, is_table_busy,
+    table_key_range, table_lock_mode, table_of_key,
 };
 pub use compat::{CatalogFormat, backfill, catalog_format, migrate_catalog};
 pub use copy::{CopyDecoder, CopyEncoder, CopyFormat, CopyReader, CopyRow, CopyStatement};

@@ -20,7 +20,7 @@ use crate::access::Requirement;
 use crate::authorize::{PlannedFor, authorize, capture_present, refreshing_session};
 use crate::bind::{Binder, RoutineUsage, Variables, has_analyze_option};
 use crate::catalog::{
-    Catalog, CatalogVersion, Relation, Sequence, depend_on_whole_catalog, dependency_keys, read_version,
+    Catalog, CatalogVersion, Relation, Sequence, TableLocks, depend_on_whole_catalog, dependency_keys, read_version,
 };
 use crate::catalog::{StatisticsCache, Table};
 use crate::compat;
@@ -191,6 +191,7 @@ enum Action {
     Explain(Vec<String>),
     /// ANALYZE or VACUUM, with its command tag.
     CollectStatistics(&'static str, Vec<Arc<Table>>),
+    Lock(TableLocks),
     Nothing(&'static str),
 }
 
@@ -377,6 +378,7 @@ impl Prepared {
             _ if self.routines.may_write => false,
             Action::Run(plan) | Action::Analyze(plan) => plan.changes().next().is_none(),
             Action::Explain(_)
+            | Action::Lock(_)
             | Action::Nothing(_)
             | Action::Channel(_)
             | Action::SetConstraints(..)
@@ -584,15 +586,7 @@ fn plan_statement(
             let columns = columns.map(|columns| columns.iter().map(OutputColumn::to_public_column).collect());
             Ok((columns, Action::Run(Box::new(plan))))
         }
-        (StatementKind::Lock, Ast::Lock(lock)) => {
-            // LOCK TABLE only checks that the tables exist. Reads are validated at COMMIT anyway, so nothing needs to
-            // block.
-            lock.tables.iter().try_for_each(|target| binder.check_lockable(&target.name))?;
-            lock.tables
-                .iter()
-                .try_for_each(|target| binder.require_lock_privilege(&target.name, lock.lock_mode.as_ref()))?;
-            Ok((None, Action::Nothing("LOCK TABLE")))
-        }
+        (StatementKind::Lock, Ast::Lock(lock)) => Ok((None, Action::Lock(binder.bind_table_locks(lock)?))),
         (_, Ast::Explain { analyze, statement: inner, format, options, estimate, query_plan, .. }) => {
             if format.is_some() || *estimate || *query_plan {
                 return Err(SqlError::unsupported("an option of EXPLAIN"));
@@ -818,6 +812,12 @@ fn run_prepared(
         Action::CollectStatistics(tag, tables) => {
             exec::analyze_tables(tables, store, runtime)?;
             CommandTag::Command(tag)
+        }
+        Action::Lock(locks) => {
+            if runtime.session.has_table_locks() {
+                locks.request(store)?;
+            }
+            CommandTag::Command("LOCK TABLE")
         }
         Action::Nothing(tag) => CommandTag::Command(tag),
     };

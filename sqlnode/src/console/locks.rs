@@ -15,7 +15,7 @@ use crate::database::DbError;
 pub(super) struct LockGroup {
     pid: i32,
     node: Option<u64>,
-    /// The kind of lock: `row` or `advisory`.
+    /// The kind of lock: `row`, `table` or `advisory`.
     pub(super) kind: &'static str,
     /// The table name or the advisory key. A row's key is never shown.
     target: String,
@@ -53,7 +53,11 @@ pub(super) async fn list_lock_groups(node: &DataSources) -> Result<Vec<LockGroup
     for lock in rows {
         let (database, key) = DatabaseId::split_key(&lock.key_prefix);
         let table = tables.entry((database, rockpool_sql::table_of_key(key).unwrap_or_default())).or_default();
-        *table.entry((lock.pid, lock_mode_name(lock.strength), lock.waits_since_us)).or_default() += 1;
+        let (kind, mode) = match rockpool_sql::table_lock_mode(&lock.key_prefix) {
+            Some(mode) => ("table", mode),
+            None => ("row", lock_mode_name(lock.strength)),
+        };
+        *table.entry((lock.pid, kind, mode, lock.waits_since_us)).or_default() += 1;
     }
     for ((database, table), alike) in tables {
         let database = node.database.open(database);
@@ -63,7 +67,9 @@ pub(super) async fn list_lock_groups(node: &DataSources) -> Result<Vec<LockGroup
         // An uncommitted table's name is not visible to other sessions, so fall back to its id.
         let name = named.unwrap_or_else(|_| table.to_string());
         groups.extend(
-            alike.into_iter().map(|((pid, mode, since), count)| group(pid, "row", name.clone(), mode, count, since)),
+            alike
+                .into_iter()
+                .map(|((pid, kind, mode, since), count)| group(pid, kind, name.clone(), mode, count, since)),
         );
     }
     groups.sort_by_key(|group| (group.waits_since_us.unwrap_or(i64::MAX), group.pid));

@@ -19,7 +19,7 @@ pub fn store_error(error: TransactionError) -> StoreError {
     }
 }
 
-pub(crate) fn denial_error(denial: LockDenial) -> SqlError {
+pub(crate) fn denial_error(denial: LockDenial, is_table: bool) -> SqlError {
     let (state, hint) = match denial {
         LockDenial::Busy => (SqlState::LOCK_NOT_AVAILABLE, "Another transaction holds it: pg_locks shows whose."),
         LockDenial::Deadlock => (
@@ -33,7 +33,11 @@ pub(crate) fn denial_error(denial: LockDenial) -> SqlError {
                 .with_hint("The transaction might succeed if retried.");
         }
     };
-    SqlError::new(state, denial.to_string()).with_hint(hint)
+    let message = match denial {
+        LockDenial::Busy if is_table => "could not obtain lock on relation".to_owned(),
+        _ => denial.to_string(),
+    };
+    SqlError::new(state, message).with_hint(hint)
 }
 
 pub(crate) fn engine_direction(direction: Direction) -> kv::Direction {

@@ -7,7 +7,7 @@ use rockpool_engine::{
     LockCall, LockMark, LockOutcome, LockStatus, RowLocks, ScratchMap, Timestamp, Transaction, TransactionScan,
 };
 use rockpool_session::{LockResult, LockingMode, TransactionState};
-use rockpool_sql::WriteCounts;
+use rockpool_sql::{WriteCounts, is_row_key};
 use rockpool_types::{
     DatabaseId, Direction, LockReason, RowLockStatus, RowLockStrength, Savepoint, Scan, Scratch, SqlError, Store,
     StoreError, ValueCursor, ValueScan,
@@ -28,6 +28,8 @@ pub struct EngineStore {
     peeked: RefCell<[Option<PeekCache>; 2]>,
     /// The executing statement's locking mode. With `None`, nothing is locked and every read enters the read set.
     mode: Option<LockingMode>,
+    /// True if the executing statement is the transaction's only one.
+    is_single: bool,
     locks: RefCell<RowLocks>,
     /// The session's process id, for lock listings.
     label: i32,
@@ -71,6 +73,7 @@ impl EngineStore {
             database,
             peeked: RefCell::default(),
             mode: None,
+            is_single: false,
             locks: RefCell::default(),
             label: 0,
             granted_at: Timestamp::ZERO,
@@ -96,7 +99,7 @@ impl EngineStore {
     /// Starts a statement for the session with this process id. Earlier reads become a permanent part of the read set,
     /// unless `single` says that this is the transaction's only statement.
     pub fn begin_statement(&mut self, process: i32, single: bool) {
-        self.label = process;
+        (self.label, self.is_single) = (process, single);
         self.locks.get_mut().begin_statement();
         if !single {
             self.inner.settle_reads();
@@ -148,7 +151,8 @@ impl EngineStore {
     /// Processes the engine's answer to the last lock call, and the timestamp that came with it.
     pub fn lock_answered(&mut self, outcome: LockOutcome, at: Timestamp) -> Result<LockResult, SqlError> {
         self.granted_at = at;
-        self.locks.get_mut().answered(outcome).map(lock_result).map_err(denial_error)
+        let is_table = self.locks.get_mut().wants_only_tables();
+        self.locks.get_mut().answered(outcome).map(lock_result).map_err(|denial| denial_error(denial, is_table))
     }
 
     /// Creates a named savepoint for the writes and locks so far.
@@ -237,6 +241,20 @@ impl EngineStore {
         self.savepoints.iter().rposition(|(other, _)| other == name)
     }
 
+    /// Records a write, and returns its stored key.
+    fn prepare_write(&mut self, key: Vec<u8>) -> Vec<u8> {
+        self.peeked.take();
+        self.write_counts.count(&key);
+        // A single statement locks its changes only after a conflict. If a table lock caused that, the statement must wait
+        // for it even if it locks no row.
+        let waits_for_table = self.is_single && self.mode.is_some_and(|mode| mode.changes) && is_row_key(&key);
+        let key = self.database.stored_key(key).into_owned();
+        if waits_for_table {
+            self.locks.get_mut().want_write_intention(&key);
+        }
+        key
+    }
+
     fn skips_read_set(&self) -> bool {
         self.mode.is_some_and(|mode| mode.loose)
     }
@@ -311,7 +329,9 @@ impl Store for EngineStore {
 
     fn lock(&self, key: &[u8], strength: RowLockStrength, reason: LockReason) -> Result<RowLockStatus, StoreError> {
         let Some(need) = self.mode.and_then(|mode| lock_need(reason, mode)) else { return Ok(RowLockStatus::No) };
-        match self.locks.borrow_mut().want(&self.database.stored_key(key), engine_lock_strength(strength), need) {
+        let (key, writes) =
+            (self.database.stored_key(key), reason == LockReason::Change || strength == RowLockStrength::Claim);
+        match self.locks.borrow_mut().want_with_intention(&key, engine_lock_strength(strength), need, writes) {
             Ok(LockStatus::Yes) => Ok(RowLockStatus::Yes),
             Ok(LockStatus::No) => Ok(RowLockStatus::No),
             Ok(LockStatus::Skipped) => Ok(RowLockStatus::Skipped),
@@ -324,15 +344,13 @@ impl Store for EngineStore {
     }
 
     fn put(&mut self, key: Vec<u8>, value: Vec<u8>) -> Result<(), StoreError> {
-        self.peeked.take();
-        self.write_counts.count(&key);
-        self.inner.put(self.database.stored_key(key).into_owned(), value).map_err(store_error)
+        let key = self.prepare_write(key);
+        self.inner.put(key, value).map_err(store_error)
     }
 
     fn delete(&mut self, key: Vec<u8>) -> Result<(), StoreError> {
-        self.peeked.take();
-        self.write_counts.count(&key);
-        self.inner.delete(self.database.stored_key(key).into_owned()).map_err(store_error)
+        let key = self.prepare_write(key);
+        self.inner.delete(key).map_err(store_error)
     }
 
     fn savepoint(&mut self) -> Savepoint {

@@ -1,4 +1,4 @@
-//! Pessimistic row locks. They exist only in the leader's memory and are lost when leadership changes.
+//! Pessimistic row and table locks. They exist only in the leader's memory and are lost when leadership changes.
 //!
 //! ```text
 //!   RowLocks            the locks that one transaction holds and its statement needs
@@ -15,6 +15,7 @@
 
 mod answers;
 mod client;
+mod mode;
 mod row_locks;
 mod table;
 

@@ -4,6 +4,7 @@
 //! requested when it ends. The leader's answer determines whether the statement's result is valid, or the statement
 //! must be undone and rerun.
 
+use super::mode::Mode;
 use super::{IMPLICIT_LOCK_BYTES_MAX, TRANSACTION_BYTES_MAX};
 use crate::request::{
     LockCall, LockDenial, LockOutcome, LockRequest, LockStrength, LockTicket, LockWaitPolicy, RequestedLock, Timestamp,
@@ -95,10 +96,50 @@ impl RowLocks {
             LockNeed::Implied if self.without.is_none() && self.bytes < IMPLICIT_LOCK_BYTES_MAX => LockWaitPolicy::Wait,
             LockNeed::Implied | LockNeed::Upgrade => return Ok(LockStatus::No),
         };
-        self.bytes += lock_size_bytes(key);
-        self.strengths.insert(key.to_vec(), strength);
-        self.taken.push((self.step + 1, RequestedLock { key: key.to_vec(), strength, if_locked }, before));
+        self.insert_want(self.taken.len(), RequestedLock { key: key.to_vec(), strength, if_locked });
         Ok(LockStatus::Yes)
+    }
+
+    /// Like [`Self::want`]. If the lock on a row has to be requested, an intention lock on its table goes first, which
+    /// costs no further round trip. `writes` says that the statement changes the table.
+    pub fn want_with_intention(
+        &mut self,
+        key: &[u8],
+        strength: LockStrength,
+        need: LockNeed,
+        writes: bool,
+    ) -> Result<LockStatus, LockDenial> {
+        let count = self.taken.len();
+        let status = self.want(key, strength, need)?;
+        if self.taken.len() > count && Mode::of_table_key(key).is_none() {
+            self.insert_intention(count, key, writes);
+        }
+        Ok(status)
+    }
+
+    /// Records that the current statement must wait for the table locks that would reject its write to a row.
+    pub fn want_write_intention(&mut self, key: &[u8]) {
+        if self.without.is_none() {
+            self.insert_intention(self.taken.len(), key, true);
+        }
+    }
+
+    /// Returns true if the current statement needs further locks only on whole tables.
+    pub fn wants_only_tables(&self) -> bool {
+        self.taken[self.held..].iter().all(|(_, want, _)| Mode::of_table_key(&want.key).is_some())
+    }
+
+    fn insert_intention(&mut self, at: usize, row: &[u8], writes: bool) {
+        let (key, strength) = Mode::intention(writes).encode(row);
+        if !self.strengths.contains_key(&key) {
+            self.insert_want(at, RequestedLock { key, strength, if_locked: LockWaitPolicy::Wait });
+        }
+    }
+
+    fn insert_want(&mut self, at: usize, want: RequestedLock) {
+        self.bytes += lock_size_bytes(&want.key);
+        let before = self.strengths.insert(want.key.clone(), want.strength);
+        self.taken.insert(at, (self.step + 1, want, before));
     }
 
     /// Returns true if the cluster version does not support locks. Explicitly locked rows are then validated as reads.

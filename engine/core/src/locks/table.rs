@@ -9,6 +9,7 @@ mod spans;
 
 pub(crate) use spans::Forbidden;
 
+use super::mode::{Mode, table_prefix};
 use super::{LISTED_LOCKS_MAX, OWNER_TIMEOUT_TICKS, OWNERS_MAX, SKIP_HINTS_MAX, TABLE_BYTES_MAX};
 use crate::codec::checksum;
 use crate::request::{
@@ -30,8 +31,8 @@ pub(crate) struct LockOwnerId {
 #[derive(Default)]
 struct Lock {
     /// The lock's holders. An owner appears once more for each upgrade.
-    holders: Vec<(LockOwnerId, LockStrength)>,
-    queue: VecDeque<(LockOwnerId, LockStrength)>,
+    holders: Vec<(LockOwnerId, Mode)>,
+    queue: VecDeque<(LockOwnerId, Mode)>,
 }
 
 impl Lock {
@@ -40,7 +41,7 @@ impl Lock {
     }
 
     /// Returns the transactions that `owner` must wait for: conflicting holders and waiters ahead of it.
-    fn blockers(&self, owner: LockOwnerId, strength: LockStrength) -> impl Iterator<Item = LockOwnerId> {
+    fn blockers(&self, owner: LockOwnerId, strength: Mode) -> impl Iterator<Item = LockOwnerId> {
         let queues = !self.is_held_by(owner);
         let ahead = self.queue.iter().take_while(move |(waiter, _)| queues && *waiter != owner);
         let all = self.holders.iter().chain(ahead);
@@ -66,10 +67,29 @@ struct LockStep {
     since: Timestamp,
     began_ms: u64,
     /// The locks still to be acquired. The owner waits for the first.
-    wants: VecDeque<RequestedLock>,
+    wants: VecDeque<WantedLock>,
     waited: bool,
-    skipped: BTreeMap<Vec<u8>, LockStrength>,
+    /// True if the request has stopped the writes to a table, whose latest rows its owner must then see.
+    blocks_writes: bool,
+    skipped: BTreeMap<Vec<u8>, Mode>,
     denial: Option<LockDenial>,
+}
+
+struct WantedLock {
+    key: Vec<u8>,
+    strength: Mode,
+    if_locked: LockWaitPolicy,
+}
+
+impl From<RequestedLock> for WantedLock {
+    fn from(RequestedLock { mut key, strength, if_locked }: RequestedLock) -> Self {
+        let table_mode = Mode::of_table_key(&key);
+        // All modes of a table share one lock.
+        if let (Some(_), Some(mode)) = (table_mode, key.last_chunk_mut::<2>()) {
+            *mode = [0, 0];
+        }
+        WantedLock { key, strength: table_mode.unwrap_or(Mode::Row(strength)), if_locked }
+    }
 }
 
 fn hash(key: &[u8]) -> u16 {
@@ -80,6 +100,8 @@ fn hash(key: &[u8]) -> u16 {
 #[derive(Default)]
 pub(crate) struct LockTable {
     locks: BTreeMap<Vec<u8>, Lock>,
+    /// The keys of the table locks that someone holds in a mode that blocks writes.
+    write_blocking: BTreeSet<Vec<u8>>,
     owners: BTreeMap<LockOwnerId, OwnerState>,
     /// Waiting lock owners that may now be able to acquire their lock.
     woken: VecDeque<LockOwnerId>,
@@ -121,7 +143,7 @@ impl LockTable {
             step.denial = Some(LockDenial::Full);
         } else {
             self.bytes += bytes;
-            step.wants = request.wants.into();
+            step.wants = request.wants.into_iter().map(WantedLock::from).collect();
         }
         let next = if step.wants.is_empty() { &mut self.finished } else { &mut self.woken };
         next.push_back(owner);
@@ -141,7 +163,11 @@ impl LockTable {
     /// transaction that deletes such a row from an older view is then treated as having waited for this commit.
     pub(crate) fn committed(&mut self, owner: LockOwnerId, at: Timestamp) {
         for (_, key) in self.owners.get(&owner).into_iter().flat_map(|account| &account.held) {
-            if self.locks.get(key).is_some_and(|lock| lock.holders.contains(&(owner, LockStrength::KeyShare))) {
+            if self
+                .locks
+                .get(key)
+                .is_some_and(|lock| lock.holders.contains(&(owner, Mode::Row(LockStrength::KeyShare))))
+            {
                 self.last_referenced.insert(hash(key), at);
             }
         }
@@ -175,19 +201,34 @@ impl LockTable {
         {
             return false;
         }
+        let is_written =
+            |table: &[u8]| commit.writes.range(table.to_vec()..).next().is_some_and(|(key, _)| key.starts_with(table));
+        if self.unwritable_tables(owner).any(is_written) {
+            return false;
+        }
         commit.writes.iter().all(|(key, value)| {
             let Some(lock) = self.locks.get(key) else { return true };
             let keeps_keys = value.is_some()
-                && owner.is_some_and(|owner| lock.holders.contains(&(owner, LockStrength::NoKeyUpdate)));
+                && owner.is_some_and(|owner| lock.holders.contains(&(owner, Mode::Row(LockStrength::NoKeyUpdate))));
             lock.holders.iter().all(|&(holder, strength)| match strength {
                 _ if Some(holder) == owner => true,
                 // Another transaction's claim on a unique value does not block a lock owner's write: an update may
                 // rewrite the row's unique index entries while holding only the row lock.
-                LockStrength::Claim => owner.is_some(),
-                LockStrength::KeyShare => keeps_keys,
+                Mode::Row(LockStrength::Claim) => owner.is_some(),
+                Mode::Row(LockStrength::KeyShare) => keeps_keys,
                 _ => false,
             })
         })
+    }
+
+    /// Returns the key prefixes of the tables that other transactions keep `owner` from writing to.
+    fn unwritable_tables(&self, owner: Option<LockOwnerId>) -> impl Iterator<Item = &[u8]> {
+        let blocks =
+            move |lock: &Lock| lock.holders.iter().any(|&(holder, mode)| Some(holder) != owner && mode.blocks_writes());
+        self.write_blocking
+            .iter()
+            .filter(move |key| self.locks.get(*key).is_some_and(blocks))
+            .map(|key| table_prefix(key))
     }
 
     /// Returns the next finished lock request. `written` reports whether a key may have been written since a timestamp.
@@ -201,24 +242,27 @@ impl LockTable {
             let Some(account) = self.owners.get(&owner).filter(|it| it.step.wants.is_empty()) else { continue };
             let step = &account.step;
             let taken = account.held.iter().rev().take_while(|(number, _)| *number == step.number);
+            let rows = taken.filter(|(_, key)| Mode::of_table_key(key).is_none());
             let grant = LockGrant {
                 ticket: LockTicket { term, owner: owner.number, number: account.ticket },
-                changed: taken.filter(|(_, key)| written(key, step.since)).count() > 0,
-                waited: step.waited,
+                changed: rows.filter(|(_, key)| written(key, step.since)).count() > 0 || step.blocks_writes,
+                waited: step.waited || step.blocks_writes,
                 skipped: step.skipped.keys().chain(self.nearby_keys_to_skip(owner, step)).cloned().collect(),
             };
             return Some((owner, step.number, step.denial.map_or(Ok(grant), Err)));
         }
     }
 
-    /// Lists the waiting lock requests, then the held locks.
+    /// Lists the waiting lock requests, then the held locks other than intention locks.
     pub(crate) fn list(&self) -> Vec<ListedLock> {
         let waiting = self.locks.iter().flat_map(|(key, lock)| lock.queue.iter().map(move |it| (key, it, true)));
         let held = self.locks.iter().flat_map(|(key, lock)| lock.holders.iter().map(move |it| (key, it, false)));
-        let listed = waiting.chain(held).filter_map(|(key, &(owner, strength), waits)| {
+        let held = held.filter(|(_, (_, mode), _)| !mode.is_intention());
+        let listed = waiting.chain(held).filter_map(|(key, &(owner, mode), waits)| {
             let account = self.owners.get(&owner)?;
             let waits_since_ms = waits.then_some(account.step.began_ms);
-            Some(ListedLock { region: index_prefix(key).to_vec(), strength, label: account.label, waits_since_ms })
+            let (region, strength) = mode.encode(key);
+            Some(ListedLock { region, strength, label: account.label, waits_since_ms })
         });
         listed.take(LISTED_LOCKS_MAX).collect()
     }
@@ -263,8 +307,12 @@ impl LockTable {
             if !skipped && lock.blockers(owner, want.strength).next().is_none() {
                 lock.queue.retain(|(waiter, _)| *waiter != owner);
                 lock.holders.push((owner, want.strength));
-                step.waited |= want.strength == LockStrength::Update
+                step.waited |= want.strength == Mode::Row(LockStrength::Update)
                     && self.last_referenced.get(&hash(&want.key)) > Some(&step.since);
+                if want.strength.blocks_writes() {
+                    step.blocks_writes = true;
+                    self.write_blocking.insert(want.key.clone());
+                }
                 held.push((step.number, want.key));
             } else if skipped || want.if_locked == LockWaitPolicy::Skip {
                 self.bytes -= lock_size_bytes(&want.key);
@@ -334,7 +382,10 @@ impl LockTable {
             let Some(lock) = self.locks.get_mut(&key) else { continue };
             lock.queue.retain(|(waiter, _)| *waiter != owner);
             if held && let Some(at) = lock.holders.iter().rposition(|(holder, _)| *holder == owner) {
-                lock.holders.remove(at);
+                let (_, released) = lock.holders.remove(at);
+                if released.blocks_writes() && !lock.holders.iter().any(|(_, mode)| mode.blocks_writes()) {
+                    self.write_blocking.remove(&key);
+                }
             }
             let free =
                 lock.queue.iter().filter(|(waiter, strength)| lock.blockers(*waiter, *strength).next().is_none());

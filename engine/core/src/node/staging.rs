@@ -56,6 +56,9 @@ impl Group {
         }
         let (node, boot) = (origin.node, origin.boot);
         let owner = publish.commit.ticket.map(|ticket| LockOwnerId { node, boot, number: ticket.owner });
+        if leader.locks.blocks_spans(owner, &publish.write_spans) {
+            return self.propose_abort(origin, txn, read_timestamp, RequestKind::Commit);
+        }
         for (key, forbidden) in leader.locks.restricted_keys(owner, &publish.write_spans) {
             match forbidden {
                 Forbidden::AnyWrite => contended.insert(key),

@@ -60,10 +60,12 @@ impl TransactionBlock {
         Ok(())
     }
 
-    /// Switches to SERIALIZABLE after `LOCK TABLE`. The lock blocks no other session. Instead, the commit validates
-    /// that the data read afterwards is unchanged, which is what the client relies on.
+    /// Switches to SERIALIZABLE after a `LOCK TABLE` that blocks no other session. The commit then validates that the
+    /// data read afterwards is unchanged, which is what the client relies on.
     pub(crate) fn on_table_locked(&mut self) {
-        self.store_isolation(false);
+        if !self.session_info().has_table_locks() {
+            self.store_isolation(false);
+        }
     }
 
     pub(super) fn apply_default_isolation(&mut self) {

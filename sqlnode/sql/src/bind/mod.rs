@@ -67,6 +67,7 @@ mod scope;
 mod select;
 mod stored;
 mod table_function;
+mod table_lock;
 mod target;
 mod traversal;
 mod types;

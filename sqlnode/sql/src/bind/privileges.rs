@@ -10,13 +10,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rockpool_types::{Privileges, Result};
-use sqlparser::ast::{LockTableMode, ObjectName};
 
 use super::{Binder, ScopeTable};
 use crate::access::meta::is_internal_schema;
 use crate::access::{Authority, Columns, Requirement, Securable};
 use crate::catalog::{DEFAULT_OWNER, Table};
-use crate::name::name_parts;
 use crate::plan::{Assignment, Change, ColumnId, ConflictAction, Expr, MergeAction, Plan};
 
 #[derive(Default)]
@@ -124,19 +122,6 @@ impl Binder<'_> {
     pub(super) fn require_on_relation(&mut self, object: &Securable<'_>, privileges: Privileges) {
         self.require_schema_usage(object.schema);
         self.require_of(self.acting_role(object.schema).to_owned(), object.id, privileges);
-    }
-
-    pub(crate) fn require_lock_privilege(&mut self, name: &ObjectName, mode: Option<&LockTableMode>) -> Result<()> {
-        use Privileges as P;
-        let wanted = match mode {
-            Some(LockTableMode::AccessShare) => P::SELECT,
-            Some(LockTableMode::RowExclusive) => P::INSERT | P::UPDATE | P::DELETE | P::TRUNCATE,
-            _ => P::UPDATE | P::DELETE | P::TRUNCATE,
-        };
-        if let Some(relation) = self.find_relation(&name_parts(name)?)? {
-            self.require_on_relation(&Securable::relation(self.catalog, &relation), wanted);
-        }
-        Ok(())
     }
 
     /// Calls `run` with the privileges under which a view's query runs, for a user who does `operations` on the view.

@@ -74,14 +74,6 @@ impl Target {
 }
 
 impl Binder<'_> {
-    /// Checks that a name in LOCK refers to a table or view.
-    pub(crate) fn check_lockable(&mut self, name: &ast::ObjectName) -> Result<()> {
-        if self.find_system_table(&name_parts(name)?).is_none() {
-            self.resolve_modified_relation(name)?;
-        }
-        Ok(())
-    }
-
     /// Resolves the tables of ANALYZE or VACUUM, and checks that their columns exist. An empty list means all tables.
     pub(crate) fn bind_analyzed_tables(
         &mut self,
@@ -104,7 +96,7 @@ impl Binder<'_> {
         Ok(tables)
     }
 
-    fn resolve_modified_relation(&mut self, name: &ast::ObjectName) -> Result<Arc<Table>> {
+    pub(super) fn resolve_modified_relation(&mut self, name: &ast::ObjectName) -> Result<Arc<Table>> {
         let (parts, pos) = (name_parts(name)?, self.name_position(name));
         self.check_database(&parts).map_err(|error| error.at(pos))?;
         match self.find_relation(&parts).map_err(|error| error.at(pos))? {

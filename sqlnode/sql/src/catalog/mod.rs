@@ -29,6 +29,7 @@ mod rows;
 mod statistics;
 mod statistics_cache;
 mod storage;
+mod table_lock;
 mod temporary;
 mod type_changes;
 mod types;
@@ -70,7 +71,9 @@ pub(crate) use storage::{
     sequence_epoch_key, sequence_of_epoch_key, sequence_uncalled_key, sequence_value_key, table_busy_error,
     write_sequence_epoch,
 };
-pub use storage::{VERSION_KEY, is_table_busy, table_key_range, table_of_key};
+pub use storage::{VERSION_KEY, is_row_key, is_table_busy, table_key_range, table_of_key};
+pub use table_lock::table_lock_mode;
+pub(crate) use table_lock::{TableLocks, mark_table_written};
 use temporary::resolve_schema_name;
 pub(crate) use temporary::{OnCommit, TEMPORARY_ALIAS, is_temporary_schema};
 pub(crate) use type_changes::TYPES_VERSION_KEY;

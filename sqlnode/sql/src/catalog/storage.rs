@@ -483,6 +483,11 @@ pub fn table_key_range(table: u32) -> std::ops::Range<Vec<u8>> {
     index_prefix(table, 0)..end
 }
 
+/// Returns true for the key of a row or an index entry.
+pub fn is_row_key(key: &[u8]) -> bool {
+    key.first() == Some(&ROWS_KEY_TAG)
+}
+
 /// Returns the table OID in a row or index key, which starts with an `index_prefix`.
 pub fn table_of_key(key: &[u8]) -> Option<u32> {
     Some(u32::from_be_bytes(*key.get(1..)?.first_chunk()?))

@@ -177,6 +177,7 @@ impl Ddl<'_> {
         for table in tables {
             self.end_job_of_dropped_table(table)?;
             table.indexes.iter().try_for_each(|index| self.discard_index(table.id, index.id))?;
+            self.respect_table_locks(table)?;
             self.writer.drop_table(table.id)?;
         }
         going.keys().try_for_each(|id| self.writer.drop_sequence(*id))

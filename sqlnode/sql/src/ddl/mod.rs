@@ -407,6 +407,14 @@ impl<'a> Ddl<'a> {
         }
     }
 
+    /// Makes removing all of a table's rows count as a write to it, although no row's key is written.
+    fn respect_table_locks(&mut self, table: &Table) -> Result<()> {
+        match self.runtime.session.has_table_locks() {
+            true => crate::catalog::mark_table_written(table.id, self.writer.store()),
+            false => Ok(()),
+        }
+    }
+
     fn truncate(&mut self, truncate: &ast::Truncate) -> Result<&'static str> {
         if truncate.partitions.is_some() || truncate.if_exists || truncate.on_cluster.is_some() {
             return Err(SqlError::unsupported("this form of TRUNCATE"));
@@ -450,6 +458,7 @@ impl<'a> Ddl<'a> {
             .try_for_each(|it| self.require_on_table(it, &[], Privileges::TRUNCATE))?;
         for table in &mut tables {
             crate::catalog::require_no_job(table)?;
+            self.respect_table_locks(table)?;
             (0..table.indexes.len()).try_for_each(|at| self.empty_index(table, at))?;
             if !self.is_eager() {
                 self.writer.put_table(table)?;

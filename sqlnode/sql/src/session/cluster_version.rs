@@ -15,6 +15,11 @@ impl SessionInfo {
         lock_session_state(&self.state).cluster_version
     }
 
+    /// Returns true if the session runs in a cluster all of whose nodes enforce `LOCK TABLE`.
+    pub fn has_table_locks(&self) -> bool {
+        self.cluster_version() >= Some(7)
+    }
+
     /// Fails if the cluster is below version 6, whose formats are needed to store `what`.
     pub fn require_version_6(&self, what: &str) -> Result<()> {
         self.require_version(6, what)

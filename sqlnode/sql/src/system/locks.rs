@@ -1,10 +1,10 @@
-//! The `pg_locks` view, with advisory locks and row locks.
+//! The `pg_locks` view, with advisory, row and table locks.
 
 use rockpool_types::{DatabaseId, EvalContext, Result, RowLockInfo, RowLockStrength, UNIX_OFFSET_MICROS, Value};
 
 use super::TableDefinition;
 use super::row::{boolean, int4, oid, text};
-use crate::catalog::{Catalog, table_of_key};
+use crate::catalog::{Catalog, table_lock_mode, table_of_key};
 use crate::session::Row;
 
 pub(super) const ROWS: &[TableDefinition] = &[("pg_locks", pg_locks)];
@@ -37,7 +37,7 @@ fn pg_locks(catalog: &Catalog, context: &EvalContext<'_>) -> Result<Vec<Row>> {
     Ok(locks.list()?.into_iter().map(row).chain(locks.list_rows()?.into_iter().map(row_lock_row)).collect())
 }
 
-/// Builds the `pg_locks` row for a row lock, using the mode names that PostgreSQL shows for tuple locks.
+/// Builds the `pg_locks` row for a table or row lock. The latter has the mode names that PostgreSQL shows for tuple locks.
 fn row_lock_row(lock: RowLockInfo) -> Row {
     let mode = match lock.strength {
         RowLockStrength::KeyShare => "AccessShareLock",
@@ -46,8 +46,9 @@ fn row_lock_row(lock: RowLockInfo) -> Row {
         RowLockStrength::Update => "AccessExclusiveLock",
     };
     let since = lock.waits_since_us.map_or(Value::Null, |at| Value::Timestamptz(at - UNIX_OFFSET_MICROS));
+    let (kind, mode) = table_lock_mode(&lock.key_prefix).map_or(("tuple", mode), |mode| ("relation", mode));
     let (database, key) = DatabaseId::split_key(&lock.key_prefix);
-    let mut row = vec![text("tuple"), oid(database.0), table_of_key(key).map_or(Value::Null, oid)];
+    let mut row = vec![text(kind), oid(database.0), table_of_key(key).map_or(Value::Null, oid)];
     // The columns from `page` to `objsubid` are NULL.
     row.extend(std::iter::repeat_n(Value::Null, 7));
     row.extend([

@@ -82,6 +82,21 @@ fn update_lock_reports_row_reference_newer_than_its_snapshot() {
     }
 }
 
+#[test]
+fn table_lock_blocks_the_staged_writes_of_others() {
+    let (table, row) = (&mut LockTable::default(), |id: u8, row: u8| vec![3, 0, 0, 0, id, 0, 0, 0, 1, row]);
+    let (key, strength) = Mode::Table { number: 4, is_explicit: true }.encode(&row(5, 0));
+    let wants = vec![RequestedLock { key, strength, if_locked: LockWaitPolicy::Wait }];
+    table.step(owner(1), LockRequest { wants, ..request(1, 0, &[]) }, 0).unwrap();
+    for (first, last, is_blocked) in [(4, 4, false), (4, 5, true), (4, 6, true), (5, 5, true), (6, 6, false)] {
+        let spans = [crate::request::Span { start: row(first, 1), end: row(last, 9) }];
+        assert_eq!(table.blocks_spans(None, &spans), is_blocked, "{first} to {last}");
+        assert!(!table.blocks_spans(Some(owner(1)), &spans));
+    }
+    table.end(owner(1));
+    assert!(table.write_blocking.is_empty());
+}
+
 fn wants() -> impl Strategy<Value = Vec<(u8, LockStrength, LockWaitPolicy)>> {
     let strength = prop::sample::select(vec![Claim, KeyShare, Share, NoKeyUpdate, Update]);
     let if_locked =
