@@ -92,7 +92,9 @@ pub(crate) fn fuzz_statements(input: &[u8]) -> bool {
 }
 
 /// Seeds that bring their own tables. The tests' files reuse table names, so some of their statements fail here.
-const SELF_CONTAINED_SEEDS: [&str; 10] = [
+const SELF_CONTAINED_SEEDS: [&str; 11] = [
+    "CREATE DATABASE seed TEMPLATE = template0 ENCODING 'UTF8' CONNECTION LIMIT -1; COMMENT ON DATABASE seed IS 'x'; \
+     ALTER DATABASE seed SET search_path TO a, 'b'; ALTER DATABASE seed RENAME TO other; DROP DATABASE other (FORCE)",
     "SELECT rank() OVER w, lag(n) OVER w, sum(n) OVER (ORDER BY n ROWS BETWEEN 1 PRECEDING AND 1 FOLLOWING) \
      FROM generate_series(1, 5) n WINDOW w AS (PARTITION BY n % 2 ORDER BY n)",
     "SELECT a, b, grouping(a, b), count(*) FROM (VALUES (1, 2), (1, 3)) v(a, b) \

@@ -12,12 +12,12 @@ use rockpool_session::{
     StatementResult, TransactionStatus, decode,
 };
 use rockpool_sql::{
-    Caches, Column, CommandTag, CopyReader, CopyStatement, Prepared, RoleAction, RoleChange, RoleStatement, Row,
-    Savepoint, SchemaChangeMode, SessionInfo, SqlError, Store, Type, Value, check_deferred, execute, parse, prepare,
-    set_schema_change_mode,
+    Caches, Column, CommandTag, CopyReader, CopyStatement, DatabaseInfo, Prepared, RoleAction, RoleChange,
+    RoleStatement, Row, Savepoint, SchemaChangeMode, SessionInfo, SqlError, Store, Type, Value, check_deferred,
+    execute, parse, prepare, set_schema_change_mode,
 };
 use rockpool_stores::MemoryStore;
-use rockpool_types::encode_text;
+use rockpool_types::{DatabaseId, DatabaseStore, encode_text};
 
 /// The codes of the requests for TLS and GSSAPI encryption, which may precede the startup message.
 const ENCRYPTION_REQUESTS: [u32; 2] = [80_877_103, 80_877_104];
@@ -56,35 +56,49 @@ fn read_body(reader: &mut impl Read) -> io::Result<Vec<u8>> {
 fn serve(mut stream: TcpStream, shared: &Shared) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let mut reader = BufReader::new(stream.try_clone()?);
-    let user = loop {
-        match read_startup_user(&mut reader)? {
-            Some(user) => break user,
+    let [user, database] = loop {
+        match read_startup(&mut reader)? {
+            Some(names) => break names,
             None => stream.write_all(b"N")?,
         }
     };
     let seed = [shared.sessions.fetch_add(1, Ordering::Relaxed); 32];
-    let session = SqlSession::new(&user, user == "root", "rockpool", Settings::with_initial([]).unwrap(), seed);
+    let session = SqlSession::new(&user, user == "root", &database, Settings::with_initial([]).unwrap(), seed);
     set_schema_change_mode(session.info(), SchemaChangeMode::Transactional);
-    let mut connection =
-        Connection { session, shared, store: None, writer: BufWriter::new(stream), copying: None, clock_us: 0 };
+    let database = match database.as_str() {
+        // Needs no store, which another session may hold.
+        "rockpool" => DatabaseId::MAIN,
+        _ => DatabaseInfo::for_session(session.info(), &*shared.store.lock().unwrap(), &shared.caches).unwrap().id,
+    };
+    let mut connection = Connection {
+        session,
+        shared,
+        database,
+        store: None,
+        writer: BufWriter::new(stream),
+        copying: None,
+        clock_us: 0,
+    };
     connection.send(b'R', &[0; 4]);
     let ended = connection.run(&mut reader);
     connection.rollback();
     ended
 }
 
-/// Reads a startup message, and returns its user. Returns `None` for a request for encryption.
-fn read_startup_user(reader: &mut impl Read) -> io::Result<Option<String>> {
+/// Reads a startup message, and returns its user and database. Returns `None` for a request for encryption.
+fn read_startup(reader: &mut impl Read) -> io::Result<Option<[String; 2]>> {
     let body = read_body(reader)?;
     let (code, parameters) = body.split_first_chunk().unwrap();
-    let user =
-        || String::from_utf8_lossy(parameters).split('\0').skip_while(|it| *it != "user").nth(1).unwrap().to_owned();
-    Ok((!ENCRYPTION_REQUESTS.contains(&u32::from_be_bytes(*code))).then(user))
+    let value = |name: &str| {
+        String::from_utf8_lossy(parameters).split('\0').skip_while(|it| *it != name).nth(1).unwrap().to_owned()
+    };
+    Ok((!ENCRYPTION_REQUESTS.contains(&u32::from_be_bytes(*code))).then(|| ["user", "database"].map(value)))
 }
 
 struct Connection<'a> {
     session: SqlSession,
     shared: &'a Shared,
+    database: DatabaseId,
     /// The store, while a transaction is open.
     store: Option<MutexGuard<'a, MemoryStore>>,
     writer: BufWriter<TcpStream>,
@@ -180,7 +194,8 @@ impl Connection<'_> {
                 return Some(Input::Began(Ok(())));
             }
             Output::Prepare { statement, hints } => {
-                let (store, info) = (self.store.as_deref()?, self.session.info());
+                let (store, info) =
+                    (&DatabaseStore::read_only(self.store.as_deref()?, self.database), self.session.info());
                 return Some(Input::Prepared(prepare(&statement, store, info, &self.shared.caches, &hints)));
             }
             Output::Confirm => return Some(Input::Confirmed(Ok(true))),
@@ -241,8 +256,9 @@ impl Connection<'_> {
 
     fn commit(&mut self) -> Result<(), SqlError> {
         let (Some(store), info) = (self.store.as_deref_mut(), self.session.info()) else { return Ok(()) };
-        let checked = rockpool_sql::run_deferred_triggers(store, info, &self.shared.caches)
-            .and_then(|()| check_deferred(store, info, &self.shared.caches));
+        let own = &mut DatabaseStore::new(store, self.database);
+        let checked = rockpool_sql::run_deferred_triggers(own, info, &self.shared.caches)
+            .and_then(|()| check_deferred(own, info, &self.shared.caches));
         if checked.is_ok() {
             store.commit();
         }
@@ -251,17 +267,32 @@ impl Connection<'_> {
     }
 
     fn prepare(&self, sql: &str) -> Result<Arc<Prepared>, SqlError> {
-        prepare(&parse(sql)?[0], self.store.as_deref().unwrap(), self.session.info(), &self.shared.caches, &[])
+        prepare(
+            &parse(sql)?[0],
+            &DatabaseStore::read_only(self.store.as_deref().unwrap(), self.database),
+            self.session.info(),
+            &self.shared.caches,
+            &[],
+        )
     }
 
     fn execute(&mut self, prepared: &Prepared, params: &[Value]) -> Result<(CommandTag, Vec<Row>), SqlError> {
         let mut rows = Vec::new();
-        let tag = execute(prepared, params, self.store.as_deref_mut().unwrap(), self.session.info(), &mut rows)?;
+        let tag = execute(
+            prepared,
+            params,
+            &mut DatabaseStore::new(self.store.as_deref_mut().unwrap(), self.database),
+            self.session.info(),
+            &mut rows,
+        )?;
         Ok((tag, rows))
     }
 
     fn run_statement(&mut self) -> Result<StatementResult, SqlError> {
-        let (run, store) = (self.session.current_statement().unwrap(), self.store.as_deref().unwrap());
+        let (run, store) = (
+            self.session.current_statement().unwrap(),
+            &DatabaseStore::read_only(self.store.as_deref().unwrap(), self.database),
+        );
         let fresh = || prepare(run.statement, store, self.session.info(), &self.shared.caches, &[]);
         let prepared = run.prepared.cloned().map_or_else(fresh, Ok)?;
         let (params, destination) = (run.params.to_vec(), run.rows);

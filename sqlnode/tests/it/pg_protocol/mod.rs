@@ -2,6 +2,7 @@
 
 mod copy;
 mod cursors;
+mod databases;
 mod encodings;
 mod extended;
 mod interruption;
