@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use super::fold::{fold_expr, is_same_condition};
 use super::indexed_expressions::use_scan_columns;
+use super::restrictions::is_known_at_planning;
 use super::sargable::{ColumnConstraint, ConstraintExtractor};
 use crate::env::{Context, EmptyStore, Runtime};
 use crate::exec::key_ranges;
@@ -82,7 +83,7 @@ impl Prover<'_> {
 
     fn ranges(&self, constraint: ColumnConstraint) -> Option<Vec<Range<Vec<u8>>>> {
         let part = KeyPart { tests: vec![constraint.test], shape: constraint.shape };
-        let is_constant = part.exprs().all(|expr| expr.referenced_columns().is_empty());
+        let is_constant = part.exprs().all(is_known_at_planning);
         is_constant.then(|| key_ranges(&part, &self.scan.table.columns[constraint.place].ty, self.ctx).ok())?
     }
 }

@@ -7,7 +7,7 @@ pub(super) fn is_known_at_planning(expr: &Expr) -> bool {
     !expr.any_subexpr(&|part| match part {
         Expr::Cast { to, .. } => to.has_domain(),
         Expr::Constant(..) | Expr::Array(..) | Expr::Element(..) => false,
-        Expr::Call { .. } => part.is_volatile_itself(),
+        Expr::Call { function, .. } => part.is_volatile_itself() || function.routine().is_some(),
         Expr::Intrinsic { op, .. } => !matches!(**op, Intrinsic::Cached(_)),
         _ => true,
     })
