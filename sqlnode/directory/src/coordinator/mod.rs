@@ -41,6 +41,10 @@ pub use crate::aliases::coordinator::*;
 
 /// How long a device may be silent before its presence ends: three pings missed.
 pub const SILENCE_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a device may be silent while the cluster is overloaded, and may be unable to let it back in.
+pub const OVERLOAD_SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long an overload still delays devices: the longest pause between their attempts, and one attempt.
+const OVERLOAD_RECOVERY_TIME: Duration = Duration::from_secs(36);
 /// How long a node that takes over a coordinator lets devices reclaim their previous seats in the overlay tree.
 pub const SEAT_RECLAIM_PERIOD: Duration = Duration::from_secs(3);
 /// The interval at which a node reports the pings that it has answered itself.
@@ -89,6 +93,9 @@ pub struct Coordinator<C> {
     awaited: BTreeMap<DeviceId, PresenceEpoch>,
     /// Whether a device has claimed a seat, which shows that the inherited presences are recent.
     lists_awaited: bool,
+    started: Time,
+    /// The time until which silence may be due to an overload.
+    overloaded_until: Time,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output<C>>,
 }
@@ -107,6 +114,8 @@ impl<C: Clone + PartialEq> Coordinator<C> {
             inherited_presences: None,
             awaited: BTreeMap::new(),
             lists_awaited: false,
+            started: now.time,
+            overloaded_until: Time::default(),
             timers: TimerTable::default(),
             outputs: VecDeque::new(),
         };
@@ -163,6 +172,12 @@ impl<C: Clone + PartialEq> Coordinator<C> {
         self.timers.set(Timer::Silent(device), now.time.after(SILENCE_TIMEOUT));
     }
 
+    /// Records when this node last made devices wait. Silent ones then keep their seats for longer, since a departure
+    /// would end their links to other devices, and add a commit to the load.
+    pub fn handle_overload(&mut self, at: Time) {
+        self.overloaded_until = self.overloaded_until.max(at.after(OVERLOAD_RECOVERY_TIME));
+    }
+
     /// Returns the next pending output, if any.
     pub fn poll_output(&mut self) -> Option<Output<C>> {
         self.outputs.pop_front()
@@ -175,6 +190,11 @@ impl<C: Clone + PartialEq> Coordinator<C> {
 
     fn handle_timeout(&mut self, now: Now) {
         while let Some(timer) = self.timers.expire(now.time) {
+            if let Some(deadline) = self.deadline_under_overload(timer).filter(|deadline| now.time < *deadline) {
+                self.timers.set(timer, deadline);
+                self.timers.stop(Timer::Empty);
+                continue;
+            }
             match timer {
                 Timer::ReclaimEnded => {
                     let filled = self.tree.settle();
@@ -193,6 +213,15 @@ impl<C: Clone + PartialEq> Coordinator<C> {
             }
             self.update_empty_timer(now);
         }
+    }
+
+    fn deadline_under_overload(&self, timer: Timer) -> Option<Time> {
+        let silent_since = match timer {
+            Timer::Silent(device) => self.present.get(&device)?.last_seen,
+            Timer::ReconnectDeadline => self.started,
+            Timer::ReclaimEnded | Timer::Empty => return None,
+        };
+        Some(self.overloaded_until.min(silent_since.after(OVERLOAD_SILENCE_TIMEOUT)))
     }
 
     fn handle_snapshot(&mut self, now: Now, mut snapshot: PoolSnapshot<C>) {

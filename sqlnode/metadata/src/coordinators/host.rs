@@ -3,9 +3,11 @@
 //!
 //! The mailbox is bounded and applies backpressure to senders. Each device has an [`outbox`], which never does.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rockpool_base::Now;
 use rockpool_directory::coordinator::{ConnectionId, DisconnectKind, Identity, Output, SeatClaim};
 use rockpool_proto::meta::v1::FromCluster;
@@ -22,14 +24,16 @@ use crate::meta::presence;
 /// Capacity of a coordinator's mailbox. Senders wait when it is full.
 const MAILBOX_CAPACITY: usize = 1_024;
 
+/// When each device last pinged the node that accepted its stream. Keepalives have no outputs, so they wait here until
+/// the coordinator's task runs for another reason. An idle pool then wakes only for its timers.
+pub(super) type PendingKeepalives = Arc<Mutex<BTreeMap<(DeviceId, PresenceEpoch), Now>>>;
+
 /// A message to a coordinator's task.
 pub(super) enum HostMessage {
     /// A device's stream has arrived.
     Attach(Box<DeviceArrival>),
     /// Any other input for the state machine.
     Input(Box<Input>),
-    /// A device has pinged the node that accepted its stream.
-    Keepalive { device: DeviceId, presence_epoch: PresenceEpoch },
     /// Disconnect all devices and stop the coordinator.
     Close,
 }
@@ -100,10 +104,12 @@ pub(super) fn spawn_coordinator(
     pool: PoolId,
     lease_epoch: LeaseEpoch,
     succeeds: bool,
+    keepalives: PendingKeepalives,
 ) -> mpsc::Sender<HostMessage> {
     let (mailbox, mail) = mpsc::channel(MAILBOX_CAPACITY);
     let coordinator = Coordinator::new(coordinators.now(), lease_epoch, succeeds);
-    let host = Host { coordinators, pool, lease_epoch, coordinator, outboxes: HashMap::new(), last_connection: 0 };
+    let host =
+        Host { coordinators, pool, lease_epoch, coordinator, keepalives, outboxes: HashMap::new(), last_connection: 0 };
     tokio::spawn(host.run(mailbox.downgrade(), mail));
     mailbox
 }
@@ -113,6 +119,7 @@ struct Host {
     pool: PoolId,
     lease_epoch: LeaseEpoch,
     coordinator: Coordinator,
+    keepalives: PendingKeepalives,
     outboxes: HashMap<ConnectionId, mpsc::Sender<Box<FromCluster>>>,
     last_connection: u64,
 }
@@ -127,15 +134,15 @@ impl Host {
                     Some(HostMessage::Input(input)) => {
                         self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, *input))
                     }
-                    Some(HostMessage::Keepalive { device, presence_epoch }) => {
-                        self.drive_coordinator(|coordinator, now| coordinator.handle_keepalive(now, device, presence_epoch))
-                    }
                     Some(HostMessage::Close) | None => {
                         self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, Input::Close));
                         break false;
                     }
                 },
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {
+                    if let Some(at) = self.coordinators.last_overload() {
+                        self.coordinator.handle_overload(at);
+                    }
                     self.drive_coordinator(|coordinator, now| coordinator.handle_input(now, Input::Timeout))
                 }
             };
@@ -170,6 +177,9 @@ impl Host {
 
     /// Runs the state machine and executes its outputs. Returns true if the coordinator has finished.
     fn drive_coordinator(&mut self, act: impl FnOnce(&mut Coordinator, Now)) -> bool {
+        for ((device, presence_epoch), at) in std::mem::take(&mut *self.keepalives.lock()) {
+            self.coordinator.handle_keepalive(at, device, presence_epoch);
+        }
         let now = self.coordinators.now();
         act(&mut self.coordinator, now);
         let mut over = false;

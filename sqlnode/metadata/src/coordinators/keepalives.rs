@@ -18,7 +18,6 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Response, Status};
 
 use super::Coordinators;
-use super::host::HostMessage;
 use super::node_service::malformed_id_status;
 use super::nodes::require_node;
 use super::peers::{Batch, Peer};
@@ -57,12 +56,15 @@ impl Coordinators {
     }
 
     fn load(&self) -> Load {
-        let has_backlog = self.shared.backlog_seen_at.lock().is_some_and(|at| at.elapsed() < BACKLOG_PAUSE);
+        let has_backlog = self.last_overload().is_some_and(|at| self.now().time.since(at) < BACKLOG_PAUSE);
         let is_available = !self.stopping().is_cancelled() && !self.has_waiting_joins() && !has_backlog;
         Load { devices: self.shared.streams.count(), is_available }
     }
 
     fn run_round(&self) {
+        if self.has_waiting_joins() {
+            self.record_connection_backlog();
+        }
         let load = self.load();
         let candidates = if load.devices > DIFFERENCE_TOLERATED { self.nodes().other_members() } else { Vec::new() };
         let moves = self.shared.balancer.lock().plan(self.now().time, load);
@@ -84,7 +86,7 @@ impl Coordinators {
     async fn send_batch(self, node: NodeId, peer: Arc<Peer>, redirects: Option<(usize, String)>) {
         let batch = std::mem::take(&mut *peer.batch.lock());
         let delivered = if node == self.shared.me.node {
-            self.deliver_keepalives(batch).await;
+            self.deliver_keepalives(batch);
             Ok(())
         } else {
             let call = timeout(DELIVERY_TIMEOUT, self.send_to_other_node(node, batch)).await;
@@ -137,10 +139,11 @@ impl Coordinators {
         }
     }
 
-    async fn deliver_keepalives(&self, batch: Batch) {
+    fn deliver_keepalives(&self, batch: Batch) {
+        let (now, hosted) = (self.now(), self.shared.hosted.lock());
         for (device, (pool, presence_epoch)) in batch {
-            if let Some(coordinator) = self.hosted_coordinator(pool) {
-                coordinator.mailbox.send(HostMessage::Keepalive { device, presence_epoch }).await.ok();
+            if let Some(coordinator) = hosted.get(&pool) {
+                coordinator.keepalives.lock().insert((device, presence_epoch), now);
             }
         }
     }
@@ -169,7 +172,7 @@ impl Keepalives for Coordinators {
             let device = DeviceId::try_from(&keepalive.device_id[..]).map_err(malformed_id_status)?;
             batch.insert(device, (pool, PresenceEpoch(keepalive.presence_epoch)));
         }
-        self.deliver_keepalives(batch).await;
+        self.deliver_keepalives(batch);
         let Load { devices, is_available } = self.load();
         Ok(Response::new(KeepaliveReply { devices: devices.try_into().unwrap_or(u32::MAX), available: is_available }))
     }

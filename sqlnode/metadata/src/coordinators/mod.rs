@@ -101,8 +101,8 @@ struct Shared {
     heartbeats: Mutex<HeartbeatMonitor>,
     balancer: Mutex<Balancer>,
     joins: JoinGate,
-    /// When connections were last waiting for their handshake.
-    backlog_seen_at: Mutex<Option<Instant>>,
+    /// When connections were last waiting for their handshake, or joins for their transaction.
+    backlog_seen_at: Mutex<Option<Time>>,
     peers: Peers,
     streams: Arc<Streams>,
     lease_manager: Mutex<LeaseManager>,
@@ -116,6 +116,7 @@ struct Shared {
 struct HostedCoordinator {
     lease_epoch: LeaseEpoch,
     mailbox: mpsc::Sender<HostMessage>,
+    keepalives: host::PendingKeepalives,
 }
 
 impl Coordinators {
@@ -202,9 +203,13 @@ impl Coordinators {
         self.shared.joins.is_busy()
     }
 
-    /// Records that connections are waiting at a listener. For a while, this node then takes no part in balancing.
+    /// Records that devices are waiting to get in. For a while, this node then holds seats and takes no part in balancing.
     pub fn record_connection_backlog(&self) {
-        *self.shared.backlog_seen_at.lock() = Some(Instant::now());
+        *self.shared.backlog_seen_at.lock() = Some(self.now().time);
+    }
+
+    fn last_overload(&self) -> Option<Time> {
+        *self.shared.backlog_seen_at.lock()
     }
 
     /// Returns this node's rate limiters for accounts and devices.
@@ -394,8 +399,10 @@ impl Coordinators {
                     target: log_targets::COORDINATORS, %pool, %lease_epoch, succeeds,
                     "this node now hosts the pool's coordinator"
                 );
-                let mailbox = host::spawn_coordinator(self.clone(), pool, lease_epoch, succeeds);
-                let coordinator = HostedCoordinator { lease_epoch, mailbox };
+                let keepalives = host::PendingKeepalives::default();
+                let mailbox =
+                    host::spawn_coordinator(self.clone(), pool, lease_epoch, succeeds, Arc::clone(&keepalives));
+                let coordinator = HostedCoordinator { lease_epoch, mailbox, keepalives };
                 self.shared.hosted.lock().insert(pool, coordinator.clone());
                 self.drive_leases(ownership::Input::Opened { pool, lease_epoch });
                 Ok(Location::Here(coordinator))

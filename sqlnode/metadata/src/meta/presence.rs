@@ -8,7 +8,7 @@
 //! is used for other devices' absences. `heard_at` is the last sign of life, and is used for the device's own. Times
 //! come from the nodes' clocks, so the results are off by as much as their skew.
 
-use rockpool_directory::coordinator::SILENCE_TIMEOUT;
+use rockpool_directory::coordinator::OVERLOAD_SILENCE_TIMEOUT;
 use rockpool_proto::limits::ABSENCE_DEVICES_MAX;
 use rockpool_proto::{DeviceId, NodeId, PoolId, PresenceEpoch};
 use rockpool_types::Value;
@@ -219,9 +219,9 @@ pub fn absence(tx: &mut Tx<'_>, device: DeviceId, pool: PoolId, opened: &OpenedP
 fn last_certain_presence(tx: &mut Tx<'_>, pool: PoolId, before: PreviousPresence, now_us: i64) -> Result<i64, DbError> {
     let heard_us = match before {
         PreviousPresence { heard_at_us: Some(heard_us), .. } => heard_us,
-        // A live coordinator detects a silent device within `SILENCE_TIMEOUT`.
+        // A live coordinator detects a silent device within `OVERLOAD_SILENCE_TIMEOUT`.
         PreviousPresence { open: true, .. } => match leases::last_heartbeat_us(tx, pool)? {
-            Some(heartbeat_us) => heartbeat_us.min(now_us).saturating_sub(SILENCE_TIMEOUT.as_micros() as i64),
+            Some(heartbeat_us) => heartbeat_us.min(now_us).saturating_sub(OVERLOAD_SILENCE_TIMEOUT.as_micros() as i64),
             None => before.joined_at_us,
         },
         PreviousPresence { .. } => before.joined_at_us,

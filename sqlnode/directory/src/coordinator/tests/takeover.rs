@@ -78,3 +78,24 @@ fn keepalives_hold_a_seat_and_a_presence_that_timed_out_cannot_resume() {
         assert_eq!(harness.end_reason(connection), Some(EndReason::Expired));
     }
 }
+
+#[test]
+fn overload_holds_seats_until_devices_had_time_to_retry_but_not_for_ever() {
+    for (overloaded_at, deadline) in [(1, 37), (50, 60)] {
+        let mut harness = taken_over();
+        harness.attach(1, 1, 4, claim(0));
+        harness.coordinator.handle_overload(time_after_start(Duration::from_secs(overloaded_at)).time);
+        harness.advance_to(time_after_start(Duration::from_secs(deadline - 1)));
+        assert_eq!((awaited(&harness).len(), harness.departed.len()), (4, 0));
+        harness.advance_to(time_after_start(Duration::from_secs(deadline)));
+        assert_eq!(harness.departed.len(), 5);
+    }
+}
+
+#[test]
+fn empty_coordinator_outlives_a_deadline_that_overload_has_moved() {
+    let mut harness = taken_over();
+    harness.coordinator.handle_overload(START.time);
+    harness.run_until_shutdown(START);
+    assert_eq!(harness.departed.len(), 5);
+}
