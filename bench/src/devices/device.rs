@@ -196,6 +196,14 @@ fn roster_row(node: meta::RosterNode) -> (Bytes, bool) {
     (node.device_id, node.place.is_some())
 }
 
+/// Lets a worker start one connection in each round of its event loop. Real devices do not share a CPU, so one's
+/// handshake must not keep another from answering in time.
+async fn wait_for_spare_cpu() {
+    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let _turn = TURN.lock().await;
+    tokio::task::yield_now().await;
+}
+
 /// A device's transport to the nodes.
 enum Connections {
     /// A connection of the worker, for calls that are not measured.
@@ -210,6 +218,7 @@ impl Transport for Connections {
         let channel = match self {
             Connections::Shared(channel) => channel.clone(),
             Connections::Own { authority_pem, source, observer } => {
+                wait_for_spare_cpu().await;
                 let endpoint = endpoint(address, authority_pem)
                     .map_err(|error| error.to_string())?
                     .local_address(Some(*source))

@@ -11,6 +11,7 @@
 //! machine only says when to switch nodes and when to refresh.
 
 use super::ClusterEvent;
+use super::pacing::Pacing;
 use crate::api::{ApiError, ErrorCode};
 use crate::client::errors::overload_pause;
 use rockpool_base::{Backoff, Rng, Time, TimerTable};
@@ -41,8 +42,6 @@ pub(super) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 /// The longest pause before reconnecting that a node can ask for.
 const REQUESTED_PAUSE_MAX: Duration = Duration::from_secs(6);
-/// While a large cluster can't be reached, the pause doubles from the node's reconnect spread up to this multiple of it.
-const SPREAD_MULTIPLE_MAX: u32 = 8;
 /// How late a periodic timer may fire without shifting its schedule.
 const TIMER_SLACK: Duration = Duration::from_millis(5);
 
@@ -59,8 +58,7 @@ pub(super) struct Machine {
     failures: u32,
     /// The least pause before the next attempt, as the node has asked.
     requested_pause: Duration,
-    /// The time over which the last node asked its devices to spread their reconnects. It grows with their number.
-    reconnect_spread: Duration,
+    pacing: Pacing,
     rng: Rng,
     timers: TimerTable<Timer>,
     outputs: VecDeque<Output>,
@@ -173,7 +171,7 @@ impl Machine {
             redirects: Redirects::Declined,
             failures: 0,
             requested_pause: Duration::ZERO,
-            reconnect_spread: Duration::ZERO,
+            pacing: Pacing::default(),
             rng: Rng::new(seed, "signalling backoff"),
             timers: TimerTable::default(),
             outputs: VecDeque::new(),
@@ -197,6 +195,7 @@ impl Machine {
             (State::Connecting, Input::ConnectFailed(error)) => self.handle_connect_error(error),
             (State::Connecting, Input::Probe) => {
                 self.failures = 0;
+                self.pacing.forget_failures();
                 self.lose_stream(RetryAt::NextNode, "this device's addresses changed");
             }
 
@@ -215,6 +214,7 @@ impl Machine {
             (State::Backoff, Input::Delivered) => self.start_pause(now),
             (State::Backoff, Input::Probe) => {
                 self.failures = 0;
+                self.pacing.forget_failures();
                 self.connect();
             }
             // Drop the signal, which would be stale after the reconnect backoff. Link negotiation retries it.
@@ -257,6 +257,7 @@ impl Machine {
 
     fn start_stream(&mut self, now: Time) {
         self.enter(State::Open { welcomed: false, pings_sent: 0 });
+        self.pacing.set_spread(Duration::ZERO);
         self.timers.set(Timer::Silence, now.after(WELCOME_DEADLINE));
         self.timers.set(Timer::RefreshNodes, now.after(NODE_LIST_REFRESH_INTERVAL));
         self.ping(now);
@@ -273,10 +274,16 @@ impl Machine {
                 Timer::Silence | Timer::Probe => {
                     // The devices of a silent node notice at different times anyway, and have little time left.
                     self.requested_pause = Duration::ZERO;
+                    if timer == Timer::Silence && (self.pacing.has_failed() || self.awaits_welcome()) {
+                        self.back_off();
+                    }
                     self.lose_stream(RetryAt::NextNode, "the node stopped responding");
                 }
                 Timer::Ping => self.ping(period_start),
-                Timer::RefreshNodes => self.refresh_nodes(period_start),
+                Timer::RefreshNodes => {
+                    self.pacing.handle_stable_stream();
+                    self.refresh_nodes(period_start);
+                }
                 Timer::RefreshTokens => self.refresh_tokens(due),
                 Timer::Reconnect => self.connect(),
                 Timer::Close => self.stop(),
@@ -313,9 +320,7 @@ impl Machine {
 
     fn handle_message(&mut self, now: Time, message: meta::FromCluster) {
         let State::Open { welcomed, .. } = &mut self.state else { return };
-        if !*welcomed && matches!(message.kind, Some(from_cluster::Kind::Welcome(_))) {
-            (*welcomed, self.reconnect_spread) = (true, Duration::ZERO);
-        }
+        *welcomed |= matches!(message.kind, Some(from_cluster::Kind::Welcome(_)));
         let silence_max = match (*welcomed, self.is_resumable) {
             (false, _) => WELCOME_DEADLINE,
             (true, false) => SILENCE_MAX,
@@ -343,7 +348,7 @@ impl Machine {
             },
             Some(from_cluster::Kind::Pacing(pacing)) => {
                 let spread_ms = u64::from(pacing.reconnect_spread_ms).min(REQUESTED_PAUSE_MAX.as_millis() as u64);
-                self.reconnect_spread = Duration::from_millis(spread_ms);
+                self.pacing.set_spread(Duration::from_millis(spread_ms));
                 self.requested_pause = Duration::from_millis(self.rng.below(spread_ms + 1));
             }
             Some(from_cluster::Kind::Redirect(redirect)) => self.follow_redirect(redirect.address),
@@ -385,11 +390,7 @@ impl Machine {
         match error.code {
             ErrorCode::Denied | ErrorCode::NotFound => self.end_presence(Reason::Expired, error.message),
             _ => {
-                // Nodes that are too busy for a handshake can't name a retry time, and each attempt adds to their load.
-                if !self.reconnect_spread.is_zero() {
-                    let backoff = Backoff::new(self.reconnect_spread, self.reconnect_spread * SPREAD_MULTIPLE_MAX);
-                    self.requested_pause = backoff.pause(self.failures.saturating_sub(1), self.rng.next_u64());
-                }
+                self.back_off();
                 self.lose_stream(RetryAt::CurrentNode, error.message);
             }
         }
@@ -406,12 +407,22 @@ impl Machine {
         };
         if let Some(pause) = overload_pause(status, self.rng.next_u64()) {
             self.requested_pause = pause.min(REQUESTED_PAUSE_MAX);
+        } else if self.awaits_welcome() {
+            self.back_off();
         }
         match status.code() {
             Code::PermissionDenied | Code::NotFound => self.end_presence(Reason::Expired, text.into()),
             Code::Unavailable | Code::Unknown | Code::Cancelled => self.lose_stream(RetryAt::NextNode, text),
             _ => self.lose_stream(RetryAt::CurrentNode, text),
         }
+    }
+
+    fn awaits_welcome(&self) -> bool {
+        matches!(self.state, State::Open { welcomed: false, .. })
+    }
+
+    fn back_off(&mut self) {
+        self.requested_pause = self.pacing.pause_after_failure(self.rng.next_u64());
     }
 
     /// Drops the stream or the attempt to open one, and reports the loss.

@@ -15,6 +15,7 @@ mod driver_tests;
 mod machine;
 #[cfg(test)]
 mod machine_tests;
+mod pacing;
 
 use crate::client::Cluster;
 use driver::{Driver, QUEUE_MESSAGES_MAX};

@@ -70,7 +70,7 @@ fn reconnects_are_spread_as_the_node_asks_unless_it_fell_silent() {
 }
 
 #[test]
-fn device_of_a_large_node_backs_off_further_until_it_is_welcomed_again() {
+fn device_of_a_large_node_backs_off_further_until_a_stream_is_stable() {
     let fail = |harness: &mut Harness| {
         harness.input(Input::ConnectFailed(ApiError::new(ErrorCode::Unavailable, "timed out")));
         harness.wait_out_backoff().0.as_millis()
@@ -83,12 +83,22 @@ fn device_of_a_large_node_backs_off_further_until_it_is_welcomed_again() {
     harness.receive(Kind::Welcome(offering(RESUMES)));
     harness.receive(pacing(3_000));
     lose_stream(&mut harness);
-    for longest in [3_000, 6_000, 12_000, 24_000, 24_000] {
+    for longest in [6_000, 12_000, 24_000, 24_000] {
         let pause = fail(&mut harness);
         assert!((longest / 2..=longest).contains(&pause), "{pause} of {longest}");
     }
     harness.input(Input::Connected);
     harness.receive(Kind::Welcome(offering(RESUMES)));
+    lose_stream(&mut harness);
+    assert!(fail(&mut harness) >= 12_000, "a node that has lost its devices asks for no spread");
+
+    let mut harness = Harness::connected();
+    harness.receive(Kind::Welcome(offering(RESUMES)));
+    harness.receive(pacing(3_000));
+    for seconds in 1..=61 {
+        harness.receive(pacing(0));
+        harness.run_until(seconds * 1_000);
+    }
     lose_stream(&mut harness);
     assert!(fail(&mut harness) <= 200);
 }
