@@ -33,7 +33,7 @@ fn a_dump_creates_its_database_with_all_properties() {
     let copy = restore_plain("create.sql", &dump);
     assert_eq!(dump_shop(&copy), dump);
     assert!(copy.psql(["\\l+"]).contains("for sale"));
-    assert_eq!(copy.psql(["\\connect shop", "TABLE item", "\\connect rockpool", "TABLE item"]), "1\n! 42P01\n");
+    assert_eq!(copy.psql(["TABLE item", "SELECT 0", "\\connect shop", "TABLE item"]), "! 42P01\n0\n1\n");
     run_tool(&copy, "dropdb", &["--force", "shop"]);
     assert!(!copy.psql(["\\l"]).contains("shop"));
 }
