@@ -108,7 +108,7 @@ step "migrate" do
 end
 
 step "downgrade" do
-  migrations.rollback(2)
+  migrations.rollback(3)
   equal base.connection.table_exists?(:reefs), false
   migrations.migrate
 end
@@ -116,8 +116,9 @@ end
 step "write" do
   [Reef, Sighting, Tag, Sample].each(&:reset_column_information)
   north = Reef.create!(name: "north", depth: "12.5")
-  Reef.insert_all!([{ name: "south", depth: 3 }, { name: "empty", depth: nil }].map { |row|
+  Reef.insert_all!([{ name: "South", depth: 3 }, { name: "empty", depth: nil }].map { |row|
     row.merge(created_at: Time.now, updated_at: Time.now) })
+  equal base.connection.select_values("SELECT name FROM reef_zones ORDER BY zone, name"), %w[empty south north]
   10.times { |day| north.sightings.create!(species: "turtle", seen: Time.utc(2024, 1, day + 1)) }
   moray = north.sightings.create!(species: "moray", tags: [Tag.create!(name: "shy"), Tag.create!(name: "night")])
   equal moray.tags.size, 2

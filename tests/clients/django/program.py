@@ -110,7 +110,9 @@ with step("write"):
     equal(Reef.objects.get().name, "first")
     Reef.objects.all().delete()
     north = Reef.objects.create(name="north", depth=Decimal("12.5"))
-    Reef.objects.bulk_create([Reef(name="south", depth=3), Reef(name="empty")])
+    Reef.objects.bulk_create([Reef(name="South", depth=3), Reef(name="empty")])
+    by_zone = Reef.objects.raw("SELECT id, name FROM survey_reef JOIN reef_zones USING (name) ORDER BY zone, name")
+    equal([reef.name for reef in by_zone], ["empty", "south", "north"])
     Sighting.objects.bulk_create(
         Sighting(reef=north, species="turtle", seen=dt.datetime(2024, 1, day, tzinfo=dt.timezone.utc)) for day in range(1, 11))
     moray = Sighting.objects.create(reef=north, species="moray")

@@ -50,16 +50,17 @@ run('knex', async () => {
   })
 
   await step('migrate', async () => {
-    assert.equal((await knex.migrate.latest())[1].length, 2)
+    assert.equal((await knex.migrate.latest())[1].length, 3)
     assert.equal((await knex.migrate.latest())[1].length, 0)
-    assert.equal((await knex.migrate.rollback())[1].length, 2)
+    assert.equal((await knex.migrate.rollback())[1].length, 3)
     await knex.migrate.latest()
-    assert.equal((await knex.migrate.list())[0].length, 2)
+    assert.equal((await knex.migrate.list())[0].length, 3)
   })
 
   await step('write', async () => {
     const [{ id: north }] = await knex('reefs').insert({ name: 'north', depth: 12.5 }).returning('id')
-    await knex('reefs').insert([{ name: 'south', depth: 3 }, { name: 'empty', depth: null }])
+    await knex('reefs').insert([{ name: 'South', depth: 3 }, { name: 'empty', depth: null }])
+    assert.deepEqual(await knex('reef_zones').orderBy(['zone', 'name']).pluck('name'), ['empty', 'south', 'north'])
     const turtles = Array.from({ length: 10 }, (_, day) => ({ reef_id: north, species: 'turtle', seen: new Date(Date.UTC(2024, 0, day + 1)) }))
     await knex.batchInsert('sightings', turtles, 4)
     await knex('sightings').insert([{ reef_id: north, species: 'moray' }, { reef_id: north, species: 'parrotfish' }])

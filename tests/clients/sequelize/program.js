@@ -95,6 +95,16 @@ run('sequelize', async () => {
     await steps.addConstraint('reefs', { fields: ['depth'], type: 'check', name: 'reefs_depth_check', where: { depth: { [Op.gte]: 0 } } })
     await steps.removeIndex('reefs', 'reefs_land')
     await steps.removeColumn('reefs', 'land')
+
+    await steps.createTable('boats', { name: DataTypes.TEXT, hull: DataTypes.ENUM('wood', 'steel') })
+    await steps.createFunction('lower_name', [], 'trigger', 'plpgsql', 'NEW.name := lower(NEW.name); RETURN NEW;')
+    await steps.createTrigger('boats', 'lower_name', 'before', ['insert'], 'lower_name', [], ['FOR EACH ROW'])
+    await sequelize.query("CREATE VIEW steel_boats AS SELECT name FROM boats WHERE hull > 'wood'")
+    await steps.bulkInsert('boats', [{ name: 'Nautilus', hull: 'steel' }, { name: 'Argo', hull: 'wood' }])
+    assert.deepEqual((await sequelize.query('SELECT name FROM steel_boats'))[0], [{ name: 'nautilus' }])
+    await steps.dropTable('boats', { cascade: true })
+    await steps.dropFunction('lower_name', [])
+    await steps.dropEnum('enum_boats_hull')
   })
 
   await step('alter', () => sequelize.sync({ alter: true })) // compares all tables with the models

@@ -85,7 +85,7 @@ with step("migrate"):
 
 with step("write"):
     with Session(engine) as session, session.begin():
-        north = Reef(name="north", depth=Decimal("12.5"))
+        north = Reef(name="North", depth=Decimal("12.5"))  # a trigger lowers the name
         north.sightings = [
             Sighting(species="turtle", seen=dt.datetime(2024, 1, day, tzinfo=dt.timezone.utc)) for day in range(1, 11)]
         north.sightings.append(Sighting(species="moray"))
@@ -156,6 +156,8 @@ with step("types"):
 with step("reflect"):
     inspector = inspect(engine)
     equal(sorted(inspector.get_table_names()), ["alembic_version", "reefs", "samples", "sightings"])
+    equal(inspector.get_view_names(), ["reef_zones"])
+    equal(inspector.get_columns("reef_zones")[1]["type"].enums, ["shallow", "deep"])
     assert "public" in inspector.get_schema_names()
     equal(inspector.get_table_comment("reefs"), {"text": "where divers go"})
     equal([(column["name"], str(column["type"]), column["nullable"]) for column in inspector.get_columns("sightings")],

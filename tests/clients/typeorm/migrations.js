@@ -41,4 +41,22 @@ class BoatNames1700000000002 {
   }
 }
 
-module.exports = [Boats1700000000001, BoatNames1700000000002]
+class Zones1700000000003 {
+  name = 'Zones1700000000003'
+
+  async up(runner) {
+    await runner.query(`
+      CREATE TYPE reef_zone AS ENUM ('shallow', 'deep');
+      CREATE VIEW reef_zones AS
+        SELECT name, CAST(CASE WHEN depth > 10 THEN 'deep' ELSE 'shallow' END AS reef_zone) AS zone FROM reefs;
+      CREATE FUNCTION lower_name() RETURNS trigger LANGUAGE plpgsql
+        AS 'BEGIN NEW.name := lower(NEW.name); RETURN NEW; END';
+      CREATE TRIGGER lower_name BEFORE INSERT ON reefs FOR EACH ROW EXECUTE FUNCTION lower_name()`)
+  }
+
+  async down(runner) {
+    await runner.query('DROP FUNCTION lower_name CASCADE; DROP VIEW reef_zones; DROP TYPE reef_zone')
+  }
+}
+
+module.exports = [Boats1700000000001, BoatNames1700000000002, Zones1700000000003]

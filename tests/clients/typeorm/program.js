@@ -57,8 +57,9 @@ run('typeorm', async () => {
 
   await step('migrate', async () => {
     await source.synchronize()
-    assert.equal((await source.runMigrations()).length, 2)
+    assert.equal((await source.runMigrations()).length, 3)
     assert.equal((await source.runMigrations()).length, 0)
+    await source.undoLastMigration()
     await source.undoLastMigration()
     await source.undoLastMigration()
     await source.runMigrations({ transaction: 'each' })
@@ -76,7 +77,9 @@ run('typeorm', async () => {
   await step('write', async () => {
     const turtles = Array.from({ length: 10 }, (_, day) => ({ species: 'turtle', seen: new Date(Date.UTC(2024, 0, day + 1)) }))
     const north = await reefs.save({ name: 'north', depth: '12.5', sightings: turtles })
-    await reefs.insert([{ name: 'south', depth: '3' }, { name: 'empty' }])
+    await reefs.insert([{ name: 'South', depth: '3' }, { name: 'empty' }])
+    const byZone = await source.query('SELECT name FROM reef_zones ORDER BY zone, name')
+    assert.deepEqual(byZone.map((reef) => reef.name), ['empty', 'south', 'north'])
     await sightings.save([
       { species: 'moray', reef: north, tags: [{ name: 'shy' }, { name: 'night' }] },
       { species: 'parrotfish', reef: north },

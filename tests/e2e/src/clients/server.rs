@@ -120,14 +120,15 @@ impl Server {
         }
     }
 
-    /// Drops the tables that a program left in schema `public`.
+    /// Drops the tables that a program left in schema `public`, and the type and function of the ORMs' migrations.
     pub(crate) fn drop_leftover_tables(&self) -> Result<()> {
         if matches!(self.place, Target::Url { .. }) {
             self.end_sessions()?;
         }
         let tables = self.tables()?;
-        let statements: Vec<String> =
+        let mut statements: Vec<String> =
             tables.iter().map(|table| format!("DROP TABLE IF EXISTS public.{table} CASCADE")).collect();
+        statements.push("DROP TYPE IF EXISTS reef_zone; DROP FUNCTION IF EXISTS lower_name".to_owned());
         self.run_query(|client| async move { Ok(client.batch_execute(&statements.join(";")).await?) })?;
         let left = self.tables()?;
         ensure!(left.is_empty(), "DROP TABLE left {}", left.join(", "));
