@@ -66,6 +66,7 @@ impl Database {
                 }
             }
         }
+        rockpool_sql::run_deferred_triggers(&mut self.store, &session, &self.caches)?;
         check_deferred(&self.store, &session, &self.caches)
     }
 }

@@ -3,6 +3,7 @@
 mod databases;
 mod partitions;
 mod privileges;
+mod routines;
 mod server;
 mod user_types;
 

@@ -9,6 +9,7 @@ mod limits;
 mod memory;
 mod privileges;
 mod query_cost;
+mod routines;
 mod schema_jobs;
 mod scripts;
 mod sequences;

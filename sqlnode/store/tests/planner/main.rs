@@ -3,6 +3,7 @@
 mod database;
 mod plans;
 mod random_joins;
+mod routines;
 mod scans;
 mod spilling;
 mod statistics;

@@ -54,6 +54,7 @@ const SANS_IO_CRATES: &[&str] = &[
     "rockpool-directory",
     "rockpool-engine",
     "rockpool-types",
+    "rockpool-plpgsql",
     "rockpool-sql",
     "rockpool-session",
     "rockpool-sqlstore",

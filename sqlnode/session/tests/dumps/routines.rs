@@ -1,0 +1,24 @@
+//! Dumps and psql's descriptions of functions, procedures, aggregates and triggers.
+
+use crate::{Database, own_file, restore_plain};
+
+/// Compares the output of `NAME.sql` with `NAME.txt`, which was recorded from PostgreSQL 15.
+fn assert_recorded_output(database: &Database, name: &str) {
+    let read = |extension| std::fs::read_to_string(own_file(&format!("{name}.{extension}"))).unwrap();
+    assert_eq!(database.psql(read("sql").lines()), read("txt"));
+}
+
+#[test]
+fn routines_and_triggers_survive_a_dump() {
+    let original = Database::from_script(&own_file("routines.sql"));
+    let dump = original.dump(&[]);
+    let copy = restore_plain("routines.sql", &dump);
+    assert_eq!(copy.dump(&[]), dump);
+    assert_recorded_output(&original, "routines_probes");
+    assert_recorded_output(&copy, "routines_probes");
+}
+
+#[test]
+fn routines_and_triggers_of_postgresql_restore() {
+    assert_recorded_output(&Database::from_script(&own_file("routines_from_postgresql.sql")), "routines_probes");
+}
