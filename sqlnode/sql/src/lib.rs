@@ -92,6 +92,7 @@ pub use prepare::{
 pub use prepare::{RoutineCursor, RoutineEffects, run_deferred_triggers, take_routine_effects};
 pub use role_change::RoleChange;
 pub use sequences::{SequenceBlock, SequenceRequest, SequenceValues, reserve_sequence_values};
+pub use session::CopyStep;
 pub use session::{
     BATCH_ROWS, CommandTag, Limits, MemoryBudget, MemoryReservation, Notice, Row, RowSink, SessionInfo, SessionState,
     clear_deferred, count_session_output, has_deferred, truncate_session_output,

@@ -10,8 +10,8 @@ use bytes::{BufMut, BytesMut};
 use rockpool_proto::limits::SQL_STATEMENT_BYTES_MAX;
 use rockpool_session::Format;
 use rockpool_sql::{
-    Column, CommandTag, CopyDecoder, CopyEncoder, CopyStatement, Prepared, Row, RowSink, SequenceValues, SqlError,
-    SqlState, Statement, Store, Type, Value,
+    Column, CommandTag, CopyDecoder, CopyEncoder, CopyStatement, CopyStep, Prepared, Row, RowSink, SequenceValues,
+    SqlError, SqlState, Statement, Store, Type, Value,
 };
 use rockpool_types::TextContext;
 use tokio::runtime::Handle;
@@ -53,14 +53,17 @@ pub(super) struct CopyIn {
     insert: Arc<Prepared>,
     /// Number of rows inserted so far.
     count: u64,
-    /// The batch that ran out of sequence values, to be inserted before any other.
+    /// The batch to insert before any other: the one that starts the COPY, or one that ran out of sequence values.
     interrupted: Option<Batch>,
+    /// The empty batch that ends the COPY, if the table may have triggers.
+    end: Option<Batch>,
 }
 
 /// An INSERT with the parameters for a batch of rows.
 struct Batch {
     insert: Arc<Prepared>,
     values: Vec<Value>,
+    step: CopyStep,
 }
 
 impl Connection {
@@ -142,8 +145,12 @@ impl Connection {
         let target = target.map_err(without_position)?;
         let decoder = CopyDecoder::new(&copy, names_and_types(&target), self.session.settings().client_encoding())?;
         let insert = self.prepare_generated_statement(&decoder.insert_sql(decoder.batch_rows()))?;
+        let empty = insert.calls_volatile_routine().then(|| decoder.empty_insert_sql());
+        let empty = empty.map(|sql| self.prepare_generated_statement(&sql)).transpose()?;
+        let [start, end] = [CopyStep::Start, CopyStep::End]
+            .map(|step| empty.clone().map(|insert| Batch { insert, values: Vec::new(), step }));
         self.output.put_copy_response(b'G', wire_format(&copy), target.columns().map_or(0, <[Column]>::len));
-        self.copying = Some(CopyIn { decoder, insert, count: 0, interrupted: None });
+        self.copying = Some(CopyIn { decoder, insert, count: 0, interrupted: start, end });
         self.flush().await.map_err(RunError::Connection)
     }
 
@@ -175,11 +182,14 @@ impl Connection {
     /// Reads COPY rows until a batch is complete. At the end of the `last` chunk of data, any remaining rows form a
     /// smaller batch.
     fn next_batch(&mut self, copying: &mut CopyIn, last: bool) -> Result<Option<Batch>, SqlError> {
-        let CopyIn { decoder, insert, interrupted, .. } = copying;
+        let CopyIn { decoder, insert, interrupted, end, .. } = copying;
         if interrupted.is_some() {
             return Ok(interrupted.take());
         }
-        let Some(rows) = decoder.fill_batch(last)? else { return Ok(None) };
+        let Some(rows) = decoder.fill_batch(last)? else {
+            self.session.refresh_time_and_seed();
+            return Ok(end.take_if(|_| last));
+        };
         let insert = match rows == decoder.batch_rows() {
             true => Arc::clone(insert),
             false => self.prepare_generated_statement(&decoder.insert_sql(rows))?,
@@ -189,7 +199,7 @@ impl Connection {
             let names = insert.names(self.session.info());
             decoder.take_batch(&self.session.text_context(&*names))
         })?;
-        Ok(Some(Batch { insert, values }))
+        Ok(Some(Batch { insert, values, step: CopyStep::Rows }))
     }
 
     async fn insert_batch(&mut self, batch: &Batch) -> Result<RunOutcome<CommandTag>, RunError> {
@@ -199,7 +209,7 @@ impl Connection {
             let run = || {
                 execute_with_sequence_values(&batch.insert, &batch.values, store, info, database, numbers, &mut none)
             };
-            let ran = tokio::task::block_in_place(run);
+            let ran = tokio::task::block_in_place(|| batch.step.run(info, run));
             ran.map_err(|error| connection.with_cancel_cause(without_position(error)).into())
         };
         self.execute_once(run).await

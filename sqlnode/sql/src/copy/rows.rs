@@ -59,6 +59,11 @@ impl CopyDecoder {
         format!("{} SELECT * FROM ({values}) AS {table} ({names}) WHERE {condition}", self.copy.insert_head())
     }
 
+    /// Returns an INSERT of no rows, which only fires statement triggers.
+    pub fn empty_insert_sql(&self) -> String {
+        format!("{} SELECT {} WHERE false", self.copy.insert_head(), vec!["NULL"; self.columns.len()].join(", "))
+    }
+
     /// Appends a chunk of data.
     pub fn push(&mut self, data: &[u8]) -> Result<()> {
         self.reader.push(data)

@@ -4,7 +4,7 @@ use rockpool_types::func::ResolvedFunction;
 use rockpool_types::{Result, Store, Value};
 
 use crate::catalog::{Sequence, Table, Trigger, TriggerEvent};
-use crate::session::Row;
+use crate::session::{CopyStep, Row};
 
 pub(crate) trait RoutineHost {
     /// Returns a function's value, or each value of its set. `store` is what the calling statement sees.
@@ -14,6 +14,9 @@ pub(crate) trait RoutineHost {
     fn fire(&self, call: &TriggerCall<'_>) -> Result<Option<Row>>;
 
     fn trigger_depth(&self) -> usize;
+
+    /// Returns the statement's role in a `COPY FROM`, if it has one.
+    fn copy_step(&self) -> Option<CopyStep>;
 
     fn may_write(&self) -> bool;
 

@@ -3,6 +3,7 @@
 //! Time and randomness are inputs. The crate reads no clock or system RNG, so a run can be reproduced from its seed.
 
 mod cluster_version;
+mod copy_step;
 mod cursor_list;
 mod deferred;
 mod identity;
@@ -19,6 +20,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 
+pub use copy_step::CopyStep;
 pub(crate) use deferred::{Deferred, Side, Violation, ViolationDetails};
 pub use deferred::{clear_deferred, has_deferred};
 pub(crate) use identity::{Present, SessionRoles};

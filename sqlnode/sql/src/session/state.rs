@@ -41,6 +41,7 @@ pub struct SessionState {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoutineState {
+    pub(crate) copy_step: Option<super::CopyStep>,
     /// The last statement's [`RoutineEffects`](crate::RoutineEffects), which hold plans that this module can't name.
     pub(crate) effects: Option<Arc<dyn std::any::Any + Send + Sync>>,
     unnamed_cursors: u64,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use rockpool_sql::{
-    Caches, Direction, Outcome, Result, Row, Savepoint, Scan, SequenceValues, SessionInfo, Store, StoreError,
+    Caches, CopyStep, Direction, Outcome, Result, Row, Savepoint, Scan, SequenceValues, SessionInfo, Store, StoreError,
     check_deferred, execute, execute_with, parse, prepare, reserve_sequence_values,
 };
 use rockpool_stores::MemoryStore;
@@ -246,4 +246,22 @@ fn an_ordinary_role_cannot_reach_the_tables_of_the_cluster() {
         }
     }
     db.check("SELECT lower('A'::varchar)", "a");
+}
+
+#[test]
+fn the_batches_of_a_copy_fire_statement_triggers_once() {
+    let mut db = Database::new(
+        "CREATE DOMAIN required AS int NOT NULL; CREATE TABLE u (n required); CREATE TABLE log (id serial, name text);
+         CREATE FUNCTION f() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+             INSERT INTO log (name) VALUES (TG_NAME); IF TG_NAME = 'first' THEN DELETE FROM t; END IF; RETURN NULL; END $$;
+         CREATE TRIGGER first BEFORE INSERT ON u EXECUTE FUNCTION f();
+         CREATE TRIGGER nested AFTER DELETE ON t EXECUTE FUNCTION f();
+         CREATE TRIGGER batch AFTER INSERT ON u REFERENCING NEW TABLE added EXECUTE FUNCTION f();
+         CREATE TRIGGER last AFTER INSERT ON u EXECUTE FUNCTION f()",
+    );
+    for step in [CopyStep::Start, CopyStep::Rows, CopyStep::Rows, CopyStep::End] {
+        let rows = if step == CopyStep::Rows { "VALUES (1)" } else { "SELECT NULL WHERE false" };
+        step.run(&db.session.clone(), || db.check(&format!("INSERT INTO u OVERRIDING SYSTEM VALUE {rows}"), ""));
+    }
+    db.check("SELECT name FROM log ORDER BY id", "first nested batch batch last");
 }

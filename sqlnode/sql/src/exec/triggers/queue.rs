@@ -17,7 +17,7 @@ use crate::exec::eval_row;
 use crate::exec::partitions::{convert_row, find_leaf, route};
 use crate::exec::spool::{QueuedRow, RowQueue};
 use crate::plan::{CacheIdAllocator, ColumnId, Expr, decode_stored_expr, resolve_exprs};
-use crate::session::Row;
+use crate::session::{CopyStep, Row};
 
 /// The change of one row. With neither row, it stands for the whole statement.
 pub(in crate::exec) struct RowChange<'a> {
@@ -91,6 +91,15 @@ fn row_triggers<'a>(table: &Table, runtime: &Runtime<'a>) -> Vec<&'a Trigger> {
     let mut found: Vec<&Trigger> = all.map(AsRef::as_ref).filter(|it| it.per_row && is_enabled(it)).collect();
     found.sort_by_key(|trigger| &trigger.name);
     found
+}
+
+/// Returns the step of a `COPY FROM` that fires a statement trigger.
+fn copy_step_of(trigger: &Trigger) -> CopyStep {
+    match trigger.timing {
+        TriggerTiming::Before => CopyStep::Start,
+        _ if trigger.has_transition_table() => CopyStep::Rows,
+        _ => CopyStep::End,
+    }
 }
 
 impl<'a> RowChange<'a> {
@@ -186,7 +195,8 @@ impl TriggerQueue {
             .iter()
             .filter(|it| !it.per_row && it.timing == timing && is_enabled(it))
         {
-            if self.applies(trigger, event, &change, ctx)? {
+            let step = ctx.runtime.host().and_then(|host| host.copy_step());
+            if step.is_none_or(|step| step == copy_step_of(trigger)) && self.applies(trigger, event, &change, ctx)? {
                 fire(&TriggerCall { trigger, table, event, old: None, new: None, transition }, ctx.runtime)?;
             }
         }

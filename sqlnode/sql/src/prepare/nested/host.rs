@@ -16,7 +16,7 @@ use crate::exec;
 use crate::prepare::{Action, Prepared, run_prepared};
 use crate::routines::{call_function, call_trigger, run_inline_block};
 use crate::sequences;
-use crate::session::{CommandTag, Row, RowSink};
+use crate::session::{CommandTag, CopyStep, Row, RowSink, lock_session_state};
 
 #[derive(Clone, Copy)]
 pub(super) struct Host<'a, 's> {
@@ -158,6 +158,10 @@ impl RoutineHost for Host<'_, '_> {
 
     fn trigger_depth(&self) -> usize {
         self.state.trigger_depth.get()
+    }
+
+    fn copy_step(&self) -> Option<CopyStep> {
+        lock_session_state(&self.state.root.session.state).routines.copy_step.filter(|_| !self.is_nested)
     }
 
     fn may_write(&self) -> bool {
