@@ -113,7 +113,7 @@ fn endless_recursion_fails_without_overflowing_the_stack() {
 fn oversized_definitions_are_refused() {
     let mut db = Database::new("");
     db.check(&format!("DO $$ {} {} $$", "BEGIN ".repeat(5_000), "END; ".repeat(5_000)), "54001");
-    db.check(&format!("DO $$ BEGIN {} END $$", "NULL;".repeat(220_000)), "54000");
+    db.check(&format!("CREATE PROCEDURE p() LANGUAGE sql AS '{}'", " ".repeat(1_100_000)), "54000");
     db.check(&format!("CREATE FUNCTION f(int{}) RETURNS int RETURN 1", ", int".repeat(100)), "54023");
     let settings: String = (0..101).map(|n| format!("SET app.s{n} = 1 ")).collect();
     db.check(&format!("CREATE FUNCTION f() RETURNS int {settings} RETURN 1"), "54000");

@@ -161,7 +161,13 @@ impl<'a> Ddl<'a> {
     }
 
     fn trigger_function(&self, name: &ast::ObjectName) -> Result<u32> {
-        let function = self.require_routine(&RoutineName { name: name.clone(), parameters: Some(vec![]) }, None)?;
+        const BUILT_IN: [&str; 3] =
+            ["suppress_redundant_updates_trigger", "tsvector_update_trigger", "tsvector_update_trigger_column"];
+        let found = self.require_routine(&RoutineName { name: name.clone(), parameters: Some(vec![]) }, None);
+        if found.is_err() && name_parts(name)?.last().is_some_and(|name| BUILT_IN.contains(&name.as_str())) {
+            return Err(SqlError::unsupported(format!("the built-in trigger function {name}")));
+        }
+        let function = found?;
         if !function.result.is_trigger() {
             return Err(SqlError::new(
                 SqlState::INVALID_OBJECT_DEFINITION,
