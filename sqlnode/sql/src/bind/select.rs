@@ -423,7 +423,7 @@ fn join_set_functions(mut plan: Plan, mut functions: Vec<FunctionCall>) -> Plan 
 }
 
 /// Recognizes the `.*` of `(row).*`, which the parser passes as a field name that no statement can spell.
-fn is_all_fields(chain: &[ast::AccessExpr]) -> bool {
+pub(super) fn is_all_fields(chain: &[ast::AccessExpr]) -> bool {
     matches!(chain, [ast::AccessExpr::Dot(ast::Expr::Identifier(field))] if field.value == "\0*")
 }
 

@@ -107,7 +107,10 @@ impl Respeller {
     /// Replaces the phrase that `rest` starts with, if it needs that, and returns its number of tokens.
     fn replace(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         if !matches!(rest[0].token, Token::Word(_)) {
-            return self.bracket_frame_offset(rest).or_else(|| self.replace_field_star(rest));
+            return self
+                .bracket_frame_offset(rest)
+                .or_else(|| self.replace_field_star(rest))
+                .or_else(|| self.bracket_row_parameter(rest));
         }
         self.remove_only(rest)
             .or_else(|| self.remove_encrypted(rest))
@@ -208,6 +211,13 @@ impl Respeller {
             return None;
         }
         self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]);
+        Some(1)
+    }
+
+    /// Turns `$1.field` into `($1).field`.
+    fn bracket_row_parameter(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let is_row = matches!(rest[0].token, Token::Placeholder(_)) && is_token(rest.get(1), &Token::Period);
+        is_row.then(|| self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]))?;
         Some(1)
     }
 

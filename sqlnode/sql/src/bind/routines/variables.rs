@@ -7,6 +7,7 @@ use rockpool_types::func::RecordFields;
 use rockpool_types::{Result, SqlError, SqlState, Type, Value};
 use sqlparser::ast;
 
+use crate::bind::select::is_all_fields;
 use crate::bind::{Binder, Scope, ScopeColumn, ScopeTable};
 use crate::catalog::{Table, Trigger};
 use crate::plan::{ColumnId, Expr, Intrinsic, Plan, Position};
@@ -70,6 +71,23 @@ impl Shape {
 
 fn field_of(number: usize, row: &Type, at: usize, ty: &Type) -> Expr {
     Expr::intrinsic(Intrinsic::Field(at), vec![Expr::Param(number, row.clone())], ty.clone())
+}
+
+/// Returns the name in `r.*`, `(r).*` or `($1).*`.
+fn starred_variable(item: &ast::Expr) -> Option<ast::ObjectName> {
+    let root = match item {
+        ast::Expr::QualifiedWildcard(name, _) => return Some(name.clone()),
+        ast::Expr::CompoundFieldAccess { root, access_chain } if is_all_fields(access_chain) => root,
+        _ => return None,
+    };
+    let ast::Expr::Nested(row) = &**root else { return None };
+    match &**row {
+        ast::Expr::Identifier(name) => Some(vec![name.clone()].into()),
+        ast::Expr::Value(ast::ValueWithSpan { value: ast::Value::Placeholder(name), .. }) => {
+            Some(vec![ast::Ident::new(name)].into())
+        }
+        _ => None,
+    }
 }
 
 impl Variables {
@@ -141,7 +159,7 @@ impl Binder<'_> {
         let mut rows = rows.to_vec();
         for row in &mut rows {
             for item in std::mem::take(&mut row.content) {
-                let ast::Expr::QualifiedWildcard(name, _) = &item else {
+                let Some(name) = &starred_variable(&item) else {
                     row.content.push(item);
                     continue;
                 };
