@@ -426,7 +426,11 @@ impl Binder<'_> {
                 && other.order.is_empty()
                 && bound.order.is_empty()
                 && other.args.len() == bound.args.len()
-                && other.args.iter().zip(&bound.args).all(|(a, b)| a.is_structurally_equal(b))
+                && other
+                    .args
+                    .iter()
+                    .zip(&bound.args)
+                    .all(|(a, b)| a.is_structurally_equal(b) && !a.calls_volatile_routine())
                 && match (&other.filter, &bound.filter) {
                     (None, None) => true,
                     (Some(a), Some(b)) => a.is_structurally_equal(b),

@@ -100,6 +100,7 @@ impl Binder<'_> {
         let bound = self.bind_query_body(body, order, expected)?;
         let BoundSelect { mut plan, columns, order } = bound;
         let mut bounds = self.bind_limit(query)?;
+        let late = super::routines::postpone_volatile_calls(&mut plan, &order);
         if query.fetch.as_ref().is_some_and(|fetch| fetch.with_ties) {
             plan = self.keep_ties(plan, order, &mut bounds)?;
         } else if !order.is_empty() {
@@ -113,6 +114,9 @@ impl Binder<'_> {
         plan =
             query.locks.iter().try_fold(plan, |plan, lock| super::lock::add_lock_node(plan, lock, &self.lock_names))?;
         self.secure_locks(&mut plan)?;
+        if let Some(columns) = late {
+            plan = Plan::Project { input: Box::new(plan), columns };
+        }
         if let Some(bounds) = bounds {
             plan = Plan::Limit { input: Box::new(plan), bounds };
         }

@@ -424,6 +424,14 @@ impl Expr {
         self.any_subexpr(&Expr::is_volatile_itself)
     }
 
+    pub(crate) fn calls_volatile_routine(&self) -> bool {
+        self.any_subexpr(&|expr| expr.is_routine_call() && expr.is_volatile_itself())
+    }
+
+    pub(crate) fn is_routine_call(&self) -> bool {
+        matches!(self, Expr::Call { function, .. } if function.routine().is_some())
+    }
+
     /// Like [`is_volatile`](Self::is_volatile), but ignores subexpressions.
     pub(crate) fn is_volatile_itself(&self) -> bool {
         match self {

@@ -540,16 +540,26 @@ impl Plan {
     /// Returns true if the plan has side effects or can differ between runs, as when it reads a recursive CTE's working
     /// table.
     pub(crate) fn is_volatile(&self) -> bool {
+        self.has_volatile_part(true)
+    }
+
+    /// Like [`is_volatile`](Self::is_volatile), but user-defined routines count only if `counts_routines`.
+    pub(crate) fn has_volatile_part(&self, counts_routines: bool) -> bool {
         let mut volatile = false;
         self.walk(&mut |plan| {
-            let function = |call: &FunctionCall| call.function.volatility == rockpool_types::func::Volatility::Volatile;
+            let function = |call: &FunctionCall| {
+                call.function.volatility == rockpool_types::func::Volatility::Volatile
+                    && (counts_routines || call.function.routine().is_none())
+            };
             volatile |= match plan {
                 Plan::Work { .. } => true,
                 Plan::Functions { functions, .. } => functions.iter().any(function),
                 _ => false,
             };
         });
-        self.walk_exprs(&mut |expr| volatile |= expr.is_volatile_itself());
+        self.walk_exprs(&mut |expr| {
+            volatile |= expr.is_volatile_itself() && (counts_routines || !expr.is_routine_call())
+        });
         volatile
     }
 

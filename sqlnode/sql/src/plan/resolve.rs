@@ -70,7 +70,8 @@ impl Resolver<'_> {
                 // layout.
                 self.resolve_expr(comparison, &[])?;
             }
-            if self.reached == usize::MAX && !subquery.plan.is_volatile() {
+            // `(SELECT f())` is the usual way to call a volatile routine only once.
+            if self.reached == usize::MAX && !subquery.plan.has_volatile_part(false) {
                 subquery.once = Some(self.once.next_id());
             }
             if let Some(memo) = &mut subquery.memo {

@@ -1,0 +1,28 @@
+//! Moves the select list's calls of volatile routines after the sort, so that they run in order and stop at LIMIT.
+
+use crate::plan::{ColumnId, Expr, Plan, SortKey};
+
+/// Removes such calls from a projection, unless they are sort keys. Returns the projection to add after the sort.
+pub(in crate::bind) fn postpone_volatile_calls(plan: &mut Plan, order: &[SortKey]) -> Option<Vec<(ColumnId, Expr)>> {
+    let (Plan::Project { input, columns }, [_, ..]) = (plan, order) else { return None };
+    let is_late = |(id, expr): &(ColumnId, Expr)| {
+        expr.calls_volatile_routine() && !order.iter().any(|key| key.expr.referenced_columns().contains(id))
+    };
+    let mut late: Vec<_> = columns.extract_if(.., |column| is_late(column)).collect();
+    if late.is_empty() {
+        return None;
+    }
+    late.extend(columns.iter().map(|(id, expr)| (*id, Expr::column(*id, expr.ty()))));
+    let available = input.output_columns();
+    for (_, expr) in &late {
+        expr.walk(&mut |part| {
+            if let Expr::Column { id, .. } = part
+                && available.contains(id)
+                && !columns.iter().any(|(kept, _)| kept == id)
+            {
+                columns.push((*id, part.clone()));
+            }
+        });
+    }
+    Some(late)
+}
