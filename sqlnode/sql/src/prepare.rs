@@ -790,7 +790,8 @@ fn run_prepared(
         }
         Action::Ddl => {
             compat::require_migrated(&prepared.catalog)?;
-            let tag = ddl::run(&prepared.statement, &prepared.catalog, store, runtime)?;
+            let tag =
+                ddl::run(&prepared.statement, prepared.routines.variables.as_ref(), &prepared.catalog, store, runtime)?;
             ddl::run_schema_elements(&prepared.statement, store, runtime, |element, catalog, store, session| {
                 let element = prepare_uncached(element, catalog, store, session, &[], Weak::new())?;
                 execute(&element, &[], store, session, &mut DiscardedRows).map(drop)

@@ -85,12 +85,18 @@ pub(super) struct Ddl<'a> {
 
 pub(crate) fn run(
     statement: &Statement,
+    variables: Option<&crate::bind::Variables>,
     catalog: &Arc<Catalog>,
     store: &mut dyn Store,
     runtime: &Runtime<'_>,
 ) -> Result<CommandTag> {
     Ddl::new(catalog, runtime, statement.source(), store).check_ownership(statement.tree())?;
-    let tag = run_for_each_object(statement, catalog, store, runtime)?;
+    let tag = match statement.tree() {
+        SyntaxTree::Sql(Ast::CreateTable(create @ ast::CreateTable { query: Some(query), .. })) => {
+            Ddl::new(catalog, runtime, statement.source(), store).create_table_as(create, query, variables)?
+        }
+        _ => run_for_each_object(statement, catalog, store, runtime)?,
+    };
     access::follow_schema_change(catalog, store, runtime.session).map(|()| tag)
 }
 
@@ -136,9 +142,6 @@ fn run_with_catalog(
 ) -> Result<CommandTag> {
     let ddl = Ddl::new(catalog, runtime, statement.source(), store);
     let ast = match statement.tree() {
-        SyntaxTree::Sql(Ast::CreateTable(create @ ast::CreateTable { query: Some(query), .. })) => {
-            return ddl.create_table_as(create, query);
-        }
         SyntaxTree::Sql(ast) => ast,
         SyntaxTree::Type(change) => {
             return ddl.run_and_finish(|ddl| ddl.run_type_statement(change).map(|()| change.tag));

@@ -7,7 +7,7 @@ use sqlparser::ast;
 
 use super::Ddl;
 use super::table::{add_row_id_key, check_new_column};
-use crate::bind::{Binder, BoundQuery};
+use crate::bind::{Binder, BoundQuery, Variables};
 use crate::catalog::{Table, TableColumn};
 use crate::exec;
 use crate::name::{case_fold_ident, name_parts};
@@ -39,12 +39,18 @@ pub(super) fn add_query_columns(table: &mut Table, columns: &[OutputColumn], nam
 
 impl Ddl<'_> {
     /// Creates a table and fills it from a query. The query sees the catalog from before the change.
-    pub(super) fn create_table_as(mut self, create: &ast::CreateTable, query: &ast::Query) -> Result<CommandTag> {
+    pub(super) fn create_table_as(
+        mut self,
+        create: &ast::CreateTable,
+        query: &ast::Query,
+        variables: Option<&Variables>,
+    ) -> Result<CommandTag> {
         let is_bare_name = |column: &ast::ColumnDef| matches!(&column.data_type, ast::DataType::Custom(ty, _) if name_parts(ty).is_ok_and(|ty| ty == [UNTYPED_MARKER]));
         if !create.columns.iter().all(is_bare_name) || !create.constraints.is_empty() {
             return Err(SqlError::new(SqlState::SYNTAX_ERROR, "CREATE TABLE AS takes only the names of columns"));
         }
         let mut binder = self.binder();
+        variables.into_iter().for_each(|variables| binder.set_variables(variables.clone()));
         let query = binder.bind_query(query, None)?;
         let mut tag = CommandTag::Command("CREATE TABLE AS");
         let Some(mut table) = self.start_table(create)? else { return Ok(tag) };

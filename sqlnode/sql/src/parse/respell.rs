@@ -114,6 +114,7 @@ impl Respeller {
         }
         self.remove_only(rest)
             .or_else(|| self.remove_encrypted(rest))
+            .or_else(|| self.quote_unreserved_name(rest))
             .or_else(|| self.remove_table_star(rest))
             .or_else(|| self.replace_operator_call(rest))
             .or_else(|| self.replace_quantified_like(rest))
@@ -123,6 +124,15 @@ impl Respeller {
             .or_else(|| self.replace_grouping_quantifier(rest))
             .or_else(|| self.replace_rows_from(rest))
             .or_else(|| self.replace_table_element(rest))
+    }
+
+    /// Quotes `exists` and `top` where they name a column or variable, since the parser takes them for keywords.
+    fn quote_unreserved_name(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let name = ["exists", "top"].into_iter().find(|name| is_word(rest.first(), name))?;
+        let is_keyword =
+            is_token(rest.get(1), &Token::LParen) || self.out.iter().rev().take(2).any(|it| is_word(Some(it), "IF"));
+        (!is_keyword).then(|| self.emit(rest[0].span, [Token::make_word(name, Some('"'))]))?;
+        Some(1)
     }
 
     fn replace_grouping_quantifier(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {

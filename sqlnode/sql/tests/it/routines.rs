@@ -235,7 +235,7 @@ fn an_ordinary_role_cannot_reach_the_tables_of_the_cluster() {
          CREATE FUNCTION lower(varchar) RETURNS text RETURN 'overloaded'",
     )
     .unwrap();
-    db.check("SELECT lent()", "0");
+    db.check("SELECT lent()", "42501");
     db.check("CREATE OR REPLACE FUNCTION lent() RETURNS bigint RETURN 1", "42501");
     db.check("CREATE TRIGGER fire AFTER INSERT ON t EXECUTE FUNCTION fire()", "42501");
     // The role's routines gain nothing when a superuser calls them.

@@ -73,6 +73,7 @@ pub(super) static FUNCTIONS: LazyLock<Table> = LazyLock::new(|| {
         ],
         &[
             super::acl::VERSION_7_FUNCTIONS,
+            super::routine::VERSION_7_FUNCTIONS,
             super::enums::VERSION_7_FUNCTIONS,
             super::notifications::VERSION_7_FUNCTIONS,
             super::range::VERSION_7_FUNCTIONS,

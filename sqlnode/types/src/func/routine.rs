@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::arguments::int_arg;
-use super::entry::{Accumulator, Call, FunctionKind, Implementation, Volatility};
+use super::arguments::{int_arg, text_arg};
+use super::entry::{Accumulator, Call, Entry, FunctionKind, Implementation, Volatility};
 use super::registry::ResolvedFunction;
 use crate::context::{EvalContext, RoutineText};
 use crate::datum::{Type, Value, decode_text};
@@ -171,3 +171,16 @@ pub(super) fn trigger_definition(a: &[Value], call: &Call<'_>) -> Result<Value> 
 pub(super) fn is_visible(a: &[Value], call: &Call<'_>) -> Result<Value> {
     Ok(Value::Bool(call.context.catalog.routine_is_visible(int_arg(&a[0]) as u32)))
 }
+
+fn to_regproc(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(call.context.catalog.function_oid(text_arg(&a[0])).map_or(Value::Null, Value::Oid))
+}
+
+fn to_regprocedure(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(call.context.catalog.procedure_oid(text_arg(&a[0])).map_or(Value::Null, Value::Oid))
+}
+
+pub(super) const VERSION_7_FUNCTIONS: &[Entry] = &[
+    Entry::scalar("to_regproc", "text", "regproc", to_regproc).stable(),
+    Entry::scalar("to_regprocedure", "text", "regprocedure", to_regprocedure).stable(),
+];

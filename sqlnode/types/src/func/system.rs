@@ -140,6 +140,8 @@ fn comment(a: &[Value], call: &Call<'_>) -> Result<Value> {
         {
             "pg_type"
         }
+        None if catalog.function_name(oid).is_some() => "pg_proc",
+        None if catalog.routine_text(oid, crate::context::RoutineText::TriggerAction).is_some() => "pg_trigger",
         None => "pg_class",
     };
     if a.get(1).is_some_and(|named| text_arg(named) != of) {

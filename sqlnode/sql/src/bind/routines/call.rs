@@ -43,7 +43,10 @@ impl CallParts<'_> {
     }
 
     pub(in crate::bind) fn is_user_aggregate(&self) -> bool {
-        let overloads_built_in = self.may_be_built_in() && function_kind(&self.name) == Some(FunctionKind::Aggregate);
+        let overloads_built_in = self.may_be_built_in()
+            && function_kind(&self.name) == Some(FunctionKind::Aggregate)
+            && !resolve_function(&self.name, &vec![Type::Unknown; self.args.len()])
+                .is_err_and(|error| error.state == SqlState::UNDEFINED_FUNCTION);
         self.routines.iter().any(|routine| routine.kind == RoutineKind::Aggregate || overloads_built_in)
     }
 }

@@ -24,6 +24,8 @@ pub(crate) struct RoutineUsage {
     /// The command tag of CALL or DO.
     pub tag: Option<&'static str>,
     pub procedure: Option<Arc<Routine>>,
+    /// For a schema change, which binds its query when it runs: the variables of the routine that it is part of.
+    pub variables: Option<Variables>,
 }
 
 #[derive(Default)]
@@ -85,7 +87,7 @@ impl Binder<'_> {
                     .filter_map(|it| Some(self.find_relation(&name_parts(&it.name).ok()?).ok()??.id()));
                 usage.truncated = reached_tables(catalog, named.collect());
             }
-            (StatementKind::Ddl, _) => usage.may_write = false,
+            (StatementKind::Ddl, _) => (usage.may_write, usage.variables) = (false, self.routines.variables.take()),
             (StatementKind::SetConstraints { deferred, .. }, _) => usage.may_write = !deferred,
             (StatementKind::Lock | StatementKind::Upkeep(_), _) => {}
             _ => {

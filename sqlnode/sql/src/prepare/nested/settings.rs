@@ -68,6 +68,7 @@ impl CallState<'_> {
     }
 
     pub(super) fn change_setting(&self, name: &str, value: &str, local: bool) -> Result<()> {
+        SessionInfo::clone(&*self.session()?).set_for_routine(name, value)?;
         crate::system::check_setting_name(name, self.root.session)?;
         self.root.eval_context().settings.set(name, value, local)?;
         self.session().map(drop)
