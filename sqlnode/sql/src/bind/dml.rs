@@ -511,7 +511,7 @@ impl Binder<'_> {
             self.scopes.push(scope);
             let condition = self.bind_condition(condition, "WHERE");
             scope = self.scopes.pop().unwrap_or_default();
-            plan = plan.with_filter(condition?.into_conjuncts());
+            plan = super::routines::add_where_filters(plan, condition?);
         }
         Ok((plan, scope))
     }

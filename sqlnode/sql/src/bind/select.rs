@@ -74,7 +74,7 @@ impl Binder<'_> {
         let mut plan = match &select.selection {
             Some(condition) => {
                 let condition = self.bind_condition(condition, "WHERE")?;
-                from.with_filter(condition.into_conjuncts())
+                super::routines::add_where_filters(from, condition)
             }
             None => from,
         };

@@ -8,7 +8,7 @@ mod usage;
 mod variables;
 
 pub(crate) use overload::{aggregate_function, choose_by_types};
-pub(super) use postpone::postpone_volatile_calls;
+pub(super) use postpone::{add_where_filters, postpone_volatile_calls};
 pub(crate) use types::bind_variable_type;
 pub(super) use usage::RoutineContext;
 pub(crate) use usage::RoutineUsage;

@@ -1,8 +1,16 @@
-//! Moves the select list's calls of volatile routines after the sort, so that they run in order and stop at LIMIT.
+//! Postpones calls of volatile routines, so that they run only for the rows that need them.
 
 use crate::plan::{ColumnId, Expr, Plan, SortKey};
 
-/// Removes such calls from a projection, unless they are sort keys. Returns the projection to add after the sort.
+/// Adds a WHERE clause. Conditions that call volatile routines get a later filter, so the others can use indexes.
+pub(in crate::bind) fn add_where_filters(plan: Plan, condition: Expr) -> Plan {
+    let mut early = condition.into_conjuncts();
+    let conditions: Vec<_> = early.extract_if(.., |condition| condition.calls_volatile_routine()).collect();
+    let plan = plan.with_filter(early);
+    if conditions.is_empty() { plan } else { Plan::Filter { input: Box::new(plan), conditions } }
+}
+
+/// Removes the calls from a projection, unless they are sort keys. Returns the projection to add after the sort.
 pub(in crate::bind) fn postpone_volatile_calls(plan: &mut Plan, order: &[SortKey]) -> Option<Vec<(ColumnId, Expr)>> {
     let (Plan::Project { input, columns }, [_, ..]) = (plan, order) else { return None };
     let is_late = |(id, expr): &(ColumnId, Expr)| {

@@ -13,7 +13,7 @@ use rockpool_types::{Result, SqlError, SqlState, Store, Type};
 
 use crate::bind::{Shape, Variables};
 use crate::catalog::{Catalog, depend_on_whole_catalog};
-use crate::parse::{DatabaseAction, SetValue, Statement, StatementKind, SyntaxTree, parse_one};
+use crate::parse::{SetValue, Statement, StatementKind, parse_one};
 use crate::prepare::{Action, Caches, PlanKey, Prepared, prepare_with_catalog};
 use crate::routines::Request;
 use crate::session::{SessionInfo, join_setting_values};
@@ -82,7 +82,7 @@ fn check_allowed_in_routine(statement: &Statement) -> Result<()> {
     use StatementKind as Kind;
     match statement.kind() {
         _ if statement.system_time().is_some() => Err(SqlError::unsupported("AS OF SYSTEM TIME in a routine")),
-        _ if matches!(statement.tree(), SyntaxTree::Database(it) if !matches!(it.action, DatabaseAction::Alter(_))) => {
+        _ if statement.standalone_command().is_some() => {
             Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "a function cannot create or drop a database"))
         }
         Kind::Upkeep("VACUUM") => {
