@@ -426,11 +426,7 @@ impl Binder<'_> {
                 && other.order.is_empty()
                 && bound.order.is_empty()
                 && other.args.len() == bound.args.len()
-                && other
-                    .args
-                    .iter()
-                    .zip(&bound.args)
-                    .all(|(a, b)| a.is_structurally_equal(b) && !a.calls_volatile_routine())
+                && other.args.iter().zip(&bound.args).all(|(a, b)| a.is_structurally_equal(b))
                 && match (&other.filter, &bound.filter) {
                     (None, None) => true,
                     (Some(a), Some(b)) => a.is_structurally_equal(b),
