@@ -107,10 +107,14 @@ impl Respeller {
     /// Replaces the phrase that `rest` starts with, if it needs that, and returns its number of tokens.
     fn replace(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
         if !matches!(rest[0].token, Token::Word(_)) {
-            return self.bracket_frame_offset(rest).or_else(|| self.replace_field_star(rest));
+            return self
+                .bracket_frame_offset(rest)
+                .or_else(|| self.replace_field_star(rest))
+                .or_else(|| self.bracket_row_parameter(rest));
         }
         self.remove_only(rest)
             .or_else(|| self.remove_encrypted(rest))
+            .or_else(|| self.quote_unreserved_name(rest))
             .or_else(|| self.remove_table_star(rest))
             .or_else(|| self.replace_operator_call(rest))
             .or_else(|| self.replace_quantified_like(rest))
@@ -120,6 +124,15 @@ impl Respeller {
             .or_else(|| self.replace_grouping_quantifier(rest))
             .or_else(|| self.replace_rows_from(rest))
             .or_else(|| self.replace_table_element(rest))
+    }
+
+    /// Quotes `exists` and `top` where they name a column or variable, since the parser takes them for keywords.
+    fn quote_unreserved_name(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let name = ["exists", "top"].into_iter().find(|name| is_word(rest.first(), name))?;
+        let is_keyword =
+            is_token(rest.get(1), &Token::LParen) || self.out.iter().rev().take(2).any(|it| is_word(Some(it), "IF"));
+        (!is_keyword).then(|| self.emit(rest[0].span, [Token::make_word(name, Some('"'))]))?;
+        Some(1)
     }
 
     fn replace_grouping_quantifier(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
@@ -208,6 +221,13 @@ impl Respeller {
             return None;
         }
         self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]);
+        Some(1)
+    }
+
+    /// Turns `$1.field` into `($1).field`.
+    fn bracket_row_parameter(&mut self, rest: &[TokenWithSpan]) -> Option<usize> {
+        let is_row = matches!(rest[0].token, Token::Placeholder(_)) && is_token(rest.get(1), &Token::Period);
+        is_row.then(|| self.emit(rest[0].span, [Token::LParen, rest[0].token.clone(), Token::RParen]))?;
         Some(1)
     }
 

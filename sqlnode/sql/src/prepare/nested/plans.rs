@@ -82,6 +82,9 @@ fn check_allowed_in_routine(statement: &Statement) -> Result<()> {
     use StatementKind as Kind;
     match statement.kind() {
         _ if statement.system_time().is_some() => Err(SqlError::unsupported("AS OF SYSTEM TIME in a routine")),
+        _ if statement.standalone_command().is_some() => {
+            Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "a function cannot create or drop a database"))
+        }
         Kind::Upkeep("VACUUM") => {
             Err(SqlError::new(SqlState::ACTIVE_SQL_TRANSACTION, "VACUUM cannot be executed from a function"))
         }
