@@ -12,14 +12,14 @@ use crate::env::check_switched_roles;
 use crate::name::name_parts;
 use crate::parse::SyntaxTree;
 use crate::plan::TableAccess;
-use crate::session::{Present, SessionInfo, search_path};
+use crate::session::{Present, SessionInfo, SessionRoles, search_path};
 use crate::system::is_stored_superuser;
 
 /// The part of a session that decides which privileges a plan needs, and which policies it has.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct PlannedFor {
     user: String,
-    has_switched_role: bool,
+    roles: Option<Arc<SessionRoles>>,
     allows_row_security: bool,
 }
 
@@ -27,14 +27,14 @@ impl PlannedFor {
     pub(crate) fn new(session: &SessionInfo) -> Self {
         PlannedFor {
             user: session.user.clone(),
-            has_switched_role: session.has_switched_role(),
+            roles: session.roles(),
             allows_row_security: session.allows_row_security(),
         }
     }
 
     pub(crate) fn matches(&self, session: &SessionInfo, catalog: &Catalog) -> bool {
         self.user == session.user
-            && self.has_switched_role == session.has_switched_role()
+            && self.roles == session.roles()
             && (catalog.access.objects.is_empty() || self.allows_row_security == session.allows_row_security())
     }
 }

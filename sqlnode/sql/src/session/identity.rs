@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use super::{SessionInfo, SessionState, lock_session_state};
 use crate::catalog::Catalog;
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct SessionRoles {
     /// The role that has authenticated.
     pub login: String,
